@@ -30,13 +30,13 @@ linters:
         - (*dominion/audit.FileLog).Close
         - (*dominion/store.DB).Close
         - (*dominion/client.Job).Close
+        - (*dominion/funccall.Job).Close
+        - (*net.IPConn).Close
         - (*dominion/client.Pings).Close
         - (*dominion/confd.Client).Close
         - (*dominion/nodescript.Tree).Close
         - (*dominion/vnfs.Store).Close
         - (*dominion/provision.Service).Close
-        - (*dominion/module/place.Place).Close
-        - (*os.Root).Close
         - (*connectrpc.com/connect.ServerStreamForClient).Close
         - fmt.Fprint
         - fmt.Fprintf

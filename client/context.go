@@ -46,7 +46,8 @@ type Context struct {
 	Pin      string // of the fleet's root
 	Operator string // name in the certificate
 
-	dir string // its directory
+	dir  string // its directory
+	home string // host:port that its directory names: where its certificate is renewed
 
 	mu   sync.Mutex // covers cert
 	cert tls.Certificate
@@ -221,6 +222,7 @@ func readContext(dir, name string) (*Context, error) {
 	if err := pki.CheckPin(cfg.Pin); err != nil {
 		return nil, fmt.Errorf("read context %s: pin: %w", name, err)
 	}
+	c.home = c.Overlord
 	return c, nil
 }
 

@@ -16,7 +16,7 @@ func TestHostsFoundMeanwhile(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer gone.Close()
-	h := newHosts(gone.Addr().String()+","+active.Listener.Addr().String(), &tls.Config{InsecureSkipVerify: true}) //nolint:gosec // who it is does not matter
+	h := newHosts(gone.Addr().String()+","+active.Listener.Addr().String(), &tls.Config{InsecureSkipVerify: true}) // who it is does not matter
 	go func() {
 		if c, err := gone.Accept(); err == nil {
 			h.good.Store(1)

@@ -142,7 +142,15 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, dialWait, fmt.Errorf("no answer within %s", dialWait))
 	defer cancel()
-	resp, err := c.Admin.RenewOperator(ctx, connect.NewRequest(&apipb.RenewOperatorRequest{Csr: csr}))
+	at := c
+	if c.context.home != c.context.Overlord { // a sub-overlord, which renews nobody
+		if at, err = openContext(&Context{Name: c.context.Name, Overlord: c.context.home, Pin: c.context.Pin, Operator: c.context.Operator, dir: c.context.dir}); err != nil {
+			return err
+		}
+		defer at.Close()
+		at.transports.fresh = nil
+	}
+	resp, err := at.Admin.RenewOperator(ctx, connect.NewRequest(&apipb.RenewOperatorRequest{Csr: csr}))
 	if err != nil {
 		return err
 	}

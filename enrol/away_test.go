@@ -86,7 +86,8 @@ func TestRequestAfterRevocationAndALongAbsence(t *testing.T) {
 	first, second, token := newKey(t), newKey(t), w.token(enrol.TokenSpec{Name: "*", Uses: 2})
 	w.must(enrol.StateGranted)(w.ask("minion/web1", first, token))
 	w.pass(longAway)
-	w.must(enrol.StateGranted)(w.ask("minion/web1", second, w.token(enrol.TokenSpec{Name: "*"})))
+	w.must(enrol.StateWaiting)(w.ask("minion/web1", second, w.token(enrol.TokenSpec{Name: "*"}))) // the name is taken
+	w.must(enrol.StateGranted)(w.ask("minion/web1", second, w.token(enrol.TokenSpec{Name: "*", Replace: true})))
 	if _, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}

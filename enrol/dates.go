@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"maps"
 	"math/big"
 	"slices"
 	"time"
@@ -31,9 +33,17 @@ func (r *Registrar) mayCount(c Cert) bool { return c.Revoked.IsZero() && !r.past
 // believes: it is not valid yet, since a clock was ahead when it was made, or an issuing CA
 // signed it that is no more, as after a theft of its key. It proves that the key was let in.
 func (r *Registrar) unusable(a *asking, now time.Time) bool {
-	return slices.ContainsFunc(a.certs, func(c Cert) bool {
-		return c.Fingerprint == a.fingerprint && c.Live(now) && (c.Early(now) || !r.current(c))
-	})
+	found := false
+	for _, c := range a.certs {
+		if c.Fingerprint != a.fingerprint {
+			continue
+		}
+		if c.GrantedBy == unrecorded {
+			return false
+		}
+		found = found || c.Live(now) && (c.Early(now) || !r.current(c))
+	}
+	return found
 }
 
 // instead grants a certificate for the key of a request in place of one that is unusable.
@@ -77,16 +87,38 @@ func (r *Registrar) Relist(ctx context.Context) error {
 		}
 		return nil
 	})
-	for _, x := range above {
-		if err == nil {
-			_, err = r.cfg.RelayRevoke(ctx, pki.RevokeRequest{Overlord: r.cfg.Overlord, Leaves: [][]byte{x.leaf.Raw}, Reason: x.reason, Actor: "overlord/" + r.cfg.Overlord})
-		}
+	if err == nil {
+		err = r.relistAbove(ctx, above)
 	}
 	if err != nil {
 		return fmt.Errorf("complete the revocation list: %w", err)
 	}
 	r.announce(rev)
 	return nil
+}
+
+// relistAbove has the host of the root's key put certificates on the list again, those first that
+// were not merely replaced. One that is refused does not keep the others from it.
+func (r *Registrar) relistAbove(ctx context.Context, all []lost) error {
+	byReason := make(map[string][][]byte)
+	for _, x := range all {
+		byReason[x.reason] = append(byReason[x.reason], x.leaf.Raw)
+	}
+	reasons := slices.Sorted(maps.Keys(byReason))
+	if _, there := byReason[pki.Replaced]; there {
+		reasons = append(slices.DeleteFunc(reasons, func(s string) bool { return s == pki.Replaced }), pki.Replaced)
+	}
+	var refused error
+	for _, reason := range reasons {
+		for leaves := range slices.Chunk(byReason[reason], pki.MaxRevokeCerts) {
+			_, err := r.cfg.RelayRevoke(ctx, pki.RevokeRequest{Overlord: r.cfg.Overlord, Leaves: leaves, Reason: reason, Actor: "overlord/" + r.cfg.Overlord})
+			if code := call.CodeOf(err); code == call.Busy || code == call.Unavailable || ctx.Err() != nil {
+				return err
+			}
+			refused = errors.Join(refused, err)
+		}
+	}
+	return refused
 }
 
 // list gives the newest revocation list.

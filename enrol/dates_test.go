@@ -217,3 +217,26 @@ func TestNobodyWaitsAfterAWrongClock(t *testing.T) {
 		t.Errorf("%d requests wait", n)
 	}
 }
+
+// A machine that was revoked while the clock was ahead, and enrolled with a new key, belongs to
+// the fleet.
+func TestRevokedWhileAheadAndBack(t *testing.T) {
+	w := newWorld(t, nil)
+	w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
+	w.pass(time.Hour)
+	w.wrong(50*day, func() {
+		if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
+			t.Fatal(err)
+		}
+	})
+	key := newKey(t)
+	w.must(enrol.StateGranted)(w.ask("minion/web1", key, w.token(enrol.TokenSpec{Name: "*", Replace: true})))
+	var m enrol.Membership
+	for _, c := range w.certsOf("minion/web1") {
+		c.NotAfter = c.NotAfter.Add(-60 * day) // it ends before the date of the revocation
+		m.Add(c)
+	}
+	if c, ok := m.Cert(); !ok || c.Fingerprint != pki.Fingerprint(key.Public()) {
+		t.Errorf("it belongs by %q, %t; want by its new key", c.Fingerprint, ok)
+	}
+}

@@ -11,6 +11,8 @@
 //	the key was revoked                             rejected
 //	the key has a certificate that nobody believes,
 //	by its dates to come or by its issuing CA       granted
+//	the key's newest certificate was a short one,
+//	and was granted less than 90 days ago           granted
 //	a token that counts came along                  granted
 //	another token did, and the key never had a
 //	certificate of that name                        the token is refused

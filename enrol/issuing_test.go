@@ -52,3 +52,29 @@ func TestRenewOfACertificateThatNobodyGranted(t *testing.T) {
 		t.Errorf("after a restore: %v", err)
 	}
 }
+
+// Who has made a certificate for a machine that never was, and renewed it, is not let in again
+// when there is another issuing CA.
+func TestInventedMachineWaits(t *testing.T) {
+	w := newWorld(t, nil)
+	id, key := ident(t, "minion/evil"), newKey(t)
+	leaf, err := w.issuing.Sign(pki.Template{Identity: id, PublicKey: key.Public()}, w.now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for range 3 {
+		chain, err := w.Renew(t.Context(), enrol.Peer{Identity: id, Cert: leaf}, csr(t, "minion/evil", key))
+		if err != nil {
+			t.Fatal(err)
+		}
+		leaf = w.verify(chain, "minion/evil")
+		w.pass(pki.MinionLife * 3 / 4)
+	}
+	other := newKey(t)
+	cert, err := w.root.NewIssuing("dc1", other.Public(), w.now())
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.SetIssuing(&pki.Authority{Cert: cert, Key: other})
+	w.must(enrol.StateWaiting)(w.ask("minion/evil", key, ""))
+}

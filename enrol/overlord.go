@@ -81,12 +81,15 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	for _, c := range certs {
-		if c.Live(r.cfg.Now()) {
-			return fmt.Sprintf("%s has a certificate until %s, and the name can belong to one machine alone", c.Identity, c.NotAfter.UTC().Format(time.RFC3339)), nil
-		}
+	left := lasting(certs)
+	if len(left) == 0 {
+		return "", nil
 	}
-	return "", nil
+	c := lastOf(left)
+	if c.Live(r.cfg.Now()) {
+		return fmt.Sprintf("%s has a certificate until %s, and the name can belong to one machine alone", c.Identity, c.NotAfter.UTC().Format(time.RFC3339)), nil
+	}
+	return fmt.Sprintf("%s belongs to the fleet, and the name can belong to one machine alone; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
 }
 
 // renewOverlord gives a fresh certificate for a key that has one that counts: the

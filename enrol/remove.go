@@ -38,7 +38,7 @@ func (r *Registrar) remove(ctx context.Context, actor string, id pki.Identity, r
 		if err := dropAll(tx, mine); err != nil {
 			return err
 		}
-		return r.record(tx, actor, "revoked", id, nil, fmt.Sprintf("removed from the fleet: %s; its certificates had ended, the last on %s", reason, day(latest(certs).NotAfter)))
+		return r.record(tx, actor, "revoked", id, nil, fmt.Sprintf("removed from the fleet: %s; its certificates had ended, the last on %s", reason, day(lastOf(certs).NotAfter)))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("remove %s: %w", id, err)
@@ -71,8 +71,8 @@ func (r *Registrar) endedOf(tx Tx, id pki.Identity) (ended []Cert, err error) {
 	return ended, nil
 }
 
-// latest gives the certificate that ends last, of at least one.
-func latest(certs []Cert) Cert {
+// lastOf gives the certificate that ends last, of at least one.
+func lastOf(certs []Cert) Cert {
 	last := certs[0]
 	for _, c := range certs {
 		if c.NotAfter.After(last.NotAfter) {
@@ -94,7 +94,7 @@ func noneToRevoke(id pki.Identity, serial string, certs []Cert) string {
 	case len(left) == 0:
 		return why + "; dominion cert list shows all"
 	case id.Role == pki.Operator:
-		return fmt.Sprintf("%s: the last one ended on %s, so there is nothing to revoke; dominion cert list shows all", why, day(latest(left).NotAfter))
+		return fmt.Sprintf("%s: the last one ended on %s, so there is nothing to revoke; dominion cert list shows all", why, day(lastOf(left).NotAfter))
 	case serial != "":
 		return why + "; dominion cert list shows all, and without a serial number all that it has is revoked"
 	}

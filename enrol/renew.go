@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -33,7 +34,7 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 	a := &asking{Request: req, fingerprint: pki.Fingerprint(req.PublicKey)}
 	var c Cert
 	grant := func(tx Tx) (Cert, error) {
-		return r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, "renewal", a.Identity.String(), "renewed")
+		return r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, cmp.Or(a.by, "renewal"), a.Identity.String(), "renewed")
 	}
 	if r.cfg.RenewAway != nil && req.Identity.Role != pki.Minion {
 		grant = func(Tx) (Cert, error) { return Cert{}, errAway }
@@ -57,6 +58,10 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 	}
 	return r.chain(req.Identity.Role, c.DER), nil
 }
+
+// unrecorded is Cert.GrantedBy of a renewal for a machine of which there was no record. When the
+// issuing CA is another one, such a machine waits for an operator.
+const unrecorded = "renewal of an unrecorded certificate"
 
 // errAway says that a renewal is due which only another host can sign.
 var errAway = errors.New("the root's key is on another host")
@@ -145,11 +150,15 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 			keys[c.Fingerprint] = true
 		}
 	}
-	// Who stole an issuing key can make a certificate of any machine: it gets none that is
-	// on the books. After a restore of the store that of a new machine is not there either.
+	// Who stole an issuing key can make a certificate of any machine. After a restore of the
+	// store there is no record of a new machine's either.
 	shown := pki.FingerprintOf(peer.Cert)
-	if len(keys) > 0 && !slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown }) {
+	known := slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown })
+	if !known && a.Identity.Role == pki.Minion && len(lasting(a.certs)) > 0 {
 		return Cert{}, call.Errorf(call.Denied, "the overlord has no record of this certificate of %s, and another key has that name; if the machine is the right one: dominion cert revoke %s, then let it enrol again", peer.Identity, peer.Identity.Name)
+	}
+	if a.Identity.Role == pki.Minion && (!known || slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown && c.GrantedBy == unrecorded })) {
+		a.by = unrecorded
 	}
 	// A session may outlive its certificate. One that a clock made which was behind has ended
 	// as soon as the clock is right, and the one before it still counts.

@@ -267,6 +267,9 @@ func (r *Registrar) conflict(a *asking) string {
 		return a.taken
 	}
 	now := r.cfg.Now()
+	if owner := a.owner(); owner != nil && !owner.Live(now) {
+		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
+	}
 	for i, c := range a.certs {
 		switch {
 		case c.Fingerprint == a.fingerprint:
@@ -295,6 +298,18 @@ func (r *Registrar) granted(tx Tx, a *asking, by string) (Decision, error) {
 
 // errToken does not tell a token that never was from one that is no more.
 var errToken = call.Errorf(call.Denied, "the token is not known; it may have been withdrawn")
+
+// owner gives the certificate of the machine or overlord with another key that has the name,
+// also when it has been away for long; nil: there is none, or the key of the request has it too.
+func (a *asking) owner() *Cert {
+	if a.Identity.Role == pki.Operator || a.belongs() {
+		return nil
+	}
+	if left := lasting(a.certs); len(left) > 0 {
+		return new(lastOf(left))
+	}
+	return nil
+}
 
 // belongs says whether the key is that of a machine or overlord which was let in under this
 // name before, and which nobody has removed since. Its certificate has ended, as after a

@@ -101,7 +101,7 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 			}
 		}
 		if left := lasting(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // it is removed
-			s.fingerprint = latest(left).Fingerprint
+			s.fingerprint = lastOf(left).Fingerprint
 		}
 		return err
 	})

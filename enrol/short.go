@@ -16,5 +16,5 @@ func lapsed(a *asking, conflict string, now time.Time) bool {
 // itself when that has ended. A short life is for the sake of the revocation list alone:
 // the key is as good as it would be with any other certificate.
 func (c *Cert) returns(now time.Time) bool {
-	return c.Identity.Role == pki.Minion && c.Revoked.IsZero() && now.Before(c.NotBefore.Add(pki.Backdate+pki.MinionLife))
+	return c.Identity.Role == pki.Minion && c.Revoked.IsZero() && c.GrantedBy != unrecorded && now.Before(c.NotBefore.Add(pki.Backdate+pki.MinionLife))
 }

@@ -36,24 +36,47 @@ func (c *Cert) Early(now time.Time) bool { return now.Before(c.NotBefore) }
 // remove it revokes all that count, so what had ended before that is no sign of belonging.
 type Membership struct {
 	last    Cert      // that ends last of those not revoked
+	newest  Cert      // that begins last of those
 	removed time.Time // when one was revoked last, and not replaced
+	begun   time.Time // when the newest of the revoked began: the clock may have been wrong at removed
 }
 
 // Add counts a certificate in; they may come in any order.
 func (m *Membership) Add(c Cert) {
 	switch {
 	case !c.Revoked.IsZero():
-		if c.Reason != pki.Replaced && c.Revoked.After(m.removed) {
-			m.removed = c.Revoked
+		if c.Reason != pki.Replaced {
+			m.removed, m.begun = latest(m.removed, c.Revoked), latest(m.begun, c.NotBefore)
 		}
+		return
 	case c.NotAfter.After(m.last.NotAfter) || c.NotAfter.Equal(m.last.NotAfter) && c.NotBefore.After(m.last.NotBefore):
 		m.last = c
 	}
+	if c.NotBefore.After(m.newest.NotBefore) {
+		m.newest = c
+	}
+}
+
+// counts reports whether an identity belongs to the fleet by a certificate that was not revoked.
+func (m *Membership) counts(c Cert) bool {
+	return c.NotAfter.After(m.removed) || c.NotBefore.After(m.begun)
 }
 
 // Cert gives the certificate by which it belongs to the fleet, the one that ends last; not
 // ok: it does not.
-func (m *Membership) Cert() (c Cert, ok bool) { return m.last, m.last.NotAfter.After(m.removed) }
+func (m *Membership) Cert() (c Cert, ok bool) {
+	if m.last.Serial == "" || m.counts(m.last) {
+		return m.last, m.last.Serial != ""
+	}
+	return m.newest, m.counts(m.newest)
+}
+
+func latest(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
 
 // lasting gives all of the certificates by which an identity belongs to the fleet.
 func lasting(certs []Cert) (out []Cert) {
@@ -62,7 +85,7 @@ func lasting(certs []Cert) (out []Cert) {
 		m.Add(c)
 	}
 	for _, c := range certs {
-		if c.Revoked.IsZero() && c.NotAfter.After(m.removed) {
+		if c.Revoked.IsZero() && m.counts(c) {
 			out = append(out, c)
 		}
 	}

@@ -42,7 +42,7 @@ func (e *Env) Call(ctx context.Context, name string, in map[string]any, out any)
 	}
 	given := make(map[string]any, len(in))
 	for k, v := range in {
-		if r := reflect.ValueOf(v); r.IsValid() && !(slices.Contains([]reflect.Kind{reflect.Map, reflect.Slice}, r.Kind()) && r.IsNil()) {
+		if r := reflect.ValueOf(v); r.IsValid() && (!slices.Contains([]reflect.Kind{reflect.Map, reflect.Slice}, r.Kind()) || !r.IsNil()) {
 			given[k] = v
 		}
 	}

@@ -106,5 +106,5 @@ func (c *byClock) relist(ctx context.Context) {
 // due says whether one of the overlord's own certificates is to be renewed, or the root.
 func (k *keys) due(now time.Time) bool {
 	op := k.opCert.Load() // nil where the root's key is not
-	return k.root != nil && pki.RootDue(k.newestRoot(), now) || pki.Due(k.issuing.Load().Cert, now) || pki.Due(k.server.Load().Leaf, now) || op != nil && pki.Due(op, now)
+	return k.root != nil && pki.Due(k.newestRoot(), now) || pki.Due(k.issuing.Load().Cert, now) || pki.Due(k.server.Load().Leaf, now) || op != nil && pki.Due(op, now)
 }

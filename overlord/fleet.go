@@ -303,7 +303,7 @@ func (f *fleet) look(name string) (minionState, bool) {
 	if m := f.known[name]; m != nil {
 		st := *m
 		if st.session == nil && !st.ends.IsZero() && time.Now().After(st.ends) {
-			st.reason = fmt.Sprintf("its certificate ended on %s; when it is back, it waits in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
+			st.reason = fmt.Sprintf("its certificate ended on %s; when it is back, it gets another, or waits in: dominion cert pending", st.ends.UTC().Format(time.DateOnly))
 		}
 		return st, true
 	}

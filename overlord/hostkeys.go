@@ -300,8 +300,12 @@ func keepKeys(dir *pki.Dir, pin string, answer []byte) error {
 			return fmt.Errorf("the other host gives a %s that does not fit its key: %w", cert, err)
 		}
 	}
-	if came, err := pki.ParseCerts(files[fileIssuingCert]); err != nil || stale(dir, came[0], time.Now()) {
-		return fmt.Errorf("the other host gives keys that are to be renewed, and those at hand are not (%v)", err)
+	came, err := pki.ParseCerts(files[fileIssuingCert])
+	if err != nil {
+		return fmt.Errorf("the other host gives an issuing CA that cannot be read: %w", err)
+	}
+	if stale(dir, came[0], time.Now()) {
+		return errors.New("the other host gives keys that are to be renewed, and those at hand are not; is its clock wrong?")
 	}
 	for _, name := range sharedFiles() {
 		b, there := files[name]
@@ -365,6 +369,6 @@ func (k *keys) readShared() error {
 		return err
 	}
 	k.issuing.Store(&pki.Authority{Cert: issuing, Key: issuingKey})
-	k.server.Store(&tls.Certificate{Certificate: [][]byte{leaf.Raw, k.rootCert.Raw}, PrivateKey: tlsKey, Leaf: leaf})
+	k.server.Store(&tls.Certificate{Certificate: [][]byte{leaf.Raw, k.newestRoot().Raw}, PrivateKey: tlsKey, Leaf: leaf})
 	return nil
 }

@@ -37,7 +37,10 @@ func (o *Overlord) openIssuers(ctx context.Context) error {
 			return fmt.Errorf("read the issuing CAs in the store: %w", err)
 		}
 	}
-	return o.keepIssuers(ctx)
+	if err := o.keepIssuers(ctx); err != nil {
+		return err
+	}
+	return o.keys.owned()
 }
 
 // keepIssuers has the store name the issuing CAs of this host.
@@ -72,13 +75,26 @@ func (k *keys) adopt(certs []*x509.Certificate, present *x509.Certificate) error
 	return nil
 }
 
-// disowned says whether somebody removed the issuing CA with all before it, because its key
-// was stolen: no machine that it has signed is believed any more.
-func disowned(dir *pki.Dir) bool {
+// disown reports whether somebody removed the issuing CA with all before it, because its key
+// was stolen: no machine that it has signed is believed any more. That is so until the store
+// names the next one, however many starts it takes.
+func disown(dir *pki.Dir) (bool, error) {
+	if _, err := dir.Root().Stat(fileDisowned); err == nil {
+		return true, nil
+	}
 	for _, name := range []string{fileIssuingKey, fileIssuingCert, fileFormer} {
 		if _, err := dir.Root().Stat(name); !errors.Is(err, fs.ErrNotExist) {
-			return false
+			return false, nil
 		}
 	}
-	return true
+	return true, dir.WriteFile(fileDisowned, nil)
+}
+
+// owned ends what disown began.
+func (k *keys) owned() error {
+	k.disowned = false
+	if err := k.dir.Root().Remove(fileDisowned); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("take the new issuing CA into use: %w", err)
+	}
+	return nil
 }

@@ -30,6 +30,7 @@ const (
 	fileTLSKey, fileTLSCert           = "tls.key", "tls.crt"
 	fileOperatorKey, fileOperatorCert = "operator.key", "operator.crt"
 	fileFormer                        = "ca/former.crt" // issuing CAs with other keys
+	fileDisowned                      = "ca/disowned"   // see disown
 	fileLogKey                        = "log.key"
 	fileCheckpoint                    = "checkpoint"
 	fileStore                         = "store.db"

@@ -375,19 +375,21 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 }
 
 func (o *Overlord) loadKeys() (err error) {
-	anew := disowned(o.dir) || o.keys != nil && o.keys.disowned
-	defer func() {
-		if err == nil {
-			o.keys.disowned = anew
-		}
-	}()
-	switch {
-	case o.parent != nil:
+	if o.parent != nil {
 		o.keys, err = loadSubKeys(o.dir, o.cfg)
-	case o.joinedTo != nil:
+		return err
+	}
+	anew, err := disown(o.dir)
+	if err != nil {
+		return err
+	}
+	if o.joinedTo != nil {
 		o.keys, err = loadSharedKeys(o.dir, o.cfg)
-	default:
+	} else {
 		o.keys, err = loadKeys(o.dir, o.cfg, time.Now())
+	}
+	if err == nil {
+		o.keys.disowned = anew
 	}
 	return err
 }

@@ -81,7 +81,9 @@ func (o *Overlord) heard(s *session.Session, audit string, said session.Checkpoi
 	before, after := o.fleet.hears(s, audit, said, now)
 	switch why := after.why(now); {
 	case before.since.IsZero() && why != "":
-		o.log.Error("a minion refuses every order", "machine", s.Peer().Name, "why", why, "next", "dominion minions")
+		if others, ok := o.refusals.Take(); ok {
+			o.log.Error("a minion refuses orders", "machine", s.Peer().Name, "why", why, "next", "dominion minions", "not_told_before", others)
+		}
 	case !before.since.IsZero() && why == "":
 		o.log.Info("a minion takes orders again", "machine", s.Peer().Name)
 	}
@@ -214,10 +216,14 @@ func (o *Overlord) lookAtRefusals() {
 		})
 	}
 	_ = g.Wait() // they give none
+	most := o.refusedByMost(time.Now())
+	if err := o.tellMost(o.life, most); err != nil {
+		o.log.Warn("event about refused orders not stored; that is tried again", "error", err)
+	}
 	var news []store.Event
 	for i, s := range asked {
 		if st, ok := o.fleet.look(s.Peer().Name); ok && heard[i] && st.session == s {
-			if e, changed := st.refusal.event(s.Peer().Name, time.Now()); changed {
+			if e, changed := st.refusal.event(s.Peer().Name, time.Now()); changed && (most == "" || e.Level == int(event.OK)) {
 				news = append(news, e)
 			}
 		}
@@ -258,7 +264,7 @@ func (o *Overlord) addRefusals(out *apipb.StatusResponse) {
 // refusalGauge counts them.
 func refusalGauge(o *Overlord) prometheus.Collector {
 	return prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "dominion_minions_refusing", Help: "Connected minions that refuse every order: dominion minions says why.",
+		Name: "dominion_minions_refusing", Help: "Connected minions that refuse every order, or every order that changes something: dominion minions says why.",
 	}, func() float64 { return float64(len(o.fleet.refusing())) })
 }
 

@@ -81,6 +81,9 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 	}
 	r := o.newRunning(p, nil)
 	r.leave() // nobody watches its live output
+	if seen, doubt := o.clock.Began(); doubt {
+		r.run.Remains(p.Order.Expiry.Sub(seen))
+	}
 	for g, err := range o.keep.db.Results(ctx, j.ID, 0) {
 		if err != nil {
 			return nil, err

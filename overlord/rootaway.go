@@ -95,19 +95,24 @@ func (o *Overlord) rememberRevocations() {
 
 // takeShared gets newer keys from the host that this one joined, and takes them into use.
 func (o *Overlord) takeShared(ctx context.Context) error {
-	if err := o.joinedTo.fetch(ctx, o.dir, ""); err != nil {
+	answer, err := o.joinedTo.ask(ctx, o.dir, pathKeys, "", nil)
+	if err != nil {
 		return err
 	}
 	o.contact.Store(&rootContact{heard: time.Now()})
+	if err := keepKeys(o.dir, o.joinedTo.Pin, answer); err != nil {
+		return err
+	}
 	before := o.keys.issuing.Load().Cert
 	if err := o.keys.readShared(); err != nil {
 		return err
 	}
-	if now := o.keys.issuing.Load(); !now.Cert.Equal(before) {
-		if err := o.keepIssuers(ctx); err != nil {
-			return err
-		}
-		o.registrar.SetIssuing(now)
+	if err := o.keepIssuers(ctx); err != nil {
+		return err
+	}
+	now := o.keys.issuing.Load()
+	o.registrar.SetIssuing(now)
+	if !now.Cert.Equal(before) {
 		o.log.Info("took the keys that the host of the root's key has renewed", "until", now.Cert.NotAfter)
 	}
 	return nil

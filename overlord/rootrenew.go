@@ -30,7 +30,7 @@ func (k *keys) authority() *pki.Authority {
 
 // renewRoot gives the root, signed anew if that is due or if it is not valid yet.
 func (k *keys) renewRoot(root *pki.Authority, now time.Time) (*pki.Authority, error) {
-	if !pki.RootDue(root.Cert, now) {
+	if !pki.Due(root.Cert, now) {
 		return root, nil
 	}
 	next, err := root.RenewRoot(now)

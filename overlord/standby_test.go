@@ -29,7 +29,7 @@ import (
 // keysOf asks an overlord for what its hosts have in common.
 func keysOf(t *testing.T, f *fleettest.Fleet, method, token string, cert *tls.Certificate) (status int, body string) {
 	t.Helper()
-	cfg := &tls.Config{InsecureSkipVerify: true} //nolint:gosec // what it says is of interest, not who
+	cfg := &tls.Config{InsecureSkipVerify: true} // what it says is of interest, not who
 	if cert != nil {
 		cfg.Certificates = []tls.Certificate{*cert}
 	}

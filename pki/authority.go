@@ -109,12 +109,6 @@ func (a *Authority) RenewRoot(now time.Time) (*Authority, error) {
 	return &Authority{Cert: cert, Key: a.Key}, nil
 }
 
-// RootDue is Due for a root. One that was signed anew still begins when the first one did, so
-// what counts is how much is left.
-func RootDue(root *x509.Certificate, now time.Time) bool {
-	return now.Before(root.NotBefore) || !now.Before(root.NotAfter.Add(-RootLife/3))
-}
-
 // NewIssuing certifies pub as the issuing CA of an overlord: it can sign
 // minions, and nothing else. Only a root may; the error wraps ErrRole. Signed again for the
 // same key, it stands for what the one before has signed.

@@ -228,7 +228,7 @@ func TestRootIsRenewedSeldom(t *testing.T) {
 	}
 	renewed := 0
 	for at := now; at.Before(now.Add(10 * pki.RootLife)); at = at.Add(30 * 24 * time.Hour) {
-		if !pki.RootDue(root.Cert, at) {
+		if !pki.Due(root.Cert, at) {
 			continue
 		}
 		if root, err = root.RenewRoot(at); err != nil {

@@ -84,7 +84,7 @@ func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
 // heard notes when a node that gets nothing was heard of, not each time.
 func (s *Service) heard(tx Tx, n Node, from netip.Addr) error {
 	now := s.cfg.Now()
-	if n.Addr == from && now.Sub(n.Contact) < contactEvery {
+	if n.Addr == from && now.Sub(n.Contact).Abs() < contactEvery {
 		return nil
 	}
 	n.Addr, n.Contact = from, now

@@ -33,7 +33,7 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 		if !n.held() {
 			out.Boot, out.Node, out.Why = n.Boot, n.Name, "set to hold"
 		}
-		if n.Addr != from || now.Sub(n.Contact) >= contactEvery {
+		if n.Addr != from || now.Sub(n.Contact).Abs() >= contactEvery {
 			what = stepHeard
 		}
 		return n, out, what, nil
@@ -42,10 +42,10 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 	switch {
 	case err != nil:
 	case second:
-		if n.Claim != from || now.Sub(n.ClaimAt) >= contactEvery {
+		if n.Claim != from || now.Sub(n.ClaimAt).Abs() >= contactEvery {
 			what = stepSecond
 		}
-	case had && now.Sub(old.Created) < nonceEvery:
+	case had && now.Sub(old.Created).Abs() < nonceEvery:
 	default:
 		out.Boot, out.Node, out.VNFS, out.Why = BootProvision, n.Name, n.VNFS, ""
 		what = stepBegin

@@ -288,7 +288,7 @@ func (s *seen) has(k seenKey, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at, ok := s.at[k]
-	return ok && now.Sub(at) < seenFor
+	return ok && now.Sub(at).Abs() < seenFor
 }
 
 func (s *seen) add(k seenKey, now time.Time) {

@@ -92,7 +92,7 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 		}
 		return n, what, denied(a.hwaddr, "no node has this hardware address")
 	case n.held():
-		if a.State == StateInit && (n.Addr != a.from || s.cfg.Now().Sub(n.Contact) >= contactEvery) {
+		if a.State == StateInit && (n.Addr != a.from || s.cfg.Now().Sub(n.Contact).Abs() >= contactEvery) {
 			what = stepHeard
 		}
 		return n, what, denied(n.Name, "the node is not approved")
@@ -107,7 +107,7 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 	}
 	second, _, _, err := s.second(v, n, a.from)
 	if err == nil && second {
-		if n.Claim != a.from || s.cfg.Now().Sub(n.ClaimAt) >= contactEvery {
+		if n.Claim != a.from || s.cfg.Now().Sub(n.ClaimAt).Abs() >= contactEvery {
 			what = stepSecond
 		}
 		err = denied(n.Name, "somebody else boots as this node, or did when it was claimed")

@@ -128,7 +128,7 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 	}
 	switch {
 	case errors.Is(err, errCrowded):
-		s.cfg.Log.Warn(err.Error(), "node", n.Name, "from", c.from.String())
+		s.cfg.Log.Warn("a node has to ask again over the old protocol", "reason", err, "node", n.Name, "from", c.from.String())
 		c.linger()
 	case err != nil:
 		l.refuse(ctx, c, err)
@@ -155,7 +155,7 @@ func (c *legacyConn) waiting(ctx context.Context, work func(ctx context.Context)
 		case <-alive.C:
 			if c.send([]byte(legacyWait), c.times.write) != nil {
 				cancel()
-				<-ready
+				_ = <-ready // it was told to end
 				return busy(c.from.String(), "it went away")
 			}
 		}
@@ -189,7 +189,7 @@ const (
 func (s *legacySeen) has(key string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at, ok := s.at[key]; ok && now.Sub(at) < legacySeenFor {
+	if at, ok := s.at[key]; ok && now.Sub(at).Abs() < legacySeenFor {
 		return true
 	}
 	if s.at == nil || len(s.at) >= maxLegacySeen {

@@ -171,7 +171,7 @@ func (s *Service) firstContact(r *http.Request, req Request, from netip.Addr, wh
 	idle := false
 	err := s.cfg.Store.View(r.Context(), func(v View) error {
 		n, ok, err := known(v)
-		idle = ok && (!n.held() || n.Addr == from && s.cfg.Now().Sub(n.Contact) < contactEvery)
+		idle = ok && (!n.held() || n.Addr == from && s.cfg.Now().Sub(n.Contact).Abs() < contactEvery)
 		if !ok && err == nil {
 			idle = !s.meets.take(s.cfg.Now())
 		}

@@ -97,7 +97,7 @@ func lookFor(ctx context.Context, e returner, out chan<- arrival) {
 			case out <- arrival{l, kept, err}:
 			case <-ctx.Done():
 				if l != nil {
-					l.close()
+					_ = l.close() // nothing was written
 				}
 				return
 			}

@@ -62,15 +62,6 @@ func (r *reader) RevokedCerts(ctx context.Context, after time.Time) ([]Cert, err
 	return all(ctx, r.q, scanCert, "SELECT "+certColumns+" FROM certs WHERE revoked_ms > 0 AND not_after_ms > $1", ms(after))
 }
 
-// Certs gives the certificates of a role (empty: every role), sorted by role
-// and name, the newest first.
-func (r *reader) Certs(ctx context.Context, role string) ([]Cert, error) {
-	if role == "" {
-		return all(ctx, r.q, scanCert, "SELECT "+certColumns+" FROM certs ORDER BY role, name, not_before_ms DESC, granted_ms DESC, serial")
-	}
-	return all(ctx, r.q, scanCert, "SELECT "+certColumns+" FROM certs WHERE role = $1 ORDER BY name, not_before_ms DESC, granted_ms DESC, serial", role)
-}
-
 // EachCert gives the certificates of a role (empty: every role) in no order, without their
 // DER, which is most of a row. The caller must not be slow: a connection is held meanwhile.
 func (r *reader) EachCert(ctx context.Context, role string) iter.Seq2[Cert, error] {

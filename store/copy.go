@@ -159,7 +159,7 @@ const (
 )
 
 func (c *copier) table(ctx context.Context, name string) error {
-	found, err := c.src.conn.QueryContext(ctx, "SELECT * FROM "+name)
+	found, err := c.src.conn.QueryContext(ctx, "SELECT * FROM "+name) //nolint:gosec // a table of this program
 	if err != nil {
 		return err
 	}

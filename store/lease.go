@@ -138,7 +138,7 @@ func (p *postgres) ours(ctx context.Context, held *heldError, late bool) (known 
 	if err != nil {
 		return false, err
 	}
-	defer r.close()
+	defer func() { _ = r.close() }() // only read from
 	note, err := one(ctx, r, scanBytes, "checkpoint", "SELECT note FROM checkpoints ORDER BY size DESC LIMIT 1")
 	switch {
 	case errors.Is(err, ErrNotFound) && late:

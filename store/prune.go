@@ -76,7 +76,7 @@ func (p *Pruner) RunAt(ctx context.Context, now time.Time) (did Pruned, err erro
 			return did, fmt.Errorf("remove the content of old audit records: %w", err)
 		}
 	}
-	if did.Certs, err = p.certs(ctx); err != nil {
+	if did.Certs, err = p.certs(ctx, now); err != nil {
 		return did, fmt.Errorf("remove old certificates: %w", err)
 	}
 	return did, nil

@@ -27,8 +27,8 @@ const pruneCerts = 100_000 // at one look; the next one goes on
 // certs removes certificates that ended long ago. The audit log has a record of each, from
 // when it was granted. They are looked for outside of the transactions, so that nobody waits
 // for that.
-func (p *Pruner) certs(ctx context.Context) (int64, error) {
-	old, err := all(ctx, p.db.q, scanText, oldCerts, ms(p.db.opt.Now().Add(-CertsKept)), pruneCerts)
+func (p *Pruner) certs(ctx context.Context, now time.Time) (int64, error) {
+	old, err := all(ctx, p.db.q, scanText, oldCerts, ms(now.Add(-CertsKept)), pruneCerts)
 	if err != nil || len(old) == 0 {
 		return 0, err
 	}

@@ -57,7 +57,7 @@ func each[T any](ctx context.Context, q querier, scan func(scanner) (T, error), 
 			yield(none, fmt.Errorf("read the store: %w", err))
 			return
 		}
-		defer rows.Close()
+		defer func() { _ = rows.Close() }() // only read from
 		for rows.Next() {
 			v, err := scan(rows)
 			if err != nil {

@@ -54,6 +54,7 @@ type Watch struct {
 	passed time.Duration // then
 	until  time.Duration // nothing is removed before
 	jumped time.Duration // since Jumped was asked
+	seen   time.Time     // by the process before; zero: the clock has gone on from there
 }
 
 // New begins with what an earlier process left; the zero Mark: nothing.
@@ -62,10 +63,13 @@ func New(clocks Clocks, last Mark) *Watch {
 	w.wall, w.passed = clocks()
 	w.until = w.passed + min(max(last.Left, 0), Doubt)
 	if gap := w.wall.Round(0).Sub(last.Seen.Round(0)); !last.Seen.IsZero() && (gap > Rest || gap < -Jump) {
-		w.until, w.jumped = w.passed+Doubt, gap
+		w.until, w.jumped, w.seen = w.passed+Doubt, gap, last.Seen
 	}
 	return w
 }
+
+// Began gives what the process before saw last, if this one began with a clock in doubt.
+func (w *Watch) Began() (seen time.Time, doubt bool) { return w.seen, !w.seen.IsZero() }
 
 // Look gives the time, and whether it may decide what is removed: whatever looks too old
 // when sure is false stays.

@@ -108,3 +108,16 @@ func TestMark(t *testing.T) {
 		}
 	}
 }
+
+// After a start with a clock in doubt it is known what the process before saw.
+func TestBegan(t *testing.T) {
+	for _, tt := range []struct {
+		away time.Duration
+		want bool
+	}{{hour, false}, {23 * hour, false}, {500 * 24 * hour, true}, {-2 * hour, true}} {
+		h := &host{wrong: tt.away}
+		if seen, doubt := New(h.clocks, Mark{Seen: start}).Began(); doubt != tt.want || doubt && !seen.Equal(start) {
+			t.Errorf("%s later: %s, %t; want %t", tt.away, seen, doubt, tt.want)
+		}
+	}
+}

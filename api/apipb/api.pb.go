@@ -427,7 +427,7 @@ type StatusResponse struct {
 	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"`                // the overlord that holds the root's key; empty: this one
 	Delegate         bool                   `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`                               // by its configuration orders go through the map, unless the command says otherwise
 	Nodes            *NodeCounts            `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"`                                      // absent: this overlord does not provision
-	StoreWarning     string                 `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`    // how it is not safe, although it works; empty: nothing is known of that
+	StoreWarning     string                 `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`    // what works now and may not for long: the store, renewals; empty: nothing is known of that
 	NextEnd          *CertificateEnd        `protobuf:"bytes,21,opt,name=next_end,json=nextEnd,proto3" json:"next_end,omitempty"`                   // of the certificates that count here, the first that ends; absent: not known yet
 	Ending           []*CertificateEnd      `protobuf:"bytes,22,rep,name=ending,proto3" json:"ending,omitempty"`                                    // those whose renewal is overdue, the first to end first
 	Refusing         uint64                 `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"`                               // connected machines that refuse every order

@@ -210,8 +210,8 @@ func (a *app) certRevokeCmd() *cobra.Command {
 		Long: `Revoke puts the certificates of NAME on the revocation list, which reaches all
 minions and cuts live sessions. An operator's orders are refused from then on.
 
-A machine belongs to the fleet until this removes it, also when its certificates
-have ended because it was off for long.`,
+A machine stays in the fleet until you remove it with this command, even if its
+certificates end while it is off.`,
 		Example: `  dominion cert revoke web1 --reason 'disk sold'
   dominion cert revoke alice --role operator`,
 		Args: args(1, 1, "a name"),

@@ -144,7 +144,7 @@ func (a *app) createModule(m *newModule) error {
 		return err
 	}
 	name := moduleName(m.name)
-	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700)
+	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700) //nolint:gosec // it is a program
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s is there already; remove it first, if it is not needed", name)
 	}

@@ -27,7 +27,7 @@ type statusDoc struct {
 	LogSize      uint64     `json:"log_size"`
 	AuditProblem string     `json:"audit_problem"` // empty: none known
 	StoreProblem string     `json:"store_problem"` // empty: the store takes writes
-	StoreWarning string     `json:"store_warning"` // how it is not safe, although it works; empty: nothing is known of that
+	StoreWarning string     `json:"store_warning"` // what works now and may not for long: the store, renewals; empty: nothing is known of that
 	Revocations  uint64     `json:"revocation_number"`
 	RootKeyHere  bool       `json:"root_key_here"`
 	Pin          string     `json:"pin"`
@@ -88,12 +88,11 @@ func (a *app) statusCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Say how the overlord is",
-		Long: `Status shows the overlord's counts and what is wrong with it: its exit code is 3
-when the store takes no writes, the audit log is damaged, or machines refuse every
-order; dominion minions says why they do. Of an overlord that
-provisions it shows how many nodes wait for approval, and how many boots somebody
-else claimed. Certificates are renewed before they end: what is overdue is named
-under ENDING.`,
+		Long: `Status shows the overlord's counts and its problems. Its exit status is 3 if the
+store takes no writes, the audit log is damaged, or half of the connected machines
+refuse every order (dominion minions says why). ENDING lists certificates that
+should have been renewed. If the overlord provisions, status also shows how many
+nodes wait for approval, and how many boots somebody else claimed.`,
 		Example: "  dominion status\n  dominion status -o json",
 		Args:    args(0, 0, "nothing"),
 		RunE: a.withConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
@@ -126,7 +125,7 @@ under ENDING.`,
 			} else {
 				err = a.write([]byte(statusTable(d).String()))
 			}
-			if err == nil && (d.AuditProblem+d.StoreProblem != "" || d.Refusing > 0) {
+			if err == nil && (d.AuditProblem+d.StoreProblem != "" || d.Refusing > 0 && 2*d.Refusing >= d.Connected) {
 				return &exitError{code: exitIncomplete}
 			}
 			return err

@@ -107,7 +107,7 @@ func newPinger(ctx context.Context, name string) (*pinger, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.conn = conn.(*net.IPConn) //nolint:errcheck // what is dialled so
+	p.conn = conn.(*net.IPConn) // what is dialled so
 	rand.Read(p.token[:])       // never fails (crypto/rand since Go 1.24)
 	return p, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -115,7 +116,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 	}
 	defer d.Close()
 	inner, err := d.Readdirnames(maxFiles + 1)
-	if err != nil && err != io.EOF {
+	if err != nil && !errors.Is(err, io.EOF) {
 		return fmt.Errorf("read directory %s: %w", name, err)
 	}
 	slices.Sort(inner)
@@ -167,7 +168,7 @@ func (w walk) describe(ctx context.Context, p *place.Place, info fs.FileInfo) (*
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
 		}
-		if err != nil && err != io.EOF {
+		if err != nil && !errors.Is(err, io.EOF) {
 			k.Problem = err.Error()
 			break
 		}

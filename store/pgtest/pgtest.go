@@ -49,7 +49,7 @@ func prepare(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{t: t, bin: programs(t)}
 	// Not t.TempDir: the parent of that is closed to other users.
-	parent, err := os.MkdirTemp("", "pgtest")
+	parent, err := os.MkdirTemp("", "pgtest") //nolint:usetesting // see above
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -377,8 +377,6 @@ func testTables(t *testing.T, p Place) {
 	check(t, "Minions without facts", []store.Minion{short})(db.Minions(ctx, false))
 	check(t, "Cert", c)(db.Cert(ctx, "0a"))
 	check(t, "CertsOf", []store.Cert{c})(db.CertsOf(ctx, "minion", "web1"))
-	check(t, "Certs of minions", []store.Cert{c})(db.Certs(ctx, "minion"))
-	check(t, "Certs", []store.Cert{c})(db.Certs(ctx, ""))
 	check(t, "CertsAt of one that was revoked", []store.Cert(nil))(db.CertsAt(ctx, stamp()))
 	brief := c
 	brief.DER = nil
