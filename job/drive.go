@@ -239,7 +239,7 @@ func (d *driver) sendFirst(i int) {
 	switch {
 	case isClosed(d.r.stop):
 		d.r.finish(i, call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent})
-	case time.Now().Before(p.Order.Expiry):
+	case time.Now().Before(d.r.expiry):
 		d.send(i, name, false)
 	default:
 		d.r.finish(i, call.Result{Machine: name, Code: call.NoSession, Detail: "it did not connect before the order expired at " + p.Order.Expiry.UTC().Format(time.RFC3339)})

@@ -185,14 +185,7 @@ func (r *Run) refusedLocked(g Group) bool {
 // Remains gives the order more time, before Resume: the clock may be ahead, as after a start with
 // an empty battery. Machines refuse what has expired.
 func (r *Run) Remains(left time.Duration) {
-	r.expiry = latest(r.expiry, time.Now().Add(left))
-}
-
-func latest(a, b time.Time) time.Time {
-	if a.After(b) {
-		return a
-	}
-	return b
+	r.expiry = later(r.expiry, time.Now().Add(left))
 }
 
 // Unsent names, before Resume, machines and sub-overlords that were never sent the order:
