@@ -26,7 +26,8 @@ type tries struct {
 	why   string    // it gave none, as logged
 }
 
-// insteadAgain is the least time between two such requests.
+// insteadAgain is the least time between two such requests. A machine whose certificate is not
+// valid yet asks at each attempt: the overlord's clock may have been set right just now.
 const insteadAgain = time.Minute
 
 // keep holds a session with the overlord at one address until accept ends, and enrols
@@ -95,11 +96,11 @@ func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tr
 // clock was ahead has granted it, or one whose issuing CA is another one now. True: there is
 // another.
 func (d *daemon) instead(ctx context.Context, addr string, t *tries) bool {
-	if d.cert != nil || !t.asked.IsZero() && time.Since(t.asked) < insteadAgain {
+	old := d.at(addr)
+	if d.cert != nil || !t.asked.IsZero() && time.Since(t.asked) < insteadAgain && !d.early(old.overlord) {
 		return false
 	}
 	t.asked = time.Now()
-	old := d.at(addr)
 	if err := d.enrol(ctx, addr, 1); err != nil {
 		t.why = d.tell(ctx, "the overlord refuses this machine's certificate and gives no other", addr, err, t.why)
 		return false
