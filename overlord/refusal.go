@@ -216,14 +216,15 @@ func (o *Overlord) lookAtRefusals() {
 		})
 	}
 	_ = g.Wait() // they give none
-	most := o.refusedByMost(time.Now())
+	now := time.Now()
+	most := o.refusedByMost(now)
 	if err := o.tellMost(o.life, most); err != nil {
 		o.log.Warn("event about refused orders not stored; that is tried again", "error", err)
 	}
 	var news []store.Event
 	for i, s := range asked {
 		if st, ok := o.fleet.look(s.Peer().Name); ok && heard[i] && st.session == s {
-			if e, changed := st.refusal.event(s.Peer().Name, time.Now()); changed && (most == "" || e.Level == int(event.OK)) {
+			if e, changed := st.refusal.event(s.Peer().Name, now); changed && (most == "" || e.Level == int(event.OK)) {
 				news = append(news, e)
 			}
 		}
