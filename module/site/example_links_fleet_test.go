@@ -11,8 +11,10 @@ import (
 
 func inBridge(t *testing.T) {
 	s := examples(t, "bridge")
-	ip(t, "link add eth0 type veth peer name eth1")
-	ip(t, "link add eth2 type veth peer name eth3")
+	// Both ends of one pair in a bridge would be a loop, whose broadcasts stall the whole machine.
+	for _, n := range []string{"0", "1", "2", "3"} {
+		ip(t, "link add eth"+n+" type veth peer name peer"+n)
+	}
 	ip(t, "link add virbr0 type bridge")
 	ip(t, "addr add 192.0.2.1/24 dev eth3")
 	changes(t, s, "bridge.add_bridge", `{"bridge":"br0"}`)
@@ -20,7 +22,7 @@ func inBridge(t *testing.T) {
 	changes(t, s, "bridge.add_interface", `{"bridge":"br0","interface":"eth1"}`)
 	answers(t, s, "bridge.list", `{}`, `{"bridges":[{"addresses":[],"interfaces":["eth0","eth1"],"left_alone":false,"name":"br0","up":true},`+
 		`{"addresses":[],"interfaces":[],"left_alone":true,"name":"virbr0","up":false}]}`)
-	if out := ip(t, "-br link show master br0"); !strings.Contains(out, "eth0@eth1 ") || !strings.Contains(out, "eth1@eth0 ") {
+	if out := ip(t, "-br link show master br0"); !strings.Contains(out, "eth0@peer0 ") || !strings.Contains(out, "eth1@peer1 ") {
 		t.Errorf("ip says %s", out)
 	}
 	changes(t, s, "bridge.delete_interface", `{"bridge":"br0","interface":"eth0"}`)
