@@ -1,4 +1,14 @@
 version: "2"
+run:
+  build-tags: [bench, boottest, faults, fleet, shake, soak]
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
+formatters:
+  enable: [gofumpt]
+  settings:
+    gofumpt:
+      module-path: dominion
 linters:
   default: none
   enable: [bodyclose, containedctx, contextcheck, depguard, errcheck, errorlint, gosec, govet, ineffassign, misspell, noctx, nolintlint, sloglint, sqlclosecheck, staticcheck, unparam, unused, usetesting]
@@ -31,7 +41,6 @@ linters:
         - (*dominion/store.DB).Close
         - (*dominion/client.Job).Close
         - (*dominion/funccall.Job).Close
-        - (*net.IPConn).Close
         - (*dominion/client.Pings).Close
         - (*dominion/confd.Client).Close
         - (*dominion/nodescript.Tree).Close
@@ -50,6 +59,7 @@ linters:
     sloglint:
       static-msg: true
       key-naming-case: snake
+    # The import rule. make test applies it without the linter: see internal/repotest.
     depguard:
       rules:
         call:
@@ -82,7 +92,8 @@ linters:
           list-mode: strict
           allow: [$gostd, dominion/call]
         domain:
-          files: ["**/target/*.go", "**/where/*.go", "**/groupsource/*.go", "**/hook/*.go", "**/job/*.go", "**/audit/*.go", "**/policy/*.go", "**/pki/*.go", "**/module/*.go", "**/minion/journal/*.go", "**/delegation/*.go", "**/cluster/*.go", "**/provision/*.go"]
+          files: ["**/target/*.go", "**/where/*.go", "**/groupsource/*.go", "**/hook/*.go", "**/job/*.go", "**/audit/*.go", "**/policy/*.go", "**/pki/*.go", "**/module/*.go", "**/minion/journal/*.go", "**/delegation/*.go", "**/cluster/*.go", "**/provision/*.go",
+            "!**/module/docs_test.go"] # it writes the pages from the agent's table of modules
           deny:
             - {pkg: database/sql, desc: "storing is for package store"}
             - {pkg: dominion/store, desc: "imports point inward"}
@@ -101,7 +112,7 @@ linters:
     rules:
       # Tests open what they wrote, start what they built, and talk to themselves.
       - path: (_test\.go|fleettest/|storetest/|pgtest/|accounttest/)
-        linters: [gosec, noctx, errcheck, unparam, contextcheck, sqlclosecheck, depguard]
+        linters: [gosec, noctx, errcheck, unparam, contextcheck, sqlclosecheck]
       # The store keeps its prepared statements, and closes rows in its iterators.
       - path: ^store/
         linters: [sqlclosecheck]

@@ -1,16 +1,49 @@
-# make help lists the targets.
+# make help lists the targets. CONTRIBUTING.md says what each one covers.
 GO ?= go
-TOOL = $(GO) tool -modfile=tools/go.mod
 VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
-LDFLAGS = -s -w -X main.version=$(VERSION)
+
+# The commit that counts as released.
+RELEASED = ae6d57e
+
+# With the same settings everywhere, programs, tests, linters and other checkouts share what Go
+# has compiled.
+export CGO_ENABLED = 0
+export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath)
+
+# make shake sets these three.
+BIN = bin
+TAGS =
+OVERLAY =
+
+BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -overlay '$(OVERLAY)'
+RUN = DOMINION_PROGRAMS=$(abspath $(BIN)) tools/testrun.sh $@ -overlay '$(OVERLAY)'
+PROGRAMS = $(addprefix $(BIN)/,dominion provisiond dominion-faults dominion-clock dominion-released)
+
+# $(call tagged,TAG) lists the packages that have tests with a build tag.
+tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
+
+# Packages whose goroutines share state, the slowest first. make test runs them under the race detector.
+CONCURRENT = ./overlord ./store ./minion ./client ./provision ./session ./funcd ./blob ./confd ./job ./minion/candidate ./minion/journal ./module/run
+# SQLite is translated C that keeps its data outside Go's heap. The detector sees nothing there,
+# and makes it many times slower.
+RACE = -race $(foreach p,modernc.org/sqlite/lib modernc.org/libc,-gcflags='$(p)=-race=false -d=checkptr=0')
 
 .DEFAULT_GOAL := build
 
 ## build: bin/dominion, and bin/provisiond for initial file systems
 .PHONY: build
-build:
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/dominion ./cmd/dominion
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/provisiond ./cmd/provisiond
+build: $(BIN)/dominion $(BIN)/provisiond
+
+# Go knows when a program is out of date. Package fleettest/program describes the builds.
+.PHONY: $(PROGRAMS)
+$(BIN)/dominion $(BIN)/provisiond:
+	$(BUILD) -tags '$(TAGS)' -o $@ ./cmd/$(@F)
+$(BIN)/dominion-faults:
+	$(BUILD) -tags 'faults,$(TAGS)' -o $@ ./cmd/dominion
+$(BIN)/dominion-clock:
+	overlay=$$($(GO) run ./fleettest/clock/overlay .test/clock $(OVERLAY)) && $(BUILD) -tags '$(TAGS)' -overlay "$$overlay" -o $@ ./cmd/dominion
+$(BIN)/dominion-released:
+	tools/build-released.sh $(RELEASED) $(abspath $@)
 
 ## demo: an overlord and 12 minions on this machine, until Ctrl-C
 .PHONY: demo
@@ -19,87 +52,98 @@ demo: build
 
 ## test: everything that must hold before a change lands
 .PHONY: test
-test: setup vet unit fleet test-boot fuzz-short
-	@cat .test/summary
+test: setup rules
+	@$(call summarised,unit race fleet test-boot)
+
+# $(call summarised,TARGETS) makes all targets, even if one fails, and ends with their summary.
+summarised = rm -f .test/summary; $(MAKE) --no-print-directory -k $(1); status=$$?; echo; cat .test/summary; exit $$status
+
+## quick: the import rule, and the unit tests of the packages that you changed
+.PHONY: quick
+quick:
+	@$(RUN) -parallel 8 ./internal/repotest $$(tools/changed.sh)
 
 ## setup: what the tests need beyond Go (Debian packages, when root)
 .PHONY: setup
 setup:
-	@mkdir -p .test && rm -f .test/summary
 	@tools/setup.sh
 
-## vet: go vet, staticcheck and formatting
-.PHONY: vet
-vet:
-	$(GO) vet ./...
-	$(GO) vet -tags fleet ./...
-	$(GO) vet -tags soak ./fleettest/
-	$(GO) vet -tags bench,fleet ./cmd/dominion/ ./confd/ ./delegation/ ./fleettest/ ./nodescript/ ./overlord/ ./store/
-	$(GO) vet -tags faults ./session/
-	$(GO) vet -tags boottest ./boot/
-	$(TOOL) staticcheck ./...
-	@out=$$(git ls-files '*.go' | grep -v '\.pb\.go$$\|\.connect\.go$$' | xargs $(TOOL) gofumpt -l); \
-	  if [ -n "$$out" ]; then echo "gofumpt would change:"; echo "$$out"; exit 1; fi
+## rules: the import rule and the other rules of the repository
+.PHONY: rules
+rules:
+	$(GO) test -count=1 ./internal/repotest
 
-## unit: all tests that need neither root nor many processes, under the race detector
+## unit: the unit tests and command scripts that make race leaves out
 .PHONY: unit
 unit:
-	@tools/testrun.sh unit -race -timeout 20m ./...
-	@tools/testrun.sh faults -race -tags faults -run TestFaults ./session/
+	@$(RUN) -tags '$(TAGS)' -p 3 -parallel 6 $(filter-out $(CONCURRENT:./%=dominion/%),$(shell $(GO) list ./...))
 
-# The program of the fault tests: it drops and doubles answers when it is told to.
-.PHONY: build-faults
-build-faults:
-	CGO_ENABLED=0 $(GO) build -trimpath -tags faults -o bin/dominion-faults ./cmd/dominion
+## race: the unit tests of concurrent packages, under the race detector
+.PHONY: race
+race:
+	@CGO_ENABLED=1 $(RUN) -tags '$(TAGS)' $(RACE) -p 3 -parallel 4 $(CONCURRENT)
 
-# The program whose clock a test can move: see package fleettest/clock.
-.PHONY: build-clock
-build-clock:
-	overlay=$$($(GO) run ./fleettest/clock/overlay .test/clock) && \
-	  CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -overlay "$$overlay" -o bin/dominion-clock ./cmd/dominion
-
-## fleet: tests with whole fleets of processes, with a binary built without the race detector
+## fleet: tests with whole fleets of processes, the released program among them
 .PHONY: fleet
-fleet: build build-faults build-clock
-	@DOMINION_BINARY=$(CURDIR)/bin/dominion DOMINION_FAULTS_BINARY=$(CURDIR)/bin/dominion-faults DOMINION_CLOCK_BINARY=$(CURDIR)/bin/dominion-clock tools/testrun.sh fleet -tags fleet -run 'Fleet' -timeout 40m ./...
+fleet: $(PROGRAMS)
+	@$(RUN) -tags 'fleet,faults,$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 $(call tagged,(fleet|faults))
 
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
 .PHONY: test-boot
 test-boot: setup build
 	@tools/setup-boot.sh .test/boot
-	@DOMINION_BINARY=$(CURDIR)/bin/dominion DOMINION_BOOT_KERNEL=$(CURDIR)/.test/boot/kernel tools/testrun.sh boot -tags boottest -run TestBoot -count=1 -timeout 10m ./boot/
-	@sed -n 's/.*: *\([^ ]* answers a call .*button\).*/boot: \1/p' .test/boot.json | tee -a .test/summary
+	@DOMINION_BOOT_KERNEL=$(CURDIR)/.test/boot/kernel $(RUN) -tags boottest -run TestBoot ./boot/
 
-## soak: 200 machines, 20 orders, and 40 by the map, everything breaks meanwhile (three quarters of an hour; DOMINION_SEED repeats a run)
-.PHONY: soak
-soak: build-faults
-	DOMINION_FAULTS_BINARY=$(CURDIR)/bin/dominion-faults $(GO) test -tags soak -run Soak -count=1 -v -timeout 90m ./fleettest/
+## night: what takes too long for each change
+.PHONY: night
+night: setup
+	@$(call summarised,full years shake soak fuzz)
+
+## full: make test at full size, with all unit tests under the race detector
+.PHONY: full
+full:
+	@DOMINION_NIGHT=1 $(MAKE) --no-print-directory -k race fleet test-boot CONCURRENT=./...
 
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years
-years: setup build-clock
-	DOMINION_WEEKS=$${DOMINION_WEEKS:-156} DOMINION_CLOCK_BINARY=$(CURDIR)/bin/dominion-clock $(GO) test -tags fleet -run TestFleetYears -count=1 -v -timeout 150m ./cmd/dominion/
+years: setup $(BIN)/dominion-clock
+	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags fleet -run TestFleetYears -parallel 2 -timeout 150m ./cmd/dominion/
 
-## night: what takes too long for each change: years, soak and fuzz
-.PHONY: night
-night: years soak fuzz
+## shake: unit and fleet tests on a build that sleeps at random
+.PHONY: shake
+shake: setup
+	@rm -rf .test/shake/src && mkdir -p .test/shake/src
+	@$(GO) run ./internal/shake/overlay $(CURDIR)/.test/shake/src >.test/shake/overlay.json \
+	  $$($(GO) list -deps -f '{{if and .Module .Module.Main}}{{range .GoFiles}}{{$$.Dir}}/{{.}} {{end}}{{end}}' ./cmd/...)
+	@$(MAKE) --no-print-directory -k unit fleet CONCURRENT= TAGS=shake BIN=.test/shake OVERLAY=.test/shake/overlay.json
 
-## fuzz-short: up to 10 s of each fuzz test, 3 minutes in all
-.PHONY: fuzz-short
-fuzz-short:
-	@tools/fuzz.sh 10 180
+## soak: 200 machines, 20 orders, and 40 by the map, while everything breaks (DOMINION_SEED repeats a run)
+.PHONY: soak
+soak: $(BIN)/dominion-faults
+	@$(RUN) -tags soak -run TestSoak -timeout 90m ./fleettest/
 
-## fuzz: 60 s of each fuzz test
+## fuzz: each fuzz test for FUZZTIME
+FUZZTIME = 60s
 .PHONY: fuzz
 fuzz:
-	@tools/fuzz.sh 60 0
+	@tools/fuzz.sh $(FUZZTIME)
 
-## bench: every budget beside its measured figure
+## bench: every budget and every promised time beside its measured figure
 .PHONY: bench
-bench: build
-	@DOMINION_BINARY=$(CURDIR)/bin/dominion $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 30m ./cmd/dominion/ ./confd/ ./delegation/ ./fleettest/ ./nodescript/ ./overlord/ ./store/
+bench:
+	@$(MAKE) --no-print-directory -k -j1 budgets promises
 
-## lint: golangci-lint with the rules of .golangci.yml
+.PHONY: budgets
+budgets: build
+	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 30m $(call tagged,bench)
+
+## promises: the tests that promise a time, one after the other
+.PHONY: promises
+promises: $(PROGRAMS)
+	@for run in unit race fleet; do [ -s .test/$$run.json ] || $(MAKE) --no-print-directory $$run || exit; done
+	@DOMINION_PROGRAMS=$(abspath $(BIN)) tools/promises.sh .test/unit.json .test/race.json .test/fleet.json
+
+## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them
 .PHONY: lint
 lint:
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run ./...

@@ -286,7 +286,7 @@ func TestSilentSource(t *testing.T) {
 		if err == nil {
 			t.Error("half of a file was read as the whole")
 		}
-	case <-time.After(20 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Fatal("who reads waits for a source that gives nothing")
 	}
 	// One that fell silent after it gave something is asked again.

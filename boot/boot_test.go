@@ -10,6 +10,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/night"
+	"dominion/fleettest/wait"
 )
 
 // bootTime is how long a machine may take from its power button to its answer,
@@ -33,6 +36,7 @@ echo 'cd /tmp && getfile greeting && cat greeting'
 // minions enrol and answer. One is known before. One is held at its first contact,
 // and goes on by itself when it is approved; its script fails once, and it starts
 // again. One boots from its own disk. One has UEFI and no iPXE, which it loads by TFTP.
+// By day only the first one boots.
 func TestBoot(t *testing.T) {
 	if !inside(t) {
 		return
@@ -65,13 +69,17 @@ func TestBoot(t *testing.T) {
 	l.machine("tap1", "52:54:00:00:00:01", "")
 	l.answers("n0001", began)
 	l.ready("n0001")
+	if !night.On() {
+		l.audited("n0001")
+		return
+	}
 
 	began = time.Now()
 	l.machine("tap2", "52:54:00:00:00:02", "")
 	l.uefi("tap4", "52:54:00:00:00:04")
 	local := l.machine("tap3", "52:54:00:00:00:03", l.disk("the local disk boots\n"))
 	held := ""
-	l.await("the unknown machine to be held", bootTime, func() bool {
+	wait.Within(l.t, bootTime, "the unknown machine is held", func() bool {
 		for _, n := range l.nodes() {
 			if strings.EqualFold(n.HWAddr, "52:54:00:00:00:02") && n.Approved == nil {
 				held = n.Name
@@ -82,7 +90,7 @@ func TestBoot(t *testing.T) {
 	l.dominion("node", "set", held, "vnfs=deb", "group=clumsy")
 	l.dominion("node", "approve", held)
 	l.answers(held, began)
-	l.await("the machine with a disk to boot from that", bootTime, func() bool { return l.printed(local, "the local disk boots") })
+	wait.Within(l.t, bootTime, "the machine with a disk boots from that", func() bool { return l.printed(local, "the local disk boots") })
 	l.answers("n0004", began)
 	l.audited("n0001", held, "n0004")
 }
@@ -120,7 +128,7 @@ func (l *lab) ready(name string) {
 // answers waits until a machine's minion answers a call, and says how long that took.
 func (l *lab) answers(name string, began time.Time) {
 	l.t.Helper()
-	l.await(name+" to answer a call", bootTime, func() bool {
+	wait.Within(l.t, bootTime, name+" answers a call", func() bool {
 		_, err := l.try(l.binary, "--state", l.state, "call", name, "test.ping")
 		return err == nil
 	})
@@ -128,7 +136,7 @@ func (l *lab) answers(name string, began time.Time) {
 	if got := strings.TrimSpace(l.dominion("run", "-o", "jsonl", name, "--", "hostname")); !strings.Contains(got, `"stdout":"`+name+`\n"`) {
 		l.t.Errorf("hostname on %s gives %s", name, got)
 	}
-	l.t.Logf("%s answers a call %.1f s after its power button", name, took.Seconds())
+	l.t.Logf("figure: %s answers a call %.1f s after its power button", name, took.Seconds())
 }
 
 // step is a record of the audit log.

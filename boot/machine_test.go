@@ -15,6 +15,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 )
 
 // The network of the test, in a namespace of its own.
@@ -103,10 +106,7 @@ type lab struct {
 
 func newLab(t *testing.T) *lab {
 	t.Helper()
-	l := &lab{t: t, dir: t.TempDir(), binary: os.Getenv("DOMINION_BINARY")}
-	if l.binary == "" {
-		t.Fatal("DOMINION_BINARY names no program; make test-boot does")
-	}
+	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t)}
 	l.state, l.files = filepath.Join(l.dir, "state"), filepath.Join(l.dir, "files")
 	for _, args := range []string{
 		"link set lo up", "link add " + bridge + " type bridge", "addr add " + master + "/24 dev " + bridge, "addr add fd77::1/64 dev " + bridge + " nodad", "link set " + bridge + " up",
@@ -195,7 +195,7 @@ provision:
   kernel_args: console=ttyS0 panic=5
 `, l.state, master, l.files), 0o600)
 	l.start("overlord", exec.CommandContext(l.t.Context(), l.binary, "overlord", "--config", config))
-	l.await("the overlord to answer", 30*time.Second, func() bool { _, err := l.try(l.binary, "--state", l.state, "status"); return err == nil })
+	wait.Within(l.t, bootTime, "the overlord answers", func() bool { _, err := l.try(l.binary, "--state", l.state, "status"); return err == nil })
 }
 
 // dnsmasq starts the real one with the configuration that we print.
@@ -268,19 +268,6 @@ func (l *lab) disk(text string) string {
 func (l *lab) printed(serial, text string) bool {
 	b, err := os.ReadFile(serial)
 	return err == nil && bytes.Contains(b, []byte(text))
-}
-
-// await polls until something holds.
-func (l *lab) await(what string, patience time.Duration, holds func() bool) {
-	l.t.Helper()
-	tick := time.NewTicker(250 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(patience); !holds(); {
-		if time.Now().After(end) {
-			l.t.Fatalf("%s: not within %s", what, patience)
-		}
-		<-tick.C
-	}
 }
 
 // capsule writes the root of a small system: busybox, and our own program, which

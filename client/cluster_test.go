@@ -64,7 +64,7 @@ func TestCluster(t *testing.T) {
 // An overlord that sends something else than a file is an error, in bounded memory.
 func TestExportClusterOfAHostileOverlord(t *testing.T) {
 	var bomb bytes.Buffer
-	z := gzip.NewWriter(&bomb)
+	z, _ := gzip.NewWriterLevel(&bomb, gzip.BestSpeed) // a valid level
 	for range 65 {
 		if _, err := z.Write(make([]byte, 1<<20)); err != nil {
 			t.Fatal(err)

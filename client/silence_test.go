@@ -21,6 +21,9 @@ import (
 // ages is longer than any test may wait.
 const ages = time.Hour
 
+// silence is a limit that a test waits for, and that an overlord on a busy machine keeps.
+const silence = 3 * time.Second
+
 // impatient connects to the overlord in a state directory.
 func impatient(t *testing.T, state string, stream, ping, answer time.Duration) *client.Conn {
 	t.Helper()
@@ -54,6 +57,7 @@ func wantSilent(t *testing.T, err error, parts ...string) {
 
 // An overlord whose process is stopped still has its socket: the kernel accepts.
 func TestSilentToQuestions(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	ln, err := net.Listen("unix", filepath.Join(dir, client.Socket))
 	if err != nil {
@@ -77,6 +81,7 @@ func TestSilentToQuestions(t *testing.T) {
 }
 
 func TestSilentJob(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name   string
 		accept bool
@@ -87,7 +92,7 @@ func TestSilentJob(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFake(t, "web1")
-			conn := impatient(t, f.state(t), 300*time.Millisecond, ages, ages)
+			conn := impatient(t, f.state(t), silence, ages, ages)
 			wait := hang(t)
 			f.events = func(_ *apipb.CallRequest, send func(*apipb.CallEvent) error) error {
 				if tt.accept {
@@ -115,14 +120,15 @@ func TestSilentJob(t *testing.T) {
 			if perr != nil {
 				t.Fatal(perr)
 			}
-			wantSilent(t, err, tt.says, "job "+o.Job.String(), "300ms")
+			wantSilent(t, err, tt.says, "job "+o.Job.String(), silence.String())
 		})
 	}
 }
 
 // What counts is the time in which we wait, and between two messages.
 func TestNotSilent(t *testing.T) {
-	const limit = time.Second
+	t.Parallel()
+	const limit = silence
 	f := newFake(t, "web1")
 	progress := &apipb.CallEvent{Event: &apipb.CallEvent_Progress{Progress: &apipb.Progress{Counts: &apipb.Counts{Targeted: 1}}}}
 	f.events = func(_ *apipb.CallRequest, send func(*apipb.CallEvent) error) error {
@@ -161,8 +167,9 @@ func TestNotSilent(t *testing.T) {
 }
 
 func TestSilentAudit(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
-	conn := impatient(t, f.state(t), 300*time.Millisecond, ages, ages)
+	conn := impatient(t, f.state(t), silence, ages, ages)
 	wait := hang(t)
 	f.verify = func(send func(*apipb.AuditVerifyEvent) error) error {
 		return errors.Join(send(&apipb.AuditVerifyEvent{Checked: 1, Total: 2}), wait())
@@ -195,8 +202,9 @@ func TestSilentAudit(t *testing.T) {
 }
 
 func TestSilentPing(t *testing.T) {
+	t.Parallel()
 	f := newFake(t)
-	conn := impatient(t, f.state(t), time.Millisecond, 300*time.Millisecond, ages)
+	conn := impatient(t, f.state(t), time.Millisecond, silence, ages)
 	ping := func(timeout time.Duration) error {
 		c, err := conn.Target("web*", client.Options{Timeout: timeout})
 		if err != nil {
@@ -227,7 +235,7 @@ func TestSilentPing(t *testing.T) {
 	}
 	wantSilent(t, ping(100*time.Millisecond), "ping")
 	// Within its own time-out a ping may be silent for longer than other streams.
-	if err := ping(500 * time.Millisecond); err != nil {
+	if err := ping(silence + 500*time.Millisecond); err != nil {
 		t.Error(err)
 	}
 }
@@ -308,6 +316,7 @@ func (r *relay) freeze() {
 
 // On a TLS connection the transport itself finds out.
 func TestSilentTLS(t *testing.T) {
+	t.Parallel()
 	f := newFake(t, "web1")
 	r := newRelay(t, f.tls(t, f.overlord2(t)))
 	dir := contexts(t)
@@ -318,7 +327,7 @@ func TestSilentTLS(t *testing.T) {
 	}
 	defer conn.Close()
 	conn.Patience(ages, ages, ages)
-	conn.PingEvery(200*time.Millisecond, 300*time.Millisecond)
+	conn.PingEvery(200*time.Millisecond, silence)
 	wait := hang(t)
 	f.events = func(_ *apipb.CallRequest, send func(*apipb.CallEvent) error) error {
 		return errors.Join(send(accepted()), wait())

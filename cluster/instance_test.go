@@ -8,13 +8,13 @@ import (
 	"net"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"dominion/call"
 	"dominion/cluster"
 	"dominion/confd"
+	"dominion/fleettest/wait"
 )
 
 const testKey = "0123456789abcdef\n"
@@ -57,7 +57,7 @@ func asked[A any](t *testing.T, w *world, d *cluster.Document, ask confd.Ask[A])
 		t.Fatal(err)
 	}
 	w.server.SetData(c)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	r, err := w.client.Query(ctx, ask.Request)
 	if err != nil {

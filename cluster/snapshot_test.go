@@ -189,8 +189,8 @@ func TestVerifyRefuses(t *testing.T) {
 		if _, err := s.trust.Verify([]*x509.Certificate{s.machine, s.issuing.Cert}, now); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := cluster.Verify(s.trust, by(s.machine), now); !errors.Is(err, cluster.ErrSnapshot) || !strings.Contains(err.Error(), "no overlord") {
-			t.Errorf("Verify: %v; want no overlord", err)
+		if _, err := cluster.Verify(s.trust, by(s.machine), now); !errors.Is(err, cluster.ErrSnapshot) || !strings.Contains(err.Error(), "the signer") {
+			t.Errorf("Verify: %v; want the signer refused", err)
 		}
 	})
 	t.Run("any changed byte", func(t *testing.T) {

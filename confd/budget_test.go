@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/fleettest/program"
 )
 
 // echoVariable makes this program an echo server on the address it holds.
@@ -234,10 +236,7 @@ func grown(t *testing.T, n int) []byte {
 // turns that nothing else on the machine disturbed; the medians and the processor
 // time of each reply are printed, too.
 func TestBudgetsConfd(t *testing.T) {
-	binary := os.Getenv("DOMINION_BINARY")
-	if binary == "" {
-		t.Fatal("DOMINION_BINARY is not set; run make bench")
-	}
+	binary := program.Today(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

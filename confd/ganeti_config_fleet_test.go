@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/night"
 )
 
 // mutation changes one place of a configuration.
@@ -114,7 +116,7 @@ func decode(t testing.TB, b []byte) map[string]any {
 // are tried, DOMINION_SEED which, DOMINION_ONLY a part of their names.
 func TestFleetGanetiSameConfigurations(t *testing.T) {
 	needGaneti(t)
-	n, seed := 40, time.Now().UnixNano()
+	n, seed := night.Or(10, 40), time.Now().UnixNano()
 	if v, err := strconv.Atoi(os.Getenv("DOMINION_SAMPLE")); err == nil {
 		n = v
 	}

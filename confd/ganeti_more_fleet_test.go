@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // On data that are not whole, too, every datagram gets the same bytes, or the same
@@ -234,7 +236,7 @@ func TestFleetGanetiClientManyPeers(t *testing.T) {
 func TestFleetGanetiIPv6(t *testing.T) {
 	needIPv6(t)
 	d := startGanetiOn(t, labConfig(t), net.IPv6loopback)
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	askLab(t, ctx, newTestClient(t, ClientConfig{Peers: []string{"::1"}, Port: d.port}))
 	theirs, ours := startDriver(t, d.port, "::1"), startDriver(t, serve(t, "::1", 0, labServer(t)), "::1")

@@ -11,6 +11,8 @@ import (
 	"net/netip"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // wireCase is a datagram and what our server says to it.
@@ -108,7 +110,7 @@ func compareReplies(t *testing.T, d *daemon, cases []wireCase) {
 func TestFleetGanetiDaemonOurClient(t *testing.T) {
 	d := startGaneti(t, labConfig(t))
 	c := newTestClient(t, ClientConfig{Peers: []string{"127.0.0.1"}, Port: d.port})
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	askLab(t, ctx, c)
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // stub is a candidate that a test tells what to say: reply makes the datagrams
@@ -127,10 +129,10 @@ func TestQueryQuorum(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newTestClient(t, ClientConfig{Peers: peers(len(tt.stubs)), Port: candidates(t, tt.stubs...), Coverage: tt.coverage})
-			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 			if tt.answer == "" {
 				cancel()
-				ctx, cancel = context.WithTimeout(t.Context(), 700*time.Millisecond)
+				ctx, cancel = context.WithTimeout(t.Context(), 5*time.Second) // silent peers use all of it
 			}
 			defer cancel()
 			res, err := c.Query(ctx, Master().Request)
@@ -199,9 +201,10 @@ func TestQueryCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	start := time.Now()
-	if _, err := c.Query(ctx, Ping().Request); err == nil || time.Since(start) > 2*time.Second {
-		t.Errorf("%v after %v", err, time.Since(start))
+	if _, err := c.Query(ctx, Ping().Request); err == nil {
+		t.Error("a cancelled query has an answer")
 	}
+	wait.Promise(t, "a cancelled query ends", time.Since(start), time.Second)
 }
 
 // 100,000 datagrams of garbage beside 1,000 good queries: all good ones are
@@ -267,7 +270,7 @@ func needIPv6(t *testing.T) {
 // The same over IPv6, and on a socket for both families.
 func TestIPv6(t *testing.T) {
 	needIPv6(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	six := newTestClient(t, ClientConfig{Peers: []string{"::1"}, Port: serve(t, "::1", 0, labServer(t))})
 	askLab(t, ctx, six)

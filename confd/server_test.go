@@ -6,7 +6,8 @@ import (
 	"os"
 	"strconv"
 	"testing"
-	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // testKey is a key file's content, its line end included.
@@ -82,7 +83,7 @@ func newTestClient(t testing.TB, cfg ClientConfig) *Client {
 func TestQueryTyped(t *testing.T) {
 	port := serve(t, "127.0.0.1", 0, labServer(t))
 	c := newTestClient(t, ClientConfig{Peers: []string{"127.0.0.1"}, Port: port})
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	askLab(t, ctx, c)
 }

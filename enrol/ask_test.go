@@ -25,6 +25,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/enrol"
+	"dominion/fleettest/wait"
 	"dominion/pki"
 )
 
@@ -321,16 +322,7 @@ func TestAskLeavesNoGoroutine(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	deadline := time.After(10 * time.Second)
-	for runtime.NumGoroutine() > before { // the server's side of the connections goes too
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("%d goroutines; %d before", runtime.NumGoroutine(), before)
-		}
-	}
+	wait.Until(t, "no goroutine is left, on either side", func() bool { return runtime.NumGoroutine() <= before })
 }
 
 func TestAskUnreachable(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 
 	"dominion/call"
 	"dominion/enrol"
+	"dominion/fleettest/wait"
 	"dominion/hook"
-	"dominion/module/run/runtest"
 )
 
 // hooked is a world with programs in sh at the points that the map names. They find in
@@ -217,7 +217,7 @@ func TestHooksAreBounded(t *testing.T) {
 			}
 		})
 	}
-	runtest.Until(t, "four hooks run", func() bool { return len(logged(t, log)) == 4 })
+	wait.Until(t, "four hooks run", func() bool { return len(logged(t, log)) == 4 })
 	d := w.must(enrol.StateWaiting)(w.ask("minion/fifth", newKey(t), ""))
 	if !strings.Contains(d.Detail, "busy") {
 		t.Errorf("the fifth is told %q", d.Detail)
@@ -264,7 +264,7 @@ func TestHooksOutlastTheAsker(t *testing.T) {
 		defer close(done)
 		_, _ = w.Request(ctx, req) // nobody hears the answer
 	}()
-	runtest.Until(t, "the hook runs", func() bool { return logged(t, log)[0] == "slow" })
+	wait.Until(t, "the hook runs", func() bool { return logged(t, log)[0] == "slow" })
 	leave()
 	if err := os.WriteFile(log+".go", nil, 0o644); err != nil {
 		t.Fatal(err)
@@ -288,7 +288,7 @@ func TestHooksOfWhoGaveUp(t *testing.T) {
 		_, err := w.Sign(ctx, "operator/alice", "*", "", false)
 		done <- err
 	}()
-	runtest.Until(t, "four hooks run", func() bool { return len(logged(t, log)) == 4 })
+	wait.Until(t, "four hooks run", func() bool { return len(logged(t, log)) == 4 })
 	leave()
 	if err := os.WriteFile(log+".go", nil, 0o644); err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"dominion/client"
 	"dominion/fleettest"
 	"dominion/fleettest/freeport"
+	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 	"dominion/module/copy"
 )
@@ -29,10 +30,7 @@ import (
 // TestBudgetsCopy: a file to one machine beside what its reading costs and beside scp,
 // and a file to 50 machines behind two hops beside what may leave the top.
 func TestBudgetsCopy(t *testing.T) {
-	binary := os.Getenv("DOMINION_BINARY")
-	if binary == "" {
-		t.Fatal("DOMINION_BINARY is not set; run make bench")
-	}
+	binary := program.Today(t)
 	size := int64(100 << 20)
 	const machines, hops = 50, 2
 	tr := fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{1, 1}, Machines: machines, Rooms: true})

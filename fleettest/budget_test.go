@@ -21,14 +21,10 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/fleettest"
+	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 	"dominion/pki"
 )
-
-func TestMain(m *testing.M) {
-	fleettest.Play()
-	os.Exit(m.Run())
-}
 
 // rig is an overlord in one process and a crowd in another.
 type rig struct {
@@ -395,10 +391,7 @@ func sizes() []int {
 
 // An idle minion is a real process of the real binary.
 func TestBudgetsMinion(t *testing.T) {
-	binary := os.Getenv("DOMINION_BINARY")
-	if binary == "" {
-		t.Fatal("DOMINION_BINARY is not set; run make bench")
-	}
+	binary := program.Today(t)
 	r := newRig(t)
 	tok, err := r.conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "*"}))
 	if err != nil {

@@ -20,12 +20,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/fleettest/freeport"
+	"dominion/fleettest/wait"
 	"dominion/minion"
 	"dominion/overlord"
 )
-
-// Patience is how long a test waits for what must happen.
-const Patience = 30 * time.Second
 
 // Fleet is an overlord and its minions in this process. It ends with the test.
 type Fleet struct {
@@ -109,7 +107,7 @@ func (f *Fleet) Up() {
 	case err := <-f.stopped:
 		f.stopped <- err
 		f.T.Fatalf("overlord: %v", err)
-	case <-time.After(Patience):
+	case <-time.After(wait.Patience):
 		f.T.Fatal("the overlord is not ready")
 	}
 	f.cfg.Listen = f.Address
@@ -136,7 +134,7 @@ func (f *Fleet) Down() {
 		if err != nil {
 			f.T.Errorf("overlord: %v", err)
 		}
-	case <-time.After(Patience + 30*time.Second):
+	case <-time.After(wait.Patience + 30*time.Second):
 		_ = pprof.Lookup("goroutine").WriteTo(f.T.Output(), 1) // what it waits for
 		f.T.Fatal("the overlord does not stop")
 	}
@@ -206,27 +204,7 @@ func (f *Fleet) Await(n int) {
 // Until waits for what must come true, and fails the test when it does not.
 func (f *Fleet) Until(what string, ok func() bool) {
 	f.T.Helper()
-	Until(f.T, what, ok)
-}
-
-// Until polls for what must come true within Patience.
-func Until(t testing.TB, what string, ok func() bool) {
-	t.Helper()
-	Within(t, Patience, what, ok)
-}
-
-// Within is Until for what may take longer, such as machines that wait before they dial again.
-func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(limit); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("it did not come true that %s", what)
-		}
-	}
+	wait.Until(f.T, what, ok)
 }
 
 // Exists says whether a file is there.

@@ -3,7 +3,6 @@
 package fleettest_test
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/fleettest"
+	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 )
 
@@ -23,10 +23,8 @@ import (
 // groups on the screen. How long it takes is printed, and only bounded loosely: other
 // tests run beside it.
 func TestFleetFold(t *testing.T) {
-	binary := os.Getenv("DOMINION_BINARY")
-	if binary == "" {
-		t.Skip("SKIPPED: it needs the released program in DOMINION_BINARY")
-	}
+	t.Parallel()
+	binary := program.Today(t)
 	state := filepath.Join(t.TempDir(), "overlord")
 	_, address := fleettest.StartOverlord(t, state, "127.0.0.1:0")
 	conn, err := client.Dial(t.Context(), client.Endpoint{State: state})
@@ -60,9 +58,7 @@ s[0100,0200,0300,0400,0500,0600,0700,0800,0900,1000] (10): Linux 6.1.0 x86_64
 		}
 	}
 	t.Logf("figure: dominion run on 1,000 simulated machines with two outputs: %d ms from start to end", best.Milliseconds())
-	if best > 10*time.Second {
-		t.Errorf("it took %s", best)
-	}
+	wait.Promise(t, "dominion run on 1,000 simulated machines", best, time.Second)
 	began := time.Now()
 	out, err := exec.CommandContext(t.Context(), binary, "__complete", "--state", state, "call", "s0001,s09").Output()
 	took := time.Since(began)

@@ -17,6 +17,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/fleettest/wait"
 )
 
 // check gives everything that must not be.
@@ -93,7 +94,7 @@ func (g *grove) settle(t *testing.T) {
 		}
 	}
 	var left string
-	late := time.After(50 * time.Second)
+	late := time.After(wait.Patience)
 	for left = g.left(t); left != ""; left = g.left(t) {
 		select {
 		case <-late:
@@ -221,6 +222,7 @@ func clock(times ...time.Time) string {
 
 // TestFleetTreeLedger: what must not be is found.
 func TestFleetTreeLedger(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	ran := func(r call.Result) *fate { return &fate{began: 1, ended: 1, wrote: now, stored: []call.Result{r}} }
 	for _, test := range []struct {

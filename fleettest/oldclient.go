@@ -2,6 +2,7 @@ package fleettest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -21,6 +22,8 @@ type OldClient struct {
 	From   string // address that it has; empty: any
 	Shell  string // command that reads the script; empty: /bin/sh
 	Dir    string // that it runs in; empty: this process's
+	// Silence is how long it waits for the next byte; zero: five seconds.
+	Silence time.Duration
 }
 
 // Limits of the old client.
@@ -65,7 +68,7 @@ func (c OldClient) Run(ctx context.Context, words ...string) (OldReply, error) {
 	if err := cmd.Start(); err != nil {
 		return OldReply{}, err
 	}
-	r, rerr := feed(conn, in)
+	r, rerr := feed(conn, in, cmp.Or(c.Silence, oldSilence))
 	in.Close()
 	werr := cmd.Wait()
 	r.Output, r.Exit = out.Bytes(), cmd.ProcessState.ExitCode()
@@ -94,12 +97,12 @@ func (c OldClient) dial(ctx context.Context) (conn net.Conn, err error) {
 }
 
 // feed copies what comes to a shell, which begins before the rest is there.
-func feed(conn net.Conn, shell io.Writer) (r OldReply, err error) {
+func feed(conn net.Conn, shell io.Writer, silence time.Duration) (r OldReply, err error) {
 	begin := time.Now()
 	last := begin
 	buf := make([]byte, 1024)
 	for {
-		if err := conn.SetReadDeadline(time.Now().Add(oldSilence)); err != nil {
+		if err := conn.SetReadDeadline(time.Now().Add(silence)); err != nil {
 			return r, err
 		}
 		n, err := conn.Read(buf)

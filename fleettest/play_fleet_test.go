@@ -1,4 +1,4 @@
-//go:build fleet && !bench
+//go:build fleet || bench
 
 package fleettest_test
 

@@ -22,6 +22,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"dominion/fleettest/wait"
 	"dominion/overlord"
 )
 
@@ -169,7 +170,7 @@ func StartOverlord(t testing.TB, state, listen string) (*Process, string) {
 			t.Fatalf("the overlord's process says %q", line)
 		}
 		return p, address
-	case <-time.After(Patience):
+	case <-time.After(wait.Patience):
 		t.Fatal("the overlord's process is not ready")
 	}
 	return nil, ""

@@ -25,28 +25,6 @@ import (
 	"dominion/fleettest/wait"
 )
 
-// faultyBinary gives a program built for fault tests: that of
-// DOMINION_FAULTS_BINARY, or one made now.
-func faultyBinary(t *testing.T) string {
-	t.Helper()
-	b := os.Getenv("DOMINION_FAULTS_BINARY")
-	if b == "" {
-		b = filepath.Join(t.TempDir(), "dominion")
-		cmd := exec.CommandContext(t.Context(), "go", "build", "-tags", "faults", "-o", b, "dominion/cmd/dominion")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("go build: %v\n%s", err, out)
-		}
-	}
-	text, err := os.ReadFile(b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(text), "DOMINION_FAULTS_SEED") {
-		t.Fatalf("%s was not built with -tags faults", b)
-	}
-	return b
-}
-
 // site is an overlord and minions, each a process of its own, with a proxy
 // between them.
 type site struct {

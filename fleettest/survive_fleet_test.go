@@ -12,6 +12,9 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
+	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 	"dominion/store/pgtest"
 	"dominion/target"
 )
@@ -53,18 +56,21 @@ func command(t *testing.T, binary string, args ...string) ([]byte, error) {
 // TestFleetSurvives: every machine runs an order at most once, and no result
 // is lost, whatever is killed, stopped, cut, dropped or doubled meanwhile.
 func TestFleetSurvives(t *testing.T) {
-	storms{machines: 40, rounds: 5, seed: seed(t), lasts: 3 * time.Second, limit: 90 * time.Second, drop: 0.02}.run(t, faultyBinary(t))
+	t.Parallel()
+	storms{machines: night.Or(20, 40), rounds: night.Or(3, 5), seed: seed(t), lasts: 3 * time.Second, limit: 3 * wait.Patience, drop: 0.02}.run(t, program.Faults(t))
 }
 
 // TestFleetPostgresSurvives: the same on PostgreSQL, which crashes, too.
 func TestFleetPostgresSurvives(t *testing.T) {
-	storms{machines: 20, rounds: 4, seed: seed(t), lasts: 4 * time.Second, limit: 90 * time.Second, drop: 0.02, database: pgtest.New(t)}.run(t, faultyBinary(t))
+	t.Parallel()
+	storms{machines: night.Or(10, 20), rounds: night.Or(3, 4), seed: seed(t), lasts: 4 * time.Second, limit: 3 * wait.Patience, drop: 0.02, database: pgtest.New(t)}.run(t, program.Faults(t))
 }
 
 // TestFleetSabotage: a machine that runs an order twice is found out.
 func TestFleetSabotage(t *testing.T) {
+	t.Parallel()
 	w := storms{machines: 3, rounds: 1, seed: 1, lasts: time.Millisecond, limit: time.Minute}
-	s := newSite(t, faultyBinary(t), w.machines, w.seed, nil)
+	s := newSite(t, program.Faults(t), w.machines, w.seed, nil)
 	for i, test := range []struct{ name, script, want string }{
 		{"once", "", ""},
 		{"twice", `echo ran >>"DIR/$DOMINION_MACHINE"; [ $DOMINION_MACHINE != m002 ] || echo ran >>"DIR/$DOMINION_MACHINE"`, "m002: it ran 2 times"},
@@ -82,23 +88,26 @@ func TestFleetSabotage(t *testing.T) {
 
 // TestFleetNoFaults: the program that is released has nothing of the fault layer.
 func TestFleetNoFaults(t *testing.T) {
-	b := os.Getenv("DOMINION_BINARY")
-	if b == "" {
-		t.Skip("SKIPPED: it needs the released program in DOMINION_BINARY")
-	}
-	text, err := os.ReadFile(b)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if strings.Contains(string(text), "DOMINION_FAULTS") {
-		t.Errorf("%s drops and doubles frames when it is told to", b)
+	t.Parallel()
+	for path, want := range map[string]bool{program.Today(t): false, program.Faults(t): true} {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := strings.Contains(string(text), "DOMINION_FAULTS"); got != want {
+			t.Errorf("%s drops and doubles frames when it is told to: %t; want %t", path, got, want)
+		}
+		if strings.Contains(string(text), "DOMINION_TEST_CLOCK") {
+			t.Errorf("%s lets its environment move its clock", path)
+		}
 	}
 }
 
 // TestFleetTreeSurvives: what TestFleetSurvives wants, of orders by the map.
 func TestFleetTreeSurvives(t *testing.T) {
+	t.Parallel()
 	groveStorms{
 		machines: map[string]int{"top": 2, "dc1": 2, "dc2": 2, "dc3": 2, "rack1": 2, "dc1 dc2": 1, "rack1 dc2": 1, "top dc3": 1, "dc2 dc3": 1},
-		rounds:   2, seed: seed(t), lasts: 2 * time.Second, limit: 75 * time.Second,
-	}.run(t, faultyBinary(t))
+		rounds:   2, seed: seed(t), lasts: 2 * time.Second, limit: 3 * wait.Patience,
+	}.run(t, program.Faults(t))
 }

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
+	"dominion/fleettest/wait"
 	"dominion/pki"
 )
 
@@ -36,7 +37,7 @@ type TreeConfig struct {
 	// Env is added to the environment of every process.
 	Env []string
 	// Patience is how long the whole tree may take to come up, and anything that is
-	// awaited of it; 0: twice Patience of the package.
+	// awaited of it; 0: twice wait.Patience.
 	Patience time.Duration
 }
 
@@ -63,7 +64,7 @@ type Tree struct {
 // NewTree starts a tree and returns when everybody has a session.
 func NewTree(t testing.TB, cfg TreeConfig) *Tree {
 	t.Helper()
-	cfg.Patience = cmp.Or(cfg.Patience, 2*Patience)
+	cfg.Patience = cmp.Or(cfg.Patience, 2*wait.Patience)
 	tr := &Tree{T: t, Dir: t.TempDir(), cfg: cfg, began: time.Now(), named: make(map[string]*TreeNode)}
 	if cfg.Binary == "" && cfg.Machines > 0 {
 		t.Fatal("a tree of this test binary has no machines that are processes; use Crowd")

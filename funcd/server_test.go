@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/module/run/runtest"
+	"dominion/fleettest/wait"
 	"dominion/pki"
 	"dominion/xmlrpc"
 )
@@ -105,7 +105,7 @@ func TestUnwritableLogStopsCalls(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	runtest.Until(t, "the job has ended", func() bool {
+	wait.Until(t, "the job has ended", func() bool {
 		got, err = c.call(t.Context(), "jobs.job_status", id)
 		return err != nil || got.([]any)[0] == jobFinished
 	})
@@ -139,7 +139,7 @@ func TestShutdown(t *testing.T) {
 			<-begun
 			stopped := make(chan error, 1)
 			go func() { stopped <- w.stop() }()
-			runtest.Until(t, "the port is closed", func() bool {
+			wait.Until(t, "the port is closed", func() bool {
 				_, err := w.client(pki.Operator, "bob").call(t.Context(), "test.ping")
 				return err != nil
 			})
@@ -191,7 +191,7 @@ func TestPlacesAreBounded(t *testing.T) {
 	// Who loses his right while he waits does not run.
 	w.acl("site.acl", "* = jobs.*\noperator/bob = *")
 	close(open)
-	runtest.Until(t, "all have ended", func() bool {
+	wait.Until(t, "all have ended", func() bool {
 		for _, id := range ids {
 			if got, err = c.call(t.Context(), "jobs.job_status", id); err != nil || got.([]any)[0] != jobFinished {
 				return false

@@ -109,13 +109,13 @@ func sleep(ctx context.Context, env *Env, args []any) (any, error) {
 	if t = math.Trunc(t); !(t >= 0 && t <= 3600) {
 		return nil, call.Errorf(call.Invalid, "sleep() takes 0 to 3600 seconds")
 	}
-	if err := wait(ctx, time.Duration(t)*time.Second); err != nil {
+	if err := sleepFor(ctx, time.Duration(t)*time.Second); err != nil {
 		return nil, err
 	}
 	return float64(time.Now().UnixMicro()) / 1e6, nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleepFor(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -163,11 +163,11 @@ func echoModule() Module {
 func slowly(ctx context.Context, env *Env, args []any) (any, error) {
 	const steps = 50
 	env.Log.Info("it begins")
-	if err := wait(ctx, 10*time.Second); err != nil {
+	if err := sleepFor(ctx, 10*time.Second); err != nil {
 		return nil, err
 	}
 	for i := range steps {
-		if err := wait(ctx, time.Second); err != nil {
+		if err := sleepFor(ctx, time.Second); err != nil {
 			return nil, err
 		}
 		env.Log.Progress(i+1, steps)

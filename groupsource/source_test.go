@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/groupsource"
 )
 
@@ -75,9 +76,7 @@ func TestMembers(t *testing.T) {
 					t.Errorf("%v wraps ErrNoGroup or should", err)
 				}
 			}
-			if took := time.Since(begun); took > 30*time.Second {
-				t.Errorf("it took %s", took)
-			}
+			wait.Promise(t, "a group source answers or is ended", time.Since(begun), 30*time.Second)
 		})
 	}
 	for _, source := range []string{"nosuch", "", "..", "HOSTS", "a/b"} {

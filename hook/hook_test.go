@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/module/run/runtest"
 )
 
@@ -217,7 +218,7 @@ func TestLate(t *testing.T) {
 	if err := r.Run(t.Context(), "event", nil, nil, nil); err != nil {
 		t.Error(err)
 	}
-	runtest.Until(t, "nothing is left of a hook that ended", func() bool { return len(sleeping()) == 0 })
+	wait.Until(t, "nothing is left of a hook that ended", func() bool { return len(sleeping()) == 0 })
 	if err := r.Run(t.Context(), "loud/pre", nil, nil, nil); err != nil {
 		t.Error(err)
 	}
@@ -228,10 +229,8 @@ func TestLate(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "the hooks of "+point+" have 200ms") {
 			t.Errorf("%s: %v", point, err)
 		}
-		if took := time.Since(begun); took > 10*time.Second {
-			t.Errorf("%s took %s", point, took)
-		}
-		runtest.Until(t, "nothing is left of a hook that was late", func() bool { return len(sleeping()) == 0 })
+		wait.Promise(t, "a late hook is ended", time.Since(begun), 10*time.Second)
+		wait.Until(t, "nothing is left of a hook that was late", func() bool { return len(sleeping()) == 0 })
 	}
 	if got := read(t, log); got != "ran\n" {
 		t.Errorf("%q was written; want event/20 alone to run", got)

@@ -51,6 +51,7 @@ func putToken(t *testing.T, file, token string) {
 
 // A machine that was enrolled asks without a token when that is gone, or lets nobody in.
 func TestEnrolAfterALongAbsence(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name, token string
 		want        []string
@@ -78,6 +79,7 @@ func TestEnrolAfterALongAbsence(t *testing.T) {
 
 // A token that comes while a request waits for an operator is used.
 func TestTokenWhileARequestWaits(t *testing.T) {
+	t.Parallel()
 	var file string
 	d, addr, file, tokens := away(t, func(ctx context.Context, o enrol.Options) error {
 		if o.Token == "new" {
@@ -99,6 +101,7 @@ func TestTokenWhileARequestWaits(t *testing.T) {
 
 // A machine that is dialled, and dials nobody, gets another certificate where it had enrolled.
 func TestEnrolAfterALongAbsenceOfAMachineThatIsDialled(t *testing.T) {
+	t.Parallel()
 	d, addr, _, _ := away(t, func(context.Context, enrol.Options) error { return nil })
 	d.cfg.overlords = nil
 	if got := d.undialled(); !slices.Equal(got, []string{addr}) {

@@ -12,6 +12,7 @@ import (
 var bookNow = time.UnixMilli(1_790_000_000_000)
 
 func TestBookRunsAJobOnce(t *testing.T) {
+	t.Parallel()
 	var b memoryBook
 	job, expiry := call.NewJobID(bookNow), bookNow.Add(time.Hour)
 	if err := b.Receive(job, expiry, "dc1", "test.touch", bookNow); err != nil {
@@ -28,6 +29,7 @@ func TestBookRunsAJobOnce(t *testing.T) {
 }
 
 func TestBookStatesOnlyMoveForward(t *testing.T) {
+	t.Parallel()
 	var b memoryBook
 	job := call.NewJobID(bookNow)
 	if err := b.Receive(job, bookNow.Add(time.Hour), "dc1", "test.touch", bookNow); err != nil {
@@ -62,6 +64,7 @@ func TestBookStatesOnlyMoveForward(t *testing.T) {
 }
 
 func TestBookForgetsWhatCouldNotBeAccepted(t *testing.T) {
+	t.Parallel()
 	var b memoryBook
 	old, young := call.NewJobID(bookNow), call.NewJobID(bookNow)
 	for job, life := range map[call.JobID]time.Duration{old: time.Minute, young: time.Hour} {
@@ -90,6 +93,7 @@ func TestBookForgetsWhatCouldNotBeAccepted(t *testing.T) {
 
 // A clock that is ahead for a moment makes a machine forget nothing, and so refuse nothing.
 func TestBookForgetsNothingInDoubt(t *testing.T) {
+	t.Parallel()
 	var passed, wrong time.Duration
 	clocks := func() (time.Time, time.Duration) { return bookNow.Add(passed + wrong), passed }
 	b := memoryBook{clock: wallclock.New(clocks, wallclock.Mark{})}
@@ -114,6 +118,7 @@ func TestBookForgetsNothingInDoubt(t *testing.T) {
 }
 
 func TestBookFullIsBusyAndForgetsNothing(t *testing.T) {
+	t.Parallel()
 	b := memoryBook{maxJobs: 2}
 	jobs := []call.JobID{call.NewJobID(bookNow), call.NewJobID(bookNow), call.NewJobID(bookNow)}
 	for _, job := range jobs[:2] {
@@ -140,6 +145,7 @@ func TestBookFullIsBusyAndForgetsNothing(t *testing.T) {
 }
 
 func TestBookHoldsBoundedResults(t *testing.T) {
+	t.Parallel()
 	var b memoryBook
 	big := make([]byte, bookResults/2+1)
 	for i := range 3 {
@@ -167,6 +173,7 @@ func BenchmarkBookReceive(b *testing.B) {
 }
 
 func TestSecondSendersAreBounded(t *testing.T) {
+	t.Parallel()
 	var b books
 	first := call.NewJobID(bookNow)
 	b.came(first, "dc2")

@@ -17,6 +17,7 @@ import (
 	"dominion/call"
 	"dominion/cluster"
 	"dominion/confd"
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 	"dominion/minion/candidate"
 	"dominion/pki"
@@ -33,7 +34,7 @@ type snapshot struct {
 // announced makes one whose data come in several pieces, and lets o serve them.
 func announced(t *testing.T, f *fleet, o *overlord) *snapshot {
 	t.Helper()
-	machines := make([]cluster.Machine, 8000)
+	machines := make([]cluster.Machine, night.Or(100, 8000))
 	for i := range machines {
 		machines[i] = cluster.Machine{Name: fmt.Sprintf("node%d", i), Address: netip.AddrFrom4([4]byte{10, 0, byte(i >> 8), byte(i)}).String()}
 	}
@@ -70,6 +71,7 @@ func (p *peer) announce(args session.ClusterArgs) (r session.ClusterResult, err 
 // A candidate serves what it was sent from its start on, with no overlord anywhere
 // and its own certificate, and that of the overlord, long over.
 func TestServesWithoutOverlord(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f)
 	s := announced(t, f, o)
@@ -87,7 +89,7 @@ func TestServesWithoutOverlord(t *testing.T) {
 		t.Errorf("asked before anything came: %+v, %v", r, err)
 	}
 	r, err := p.announce(s.args)
-	if err != nil || !r.Serving || r.Error != "" || r.Listen != at || s.pulls.Load() < 2 {
+	if err != nil || !r.Serving || r.Error != "" || r.Listen != at || int(s.pulls.Load()) < night.Or(1, 2) {
 		t.Fatalf("announced: %+v, %v, pulled in %d pieces", r, err, s.pulls.Load())
 	}
 	if err := stop(); err != nil {
@@ -120,6 +122,7 @@ func TestServesWithoutOverlord(t *testing.T) {
 // An overlord whose certificate is on the list announces nothing that is taken, and
 // what was taken before stays.
 func TestRevokedSignerAnnounces(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f)
 	s := announced(t, f, o)
@@ -155,6 +158,7 @@ func TestRevokedSignerAnnounces(t *testing.T) {
 }
 
 func TestClusterArgsRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).listen()
 	if _, err := attach(t, newAgent(t, f, nil), o).announce(session.ClusterArgs{}); call.CodeOf(err) != call.NotFound {
@@ -175,6 +179,7 @@ func (noReplica) Take(context.Context, session.ClusterArgs, candidate.Pull) sess
 }
 
 func TestConfdAddress(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct{ listen, want string }{
 		{"", ":1814"}, {"off", "off"}, {"192.0.2.1", "192.0.2.1:1814"}, {":99", ":99"}, {"[::1]:7", "[::1]:7"}, {"::1", "[::1]:1814"},
 	} {

@@ -9,6 +9,7 @@ import (
 )
 
 func TestConfigFile(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "minion.yaml")
 	text := "name: Web1.Example.org\nstate: /tmp/m\noverlords: [dc1, 'dc2:7000', '[::1]:8']\npin: sha256:" +
 		strings.Repeat("ab", 32) + "\nlisten: ':51234'\nmax_running: 3\nlog_level: debug\nconfd: {listen: off}\n"
@@ -36,6 +37,7 @@ func TestConfigFile(t *testing.T) {
 }
 
 func TestConfigCheck(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, key string
 		c         Config

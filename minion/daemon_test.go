@@ -111,6 +111,7 @@ func start(t *testing.T, cfg Config) (listening net.Addr, stop func() error) {
 }
 
 func TestRunEnrolsAndServes(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	of.pending = 2
@@ -165,6 +166,7 @@ func TestRunEnrolsAndServes(t *testing.T) {
 }
 
 func TestRunWithToken(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	of.pending = 1 << 30 // nobody else is let in
@@ -178,6 +180,7 @@ func TestRunWithToken(t *testing.T) {
 }
 
 func TestRunListens(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	o := newOverlord(t, f).open(of)
@@ -211,6 +214,7 @@ func TestRunListens(t *testing.T) {
 }
 
 func TestRunConnectsAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	start(t, Config{Name: "web1", State: filepath.Join(t.TempDir(), "s"), Overlords: []string{o.addr}, Pin: pki.Pin(f.root.Cert)})
@@ -224,6 +228,7 @@ func TestRunConnectsAgain(t *testing.T) {
 }
 
 func TestRunFinishesCallsAtTheEnd(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	_, stop := start(t, Config{Name: "web1", State: filepath.Join(t.TempDir(), "s"), Overlords: []string{o.addr}, Pin: pki.Pin(f.root.Cert)})
@@ -241,6 +246,7 @@ func TestRunFinishesCallsAtTheEnd(t *testing.T) {
 }
 
 func TestRunRefusesBadState(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	good := filepath.Join(t.TempDir(), "good")
@@ -250,7 +256,7 @@ func TestRunRefusesBadState(t *testing.T) {
 	run := func(change func(*Config)) error {
 		c := cfg
 		change(&c)
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 		defer cancel()
 		return Run(ctx, c, nil)
 	}
@@ -291,6 +297,7 @@ func TestRunRefusesBadState(t *testing.T) {
 }
 
 func TestRunReadsPolicyAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	dir := filepath.Join(t.TempDir(), "s")
@@ -331,6 +338,7 @@ func TestRunReadsPolicyAgain(t *testing.T) {
 }
 
 func TestDamagedCertificateIsAskedForAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	o := newOverlord(t, f).open(of)
@@ -354,6 +362,7 @@ func TestDamagedCertificateIsAskedForAgain(t *testing.T) {
 }
 
 func TestExpiredCertificateIsAskedForAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	of.now = func() time.Time { return time.Now().Add(-pki.MinionLife - time.Hour) }
@@ -385,6 +394,7 @@ func openDaemon(t *testing.T, f *fleet, o *overlord, dir string) *daemon {
 }
 
 func TestEnrolmentFaultsAreTriedAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	d := openDaemon(t, f, o, filepath.Join(t.TempDir(), "s"))
@@ -402,6 +412,7 @@ func TestEnrolmentFaultsAreTriedAgain(t *testing.T) {
 }
 
 func TestTokenFile(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "token")
 	d := &daemon{cfg: settings{tokenFile: path}}
 	for text, want := range map[string]string{"abc\n": "abc", " abc ": "abc", "": "!", "a b": "!", "a\nb": "!", strings.Repeat("x", maxToken+1): "!"} {

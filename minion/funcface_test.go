@@ -14,6 +14,7 @@ import (
 )
 
 func TestConfigOfFunc(t *testing.T) {
+	t.Parallel()
 	good := Config{Name: "web1", Listen: ":51234", Func: Func{Enabled: true, ACLDir: "/etc/func/minion-acl.d"}}
 	for _, tt := range []struct {
 		name, want string
@@ -39,6 +40,7 @@ func TestConfigOfFunc(t *testing.T) {
 // Records of orders are passed over, those of the Func face collected as far as one
 // call holds, and what the log has dropped is counted.
 func TestCollect(t *testing.T) {
+	t.Parallel()
 	log, err := audit.OpenFileLog(filepath.Join(t.TempDir(), "log"), audit.FileLogOptions{Segment: 20_000, Keep: 60_000})
 	if err != nil {
 		t.Fatal(err)

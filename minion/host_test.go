@@ -56,6 +56,7 @@ func (a *Agent) delegations() (n, size int) {
 // Orders that are passed on are few at a time, in number and in bytes, and leave
 // nothing behind.
 func TestDelegationsAreBounded(t *testing.T) {
+	t.Parallel()
 	for name, tt := range map[string]struct{ size, fit int }{
 		"small": {10, maxDelegations}, "large": {1<<20 - 1000, maxDelegated / (1<<20 - 500)},
 	} {
@@ -91,6 +92,7 @@ func TestDelegationsAreBounded(t *testing.T) {
 
 // A delegation ends with its session, and when it is withdrawn; both are told why.
 func TestDelegationEnds(t *testing.T) {
+	t.Parallel()
 	h := newSteered()
 	_, p := hosted(t, h)
 	w := p.start(&fleetpb.Call{Method: session.MethodDelegate})
@@ -112,6 +114,7 @@ func TestDelegationEnds(t *testing.T) {
 
 // Of the streams for an order one is taken; those that nobody wants are closed.
 func TestStreamOfADelegation(t *testing.T) {
+	t.Parallel()
 	h := newSteered()
 	_, p := hosted(t, h)
 	w := p.start(&fleetpb.Call{Method: session.MethodDelegate})

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
-	"time"
 
 	"dominion/call"
 	"dominion/fleettest/wait"
@@ -30,7 +29,7 @@ func TestNoGoroutineIsLeft(t *testing.T) {
 			<-c.lost
 		}
 		close(g.open)
-		ctx, stop := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 		defer stop()
 		a.Drain(ctx)
 	})

@@ -167,6 +167,7 @@ func (p *peer) told(job call.JobID) {
 }
 
 func TestCrashWhileAMethodRuns(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.ledger.hold = make(chan struct{})
 	defer close(m.ledger.hold)
@@ -189,6 +190,7 @@ func TestCrashWhileAMethodRuns(t *testing.T) {
 }
 
 func TestCrashBeforeTheAnswerArrives(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.ledger.hold = make(chan struct{})
 	job, c := m.order()
@@ -221,6 +223,7 @@ func TestCrashBeforeTheAnswerArrives(t *testing.T) {
 }
 
 func TestResultGoesToTheNextSession(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	for _, method := range []string{"ledger.line", "ledger.look"} {
 		m.ledger.hold = make(chan struct{})
@@ -237,6 +240,7 @@ func TestResultGoesToTheNextSession(t *testing.T) {
 }
 
 func TestWipedBetweenOrderAndRestart(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	job, c := m.order()
 	wantCode(t, m.peer.do(c), call.OK)
@@ -267,6 +271,7 @@ func TestWipedBetweenOrderAndRestart(t *testing.T) {
 }
 
 func TestBirth(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	birth := m.journal.Birth()
 	if d := time.Since(birth); d < 0 || d > time.Minute {
@@ -286,6 +291,7 @@ func TestBirth(t *testing.T) {
 }
 
 func TestBirthThatIsNotBelieved(t *testing.T) {
+	t.Parallel()
 	for _, off := range []time.Duration{-time.Hour, time.Hour} {
 		t.Run(off.String(), func(t *testing.T) {
 			f := newFleet(t)
@@ -305,6 +311,7 @@ func TestBirthThatIsNotBelieved(t *testing.T) {
 }
 
 func TestCancelByAsking(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	m.ledger.hold = make(chan struct{})
 	defer close(m.ledger.hold)
@@ -332,6 +339,7 @@ func TestCancelByAsking(t *testing.T) {
 }
 
 func TestOnlyTheSenderMayAsk(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	job, c := m.order()
 	wantCode(t, m.peer.do(c), call.OK)
@@ -385,6 +393,7 @@ func TestOnlyTheSenderMayAsk(t *testing.T) {
 }
 
 func TestBadJobQuestions(t *testing.T) {
+	t.Parallel()
 	m := newMachine(t)
 	for _, args := range []string{"", "[", `{}`, `{"job":"x"}`, fmt.Sprintf(`{"job":%q}`, strings.Repeat("0", 36))} {
 		_, err := m.peer.own(session.MethodJob, []byte(args))

@@ -126,6 +126,7 @@ func (x *phoenix) again(m *machine) {
 }
 
 func TestCallEndsAfterRestart(t *testing.T) {
+	t.Parallel()
 	x, m := newPhoenix(t)
 	job := x.burn(m)
 	x.err = module.ErrLater
@@ -151,6 +152,7 @@ func TestCallEndsAfterRestart(t *testing.T) {
 }
 
 func TestCallFailsAfterRestart(t *testing.T) {
+	t.Parallel()
 	x, m := newPhoenix(t)
 	job := x.burn(m)
 	x.err = call.Errorf(call.Failed, "it did not rise")
@@ -162,6 +164,7 @@ func TestCallFailsAfterRestart(t *testing.T) {
 
 // TestNoteIsLost: without it what became of the call is not known.
 func TestNoteIsLost(t *testing.T) {
+	t.Parallel()
 	x, m := newPhoenix(t)
 	job := x.burn(m)
 	delete(x.saved, FileLater)
@@ -170,6 +173,7 @@ func TestNoteIsLost(t *testing.T) {
 }
 
 func TestNotKept(t *testing.T) {
+	t.Parallel()
 	x, m := newPhoenix(t)
 	do := func(method, note string) string {
 		t.Helper()
@@ -196,6 +200,7 @@ func TestNotKept(t *testing.T) {
 // TestFailedCallsLeaveNoNote: a call that noted something and failed all the same takes
 // none of the places of those that wait for a restart.
 func TestFailedCallsLeaveNoNote(t *testing.T) {
+	t.Parallel()
 	x, m := newPhoenix(t)
 	for range maxNotes + 1 {
 		r := m.peer.do(m.f.call(t, draft{method: "phoenix.burn", args: `{"note":"wet"}`}))
@@ -210,6 +215,7 @@ func TestFailedCallsLeaveNoNote(t *testing.T) {
 }
 
 func TestDamagedNotes(t *testing.T) {
+	t.Parallel()
 	for _, b := range []string{"x", `{"a":1}`, "[]"} {
 		if err := new(later).restore([]byte(b)); err == nil {
 			t.Errorf("%s was taken", b)

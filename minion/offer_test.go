@@ -115,6 +115,7 @@ func (p *peer) offer(digest []byte) module.Offer {
 }
 
 func TestSiteModules(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f)
 	var told offers
@@ -175,6 +176,7 @@ func TestSiteModules(t *testing.T) {
 
 // TestSiteModulesHang: a module that hangs does not keep the agent from its overlord.
 func TestSiteModulesHang(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f)
 	var told offers
@@ -203,6 +205,7 @@ func TestSiteModulesHang(t *testing.T) {
 }
 
 func TestModulesConfig(t *testing.T) {
+	t.Parallel()
 	for _, test := range []struct {
 		cfg  Config
 		want string

@@ -22,6 +22,7 @@ import (
 )
 
 func TestOrderRuns(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	p := attach(t, newAgent(t, f, nil), newOverlord(t, f).listen())
 	r := p.do(f.call(t, draft{method: "test.ping"}))
@@ -82,6 +83,7 @@ func wrongOrders(t *testing.T, f *fleet, revoked operatorKey) []wrongOrder {
 }
 
 func TestOrderRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	revoked := f.operator(t, "bob")
 	list := must[[]byte](t)(pki.SignRevocations(f.root, pki.NewRevocations().Add(time.Now(), pki.Revoke(revoked.cert, "left"))))
@@ -124,6 +126,7 @@ func mintOperator(t *testing.T, by *pki.Authority) operatorKey {
 }
 
 func TestOrderRepeated(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).listen()
 	a := newAgent(t, f, nil)
@@ -140,6 +143,7 @@ func TestOrderRepeated(t *testing.T) {
 }
 
 func TestClockWrongByAnHour(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	for _, tt := range []struct {
 		name string
@@ -164,6 +168,7 @@ func TestClockWrongByAnHour(t *testing.T) {
 }
 
 func TestOverlordsWrongClockDoesNotHarm(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f)
 	o.hello = func(_, h *fleetpb.Hello) { h.TimeMs = time.Now().Add(3 * time.Hour).UnixMilli() }
@@ -172,6 +177,7 @@ func TestOverlordsWrongClockDoesNotHarm(t *testing.T) {
 }
 
 func TestOperatorCacheFollowsRevocations(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	v := &verifier{name: "web1", trust: f.trust}
 	op := must[*operator](t)(v.operator(f.alice.cert.Raw))
@@ -191,6 +197,7 @@ func TestOperatorCacheFollowsRevocations(t *testing.T) {
 }
 
 func TestOperatorCertificateDates(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	for _, tt := range []struct {
 		name string

@@ -14,6 +14,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/session"
 )
 
@@ -141,7 +142,7 @@ func (o *overlord) peer() *peer {
 	select {
 	case p := <-o.opened:
 		return p
-	case <-time.After(20 * time.Second):
+	case <-time.After(wait.Patience):
 		o.t.Fatal("no session was opened within 20 s")
 		return nil
 	}
@@ -243,7 +244,7 @@ func (c *pending) wait() *fleetpb.Result {
 		return r
 	case err := <-c.lost:
 		t.Fatalf("the call was lost: %v", err)
-	case <-time.After(30 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Fatal("no answer within 30 s")
 	}
 	return nil
@@ -269,7 +270,7 @@ func (p *peer) do(c *fleetpb.Call) *fleetpb.Result {
 
 // own calls one of the session's own methods.
 func (p *peer) own(method string, args []byte) ([]byte, error) {
-	ctx, stop := context.WithTimeout(p.o.t.Context(), 20*time.Second)
+	ctx, stop := context.WithTimeout(p.o.t.Context(), wait.Patience)
 	defer stop()
 	return p.s.Call(ctx, method, args)
 }
@@ -280,7 +281,7 @@ func (p *peer) ended() error {
 	select {
 	case err := <-p.gone:
 		return err
-	case <-time.After(20 * time.Second):
+	case <-time.After(wait.Patience):
 		p.o.t.Fatal("the session did not end within 20 s")
 		return nil
 	}

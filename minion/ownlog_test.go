@@ -75,6 +75,7 @@ func wantUnrecorded(t *testing.T, r *fleetpb.Result, cause string) {
 
 // What cannot be recorded is not run; once there is room, nothing is missing.
 func TestUnwritableLogStopsCalls(t *testing.T) {
+	t.Parallel()
 	f, g, disk := newFleet(t), newGate(), &fullDisk{}
 	a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.Own = disk }))
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -114,6 +115,7 @@ func TestUnwritableLogStopsCalls(t *testing.T) {
 }
 
 func TestUnwrittenRefusalStopsCalls(t *testing.T) {
+	t.Parallel()
 	f, disk := newFleet(t), &fullDisk{}
 	p := attach(t, newAgent(t, f, func(opt *Options) { opt.Own = disk }), newOverlord(t, f).listen())
 	bad := &fleetpb.Call{Method: "test.ping"}
@@ -127,6 +129,7 @@ func TestUnwrittenRefusalStopsCalls(t *testing.T) {
 
 // What an agent that ends still has to record is recorded if there is room now.
 func TestUnwrittenRecordsAtTheEnd(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	for _, tt := range []struct {
 		name string
@@ -148,6 +151,7 @@ func TestUnwrittenRecordsAtTheEnd(t *testing.T) {
 
 // A record that no log takes is a fault of ours and no reason to stop.
 func TestRecordThatNoLogTakes(t *testing.T) {
+	t.Parallel()
 	own := must[*audit.FileLog](t)(audit.OpenFileLog(t.TempDir(), audit.FileLogOptions{}))
 	t.Cleanup(func() { own.Close() })
 	k := recorder{log: own, tell: testLogger(t)}
@@ -164,6 +168,7 @@ func TestRecordThatNoLogTakes(t *testing.T) {
 }
 
 func TestFullDiskUnderTheOwnLog(t *testing.T) {
+	t.Parallel()
 	dir := smalldisk.New(t, "64k")
 	own := must[*audit.FileLog](t)(audit.OpenFileLog(filepath.Join(dir, "log"), audit.FileLogOptions{}))
 	t.Cleanup(func() { own.Close() })
@@ -199,6 +204,7 @@ func TestFullDiskUnderTheOwnLog(t *testing.T) {
 // A call that ran when the agent was killed is on the machine's own log, once,
 // however often it starts again.
 func TestLostCallIsRecordedOnce(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	j := must[*journal.Journal](t)(journal.Open(dir, journal.Options{}))
 	job, ended := call.NewJobID(time.Now()), call.NewJobID(time.Now())

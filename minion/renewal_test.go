@@ -64,6 +64,7 @@ func (p *peer) replaced() *peer {
 
 // A machine has a session all the time while it renews its certificate.
 func TestRenewal(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := renewing(t, f, longAgo, time.Now)
 	dir := filepath.Join(t.TempDir(), "s")
@@ -83,6 +84,7 @@ func TestRenewal(t *testing.T) {
 // A machine that the overlord dials asks it to dial once more; an overlord that does not
 // know that question dials when the session has ended.
 func TestRenewalOfADialledMachine(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := renewing(t, f, longAgo, time.Now)
 	renew, dials := o.serve, make(chan error, 1)
@@ -126,6 +128,7 @@ func TestRenewalOfADialledMachine(t *testing.T) {
 // A certificate that a clock granted which was ahead is renewed as soon as this machine
 // sees it, although the new one ends earlier.
 func TestRenewalOfACertificateFromTheFuture(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	ahead := func() time.Time { return time.Now().Add(500 * 24 * time.Hour) }
 	o := renewing(t, f, ahead, time.Now)
@@ -147,6 +150,7 @@ func TestRenewalOfACertificateFromTheFuture(t *testing.T) {
 
 // A machine whose certificate is not valid yet gets no session: it enrols again by itself.
 func TestCertificateFromTheFutureIsAskedForAgain(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	of := newOffice(f)
 	of.now = func() time.Time { return time.Now().Add(500 * 24 * time.Hour) }
@@ -180,6 +184,7 @@ func TestCertificateFromTheFutureIsAskedForAgain(t *testing.T) {
 // Machines that enrolled in one hour renew over days, each at a moment of its own that a
 // restart does not change.
 func TestRenewalsAreSpread(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	days := make(map[int]int)
 	for range 200 {
@@ -209,6 +214,7 @@ func enrolledDaemon(t *testing.T, f *fleet, o *overlord) *daemon {
 }
 
 func TestRenewalRefused(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).open(newOffice(f))
 	var chain func(r pki.Request) [][]byte

@@ -63,6 +63,7 @@ func gated(t testing.TB, g *gate, change func(*Options)) func(*Options) {
 }
 
 func TestCancel(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.MaxRunning = 1 }))
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -93,6 +94,7 @@ func TestCancel(t *testing.T) {
 }
 
 func TestTimeout(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	p := attach(t, newAgent(t, f, gated(t, g, nil)), newOverlord(t, f).listen())
 	r := p.do(f.call(t, draft{method: "gate.wait", timeout: 20 * time.Millisecond}))
@@ -103,6 +105,7 @@ func TestTimeout(t *testing.T) {
 }
 
 func TestBusy(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.MaxRunning, opt.MaxQueued = 2, 3 }))
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -123,6 +126,7 @@ func TestBusy(t *testing.T) {
 }
 
 func TestWaitedUntilExpired(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	now := time.Now()
 	clock := make(chan time.Time, 1)
@@ -146,6 +150,7 @@ func TestWaitedUntilExpired(t *testing.T) {
 // What a call waits for may take an hour: who was revoked meanwhile, or lost the
 // right, does not get it.
 func TestRefusedWhileItWaited(t *testing.T) {
+	t.Parallel()
 	for name, test := range map[string]struct {
 		change func(t *testing.T, f *fleet, a *Agent)
 		want   call.Code
@@ -178,6 +183,7 @@ func TestRefusedWhileItWaited(t *testing.T) {
 }
 
 func TestBigOutputComesAsAStream(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	p := attach(t, newAgent(t, f, nil), newOverlord(t, f).listen())
 	r := p.do(f.call(t, draft{method: "probe.big", args: `{"bytes":900000}`}))
@@ -188,6 +194,7 @@ func TestBigOutputComesAsAStream(t *testing.T) {
 }
 
 func TestLiveOutput(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	p := attach(t, newAgent(t, f, nil), newOverlord(t, f).listen())
 	c := p.start(f.call(t, draft{method: "probe.talk", args: `{"bytes":3000000}`, stream: true}))
@@ -217,6 +224,7 @@ func (o *stuck) Open(_ *session.Session, st *session.Stream) {
 }
 
 func TestSlowReaderDelaysNobodyElse(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := &stuck{newOverlord(t, f), make(chan *session.Stream, 4)}
 	p := attachStuck(t, newAgent(t, f, nil), o)
@@ -255,6 +263,7 @@ func attachStuck(t *testing.T, a *Agent, o *stuck) *peer {
 }
 
 func TestResultOfALostSessionIsKept(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	a := newAgent(t, f, gated(t, g, nil))
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -282,6 +291,7 @@ func TestResultOfALostSessionIsKept(t *testing.T) {
 }
 
 func TestDrainLetsCallsFinish(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.MaxRunning = 1 }))
 	o := newOverlord(t, f).listen()
@@ -307,6 +317,7 @@ func TestDrainLetsCallsFinish(t *testing.T) {
 }
 
 func TestDrainEndsWhatTakesTooLong(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	a := newAgent(t, f, gated(t, g, func(opt *Options) { opt.MaxRunning = 1 }))
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -321,6 +332,7 @@ func TestDrainEndsWhatTakesTooLong(t *testing.T) {
 }
 
 func TestDrainDoesNotWaitForAStuckOverlord(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	a.patience = 50 * time.Millisecond
@@ -339,6 +351,7 @@ func TestDrainDoesNotWaitForAStuckOverlord(t *testing.T) {
 }
 
 func TestOwnLog(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	own := must[*audit.FileLog](t)(audit.OpenFileLog(t.TempDir(), audit.FileLogOptions{}))
 	t.Cleanup(func() { own.Close() })
@@ -402,6 +415,7 @@ func checkLog(t *testing.T, out []byte, key *ecdsa.PublicKey) []*auditpb.MinionR
 }
 
 func TestLogOutRefused(t *testing.T) {
+	t.Parallel()
 	for _, text := range []string{"", "{", "[]", `{"records":["?"]}`, `{"before":"?"}`, `{"signature":"?"}`} {
 		lo, err := ParseLogOut([]byte(text))
 		if err == nil {
@@ -425,6 +439,7 @@ func (c *counting) Append(r *auditpb.MinionRecord) (int64, error) {
 }
 
 func TestRefusalsAreRecordedAtABoundedRate(t *testing.T) {
+	t.Parallel()
 	log := new(counting)
 	k := recorder{log: log, tell: testLogger(t)}
 	now := bookNow
@@ -458,6 +473,7 @@ func TestRefusalsAreRecordedAtABoundedRate(t *testing.T) {
 }
 
 func TestCutKeepsTextWhole(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		in   string
 		n    int

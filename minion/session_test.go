@@ -39,6 +39,7 @@ func listenFor(t testing.TB, f *fleet, a *Agent) string {
 }
 
 func TestOverlordDials(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	o := newOverlord(t, f)
@@ -49,6 +50,7 @@ func TestOverlordDials(t *testing.T) {
 }
 
 func TestWhoMayDial(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	other := newFleet(t)
 	for _, tt := range []struct {
@@ -82,6 +84,7 @@ func TestWhoMayDial(t *testing.T) {
 }
 
 func TestSharerMayHaveASession(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	saved := make(map[string][]byte)
 	opt := func(opt *Options) {
@@ -114,6 +117,7 @@ func TestSharerMayHaveASession(t *testing.T) {
 }
 
 func TestNewestSessionReplacesTheOlder(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	o := newOverlord(t, f).listen()
@@ -133,6 +137,7 @@ func TestNewestSessionReplacesTheOlder(t *testing.T) {
 }
 
 func TestRevocationCutsTheOverlord(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	saved := make(chan string, 8)
 	a := newAgent(t, f, func(opt *Options) { opt.Save = func(name string, _ []byte) error { saved <- name; return nil } })
@@ -184,9 +189,7 @@ func TestRevocationCutsTheOverlord(t *testing.T) {
 	if !ok || g.Code != call.Revoked {
 		t.Errorf("the session ended with %v; want GOAWAY revoked", g)
 	}
-	if d := time.Since(begun); d > 2*time.Second {
-		t.Errorf("the session was cut after %s; want 2 s", d)
-	}
+	wait.Promise(t, "a revoked overlord loses its session", time.Since(begun), 2*time.Second)
 	if err := a.VerifyPeer(tls.ConnectionState{PeerCertificates: []*x509.Certificate{f.overlord.Leaf, f.root.Cert}}); call.CodeOf(err) != call.Revoked {
 		t.Errorf("a new session = %v; want revoked", err)
 	}
@@ -194,6 +197,7 @@ func TestRevocationCutsTheOverlord(t *testing.T) {
 
 // The list may change after a session was judged and before it can be found.
 func TestRevokedBeforeTheSessionIsReady(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	list := must[[]byte](t)(pki.SignRevocations(f.root, pki.NewRevocations().Add(time.Now(), pki.Revoke(f.overlord.Leaf, "stolen"))))
 	var a *Agent
@@ -215,6 +219,7 @@ func TestRevokedBeforeTheSessionIsReady(t *testing.T) {
 
 // A list without its root is an error, as after somebody removed root.crt.
 func TestSavedListWithoutItsRoot(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	list := must[[]byte](t)(pki.SignRevocations(f.root, pki.NewRevocations().Add(time.Now())))
 	trust := must[*pki.Trust](t)(pki.TrustPin(pki.Pin(f.root.Cert)))
@@ -226,6 +231,7 @@ func TestSavedListWithoutItsRoot(t *testing.T) {
 
 // An overlord's own calls need no order, so they are few at a time.
 func TestOwnCallsAreBounded(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	saving, saved := make(chan struct{}), make(chan struct{})
 	a := newAgent(t, f, func(opt *Options) {
@@ -268,6 +274,7 @@ func TestOwnCallsAreBounded(t *testing.T) {
 }
 
 func TestRevocationListInHelloRefusesTheSession(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	list := must[[]byte](t)(pki.SignRevocations(f.root, pki.NewRevocations().Add(time.Now(), pki.Revoke(f.overlord.Leaf, "stolen"))))
 	o := newOverlord(t, f)
@@ -282,6 +289,7 @@ func TestRevocationListInHelloRefusesTheSession(t *testing.T) {
 }
 
 func TestAuditRollbackIsRefusedUntilExplained(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	o := newOverlord(t, f).listen()
@@ -325,6 +333,7 @@ func TestAuditRollbackIsRefusedUntilExplained(t *testing.T) {
 // Another session may tell of a newer checkpoint between what the overlord was told to be
 // remembered and its proof. That is no rewritten log. One that does not continue what was told is.
 func TestCheckpointIsOvertaken(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -371,6 +380,7 @@ func TestCheckpointIsOvertaken(t *testing.T) {
 // While a session begins, another one tells of a newer checkpoint: the proof in HELLO is from
 // before. The overlord that tells of another history is refused all the same.
 func TestHelloIsOvertaken(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	o := newOverlord(t, f).listen()
@@ -402,6 +412,7 @@ func TestHelloIsOvertaken(t *testing.T) {
 }
 
 func TestAuditHeadIsRequired(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	other := newTestLog(t, f, "other-log", "dc9")
 	for _, tt := range []struct {
@@ -428,6 +439,7 @@ func TestAuditHeadIsRequired(t *testing.T) {
 }
 
 func TestCheckpointsAreKept(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	saved := make(map[string][]byte)
 	a := newAgent(t, f, func(opt *Options) { opt.Save = func(n string, b []byte) error { saved[n] = b; return nil } })
@@ -455,6 +467,7 @@ func TestCheckpointsAreKept(t *testing.T) {
 }
 
 func TestPolicyIsTakenAtOnce(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	p := attach(t, a, newOverlord(t, f).listen())
@@ -464,6 +477,7 @@ func TestPolicyIsTakenAtOnce(t *testing.T) {
 }
 
 func TestUnknownSessionMethod(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	p := attach(t, newAgent(t, f, nil), newOverlord(t, f).listen())
 	for method, want := range map[string]call.Code{
@@ -484,6 +498,7 @@ func TestUnknownSessionMethod(t *testing.T) {
 func digest(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 
 func TestFactsAreToldOnceAndWhenTheyChange(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
 	o := newOverlord(t, f).listen()
@@ -512,6 +527,7 @@ func TestFactsAreToldOnceAndWhenTheyChange(t *testing.T) {
 }
 
 func TestManyAgentsInOneProcess(t *testing.T) {
+	t.Parallel()
 	f := newFleet(t)
 	o := newOverlord(t, f).listen()
 	clock := session.NewClock(0, 0)

@@ -2,7 +2,11 @@
 
 package minion
 
-import "testing"
+import (
+	"testing"
+
+	"dominion/fleettest/night"
+)
 
 // The long form of TestRandomCrashes.
-func TestFleetRandomCrashes(t *testing.T) { randomCrashes(t, 1000) }
+func TestFleetRandomCrashes(t *testing.T) { randomCrashes(t, night.Or(300, 1000)) }

@@ -14,6 +14,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/fleettest/night"
 	"dominion/fleettest/smalldisk"
 	"dominion/fleettest/wait"
 	"dominion/minion/journal"
@@ -152,7 +153,7 @@ func (c *crashes) take() {
 	}
 }
 
-func TestRandomCrashes(t *testing.T) { randomCrashes(t, 150) }
+func TestRandomCrashes(t *testing.T) { randomCrashes(t, night.Or(30, 150)) }
 
 // randomCrashes shows that whenever the machine dies, nothing runs twice and no
 // answer is wrong.
@@ -193,6 +194,7 @@ func randomCrashes(t *testing.T, points int) {
 
 // A full disk under the journal refuses new work, loses no answer, and passes.
 func TestFullDiskUnderTheJournal(t *testing.T) {
+	t.Parallel()
 	dir := smalldisk.New(t, "64k")
 	f := newFleet(t)
 	m := &machine{t: t, f: f, o: newOverlord(t, f).listen(), ledger: newLedger(), dir: filepath.Join(dir, "journal")}
@@ -244,6 +246,7 @@ func TestFullDiskUnderTheJournal(t *testing.T) {
 // An overlord that asks again and again for a large result, and takes none, does
 // not fill the machine's memory, and can still withdraw what runs.
 func TestAnswersThatNobodyTakesAreFew(t *testing.T) {
+	t.Parallel()
 	f, g := newFleet(t), newGate()
 	o := &stuck{newOverlord(t, f), make(chan *session.Stream, 100)}
 	p := attachStuck(t, newAgent(t, f, gated(t, g, nil)), o)

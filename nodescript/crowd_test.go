@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/module/run/runtest"
+	"dominion/fleettest/wait"
 	"dominion/nodescript"
 )
 
@@ -68,7 +68,7 @@ func TestStarvation(t *testing.T) {
 			greedy++
 		})
 	}
-	runtest.Until(t, "the first are done", func() bool { mu.Lock(); defer mu.Unlock(); return greedy > 2 })
+	wait.Until(t, "the first are done", func() bool { mu.Lock(); defer mu.Unlock(); return greedy > 2 })
 	for i := range 10 {
 		s, err := a.Assemble(t.Context(), nodescript.Node{Name: fmt.Sprintf("m%d", i)}, "ready")
 		if err != nil || string(s.Text) != fmt.Sprintf("m%d\n", i) {
@@ -114,7 +114,7 @@ func TestNothingLeaks(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		runtest.Until(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= goroutines })
+		wait.Until(t, "no goroutine is left", func() bool { return runtime.NumGoroutine() <= goroutines })
 		if now := openFiles(t); len(now) > len(files) {
 			t.Errorf("%v: the open files were %v, and are %v", rules, files, now)
 		}

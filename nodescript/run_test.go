@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/module/run/runtest"
 	"dominion/nodescript"
 )
@@ -55,7 +56,7 @@ func TestNoneIsLeft(t *testing.T) {
 			if text != test.text || s.Ran[0].Problem != test.problem {
 				t.Errorf("%q, %q; want %q, %q", text, s.Ran[0].Problem, test.text, test.problem)
 			}
-			runtest.Until(t, fmt.Sprintf("%d sleep", test.left), func() bool { return len(sleeping()) == test.left })
+			wait.Until(t, fmt.Sprintf("%d sleep", test.left), func() bool { return len(sleeping()) == test.left })
 		})
 	}
 }
@@ -78,12 +79,12 @@ func TestCancel(t *testing.T) {
 		}
 		ended <- err
 	}()
-	runtest.Until(t, "it sleeps", func() bool { return len(sleeping()) == 1 })
+	wait.Until(t, "it sleeps", func() bool { return len(sleeping()) == 1 })
 	cancel(why)
 	if err := <-ended; !errors.Is(err, why) {
 		t.Errorf("%v; want %v", err, why)
 	}
-	runtest.Until(t, "nobody sleeps", func() bool { return len(sleeping()) == 0 })
+	wait.Until(t, "nobody sleeps", func() bool { return len(sleeping()) == 0 })
 	if _, err := a.Assemble(ctx, n1, "ready"); !errors.Is(err, why) {
 		t.Errorf("%v; want %v", err, why)
 	}

@@ -67,6 +67,7 @@ func verify(t *testing.T, conn *client.Conn) *apipb.AuditVerifyEvent {
 }
 
 func TestTamperedStoreIsFound(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name, sql string
 		index     int64  // -1: any

@@ -139,6 +139,7 @@ func masterBy(t *testing.T, f *fleettest.Fleet, listen string) (master string, s
 }
 
 func TestCandidatesFollow(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 3)
 	for _, master := range []string{"m02", "m03", "m01"} {
 		serial := setMaster(t, f, master)
@@ -159,6 +160,7 @@ func TestCandidatesFollow(t *testing.T) {
 // A candidate that is away is told when it is back; one that is removed meanwhile
 // drops what it has.
 func TestCandidateAway(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	dir := t.TempDir()
 	first := f.Enrol("m01", minion.Config{State: filepath.Join(dir, "m01"), Confd: loopback.Confd})
@@ -271,6 +273,7 @@ func recorded(t *testing.T, f *fleettest.Fleet, action string) {
 
 // A port that is taken, and a machine that is to serve nobody, are shown as such.
 func TestCandidateRefuses(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 1)
 	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -292,6 +295,7 @@ func TestCandidateRefuses(t *testing.T) {
 // A machine that has the data of another cluster takes none of this one, and says
 // what to remove.
 func TestCandidateOfAnotherCluster(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	f.Enrol("m01", loopback)
 	f.Await(1)
@@ -314,6 +318,7 @@ func TestCandidateOfAnotherCluster(t *testing.T) {
 // Changes as fast as they come, while machines come and go: at the end all are at
 // the last one.
 func TestManyChanges(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 4)
 	dir := t.TempDir()
 	f.Enrol("m05", minion.Config{State: filepath.Join(dir, "m05"), Confd: loopback.Confd})
@@ -338,6 +343,7 @@ func TestManyChanges(t *testing.T) {
 // The agent inside a sub-overlord is a candidate like any other, and serves without
 // its parent.
 func TestSubOverlordIsCandidate(t *testing.T) {
+	t.Parallel()
 	top := fleettest.New(t, 0)
 	token, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "mid", Role: "overlord"}))
 	if err != nil {

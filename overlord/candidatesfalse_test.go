@@ -224,6 +224,7 @@ func TestLyingCandidate(t *testing.T) {
 
 // A candidate that never answers holds up nobody.
 func TestSilentCandidate(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 2)
 	l := &falseCandidate{answer: func(session.ClusterArgs) *fleetpb.Result { return nil }}
 	l.connect(t, f, "m09", false)
@@ -239,6 +240,7 @@ func TestSilentCandidate(t *testing.T) {
 // A candidate that could not get a version because a newer one had taken its place
 // meanwhile refuses nothing.
 func TestCandidateToldTooLate(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 2)
 	changed := make(chan struct{})
 	l := &falseCandidate{}
@@ -263,6 +265,7 @@ func TestCandidateToldTooLate(t *testing.T) {
 
 // Who pulls what.
 func TestPull(t *testing.T) {
+	t.Parallel()
 	f := candidatesOf(t, 1)
 	l := &falseCandidate{answer: says(session.ClusterResult{})}
 	l.connect(t, f, "m09", false)

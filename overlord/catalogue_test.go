@@ -139,6 +139,7 @@ func offered(t *testing.T, f *fleettest.Fleet, method string) string {
 }
 
 func TestOffersAreAskedForOnce(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	const n = 8
 	var asked atomic.Int32
@@ -181,6 +182,7 @@ func TestOffersOfSlowMachines(t *testing.T) {
 }
 
 func TestVersionsOfAMethod(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	common, rare := offerOf(t, "raid.check", module.Read), offerOf(t, "raid.check", module.Destroy)
 	machines := make([]offering, 3)

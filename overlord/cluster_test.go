@@ -28,6 +28,7 @@ import (
 // Every change is one version, one higher, signed, on the log with the digest of
 // what was signed, and there after a restart. The key is nowhere but in its table.
 func TestClusterVersions(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	l := openAt(t, dir)
 	l.enrol("web1", "web2")
@@ -101,6 +102,7 @@ func TestClusterVersions(t *testing.T) {
 
 // The inventory makes no cluster, and no version when nothing changed.
 func TestClusterSync(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.cluster.sync(t.Context())
 	if l.clusterNow() != nil {
@@ -130,6 +132,7 @@ func TestClusterSync(t *testing.T) {
 
 // What changes within a second of the first change is one version.
 func TestClusterSyncGathers(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.candidate(t, "web1")
 	ctx, stop := context.WithCancel(t.Context())
@@ -150,6 +153,7 @@ func TestClusterSyncGathers(t *testing.T) {
 
 // Only the newest versions are kept.
 func TestClusterVersionsKept(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.candidate(t, "web1")
 	for range store.KeptVersions + 3 {
@@ -163,6 +167,7 @@ func TestClusterVersionsKept(t *testing.T) {
 // Each method has its own permission, and what is denied is on the log and changes
 // nothing. A line that allows everything allows the key to nobody.
 func TestClusterPermissions(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.candidate(t, "web1")
 	calls := map[string]func(context.Context) error{
@@ -250,6 +255,7 @@ func TestClusterPermissions(t *testing.T) {
 
 // A candidate that proves a higher serial is followed by a version above it, once.
 func TestClusterRaise(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	if err := l.clusterRaise(t.Context(), 7, "nothing"); err != nil || l.clusterNow() != nil {
 		t.Fatalf("without a cluster: %v", err)
@@ -281,6 +287,7 @@ func TestClusterRaise(t *testing.T) {
 
 // Changes at the same time are one after the other, and none is lost.
 func TestClusterChangesAtOnce(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.candidate(t, "web1")
 	const n = 12
@@ -309,6 +316,7 @@ func TestClusterChangesAtOnce(t *testing.T) {
 
 // A full disk changes nothing, and says so; afterwards it goes on.
 func TestClusterOnFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := smalldisk.New(t, "4m")
 	l := openAt(t, filepath.Join(dir, "state"))
 	defer func() { l.shut(t) }()
@@ -342,6 +350,7 @@ func TestClusterOnFullDisk(t *testing.T) {
 // With a fresh certificate the same version is signed again, so that candidates
 // that come later find a signer that is valid.
 func TestClusterSignedAgain(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "state")
 	l := openAt(t, dir)
 	l.enrol("web1")
@@ -379,6 +388,7 @@ func sameCert(a, b *x509.Certificate) bool { return sha256.Sum256(a.Raw) == sha2
 // Who leaves while another change is made waits no longer, and shows are not
 // delayed by it.
 func TestClusterChangeThatWaits(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "web1")
 	l.candidate(t, "web1")
 	if err := l.cluster.take(t.Context()); err != nil {

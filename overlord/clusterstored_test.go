@@ -40,7 +40,7 @@ func labData(t testing.TB) []byte {
 func zipped(t testing.TB, b []byte) []byte {
 	t.Helper()
 	var out bytes.Buffer
-	z := gzip.NewWriter(&out)
+	z, _ := gzip.NewWriterLevel(&out, gzip.BestSpeed) // a valid level
 	if _, err := z.Write(b); err != nil {
 		t.Fatal(err)
 	}
@@ -119,6 +119,7 @@ func TestClusterStoredDataChanged(t *testing.T) {
 
 // Without rows there is no cluster, and an older store is no problem.
 func TestClusterWithoutVersions(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t)
 	if p := l.cluster.problem.Load(); l.clusterNow() != nil || p != nil {
 		t.Errorf("%v, %v", l.clusterNow(), p)
@@ -157,6 +158,7 @@ func TestClusterWithoutVersions(t *testing.T) {
 
 // An import keeps the file as it is, above its serial and that of what was there.
 func TestClusterImport(t *testing.T) {
+	t.Parallel()
 	l := newLedger(t, "alpha.lab.example", "web1")
 	m, err := l.load(t, &apipb.ClusterImportRequest{Data: zipped(t, labData(t)), Key: []byte("a key of Ganeti's\n")})
 	if err != nil || m.Serial != 43 || m.Note != "" {
@@ -224,6 +226,7 @@ func TestClusterImportRefuses(t *testing.T) {
 
 // An address that changes all the time does not make a version each time.
 func TestAddressThatChangesAllTheTime(t *testing.T) {
+	t.Parallel()
 	start := time.Now()
 	var w whence
 	for _, step := range []struct {

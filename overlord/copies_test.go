@@ -25,6 +25,7 @@ import (
 // A machine may read what an open order of its own names, and nothing else, at no
 // other time.
 func TestBlobsOfOpenOrdersOnly(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	calls := make(chan uint64, 1)
 	machines := map[string]*stolen{"m01": {call: func(_ *session.Session, id uint64, _ *fleetpb.Call) { calls <- id }}, "m02": {}}
@@ -110,6 +111,7 @@ func TestBlobsOfOpenOrdersOnly(t *testing.T) {
 
 // Only who may copy to some machine may send files.
 func TestFilesAreForThoseWhoCopy(t *testing.T) {
+	t.Parallel()
 	cfg := fleettest.Config()
 	cfg.Policy = filepath.Join(t.TempDir(), "policy.yaml")
 	if err := os.WriteFile(cfg.Policy, []byte("- {operators: alice, methods: 'copy.*', targets: m01}\n- {operators: bob, methods: 'test.*', targets: '*'}\n"), 0o600); err != nil {

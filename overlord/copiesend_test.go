@@ -11,6 +11,7 @@ import (
 // A job can end while a machine still asks for a file of it. What it pinned makes room
 // for others then.
 func TestCopiesPinNothingAfterTheirEnd(t *testing.T) {
+	t.Parallel()
 	store, err := blob.Open(t.TempDir(), blob.Options{Max: 1000})
 	if err != nil {
 		t.Fatal(err)

@@ -8,10 +8,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // A node that has proved itself is not sent away, whoever comes after it.
 func TestNodesAreNoStrangers(t *testing.T) {
+	t.Parallel()
 	d := &door{max: 2}
 	conns := make([]net.Conn, 5)
 	for i := range conns {
@@ -46,6 +49,7 @@ func TestNodesAreNoStrangers(t *testing.T) {
 // One address has so many connections to the port for firmware, and no more;
 // those that ended make room.
 func TestCrowdIsBounded(t *testing.T) {
+	t.Parallel()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +73,7 @@ func TestCrowdIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
-		conn.SetDeadline(time.Now().Add(10 * time.Second))
+		conn.SetDeadline(time.Now().Add(wait.Patience))
 		io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 		b := make([]byte, 1024)
 		n, _ := conn.Read(b)
@@ -86,12 +90,8 @@ func TestCrowdIsBounded(t *testing.T) {
 		t.Error("one more gets an answer")
 	}
 	last.Close()
-	for at := time.Now(); ; {
-		if _, ok := dial(); ok {
-			break
-		}
-		if time.Since(at) > 10*time.Second {
-			t.Fatal("what ended makes no room")
-		}
-	}
+	wait.Until(t, "a connection that ended makes room", func() bool {
+		_, ok := dial()
+		return ok
+	})
 }

@@ -39,6 +39,7 @@ func opened(t *testing.T) *Overlord {
 
 // An operator who leaves at once is on the log all the same.
 func TestDenialIsRecordedWithoutItsCaller(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	before := o.keep.logSize()
 	ctx, leave := context.WithCancel(t.Context())
@@ -54,6 +55,7 @@ func TestDenialIsRecordedWithoutItsCaller(t *testing.T) {
 // Who is denied chooses how much he asks for, and neither fills the disk nor
 // stays off the log by it.
 func TestDenialOfALargeRequest(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	before := o.keep.logSize()
 	eve := caller{Identity: pki.Identity{Role: pki.Operator, Name: "eve"}}
@@ -78,6 +80,7 @@ func TestDenialOfALargeRequest(t *testing.T) {
 
 // A policy that disappears does not open everything while the overlord runs.
 func TestPolicyThatIsGone(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	file := filepath.Join(o.dir.Path(), filePolicy)
 	if err := os.WriteFile(file, []byte("[]\n"), 0o600); err != nil {
@@ -96,6 +99,7 @@ func TestPolicyThatIsGone(t *testing.T) {
 
 // A verification reads the whole store, so they are few at a time.
 func TestVerificationsAreFew(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	if !o.verifying.TryAcquire(maxVerifying) {
 		t.Fatal("one is running")
@@ -109,6 +113,7 @@ func TestVerificationsAreFew(t *testing.T) {
 // A minion that takes no revocation list is heard: after a restore its list may
 // be newer than ours.
 func TestListNotTaken(t *testing.T) {
+	t.Parallel()
 	encode := func(r *fleetpb.Result) []byte {
 		b, err := proto.Marshal(r)
 		if err != nil {
@@ -129,6 +134,7 @@ func TestListNotTaken(t *testing.T) {
 
 // What a store put back from a back-up does not know is not said to be stored.
 func TestResultsOfAnOlderStoreAreKept(t *testing.T) {
+	t.Parallel()
 	cfg, err := Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord"}.settle()
 	if err != nil {
 		t.Fatal(err)

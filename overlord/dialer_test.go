@@ -57,6 +57,7 @@ func (s *scene) connect(ctx context.Context, name, _ string) (func(), error) {
 // session; one that never answers is tried again less and less often; a session
 // that ends is made anew.
 func TestDialer(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{sessions: make(map[string]chan struct{}), attempts: make(map[string]int), dead: map[string]bool{"m000": true}}
 		addresses := make(map[string]string)
@@ -100,6 +101,7 @@ func TestDialer(t *testing.T) {
 // A minion that dialled us and went away is dialled at once, if it has an
 // address.
 func TestDialerSeesWhoLeft(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		s := &scene{sessions: map[string]chan struct{}{"m000": make(chan struct{})}, attempts: make(map[string]int)}
 		d := &dialer{

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/pki"
 )
 
@@ -40,7 +41,7 @@ func connTo(t *testing.T, s *httptest.Server, cert *tls.Certificate) *tls.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(wait.Patience)); err != nil {
 		t.Fatal(err)
 	}
 	return c
@@ -57,6 +58,7 @@ func alive(c *tls.Conn) bool {
 }
 
 func TestStrangersAreBounded(t *testing.T) {
+	t.Parallel()
 	d := &door{max: 3, operator: func([]*x509.Certificate) bool { return true }}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "x") }))
 	s.Config.ConnState = d.state
@@ -105,6 +107,7 @@ func TestStrangersAreBounded(t *testing.T) {
 }
 
 func TestShownCertificatesAreBounded(t *testing.T) {
+	t.Parallel()
 	small, large := &x509.Certificate{Raw: make([]byte, 1000)}, &x509.Certificate{Raw: make([]byte, maxShown+1)}
 	for _, test := range []struct {
 		name  string
@@ -125,6 +128,7 @@ func TestShownCertificatesAreBounded(t *testing.T) {
 
 // A reader that stops is let go, one that waits for news is not.
 func TestPatience(t *testing.T) {
+	t.Parallel()
 	for _, http2 := range []bool{false, true} {
 		t.Run(map[bool]string{false: "HTTP/1.1", true: "HTTP/2"}[http2], func(t *testing.T) {
 			const patience = 200 * time.Millisecond
@@ -157,7 +161,7 @@ func TestPatience(t *testing.T) {
 			}
 			select {
 			case <-ended:
-			case <-time.After(20 * time.Second):
+			case <-time.After(wait.Patience):
 				t.Error("the reader that takes nothing is waited for")
 			}
 			flood.Body.Close()
@@ -176,6 +180,7 @@ func TestPatience(t *testing.T) {
 
 // A body that comes a byte at a time is not waited for.
 func TestHurried(t *testing.T) {
+	t.Parallel()
 	for _, http2 := range []bool{false, true} {
 		t.Run(map[bool]string{false: "HTTP/1.1", true: "HTTP/2"}[http2], func(t *testing.T) {
 			read := make(chan error, 1)
@@ -205,7 +210,7 @@ func TestHurried(t *testing.T) {
 				if err == nil {
 					t.Error("the body was read to its end, which never came")
 				}
-			case <-time.After(20 * time.Second):
+			case <-time.After(wait.Patience):
 				t.Error("the rest of the body is waited for")
 			}
 		})

@@ -46,6 +46,7 @@ func kinds(s *apipb.StatusResponse) (out []string) {
 // Nobody is told of certificates that are renewed in time. Of those that are not, the
 // status names all, one event for each kind is open, and it closes when they are renewed.
 func TestEndsAreTold(t *testing.T) {
+	t.Parallel()
 	o := started(t, Config{Name: "dc1"})
 	wait.Until(t, "it has looked by itself", func() bool { return o.ends.Load() != nil })
 	now := time.Now()
@@ -100,6 +101,7 @@ func day(n int) time.Duration { return time.Duration(n) * 24 * time.Hour }
 
 // A parent gets them as events of the machine that the sub-overlord is there.
 func TestEndsAreToldAbove(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	low := below(t, top, top, "low")
 	low.watchEnds(t.Context(), time.Now().Add(pki.OverlordLife))

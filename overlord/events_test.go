@@ -66,6 +66,7 @@ func listed(t *testing.T, f *fleettest.Fleet, req *apipb.EventsRequest) string {
 // Events of a machine are stored once, whatever is sent again; what does not hold is
 // refused whole.
 func TestEventsOfMachines(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	m := new(stolen)
 	m.connect(t, f, "m01")
@@ -115,6 +116,7 @@ func TestEventsOfMachines(t *testing.T) {
 
 // A machine that raises events all the time is stopped, and the others are not.
 func TestFloodOfEvents(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	m := new(stolen)
 	m.connect(t, f, "m01")
@@ -140,6 +142,7 @@ func TestFloodOfEvents(t *testing.T) {
 
 // A hook that hangs holds up others for its time alone, and events are stored meanwhile.
 func TestSlowHook(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	if err := os.MkdirAll(dir+"/hooks/event", 0o755); err != nil {
 		t.Fatal(err)
@@ -180,6 +183,7 @@ func TestSlowHook(t *testing.T) {
 // Events of a machine that is removed are over. When it comes back, its events do, too:
 // it does not raise again what has not changed for it.
 func TestMachineThatComesBack(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	cfg := minion.Config{State: filepath.Join(t.TempDir(), "m01"), Events: []rules.Rule{{Name: config.Text{Value: "up"}, When: config.Text{Value: "uptime > 0.0"}, Every: config.Duration(time.Second)}}}
 	m := f.Enrol("m01", cfg)

@@ -10,6 +10,7 @@ import (
 // What is begun on a session whose place a newer one takes in that moment is begun on the
 // newer one; what fails for another reason, or without a newer one, is not.
 func TestOnTheNewestSession(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name     string
 		code     call.Code // of the first attempt

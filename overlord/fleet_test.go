@@ -4,6 +4,7 @@ import "testing"
 
 // A machine that gets the name of a sub-overlord whose certificate has ended is none.
 func TestNameOfASubOverlordIsUsedAgain(t *testing.T) {
+	t.Parallel()
 	var f fleet
 	f.load([]string{"x"}, nil)
 	f.enrolledSub("x")

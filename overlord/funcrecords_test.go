@@ -42,6 +42,7 @@ func leaves(from int64, all ...[]byte) (out []session.RecordLeaf) {
 // What machines tell of calls on their Func faces is on the log once, in order, as
 // their word; what does not hold is refused whole.
 func TestRecordsOfMachines(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	m := &stolen{}
 	m.connect(t, f, "m01")

@@ -10,12 +10,14 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/pki"
 )
 
 // A large group is changed in the time of its size: the store's writer, and so
 // every order, waits for it.
 func TestRemoveFromALargeGroup(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	alice := caller{Identity: pki.Identity{Role: pki.Operator, Name: "alice"}}
 	names := make([]string, 200_000)
@@ -31,9 +33,7 @@ func TestRemoveFromALargeGroup(t *testing.T) {
 	if err != nil || !slices.Equal(left, names[:1]) {
 		t.Errorf("%d are left, %v; want %s alone", len(left), err, names[0])
 	}
-	if d := time.Since(begun); d > 15*time.Second { // without a table: minutes
-		t.Errorf("it took %s", d)
-	}
+	wait.Promise(t, "200,000 names leave a group", time.Since(begun), 15*time.Second)
 	if _, err := o.keep.setGroup(t.Context(), alice, "none", names, apipb.SetGroupRequest_REMOVE); call.CodeOf(err) != call.OK {
 		t.Errorf("remove from a group that is not there: %v", err)
 	}
@@ -41,6 +41,7 @@ func TestRemoveFromALargeGroup(t *testing.T) {
 
 // What is in memory, which targets and policy ask, is what is in the store.
 func TestGroupsChangedAtOnce(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	alice := caller{Identity: pki.Identity{Role: pki.Operator, Name: "alice"}}
 	const n = 64
@@ -60,6 +61,7 @@ func TestGroupsChangedAtOnce(t *testing.T) {
 
 // A change whose caller leaves is in memory as it is in the store.
 func TestGroupChangedAndCallerLeft(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	alice := caller{Identity: pki.Identity{Role: pki.Operator, Name: "alice"}}
 	ctx, leave := context.WithCancel(t.Context())

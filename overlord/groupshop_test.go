@@ -26,6 +26,7 @@ func (h *hop) Call(s *session.Session, id uint64, c *fleetpb.Call) { h.answer(s,
 
 // What a sub-overlord answers late, or wrongly, costs its own subtree.
 func TestGroupsOfABadHop(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 0)
 	sub := subOf(t, f, "mid")
 	sub.Down()

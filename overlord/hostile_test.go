@@ -119,6 +119,7 @@ func toEnd(t *testing.T, j *client.Job) {
 // A minion that answers and leaves its live output open must not keep the
 // operator waiting, nor may one that opens streams without end.
 func TestOutputLeftOpenEndsWithTheJob(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	ended := make(chan error, 8)
 	m := &stolen{call: func(s *session.Session, id uint64, _ *fleetpb.Call) {
@@ -161,6 +162,7 @@ func TestOutputLeftOpenEndsWithTheJob(t *testing.T) {
 
 // Nobody waits for a result that comes too late: it is not kept either.
 func TestLateOutputIsNotKept(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	streams := make(chan *session.Stream, 1)
 	m := &stolen{call: func(s *session.Session, id uint64, _ *fleetpb.Call) {
@@ -268,6 +270,7 @@ func (r raw) until(typ session.Type, m proto.Message, fits func() bool) uint64 {
 
 // RESULT has limits of its own inside; over them it is a breach.
 func TestResultOverItsLimits(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := dialRaw(t, f, "m01", "")
 	r.send(session.TypeHello, 0, &fleetpb.Hello{})
@@ -287,6 +290,7 @@ func TestResultOverItsLimits(t *testing.T) {
 
 // One minion that asks without end leaves room for the others.
 func TestMinionThatAsksWithoutEnd(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	m := &stolen{}
 	m.connect(t, f, "m01")
@@ -314,6 +318,7 @@ func TestMinionThatAsksWithoutEnd(t *testing.T) {
 
 // A handshake may be over before the revocation, and the session begin after it.
 func TestRevokedBetweenHandshakeAndHello(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := dialSeen(t, f, "m01")
 	if _, err := f.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01"})); err != nil {
@@ -336,6 +341,7 @@ func TestRevokedBetweenHandshakeAndHello(t *testing.T) {
 // A session that began with a certificate revoked since then does not take the place
 // of the one that the machine has with its new certificate.
 func TestRevokedLeavesTheNewSession(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	former := dialSeen(t, f, "m01")
 	tok, err := f.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "m01", Replace: true}))
@@ -381,6 +387,7 @@ func TestSessionEndsWithItsCertificate(t *testing.T) {
 // A machine whose certificates were all revoked has no session, even when it
 // began with a certificate that is not among them.
 func TestRevokedMachineHasNoSession(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := dialRaw(t, f, "m01", "") // enrolled, so that there is something to revoke
 	r.conn.Close()
@@ -432,6 +439,7 @@ func known(t *testing.T, f *fleettest.Fleet) int {
 
 // A ping whose caller leaves is forgotten, answered or not.
 func TestPingForgotten(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	r := dialRaw(t, f, "m01", "") // answers no PING
 	r.send(session.TypeHello, 0, &fleetpb.Hello{})

@@ -117,6 +117,7 @@ func grantArgs(t *testing.T, name, logID string, key crypto.Signer) session.Gran
 
 // What a sub-overlord asks for over its session, in the wrong hands.
 func TestHostileSubOverlord(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 0)
 	sub := subOf(t, f, "mid")
 	sub.Down()
@@ -183,6 +184,7 @@ func TestHostileSubOverlord(t *testing.T) {
 }
 
 func TestHostileRecovery(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 0)
 	sub := subOf(t, f, "mid")
 	sub.Down()
@@ -211,6 +213,7 @@ func TestHostileRecovery(t *testing.T) {
 
 // Machines pass nothing on; overlords that asked elsewhere have no session here.
 func TestGrantIsForOwnSubOverlords(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 0)
 	m := new(stolen)
 	m.connect(t, f, "m01")

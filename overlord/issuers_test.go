@@ -16,6 +16,7 @@ import (
 // The store knows the issuing CAs: a host that takes over, or was restored, learns those that
 // its directory lacks. Who removes them all, because a key was stolen, is rid of them.
 func TestIssuersAreInTheStore(t *testing.T) {
+	t.Parallel()
 	cfg, err := Config{State: filepath.Join(t.TempDir(), "dc1"), Name: "dc1", Listen: "127.0.0.1:0"}.settle()
 	if err != nil {
 		t.Fatal(err)

@@ -5,6 +5,7 @@ import "testing"
 // The parent's orders have a share of the places, in number and in memory; what
 // is given back can be taken again.
 func TestReserve(t *testing.T) {
+	t.Parallel()
 	var j jobTable
 	const large = maxPartCost / 2
 	for i, x := range []struct {

@@ -12,6 +12,7 @@ import (
 // A new issuing CA signs once it is on the disk: after a restart nobody would
 // know one that was not. And one is not kept twice among the former ones.
 func TestIssuingIsRenewedOnDiskFirst(t *testing.T) {
+	t.Parallel()
 	dir, err := pki.OpenDir(filepath.Join(t.TempDir(), "state"))
 	if err != nil {
 		t.Fatal(err)
@@ -48,6 +49,7 @@ func TestIssuingIsRenewedOnDiskFirst(t *testing.T) {
 // What a wrong clock has made is made again when the clock is right, and machines with a
 // certificate from before are still known, also after a restart.
 func TestKeysAfterWrongClock(t *testing.T) {
+	t.Parallel()
 	dir, err := pki.OpenDir(filepath.Join(t.TempDir(), "state"))
 	if err != nil {
 		t.Fatal(err)
@@ -96,6 +98,7 @@ func TestKeysAfterWrongClock(t *testing.T) {
 // A clock that is wrong again and again, as by a bad time server, leaves one issuing CA: its
 // key stays. Of others, as after restores, as many are kept as a file can have.
 func TestKeysAfterManyWrongClocks(t *testing.T) {
+	t.Parallel()
 	_, k, _ := firstHost(t, "dc1")
 	now := time.Now()
 	first := k.issuing.Load()

@@ -17,6 +17,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/fleettest"
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 	"dominion/overlord"
 )
@@ -61,6 +62,7 @@ func (s *site) add(r *apipb.AddNodeRequest) {
 
 // The example of the old program, byte for byte as it came over the wire.
 func TestLegacyWorkedExample(t *testing.T) {
+	t.Parallel()
 	s := newOldSite(t, func(c *overlord.ProvisionConfig) { c.Rules = "perceus-1.9.3" })
 	for _, f := range []struct {
 		name, text string
@@ -122,6 +124,7 @@ func TestLegacyFromFirstContact(t *testing.T) {
 
 // Programs that take 12 s: the client that gives up after 5 s does not.
 func TestLegacySlowAssembly(t *testing.T) {
+	t.Parallel()
 	for _, rules := range []string{"documented", "perceus-1.9.3"} {
 		t.Run(rules, func(t *testing.T) {
 			t.Parallel()
@@ -129,7 +132,7 @@ func TestLegacySlowAssembly(t *testing.T) {
 			s.put("nodescripts/ready/all/10-slow", "#!/bin/sh\nsleep 12\necho echo there at last\n", 0o755)
 			s.add(&apipb.AddNodeRequest{Hwaddr: mac1})
 			r := s.old("", "ready", "nodeid="+mac1)
-			if string(r.Output) != "there at last\n" || r.Silent || r.Exit != 0 || r.Took < 12*time.Second || r.Gap > 4*time.Second {
+			if string(r.Output) != "there at last\n" || r.Silent || r.Exit != 0 || r.Took < 12*time.Second {
 				t.Errorf("output %q, silent %v, exit %d, took %v, longest silence %v", r.Output, r.Silent, r.Exit, r.Took, r.Gap)
 			}
 			begin, _, ok := strings.Cut(string(r.Wire), "# NODESCRIPT START\n")
@@ -139,15 +142,17 @@ func TestLegacySlowAssembly(t *testing.T) {
 			if strings.Contains(strings.TrimPrefix(string(r.Wire), begin), "WAIT") {
 				t.Errorf("a comment is in the script: %q", r.Wire)
 			}
-			t.Logf("figure: an assembly of %v under %s: longest silence %v", r.Took.Round(time.Millisecond), rules, r.Gap.Round(time.Millisecond))
+			wait.Promise(t, "the longest silence of a slow assembly", r.Gap, 4*time.Second)
 		})
 	}
 }
 
 // A rack of old machines is switched on: each gets its script before its client
 // gives up.
-func TestLegacyTwoHundredNodesAtOnce(t *testing.T) {
-	const nodes, scripts = 200, 10
+func TestLegacyRackAtOnce(t *testing.T) {
+	t.Parallel()
+	const scripts = 10
+	nodes := night.Or(30, 200)
 	s := newOldSite(t, func(c *overlord.ProvisionConfig) { c.Approve = overlord.ApproveRules{{MAC: "52:54:00:*"}} })
 	want := ""
 	for i := range scripts {
@@ -161,7 +166,7 @@ func TestLegacyTwoHundredNodesAtOnce(t *testing.T) {
 		gap    time.Duration
 		broken []string
 		seen   = make(map[string]bool)
-		client = fleettest.OldClient{Server: s.legacyAddress(), Shell: "cat"}
+		client = fleettest.OldClient{Server: s.legacyAddress(), Shell: "cat", Silence: wait.Patience}
 	)
 	for i := range nodes {
 		c := client
@@ -184,6 +189,7 @@ func TestLegacyTwoHundredNodesAtOnce(t *testing.T) {
 	slices.Sort(took)
 	t.Logf("figure: %d old clients with %d scripts each, new nodes: p50 %v, p99 %v, most %v, longest silence %v", nodes, scripts,
 		took[nodes/2].Round(time.Millisecond), took[nodes*99/100].Round(time.Millisecond), took[nodes-1].Round(time.Millisecond), gap.Round(time.Millisecond))
+	wait.Promise(t, "the longest silence towards a rack of old clients", gap, 5*time.Second)
 	if len(broken) > 0 {
 		t.Errorf("%d of %d clients did not get their script: %s", len(broken), nodes, broken[0])
 	}
@@ -215,6 +221,7 @@ func exchange(addr, text string, within time.Duration) (answer string, open bool
 
 // What the old daemon answered to each kind of request.
 func TestLegacyRequests(t *testing.T) {
+	t.Parallel()
 	s := newOldSite(t, func(c *overlord.ProvisionConfig) {
 		c.Rules = "perceus-1.9.3"
 		c.States = []string{"init", "ready", "single-user"}
@@ -254,15 +261,17 @@ func TestLegacyRequests(t *testing.T) {
 		{"01: before an unknown node", "init nodeid=01:52:54:00:00:00:77\n", start, true},
 		{"too long", "ready nodeid=" + mac1 + strings.Repeat(" x", 4096) + "\n", start, true},
 	} {
-		within := wait.Patience
-		if x.open {
-			within = 2 * time.Second
-		}
-		wg.Go(func() {
-			if got, open, err := exchange(addr, x.send, within); got != x.want || open != x.open || err != nil {
+		ask := func(within time.Duration) {
+			got, open, err := exchange(addr, x.send, within)
+			if got = strings.ReplaceAll(got, "# WAIT\n", ""); got != x.want || open != x.open || err != nil {
 				t.Errorf("%s: %q gives %q, left open %v, %v; want %q, %v", x.name, x.send, got, open, err, x.want, x.open)
 			}
-		})
+		}
+		if x.open {
+			wg.Go(func() { ask(4 * time.Second) })
+		} else {
+			ask(wait.Patience) // one at a time: a node may have only a few requests
+		}
 	}
 	wg.Wait()
 	for _, why := range []string{

@@ -9,6 +9,7 @@ import (
 
 // Of what Linux knows by ARP only what is complete counts, and only Ethernet.
 func TestNeighbour(t *testing.T) {
+	t.Parallel()
 	table := filepath.Join(t.TempDir(), "arp")
 	const text = `IP address       HW type     Flags       HW address            Mask     Device
 10.1.0.7         0x1         0x2         52:54:00:00:00:07     *        eth0

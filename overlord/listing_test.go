@@ -12,6 +12,7 @@ import (
 // However many nodes boot, sessions are sent a revocation list once in three seconds, the
 // first at once and the last one, too.
 func TestListsAreSentNowAndThen(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		life, stop := context.WithCancel(t.Context())
 		o := &Overlord{life: life}

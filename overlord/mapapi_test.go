@@ -19,6 +19,7 @@ import (
 	"dominion/client"
 	"dominion/delegation"
 	"dominion/fleettest"
+	"dominion/fleettest/wait"
 	"dominion/minion"
 	"dominion/overlord"
 	"dominion/session"
@@ -98,6 +99,7 @@ func build(t *testing.T, f *fleettest.Fleet, opt client.MapOptions) (client.Flee
 }
 
 func TestMapOfNobody(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 0)
 	if _, err := f.Conn.Map(t.Context()); call.CodeOf(err) != call.NotFound {
 		t.Errorf("before the first building: %v", err)
@@ -113,6 +115,7 @@ func TestMapOfNobody(t *testing.T) {
 }
 
 func TestBuildMap(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	mid := branch(t, f, f, "mid")
 	low := branch(t, f, mid, "low")
@@ -174,6 +177,7 @@ func TestBuildMap(t *testing.T) {
 
 // The map is what the file says, whoever wrote it.
 func TestMapOfAnotherHand(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	build(t, f, client.MapOptions{})
 	write := func(text string) {
@@ -225,6 +229,7 @@ func TestMapOfAnotherHand(t *testing.T) {
 
 // A map of this machine is merged and written here.
 func TestMapFileOfTheCaller(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	file := filepath.Join(t.TempDir(), "map")
 	m, said := build(t, f, client.MapOptions{File: file, Append: true})
@@ -311,6 +316,7 @@ func machines(names ...string) session.MapResult {
 
 // What a sub-overlord says that is in the wrong hands.
 func TestHostileMap(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	var says any
 	lies(t, f, "mid", func(in session.MapArgs) any {
@@ -365,6 +371,7 @@ func TestHostileMap(t *testing.T) {
 
 // A name with two keys is not in the file, and not routed.
 func TestMapConflict(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	lies(t, f, "mid", func(session.MapArgs) any { return machines("m01=other", "m02") })
 	f.Await(2)
@@ -391,6 +398,7 @@ func TestMapConflict(t *testing.T) {
 
 // One building at a time; who leaves stops his, and the old map stays.
 func TestMapInterrupted(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	build(t, f, client.MapOptions{})
 	before, err := f.Conn.Map(t.Context())
@@ -442,9 +450,7 @@ func TestMapInterrupted(t *testing.T) {
 	<-m.asked
 	began := time.Now()
 	f.Down()
-	if d := time.Since(began); d > 10*time.Second {
-		t.Errorf("the overlord took %s to stop", d)
-	}
+	wait.Promise(t, "the overlord stops while it builds a map", time.Since(began), 10*time.Second)
 	if err := <-over; err == nil {
 		t.Error("a building that was stopped has an outcome")
 	}
@@ -457,6 +463,7 @@ func TestMapInterrupted(t *testing.T) {
 // Who may not build the map is on the audit log; anybody with a certificate may
 // look.
 func TestMapDenied(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	build(t, f, client.MapOptions{})
 	policy := "- {operators: carol, methods: test.*, targets: '*'}\n- {operators: dave, methods: map.*, targets: '*'}\n"

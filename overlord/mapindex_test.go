@@ -34,6 +34,7 @@ func (o *Overlord) put(t *testing.T, name, text string) {
 }
 
 func TestFleetIndex(t *testing.T) {
+	t.Parallel()
 	o := bare(t, "top")
 	if _, err := o.fleetIndex(); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
 		t.Errorf("without a map: %v", err)

@@ -27,6 +27,7 @@ func asked(t *testing.T, a session.MapArgs) []byte {
 
 // Questions go down by the path, each hop with less time than the one before.
 func TestMapBelow(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	low := below(t, top, mid, "low")
@@ -101,6 +102,7 @@ func TestMapBelow(t *testing.T) {
 }
 
 func TestMapPages(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	var names []string
 	for i := range 25_000 {

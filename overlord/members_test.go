@@ -44,6 +44,7 @@ func (k *keep) put(t *testing.T, id, serial string, ended, revoked time.Duration
 // A machine belongs to the fleet until it is removed, also after a restart, and is named with
 // the reason why it cannot be reached.
 func TestMachinesStayInTheFleet(t *testing.T) {
+	t.Parallel()
 	const day = 24 * time.Hour
 	o := opened(t)
 	o.life = t.Context()
@@ -82,6 +83,7 @@ func TestMachinesStayInTheFleet(t *testing.T) {
 
 // What is read of changed names alone is what the whole store says.
 func TestMembersAreReadAgain(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for i := range 150 {

@@ -18,6 +18,7 @@ import (
 // Changing nodes takes the right to; letting a machine in takes that of making
 // tokens too, and the log says who was denied.
 func TestNodesAndPolicy(t *testing.T) {
+	t.Parallel()
 	cfg, err := Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Provision: ProvisionConfig{Enabled: true}}.settle()
 	if err != nil {
 		t.Fatal(err)
@@ -92,6 +93,7 @@ func TestNodesAndPolicy(t *testing.T) {
 // A new node never gets the name of a machine, or of an overlord, that has or had
 // a certificate.
 func TestNodeNamesAreNobodysElse(t *testing.T) {
+	t.Parallel()
 	cfg, err := Config{State: filepath.Join(t.TempDir(), "state"), Name: "n0001", Provision: ProvisionConfig{Enabled: true}}.settle()
 	if err != nil {
 		t.Fatal(err)

@@ -50,6 +50,7 @@ func metricsOf(t *testing.T, f *fleettest.Fleet, word string) []string {
 
 // Nodes that wait for an operator are in the status and in /metrics.
 func TestNodesThatWaitAreCounted(t *testing.T) {
+	t.Parallel()
 	s := newOldSite(t, nil)
 	want := func(all, held, claimed uint64, metrics ...string) {
 		t.Helper()
@@ -81,6 +82,7 @@ func TestNodesThatWaitAreCounted(t *testing.T) {
 // SIGHUP reads the rules that approve nodes again; what does not hold leaves the
 // older ones in force.
 func TestReloadOfApproval(t *testing.T) {
+	t.Parallel()
 	hup := make(chan os.Signal)
 	cfg := fleettest.Config()
 	cfg.Provision = overlord.ProvisionConfig{Enabled: true, Statedir: filepath.Join(t.TempDir(), "perceus"), Listen: "127.0.0.1:0"}

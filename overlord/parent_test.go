@@ -22,6 +22,7 @@ import (
 var noPin = "sha256:" + strings.Repeat("ab", 32)
 
 func TestOpenParent(t *testing.T) {
+	t.Parallel()
 	at := func(addr, pin string) Config { return Config{Parent: addr, Pin: pin} }
 	other := "sha256:" + strings.Repeat("cd", 32)
 	for _, tt := range []struct {
@@ -79,6 +80,7 @@ func TestOpenParent(t *testing.T) {
 }
 
 func TestSettleParent(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		cfg  Config
 		want string // the address; or, with a blank, the error
@@ -110,6 +112,7 @@ func TestSettleParent(t *testing.T) {
 }
 
 func TestPassing(t *testing.T) {
+	t.Parallel()
 	var p passing
 	now := time.Now()
 	for _, tt := range []struct {
@@ -139,6 +142,7 @@ func TestPassing(t *testing.T) {
 // An overlord below that asks as fast as it can keeps neither its parent nor
 // another one there from what they need.
 func TestOneBelowLeavesRoom(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	low, other := below(t, top, mid, "low"), below(t, top, mid, "other")
@@ -156,6 +160,7 @@ func TestOneBelowLeavesRoom(t *testing.T) {
 }
 
 func TestTimeFor(t *testing.T) {
+	t.Parallel()
 	for ms, want := range map[uint64]time.Duration{
 		0: minionCall, 1: time.Millisecond, 1000: 980 * time.Millisecond, 30_000: minionCall - 20*time.Millisecond, 1 << 60: minionCall,
 	} {
@@ -263,6 +268,7 @@ func TestRenewSub(t *testing.T) {
 // The list that came with the certificates is given to the agent before there is a
 // life to hang work on.
 func TestFirstListIsThereAlready(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	gone := below(t, top, top, "gone")
 	if _, _, err := top.registrar.Revoke(t.Context(), "local/root", pki.Identity{Role: pki.Overlord, Name: "gone"}, "", "sold"); err != nil {
@@ -277,6 +283,7 @@ func TestFirstListIsThereAlready(t *testing.T) {
 
 // A list that could not be stored is in force all the same, and is stored later.
 func TestListIsStoredLater(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	web := grantMachine(t, mid, "web1")

@@ -246,10 +246,9 @@ func (s *site) audited(action string) []string {
 // wantAudited fails unless a record of an action holds a text.
 func (s *site) wantAudited(action, text string) {
 	s.T.Helper()
-	list := s.audited(action)
-	if !slices.ContainsFunc(list, func(r string) bool { return strings.Contains(r, text) }) {
-		s.T.Errorf("no record %s holds %q: %q", action, text, list)
-	}
+	s.Until(fmt.Sprintf("a record %s holds %q", action, text), func() bool {
+		return slices.ContainsFunc(s.audited(action), func(r string) bool { return strings.Contains(r, text) })
+	})
 }
 
 const mac1, mac2 = "52:54:00:00:00:01", "52:54:00:00:00:02"
@@ -257,6 +256,7 @@ const mac1, mac2 = "52:54:00:00:00:01", "52:54:00:00:00:02"
 // A bare machine becomes an enrolled minion: held, approved, a nonce by its
 // boot script, the script, a token, its result; and all of it is on the log.
 func TestProvisionFromBareMetalToMinion(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	s.put("nodescripts/init/all/10-hello", "#!/bin/sh\necho echo hello $NODENAME $NODEID $IPADDR $ENABLED $VNFSMASTER\n", 0o755)
 	m := s.metal(mac1, "", nil)

@@ -98,6 +98,7 @@ func randomBytes(seed byte, n int) []byte {
 // Three overlords, one below the other: a file of the top is had by nodes of all,
 // and each of them sends it once. What an overlord has itself wins.
 func TestProvisionFilesFromAbove(t *testing.T) {
+	t.Parallel()
 	top := newTopSite(t, true)
 	mid := newSiteBelow(t, top, top, "mid")
 	low := newSiteBelow(t, top, mid, "low")
@@ -178,6 +179,7 @@ func TestProvisionFilesFromAbove(t *testing.T) {
 // The overlord above changes a file in a way that it does not notice, or wants to
 // deceive: nobody gets other bytes for a digest as a whole file.
 func TestProvisionLyingAbove(t *testing.T) {
+	t.Parallel()
 	top := newTopSite(t, true)
 	mid := newSiteBelow(t, top, top, "mid")
 	image := randomBytes(2, 3<<20)
@@ -246,6 +248,7 @@ func (m *metal) tryFile(path string) (status int, body []byte, err error) {
 
 // An overlord that does not provision gives nothing, and nobody gets what he may not.
 func TestProvisionFilesDenied(t *testing.T) {
+	t.Parallel()
 	top := newTopSite(t, false)
 	if err := os.MkdirAll(top.statedir, 0o755); err != nil {
 		t.Fatal(err)

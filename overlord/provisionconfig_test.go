@@ -11,6 +11,7 @@ import (
 
 // Node scripts and files must not be where the keys are, by whatever name.
 func TestProvisionStatedirIsNotTheState(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	state := filepath.Join(dir, "srv", "state")
 	for _, d := range []string{filepath.Join(state, "ca"), filepath.Join(dir, "other")} {
@@ -63,6 +64,7 @@ func TestProvisionStatedirIsNotTheState(t *testing.T) {
 }
 
 func TestProvisionConfig(t *testing.T) {
+	t.Parallel()
 	for text, want := range map[string]string{
 		"provision: {enabled: true}": "",
 		"provision: {enabled: true, approve: all, states: [init, ready, halt]}":                                                     "",

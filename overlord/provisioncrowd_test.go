@@ -8,14 +8,18 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
+	"dominion/fleettest/wait"
 	"dominion/overlord"
 	"dominion/provision"
 )
 
-// A rack that is switched on: 200 nodes boot at once, each from its address, and
+// A rack that is switched on: 200 nodes (30 by day) boot at once, each from its address, and
 // ask for a script that ten programs make. All have it within 30 s.
-func TestProvisionTwoHundredNodesAtOnce(t *testing.T) {
-	const nodes, scripts, limit = 200, 10, 30 * time.Second
+func TestProvisionRackAtOnce(t *testing.T) {
+	t.Parallel()
+	const scripts, limit = 10, 30 * time.Second
+	nodes := night.Or(30, 200)
 	s := newSite(t, func(c *overlord.ProvisionConfig) { c.Approve = overlord.ApproveRules{{MAC: "52:54:00:*"}} })
 	want := ""
 	for i := range scripts {
@@ -61,9 +65,7 @@ func TestProvisionTwoHundredNodesAtOnce(t *testing.T) {
 	if len(broken) > 0 {
 		t.Errorf("%d nodes did not get their script: %s", len(broken), broken[0])
 	}
-	if took[nodes-1] > limit {
-		t.Errorf("the last one took %v", took[nodes-1])
-	}
+	wait.Promise(t, "the last node has its script", took[nodes-1], limit)
 	for action, want := range map[string]int{"node.create": nodes, "node.boot": nodes, "node.script": nodes} {
 		if got := len(s.audited(action)); got != want {
 			t.Errorf("%d records %s; want %d", got, action, want)

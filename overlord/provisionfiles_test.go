@@ -15,6 +15,7 @@ import (
 // A file comes whole or in parts, with its digest, and is on the log once for a
 // boot, however many parts were asked for.
 func TestProvisionFiles(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	image := make([]byte, 3<<20+17)
 	rand.NewChaCha8([32]byte{1}).Read(image)
@@ -75,6 +76,7 @@ func TestProvisionFiles(t *testing.T) {
 // Nothing outside of the directory, and nothing in it that is no file for
 // nodes, is ever given.
 func TestProvisionFilesNeverLeave(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	m := s.booted(mac1, "")
 	s.put("vnfs/v/image", "image", 0o644)
@@ -121,6 +123,7 @@ func TestProvisionFilesNeverLeave(t *testing.T) {
 
 // Kernels come by plain HTTP: the capsule's, or the one for all.
 func TestProvisionKernels(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	s.put("boot/kernel", "common kernel", 0o644)
 	s.put("boot/initramfs", "common initramfs", 0o644)
@@ -149,6 +152,7 @@ func TestProvisionKernels(t *testing.T) {
 
 // One node may keep so many requests waiting, and no more: the others have room.
 func TestProvisionOneNodeDoesNotTakeAllPlaces(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	gate := filepath.Join(t.TempDir(), "gate")
 	s.put("nodescripts/init/node/n0000/10-wait", "#!/bin/sh\nwhile [ ! -e "+gate+" ]; do sleep 0.05; done\necho echo open\n", 0o755)

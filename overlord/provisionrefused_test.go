@@ -74,6 +74,7 @@ func (s *site) leaf(m *fleettest.Minion) *tls.Certificate {
 
 // Nobody gets a script, a token or a file of a boot but the node that boots.
 func TestProvisionRefusesEverybodyElse(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	s.put("nodescripts/init/all/10-x", "#!/bin/sh\necho secret\n", 0o755)
 	s.put("vnfs/v/image", "secret", 0o644)
@@ -128,6 +129,7 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 
 // What is no request gets nothing either, and says what is wrong.
 func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	m := s.booted(mac1, "")
 	post := func(what, body string) answer {
@@ -172,6 +174,7 @@ func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
 // In every state but init a node shows the certificate of its minion, and
 // nothing else opens that state.
 func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, func(c *overlord.ProvisionConfig) { c.States = []string{"init", "ready", "halt"} })
 	s.put("nodescripts/ready/all/10-x", "#!/bin/sh\necho ready $NODENAME\n", 0o755)
 	s.put("nodescripts/other/all/10-x", "#!/bin/sh\necho other\n", 0o755)
@@ -235,6 +238,7 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 // A server that shows a minion's certificate is refused, although the root is
 // the same: that is why clients look at the role.
 func TestProvisionClientRefusesAMinionAsServer(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	enrolled := s.Enrol("m01", minion.Config{})
 	s.Await(1)
@@ -263,6 +267,7 @@ func TestProvisionClientRefusesAMinionAsServer(t *testing.T) {
 
 // The socket of the host's root is no way round.
 func TestProvisionNotOverTheSocket(t *testing.T) {
+	t.Parallel()
 	s := newSite(t, nil)
 	tr := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(s.State, "overlord.sock"))

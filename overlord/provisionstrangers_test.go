@@ -12,6 +12,7 @@ import (
 
 // Who asks for names that he made up does not keep others from the kernel that was there.
 func TestStrangersAskAbove(t *testing.T) {
+	t.Parallel()
 	life, end := context.WithCancel(t.Context())
 	end() // nobody is asked
 	o := &Overlord{life: life}
@@ -34,6 +35,7 @@ func TestStrangersAskAbove(t *testing.T) {
 
 // One sub-overlord that asks without end leaves room for others.
 func TestLookers(t *testing.T) {
+	t.Parallel()
 	var l lookers
 	n := 0
 	for ; n < 2*maxLooking && l.enter("greedy"); n++ {

@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/fleettest/wait"
 	"dominion/groupsource"
 	"dominion/session"
 	"dominion/target"
@@ -40,10 +40,11 @@ func (o *Overlord) programs(t *testing.T, programs map[string]string) {
 			t.Fatal(err)
 		}
 	}
-	o.sources = groupsource.New(groupsource.Options{Dir: dir, Timeout: 5 * time.Second})
+	o.sources = groupsource.New(groupsource.Options{Dir: dir, Timeout: wait.Patience})
 }
 
 func TestQuery(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	o.machine(t, "web1", `{"os":"debian","memory_gb":128}`)
 	o.machine(t, "web2", `{"os":"debian","memory_gb":16}`)
@@ -114,6 +115,7 @@ func TestQuery(t *testing.T) {
 // A condition about machines of the map: each overlord judges its own, and is
 // believed about no others.
 func TestConditionBelow(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	o.machine(t, "mail1", `{"os":"debian"}`)
 	o.fleet.enrolledSub("dc1")
@@ -173,6 +175,7 @@ func TestConditionBelow(t *testing.T) {
 
 // The answer of a sub-overlord about a condition.
 func TestMatchBelow(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	o.machine(t, "web1", `{"os":"debian"}`)
 	o.machine(t, "web2", `{"os":"alpine"}`)
@@ -204,6 +207,7 @@ func TestMatchBelow(t *testing.T) {
 
 // Thousands are judged in a fraction of a second.
 func TestJudgeMany(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	var names []string
 	for i := range 3000 {

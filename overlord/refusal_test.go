@@ -10,6 +10,7 @@ import (
 
 // A machine refuses orders for as long as one reason for it lasts, and is told of once.
 func TestRefusal(t *testing.T) {
+	t.Parallel()
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		name string

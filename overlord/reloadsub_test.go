@@ -17,6 +17,7 @@ import (
 // SIGHUP to a sub-overlord reads the policy of its agent again; what does not hold
 // leaves the older one in force.
 func TestReloadOfTheAgentsPolicy(t *testing.T) {
+	t.Parallel()
 	top := fleettest.New(t, 0)
 	resp, err := top.Conn.Admin.CreateToken(t.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: "mid", Role: "overlord"}))
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 // Certificates are renewed when they are due, tried again ten minutes after a
 // failure, and left alone otherwise.
 func TestWhenDue(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		began := time.Now()
@@ -51,6 +52,7 @@ func TestWhenDue(t *testing.T) {
 // It is looked at often, so that a clock that was set is noticed; and
 // what is due at the start is renewed at once.
 func TestWhenDueClockSet(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		var due atomic.Pointer[time.Time]
@@ -87,6 +89,7 @@ func TestWhenDueClockSet(t *testing.T) {
 
 // A parent that answers with older certificates that hold, or with those at hand.
 func TestRenewalIsNewer(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	root, err := pki.NewRoot(now.Add(-3 * pki.OverlordLife))
 	if err != nil {
@@ -135,6 +138,7 @@ func TestRenewalIsNewer(t *testing.T) {
 
 // Without a session the parent is asked after three minutes, and then every ten.
 func TestWhenMissed(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		began := time.Now()

@@ -44,6 +44,7 @@ func resolved(ctx context.Context, o *Overlord, r *apipb.ResolveRequest) (*apipb
 
 // A target is held against the map, whoever is connected.
 func TestResolveBelow(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	if _, err := resolved(t.Context(), o, &apipb.ResolveRequest{Target: "*"}); call.CodeOf(err) != call.NotFound || !strings.Contains(err.Error(), "dominion map build") {
 		t.Errorf("without a map: %v; want not found, and what makes one", err)
@@ -109,6 +110,7 @@ func count(t *testing.T, folded string) uint64 {
 
 // The configuration says what commands do that are not told.
 func TestDelegateByDefault(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "overlord.yaml")
 	if err := os.WriteFile(file, []byte("delegate: true\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -130,6 +132,7 @@ func TestDelegateByDefault(t *testing.T) {
 
 // A job is given again the way it went.
 func TestByMap(t *testing.T) {
+	t.Parallel()
 	below := &fleetpb.Branch{Name: "top", Below: []*fleetpb.Branch{{Name: "mid"}}}
 	for _, tt := range []struct {
 		name string
@@ -160,6 +163,7 @@ func TestByMap(t *testing.T) {
 
 // Groups are asked for at every level; whoever answers counts for what is below him.
 func TestGroupsBelow(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	mid := below(t, top, top, "mid")
 	low := below(t, top, mid, "low")
@@ -202,6 +206,7 @@ func TestGroupsBelow(t *testing.T) {
 }
 
 func TestGroupsBelowRefuses(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	for name, args := range map[string]string{
 		"no JSON": "x", "too many groups": `{"names":["` + strings.Repeat(`a","`, session.MaxGroups) + `a"]}`, "no group": `{"names":["../x"]}`,
@@ -274,6 +279,7 @@ func TestHostileGroups(t *testing.T) {
 
 // Who answers at length is left out first.
 func TestFitting(t *testing.T) {
+	t.Parallel()
 	answers := []groupsAnswer{{hop: "a", size: 900}, {hop: "b", size: 10}, {hop: "c", size: 300}}
 	got, silent := fitting(answers, []string{"z"}, 500)
 	if len(got) != 2 || !slices.Equal(silent, []string{"z", "a"}) {
@@ -283,6 +289,7 @@ func TestFitting(t *testing.T) {
 
 // In its time: a sub-overlord has less than who asks it.
 func TestAskGroupsInTime(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	o.fleet.enrolledSub("deep")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -293,6 +300,7 @@ func TestAskGroupsInTime(t *testing.T) {
 }
 
 func TestGroupsIn(t *testing.T) {
+	t.Parallel()
 	e, err := parseTarget("@a,web*&@B:x*!@a", "@c,y")
 	if err != nil {
 		t.Fatal(err)
@@ -337,6 +345,7 @@ func FuzzGroups(f *testing.F) {
 
 // Nobody but an overlord above may ask: a machine is told that there is no such method.
 func TestMinionsMayNotAskForGroups(t *testing.T) {
+	t.Parallel()
 	o := opened(t)
 	for _, m := range []string{session.MethodGroups, session.MethodMap, session.MethodDelegate} {
 		if _, err := o.minionAsks(t.Context(), nil, &fleetpb.Call{Method: m, Args: []byte("{}")}); call.CodeOf(err) != call.NotFound {

@@ -50,6 +50,7 @@ func status(t *testing.T, f *fleettest.Fleet) *apipb.StatusResponse {
 // A sub-overlord whose store was put back to an older one starts, knows the list of
 // the revoked that its agent has, and says what is wrong.
 func TestRestoredSubOverlordStarts(t *testing.T) {
+	t.Parallel()
 	top := fleettest.New(t, 0)
 	gone, mid := subOf(t, top, "gone"), subOf(t, top, "mid")
 	mid.Down()

@@ -15,6 +15,7 @@ const aYear = 365 * 24 * time.Hour
 // An overlord starts with a root that is due, has ended, or is not valid yet: it signs it
 // anew, and everything that it grants lasts as long as ever.
 func TestRootRenewedAtStart(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	for _, made := range []time.Duration{-7 * aYear, -11 * aYear, 2 * aYear} {
 		t.Run(made.String(), func(t *testing.T) {
@@ -46,6 +47,7 @@ func TestRootRenewedAtStart(t *testing.T) {
 // The root is signed anew while overlords run: the one below learns it from its session,
 // shows it to its own machines, and keeps it.
 func TestRootReachesSubOverlords(t *testing.T) {
+	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	low := below(t, top, top, "low")
 	old, now := top.keys.newestRoot(), time.Now()

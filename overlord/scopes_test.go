@@ -10,6 +10,7 @@ import (
 )
 
 func TestScopesAreKept(t *testing.T) {
+	t.Parallel()
 	var s scopes
 	made := 0
 	get := func(names string, reach string) *job.Scope {

@@ -63,6 +63,7 @@ func tokenFor(t *testing.T, f *fleettest.Fleet, role, name string) string {
 // The keys of an overlord are for its own hosts: whoever has a token of its name, once, and
 // whoever has its certificate.
 func TestKeysAreForHosts(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: pgtest.New(t).Database(), Autosign: []overlord.AutosignRule{{Names: "*"}}})
 	own := tokenFor(t, f, "overlord", "dc1")
 	machine, err := tls.LoadX509KeyPair(filepath.Join(f.State, "operator.crt"), filepath.Join(f.State, "operator.key"))
@@ -103,6 +104,7 @@ func TestKeysAreForHosts(t *testing.T) {
 
 // An overlord with its store to itself has no other hosts.
 func TestKeysOfASingleHost(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1"})
 	if status, body := keysOf(t, f, http.MethodPost, tokenFor(t, f, "overlord", "dc1"), nil); status != 403 || !strings.Contains(body, "has its store to itself") {
 		t.Errorf("status %d, %q", status, body)
@@ -111,6 +113,7 @@ func TestKeysOfASingleHost(t *testing.T) {
 
 // Joining refuses what it could not undo.
 func TestJoinRefused(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: pgtest.New(t).Database()})
 	other, err := pki.NewRoot(time.Now())
 	if err != nil {
@@ -211,6 +214,7 @@ func statusOf(t *testing.T, state string) (*apipb.StatusResponse, error) {
 // Machines that waited have their sessions before the first question is answered: an order
 // that is given at once reaches them.
 func TestMachinesBeforeOrders(t *testing.T) {
+	t.Parallel()
 	store := pgtest.New(t).Database()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store, Autosign: []overlord.AutosignRule{{Names: "m*"}}})
 	cfg := another(t, f, store)
@@ -240,6 +244,7 @@ func TestMachinesBeforeOrders(t *testing.T) {
 // its port does not hear of the store, or of the machines. It ends when it is told to, and so
 // does the waiting of a machine.
 func TestStandbyEnds(t *testing.T) {
+	t.Parallel()
 	store := pgtest.New(t).Database()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store, Autosign: []overlord.AutosignRule{{Names: "m*"}}})
 	m := f.Enrol("m01", minion.Config{})
@@ -279,6 +284,7 @@ func TestStandbyEnds(t *testing.T) {
 
 // The first host, which had nobody to wait for when it began, stands by once another has taken over.
 func TestFirstHostMakesWay(t *testing.T) {
+	t.Parallel()
 	server := pgtest.New(t)
 	store := server.Database()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
@@ -303,6 +309,7 @@ func TestFirstHostMakesWay(t *testing.T) {
 
 // An overlord that never had the store is not one of its hosts, and does not wait to take it over.
 func TestStrangerDoesNotStandBy(t *testing.T) {
+	t.Parallel()
 	store := pgtest.New(t).Database()
 	fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
 	cfg := overlord.Config{State: filepath.Join(t.TempDir(), "state"), Listen: "127.0.0.1:0", Name: "dc1", Store: store}
@@ -315,6 +322,7 @@ func TestStrangerDoesNotStandBy(t *testing.T) {
 
 // When the first host is lost for good, the root's key from its back-up makes another one the first.
 func TestRootRestored(t *testing.T) {
+	t.Parallel()
 	store := pgtest.New(t).Database()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
 	cfg := another(t, f, store)
@@ -349,6 +357,7 @@ func TestRootRestored(t *testing.T) {
 
 // A host without the root's key cannot explain a log that was restored, and says who can.
 func TestRecoverWithoutRoot(t *testing.T) {
+	t.Parallel()
 	store := pgtest.New(t).Database()
 	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
 	cfg := another(t, f, store)

@@ -46,6 +46,7 @@ func firstHost(t *testing.T, name string) (*pki.Dir, *keys, map[string][]byte) {
 
 // A host that stands by takes newer keys from its own overlord alone, and only whole pairs.
 func TestNewerKeys(t *testing.T) {
+	t.Parallel()
 	first, k, files := firstHost(t, "dc1")
 	by, err := pki.OpenDir(filepath.Join(t.TempDir(), "by"))
 	if err != nil {
@@ -99,6 +100,7 @@ func TestNewerKeys(t *testing.T) {
 // The host of the root's key renews while it stands by, for the other hosts of its overlord and
 // nobody else; and it remembers who was revoked.
 func TestRenewalsWhileStandingBy(t *testing.T) {
+	t.Parallel()
 	dir, k, _ := firstHost(t, "dc1")
 	r := &waitingRoom{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, log: slog.New(slog.DiscardHandler)}, keys: k}
 	leaf := func(id pki.Identity) (*x509.Certificate, *ecdsa.PrivateKey) {
@@ -171,6 +173,7 @@ func TestRenewalsWhileStandingBy(t *testing.T) {
 
 // Of three hosts the second one, which the third one joined, passes renewals on to the first.
 func TestRenewalThroughAnotherHost(t *testing.T) {
+	t.Parallel()
 	dir, k, files := firstHost(t, "dc1")
 	host := func(dir *pki.Dir, k *keys, from *joined) *waitingRoom {
 		return &waitingRoom{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, joinedTo: from, log: slog.New(slog.DiscardHandler)}, keys: k}

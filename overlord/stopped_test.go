@@ -17,6 +17,7 @@ import (
 // says at that moment that it has finished it must go on keeping its result, so
 // the job is not taken for one that nobody knows.
 func TestJobCutOffStaysKnown(t *testing.T) {
+	t.Parallel()
 	names := []string{"m1"}
 	tree, err := call.NewNames(names)
 	if err != nil {

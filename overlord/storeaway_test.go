@@ -12,6 +12,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/fleettest"
+	"dominion/fleettest/wait"
 	"dominion/overlord"
 	"dominion/store/pgtest"
 )
@@ -19,6 +20,7 @@ import (
 // An overlord that does not see its store knows nothing of the jobs of another host that may have
 // taken over: it tells no machine that their results need not be kept.
 func TestResultsWhileStoreIsAway(t *testing.T) {
+	t.Parallel()
 	server := pgtest.New(t)
 	cfg := fleettest.Config()
 	cfg.Store, cfg.Grace = server.Database(), overlord.Duration(20*time.Millisecond)
@@ -56,6 +58,7 @@ func TestResultsWhileStoreIsAway(t *testing.T) {
 // A database that goes away while open jobs are read, as when it has just changed over with
 // the overlord, closes none of them.
 func TestOpenJobWhileStoreIsAway(t *testing.T) {
+	t.Parallel()
 	server := pgtest.New(t)
 	url := server.Database()
 	cfg := fleettest.Config()
@@ -75,7 +78,7 @@ func TestOpenJobWhileStoreIsAway(t *testing.T) {
 		CREATE FUNCTION away() RETURNS boolean IMMUTABLE LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'going down' USING ERRCODE = '57P01'; END $$;
 		CREATE VIEW rollouts AS SELECT * FROM hidden WHERE away()`)
 	cfg.Listen = "127.0.0.1:0"
-	limit, stop := context.WithTimeout(t.Context(), 10*time.Second)
+	limit, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
 	if err := overlord.Run(limit, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "is away") {
 		t.Errorf("Run = %v; want that the store is away", err)

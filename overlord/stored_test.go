@@ -20,6 +20,7 @@ import (
 // A job whose row cannot be read is closed, with every machine accounted for,
 // and keeps neither the overlord nor other jobs from going on.
 func TestOpenJobThatCannotBeRead(t *testing.T) {
+	t.Parallel()
 	f := hasty(t)
 	m := newRemembers(t, "m1")
 	m.quiet = true
@@ -79,6 +80,7 @@ func TestOpenJobThatCannotBeRead(t *testing.T) {
 // Outputs that a job does not hold in memory any more come from the store, to
 // who watches from the beginning and to who comes late, each once.
 func TestWatchOfLargeOutputs(t *testing.T) {
+	t.Parallel()
 	f := hasty(t)
 	names := []string{"m1", "m2", "m3", "m4", "m5"}
 	var all []*remembers
@@ -129,6 +131,7 @@ func TestWatchOfLargeOutputs(t *testing.T) {
 
 // Durations that do not fit are refused, or cut, wherever they come from.
 func TestDurationsAreBounded(t *testing.T) {
+	t.Parallel()
 	f := hasty(t)
 	m := newRemembers(t, "m1")
 	m.quiet = true

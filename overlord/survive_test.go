@@ -225,6 +225,7 @@ func (g given) order(t *testing.T, f *fleettest.Fleet) string {
 
 // An order that expired long ago may have been carried out, and forgotten since.
 func TestOrderOfThePast(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	for age, want := range map[time.Duration]call.Code{time.Hour: call.OK, time.Hour + 2*call.Tolerance: call.Expired} {
 		_, req := given{method: "test.ping", machines: []string{"m01"}, age: age}.request(t, f)
@@ -279,6 +280,7 @@ func hasty(t *testing.T) *fleettest.Fleet {
 // An overlord that comes back asks for what its machines did meanwhile, however
 // large, and what was withdrawn stays so.
 func TestJobsGoOn(t *testing.T) {
+	t.Parallel()
 	f := hasty(t)
 	a, b, c := newRemembers(t, "m1"), newRemembers(t, "m2"), newRemembers(t, "m3")
 	all := []*remembers{a, b, c}
@@ -354,6 +356,7 @@ func TestJobsGoOn(t *testing.T) {
 
 // What a machine says it has finished is asked for, or need not be kept.
 func TestFinishedIsAskedFor(t *testing.T) {
+	t.Parallel()
 	f := hasty(t)
 	m := newRemembers(t, "m1")
 	m.quiet = true
@@ -418,9 +421,7 @@ func TestWaitingCalls(t *testing.T) {
 	}
 	began := time.Now()
 	f.Down()
-	if d := time.Since(began); d > 10*time.Second {
-		t.Errorf("the overlord took %s to stop while a job waits", d)
-	}
+	wait.Promise(t, "the overlord stops while a job waits", time.Since(began), 10*time.Second)
 	m.leave()
 	f.Up()
 	list, err := f.Conn.Fleet.Jobs(t.Context(), connect.NewRequest(&apipb.JobsRequest{Open: true, Operator: "alice"}))
@@ -443,6 +444,7 @@ func TestWaitingCalls(t *testing.T) {
 
 // A method that destroys, or changes many machines, wants the count confirmed.
 func TestGuard(t *testing.T) {
+	t.Parallel()
 	cfg := fleettest.Config()
 	cfg.Guard = 2
 	f := fleettest.Start(t, cfg)
@@ -484,6 +486,7 @@ func TestGuard(t *testing.T) {
 }
 
 func TestUnknownJob(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	for _, tt := range []struct {
 		job  string

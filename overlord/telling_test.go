@@ -9,6 +9,7 @@ import (
 )
 
 func TestWhileTelling(t *testing.T) {
+	t.Parallel()
 	gone, failed := errors.New("gone"), errors.New("failed")
 	for _, tt := range []struct {
 		name  string

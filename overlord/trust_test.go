@@ -117,6 +117,7 @@ func operator(t *testing.T, f *fleettest.Fleet, name string) *tls.Certificate {
 }
 
 func TestReadsNeedAnOperator(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	root, issuing := authority(t, f, "root"), authority(t, f, "issuing")
 	cert := func(ca *pki.Authority, uri string) *tls.Certificate { c := mint(t, ca, root, uri); return &c }
@@ -155,6 +156,7 @@ func TestReadsNeedAnOperator(t *testing.T) {
 }
 
 func TestSessionsAreForOwnMinions(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	root, issuing := authority(t, f, "root"), authority(t, f, "issuing")
 	key, err := pki.NewKey()
@@ -207,6 +209,7 @@ func impostor(t *testing.T, cert tls.Certificate) string {
 }
 
 func TestImpostorsAreRefused(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	root, issuing := authority(t, f, "root"), authority(t, f, "issuing")
 	for name, c := range map[string]tls.Certificate{
@@ -259,6 +262,7 @@ func loggedIn(t *testing.T, f *fleettest.Fleet, name, addr string) client.Endpoi
 }
 
 func TestSecondMachineOfANameIsHeld(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	f.Enrol("m01", minion.Config{State: filepath.Join(t.TempDir(), "second")})
 	var held []*apipb.PendingRequest
@@ -290,7 +294,7 @@ func results(t *testing.T, conn *client.Conn, target, method string, args any) m
 
 func ask(t *testing.T, conn *client.Conn, target, method string, args any) (map[string]call.Result, error) {
 	t.Helper()
-	c, err := conn.Target(target, client.Options{Timeout: 5 * time.Second})
+	c, err := conn.Target(target, client.Options{Timeout: wait.Patience})
 	if err != nil {
 		return nil, err
 	}
@@ -312,6 +316,7 @@ func ask(t *testing.T, conn *client.Conn, target, method string, args any) (map[
 }
 
 func TestPolicyBindsOperators(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	f.Enrol("m01", minion.Config{})
 	f.Await(1)
@@ -352,6 +357,7 @@ func TestPolicyBindsOperators(t *testing.T) {
 
 // Who may sign machines does not become anybody else by it.
 func TestSigningAnOperatorIsAddingOne(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	policy := "- {operators: carol, methods: cert.*, targets: '*'}\n- {operators: dave, methods: operator.add, targets: '*'}\n"
 	if err := os.WriteFile(filepath.Join(f.State, "policy.yaml"), []byte(policy), 0o600); err != nil {
@@ -398,6 +404,7 @@ func TestSigningAnOperatorIsAddingOne(t *testing.T) {
 }
 
 func TestSomebodyElsesOrder(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	signed, req := orderOf(t, f, "alice", "test.ping", "m01")
 	_ = signed
@@ -436,13 +443,14 @@ func orderOf(t *testing.T, f *fleettest.Fleet, name, method string, machines ...
 		t.Fatal(err)
 	}
 	return s, &apipb.CallRequest{
-		Order: s.Order, Signature: s.Signature, OperatorCert: s.Cert, Salt: salt, Args: args, Names: machines[0], TimeoutMs: 5000,
+		Order: s.Order, Signature: s.Signature, OperatorCert: s.Cert, Salt: salt, Args: args, Names: machines[0], TimeoutMs: 60_000,
 	}
 }
 
 // A machine whose certificate the issuing CA before this one signed is shown
 // with that one: whoever verifies its signed log needs it.
 func TestChainOfAFormerIssuer(t *testing.T) {
+	t.Parallel()
 	f := fleettest.New(t, 1)
 	f.Down()
 	ca := filepath.Join(f.State, "ca")
@@ -469,6 +477,7 @@ func TestChainOfAFormerIssuer(t *testing.T) {
 
 // A wrong clock keeps nobody out; its orders fail, and say why.
 func TestClockWrongByAnHour(t *testing.T) {
+	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
 	for name, off := range map[string]time.Duration{"m-behind": -time.Hour, "m-ahead": time.Hour} {
 		f.Enrol(name, minion.Config{Now: func() time.Time { return time.Now().Add(off) }})

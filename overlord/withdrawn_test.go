@@ -20,6 +20,7 @@ import (
 // withdrawn while a sub-overlord is away is withdrawn there, and not
 // failed, when that is back.
 func TestWithdrawnWhileAway(t *testing.T) {
+	t.Parallel()
 	f, sub := aboveAndBelow(t)
 	c, err := f.Conn.Target("m01", client.Options{Delegate: true, Wait: time.Hour, Timeout: time.Hour})
 	if err != nil {
@@ -57,6 +58,7 @@ func TestWithdrawnWhileAway(t *testing.T) {
 
 // A sub-overlord that comes back when the order is long over at the top ends it, too.
 func TestOverWhileAway(t *testing.T) {
+	t.Parallel()
 	f, sub := aboveAndBelow(t)
 	c, err := f.Conn.Target("m01", client.Options{Delegate: true, Timeout: time.Hour})
 	if err != nil {

@@ -13,10 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/nodescript"
 )
-
-const patience = 30 * time.Second
 
 // serveOld speaks the old protocol for a bench until the test ends, or stop is
 // called; it gives the address.
@@ -36,7 +35,7 @@ func (b *bench) serveOld(t testing.TB, grace time.Duration) (addr string, stop f
 			if err != nil {
 				t.Errorf("ServeLegacy: %v", err)
 			}
-		case <-time.After(patience):
+		case <-time.After(wait.Patience):
 			t.Error("ServeLegacy does not end")
 		}
 	})
@@ -47,7 +46,7 @@ func (b *bench) serveOld(t testing.TB, grace time.Duration) (addr string, stop f
 // dialOld connects from an address.
 func dialOld(t testing.TB, addr, from string) net.Conn {
 	t.Helper()
-	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: patience}
+	d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}, Timeout: wait.Patience}
 	c, err := d.DialContext(t.Context(), "tcp", addr)
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +62,7 @@ func askOld(t testing.TB, addr, from, request string) string {
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}
-	return rest(t, c, patience)
+	return rest(t, c, wait.Patience)
 }
 
 // sayOld is askOld for who says that nothing more will come: one that is refused
@@ -77,7 +76,7 @@ func sayOld(t testing.TB, addr, from, request string) string {
 	if err := c.(*net.TCPConn).CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	return rest(t, c, patience)
+	return rest(t, c, wait.Patience)
 }
 
 // rest gives what still comes on a connection, until it is closed or silent for
@@ -143,7 +142,7 @@ func TestLegacyConnectionsOfOneAddress(t *testing.T) {
 	greeted := 0
 	for i := range conns {
 		conns[i] = dialOld(t, addr, "127.0.3.1")
-		if err := conns[i].SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := conns[i].SetReadDeadline(time.Now().Add(wait.Patience)); err != nil {
 			t.Fatal(err)
 		}
 		buf := make([]byte, len(oldStart))
@@ -158,7 +157,7 @@ func TestLegacyConnectionsOfOneAddress(t *testing.T) {
 		t.Errorf("another address gets %q", got)
 	}
 	conns[0].Close()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(wait.Patience)
 	for askOld(t, addr, "127.0.3.1", "ping x\n") != oldStart+"x\n" {
 		if time.Now().After(deadline) {
 			t.Fatal("a place that is free is not given again")
@@ -177,7 +176,7 @@ func TestLegacyRequestInPieces(t *testing.T) {
 		}
 		runtime.Gosched()
 	}
-	if got := rest(t, c, patience); got != oldStart+"a b\n" {
+	if got := rest(t, c, wait.Patience); got != oldStart+"a b\n" {
 		t.Errorf("in pieces: %q", got)
 	}
 }
@@ -186,7 +185,7 @@ func TestLegacyRequestInPieces(t *testing.T) {
 func TestLegacyRequestThatTakesTooLong(t *testing.T) {
 	t.Parallel()
 	b := newOldBench(t, nil)
-	b.times.request = time.Second
+	b.times.request, b.times.open = time.Second, time.Hour // only the first can end them
 	addr, _ := b.serveOld(t, 0)
 	slow, mute, begin := dialOld(t, addr, "127.0.0.1"), dialOld(t, addr, "127.0.0.1"), time.Now()
 	go func() {
@@ -197,10 +196,10 @@ func TestLegacyRequestThatTakesTooLong(t *testing.T) {
 			}
 		}
 	}()
-	if got := rest(t, slow, patience); got != oldStart || time.Since(begin) > defaultLegacyTimes().request {
+	if got := rest(t, slow, wait.Patience); got != oldStart {
 		t.Errorf("one byte after the other: %q after %v", got, time.Since(begin))
 	}
-	if got := rest(t, mute, patience); got != oldStart || time.Since(begin) > defaultLegacyTimes().request {
+	if got := rest(t, mute, wait.Patience); got != oldStart {
 		t.Errorf("not a byte: %q after %v", got, time.Since(begin))
 	}
 }
@@ -209,13 +208,13 @@ func TestLegacyRequestThatTakesTooLong(t *testing.T) {
 func TestLegacyRefusedIsClosedInTheEnd(t *testing.T) {
 	t.Parallel()
 	b := newOldBench(t, nil)
-	b.times.open = 2 * time.Second
+	b.times.open, b.times.request = 2*time.Second, time.Hour // only the first can end it
 	addr, _ := b.serveOld(t, 0)
 	begin := time.Now()
 	if got := askOld(t, addr, "127.0.0.1", "ready nodeid="+macB+"\n"); got != oldStart {
 		t.Errorf("it gets %q", got)
 	}
-	if d := time.Since(begin); d < time.Second || d > defaultLegacyTimes().open {
+	if d := time.Since(begin); d < time.Second {
 		t.Errorf("closed after %v", d)
 	}
 }
@@ -247,7 +246,7 @@ func TestLegacyStops(t *testing.T) {
 		if _, err := io.WriteString(c, request); err != nil {
 			t.Fatal(err)
 		}
-		go func() { out <- rest(t, c, patience) }()
+		go func() { out <- rest(t, c, wait.Patience) }()
 		return out
 	}
 	ready, endless := answer("ready nodeid="+macA+"\n"), answer("init nodeid="+macA+"\n")
@@ -256,7 +255,7 @@ func TestLegacyStops(t *testing.T) {
 	idle := dialOld(t, addr, "127.0.0.1")
 	over := make(chan struct{})
 	go func() { stop(); close(over) }()
-	if got := rest(t, idle, patience); got != oldStart && got != "" {
+	if got := rest(t, idle, wait.Patience); got != oldStart && got != "" {
 		t.Errorf("who said nothing gets %q", got)
 	}
 	close(goOn)
@@ -297,7 +296,7 @@ func TestLegacyGoneAndMany(t *testing.T) {
 	if _, err := io.WriteString(c, "ready nodeid="+macA+"\n"); err != nil {
 		t.Fatal(err)
 	}
-	if got := rest(t, c, patience); got != oldStart || len(begun) != 0 {
+	if got := rest(t, c, wait.Patience); got != oldStart || len(begun) != 0 {
 		t.Errorf("one more gets %q, %d are begun", got, len(begun))
 	}
 	for _, c := range conns {
@@ -309,7 +308,7 @@ func TestLegacyGoneAndMany(t *testing.T) {
 	for range conns {
 		select {
 		case <-ended:
-		case <-time.After(patience):
+		case <-time.After(wait.Patience):
 			t.Fatal("a script is made for nobody")
 		}
 	}

@@ -67,7 +67,7 @@ func newFaults(getenv func(string) string) (*faults, error) {
 			return nil, fmt.Errorf("%s: %w", faultSeed, err)
 		}
 	}
-	f.rand = rand.New(rand.NewPCG(seed, seed)) //nolint:gosec // it is to be repeated, not to be secret
+	f.rand = rand.New(rand.NewPCG(seed, seed)) // it is to be repeated, not to be secret
 	return f, nil
 }
 

@@ -29,6 +29,7 @@ import (
 
 // TestOpenOnFullDisk fills the disk under a store that is closed.
 func TestOpenOnFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := smalldisk.New(t, "2m")
 	path, k := file(filepath.Join(dir, "store.db")), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
@@ -51,6 +52,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 
 // TestFullDisk writes until the disk is full.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	dir := smalldisk.New(t, "2m")
 	path, k := file(filepath.Join(dir, "store.db")), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
@@ -109,6 +111,7 @@ func fillUp(t *testing.T, db *store.DB, job call.JobID) (int, error) {
 // TestKill kills a process that writes, again and again, and looks for what it
 // was told to be durable.
 func TestKill(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	opt := storetest.Options(t, new(storetest.Keeper))
 	seed := fmt.Sprintf("%x", opt.LogKey.Seed())
@@ -157,6 +160,7 @@ func TestKill(t *testing.T) {
 
 // TestKillChild is the process that TestKill kills.
 func TestKillChild(t *testing.T) {
+	t.Parallel()
 	dir := os.Getenv("STORE_KILL_DIR")
 	if dir == "" {
 		return
@@ -200,6 +204,7 @@ func TestKillChild(t *testing.T) {
 
 // TestDamagedFile opens files that are no store of ours.
 func TestDamagedFile(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name    string
 		prepare func(t *testing.T, path file)
@@ -261,6 +266,7 @@ func TestDamagedFile(t *testing.T) {
 }
 
 func TestFileMode(t *testing.T) {
+	t.Parallel()
 	path := fresh(t)
 	db := path.Open(t, storetest.Options(t, new(storetest.Keeper)))
 	defer db.Close()
@@ -278,6 +284,7 @@ func TestFileMode(t *testing.T) {
 
 // TestPath opens a file whose name means something in a URL.
 func TestPath(t *testing.T) {
+	t.Parallel()
 	path := file(filepath.Join(t.TempDir(), "a b?c=%41&#ä.db"))
 	db := path.Open(t, storetest.Options(t, new(storetest.Keeper)))
 	defer db.Close()
@@ -289,6 +296,7 @@ func TestPath(t *testing.T) {
 
 // TestCheckpointNotKept makes the place outside fail, and work again.
 func TestCheckpointNotKept(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var fails error
 	called := make(chan error, 100)
@@ -324,6 +332,7 @@ func TestCheckpointNotKept(t *testing.T) {
 
 // TestCancelled gives up writes that wait behind another one.
 func TestCancelled(t *testing.T) {
+	t.Parallel()
 	db := fresh(t).Open(t, storetest.Options(t, new(storetest.Keeper)))
 	defer db.Close()
 	began, end := make(chan bool), make(chan bool)
@@ -353,6 +362,7 @@ func TestCancelled(t *testing.T) {
 
 // TestCloseFinishes closes while writes wait: each is done, or refused.
 func TestCloseFinishes(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	db := path.Open(t, opt)

@@ -18,6 +18,7 @@ import (
 // Of two overlords one writes. The other takes over when that ends, or loses its link, and
 // then the first writes nothing more.
 func TestStandby(t *testing.T) {
+	t.Parallel()
 	server := pgtest.New(t)
 	for _, tt := range []struct {
 		name string
@@ -94,7 +95,7 @@ func TestStandbyOfAnother(t *testing.T) {
 	storetest.Update(t, first, note)
 	opt := storetest.Options(t, new(storetest.Keeper)) // with a key of its own
 	opt.Standby = func(text string) { t.Errorf("it waits: %s", text) }
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
 	defer cancel()
 	db, err := store.Open(ctx, url, opt)
 	if err == nil {

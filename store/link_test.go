@@ -72,7 +72,7 @@ func TestStandbyManyStores(t *testing.T) {
 		if db != nil {
 			closeDB(t, db)
 		}
-	case <-time.After(30 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Fatal("the store was not taken over within 30 s from an overlord that is silent")
 	}
 }
@@ -90,7 +90,7 @@ func TestPostgresIdleHangs(t *testing.T) {
 	if err := syscall.Kill(pid, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	defer syscall.Kill(pid, syscall.SIGCONT) //nolint:errcheck // it may have ended
+	defer syscall.Kill(pid, syscall.SIGCONT) // it may have ended
 	hung := time.Now()
 	wait.Until(t, "the link waits for an answer to its word", func() bool { return time.Since(hung) > 4*time.Second })
 	written, closed := make(chan error, 1), make(chan error, 1)
@@ -99,7 +99,7 @@ func TestPostgresIdleHangs(t *testing.T) {
 	select {
 	case err := <-closed:
 		t.Logf("closed after %s: %v", time.Since(hung).Round(time.Second), err)
-	case <-time.After(40 * time.Second):
+	case <-time.After(wait.Patience):
 		t.Fatal("the store is not closed after 40 s")
 	}
 	if err := <-written; call.CodeOf(err) != call.Unavailable {

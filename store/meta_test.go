@@ -6,6 +6,7 @@ import (
 )
 
 func TestMetaBelow(t *testing.T) {
+	t.Parallel()
 	db, _ := faulty(t)
 	err := db.Update(t.Context(), func(tx *Tx) error {
 		for _, name := range []string{"sub/b", "sub/a", "su/b", "sub_c", "subx/c", "log/sub/d"} {

@@ -11,6 +11,7 @@ import (
 
 // A store of the first version goes on, its open jobs with what they lack.
 func TestMigrateFromFirst(t *testing.T) {
+	t.Parallel()
 	path := filepath.Join(t.TempDir(), "store.db")
 	pool, err := sqlitePool(path, 1)
 	if err != nil {

@@ -58,6 +58,7 @@ func addClosed(t *testing.T, db *store.DB, at time.Time) store.Job {
 
 // What was pruned lends no cover: whatever else goes is missed.
 func TestVerifyMissesWhatWasNotPruned(t *testing.T) {
+	t.Parallel()
 	leaf, _ := forged(t)
 	for _, tt := range []struct {
 		name, query string
@@ -92,6 +93,7 @@ func TestVerifyMissesWhatWasNotPruned(t *testing.T) {
 // Who can write to the tables cannot have the overlord itself remove something before
 // its time: he would put back afterwards what he had changed.
 func TestPrunerIsNotTalkedInto(t *testing.T) {
+	t.Parallel()
 	old, err := audit.Encode(&auditpb.Record{TimeMs: 1, Action: "order", Detail: strings.Repeat("x", 5000)})
 	if err != nil {
 		t.Fatal(err)
@@ -138,6 +140,7 @@ func TestPrunerIsNotTalkedInto(t *testing.T) {
 
 // Of jobs that are missing only some are in memory at a time.
 func TestVerifyManyPruned(t *testing.T) {
+	t.Parallel()
 	now := time.UnixMilli(1_790_000_000_000)
 	opt, place := storetest.Options(t, new(storetest.Keeper)), fresh(t)
 	opt.Now = func() time.Time { return now }

@@ -36,6 +36,7 @@ func trust(key audit.LogKey) audit.Trust {
 // TestRollBack restores an older copy of the store, and follows what the
 // overlord and a minion make of it until the recovery.
 func TestRollBack(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	db := path.Open(t, opt)
@@ -107,6 +108,7 @@ func restore(t *testing.T, path file, backup []byte) {
 
 // Of a log without content as much can be proved, and recovered. Meanwhile nothing goes.
 func TestRollBackOfPruned(t *testing.T) {
+	t.Parallel()
 	path, k, now := fresh(t), new(storetest.Keeper), time.UnixMilli(1_790_000_000_000)
 	opt := storetest.Options(t, k)
 	opt.Now = func() time.Time { return now }
@@ -172,6 +174,7 @@ func accept(t *testing.T, db *store.DB, m audit.Memory, tr audit.Trust, want cal
 // TestRecoverWhatAMinionSaw restores the outside checkpoint with the store, so
 // that only a minion knows of the newer log.
 func TestRecoverWhatAMinionSaw(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	db := path.Open(t, opt)
@@ -208,6 +211,7 @@ func TestRecoverWhatAMinionSaw(t *testing.T) {
 
 // TestLostDatabase begins an empty store beside the checkpoint of the old one.
 func TestLostDatabase(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	db := path.Open(t, opt)
@@ -225,6 +229,7 @@ func TestLostDatabase(t *testing.T) {
 // TestKilledAfterRecover opens with the checkpoint from before a recovery: the
 // overlord died before it could keep the new one.
 func TestKilledAfterRecover(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	db := path.Open(t, opt)
@@ -263,6 +268,7 @@ func TestKilledAfterRecover(t *testing.T) {
 }
 
 func TestForeignLog(t *testing.T) {
+	t.Parallel()
 	path, k := fresh(t), new(storetest.Keeper)
 	opt := storetest.Options(t, k)
 	closeDB(t, path.Open(t, opt))
@@ -282,6 +288,7 @@ func TestForeignLog(t *testing.T) {
 }
 
 func TestOpenReportsTheLog(t *testing.T) {
+	t.Parallel()
 	template := newFilled(t)
 	leaf, hash := forged(t)
 	c, err := audit.PeekCheckpoint(template.note)
@@ -358,6 +365,7 @@ func TestOpenReportsTheLog(t *testing.T) {
 
 // A statement that was signed before explains what was planned, and nothing else.
 func TestExplained(t *testing.T) {
+	t.Parallel()
 	plan := store.RecoveryPlan{Epoch: 1, Abandoned: audit.Checkpoint{LogID: "a", Size: 9}, Restored: audit.Checkpoint{LogID: "a", Size: 4}}
 	sign := plan.Explained([]byte("statement"))
 	again := plan.Recovery()

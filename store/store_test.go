@@ -28,12 +28,14 @@ func (f file) Open(t testing.TB, opt store.Options) *store.DB {
 func fresh(t testing.TB) file { return file(filepath.Join(t.TempDir(), "store.db")) }
 
 func TestSQLite(t *testing.T) {
+	t.Parallel()
 	storetest.Run(t, func(t *testing.T) storetest.Place { return fresh(t) })
 }
 
 // Arguments may be secrets: when a job is closed they are not in the file any
 // more, not even where nothing is stored now.
 func TestArgumentsAreErased(t *testing.T) {
+	t.Parallel()
 	for name, size := range map[string]int{"in a page": 200, "over many pages": 100_000} {
 		t.Run(name, func(t *testing.T) {
 			f := fresh(t)

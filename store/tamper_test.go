@@ -132,6 +132,7 @@ func swap(t testing.TB, path file, columns string, a, b int) {
 }
 
 func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
+	t.Parallel()
 	template := newFilled(t)
 	leaf, hash := forged(t)
 	for _, tt := range []struct {

@@ -10,6 +10,7 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/shake"
 )
 
 // maxGroup is how many writes share one transaction at most.
@@ -304,6 +305,7 @@ func (w *writer) newTx() *Tx {
 }
 
 func (w *writer) commit(ctx context.Context) error {
+	shake.Sleep()
 	if w.db.opt.commit != nil {
 		return w.db.opt.commit(ctx, w.link.commit)
 	}

@@ -60,6 +60,7 @@ func faultyWith(t *testing.T, opt Options) (*DB, func(error)) {
 }
 
 func TestCommitFails(t *testing.T) {
+	t.Parallel()
 	for _, tt := range []struct {
 		name    string
 		err     error
@@ -117,6 +118,7 @@ func TestCommitFails(t *testing.T) {
 
 // TestFaultIsToldOnceAMinute has writers try again and again on a full disk.
 func TestFaultIsToldOnceAMinute(t *testing.T) {
+	t.Parallel()
 	var (
 		log bytes.Buffer // written by the writer, read between two updates
 		now atomic.Int64 // seconds
@@ -157,6 +159,7 @@ func TestFaultIsToldOnceAMinute(t *testing.T) {
 // TestEngineErrorInWrite has one write of a group meet a fault of the engine:
 // the whole group fails.
 func TestEngineErrorInWrite(t *testing.T) {
+	t.Parallel()
 	db, _ := faulty(t)
 	err := db.Update(t.Context(), func(*Tx) error { return coded(codeFull) })
 	if call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "is full") {
@@ -169,6 +172,7 @@ func TestEngineErrorInWrite(t *testing.T) {
 
 // TestPageLimit fills the database itself.
 func TestPageLimit(t *testing.T) {
+	t.Parallel()
 	db, _ := faulty(t)
 	if err := db.Update(t.Context(), func(tx *Tx) error { return tx.exec(t.Context(), "PRAGMA max_page_count = 60") }); err != nil {
 		t.Fatal(err)
@@ -187,6 +191,7 @@ func TestPageLimit(t *testing.T) {
 }
 
 func TestSQLiteWords(t *testing.T) {
+	t.Parallel()
 	got := sqliteFile("").ddl("CREATE TABLE x (a BIGINT NOT NULL PRIMARY KEY, b BYTEA, c BIGINT NOT NULL, PRIMARY KEY (a))")
 	want := "CREATE TABLE x (a INTEGER PRIMARY KEY, b BLOB, c BIGINT NOT NULL, PRIMARY KEY (a))"
 	if got != want {
@@ -195,6 +200,7 @@ func TestSQLiteWords(t *testing.T) {
 }
 
 func TestTook(t *testing.T) {
+	t.Parallel()
 	if got := unpackTook([]byte{1, 0x80}); len(got) != 1 {
 		t.Errorf("unpackTook of a cut list = %v; want what is whole", got)
 	}
@@ -202,6 +208,7 @@ func TestTook(t *testing.T) {
 
 // While a write hangs all others are refused, however many wait for a place in the queue.
 func TestHangs(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		hangs := make(chan struct{})
 		db, err := Open(t.Context(), filepath.Join(t.TempDir(), "store.db"), Options{

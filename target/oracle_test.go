@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/fleettest/night"
 	"dominion/target"
 )
 
@@ -47,7 +48,7 @@ func TestOracleFold(t *testing.T) {
 	r := rand.New(rand.NewPCG(5, 6))
 	var texts []string
 	var sets [][]string
-	for range 40 {
+	for range night.Or(8, 40) {
 		names := randomNames(r, 1+r.IntN(120))
 		for i := range 40 {
 			names = append(names, fmt.Sprintf("r%d-n%02d", i%(1+r.IntN(4)), r.IntN(20)))
@@ -79,7 +80,7 @@ func TestOracleExpand(t *testing.T) {
 	r := rand.New(rand.NewPCG(7, 8))
 	var sets [][]string
 	texts = texts[:0]
-	for range 20 {
+	for range night.Or(4, 20) {
 		var names []string
 		for range 50 { // two digits at least: no lone run of one-digit numbers
 			names = append(names, fmt.Sprintf("r%02d-n%d.dc", r.IntN(30), 10+r.IntN(200)))

@@ -1,20 +1,39 @@
 #!/bin/sh
 # testrun.sh NAME ARGS: go test ARGS, quiet about what passes; appends the
 # counts, figures (lines of a test that begin with "figure:"), and every skipped
-# test by name, to .test/summary.
+# or failed test by name, to .test/summary.
 set -eu
+# A run has a temporary folder of its own. Where root can mount, and 8 GB are free, the folder is
+# in memory, so that no test waits for a busy disk. make night uses the disk.
+if [ -z "${DOMINION_TEST_SHARED:-}" ]; then
+	TMPDIR=$(mktemp -d "${TMPDIR:-/tmp}/XXX") # short: paths of sockets have 107 bytes at most
+	trap 'rm -rf --one-file-system "$TMPDIR"' EXIT
+	trap 'exit 130' HUP INT TERM
+	chmod 1777 "$TMPDIR"
+	export TMPDIR DOMINION_TEST_SHARED="$TMPDIR"
+	free=$(awk '/^MemAvailable/ { print $2 }' /proc/meminfo)
+	if [ -z "${DOMINION_NIGHT:-}" ] && [ "$free" -gt 8000000 ] && unshare -m mount -t tmpfs tmpfs "$TMPDIR" 2>/dev/null; then
+		unshare -m sh -c 'mount -t tmpfs tmpfs "$TMPDIR" && exec "$@"' sh "$0" "$@"
+		exit
+	fi
+fi
 name=$1
 shift
 log=.test/$name.log
 mkdir -p .test
+export GORACE=atexit_sleep_ms=0 # otherwise each process under the race detector ends a second late
 {
 	status=0
-	go tool -modfile=tools/go.mod gotestsum --format pkgname-and-test-fails --hide-summary=output --jsonfile ".test/$name.json" -- "$@" 2>&1 || status=$?
+	go tool -modfile=tools/go.mod gotestsum --format pkgname-and-test-fails --hide-summary=output --jsonfile ".test/$name.json" -- \
+		-count=1 -vet=off -timeout 40m "$@" 2>&1 || status=$?
 	echo "$status" >".test/$name.status"
 } | tee "$log"
 {
 	sed -n 's/.*"Output":"[^"]*: figure: \([^"\\]*\)\\n".*/'"$name"': \1/p' ".test/$name.json"
-	grep '^=== SKIP' "$log" | sed "s/^/$name: /" || true
+	sed -n 's/.*"Test":"\([^"]*\)","Output":"[^"]*: \(SKIPPED.*\)\\n".*/'"$name"': \1: \2/p' ".test/$name.json"
+	grep -E '^=== (SKIP|FAIL)' "$log" | sed "s/^/$name: /" || true
+	# Why tests failed, without the logs of their processes.
+	grep -E '^ +[a-z0-9_]+\.go:[0-9]+: ' "$log" | grep -vE 'the end of the log|: (promise|figure): ' | cut -c1-300 | head -n 20
 	grep '^DONE ' "$log" | sed "s/^DONE/$name: DONE/" || true
 } >>.test/summary
 exit "$(cat ".test/$name.status")"

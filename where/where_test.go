@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/module/facts"
 	"dominion/where"
 )
@@ -138,9 +139,7 @@ func TestCost(t *testing.T) {
 	if ok || err != nil || lacks == nil || !strings.Contains(lacks.Error(), "cost") {
 		t.Errorf("100^4 rounds = %v, %v, %v; want the cost to be exceeded", ok, lacks, err)
 	}
-	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("it took %s", took)
-	}
+	wait.Promise(t, "a costly condition is ended", time.Since(began), 10*time.Second)
 	grow := compile(t, `[0,1,2,3,4,5,6,7,8,9].map(a, [0,1,2,3,4,5,6,7,8,9].map(b, [0,1,2,3,4,5,6,7,8,9].map(c, string(a)+"`+strings.Repeat("x", 3000)+`"+string(b)))).size() == 0`)
 	if ok, lacks, err := grow.Judge(t.Context(), where.Machine{Name: "a"}); ok || err != nil || lacks == nil {
 		t.Errorf("3 MB of texts = %v, %v, %v; want a limit to be exceeded", ok, lacks, err)

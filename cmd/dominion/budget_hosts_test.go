@@ -4,16 +4,17 @@ package main_test
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"testing"
 	"time"
+
+	"dominion/fleettest/program"
 )
 
 // TestBudgetsTakeOver: 50 machines, whose overlord's active host is killed in the middle of a
 // job, five times, and is then stopped, as a host that hangs.
 func TestBudgetsTakeOver(t *testing.T) {
-	p := newPair(t, os.Getenv("DOMINION_BINARY"), 50)
+	p := newPair(t, program.Today(t), 50)
 	var took []time.Duration
 	for round := range 5 {
 		took = append(took, p.kill(fmt.Sprintf("round%d", round)))

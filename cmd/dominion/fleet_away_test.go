@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"dominion/fleettest/clock"
+	"dominion/fleettest/program"
 	"dominion/pki"
 )
 
 // Machines and overlords that are off for longer than their certificates last.
 func TestFleetAway(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
@@ -51,7 +53,7 @@ func (s *site) waiting() map[string]string {
 // with its old token, one without, one never does, and is removed in the end.
 func testMachineAway(t *testing.T) {
 	now := clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), now.Env())
+	s := newSite(t, program.Clock(t), now.Env())
 	s.up()
 	_, file := s.token("join", "--name", "lab*", "--uses", "3")
 	machines := []string{"lab1", "lab2", "lab3"}
@@ -100,7 +102,7 @@ func testMachineAway(t *testing.T) {
 // the signature of an operator.
 func testSubOverlordAway(t *testing.T) {
 	now := clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), now.Env())
+	s := newSite(t, program.Clock(t), now.Env())
 	s.up()
 	low := s.sub(s, "low")
 	machine := low.minion("low-1")

@@ -59,18 +59,19 @@ func testKilledInTheMiddle(t *testing.T, binary string) {
 	s := startSite(t, binary, 1)
 	m02 := s.minion("m02")
 	s.await(2)
-	long, sleeping := naps(t, 50)
-	short, dozing := naps(t, 6)
-	alone := s.root.start("run", "m02", "--", "sleep", long)
-	both := s.root.start("call", "m01,m02", "command.shell", "script=exec sleep "+short, "-o", "jsonl")
-	wait.Until(t, "both jobs run on their machines", func() bool { return len(sleeping()) == 1 && len(dozing()) == 2 })
-	m02.kill()
+	l := s.ledger("runs")
+	alone := s.root.start("run", "m02", "--timeout", "10m", "--shell", "--", l.held())
+	both := s.root.start("call", "m01,m02", "command.shell", "script="+l.held(), "-o", "jsonl")
+	wait.Until(t, "both jobs run on their machines", func() bool { return len(l.lines()) == 3 })
 	killed := time.Now()
+	m02.kill()
+	l.release()
 
 	alone.exits(3).tells("1 of 1 minion unreachable: m02: session lost: the connection ended before the answer")
-	if d := time.Since(killed); d < 28*time.Second || d > 33*time.Second {
+	if d := time.Since(killed); d < 28*time.Second {
 		t.Errorf("the command ended %s after the machine; want it to wait 30 s for its return", d)
 	}
+	wait.Promise(t, "a dead machine is given up", time.Since(killed), 33*time.Second)
 	rows := both.exits(3).lines("m01", "m02")
 	if rows["m01"].Status != "answered" || rows["m02"].Status != "unreachable" || !strings.Contains(rows["m02"].Reason, "session lost") {
 		t.Errorf("%+v; want m01 answered and m02 lost", rows)

@@ -10,14 +10,17 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 	modrun "dominion/module/run"
 )
 
 // TestFleetCancel: Ctrl-C ends what runs on a whole fleet, with what left the
 // command's process group and what does not want to end.
 func TestFleetCancel(t *testing.T) {
+	t.Parallel()
 	const n = 40
-	s := newSite(t, program(t))
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "w*")
 	names := make([]string, n)
 	for i := range names {
@@ -46,13 +49,8 @@ func TestFleetCancel(t *testing.T) {
 		began := time.Now()
 		c.signal(syscall.SIGINT)
 		s.until(test.name+": nothing sleeps", func() bool { return len(sleeping()) == 0 })
-		gone := time.Since(began)
 		a := c.exits(130).account(names...)
-		ended := time.Since(began)
-		t.Logf("%s: nothing sleeps %s after Ctrl-C, and the command ended by %s", test.name, gone.Round(time.Millisecond), ended.Round(time.Millisecond))
-		if gone > 3*time.Second || ended > 3*time.Second {
-			t.Errorf("%s: nothing sleeps after %s, the command ended by %s; want 3s at most", test.name, gone, ended)
-		}
+		wait.Promise(t, test.name+": Ctrl-C ends a command on 40 machines", time.Since(began), 3*time.Second)
 		for _, r := range a.Results {
 			if !strings.HasPrefix(r.Reason, "cancelled") {
 				t.Errorf("%s: %s is %s, %q; want cancelled", test.name, r.Machine, r.Status, r.Reason)

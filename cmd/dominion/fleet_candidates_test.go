@@ -211,9 +211,7 @@ func testCandidates(t *testing.T, binary string) {
 	slices.Sort(restarted)
 	t.Logf("5 candidates at the new serial after set-master: median %s, longest %s; counted from the overlord's restart: median %s",
 		changed[rounds/2].Round(time.Millisecond), changed[rounds-1].Round(time.Millisecond), restarted[rounds/2].Round(time.Millisecond))
-	if m := changed[rounds/2]; m > 10*time.Second {
-		t.Errorf("all candidates have the new serial after %s in the median; 2 s are meant, 10 s are allowed for a busy machine", m)
-	}
+	wait.Promise(t, "all candidates have a change, median", changed[rounds/2], 2*time.Second)
 	states := make(map[string]string)
 	for _, c := range q.show().Candidates {
 		states[c.Name] = c.State

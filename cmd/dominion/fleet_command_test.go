@@ -153,14 +153,12 @@ func (c *command) silent() *command {
 	return c
 }
 
-// within wants the command to have ended in that time, with a second for the
-// start of its process.
+// within promises that the command ends in that time, with a second for the start of its
+// process: see wait.Promise.
 func (c *command) within(d time.Duration) *command {
 	c.t.Helper()
 	<-c.done
-	if c.took > d+time.Second {
-		c.t.Errorf("%s took %s; want %s at most\nstderr: %s", c.line, c.took, d, c.err)
-	}
+	wait.Promise(c.t, fmt.Sprintf("%.70s", c.line), c.took, d+time.Second)
 	return c
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dominion/fleettest"
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 )
 
@@ -33,11 +34,12 @@ func copySize(t *testing.T) int64 {
 	return n << 20
 }
 
-// Twenty machines: one is stopped, one has a full disk, one is killed in the middle and
+// Of several machines one is stopped, one has a full disk, one is killed in the middle and
 // started again. The others are whole, those that are not are named with the reason, and
 // the same command completes them, going on from what is there.
 func testCopyThroughTrouble(t *testing.T, binary string) {
-	const machines, limit = 20, 100 << 20
+	const limit = 100 << 20
+	machines := night.Or(6, 20)
 	size := copySize(t)
 	s := newSite(t, binary)
 	r := newRooms(s)
@@ -64,12 +66,20 @@ func testCopyThroughTrouble(t *testing.T, binary string) {
 		}
 		return st.Size()
 	}
-	limited := 40*time.Second + time.Duration(machines*(size-96<<20)/(50<<20))*time.Second
+	limited := 60*time.Second + time.Duration(int64(machines)*(size-96<<20)/(50<<20))*time.Second
 	s.root.hang = limited + 2*hang
 	began := time.Now()
 	c := s.root.start("copy", src, "*:"+r.name+"/big", "-o", "jsonl", "--timeout", limited.String())
-	wait.Until(t, "some of it has come", func() bool { return part("m01") > size/50 && part("m03") > size/50 })
-	agents["m01"].signal(syscall.SIGSTOP)
+	wait.Until(t, "some of it has come", func() bool {
+		stopped := 0
+		for _, name := range []string{"m01", "m03"} { // each at once: one may be far ahead of the other
+			if part(name) > size/50 {
+				agents[name].signal(syscall.SIGSTOP)
+				stopped++
+			}
+		}
+		return stopped == 2
+	})
 	agents["m03"].kill()
 	had := part("m03")
 	if had >= size {
@@ -134,7 +144,7 @@ func testCopyThroughTrouble(t *testing.T, binary string) {
 	if got := part("m03"); got < had {
 		t.Errorf("m03 had %d bytes, and has %d", had, got)
 	}
-	s.root.run("copy", src, "*:"+r.name+"/big").exits(0).prints("m[04-20] (17)", "changed: false", "changed: true")
+	s.root.run("copy", src, "*:"+r.name+"/big").exits(0).prints(fmt.Sprintf("m[04-%02d] (%d)", machines, machines-3), "changed: false", "changed: true")
 	for name := range agents {
 		if !whole(name) {
 			t.Errorf("after the second run %s does not have it", name)

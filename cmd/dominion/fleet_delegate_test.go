@@ -13,11 +13,14 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 )
 
 // Orders by the map as those see them who give them.
 func TestFleetDelegate(t *testing.T) {
-	binary := program(t)
+	t.Parallel()
+	binary := program.Today(t)
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T, binary string)
@@ -85,9 +88,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 	low.overlord.signal(syscall.SIGSTOP)
 	began := time.Now()
 	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not say who is in the groups there: machines may be missing")
-	if d := time.Since(began); d > 8*time.Second {
-		t.Errorf("it took %s; want about 5s", d)
-	}
+	wait.Promise(t, "groups are resolved while a sub-overlord hangs", time.Since(began), 8*time.Second)
 	low.overlord.signal(syscall.SIGCONT)
 	low.overlord.kill()
 	mid.await(1)

@@ -11,11 +11,14 @@ import (
 	"time"
 
 	"dominion/fleettest/clock"
+	"dominion/fleettest/night"
+	"dominion/fleettest/program"
 	"dominion/pki"
 )
 
 // What ends after years, and must not, on fleets whose clock the test moves.
 func TestFleetEnds(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
@@ -49,10 +52,10 @@ func (s *site) rootIn(path string) *x509.Certificate {
 
 // The root's life is ten years. A machine, an operator and a sub-overlord with a machine
 // that join shortly before two thirds of it are over go on until it has ended, with orders in
-// each four weeks, and take the root that was signed anew.
+// each four weeks, and take the root that was signed anew. By day the test ends soon after that.
 func testElevenYears(t *testing.T) {
 	c := clock.New(t, anHour)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up("--autosign", "m*")
 	begun := c.Now()
 	c.Pass(6*year + 180*day)
@@ -72,7 +75,7 @@ func testElevenYears(t *testing.T) {
 			return m != nil && m.Connected && time.UnixMilli(m.CertExpiresMs).After(c.Now().Add(29*day))
 		}
 	}
-	for c.Now().Before(begun.Add(11 * year)) {
+	for c.Now().Before(begun.Add(night.Or(7*year+90*day, 11*year))) {
 		c.Pass(28 * day)
 		s.until("m01 has a certificate for the next weeks", valid(s, "m01"))
 		s.until("low is connected", valid(s, "low"))
@@ -97,7 +100,7 @@ func testElevenYears(t *testing.T) {
 func testFirstStartBehind(t *testing.T) {
 	behind, right := clock.New(t, anHour), clock.New(t, anHour)
 	behind.Wrong(-11 * year)
-	s := newSite(t, clock.Program(t), behind.Env())
+	s := newSite(t, program.Clock(t), behind.Env())
 	s.up("--autosign", "m*")
 	s.env = []string{right.Env()}
 	s.minion("m01").awaitSaid("expired")
@@ -110,7 +113,7 @@ func testFirstStartBehind(t *testing.T) {
 // A fleet moves to another root key as docs/security.md says: the machines join the new
 // fleet beside the old one, which goes on meanwhile.
 func testAnotherRootKey(t *testing.T) {
-	old, next := newSite(t, clock.Program(t)), newSite(t, clock.Program(t))
+	old, next := newSite(t, program.Clock(t)), newSite(t, program.Clock(t))
 	old.up("--autosign", "m*")
 	machines := []*daemon{old.minion("m01"), old.minion("m02")}
 	old.await(2)

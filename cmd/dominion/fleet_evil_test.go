@@ -15,6 +15,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/fleettest/program"
 	"dominion/session"
 )
 
@@ -47,7 +48,8 @@ func evilFleet(t *testing.T, binary string) (top *site, hop *evilHop) {
 // TestFleetEvil puts a sub-overlord, and an overlord above one, into the wrong
 // hands: all of its keys, its store and the sessions of its machines.
 func TestFleetEvil(t *testing.T) {
-	binary := program(t)
+	t.Parallel()
+	binary := program.Today(t)
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T, binary string)

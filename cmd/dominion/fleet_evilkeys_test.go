@@ -18,6 +18,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/pki"
 	"dominion/session"
 )
@@ -94,7 +95,7 @@ func testEvilCertificates(t *testing.T, binary string) {
 				if admitted(t, address, cert) {
 					t.Errorf("%s lets %s in, signed by the %s", where, uri, how)
 				}
-				client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{cert}}}}
+				client := &http.Client{Timeout: wait.Patience, Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{cert}}}}
 				resp, err := client.Post("https://"+address+"/dominion.v1.FleetService/Minions", "application/json", strings.NewReader("{}"))
 				if err == nil {
 					resp.Body.Close()

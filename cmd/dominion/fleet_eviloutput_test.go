@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/night"
 )
 
 // Live output is taken for a hop's own machines alone, and is no program for terminals.
@@ -19,7 +21,7 @@ func testEvilOutput(t *testing.T, binary string) {
 	wrote := make(chan int64, 1)
 	hop.does(func(o evilOrder) {
 		st, n := o.open("output"), int64(0)
-		for ; n < 1<<30; n += int64(len(block)) {
+		for ; n < night.Or[int64](128<<20, 1<<30); n += int64(len(block)) {
 			if tell(st, outputs("good-1", "stdout", block)) != nil {
 				break
 			}

@@ -15,7 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
 	"dominion/fleettest/smalldisk"
+	"dominion/fleettest/wait"
 	"dominion/target"
 )
 
@@ -30,9 +32,7 @@ func testInterrupt(t *testing.T, binary string) {
 	began := time.Now()
 	c.signal(syscall.SIGINT)
 	c.exits(130).tells("interrupted: cancelling what has not started", "still running on m[01-05]", "cancelled")
-	if d := time.Since(began); d > 3*time.Second {
-		t.Errorf("the command ended %s after Ctrl-C; want it soon", d)
-	}
+	wait.Promise(t, "a command ends after Ctrl-C", time.Since(began), 3*time.Second)
 	s.until("nothing of it sleeps", func() bool { return len(sleeping()) == 0 })
 
 	c = s.root.start("run", "*", "-o", "json", "--", "sleep", nap)
@@ -50,9 +50,7 @@ func testInterrupt(t *testing.T, binary string) {
 	began = time.Now()
 	c.signal(syscall.SIGINT)
 	c.exits(130)
-	if d := time.Since(began); d > time.Second {
-		t.Errorf("the command ended %s after the second Ctrl-C; want it at once", d)
-	}
+	wait.Promise(t, "a command ends after the second Ctrl-C", time.Since(began), time.Second)
 	s.until("nothing of it sleeps", func() bool { return len(sleeping()) == 0 })
 	s.until("no job is left", func() bool { return s.status().RunningJobs == 0 })
 	s.root.run("call", "*", "test.ping").exits(0)
@@ -62,11 +60,13 @@ func testInterrupt(t *testing.T, binary string) {
 // successor by themselves.
 func testTermination(t *testing.T, binary string) {
 	s := startSite(t, binary, 5)
-	c := s.root.start("call", "*", "test.sleep", "3", "-o", "json")
-	s.until("the call runs", func() bool { return s.status().RunningJobs == 1 })
+	l := s.ledger("runs")
+	c := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
+	s.until("it runs everywhere", func() bool { return len(l.lines()) == 5 })
 	s.overlord.signal(syscall.SIGTERM)
 	s.overlord.awaitSaid(`"msg":"stopping"`)
 	s.root.run("ping", "m01").exits(1)
+	l.release()
 	a := c.exits(0).account(five...)
 	if code := s.overlord.code(); code != 0 {
 		t.Errorf("the overlord ended with exit code %d; want 0", code)
@@ -130,16 +130,6 @@ func testStoppedOverlord(t *testing.T, binary string) {
 	s.root.run("audit", "verify").exits(0)
 }
 
-func jobID(t *testing.T, text string) string {
-	t.Helper()
-	_, rest, ok := strings.Cut(text, "job ")
-	id, _, found := strings.Cut(rest, ":")
-	if !ok || !found {
-		t.Fatalf("no job is named in %q", text)
-	}
-	return id
-}
-
 // On a full disk orders are refused and everything else goes on; nothing that
 // was acknowledged is lost.
 func testFullDisk(t *testing.T, binary string) {
@@ -163,10 +153,12 @@ func testFullDisk(t *testing.T, binary string) {
 		order().exits(0)
 	}
 	// The disk becomes full while a call runs: it is told, and waits.
-	waiting := s.root.start("call", "*", "test.sleep", "2", "-o", "json")
-	s.until("the call runs", func() bool { return s.status().RunningJobs == 1 })
+	l := s.ledger("full")
+	waiting := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
+	s.until("it runs on both", func() bool { return len(l.lines()) == 2 })
 	fill := filepath.Join(small, "fill")
 	fillDisk(t, fill)
+	l.release()
 	waiting.awaitTells("the results are not on the overlord's disk yet: ")
 	waiting.tells("the disk under the store " + s.state + "/store.db is full")
 	refused := order()
@@ -189,9 +181,11 @@ func testFullDisk(t *testing.T, binary string) {
 	s.root.run("audit", "verify").exits(0)
 
 	// Killed on a full disk, it goes on with the job when there is room.
-	waiting = s.root.start("run", "*", "-o", "json", "--", "sleep", "2")
-	s.until("the command runs", func() bool { return s.status().RunningJobs == 1 })
+	l = s.ledger("killed")
+	waiting = s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
+	s.until("it runs on both", func() bool { return len(l.lines()) == 2 })
 	fillDisk(t, fill)
+	l.release()
 	waiting.awaitTells("the results are not on the overlord's disk yet: ")
 	s.overlord.kill()
 	if err := os.Remove(fill); err != nil {
@@ -231,13 +225,13 @@ func fillDisk(t *testing.T, path string) {
 	}
 }
 
-// A gigabyte passes through the overlord while the machine is pinged: neither
+// Much output passes through the overlord while the machine is pinged: neither
 // process keeps it.
 func testBigOutput(t *testing.T, binary string) {
 	s := startSite(t, binary, 0)
 	m := s.minion("m01")
 	s.await(1)
-	const size = 1 << 30
+	size := night.Or[int64](192<<20, 1<<30)
 	big := s.write("big", "")
 	if err := os.Truncate(big, size); err != nil {
 		t.Fatal(err)
@@ -267,7 +261,7 @@ func testBigOutput(t *testing.T, binary string) {
 				c.exits(0)
 				t.Logf("%s: %d MiB in %s beside %d pings, the slowest %s", x.name, size>>20, time.Since(began).Round(time.Millisecond), pings, slowest)
 			default:
-				p := s.root.run("ping", "m01", "--timeout", "5s").exits(0)
+				p := s.root.run("ping", "m01", "--timeout", "1m").exits(0)
 				slowest = max(slowest, p.took)
 				continue
 			}

@@ -25,6 +25,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/fleettest"
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 )
 
@@ -108,14 +109,15 @@ func putImage(t *testing.T, n *fleettest.TreeNode, name string, seed byte, size 
 // when the sub-overlord is killed in the middle; and if the top's bytes are others
 // than it says, nobody takes them.
 func testFilesFromAbove(t *testing.T, binary string) {
-	const clients, size, slack = 20, 50 << 20, 1 << 20
+	const size, slack = 50 << 20, 1 << 20
+	clients := night.Or(4, 20)
 	tr := fleettest.NewTree(t, fleettest.TreeConfig{Binary: binary, Levels: []int{1}, Machines: 1, Config: provisioning})
 	dc := tr.Node("dc1")
 	getfile := filepath.Join(t.TempDir(), "getfile")
 	if err := os.Symlink(binary, getfile); err != nil {
 		t.Fatal(err)
 	}
-	var envs [clients]string
+	envs := make([]string, clients)
 	for i := range envs {
 		envs[i] = bootNode(t, dc.State, dc.Address, tr.Pin, fmt.Sprintf("52:54:00:00:00:%02x", i))
 	}
@@ -216,14 +218,14 @@ func testFilesFromAbove(t *testing.T, binary string) {
 	lie("lies, lies")
 	cmd = exec.CommandContext(t.Context(), getfile, "lies")
 	cmd.Dir, cmd.Env = t.TempDir(), []string{envs[0]}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-	defer cancel()
-	context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
-	if out, err := cmd.CombinedOutput(); err == nil || fleettest.Exists(filepath.Join(cmd.Dir, "lies")) {
-		t.Errorf("a node took other bytes for the digest: %s", out)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
 	}
-	if said := dc.Said(); !strings.Contains(said, "not those of the digest") {
-		t.Error("the sub-overlord's log does not say it")
+	// getfile asks again only when it has not taken the bytes.
+	wait.Until(t, "the sub-overlord has refused the bytes twice", func() bool { return strings.Count(dc.Said(), "not those of the digest") >= 2 })
+	_ = cmd.Process.Kill() // it may have given up
+	if err := cmd.Wait(); err == nil || fleettest.Exists(filepath.Join(cmd.Dir, "lies")) {
+		t.Error("a node took other bytes for the digest")
 	}
 	if list, err := filepath.Glob(filepath.Join(dc.State, "blobs", fmt.Sprintf("%x*", sum))); err != nil || len(list) > 0 {
 		t.Errorf("it keeps %v, %v", list, err)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 	"dominion/store/pgtest"
 )
@@ -100,7 +101,7 @@ func (p *pair) sleep() time.Duration {
 		return strings.Contains(p.hosts[1-p.active].root.run("status").err.String(), ready)
 	})
 	job := p.alice.start("call", "*", "test.sleep", "3", "-o", "json")
-	time.Sleep(time.Second)
+	p.hosts[0].until("the job was taken", func() bool { return strings.Contains(p.alice.run("job", "list").out.String(), "test.sleep") })
 	other := p.hosts[1-p.active].overlord
 	before := strings.Count(other.said(), "overlord ready")
 	asleep.overlord.signal(syscall.SIGSTOP)
@@ -118,7 +119,7 @@ func (p *pair) sleep() time.Duration {
 // The active host is killed in the middle of a job: the other completes it within 15 s,
 // nothing runs twice, and there is one log.
 func testTwoHosts(t *testing.T, binary string) {
-	minions, rounds := 6, 3
+	minions, rounds := 6, night.Or(1, 3)
 	if s := os.Getenv("DOMINION_TAKEOVERS"); s != "" { // ten, with 50 minions
 		rounds, _ = strconv.Atoi(s)
 		minions = 50
@@ -136,9 +137,7 @@ func testTwoHosts(t *testing.T, binary string) {
 	}
 	slices.Sort(took)
 	t.Logf("%d minions: from the kill to the end of the job, whose command takes 2 s: median %s, most %s", minions, took[len(took)/2], took[len(took)-1])
-	if most := took[len(took)-1]; most > 15*time.Second {
-		t.Errorf("it took %s; want at most 15 s", most)
-	}
+	wait.Promise(t, "a job ends after the active host was killed", took[len(took)-1], 15*time.Second)
 
 	if p.active == 1 { // what needs the root's key waits for its host
 		const there = "the root's key is on the host that this one joined"

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dominion/fleettest/freeport"
+	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 	"dominion/pki"
 	"dominion/session"
@@ -22,7 +23,7 @@ import (
 // whoever dials, with certificates of another one; the thief and who was revoked do not.
 func TestFleetIssuingKeyStolen(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, program(t))
+	s := newSite(t, program.Today(t))
 	s.up("--autosign", "m*")
 	s.minion("m01")
 	port := freeport.Address(t, "tcp")

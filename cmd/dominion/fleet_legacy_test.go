@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dominion/fleettest"
+	"dominion/fleettest/wait"
 )
 
 // Machines that boot with the old program's initramfs are provisioned by an
@@ -81,9 +82,10 @@ func testOldProtocol(t *testing.T, binary string) {
 		if got, err := os.ReadFile(filepath.Join(dir, "image")); string(r.Output) != "n0000 is done\n" || r.Exit != 5 || r.Silent || err != nil || !bytes.Equal(got, capsule) {
 			t.Errorf("%s: it prints %q, silent %v, exit %d; %d bytes of the capsule, %v", shell, r.Output, r.Silent, r.Exit, len(got), err)
 		}
-		if i == 0 && (r.Gap > 4*time.Second || r.Took < 12*time.Second) {
-			t.Errorf("%s: the longest silence was %v of %v", shell, r.Gap, r.Took)
+		if i == 0 && r.Took < 12*time.Second {
+			t.Errorf("%s: the slow script took only %v", shell, r.Took)
 		}
+		wait.Promise(t, "the longest silence towards an old client", r.Gap, 4*time.Second)
 		if err := os.WriteFile(filepath.Join(files, "fast"), nil, 0o644); err != nil {
 			t.Fatal(err)
 		}

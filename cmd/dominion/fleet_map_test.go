@@ -106,8 +106,8 @@ func testMap(t *testing.T, binary string) {
 
 	// A branch that hangs costs its own time-out; one that is dead, nothing.
 	dc2.overlord.freeze()
-	c := top.root.run("map", "diff", "--timeout", "1").exits(1).within(10 * time.Second)
-	c.prints("- dc2/dc2-1\n").tells("dc2: no answer within 1s")
+	c := top.root.run("map", "diff", "--timeout", "5").exits(1).within(10 * time.Second)
+	c.prints("- dc2/dc2-1\n").tells("dc2: no answer within 5s")
 	if n := strings.Count(c.out.String(), "\n"); n != 1 {
 		t.Errorf("more differs than the branch that hangs: %s", c.out)
 	}

@@ -11,17 +11,21 @@ import (
 	"time"
 
 	"dominion/fleettest/clock"
+	"dominion/fleettest/night"
+	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 	"dominion/pki"
 )
 
 // Operators over months and years: nobody who uses the fleet is locked out of it.
 func TestFleetOperators(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
 	}{
 		{"FollowForMonths", testFollowForMonths},
+		{"OnlyAtASubOverlord", testOnlyAtSubOverlord},
 		{"SecondHostForYears", testSecondHostForYears},
 		{"SecondHostAndAWrongClock", testSecondHostAndAWrongClock},
 		{"WaitingMachinesRenew", testWaitingMachinesRenew},
@@ -51,7 +55,7 @@ func leafEnd(t *testing.T, file ...string) time.Time {
 // need.
 func testFollowForMonths(t *testing.T) {
 	c := clock.New(t, anHour)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up()
 	alice := s.login("alice")
 	alice.start("events", "--follow", "-o", "jsonl")
@@ -70,11 +74,23 @@ func testFollowForMonths(t *testing.T) {
 	alice.run("status").exits(0)
 }
 
+// An operator who gives all orders at a sub-overlord, which renews nobody, stays in.
+func testOnlyAtSubOverlord(t *testing.T) {
+	c := clock.New(t, anHour)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	low, alice := s.sub(s, "low"), s.login("alice")
+	for range 3 {
+		c.Pass(21 * day)
+		alice.run(low.orders("job", "list")...).exits(0)
+	}
+}
+
 // The second host is in charge for more than two years, while the first one, which has the
 // root's key, stands by: operators and machines stay in, and the first one can take over.
 func testSecondHostForYears(t *testing.T) {
 	c := clock.New(t, anHour)
-	p := newPair(t, clock.Program(t), 2, c.Env())
+	p := newPair(t, program.Clock(t), 2, c.Env())
 	first, second := p.hosts[0], p.hosts[1]
 	first.overlord.kill()
 	p.connected()
@@ -87,7 +103,7 @@ func testSecondHostForYears(t *testing.T) {
 	first.overlord.awaitSaid("standing by")
 	wait.Until(t, "status is content", func() bool { return !overdue() })
 	p.active = 1
-	for passed := time.Duration(0); passed < 800*day; passed += 21 * day {
+	for passed := time.Duration(0); passed < night.Or(126*day, 800*day); passed += 21 * day {
 		c.Pass(21 * day)
 		p.renewed(c)
 		p.obey()
@@ -112,7 +128,7 @@ func (p *pair) obey() {
 // Machines that wait at a standby for months change over with a certificate that is valid.
 func testWaitingMachinesRenew(t *testing.T) {
 	c := clock.New(t, anHour)
-	p := newPair(t, clock.Program(t), 2, c.Env())
+	p := newPair(t, program.Clock(t), 2, c.Env())
 	ready := func() {
 		t.Helper()
 		wait.Until(t, "all could change over", func() bool {
@@ -153,7 +169,7 @@ func (p *pair) renewed(c *clock.Clock) {
 // have in common, and does so again, for a host that shows a certificate of the future.
 func testSecondHostAndAWrongClock(t *testing.T) {
 	c := clock.New(t, anHour)
-	p := newPair(t, clock.Program(t), 2, c.Env())
+	p := newPair(t, program.Clock(t), 2, c.Env())
 	first, second := p.hosts[0], p.hosts[1]
 	first.overlord.kill()
 	p.connected()

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
 	"dominion/store/pgtest"
 )
 
@@ -23,9 +24,10 @@ func testPostgresStopped(t *testing.T, binary string) {
 	s := startSite(t, binary, 5, "--store", server.Database())
 	before := s.root.run("call", "*", "test.ping", "-o", "json").exits(0).account(five...).Job
 	l := s.ledger("stopped")
-	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.command(4))
+	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
 	s.until("it runs everywhere", func() bool { return len(l.lines()) == 5 })
 	server.Stop("immediate")
+	l.release()
 	stopped := time.Now()
 	away := "the database postgres://127.0.0.1:" + server.Port + "/d1 is away"
 	running.awaitTells("the results are not on the overlord's disk yet: ")
@@ -35,7 +37,7 @@ func testPostgresStopped(t *testing.T, binary string) {
 	s.root.run("ping", "*").exits(0).prints("m[01-05] (5): alive")
 	s.root.run("minions").exits(1).tells(away)
 	s.root.run("token", "create", "--name", "x").exits(1).silent().tells(away)
-	time.Sleep(time.Until(stopped.Add(20 * time.Second)))
+	time.Sleep(time.Until(stopped.Add(night.Or(2*time.Second, 20*time.Second))))
 	server.Start()
 	job := running.exits(0).account(five...).Job
 	s.accounted(before, "answered", five...)
@@ -111,9 +113,10 @@ func testPostgresStandbyAway(t *testing.T, binary string) {
 	}
 	s := startSite(t, binary, 5, "--store", primary.URL("d1"), "--config", config)
 	l := s.ledger("held")
-	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.command(2))
+	running := s.root.start("run", "*", "--shell", "-o", "json", "--", l.held())
 	s.until("it runs everywhere", func() bool { return len(l.lines()) == 5 })
 	standby.Stop("immediate")
+	l.release()
 	s.until("the store does not answer", func() bool { return s.status().StoreProblem != "" })
 	hangs := "a synchronous standby is away"
 	s.root.run("status").exits(3).prints(hangs)

@@ -10,10 +10,12 @@ import (
 	"time"
 
 	"dominion/fleettest/clock"
+	"dominion/fleettest/program"
 )
 
 // A machine that will refuse every order is seen before somebody needs it.
 func TestFleetRefusal(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
@@ -59,7 +61,7 @@ func (s *site) refusalEvent(machine string, open bool) {
 // was away.
 func testRefusalOfAuditLog(t *testing.T) {
 	c := clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up("--autosign", "m*")
 	m01, m02 := s.minion("m01"), s.minion("m02")
 	s.await(2)
@@ -107,7 +109,7 @@ func testRefusalOfAuditLog(t *testing.T) {
 // One whose clock is wrong, as it connects and later.
 func testRefusalByClock(t *testing.T) {
 	right, wrong := clock.New(t, tenMinutes), clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), right.Env())
+	s := newSite(t, program.Clock(t), right.Env())
 	s.up("--autosign", "m*")
 	s.minion("m01")
 	wrong.Wrong(-time.Hour)
@@ -130,7 +132,7 @@ func testRefusalByClock(t *testing.T) {
 // was there.
 func testOrderThatNobodyWasSent(t *testing.T) {
 	c := clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up("--autosign", "m*")
 	s.minion("m01")
 	m02, m03 := s.minion("m02"), s.minion("m03")

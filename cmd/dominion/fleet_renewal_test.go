@@ -13,12 +13,14 @@ import (
 
 	"dominion/fleettest/clock"
 	"dominion/fleettest/freeport"
+	"dominion/fleettest/program"
 	"dominion/pki"
 )
 
 // Certificates are renewed while orders are given. The wall clock alone is set forward: with
 // both, sessions would end because nothing came for so long.
 func TestFleetRenewal(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
@@ -93,7 +95,7 @@ func (s *site) busy(still *sync.Mutex, machines ...string) (stop func()) {
 // certificates over days, and every order is answered by all of them.
 func testRenewalOfMachines(t *testing.T) {
 	c := clock.New(t, 600)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up("--autosign", "m*")
 	names := []string{"m01", "m02", "m03", "m04", "m05", "m06", "m07", "m08"}
 	for _, m := range names[:7] {
@@ -144,7 +146,7 @@ func testRenewalOfMachines(t *testing.T) {
 // A sub-overlord, too, answers every order while its certificates are renewed.
 func testRenewalOfASubOverlord(t *testing.T) {
 	c := clock.New(t, 600)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up()
 	low := s.sub(s, "low")
 	due := 2 * pki.OverlordLife

@@ -18,11 +18,12 @@ func testRollout(t *testing.T, binary string) {
 	}
 	l := s.ledger("order")
 	// The first machine makes a directory; the others find that it is there, and fail.
-	order := fmt.Sprintf("mkdir %s.first && exec echo $PPID >> %[1]s; %s; exit 1", l.path, l.command(5))
+	order := fmt.Sprintf("mkdir %s.first && exec echo $PPID >> %[1]s; %s; exit 1", l.path, l.held())
 	c := s.root.start("run", "*", "--canary", "1,25%,100%", "--max-failures", "1", "-o", "json", "--shell", "--", order)
 	s.until("the second stage runs", func() bool { return len(l.lines()) == 3 })
 	s.overlord.kill()
 	s.up()
+	l.release()
 	a := c.exits(3).tells("the roll-out stopped in stage 2 of 3: 2 failed and 1 tolerated: m[02-03]").account(twelve...)
 	if a.Counts.Answered != 1 || a.Counts.Failed != 2 || a.Counts.Skipped != 9 {
 		t.Errorf("counts %+v; want 1 answered, 2 failed and 9 skipped", a.Counts)

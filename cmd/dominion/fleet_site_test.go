@@ -24,7 +24,7 @@ import (
 )
 
 // hang is when a command that should have ended long ago is killed.
-const hang = 60 * time.Second
+const hang = 2 * wait.Patience
 
 // site is an overlord, its minions and their users, each a process of its own,
 // below one directory. All of it ends with the test.

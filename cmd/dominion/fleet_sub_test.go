@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // below makes a site for an overlord that runs below this one. The flags are
@@ -151,9 +153,7 @@ func testRevocationGoesDown(t *testing.T, binary string) {
 		number, _ := low.revocations("low-1")
 		return number == 3
 	})
-	if d := time.Since(began); d > 5*time.Second {
-		t.Errorf("the list was two layers down after %s; want 5s at most", d)
-	}
+	wait.Promise(t, "a revocation is two layers down", time.Since(began), 5*time.Second)
 	alice.run(low.orders("call", "*", "test.ping")...).exits(1).silent().tells("the certificate of operator/alice was revoked: left")
 
 	top.root.run("cert", "revoke", "--role", "overlord", "mid", "--reason", "stolen").exits(0).prints("revoked 2 certificates of mid")

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // ledger is a file to which a command adds a line for each time that it runs.
@@ -24,6 +26,19 @@ func (s *site) ledger(name string) *ledger { return &ledger{s.t, filepath.Join(s
 // command adds the agent's process id and then works for some seconds.
 func (l *ledger) command(seconds int) string {
 	return fmt.Sprintf("echo $PPID >> %s; sleep %d; echo done", l.path, seconds)
+}
+
+// held is a command that adds the line and then runs until release, or until the test ends.
+// So the test has all the time that it needs to break something meanwhile.
+func (l *ledger) held() string {
+	return fmt.Sprintf("echo $PPID >> %s; while [ -e %[1]s ] && [ ! -e %[1]s.end ]; do sleep 0.5; done; echo done", l.path)
+}
+
+func (l *ledger) release() {
+	l.t.Helper()
+	if err := os.WriteFile(l.path+".end", nil, 0o600); err != nil {
+		l.t.Fatal(err)
+	}
 }
 
 // lines are the process ids of the agents that ran it, sorted.
@@ -55,16 +70,18 @@ func testKilledOverlord(t *testing.T, binary string) { killedOverlord(t, startSi
 func killedOverlord(t *testing.T, s *site) {
 	t.Helper()
 	short, long := s.ledger("short"), s.ledger("long")
-	quick := s.root.start("run", "*", "--shell", "-o", "json", "--", short.command(2))
-	slow := s.root.start("run", "*", "--shell", "-o", "json", "--", long.command(8))
-	reads := s.root.start("call", "*", "test.sleep", "8", "-o", "json")
+	quick := s.root.start("run", "*", "--shell", "-o", "json", "--", short.held())
+	slow := s.root.start("run", "*", "--shell", "-o", "json", "--", long.held())
 	s.until("all commands run", func() bool { return len(short.lines()) == 5 && len(long.lines()) == 5 })
+	reads := s.root.start("call", "*", "test.sleep", "8", "-o", "json")
 	s.until("the call runs", func() bool { return s.status().RunningJobs == 3 })
 	s.overlord.kill()
 	killed := time.Now()
-	time.Sleep(3 * time.Second) // the quick ones end while nobody is there
+	short.release()
+	s.until("the quick ones have ended while nobody is there", func() bool { return len(processes(t, holding(short.path))) <= 1 }) // the client
 	s.up()
 	s.await(5)
+	long.release()
 	t.Logf("all five were back %s after the kill", time.Since(killed).Round(time.Millisecond))
 	for _, c := range []*command{quick, slow, reads} {
 		s.accounted(c.exits(0).account(five...).Job, "answered", five...)
@@ -76,12 +93,13 @@ func killedOverlord(t *testing.T, s *site) {
 
 	// Twice in a row, and at once after the order.
 	again := s.ledger("again")
-	c := s.root.start("run", "*", "--shell", "-o", "json", "--", again.command(4))
+	c := s.root.start("run", "*", "--shell", "-o", "json", "--", again.held())
 	s.until("it is ordered", func() bool { return s.status().RunningJobs == 1 })
 	for range 2 {
 		s.overlord.kill()
 		s.up()
 	}
+	again.release()
 	job := c.exits(0).account(five...).Job
 	s.accounted(job, "answered", five...)
 	again.once(5)
@@ -138,9 +156,7 @@ func testAwaited(t *testing.T, binary string) {
 	s.until("the other has run it", func() bool { return len(late.lines()) == 1 })
 	began := time.Now()
 	s.overlord.stop()
-	if d := time.Since(began); d > 10*time.Second {
-		t.Errorf("the overlord took %s to stop", d)
-	}
+	wait.Promise(t, "the overlord stops while a job waits", time.Since(began), 10*time.Second)
 	s.up()
 	s.minion("m04")
 	c.exits(0).account("m03", "m04")
@@ -154,10 +170,12 @@ func testKilledMachine(t *testing.T, binary string) {
 	m02 := s.minion("m02")
 	s.await(2)
 	l := s.ledger("killed")
-	changes := s.root.start("run", "m01,m02", "--shell", "-o", "jsonl", "--", l.command(3))
-	reads := s.root.start("call", "m01,m02", "test.sleep", "3", "-o", "jsonl")
-	s.until("it runs on both", func() bool { return len(l.lines()) == 2 && s.status().RunningJobs == 2 })
+	changes := s.root.start("run", "m01,m02", "--shell", "-o", "jsonl", "--", l.held())
+	s.until("it runs on both", func() bool { return len(l.lines()) == 2 })
+	reads := s.root.start("call", "m01,m02", "test.sleep", "3", "--wait-for", "10m", "-o", "jsonl")
+	s.until("the call is ordered", func() bool { return strings.Contains(s.root.run("job", "list").out.String(), "test.sleep") })
 	m02.kill()
+	l.release()
 	s.await(1)
 	s.minion("m02")
 	rows := changes.exits(3).lines("m01", "m02")
@@ -181,9 +199,10 @@ func testWipedMachine(t *testing.T, binary string) {
 			m02 := s.minion("m02")
 			s.await(2)
 			l := s.ledger("wiped")
-			running := s.root.start("run", "*", "--shell", "--wait-for", "10m", "-o", "jsonl", "--", l.command(2))
+			running := s.root.start("run", "*", "--shell", "--wait-for", "10m", "-o", "jsonl", "--", l.held())
 			s.until("it runs on both", func() bool { return len(l.lines()) == 2 })
 			m02.kill()
+			l.release()
 			s.await(1)
 			away := s.ledger("away")
 			waiting := s.root.start("run", "*", "--shell", "--wait-for", "10m", "-o", "jsonl", "--", away.command(0))

@@ -11,10 +11,12 @@ import (
 
 	"dominion/audit"
 	"dominion/fleettest/clock"
+	"dominion/fleettest/program"
 )
 
 // What happens only after a while, on fleets whose clock the test moves.
 func TestFleetTime(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
@@ -67,7 +69,7 @@ func (s *site) remembered(states *site, machines ...string) {
 // orders: in its first session, in the next one, after a restart of the overlord, and
 // below a sub-overlord.
 func testOrdersAfterTenMinutes(t *testing.T) {
-	s := newSite(t, clock.Program(t), clock.New(t, tenMinutes).Env())
+	s := newSite(t, program.Clock(t), clock.New(t, tenMinutes).Env())
 	s.up("--autosign", "m*")
 	m01 := s.minion("m01")
 	s.minion("m02")
@@ -99,7 +101,7 @@ func testOrdersAfterTenMinutes(t *testing.T) {
 
 // The same on two hosts with one database, of which the second takes over.
 func testOrdersAfterTenMinutesOnTwoHosts(t *testing.T) {
-	p := newPair(t, clock.Program(t), 2, clock.New(t, tenMinutes).Env())
+	p := newPair(t, program.Clock(t), 2, clock.New(t, tenMinutes).Env())
 	thrice := func(host *site) {
 		t.Helper()
 		for range 3 {
@@ -116,7 +118,7 @@ func testOrdersAfterTenMinutesOnTwoHosts(t *testing.T) {
 
 // And after a restore from back-up that `audit recover` has explained.
 func testOrdersAfterTenMinutesRestored(t *testing.T) {
-	s := newSite(t, clock.Program(t), clock.New(t, tenMinutes).Env())
+	s := newSite(t, program.Clock(t), clock.New(t, tenMinutes).Env())
 	s.up("--autosign", "m*")
 	s.minion("m01")
 	s.await(1)

@@ -15,6 +15,8 @@ import (
 
 	"dominion/call"
 	"dominion/fleettest"
+	"dominion/fleettest/night"
+	"dominion/fleettest/program"
 	"dominion/target"
 )
 
@@ -92,7 +94,8 @@ func (f *forest) idle() {
 
 // TestFleetTree: orders through three levels of overlords, each a process.
 func TestFleetTree(t *testing.T) {
-	binary := program(t)
+	t.Parallel()
+	binary := program.Today(t)
 	f := newForest(t, binary, false)
 	overlords, machines := f.Resident()
 	t.Logf("resident: overlords %d MB each, machines %d MB each\n%s", overlords>>20/13, machines>>20/36, f.Timing())
@@ -215,20 +218,20 @@ func treeLate(f *forest) {
 			}
 		}
 	}
-	c := f.root.run("run", "--delegate", "m*", "--timeout", "4s", "-o", "json", "--shell", "--", "test $DOMINION_MACHINE != m07 || sleep "+nap)
-	late(c.within(6*time.Second), []string{"m07"}, "4s", "behind", "dc1", "rack2")
+	c := f.root.run("run", "--delegate", "m*", "--timeout", "10s", "-o", "json", "--shell", "--", "test $DOMINION_MACHINE != m07 || sleep "+nap)
+	late(c.within(12*time.Second), []string{"m07"}, "10s", "behind", "dc1", "rack2")
 	f.at(f.Top).until("nothing sleeps", func() bool { return len(sleeping()) == 0 })
 
 	f.node("m07").Signal(syscall.SIGSTOP)
-	c = f.root.run("call", "--delegate", "m*", "test.ping", "--timeout", "4s", "-o", "json")
+	c = f.root.run("call", "--delegate", "m*", "test.ping", "--timeout", "10s", "-o", "json")
 	f.node("m07").Signal(syscall.SIGCONT)
-	late(c.within(6*time.Second), []string{"m07"}, "4s", "behind", "dc1", "rack2")
+	late(c.within(12*time.Second), []string{"m07"}, "10s", "behind", "dc1", "rack2")
 
 	hop := f.node("rack5")
 	hop.Signal(syscall.SIGSTOP)
-	c = f.root.run("call", "--delegate", "m*", "test.ping", "--timeout", "3s", "-o", "json")
+	c = f.root.run("call", "--delegate", "m*", "test.ping", "--timeout", "10s", "-o", "json")
 	hop.Signal(syscall.SIGCONT)
-	late(c.within(5*time.Second), names(hop.Below), "behind rack5")
+	late(c.within(12*time.Second), names(hop.Below), "behind rack5")
 
 	f.root.run("call", "--delegate", "m*", "test.ping").exits(0).prints("m[01-36] (36): ok: true")
 	f.idle()
@@ -253,7 +256,7 @@ func treeCancelled(f *forest) {
 	}
 
 	// At any moment, the earliest too.
-	for i := range 20 {
+	for i := 0; i < 20; i += night.Or(4, 1) {
 		job := strings.TrimSpace(f.root.run("run", "--delegate", "m*", "--async", "--", "sleep", nap).exits(0).out.String())
 		<-time.After(time.Duration(3*i) * time.Millisecond)
 		f.root.run("job", "cancel", job, "--no-wait").exits(0)

@@ -13,12 +13,15 @@ import (
 
 	"dominion/call"
 	"dominion/fleettest"
+	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 )
 
 // TestFleetTreeFaults: what happens to orders when overlords on their way end.
 // Each part has a tree of its own.
 func TestFleetTreeFaults(t *testing.T) {
-	binary := program(t)
+	t.Parallel()
+	binary := program.Today(t)
 	for _, x := range []struct {
 		name string
 		test func(f *forest)
@@ -89,9 +92,7 @@ func treeHopDead(f *forest) {
 	s.until("dc2 misses rack4", func() bool { return !slices.Contains(f.node("dc2").Connected(), "rack4") })
 	began := time.Now()
 	a := f.root.run("call", "--delegate", "*", "test.ping", "-o", "json").exits(3).account(everybody...)
-	if d := time.Since(began); d > 5*time.Second {
-		f.t.Errorf("it took %s; want what is known at once to be told at once", d)
-	}
+	wait.Promise(f.t, "machines behind a dead sub-overlord are named", time.Since(began), 5*time.Second)
 	for _, r := range a.Results {
 		hop, dead := lost[r.Machine]
 		switch {
@@ -120,12 +121,15 @@ func treeHopDead(f *forest) {
 func treeHopLost(f *forest) {
 	everybody := onlyMachines(behind(f.Top))
 	path, ran := f.tally("lost")
-	c := f.root.start("run", "--delegate", "m*", "--timeout", "6s", "-o", "json", "--shell", "--", "echo $DOMINION_MACHINE >> "+path+"; sleep 2")
+	c := f.root.start("run", "--delegate", "m*", "--timeout", "20s", "-o", "json", "--shell", "--", "echo $DOMINION_MACHINE >> "+path+"; until [ -e "+path+".end ]; do sleep 1; done")
 	f.at(f.Top).until("it runs everywhere", func() bool { return len(ran()) == 36 })
 	dc2 := f.node("dc2")
 	dc2.Kill()
+	if err := os.WriteFile(path+".end", nil, 0o600); err != nil {
+		f.t.Fatal(err)
+	}
 	gone := behind(dc2)
-	a := c.exits(3).within(9 * time.Second).account(everybody...)
+	a := c.exits(3).within(23 * time.Second).account(everybody...)
 	for _, r := range a.Results {
 		lost := slices.Contains(gone, r.Machine)
 		if lost != (r.Status == "unreachable") || lost && !strings.Contains(r.Reason, "behind dc2") {

@@ -37,9 +37,7 @@ func testRevocation(t *testing.T, binary string) {
 	revoked := time.Now()
 	s.root.run("cert", "revoke", "m02", "--reason", "disk sold").exits(0).prints("revoked 1 certificate of m02; revocation list 1")
 	s.await(1)
-	if d := time.Since(revoked); d > 2*time.Second {
-		t.Errorf("the session was cut %s after the command began; want 2s at most", d)
-	}
+	wait.Promise(t, "a revoked machine loses its session", time.Since(revoked), 2*time.Second)
 	m02 := &daemon{t: t, name: "m02", log: filepath.Join(s.dir, "m02.log")}
 	m02.awaitSaid("the certificate was revoked: disk sold", "tls: bad certificate")
 	if n := s.status().Connected; n != 1 {

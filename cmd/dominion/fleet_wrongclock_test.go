@@ -8,20 +8,25 @@ import (
 	"time"
 
 	"dominion/fleettest/clock"
+	"dominion/fleettest/program"
 )
 
 // A clock that was wrong once, for seconds, on fleets whose clocks the test moves. Machines and
 // operators have a right clock unless a test says otherwise.
 func TestFleetWrongClock(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		name string
 		test func(t *testing.T)
 	}{
-		{"AheadAtTheStart", func(t *testing.T) { testWrongAtStart(t, 500*aDay) }},
-		{"BehindAtTheStart", func(t *testing.T) { testWrongAtStart(t, -3000*aDay) }},
+		{"AheadAtTheStart", func(t *testing.T) { testWrongAtStart(t, 500*day) }},
+		{"BehindAtTheStart", func(t *testing.T) { testWrongAtStart(t, -3000*day) }},
 		{"RevokedStaysRevoked", testRevokedStaysRevoked},
 		{"ResultsStay", testResultsStay},
 		{"OrderWaits", testOrderWaitsOn},
+		{"OrderWaitsOverARestart", testOrderWaitsOverRestart},
+		{"MostMachinesRefuse", testMostMachinesRefuse},
+		{"GrantedWhileAhead", testGrantedWhileAhead},
 		{"Tree", testWrongTree},
 		{"TreeBehind", testTreeBehind},
 	} {
@@ -32,8 +37,6 @@ func TestFleetWrongClock(t *testing.T) {
 	}
 }
 
-const aDay = 24 * time.Hour
-
 // wrongSite is a site whose overlord has a clock of its own.
 type wrongSite struct {
 	*site
@@ -42,7 +45,7 @@ type wrongSite struct {
 
 func newWrongSite(t *testing.T, divide int64) *wrongSite {
 	t.Helper()
-	return &wrongSite{newSite(t, clock.Program(t)), clock.New(t, divide)}
+	return &wrongSite{newSite(t, program.Clock(t)), clock.New(t, divide)}
 }
 
 // by starts processes by the overlord's clock.
@@ -97,7 +100,7 @@ func testRevokedStaysRevoked(t *testing.T) {
 	s.root.run("cert", "revoke", "--role", "operator", "alice", "--reason", "left").exits(0)
 	stolen.stop()
 
-	s.clock.Wrong(95 * aDay)
+	s.clock.Wrong(95 * day)
 	s.overlord.awaitSaid("the clock jumped")
 	m04 := s.minion("m04") // has a certificate that can be revoked by that clock
 	s.until("m04 has a certificate", func() bool { return s.machine("m04") != nil })
@@ -133,7 +136,7 @@ func testResultsStay(t *testing.T) {
 	}
 	has("at first")
 	const kept = "nothing removed because of its age: the clock is in doubt"
-	s.clock.Wrong(400 * aDay)
+	s.clock.Wrong(400 * day)
 	s.overlord.awaitSaid("the clock jumped", kept)
 	has("by a wrong clock")
 	s.overlord.stop()
@@ -144,7 +147,7 @@ func testResultsStay(t *testing.T) {
 	s.clock.Wrong(0)
 	s.takeOrders("m01")
 	has("by the right clock")
-	s.clock.Pass(101 * aDay)
+	s.clock.Pass(101 * day)
 	s.overlord.awaitSaid("removed what is not kept any more")
 }
 
@@ -159,7 +162,7 @@ func testOrderWaitsOn(t *testing.T) {
 	s.await(1)
 	c := s.root.start("call", "m01,m02", "test.ping", "--wait-for", "1h", "-o", "json")
 	s.until("the order waits", func() bool { return s.status().RunningJobs == 1 })
-	s.clock.Wrong(500 * aDay)
+	s.clock.Wrong(500 * day)
 	s.overlord.awaitSaid("the clock jumped")
 	s.clock.Wrong(0)
 	s.minion("m01")
@@ -179,7 +182,7 @@ func testWrongTree(t *testing.T) {
 	alice.run(low.orders("call", "*", "test.ping")...).exits(0)
 	low.overlord.stop()
 	s.overlord.stop()
-	s.clock.Wrong(650 * aDay) // all are due, however renewals are spread
+	s.clock.Wrong(650 * day) // all are due, however renewals are spread
 	s.by(func() { s.up() })
 	low.by(func() { low.up() })
 	low.overlord.awaitSaid("certificates of this overlord renewed")
@@ -193,7 +196,7 @@ func testWrongTree(t *testing.T) {
 // renewed in time.
 func testTreeBehind(t *testing.T) {
 	c := clock.New(t, tenMinutes)
-	s := newSite(t, clock.Program(t), c.Env())
+	s := newSite(t, program.Clock(t), c.Env())
 	s.up()
 	low := s.sub(s, "low")
 	end := func() time.Time { return leafEnd(t, low.state, "tls.crt") }
@@ -202,4 +205,65 @@ func testTreeBehind(t *testing.T) {
 	c.Wrong(0)
 	c.Pass(125 * day)
 	s.until("it has one that lasts", func() bool { return end().After(c.Now().Add(300 * day)) })
+}
+
+// An overlord that starts with its clock ahead does not give up an order that waits.
+func testOrderWaitsOverRestart(t *testing.T) {
+	s := newWrongSite(t, 1)
+	s.by(func() { s.up("--autosign", "m*") })
+	m01 := s.minion("m01")
+	s.await(1)
+	m01.stop()
+	s.await(0)
+	job := strings.TrimSpace(s.root.run("call", "m01", "test.ping", "--wait-for", "1h", "--async").exits(0).out.String())
+	s.overlord.stop()
+	s.clock.Wrong(10 * day)
+	s.by(func() { s.up() })
+	s.overlord.awaitSaid("the clock jumped")
+	s.clock.Wrong(0)
+	s.minion("m01")
+	s.root.run("job", "watch", job, "-o", "json").exits(0).account("m01")
+}
+
+// If the overlord's clock makes all machines refuse orders, there is one event, which ends with
+// its cause.
+func testMostMachinesRefuse(t *testing.T) {
+	s := newWrongSite(t, tenMinutes)
+	s.by(func() { s.up("--autosign", "m*") })
+	for _, name := range five {
+		s.minion(name)
+	}
+	s.await(5)
+	s.clock.Wrong(30 * time.Minute)
+	s.until("all refuse orders", func() bool { return s.status().Refusing == 5 })
+	s.clock.Pass(2 * time.Minute)
+	open := func() string { return s.root.run("events", "--open").exits(0).out.String() }
+	s.until("the overlord has an event", func() bool { return strings.Contains(open(), "5 of 5 connected machines refuse orders") })
+	if events := open(); strings.Count(events, "dominion.orders-refused") != 1 {
+		t.Errorf("the open events are\n%s\nwant one", events)
+	}
+	s.clock.Wrong(-2 * time.Minute) // as the machines' clocks
+	s.until("the event is closed", func() bool { return !strings.Contains(open(), "dominion.orders-refused") })
+	s.takeOrders(five...)
+}
+
+// An overlord whose clock is ahead takes a machine's certificate for ended, and grants one that
+// is not valid yet. The machine gets a valid one as soon as the clock is right.
+func testGrantedWhileAhead(t *testing.T) {
+	s := newWrongSite(t, 1)
+	s.by(func() { s.up("--autosign", "m*") })
+	m01 := s.minion("m01")
+	s.await(1)
+	m01.stop()
+	s.await(0)
+	s.clock.Wrong(100 * day)
+	own := clock.New(t, 1)
+	s.env = []string{own.Env()}
+	s.minion("m01")
+	s.until("it has enrolled again", func() bool { return strings.Count(m01.said(), `"msg":"enrolled"`) == 2 })
+	s.overlord.stop()
+	own.Pass(-2 * time.Minute) // so that no pause of a minute ends while the test waits
+	s.clock.Wrong(0)
+	s.by(func() { s.up() })
+	s.takeOrders("m01")
 }

@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 	"dominion/store/pgtest"
 )
@@ -27,7 +28,9 @@ const (
 // TestFleetYears lets weeks pass over a fleet that has everything turned on: 8 of them, or
 // DOMINION_WEEKS, such as the 156 of `make years`. After each one all machines that are on
 // have carried out orders, and every audit log holds; at the end nothing grows.
+// By day it tries PostgreSQL alone.
 func TestFleetYears(t *testing.T) {
+	t.Parallel()
 	weeks := 8
 	if s := os.Getenv("DOMINION_WEEKS"); s != "" {
 		n, err := strconv.Atoi(s)
@@ -42,7 +45,7 @@ func TestFleetYears(t *testing.T) {
 	}{
 		{"TwoHostsOnPostgres", func(t *testing.T) *pgtest.Server { return pgtest.New(t) }},
 		{"SQLite", func(*testing.T) *pgtest.Server { return nil }},
-	} {
+	}[:night.Or(1, 2)] {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
 			newLasting(t, x.server(t)).live(weeks)
@@ -54,6 +57,7 @@ func TestFleetYears(t *testing.T) {
 func (y *lasting) live(weeks int) {
 	y.t.Helper()
 	g := make(growth)
+	defer func() { y.t.Logf("figure: %s: %d of %d weeks have passed", y.t.Name(), y.week, weeks) }()
 	for n := range weeks {
 		y.happens(n, weeks)
 		for range week / halfDay {
@@ -62,6 +66,7 @@ func (y *lasting) live(weeks int) {
 		}
 		y.weekly()
 		y.measure(g)
+		y.week++
 	}
 	if y.watching.cmd.ProcessState != nil {
 		y.t.Errorf("the events that bob follows ended: %s", y.watching.err)

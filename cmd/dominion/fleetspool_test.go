@@ -86,7 +86,7 @@ func (f syntheticFleet) compare(t testing.TB) (c *comparison, grown int64) {
 }
 
 // What is kept in memory of the logs until they are compared does not grow with them.
-func TestFleetComparisonKeepsLittle(t *testing.T) {
+func TestComparisonKeepsLittle(t *testing.T) {
 	const most = spoolParts*2*spoolBlock + 1<<20 // the old way kept 400 bytes of each record
 	f := syntheticFleet{50, 4000}
 	c, grown := f.compare(t)

@@ -33,11 +33,14 @@ func TestOverlordRestartedUnderACall(t *testing.T) {
 	code := make(chan int, 1)
 	a := newApp(files[0], files[1], files[2], os.Getenv)
 	go func() {
-		code <- a.main(t.Context(), []string{"--state", f.State, "run", "m01", "--shell", "--", "touch " + started + "; sleep 1; echo done"})
+		code <- a.main(t.Context(), []string{"--state", f.State, "run", "m01", "--shell", "--", "touch " + started + "; while [ -e " + started + " ]; do sleep 0.1; done; echo done"})
 	}()
 	wait.Until(t, "the command runs", func() bool { return fleettest.Exists(started) })
 	f.Down()
 	f.Up()
+	if err := os.Remove(started); err != nil {
+		t.Fatal(err)
+	}
 	select {
 	case got := <-code:
 		out, err := os.ReadFile(files[1].Name())

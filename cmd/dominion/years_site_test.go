@@ -4,6 +4,7 @@ package main_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"dominion/fleettest/clock"
 	"dominion/fleettest/freeport"
+	"dominion/fleettest/program"
 	"dominion/store/pgtest"
 )
 
@@ -40,6 +42,7 @@ type lasting struct {
 	face     string // where m01 answers Func's programs
 	port     int    // of the candidates
 	boots    int
+	week     int
 }
 
 // following is an operator who reads events all the time.
@@ -58,7 +61,7 @@ const (
 func newLasting(t *testing.T, server *pgtest.Server) *lasting {
 	t.Helper()
 	y := &lasting{t: t, clock: clock.New(t, waitsDivided), port: quorumPort(t), machines: make(map[string]*daemon)}
-	first := newSite(t, clock.Program(t), y.clock.Env())
+	first := newSite(t, program.Clock(t), y.clock.Env())
 	hooks := filepath.Join(first.dir, "hooks.d")
 	if err := os.MkdirAll(filepath.Join(hooks, "sign", "post"), 0o700); err != nil {
 		t.Fatal(err)
@@ -234,7 +237,7 @@ func (y *lasting) legacy() {
 // metric reads one number of an overlord's /metrics.
 func (s *site) metric(name string) float64 {
 	s.t.Helper()
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, Dial: func(string, string) (net.Conn, error) {
+	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(context.Context, string, string) (net.Conn, error) {
 		return net.Dial("unix", filepath.Join(s.state, "overlord.sock"))
 	}}}
 	resp, err := c.Get("http://overlord/metrics")

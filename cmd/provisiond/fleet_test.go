@@ -5,9 +5,10 @@ package main
 import (
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"dominion/fleettest/program"
 )
 
 // maxSize is what the program may have in an initramfs.
@@ -15,13 +16,7 @@ const maxSize = 10 << 20
 
 // The program is small, static, and brings neither SQL nor a framework along.
 func TestFleetSmall(t *testing.T) {
-	bin := filepath.Join(t.TempDir(), "provisiond")
-	cmd := exec.CommandContext(t.Context(), "go", "build", "-trimpath", "-ldflags", "-s -w", "-o", bin, ".")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("go build: %v: %s", err, out)
-	}
-	info, err := os.Stat(bin)
+	info, err := os.Stat(program.Provisiond(t))
 	if err != nil || info.Size() > maxSize {
 		t.Errorf("it has %d bytes, %v; at most %d", info.Size(), err, maxSize)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"dominion/fleettest/wait"
 	"dominion/module/run"
 )
 
@@ -107,7 +108,7 @@ func (b *Box) Boot() {
 		defer close(ended)
 		_ = cmd.Wait() // a machine that reboots is killed by the kernel
 	}(b.cmd, b.ended)
-	b.await("the machine is up", func() bool {
+	wait.Within(b.t, bootTime, "the machine is up", func() bool {
 		if _, err := os.Stat(b.Run + "/box-is-up"); err == nil {
 			return true
 		}
@@ -118,19 +119,6 @@ func (b *Box) Boot() {
 		}
 		return false
 	})
-}
-
-func (b *Box) await(what string, ok func() bool) {
-	b.t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(bootTime); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			b.t.Fatalf("it did not come true that %s", what)
-		}
-	}
 }
 
 // Ended is closed when the machine went down.
@@ -217,7 +205,7 @@ func (b *Box) remove(dir string) {
 			b.t.Logf("what systemd said:\n%s", b.out.String())
 		}
 	}
-	b.await("the machine's cgroup is empty", func() bool {
+	wait.Within(b.t, bootTime, "the machine's cgroup is empty", func() bool {
 		removeGroups(b.cgroup)
 		_, err := os.Stat(b.cgroup)
 		return errors.Is(err, fs.ErrNotExist)

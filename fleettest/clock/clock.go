@@ -1,7 +1,7 @@
 // Package clock moves the clock of programs that a test started: what happens after ten
 // minutes, a month or ten years is tried in seconds.
 //
-// The programs are built by `make build-clock`, or by [Program], with a changed copy of
+// The program is built by `make bin/dominion-clock`, with a changed copy of
 // Go's package time (overlay/main.go). They read three numbers of 64 bits from a file that
 // is mapped into their memory: how much time has passed more than really did, in
 // nanoseconds; how far the wall clock alone is wrong; and by how much waits of 5 minutes
@@ -12,9 +12,7 @@ package clock
 import (
 	"encoding/binary"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 )
@@ -67,32 +65,3 @@ func (c *Clock) Wrong(d time.Duration) {
 
 // Now is the right time.
 func (c *Clock) Now() time.Time { return time.Now().Add(c.passed) }
-
-var program = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "dominion-clock-")
-	if err != nil {
-		return "", err
-	}
-	overlay, err := exec.Command("go", "run", "dominion/fleettest/clock/overlay", dir).Output()
-	if err != nil {
-		return "", err
-	}
-	b := filepath.Join(dir, "dominion")
-	cmd := exec.Command("go", "build", "-overlay", string(overlay[:len(overlay)-1]), "-o", b, "dominion/cmd/dominion")
-	cmd.Stderr = os.Stderr
-	return b, cmd.Run()
-})
-
-// Program gives the path of a dominion whose clock can be moved: that of
-// DOMINION_CLOCK_BINARY, or one that is made now.
-func Program(t testing.TB) string {
-	t.Helper()
-	if b := os.Getenv("DOMINION_CLOCK_BINARY"); b != "" {
-		return b
-	}
-	b, err := program()
-	if err != nil {
-		t.Fatalf("build a program whose clock can be moved: %v", err)
-	}
-	return b
-}

@@ -17,16 +17,15 @@ func Until(t testing.TB, what string, ok func() bool) {
 	Within(t, Patience, what, ok)
 }
 
-// Within is Until with another limit.
+// Within is Until with another limit. The pauses grow, since a condition may start a process
+// and other tests need the cores.
 func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(limit); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
+	for began := time.Now(); !ok(); {
+		waited := time.Since(began)
+		if waited > limit {
 			t.Fatalf("it did not come true within %s that %s", limit, what)
 		}
+		time.Sleep(min(2*time.Millisecond+waited/10, 500*time.Millisecond))
 	}
 }

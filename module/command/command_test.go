@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/module"
 	"dominion/module/run"
 )
@@ -292,9 +293,7 @@ func TestBackground(t *testing.T) {
 		if _, err := quick.run(t.Context(), &module.Env{}, []string{"sh", "-c", script}, Options{Dir: "/"}); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(start); took > 30*time.Second {
-			t.Errorf("it took %v", took)
-		}
+		wait.Promise(t, "a command ends before its background process", time.Since(start), 30*time.Second)
 		b, _ := os.ReadFile(file)
 		pid, err := strconv.Atoi(strings.TrimSpace(string(b)))
 		if err != nil {

@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -100,7 +102,7 @@ func startAttack(t *testing.T, dir string) (stop func()) {
 	}
 }
 
-// TestAttacker is 1,000 rounds of every method on names that another user
+// TestAttacker is hundreds of rounds of every method on names that another user
 // changes all the time: nothing outside of his directory is touched, and no
 // part of a file is ever seen in the place of the whole.
 func TestAttacker(t *testing.T) {
@@ -186,7 +188,7 @@ var others = []step{
 // rounds calls the methods and counts what came of it.
 func rounds(t *testing.T, dir string) map[string]int {
 	count := map[string]int{}
-	for i := range 1000 {
+	for i := 0; i < night.Or(300, 1000) || i < 10_000 && min(count["write done"], count["write refused"]) < 20; i++ {
 		write := step{"write", `{"path":"$D/his/d/f","content":"` + strings.Repeat(string(rune('a'+i%26)), size) + `","mode":"0644","owner":"0"}`, "", ""}
 		for _, s := range []step{write, others[i%len(others)]} {
 			out, err := run(t, dir, s.method, s.args)

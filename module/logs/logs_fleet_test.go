@@ -30,7 +30,7 @@ func TestFleetJournal(t *testing.T) {
 		{"unit", JournalIn{Unit: "boot-talks.service", Priority: "debug", Grep: "hello|bad", Lines: 100}, []string{"hello one\n", "bad thing\n", "hello two\n"}, 3},
 		{"priority", JournalIn{Unit: "boot-talks.service", Priority: "err", Lines: 100}, []string{"bad thing\n"}, 1},
 		{"last", JournalIn{Unit: "boot-talks.service", Priority: "debug", Grep: "^hello", Lines: 1}, []string{"hello two\n"}, 1},
-		{"grep", JournalIn{Grep: "from an[o]ther", Priority: "debug", Lines: 100}, []string{"from another\n"}, 1},
+		{"grep", JournalIn{Grep: "from anothe[r]", Priority: "debug", Lines: 100}, []string{"from another\n"}, 1},
 		{"nothing", JournalIn{Grep: "no such words", Priority: "debug", Lines: 100}, nil, 0},
 		{"since", JournalIn{Since: time.Hour, Priority: "debug", Lines: 1000}, []string{"hello one\n"}, -1},
 		{"identifier", JournalIn{Identifier: "sh", Priority: "debug", Lines: 1000}, []string{"hello one\n", "from another\n"}, -1},

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/module"
 )
 
@@ -111,7 +112,7 @@ func TestTailFollow(t *testing.T) {
 			if got != want {
 				t.Fatalf("got %q; want %q", got, want)
 			}
-		case <-time.After(20 * time.Second):
+		case <-time.After(wait.Patience):
 			t.Fatalf("no %q", want)
 		}
 	}

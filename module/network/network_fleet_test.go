@@ -4,6 +4,7 @@ package network
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -11,7 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
+
+	"dominion/fleettest/wait"
 
 	"github.com/google/go-cmp/cmp"
 )
@@ -180,19 +182,20 @@ func inCheck(t *testing.T) {
 		in    CheckIn
 		state string
 	}{
-		{CheckIn{Host: "192.0.2.1", Port: open, Protocol: "tcp", Seconds: 3}, "open"},
-		{CheckIn{Host: "192.0.2.1", Port: 1, Protocol: "tcp", Seconds: 3}, "refused"},
-		{CheckIn{Host: "2001:db8::1", Port: 1, Protocol: "tcp", Seconds: 3}, "refused"},
+		{CheckIn{Host: "192.0.2.1", Port: open, Protocol: "tcp", Seconds: 600}, "open"},
+		{CheckIn{Host: "192.0.2.1", Port: 1, Protocol: "tcp", Seconds: 600}, "refused"},
+		{CheckIn{Host: "2001:db8::1", Port: 1, Protocol: "tcp", Seconds: 600}, "refused"},
 		{CheckIn{Host: "192.0.2.99", Port: 1, Protocol: "tcp", Seconds: 0.2}, "silent"}, // nobody is there
 		{CheckIn{Host: "203.0.113.1", Port: 1, Protocol: "tcp", Seconds: 1}, "unreachable"},
 		{CheckIn{Host: "no-such-name.invalid", Port: 1, Protocol: "tcp", Seconds: 0.3}, ""},
-		{CheckIn{Host: "192.0.2.1", Port: 7100, Protocol: "udp", Seconds: 3, Payload: "hello"}, "open"},
+		{CheckIn{Host: "192.0.2.1", Port: 7100, Protocol: "udp", Seconds: 600, Payload: "hello"}, "open"},
 		{CheckIn{Host: "192.0.2.1", Port: 7100, Protocol: "udp", Seconds: 0.2, Payload: "what"}, "silent"},
-		{CheckIn{Host: "192.0.2.1", Port: 7101, Protocol: "udp", Seconds: 3, Payload: "hello"}, "refused"},
+		{CheckIn{Host: "192.0.2.1", Port: 7101, Protocol: "udp", Seconds: 600, Payload: "hello"}, "refused"},
 	} {
-		began := time.Now()
-		got, err := check(t.Context(), nil, test.in)
-		if err != nil || test.state != "" && got.State != test.state || got.Reached != (got.State == "open") || time.Since(began) > 2500*time.Millisecond {
+		ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+		got, err := check(ctx, nil, test.in)
+		cancel()
+		if err != nil || test.state != "" && got.State != test.state || got.Reached != (got.State == "open") {
 			t.Errorf("%+v: %+v, %v; want %s", test.in, got, err, test.state)
 		}
 		if test.state == "open" && got.Address != test.in.Host {

@@ -44,7 +44,7 @@ func ping(ctx context.Context, _ *module.Env, in PingIn) (Pinged, error) {
 	if err != nil {
 		return Pinged{}, err
 	}
-	defer p.conn.Close()
+	defer func() { _ = p.conn.Close() }() // nothing is buffered
 	stop := context.AfterFunc(ctx, func() { _ = p.conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	out := Pinged{Address: host(p.conn.RemoteAddr()), MinMillis: math.Inf(1)}

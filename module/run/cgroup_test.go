@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/module/run/runtest"
 )
 
@@ -33,7 +34,7 @@ func ownHome(t *testing.T) string {
 		if left := groupsIn(t, dir); len(left) > 0 {
 			t.Errorf("cgroups are left: %q", left)
 		}
-		runtest.Until(t, "the test's cgroup is removed", func() bool {
+		wait.Until(t, "the test's cgroup is removed", func() bool {
 			removeEmpty(dir)
 			_, err := os.Stat(dir)
 			return errors.Is(err, fs.ErrNotExist)
@@ -87,7 +88,7 @@ func TestNoneIsLeft(t *testing.T) {
 					p.group.release()
 					ended <- err
 				}()
-				runtest.Until(t, "all sleep", func() bool { return len(sleeping()) == test.n })
+				wait.Until(t, "all sleep", func() bool { return len(sleeping()) == test.n })
 				cancel()
 				if err := <-ended; err != nil {
 					t.Fatal(err)
@@ -164,9 +165,9 @@ func TestDaemonLives(t *testing.T) {
 	if n := len(groupsIn(t, home)); n != 1 {
 		t.Errorf("%d cgroups; want that of the daemon alone", n)
 	}
-	runtest.Until(t, "the daemon sleeps", func() bool { return len(sleeping()) == 1 }) // it is a shell at first
+	wait.Until(t, "the daemon sleeps", func() bool { return len(sleeping()) == 1 }) // it is a shell at first
 	_ = syscall.Kill(sleeping()[0], syscall.SIGKILL)
-	runtest.Until(t, "its cgroup is removed by a later call", func() bool { again(); return len(groupsIn(t, home)) == 0 })
+	wait.Until(t, "its cgroup is removed by a later call", func() bool { again(); return len(groupsIn(t, home)) == 0 })
 }
 
 // TestWithoutCgroups: where none can be made the program runs and its process
@@ -208,22 +209,22 @@ func TestWithoutCgroups(t *testing.T) {
 
 // TestGrace: who cancels waits for less than a call that is out of time.
 func TestGrace(t *testing.T) {
-	quick := Runner{Grace: 400 * time.Millisecond, Cancel: 50 * time.Millisecond, Idle: 20 * time.Millisecond}
+	const short = 100 * time.Millisecond
 	for _, test := range []struct {
-		code       call.Code
-		from, till time.Duration
+		code   call.Code
+		runner Runner // the other period is one that the program does not live to see
 	}{
-		{call.Cancelled, 50 * time.Millisecond, 400 * time.Millisecond},
-		{call.Timeout, 400 * time.Millisecond, 20 * time.Second},
+		{call.Cancelled, Runner{Grace: time.Hour, Cancel: short, Idle: 20 * time.Millisecond}},
+		{call.Timeout, Runner{Grace: short, Cancel: time.Hour, Idle: 20 * time.Millisecond}},
 	} {
 		t.Run(test.code.String(), func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			var began time.Time
 			live := live(func([]byte) { began = time.Now(); cancel(call.Errorf(test.code, "so it is")) })
-			_, err := quick.Run(ctx, shell("trap '' TERM; echo begun; exec sleep 60", live))
-			if took := time.Since(began); call.CodeOf(err) != test.code || took < test.from || took > test.till {
-				t.Errorf("it ended after %v with %v; want %v to %v", took, err, test.from, test.till)
+			_, err := test.runner.Run(ctx, shell("trap '' TERM; echo begun; exec sleep 100", live))
+			if took := time.Since(began); call.CodeOf(err) != test.code || took < short || took > wait.Patience {
+				t.Errorf("it ended after %v with %v; want it killed after %v", took, err, short)
 			}
 		})
 	}

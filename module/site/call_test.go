@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/module"
 	"dominion/module/run/runtest"
 )
@@ -116,9 +117,7 @@ func TestBrokenCalls(t *testing.T) {
 				if call.CodeOf(err) != test.code || !strings.Contains(err.Error(), test.want) || test.code == call.Failed && !strings.Contains(err.Error(), "bad") {
 					t.Errorf("%v; want %s and %q", err, test.code, test.want)
 				}
-				if took := time.Since(begun); took > 20*time.Second {
-					t.Errorf("it took %s", took)
-				}
+				wait.Promise(t, "a bad module is ended", time.Since(begun), 20*time.Second)
 				if left := sleeping(); len(left) > 0 {
 					t.Errorf("processes %v still sleep", left)
 				}
@@ -155,9 +154,7 @@ echo '{"n":1}'`), "NAP", seconds))
 			if left := sleeping(); len(left) > 0 {
 				t.Errorf("processes %v still sleep", left)
 			}
-			if took := time.Since(begun); took > 10*time.Second {
-				t.Errorf("it took %s", took)
-			}
+			wait.Promise(t, "the processes that a module left are ended", time.Since(begun), 10*time.Second)
 		})
 	}
 }

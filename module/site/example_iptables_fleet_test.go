@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/module/run/runtest"
+	"dominion/fleettest/wait"
 )
 
 // cable joins this network with a neighbour's: 192.0.2.1 and .2, 2001:db8::1 and ::2.
@@ -137,7 +137,7 @@ func inPanic(t *testing.T, s *Set, n neighbour, four string, reaches func(string
 	if out, failure := ask(t, s, "iptables.panic", `{"time":"1s"}`); out["changed"] != true {
 		t.Errorf("panic: %v %s", out, failure)
 	}
-	runtest.Until(t, "it ends by itself", func() bool { return n.reaches(four) })
+	wait.Until(t, "it ends by itself", func() bool { return n.reaches(four) })
 }
 
 // inFile: rules that were saved come back when nft reads the file.

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/module/run/runtest"
+	"dominion/fleettest/wait"
 )
 
 // TestExamplesDisabled: an example that cannot work on a machine says why.
@@ -86,7 +86,7 @@ sysServices 72
 		return fmt.Sprintf(`{"host":"127.0.0.1","port":%d,%s,"oids":[%s]}`, port, who, oids)
 	}
 	const name, community, user = `"1.3.6.1.2.1.1.5.0"`, `"community":"a #secret"`, `"user":"reader","password":"the password","privacy":"the other one"`
-	runtest.Until(t, "snmpd answers", func() bool {
+	wait.Until(t, "snmpd answers", func() bool {
 		_, failure := ask(t, s, "snmp.get", args(community, name))
 		return failure == ""
 	})
@@ -145,7 +145,7 @@ SetHandler server-status
 		all, _ := out["all"].(map[string]any)
 		return fmt.Sprint(all["ParentServerConfigGeneration"])
 	}
-	runtest.Until(t, "the server answers", func() bool { return generation() == "1" })
+	wait.Until(t, "the server answers", func() bool { return generation() == "1" })
 	out, failure := ask(t, s, "httpd.server_status", args)
 	if workers, _ := out["workers"].(map[string]any); failure != "" || out["busy"] != 1.0 || workers["sending"] != 1.0 || !strings.HasPrefix(fmt.Sprint(out["version"]), "Apache/2") {
 		t.Errorf("status: %v %s", out, failure)
@@ -156,7 +156,7 @@ SetHandler server-status
 			t.Errorf("graceful: %v %s", out, failure)
 		}
 	}
-	runtest.Until(t, "it has read its configuration once more", func() bool { return generation() == "2" })
+	wait.Until(t, "it has read its configuration once more", func() bool { return generation() == "2" })
 	must(t, os.WriteFile(conf, []byte(text+"Nonsense\n"), 0o600))
 	refuses(t, s, "httpd.graceful", `{}`, "the configuration has a mistake")
 }

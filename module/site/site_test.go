@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/wait"
 	"dominion/module"
 	"dominion/module/run"
-	"dominion/module/run/runtest"
 )
 
 // describes begins a program in shell that describes one method, do, with an input
@@ -250,23 +250,23 @@ func TestWatch(t *testing.T) {
 	must(t, os.Mkdir(filepath.Join(top, "etc"), 0o755))
 	must(t, os.Mkdir(s.dir, 0o755))
 	s.write(t, "a", script("a", ""))
-	runtest.Until(t, "the first is offered", offers("a"))
+	wait.Until(t, "the first is offered", offers("a"))
 	s.write(t, "b", script("b", ""))
-	runtest.Until(t, "the second is offered", offers("a", "b"))
+	wait.Until(t, "the second is offered", offers("a", "b"))
 	must(t, os.Chmod(filepath.Join(s.dir, "a"), 0o777))
-	runtest.Until(t, "one that others can write is not", offers("b"))
+	wait.Until(t, "one that others can write is not", offers("b"))
 	must(t, os.Rename(s.dir, s.dir+".old"))
-	runtest.Until(t, "none is offered", offers())
+	wait.Until(t, "none is offered", offers())
 	must(t, os.Rename(s.dir+".old", s.dir))
-	runtest.Until(t, "it is back", offers("b"))
+	wait.Until(t, "it is back", offers("b"))
 	// What a program needs may come later, and only SIGHUP tells.
 	must(t, os.Mkdir(filepath.Join(s.dir, "lib"), 0o755))
 	s.write(t, "c", "#!/bin/sh\n. "+s.dir+"/lib/c\n")
-	runtest.Until(t, "it is disabled", func() bool { e := s.find("c"); return e != nil && e.reason != "" })
+	wait.Until(t, "it is disabled", func() bool { e := s.find("c"); return e != nil && e.reason != "" })
 	must(t, os.WriteFile(filepath.Join(s.dir, "lib", "c"), []byte(script("c", "")), 0o600))
 	reload <- struct{}{}
-	runtest.Until(t, "it is offered", offers("b", "c"))
-	runtest.Until(t, "somebody was told", func() bool { return len(changes) > 4 })
+	wait.Until(t, "it is offered", offers("b", "c"))
+	wait.Until(t, "somebody was told", func() bool { return len(changes) > 4 })
 	stop()
 	<-ended
 }

@@ -38,10 +38,32 @@ type Server struct {
 func New(t testing.TB, settings ...string) *Server {
 	t.Helper()
 	s := prepare(t)
-	s.run("initdb", "--pgdata", s.Dir, "--username", "dominion", "--auth", "trust", "--encoding", "UTF8", "--no-sync", "--no-instructions")
+	s.initdb()
 	s.configure(settings)
 	s.Start()
 	return s
+}
+
+// initdb makes the cluster. That takes seconds, so the tests of one run of tools/testrun.sh
+// copy the first one.
+func (s *Server) initdb() {
+	s.t.Helper()
+	shared := os.Getenv("DOMINION_TEST_SHARED")
+	template := filepath.Join(shared, "pgtemplate")
+	copyTree := func(from, to string) {
+		if out, err := exec.Command("cp", "-aT", from, to).CombinedOutput(); err != nil {
+			s.t.Fatalf("cp: %v: %s", err, out)
+		}
+	}
+	if _, err := os.Stat(template); shared != "" && err == nil {
+		copyTree(template, s.Dir)
+		return
+	}
+	s.run("initdb", "--pgdata", s.Dir, "--username", "dominion", "--auth", "trust", "--encoding", "UTF8", "--no-sync", "--no-instructions")
+	if shared != "" {
+		copyTree(s.Dir, s.Dir+".copy")
+		_ = os.Rename(s.Dir+".copy", template) // another test may have been quicker
+	}
 }
 
 // prepare gives a server without a cluster.

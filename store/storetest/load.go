@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/fleettest/wait"
 	"dominion/store"
 )
 
@@ -111,7 +112,7 @@ func testVerifyBesideWrites(t *testing.T, p Place) {
 		outside := k.Note()
 		dropped = Verify(t, db, outside).Dropped
 		if time.Now().After(deadline) {
-			t.Error("no outputs were dropped in 20 s")
+			t.Error("no outputs were dropped")
 			break
 		}
 	}
@@ -139,7 +140,7 @@ func testVerifyBesidePruning(t *testing.T, p Place) {
 	for began := time.Now(); pruned == 0 || time.Since(began) < 2*time.Second; {
 		outside := k.Note()
 		pruned = Verify(t, db, outside).Pruned
-		if pruned == 0 && time.Since(began) > 20*time.Second {
+		if pruned == 0 && time.Since(began) > wait.Patience {
 			t.Fatal("no records were pruned in 20 s")
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/fleettest/night"
 	"dominion/store"
 )
 
@@ -232,7 +233,7 @@ func testPruneAnyMoment(t *testing.T, p Place) {
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))
 	s := newSite(t, p)
-	for range 150 {
+	for range night.Or(60, 150) {
 		switch r.IntN(5) {
 		case 0, 1:
 			s.order(r.IntN(5))

@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -161,6 +162,9 @@ func stamp() time.Time { return time.UnixMilli(1_790_000_000_000) }
 
 func diff(t *testing.T, what string, got, want any) {
 	t.Helper()
+	if reflect.DeepEqual(want, got) { // cmp takes a minute for a megabyte under the race detector
+		return
+	}
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("%s (-want +got):\n%s", what, d)
 	}

@@ -9,25 +9,7 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
-	"time"
 )
-
-// patience is how long Until waits.
-const patience = 20 * time.Second
-
-// Until waits for something to come true, and fails the test when it does not.
-func Until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for late := time.After(patience); !ok(); {
-		select {
-		case <-tick.C:
-		case <-late:
-			t.Fatalf("it did not come true that %s", what)
-		}
-	}
-}
 
 // Nap gives a time for sleep(1) that nobody else uses, and finds who sleeps so
 // long. Who still does at the end of the test is killed.

@@ -1,0 +1,6 @@
+//go:build !shake
+
+package shake
+
+// Sleep does nothing in this build.
+func Sleep() {}

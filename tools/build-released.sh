@@ -1,0 +1,18 @@
+#!/bin/sh
+# build-released.sh COMMIT PROGRAM: unpacks a commit into .test/released and builds its program.
+# In a checkout without that commit it builds nothing, and the tests that need it are skipped.
+set -eu
+commit=$1
+program=$2
+source=.test/released
+if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
+	echo "build-released: this checkout lacks commit $commit; git fetch --unshallow brings it" >&2
+	exit 0
+fi
+if [ ! -e "$source/.$commit" ]; then
+	rm -rf "$source"
+	mkdir -p "$source"
+	git archive "$commit" | tar -x -C "$source"
+	touch "$source/.$commit"
+fi
+go build -C "$source" -buildvcs=false -ldflags "-s -w -X main.version=$commit" -o "$program" ./cmd/dominion
