@@ -1,0 +1,87 @@
+//go:build fleet
+
+package repotest
+
+import (
+	"go/ast"
+	"os/exec"
+	"path/filepath"
+	"reflect"
+	"regexp"
+	"strings"
+	"testing"
+
+	"dominion/fleettest/program"
+)
+
+// promised matches the lines of apidiff about packages that users' programs may import.
+const promised = `(?m)^- (\./|package dominion/)(client|confd|call|target|module|rollout|delegation|blob|audit|api(/[\w/]+)?)[.:].*`
+
+func output(t *testing.T, dir string, argv ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	cmd.Dir, cmd.Stderr = dir, t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%q: %v", argv, err)
+	}
+	return strings.TrimSpace(string(out))
+}
+
+// Programs that compiled with the release compile today. The API's routes are constants of
+// these packages.
+func TestFleetReleasedPackages(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	apidiff, released := filepath.Join(dir, "apidiff"), filepath.Join(dir, "released")
+	output(t, top, "go", "build", "-modfile=tools/go.mod", "-o", apidiff, "golang.org/x/exp/cmd/apidiff")
+	output(t, program.ReleasedSource(t), apidiff, "-m", "-w", released, "dominion")
+	changes := output(t, top, apidiff, "-m", "-incompatible", released, "dominion")
+	for _, change := range regexp.MustCompile(promised).FindAllString(changes, -1) {
+		t.Error(change)
+	}
+}
+
+// keys returns the configuration keys, JSON keys and message fields that struct tags name,
+// each with a file that has it. Only generated types keep their names, so other keys are
+// compared without their type.
+func keys(t *testing.T, dir string) map[string]string {
+	t.Helper()
+	found := make(map[string]string)
+	for path, f := range parse(t, dir, 0) {
+		if strings.HasSuffix(path, "_test.go") || strings.Contains(path, "fleettest/") {
+			continue
+		}
+		var message string
+		for n := range ast.Preorder(f) {
+			if spec, ok := n.(*ast.TypeSpec); ok {
+				message = f.Name.Name + "." + spec.Name.Name
+			}
+			field, ok := n.(*ast.Field)
+			if !ok || field.Tag == nil {
+				continue
+			}
+			tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`"))
+			if wire := tag.Get("protobuf"); wire != "" {
+				found["field "+wire+" of "+message] = path
+				continue
+			}
+			for _, format := range []string{"yaml", "json"} {
+				if key, _, _ := strings.Cut(tag.Get(format), ","); key != "" {
+					found[format+" key "+key] = path
+				}
+			}
+		}
+	}
+	return found
+}
+
+func TestFleetReleasedKeys(t *testing.T) {
+	t.Parallel()
+	today := keys(t, top)
+	for key, path := range keys(t, program.ReleasedSource(t)) {
+		if today[key] == "" {
+			t.Errorf("the %s is gone; the release has it in %s", key, path)
+		}
+	}
+}
