@@ -120,7 +120,7 @@ func testOrdersAfterTenMinutesOnTwoHosts(t *testing.T) {
 func testOrdersAfterTenMinutesRestored(t *testing.T) {
 	s := newSite(t, program.Clock(t), clock.New(t, tenMinutes).Env())
 	s.up("--autosign", "m*")
-	s.minion("m01")
+	m01 := s.minion("m01")
 	s.await(1)
 	order := func() { s.root.run("call", "*", "test.ping", "-o", "json").exits(0).account("m01") }
 	s.overlord.stop()
@@ -134,9 +134,19 @@ func testOrdersAfterTenMinutesRestored(t *testing.T) {
 	s.up()
 	s.until("its machine gives the older log away", func() bool { return s.status().AuditProblem != "" })
 	s.root.run("audit", "recover", "--confirm").exits(0).prints("epoch 1")
-	for range 3 {
-		order()
-		s.remembered(s, "m01")
+	thrice := func() {
+		t.Helper()
+		for range 3 {
+			order()
+			s.remembered(s, "m01")
+		}
 	}
+	thrice()
+	m01.stop()
+	s.await(0)
+	s.token("token", "--name", "x") // the log grows while the machine is away
+	s.minion("m01")
+	s.await(1)
+	thrice()
 	s.root.run("audit", "verify").exits(0)
 }
