@@ -53,9 +53,9 @@ func write(folder string, paths []string) (map[string]string, error) {
 			return nil, err
 		}
 		for _, pos := range slices.Backward(at) {
-			text = slices.Insert(text, int(pos-f.FileStart)+1, []byte(" shaken.Sleep();")...)
+			text = slices.Insert(text, int(pos-f.FileStart)+1, []byte(" shakeOverlay.Sleep();")...)
 		}
-		text = slices.Insert(text, int(f.Name.End()-f.FileStart), []byte(`; import shaken "dominion/internal/shake"`)...)
+		text = slices.Insert(text, int(f.Name.End()-f.FileStart), []byte(`; import shakeOverlay "dominion/internal/shake"`)...)
 		replace[path] = filepath.Join(folder, fmt.Sprintf("%d-%s", len(replace), filepath.Base(path)))
 		if err := os.WriteFile(replace[path], text, 0o600); err != nil {
 			return nil, err

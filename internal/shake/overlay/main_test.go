@@ -29,7 +29,7 @@ func (s *server) write()   {¶}
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(replace[path])
-	want := strings.NewReplacer("§", `; import shaken "dominion/internal/shake"`, "¶", " shaken.Sleep();").Replace(marked)
+	want := strings.NewReplacer("§", `; import shakeOverlay "dominion/internal/shake"`, "¶", " shakeOverlay.Sleep();").Replace(marked)
 	if err != nil || string(got) != want {
 		t.Errorf("the copy is %s, %v; want %s", got, err, want)
 	}
