@@ -13,7 +13,6 @@ import (
 const (
 	quietLook  = time.Second      // between two looks whether calls are under way
 	quietLimit = 10 * time.Minute // after which it begins all the same
-	againAfter = 30 * time.Second // when it did not begin
 )
 
 // attend serves a session with the overlord at an address to its end. When there is a fresh
@@ -34,6 +33,7 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 	}
 	serve(conn)
 	var since time.Time // when the fresh certificate came
+	var retry session.Backoff
 	again := time.NewTimer(0)
 	again.Stop()
 	defer again.Stop()
@@ -46,11 +46,12 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 				return opened, e.err
 			}
 			if !e.opened {
-				again.Reset(againAfter)
+				again.Reset(retry.Next())
 			}
 		case <-renewed:
 			renewed = d.renewed(overlord)
 			since = time.Now()
+			retry.Reset()
 			again.Reset(0)
 		case <-again.C:
 			if d.busy(overlord) && time.Since(since) < quietLimit {
@@ -60,7 +61,7 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 			next, err := d.successor(accept, addr, overlord)
 			if err != nil {
 				d.log.Debug("session with the fresh certificate not begun yet", "address", addr, "err", err)
-				again.Reset(againAfter)
+				again.Reset(retry.Next())
 				continue
 			}
 			serve(next)

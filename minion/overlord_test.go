@@ -143,7 +143,7 @@ func (o *overlord) peer() *peer {
 	case p := <-o.opened:
 		return p
 	case <-time.After(wait.Patience):
-		o.t.Fatal("no session was opened within 20 s")
+		o.t.Fatal("no session was opened")
 		return nil
 	}
 }
@@ -245,7 +245,7 @@ func (c *pending) wait() *fleetpb.Result {
 	case err := <-c.lost:
 		t.Fatalf("the call was lost: %v", err)
 	case <-time.After(wait.Patience):
-		t.Fatal("no answer within 30 s")
+		t.Fatal("no answer")
 	}
 	return nil
 }
@@ -282,7 +282,7 @@ func (p *peer) ended() error {
 	case err := <-p.gone:
 		return err
 	case <-time.After(wait.Patience):
-		p.o.t.Fatal("the session did not end within 20 s")
+		p.o.t.Fatal("the session did not end")
 		return nil
 	}
 }

@@ -237,4 +237,14 @@ func (y *lasting) renewed() {
 			})
 		})
 	}
+	logs := slices.Collect(maps.Values(y.machines))
+	if !y.low.overlord.hasEnded() {
+		logs = append(logs, y.below...)
+	}
+	for _, m := range logs {
+		y.hosts[0].until(m.name+" has a session with its newest certificate", func() bool {
+			said := m.said()
+			return strings.LastIndex(said, `"session opened"`) > strings.LastIndex(said, `"certificate renewed"`)
+		})
+	}
 }

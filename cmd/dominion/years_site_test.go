@@ -35,6 +35,7 @@ type lasting struct {
 	flags    []string // of each host
 	database func(query string) string
 	low      *site
+	below    []*daemon // its machines
 	alice    *user
 	watching following
 	machines map[string]*daemon
@@ -87,7 +88,7 @@ func newLasting(t *testing.T, server *pgtest.Server) *lasting {
 	low.up(append(flags, "--parent", strings.Join(y.addresses(), ","))...)
 	y.low = low
 	for i := range lastingBelow {
-		y.low.minion(fmt.Sprintf("low-%d", i+1))
+		y.below = append(y.below, y.low.minion(fmt.Sprintf("low-%d", i+1)))
 	}
 	first.await(lastingMachines + 1)
 	y.low.await(lastingBelow)
