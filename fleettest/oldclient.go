@@ -50,6 +50,7 @@ func (c OldClient) Run(ctx context.Context, words ...string) (OldReply, error) {
 		return OldReply{Exit: 255}, nil //nolint:nilerr // that is how it says so
 	}
 	defer conn.Close()
+	begin := time.Now()
 	if _, err := conn.Write([]byte(strings.Join(words, " ") + "\n\x00")); err != nil {
 		return OldReply{}, err
 	}
@@ -68,7 +69,7 @@ func (c OldClient) Run(ctx context.Context, words ...string) (OldReply, error) {
 	if err := cmd.Start(); err != nil {
 		return OldReply{}, err
 	}
-	r, rerr := feed(conn, in, cmp.Or(c.Silence, oldSilence))
+	r, rerr := feed(conn, in, begin, cmp.Or(c.Silence, oldSilence))
 	in.Close()
 	werr := cmd.Wait()
 	r.Output, r.Exit = out.Bytes(), cmd.ProcessState.ExitCode()
@@ -97,9 +98,8 @@ func (c OldClient) dial(ctx context.Context) (conn net.Conn, err error) {
 }
 
 // feed copies what comes to a shell, which begins before the rest is there.
-func feed(conn net.Conn, shell io.Writer, silence time.Duration) (r OldReply, err error) {
-	begin := time.Now()
-	last := begin
+func feed(conn net.Conn, shell io.Writer, begin time.Time, silence time.Duration) (r OldReply, err error) {
+	last := time.Now()
 	buf := make([]byte, 1024)
 	for {
 		if err := conn.SetReadDeadline(time.Now().Add(silence)); err != nil {

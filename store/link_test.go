@@ -73,7 +73,7 @@ func TestStandbyManyStores(t *testing.T) {
 			closeDB(t, db)
 		}
 	case <-time.After(wait.Patience):
-		t.Fatal("the store was not taken over within 30 s from an overlord that is silent")
+		t.Fatal("the store was not taken over from an overlord that is silent")
 	}
 }
 
@@ -100,7 +100,7 @@ func TestPostgresIdleHangs(t *testing.T) {
 	case err := <-closed:
 		t.Logf("closed after %s: %v", time.Since(hung).Round(time.Second), err)
 	case <-time.After(wait.Patience):
-		t.Fatal("the store is not closed after 40 s")
+		t.Fatal("the store is not closed")
 	}
 	if err := <-written; call.CodeOf(err) != call.Unavailable {
 		t.Errorf("Update = %v; want unavailable", err)
