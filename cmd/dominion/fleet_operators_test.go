@@ -51,6 +51,27 @@ func leafEnd(t *testing.T, file ...string) time.Time {
 	return certs[0].NotAfter
 }
 
+// followEvents returns when the command has its stream. Days that passed earlier would use up
+// its time to connect.
+func (u *user) followEvents() *command {
+	u.t.Helper()
+	u.hang = 1000 * hang
+	c := u.start("events", "*,nosuch", "--follow")
+	u.hang = 0
+	c.awaitTells("nobody knows nosuch")
+	return c
+}
+
+// goesOn fails the test if the command has ended.
+func (c *command) goesOn() {
+	c.t.Helper()
+	select {
+	case <-c.done:
+		c.t.Fatalf("%s has ended: %s", c.line, c.err)
+	default:
+	}
+}
+
 // A program that only follows events renews the certificate that all of its user's commands
 // need.
 func testFollowForMonths(t *testing.T) {
@@ -58,7 +79,7 @@ func testFollowForMonths(t *testing.T) {
 	s := newSite(t, program.Clock(t), c.Env())
 	s.up()
 	alice := s.login("alice")
-	alice.start("events", "--follow", "-o", "jsonl")
+	follower := alice.followEvents()
 	files, err := filepath.Glob(filepath.Join(alice.home, ".config", "dominion", "*", "cert.pem"))
 	if err != nil || len(files) != 1 {
 		t.Fatalf("certificates of alice: %q, %v", files, err)
@@ -66,6 +87,7 @@ func testFollowForMonths(t *testing.T) {
 	for month := range 5 {
 		c.Pass(21 * day)
 		wait.Until(t, fmt.Sprintf("renewed in month %d", month+1), func() bool {
+			follower.goesOn()
 			c.Pass(time.Minute) // it tries again after ten
 			return leafEnd(t, files[0]).After(c.Now().Add(25 * day))
 		})

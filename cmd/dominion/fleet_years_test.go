@@ -64,12 +64,10 @@ func (y *lasting) live(weeks int) {
 			y.clock.Pass(halfDay)
 			y.orders()
 		}
+		y.watching.goesOn()
 		y.weekly()
 		y.measure(g)
 		y.week++
-	}
-	if y.watching.cmd.ProcessState != nil {
-		y.t.Errorf("the events that bob follows ended: %s", y.watching.err)
 	}
 	g.check(y.t)
 }

@@ -96,8 +96,7 @@ func newLasting(t *testing.T, server *pgtest.Server) *lasting {
 	bob := first.user("bob")
 	invitation = first.write("invitation-bob", first.root.run("operator", "add", "bob").exits(0).out.String())
 	bob.run("login", "bob", "--overlord", strings.Join(y.addresses(), ","), "--pin", first.pin, "--token-file", invitation).exits(0)
-	bob.hang = 1000 * hang
-	y.watching = following{bob.start("events", "--follow"), bob.home}
+	y.watching = following{bob.followEvents(), bob.home}
 	return y
 }
 
