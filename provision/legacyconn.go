@@ -155,7 +155,7 @@ func (c *legacyConn) waiting(ctx context.Context, work func(ctx context.Context)
 		case <-alive.C:
 			if c.send([]byte(legacyWait), c.times.write) != nil {
 				cancel()
-				<-ready // it was told to end
+				<-ready //nolint:errcheck // it was told to end
 				return busy(c.from.String(), "it went away")
 			}
 		}
