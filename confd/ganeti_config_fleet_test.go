@@ -116,20 +116,16 @@ func decode(t testing.TB, b []byte) map[string]any {
 // are tried, DOMINION_SEED which, DOMINION_ONLY a part of their names.
 func TestFleetGanetiSameConfigurations(t *testing.T) {
 	needGaneti(t)
-	n, seed := night.Or(10, 40), time.Now().UnixNano()
+	n := night.Or(10, 40)
 	if v, err := strconv.Atoi(os.Getenv("DOMINION_SAMPLE")); err == nil {
 		n = v
 	}
-	if v, err := strconv.ParseInt(os.Getenv("DOMINION_SEED"), 10, 64); err == nil {
-		seed = v
-	}
-	t.Logf("DOMINION_SAMPLE=%d DOMINION_SEED=%d", n, seed)
 	config := labConfig(t)
 	all := mutations(decode(t, config), nil)
 	if only := os.Getenv("DOMINION_ONLY"); only != "" {
 		all = slices.DeleteFunc(all, func(m mutation) bool { return !strings.Contains(m.String(), only) })
 	}
-	random := rand.New(rand.NewPCG(uint64(seed), 0))
+	random := rand.New(rand.NewPCG(night.Seed(t), 0))
 	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	d := startGaneti(t, config)
 	for _, m := range all[:min(n, len(all))] {

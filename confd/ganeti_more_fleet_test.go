@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"dominion/fleettest/night"
 	"dominion/fleettest/wait"
 )
 
@@ -138,8 +139,8 @@ func TestFleetGanetiNoData(t *testing.T) {
 // The callbacks do what Ganeti's do, upcall by upcall.
 func TestFleetGanetiCallbacks(t *testing.T) {
 	d := startDriver(t, 1, "127.0.0.1")
-	seed := time.Now().UnixNano()
-	random := rand.New(rand.NewPCG(uint64(seed), 0))
+	seed := night.Seed(t)
+	random := rand.New(rand.NewPCG(seed, 0))
 	for range 50 {
 		var line struct {
 			Upcalls [][]any `json:"upcalls"`

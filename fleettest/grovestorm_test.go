@@ -89,7 +89,6 @@ type fate struct {
 }
 
 func (w groveStorms) run(t *testing.T, binary string) {
-	t.Logf("seed %d: %d rounds (DOMINION_SEED repeats it)", w.seed, w.rounds)
 	g := newGrove(t, binary, w.seed, []string{fmt.Sprintf("DOMINION_FAULTS_DROP=%g", w.drop), fmt.Sprintf("DOMINION_FAULTS_DOUBLE=%g", 2*w.drop)}, w.machines)
 	var past []*passage
 	for n := range w.rounds {

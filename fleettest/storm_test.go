@@ -40,7 +40,6 @@ const mostTold = 20
 
 // run carries the rounds out and checks each.
 func (w storms) run(t *testing.T, binary string) {
-	t.Logf("seed %d: %d machines, %d rounds (DOMINION_SEED repeats it)", w.seed, w.machines, w.rounds)
 	var flags []string
 	if w.database != nil {
 		flags = []string{"--store", w.database.Database()}

@@ -33,12 +33,6 @@ func number(t *testing.T, name string, otherwise uint64) uint64 {
 	return n
 }
 
-// seed is that of DOMINION_SEED, or a new one.
-func seed(t *testing.T) uint64 {
-	t.Helper()
-	return number(t, "DOMINION_SEED", rand.Uint64N(1e9))
-}
-
 func expandNames(folded string) ([]string, error) { return target.Expand(folded) }
 
 // command runs the program to its end, as a user who has never seen an overlord: it
@@ -57,13 +51,13 @@ func command(t *testing.T, binary string, args ...string) ([]byte, error) {
 // is lost, whatever is killed, stopped, cut, dropped or doubled meanwhile.
 func TestFleetSurvives(t *testing.T) {
 	t.Parallel()
-	storms{machines: night.Or(20, 40), rounds: night.Or(3, 5), seed: seed(t), lasts: 3 * time.Second, limit: 3 * wait.Patience, drop: 0.02}.run(t, program.Faults(t))
+	storms{machines: night.Or(20, 40), rounds: night.Or(3, 5), seed: night.Seed(t), lasts: 3 * time.Second, limit: 3 * wait.Patience, drop: 0.02}.run(t, program.Faults(t))
 }
 
 // TestFleetPostgresSurvives: the same on PostgreSQL, which crashes, too.
 func TestFleetPostgresSurvives(t *testing.T) {
 	t.Parallel()
-	storms{machines: night.Or(10, 20), rounds: night.Or(3, 4), seed: seed(t), lasts: 4 * time.Second, limit: 3 * wait.Patience, drop: 0.02, database: pgtest.New(t)}.run(t, program.Faults(t))
+	storms{machines: night.Or(10, 20), rounds: night.Or(3, 4), seed: night.Seed(t), lasts: 4 * time.Second, limit: 3 * wait.Patience, drop: 0.02, database: pgtest.New(t)}.run(t, program.Faults(t))
 }
 
 // TestFleetSabotage: a machine that runs an order twice is found out.
@@ -108,6 +102,6 @@ func TestFleetTreeSurvives(t *testing.T) {
 	t.Parallel()
 	groveStorms{
 		machines: map[string]int{"top": 2, "dc1": 2, "dc2": 2, "dc3": 2, "rack1": 2, "dc1 dc2": 1, "rack1 dc2": 1, "top dc3": 1, "dc2 dc3": 1},
-		rounds:   2, seed: seed(t), lasts: 2 * time.Second, limit: 3 * wait.Patience,
+		rounds:   2, seed: night.Seed(t), lasts: 2 * time.Second, limit: 3 * wait.Patience,
 	}.run(t, program.Faults(t))
 }

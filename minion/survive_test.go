@@ -38,6 +38,7 @@ type lineOut struct {
 func (l *life) module() module.Module {
 	return module.Module{Name: "ledger", Doc: "Writes lines.", Methods: []module.Method{
 		module.Func("line", "Writes one.", module.Change, func(_ context.Context, env *module.Env, _ lineIn) (lineOut, error) {
+			<-time.After(rand.N(time.Millisecond)) // so that crashes meet running jobs on a fast disk too
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			if !l.dead {
@@ -164,7 +165,8 @@ func randomCrashes(t *testing.T, points int) {
 		open: make(map[call.JobID]*fleetpb.Call), ended: make(map[call.Code]int),
 	}
 	c.up()
-	for range points {
+	both := func() bool { return c.ended[call.OK] > 0 && c.ended[call.Unknown] > 0 }
+	for range wait.Rounds(t, points, "results, and jobs that are unknown", both) {
 		for range 1 + rand.IntN(4) {
 			order := f.call(t, draft{method: "ledger.line"})
 			job := must[*call.Order](t)(call.ParseOrder(order.Order)).Job
@@ -186,10 +188,7 @@ func randomCrashes(t *testing.T, points int) {
 			t.Errorf("job %s wrote %d lines", job, n)
 		}
 	}
-	t.Logf("%d crashes: %v", points, c.ended)
-	if c.ended[call.OK] == 0 || c.ended[call.Unknown] == 0 {
-		t.Errorf("ended %v; want both results and jobs that are unknown", c.ended)
-	}
+	t.Logf("jobs ended as %v", c.ended)
 }
 
 // A full disk under the journal refuses new work, loses no answer, and passes.

@@ -295,7 +295,7 @@ func TestMinionThatAsksWithoutEnd(t *testing.T) {
 	m := &stolen{}
 	m.connect(t, f, "m01")
 	busy, taken := 0, 0
-	for range 200 {
+	for range wait.Rounds(t, 200, "requests that are taken, and refused as busy", func() bool { return taken > 0 && busy > 0 }) {
 		_, err := m.session.Call(t.Context(), session.MethodFacts, []byte(`{"os":"x"}`))
 		switch {
 		case err == nil:
@@ -305,9 +305,6 @@ func TestMinionThatAsksWithoutEnd(t *testing.T) {
 		default:
 			t.Fatal(err)
 		}
-	}
-	if taken == 0 || busy == 0 {
-		t.Errorf("of 200 requests in a row %d were taken and %d refused as busy", taken, busy)
 	}
 	other := &stolen{}
 	other.connect(t, f, "m02")

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/fleettest"
+	"dominion/fleettest/wait"
 	"dominion/minion"
 )
 
@@ -41,9 +42,9 @@ func TestCuts(t *testing.T) {
 	w := &world{t: t, dir: t.TempDir(), macs: []string{testMAC}}
 	proxy := fleettest.NewProxy(t, f.Address, 1)
 	whole := 0
-	for round := range 12 {
+	for round := range wait.Rounds(t, 12, "12 cuts, and a whole script", func() bool { return proxy.Cuts() >= 12 && whole > 0 }) {
 		// A handshake takes 5 to 7 records, the script some 8 after it, the file 27.
-		proxy.CutAfter(4, 16+2*round)
+		proxy.CutAfter(4, 16+2*(round%12))
 		o := w.boot("", "-v", "--state", state, proxy.Address(), "ready")
 		switch runs := w.runs(); {
 		case o.exit == 0 && runs == "begin\nend\n":
@@ -60,10 +61,7 @@ func TestCuts(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if proxy.Cuts() < 12 || whole == 0 {
-		t.Errorf("%d connections were cut, and %d of 12 scripts ran whole", proxy.Cuts(), whole)
-	}
-	t.Logf("%d connections cut, %d of 12 scripts ran whole", proxy.Cuts(), whole)
+	t.Logf("%d connections cut, %d scripts ran whole", proxy.Cuts(), whole)
 }
 
 // runs is what a script left in the file of that name.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/fleettest/night"
 	"dominion/python"
 	"dominion/xmlrpc"
 )
@@ -122,7 +123,7 @@ func TestAgainstPython(t *testing.T) {
 	if err != nil {
 		t.Skip("SKIPPED TestAgainstPython: there is no python3")
 	}
-	seed := rand.Uint64()
+	seed := night.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	var (
 		values []any

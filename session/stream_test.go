@@ -282,7 +282,6 @@ func TestPoolExhausted(t *testing.T) {
 	pool := NewPool(0)
 	pool.size, pool.free = 8*MinWindow, 8*MinWindow
 	var done sync.WaitGroup
-	most := make(chan int, 1000)
 	o := &Options{Credit: pool, Handler: &handler{open: func(s *Session, st *Stream) {
 		st.Accept()
 		done.Go(func() {
@@ -290,14 +289,16 @@ func TestPoolExhausted(t *testing.T) {
 			if n != 300<<10 || err != nil {
 				t.Errorf("read %d bytes, %v", n, err)
 			}
-			_, waiting := pool.Free()
-			most <- waiting
 		})
 	}}}
 	f := pair(t, o, &Options{}, false)
-	var writers sync.WaitGroup
+	var streams []*Stream
 	for range 32 {
-		out := must(f.minion.Open(t.Context(), 1, "stdout"))(t)
+		streams = append(streams, must(f.minion.Open(t.Context(), 1, "stdout"))(t))
+	}
+	wait.Until(t, "24 streams wait for the pool", func() bool { _, waiting := pool.Free(); return waiting == 24 })
+	var writers sync.WaitGroup
+	for _, out := range streams {
 		writers.Go(func() {
 			if _, err := out.Write(make([]byte, 300<<10)); err != nil {
 				t.Errorf("Write: %v", err)
@@ -310,14 +311,6 @@ func TestPoolExhausted(t *testing.T) {
 	done.Wait()
 	if free, waiting := pool.Free(); free != pool.size || waiting != 0 {
 		t.Errorf("%d of %d bytes are free, %d wait", free, pool.size, waiting)
-	}
-	close(most)
-	seen := 0
-	for n := range most {
-		seen = max(seen, n)
-	}
-	if seen == 0 {
-		t.Error("no stream had to wait: the test shows nothing")
 	}
 }
 

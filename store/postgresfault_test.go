@@ -82,7 +82,7 @@ func TestPostgresCrash(t *testing.T) {
 	for range 3 {
 		w.more(t, 50)
 		server.Stop("immediate")
-		wait.Until(t, "writes are refused", func() bool { return strings.Contains(db.Problem(), "is away") })
+		wait.Until(t, "writes are refused", func() bool { return strings.Contains(db.Problem(), "is away") && w.refused.Load() > 0 })
 		for _, want := range []string{server.Port, "start it"} {
 			if err := db.Update(t.Context(), note); call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), want) {
 				t.Errorf("Update without a server = %v; want unavailable, and %q", err, want)
@@ -96,9 +96,6 @@ func TestPostgresCrash(t *testing.T) {
 	}
 	w.more(t, 50)
 	w.exactly(t, db, k)
-	if w.refused.Load() == 0 {
-		t.Error("no writer was refused")
-	}
 }
 
 // A server that was away while nobody read has ended every connection that waits for the

@@ -2,7 +2,12 @@
 // `make night` has hours.
 package night
 
-import "os"
+import (
+	"os"
+	"strconv"
+	"testing"
+	"time"
+)
 
 // On reports whether `make night` runs the tests.
 func On() bool { return os.Getenv("DOMINION_NIGHT") != "" }
@@ -13,4 +18,19 @@ func Or[T any](day, night T) T {
 		return night
 	}
 	return day
+}
+
+// Seed returns the seed for a test's random choices, and logs it. It is DOMINION_SEED if that is
+// set, a new one in `make night`, and always the same in `make test`.
+func Seed(t testing.TB) uint64 {
+	t.Helper()
+	seed := Or(1, uint64(time.Now().Nanosecond()))
+	if text := os.Getenv("DOMINION_SEED"); text != "" {
+		var err error
+		if seed, err = strconv.ParseUint(text, 10, 32); err != nil {
+			t.Fatalf("DOMINION_SEED: %v", err)
+		}
+	}
+	t.Logf("DOMINION_SEED=%d repeats this run", seed)
+	return seed
 }

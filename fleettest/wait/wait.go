@@ -3,6 +3,7 @@
 package wait
 
 import (
+	"iter"
 	"testing"
 	"time"
 )
@@ -27,5 +28,25 @@ func Within(t testing.TB, limit time.Duration, what string, ok func() bool) {
 			t.Fatalf("it did not come true within %s that %s", limit, what)
 		}
 		time.Sleep(min(2*time.Millisecond+waited/10, 500*time.Millisecond))
+	}
+}
+
+// Rounds counts n rounds, and then goes on until seen holds. It is for a test in which chance or
+// the scheduler decides what happens, and that shows nothing unless each outcome occurs.
+func Rounds(t testing.TB, n int, what string, seen func() bool) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		t.Helper()
+		var since time.Time
+		for round := 0; round < n || !seen(); round++ {
+			if round <= n {
+				since = time.Now()
+			} else if time.Since(since) > Patience {
+				t.Errorf("not seen in %d rounds: %s", round, what)
+				return
+			}
+			if !yield(round) {
+				return
+			}
+		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/blob"
+	"dominion/fleettest/wait"
 )
 
 // Somebody on the machine puts links, FIFOs and directories where files are copied to,
@@ -66,7 +67,8 @@ func TestAttacker(t *testing.T) {
 	})
 	o := &overlordOf{cut: 30_000}
 	wrote, refused := 0, 0
-	for round := range 1000 {
+	each := func() bool { return wrote > 0 && refused > 0 && seen.Load() > 0 }
+	for round := range wait.Rounds(t, 1000, "a write that succeeds, one that is refused, and a read", each) {
 		text := strings.Repeat(string(rune('a'+round%26)), 100_000)
 		in := o.order(t, filepath.Join(his, "top"), dirOf("."), dirOf("d"), o.file("d/f", text, 0o644), blob.Entry{Path: "d/l", Type: blob.Link, Target: "f"})
 		in.Checksum = round%2 == 0
@@ -79,9 +81,6 @@ func TestAttacker(t *testing.T) {
 	stop.Store(true)
 	done.Wait()
 	t.Logf("wrote %d, refused %d, seen %d", wrote, refused, seen.Load())
-	if wrote == 0 || refused == 0 || seen.Load() == 0 {
-		t.Errorf("wrote %d, refused %d, seen %d times: some of each should be", wrote, refused, seen.Load())
-	}
 	for _, f := range []string{"f", "d/f", "secret"} {
 		b, err := os.ReadFile(filepath.Join(outside, f))
 		st, serr := os.Stat(filepath.Join(outside, f))

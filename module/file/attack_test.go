@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"dominion/fleettest/night"
+	"dominion/fleettest/wait"
 
 	"golang.org/x/sys/unix"
 )
@@ -122,13 +123,13 @@ func TestAttacker(t *testing.T) {
 	stop := startAttack(t, dir)
 	var over atomic.Bool
 	var watch sync.WaitGroup
-	var seen int
+	var seen atomic.Int64
 	watch.Go(func() {
 		tick := time.NewTicker(100 * time.Microsecond) // leaves the processor to the others
 		defer tick.Stop()
 		for ; !over.Load(); <-tick.C {
 			if b := peek(dir + "/his/d/f"); b != "" && b != "secret" {
-				seen++
+				seen.Add(1)
 				if len(b) != size || strings.Trim(b, b[:1]) != "" {
 					t.Errorf("a part of a file was seen: %d bytes, %.20q", len(b), b)
 				}
@@ -139,16 +140,13 @@ func TestAttacker(t *testing.T) {
 	must(t, err)
 	defer his.Close()
 	watch.Go(func() { devices(his, &over) })
-	count := rounds(t, dir)
+	count := rounds(t, dir, &seen)
 	over.Store(true)
 	watch.Wait()
 	stop()
-	t.Logf("%v; whole files seen: %d", count, seen)
+	t.Logf("%v; whole files seen: %d", count, seen.Load())
 	if after := snapshot(t, dir+"/outside"); after != before {
 		t.Errorf("outside was\n%s\nand is\n%s", before, after)
-	}
-	if count["write done"] == 0 || count["write refused"] == 0 || seen == 0 {
-		t.Errorf("%v; whole files seen: %d: of each there should be some", count, seen)
 	}
 }
 
@@ -186,9 +184,10 @@ var others = []step{
 }
 
 // rounds calls the methods and counts what came of it.
-func rounds(t *testing.T, dir string) map[string]int {
+func rounds(t *testing.T, dir string, seen *atomic.Int64) map[string]int {
 	count := map[string]int{}
-	for i := 0; i < night.Or(300, 1000) || i < 10_000 && min(count["write done"], count["write refused"]) < 20; i++ {
+	each := func() bool { return count["write done"] > 0 && count["write refused"] > 0 && seen.Load() > 0 }
+	for i := range wait.Rounds(t, night.Or(300, 1000), "a write that succeeds, one that is refused, and a read", each) {
 		write := step{"write", `{"path":"$D/his/d/f","content":"` + strings.Repeat(string(rune('a'+i%26)), size) + `","mode":"0644","owner":"0"}`, "", ""}
 		for _, s := range []step{write, others[i%len(others)]} {
 			out, err := run(t, dir, s.method, s.args)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"dominion/call"
+	"dominion/fleettest/wait"
 )
 
 // TestAttacker writes and reads below a directory in which somebody else puts
@@ -41,15 +42,13 @@ func TestAttacker(t *testing.T) {
 			}
 		}
 	})
-	for round := range 1000 {
+	each := func() bool { return got.wrote > 0 && got.refused > 0 && seen.Load() > 0 }
+	for round := range wait.Rounds(t, 1000, "a write that succeeds, one that is refused, and a read", each) {
 		got.round(t, dir+"/his/d/f", round)
 	}
 	stop.Store(true)
 	done.Wait()
 	t.Logf("%+v, read %d times", got, seen.Load())
-	if got.wrote == 0 || got.refused == 0 || seen.Load() == 0 {
-		t.Errorf("%+v, read %d times: some writes should succeed, some be refused, and some be seen", got, seen.Load())
-	}
 	for _, name := range []string{"/outside/f", "/outside/d/f"} {
 		if b, err := os.ReadFile(dir + name); err != nil || string(b) != "secret" {
 			t.Errorf("%s has %q, %v", name, b, err)
