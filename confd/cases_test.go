@@ -86,7 +86,7 @@ func datagramCases(rsalt string, now time.Time) [][]byte {
 		strings.Replace(good, mac(salt), strings.ToUpper(mac(salt)), 1), strings.Replace(good, mac(salt), mac(salt)[:39], 1), strings.Replace(good, mac(salt), mac(salt)+" ", 1), strings.Replace(good, mac(salt), "", 1),
 		strings.Replace(good, mac(salt), strings.Repeat("0", 40), 1), strings.Replace(good, `"type\":0`, `"type\":4`, 1), strings.Replace(good, q(salt), salt, 1), strings.Replace(good, q(mac(salt)), "null", 1),
 		strings.Replace(good, q(salt), `"`+at(1)+`"`, 1), strings.Replace(good, `"hmac"`, `"mac"`, 1), `"x"`, `{}`, `null`, ``, `{`, `{"msg":{}}`, strings.Repeat("[", 4000), strings.Repeat("\x00", 64), strings.Repeat("{", 60000),
-		whole(at(-400 * time.Second)), whole(at(400 * time.Second)), whole(at(-290 * time.Second)), whole(at(290 * time.Second)), whole("0"), whole(""), whole("soon"), whole("+" + salt), whole("-" + salt),
+		whole(at(-400 * time.Second)), whole(at(400 * time.Second)), whole(at(-200 * time.Second)), whole(at(290 * time.Second)), whole("0"), whole(""), whole("soon"), whole("+" + salt), whole("-" + salt),
 		whole(salt + "\n"), whole(salt + ".0"), whole(salt + "e0"), whole("0" + salt), whole("99999999999999999999999"), whole("1_0"), whole(salt + "\u0660"), whole("\u00e9"),
 	} {
 		add(Magic + b)

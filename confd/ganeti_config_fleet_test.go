@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dominion/fleettest/night"
+	"dominion/fleettest/wait"
 )
 
 // mutation changes one place of a configuration.
@@ -151,7 +152,7 @@ func compareConfig(t *testing.T, d *daemon, name string, config []byte, more ...
 	t.Helper()
 	d.stop()
 	d.start(config)
-	theirs := d.ask(Ping().Request, time.Second)
+	theirs := d.ask(Ping().Request, wait.Patience)
 	c, err := ParseConfig(config)
 	if refused := strings.HasPrefix(string(theirs.Answer), `"Cannot load`); refused != (err != nil) {
 		t.Errorf("%s: theirs %.300s, ours %v", name, theirs.Answer, err)
@@ -184,7 +185,7 @@ func compareConfig(t *testing.T, d *daemon, name string, config []byte, more ...
 		if err != nil {
 			t.Fatal(err)
 		}
-		theirs := d.ask(r, 3*time.Second)
+		theirs := d.ask(r, wait.Patience)
 		if theirs == nil || ours.Status != theirs.Status || ours.Serial != theirs.Serial || !bytes.Equal(ours.Answer, theirs.Answer) {
 			t.Errorf("%s, type %d %s\nours   %s\ntheirs %s", name, r.Type, r.Query.text, ours.brief(), theirs.brief())
 		}

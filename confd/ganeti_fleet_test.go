@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"dominion/fleettest/wait"
 )
 
 // ganetiPython is the interpreter that Debian's Python packages are for.
@@ -89,7 +91,7 @@ func (d *daemon) start(config []byte) {
 	if err := d.cmd.Start(); err != nil {
 		d.t.Fatal(err)
 	}
-	deadline := time.Now().Add(20 * time.Second)
+	deadline := time.Now().Add(wait.Patience)
 	for d.ask(Ping().Request, 50*time.Millisecond) == nil {
 		if time.Now().After(deadline) {
 			d.t.Fatal("ganeti-confd does not answer")

@@ -112,7 +112,7 @@ func TestFleetGanetiNoData(t *testing.T) {
 		s := NewServer(ServerConfig{Key: []byte(testKey)})
 		s.Load(d.path("config.data"))
 		for typ := range types {
-			theirs := d.ask(Request{Type: Type(typ)}, 3*time.Second)
+			theirs := d.ask(Request{Type: Type(typ)}, wait.Patience)
 			if theirs == nil {
 				t.Fatalf("%s: the genuine daemon is silent", name)
 			}

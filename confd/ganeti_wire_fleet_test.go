@@ -90,7 +90,7 @@ func compareReplies(t *testing.T, d *daemon, cases []wireCase) {
 			continue // whether it is silent, too, is seen at the end
 		}
 		salt := saltOf(t, c.ours)
-		for deadline := time.Now().Add(5 * time.Second); theirs[salt] == nil && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(wait.Patience); theirs[salt] == nil && time.Now().Before(deadline); {
 			receive(200 * time.Millisecond)
 		}
 		if !bytes.Equal(c.ours, theirs[salt]) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"dominion/call"
@@ -85,20 +86,26 @@ func TestMapBelow(t *testing.T) {
 	if _, err := top.probe(t.Context(), delegation.Path(long)); call.CodeOf(err) != call.TooMany {
 		t.Errorf("a long path: %v", err)
 	}
+}
 
-	// Less time at each hop: with 100 ms at the top, those below have 80 and 60.
-	ctx, cancel, err := lessTime(hurried(100*time.Millisecond), "x")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cancel()
-	if end, _ := ctx.Deadline(); time.Until(end) > 80*time.Millisecond {
-		t.Errorf("the hop has %s of 100ms", time.Until(end))
-	}
-	<-ctx.Done()
-	if err := context.Cause(ctx); call.CodeOf(err) != call.Timeout || !strings.Contains(err.Error(), `no answer from "x" within `) {
-		t.Errorf("late: %v", err)
-	}
+// Less time at each hop: with 100 ms at the top, those below have 80 and 60.
+func TestLessTimeAtEachHop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		above, stop := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer stop()
+		ctx, cancel, err := lessTime(above, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cancel()
+		if end, _ := ctx.Deadline(); time.Until(end) > 80*time.Millisecond {
+			t.Errorf("the hop has %s of 100ms", time.Until(end))
+		}
+		<-ctx.Done()
+		if err := context.Cause(ctx); call.CodeOf(err) != call.Timeout || !strings.Contains(err.Error(), `no answer from "x" within `) {
+			t.Errorf("late: %v", err)
+		}
+	})
 }
 
 func TestMapPages(t *testing.T) {
