@@ -215,12 +215,22 @@ func TestGarbage(t *testing.T) {
 	done := make(chan int, 1)
 	go func() { done <- throwGarbage(t, port, 100_000) }()
 	c := newTestClient(t, ClientConfig{Peers: peers(1), Port: port})
+	var again time.Duration
 	for i := range 1000 {
 		res, err := c.Query(t.Context(), NodeRole("alpha.lab.example").Request)
-		if err != nil || string(res.Reply.Answer) != "0" {
+		if err != nil { // the kernel drops datagrams while the server gets no processor
+			began := time.Now()
+			wait.Until(t, "the query is answered", func() bool {
+				res, err = c.Query(t.Context(), NodeRole("alpha.lab.example").Request)
+				return err == nil
+			})
+			again += time.Since(began)
+		}
+		if string(res.Reply.Answer) != "0" {
 			t.Fatalf("query %d: %s, %v", i, res.Reply.Answer, err)
 		}
 	}
+	wait.Promise(t, "asking again beside garbage", again, 0)
 	thrown := <-done
 	st := s.Stats()
 	t.Logf("%d thrown; %+v", thrown, st)

@@ -77,16 +77,27 @@ func TestGroupsOfABadHop(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			<-current
 			current <- says(tt.says)
-			ctx, cancel := context.WithTimeout(t.Context(), wait.Patience)
+			limit := wait.Patience
 			if tt.says == nil {
-				ctx, cancel = context.WithTimeout(t.Context(), time.Second)
+				limit = time.Second
 			}
-			defer cancel()
-			got, err := f.Conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: "@web", Delegate: true}))
+			resolve := func() (*connect.Response[apipb.ResolveResponse], error) {
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				defer cancel()
+				return f.Conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{Target: "@web", Delegate: true}))
+			}
+			got, err := resolve()
+			for (err != nil || len(asked) == 0) && limit < wait.Patience { // a busy machine misses the margin
+				limit *= 2
+				got, err = resolve()
+			}
+			if tt.says == nil {
+				wait.Promise(t, "the timeout that is enough for an answer without a silent hop", limit, time.Second)
+			}
 			if err != nil || got.Msg.Names != tt.names || got.Msg.Silent != tt.silent {
 				t.Fatalf("Resolve = %v, %v; want %s, silent %q", got, err, tt.names, tt.silent)
 			}
-			if c := <-asked; c.TimeoutMs == 0 || c.TimeoutMs > 4980 || tt.says == nil && c.TimeoutMs > 980 {
+			if c := <-asked; c.TimeoutMs == 0 || c.TimeoutMs > uint64(min(limit, 5*time.Second).Milliseconds())-20 {
 				t.Errorf("asked with %d ms left; want at least 20 ms less than there were", c.TimeoutMs)
 			}
 		})

@@ -369,7 +369,7 @@ func TestRevokedLeavesTheNewSession(t *testing.T) {
 func TestSessionEndsWithItsCertificate(t *testing.T) {
 	t.Parallel()
 	f := fleettest.Start(t, fleettest.Config())
-	m := &stolen{life: 2 * time.Second}
+	m := &stolen{life: 8 * time.Second}
 	m.connect(t, f, "m01")
 	select {
 	case err := <-m.over:

@@ -16,6 +16,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/fleettest/program"
+	"dominion/fleettest/wait"
 	"dominion/session"
 )
 
@@ -344,7 +345,7 @@ func testEvilWeight(t *testing.T, binary string) {
 	heavy.exits(0)
 	meanwhile := top.root.run("call", "top-1,good", "test.ping").exits(0)
 	id := strings.TrimSpace(heavy.out.String())
-	top.until("the heavy job is closed", func() bool {
+	wait.Within(t, 5*wait.Patience, "the heavy job is closed", func() bool {
 		return strings.Contains(top.root.run("job", "list", "-o", "jsonl").out.String(), `{"job":"`+id) && !strings.Contains(top.root.run("job", "list", "--open", "-o", "jsonl").out.String(), id)
 	})
 	t.Logf("a MiB from each of 300: the top's peak went from %d to %d MiB; another order took %s meanwhile", before>>20, memory(t, top.overlord.pid(), "VmHWM")>>20, meanwhile.took.Round(time.Millisecond))

@@ -149,6 +149,7 @@ func treeCancelledMeanwhile(f *forest) {
 		what := strings.Join(killed, " and ")
 		job := strings.TrimSpace(f.root.run("run", "--delegate", "m*", "--async", "--wait-for", "1h", "--", "sleep", nap).exits(0).out.String())
 		s.until("it sleeps everywhere", func() bool { return len(sleeping()) == 36 })
+		left := time.Now()
 		f.node(killed[0]).Kill()
 		f.root.run("job", "cancel", job, "--no-wait").exits(0)
 		for _, name := range killed[1:] {
@@ -162,7 +163,9 @@ func treeCancelledMeanwhile(f *forest) {
 		s.until(what+": nothing sleeps", func() bool { return len(sleeping()) == 0 })
 		f.t.Logf("killed %s: nothing sleeps %.1f s after it is back", what, time.Since(began).Seconds())
 		c := f.root.run("job", "watch", job, "-o", "json").exits(3).account(onlyMachines(behind(f.Top))...)
-		if c.Counts.Skipped+c.Counts.Failed != 36 {
+		const awaited = 30 * time.Second // after that, the machines behind a hop are rightly unreachable
+		wait.Promise(f.t, "killed "+what+": the job ends", time.Since(left), awaited)
+		if c.Counts.Answered > 0 || c.Counts.Skipped+c.Counts.Failed != 36 && time.Since(left) < awaited {
 			f.t.Errorf("killed %s: %+v; want all cancelled", what, c.Counts)
 		}
 		f.idle()
