@@ -15,6 +15,7 @@ import (
 	"path"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"time"
 
 	"dominion/blob"
@@ -158,7 +159,7 @@ func (r *receiver) begin(f *copy.Frame) error {
 	}
 	name := r.name(f.Path)
 	if f.Type == blob.Dir {
-		return r.makeDir(name, fs.FileMode(f.Mode))
+		return r.makeDir(name, modeOf(f))
 	}
 	if up := path.Dir(name); up != "." {
 		if err := r.root.MkdirAll(up, 0o755); err != nil {
@@ -183,6 +184,23 @@ func (r *receiver) makeDir(name string, mode fs.FileMode) error {
 	}
 	return r.root.Chmod(name, mode|0o700)
 }
+
+// modeOf returns the mode of what a machine sends, within the user's umask. A directory that others
+// may write is sticky, also if the agent is too old to say so.
+func modeOf(f *copy.Frame) fs.FileMode {
+	mode := fs.FileMode(f.Mode) &^ umask
+	if f.Type == blob.Dir && (f.Sticky || mode&0o002 != 0) {
+		mode |= fs.ModeSticky
+	}
+	return mode
+}
+
+// umask is read before anything else runs, since reading it means setting it.
+var umask = func() fs.FileMode {
+	mask := syscall.Umask(0o077)
+	syscall.Umask(mask)
+	return fs.FileMode(mask)
+}()
 
 // partOf is what a file is called until it is whole.
 func partOf(name string) string {
@@ -239,7 +257,7 @@ func (r *receiver) finish(d blob.Digest) error {
 		return errors.Join(fmt.Errorf("%s arrived with other bytes", r.frame.Path), r.root.Remove(r.part))
 	}
 	t := time.Unix(0, r.frame.Mtime)
-	if err := errors.Join(f.Chmod(fs.FileMode(r.frame.Mode)), f.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
+	if err := errors.Join(f.Chmod(modeOf(r.frame)), f.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
 		return err
 	}
 	return r.root.Rename(r.part, name)

@@ -46,6 +46,7 @@ type Frame struct {
 	Size   int64     `json:"size,omitempty"`
 	Offset int64     `json:"offset,omitempty"`
 	Sparse bool      `json:"sparse,omitempty"`
+	Sticky bool      `json:"sticky,omitempty"` // of a directory
 	// End is set in the last frame, which stands for no file.
 	End bool `json:"end,omitempty"`
 }
@@ -142,7 +143,7 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
 	}
 	if !g.past(path) || path == "." {
-		if err := g.frame(Frame{Path: path, Type: blob.Dir, Mode: unixMode(info.Mode()), Mtime: info.ModTime().UnixNano()}); err != nil {
+		if err := g.frame(Frame{Path: path, Type: blob.Dir, Mode: unixMode(info.Mode()), Sticky: info.Mode()&fs.ModeSticky != 0, Mtime: info.ModTime().UnixNano()}); err != nil {
 			return err
 		}
 	}
