@@ -91,6 +91,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	run.HideDescriptors()
 	d := newDaemon(s, log)
 	if err := d.open(); err != nil { //nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
 		return errors.Join(err, d.close())

@@ -229,7 +229,7 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) error {
 	a := l.agent
 	// Asked first, so that a busy machine does not use up the job's only try.
-	if err := a.crew.room(); err != nil {
+	if err := a.crew.room(d.operator); err != nil {
 		return err
 	}
 	b := a.books.of(d.method.Effect())

@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"io"
+	"iter"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -54,30 +57,51 @@ type crew struct {
 func (c *crew) add(ctx context.Context, w *work) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	err := c.roomLocked(w.verdict.operator)
 	switch {
-	case c.stopped != nil:
-		return c.stopped
-	case len(c.active) < c.running:
+	case err != nil:
+	case c.mayStart(w.verdict.operator):
 		c.start(ctx, w)
-	case len(c.waiting) < c.queued:
-		c.waiting = append(c.waiting, w)
 	default:
+		c.waiting = append(c.waiting, w)
+	}
+	return err
+}
+
+// room says whether add would take another call of an operator now.
+func (c *crew) room(operator string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.roomLocked(operator)
+}
+
+func (c *crew) roomLocked(operator string) error {
+	if c.stopped != nil || c.mayStart(operator) {
+		return c.stopped
+	}
+	if !hasPlace(slices.Values(c.waiting), len(c.waiting), c.queued, operator) {
 		return call.Errorf(call.Busy, "%d calls run and %d wait on this machine", len(c.active), len(c.waiting))
 	}
 	return nil
 }
 
-// room says whether add would take another call now.
-func (c *crew) room() error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	switch {
-	case c.stopped != nil:
-		return c.stopped
-	case len(c.active) >= c.running && len(c.waiting) >= c.queued:
-		return call.Errorf(call.Busy, "%d calls run and %d wait on this machine", len(c.active), len(c.waiting))
+func (c *crew) mayStart(operator string) bool {
+	return hasPlace(maps.Keys(c.active), len(c.active), c.running, operator)
+}
+
+// hasPlace reports whether an operator may take one more of most places, of which n are taken. He
+// leaves an eighth of them to the others.
+func hasPlace(taken iter.Seq[*work], n, most int, operator string) bool {
+	share := most - most/8
+	if n < share || n >= most {
+		return n < most
 	}
-	return nil
+	for w := range taken {
+		if w.verdict.operator == operator {
+			share--
+		}
+	}
+	return share > 0
 }
 
 // start is called with mu held.
@@ -97,12 +121,13 @@ func (c *crew) start(ctx context.Context, w *work) {
 	}()
 }
 
-// next ends one call and gives the longest waiting one to the same goroutine.
+// next ends one call and gives the longest waiting one that may start to the same goroutine.
 func (c *crew) next(ctx context.Context, ended *work) (*work, context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.active, ended)
-	if len(c.waiting) == 0 {
+	at := slices.IndexFunc(c.waiting, func(w *work) bool { return c.mayStart(w.verdict.operator) })
+	if at < 0 {
 		if len(c.active) == 0 {
 			c.active = nil
 			if c.done != nil {
@@ -112,9 +137,8 @@ func (c *crew) next(ctx context.Context, ended *work) (*work, context.Context) {
 		}
 		return nil, nil
 	}
-	w := c.waiting[0]
-	c.waiting[0] = nil
-	if c.waiting = c.waiting[1:]; len(c.waiting) == 0 {
+	w := c.waiting[at]
+	if c.waiting = slices.Delete(c.waiting, at, at+1); len(c.waiting) == 0 {
 		c.waiting = nil
 	}
 	c.active[w] = struct{}{}

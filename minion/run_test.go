@@ -113,7 +113,7 @@ func TestBusy(t *testing.T) {
 	for range 5 {
 		calls = append(calls, p.start(f.call(t, draft{method: "gate.wait"})))
 	}
-	wait.Until(t, "two run and three wait", func() bool { return a.crew.room() != nil })
+	wait.Until(t, "two run and three wait", func() bool { return a.crew.room("alice") != nil })
 	extra := f.call(t, draft{method: "gate.wait"})
 	wantCode(t, p.do(extra), call.Busy)
 	close(g.open)

@@ -1,0 +1,26 @@
+package run
+
+import (
+	"math"
+	"os"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+)
+
+// HideDescriptors marks all descriptors above 2 close-on-exec. Go opens its own that way, but those
+// that a daemon inherited would reach each program that it runs, as any user.
+func HideDescriptors() {
+	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) == nil {
+		return
+	}
+	open, err := os.ReadDir("/proc/self/fd") // before Linux 5.11
+	for fd := 3; err != nil && fd < 1024; fd++ {
+		unix.CloseOnExec(fd)
+	}
+	for _, e := range open {
+		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
+			unix.CloseOnExec(fd)
+		}
+	}
+}
