@@ -37,6 +37,7 @@ type Options struct {
 	// waits, each time that it has looked. Nil: that is an error.
 	Standby func(text string)
 
+	Reserve   int64 // bytes that are held beside a SQLite file for Urgent writes, at most 1/16 of its disk; 0: none
 	MaxOutput int64 // bytes of kept outputs of closed jobs, after which the oldest are dropped; 0: 2 GiB
 
 	commit func(ctx context.Context, commit func(context.Context) error) error // in its place; for tests of what a disk can do

@@ -98,6 +98,7 @@ func (tx *Tx) CloseJob(ctx context.Context, id call.JobID, closed time.Time, c c
 		_, err = jobNumber(ctx, &tx.reader, id) // it is closed, or not there
 		return err
 	}
+	tx.w.wiped = false
 	if err := tx.dropUnsent(ctx, id); err != nil {
 		return err
 	}

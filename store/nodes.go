@@ -138,6 +138,12 @@ func (r *reader) StaleNodes(ctx context.Context, since time.Time) ([]string, err
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_ms = 0 AND contact_ms > 0 AND contact_ms < $1 ORDER BY name", ms(since))
 }
 
+// UnusedApprovals returns the nodes that somebody approved for provisioning and that have not been
+// heard of since.
+func (r *reader) UnusedApprovals(ctx context.Context, by string) ([]string, error) {
+	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_by = $1 AND boot = 'provision' AND contact_ms <= approved_ms ORDER BY name", by)
+}
+
 // DropPrimary takes a group from the nodes whose primary one it is; keep says
 // of which it stays.
 func (tx *Tx) DropPrimary(ctx context.Context, group string, keep func(name string) bool) error {

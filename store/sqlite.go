@@ -64,6 +64,8 @@ func (f sqliteFile) readers(context.Context) (readers, error) {
 	return &sqliteReaders{DB: db, stmts: make(map[string]*sql.Stmt)}, nil
 }
 
+const busyTimeout = "busy_timeout(5000)"
+
 // sqlitePool opens a pool on the file at path, which it makes with mode 0600
 // if it does not exist; SQLite gives the files beside it the same mode.
 func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
@@ -79,7 +81,7 @@ func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 		return nil, err
 	}
 	query := url.Values{"_pragma": append([]string{
-		"busy_timeout(5000)", "journal_mode(wal)", "synchronous(full)", "foreign_keys(1)",
+		busyTimeout, "journal_mode(wal)", "synchronous(full)", "foreign_keys(1)",
 		"cache_size(-16000)", "journal_size_limit(67108864)", "trusted_schema(0)",
 		"secure_delete(1)", // what is removed may be a secret: arguments of closed jobs
 	}, pragmas...)}

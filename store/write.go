@@ -21,6 +21,7 @@ type op struct {
 	fn      func(*Tx) error
 	claimed atomic.Bool // by the writer, or by the waiter who gave up
 	recover bool        // may append although the log has a problem
+	urgent  bool        // see Urgent
 	lost    int         // connections, each in the middle of it
 	err     error
 	done    chan struct{}
@@ -35,7 +36,7 @@ type op struct {
 // there before. When ctx ends before fn began, it never runs. While the store
 // can't write, the error has code Unavailable.
 func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
-	return db.update(ctx, &op{fn: fn, done: make(chan struct{})})
+	return db.update(ctx, &op{fn: fn, urgent: ctx.Value(urgentKey{}) != nil, done: make(chan struct{})})
 }
 
 func (db *DB) update(ctx context.Context, o *op) error {
@@ -86,6 +87,9 @@ type writer struct {
 	outputBytes int64
 	jobs        map[call.JobID]int64 // numbers of jobs that results came for lately
 
+	reserved bool // the reserve is whole
+	wiped    bool // no job was closed since wipeLog
+
 	told     time.Time // of the last complaint about the disk
 	toldText string    // what it said
 	failing  bool      // that was told, and nothing was committed since
@@ -100,6 +104,7 @@ func (w *writer) run(ctx context.Context) {
 	ops := make([]*op, 0, maxGroup)
 	idle := time.NewTicker(leaseEvery)
 	defer idle.Stop()
+	w.fillReserve()
 	for {
 		queue := w.db.queue
 		if w.away != nil && !w.away.tried {
@@ -122,6 +127,8 @@ func (w *writer) run(ctx context.Context) {
 		case <-idle.C:
 			if ctx.Err() == nil { // see Leave
 				w.word(ctx)
+				w.wipeLog(ctx)
+				w.fillReserve()
 			}
 		}
 	}
@@ -186,6 +193,9 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 	}
 	if faultOf(err) == faultAway {
 		w.lost(ctx, err, ops, tx, note)
+		return
+	}
+	if faultOf(err) == faultFull && w.retryUrgent(ctx, ops, err) {
 		return
 	}
 	w.finish(ctx, ops, tx, note, err)

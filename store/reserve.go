@@ -1,0 +1,89 @@
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"dominion/internal/diskfree"
+)
+
+// A SQLite store holds some room of its disk in a file beside it. When the disk is full, an urgent
+// write gets a piece of it.
+const (
+	reserveSuffix = ".reserve"
+	reservePiece  = 64 << 10
+)
+
+type urgentKey struct{}
+
+// Urgent marks the writes of a context as those that may use the reserve: see Options.Reserve.
+func Urgent(ctx context.Context) context.Context { return context.WithValue(ctx, urgentKey{}, true) }
+
+// reservePath returns the file of the reserve; empty: there is none.
+func (w *writer) reservePath() string {
+	if f, ok := w.db.engine.(sqliteFile); ok && w.db.opt.Reserve > 0 {
+		return strings.TrimSuffix(string(f), filepath.Ext(string(f))) + reserveSuffix
+	}
+	return ""
+}
+
+// fillReserve makes the reserve whole, if the disk has room for it twice.
+func (w *writer) fillReserve() {
+	path := w.reservePath()
+	if path == "" || w.reserved {
+		return
+	}
+	free, total, ok := diskfree.Of(filepath.Dir(path))
+	size := min(w.db.opt.Reserve, total/16)
+	if !ok || free < 2*size {
+		return
+	}
+	w.reserved = true // after an error too: it would come again
+	if err := allocate(path, size); err != nil {
+		w.db.log.Warn("no room is reserved for revocations on a full disk", "error", err)
+	}
+}
+
+// allocate gives a file blocks up to a size, if need be by writing bytes that cannot be compressed.
+func allocate(path string, size int64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	have, err := f.Seek(0, io.SeekEnd)
+	if err == nil && have < size && unix.Fallocate(int(f.Fd()), 0, 0, size) != nil {
+		_, err = io.CopyN(f, rand.Reader, size-have)
+	}
+	return errors.Join(err, f.Close())
+}
+
+// spendReserve frees a piece of the reserve, and reports whether there was one.
+func (w *writer) spendReserve() bool {
+	path := w.reservePath()
+	info, err := os.Stat(path)
+	if err != nil || info.Size() == 0 {
+		return false
+	}
+	w.reserved = false
+	return os.Truncate(path, max(info.Size()-reservePiece, 0)) == nil
+}
+
+// retryUrgent carries out again the urgent writes of a group that met a full disk, and refuses the
+// others. It reports whether it did.
+func (w *writer) retryUrgent(ctx context.Context, ops []*op, err error) bool {
+	urgent := slices.DeleteFunc(slices.Clone(ops), func(o *op) bool { return !o.urgent })
+	if len(urgent) == 0 || !w.spendReserve() {
+		return false
+	}
+	refuse(slices.DeleteFunc(slices.Clone(ops), func(o *op) bool { return o.urgent }), w.failed(ctx, err))
+	w.carryOut(ctx, urgent)
+	return true
+}
