@@ -46,7 +46,7 @@ func (s *Store) launch(ctx context.Context, f *file, size int64, from From) erro
 		s.used -= f.have
 		f.have = 0
 	}
-	if err := s.room(size-f.have, f); err != nil {
+	if err := s.room(size-f.have, f, ""); err != nil {
 		return err
 	}
 	h, err := s.root.OpenFile(f.name(), os.O_RDWR|os.O_CREATE, 0o600)
@@ -173,6 +173,9 @@ func (fl *flight) ask(ctx context.Context, buf []byte) error {
 		n, err := src.Read(buf[:min(int64(len(buf)), fl.size-fl.have)])
 		late.Stop() // our disk may take its time
 		if n > 0 {
+			if disk := fl.s.opt.Disk; disk != nil && disk.Spare() < int64(n) { // others have written since launch looked
+				return &writeError{noRoom("the rest of the disk stays free")}
+			}
 			if err := WriteSparse(fl.file, buf[:n], fl.have); err != nil {
 				return &writeError{fmt.Errorf("keep blob %s: %w", fl.f.digest, err)}
 			}
@@ -216,7 +219,7 @@ func (fl *flight) end(ctx context.Context, err error) {
 			level = slog.LevelError
 		}
 		s.opt.Log.Log(ctx, level, "blob not fetched", "blob", f.digest.String(), "have", f.have, "size", fl.size, "error", err)
-		if useless || f.have == 0 {
+		if useless || f.have == 0 || errors.Is(err, ErrNoRoom) {
 			s.drop(f)
 		}
 	}

@@ -31,6 +31,8 @@ type Options struct {
 	// Max is how many bytes are kept; 0: DefaultMax. What was not used for the longest
 	// time goes first, and what is being read or fetched stays.
 	Max int64
+	// Disk bounds them too. Nil: it takes any number.
+	Disk Disk
 	// Patience is how long a source may give nothing before who waits for it is told;
 	// 0: a minute.
 	Patience time.Duration
@@ -54,17 +56,19 @@ type Store struct {
 	files   map[Digest]*file
 	uploads map[UploadID]*upload
 	pins    map[Digest]int
-	used    int64 // bytes of all files, with those that are still to come of what is fetched
+	used    int64            // bytes of all files, with those that are still to come of what is fetched
+	owned   map[string]int64 // bytes of files and uploads, by who sent them to this process
 	closed  bool
 }
 
 // file is one file; Store.mu covers it.
 type file struct {
 	digest Digest
-	size   int64 // -1: an earlier process began to fetch it
-	have   int64 // bytes on the disk
-	whole  bool  // they have the digest
-	kept   bool  // and their name
+	owner  string // who sent it; empty: it counts against no share
+	size   int64  // -1: an earlier process began to fetch it
+	have   int64  // bytes on the disk
+	whole  bool   // they have the digest
+	kept   bool   // and their name
 	at     time.Time
 	noted  time.Time // at, on the disk
 
@@ -108,14 +112,14 @@ func Open(dir string, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the directory of blobs: %w", err)
 	}
-	s := &Store{opt: opt, root: root, files: make(map[Digest]*file), uploads: make(map[UploadID]*upload), pins: make(map[Digest]int)}
+	s := &Store{opt: opt, root: root, files: make(map[Digest]*file), uploads: make(map[UploadID]*upload), pins: make(map[Digest]int), owned: make(map[string]int64)}
 	if err := s.load(); err != nil {
 		root.Close()
 		return nil, fmt.Errorf("read the directory of blobs: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.room(0, nil) // what is over the limit and cannot go was logged
+	_ = s.room(0, nil, "") // what is over the limit and cannot go was logged
 	return s, nil
 }
 
@@ -233,36 +237,12 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 	return r, err
 }
 
-// room makes room for so many more bytes by removing what was not used for the
-// longest time, but not keep; mu is held.
-func (s *Store) room(more int64, keep *file) error {
-	s.oldUploads(uploadLife)
-	for s.used+more > s.opt.Max {
-		var oldest *file
-		for _, f := range s.files {
-			if f != keep && f.readers == 0 && f.flight == nil && s.pins[f.digest] == 0 && (oldest == nil || f.at.Before(oldest.at)) {
-				oldest = f
-			}
-		}
-		if oldest == nil && s.oldUploads(uploadIdle) {
-			continue
-		}
-		if oldest == nil {
-			s.opt.Log.Warn("no room for blobs", "bytes", more, "used", s.used, "max", s.opt.Max)
-			return call.Errorf(call.Busy, "there is no room for %d more bytes: %d of %d are in use by others", more, s.used, s.opt.Max)
-		}
-		s.opt.Log.Info("blob removed to make room", "blob", oldest.digest.String(), "bytes", oldest.have, "used_last", oldest.at)
-		s.drop(oldest)
-	}
-	return nil
-}
-
 // drop forgets a file and removes it; mu is held.
 func (s *Store) drop(f *file) {
 	if s.files[f.digest] == f {
 		delete(s.files, f.digest)
 	}
-	s.used -= f.have
+	s.count(f.owner, -f.have)
 	s.remove(f)
 }
 

@@ -27,10 +27,11 @@ func (id UploadID) name() string { return hex.EncodeToString(id[:]) + uploadSuff
 
 // upload is one; Store.mu covers it but for sum, which belongs to who is at it.
 type upload struct {
-	have int64
-	at   time.Time
-	busy bool
-	sum  hash.Hash // of what is there; nil: to be made
+	owner string
+	have  int64
+	at    time.Time
+	busy  bool
+	sum   hash.Hash // of what is there; nil: to be made
 }
 
 // Received says how much of an upload is here: 0 when it was never begun, or is gone.
@@ -47,7 +48,13 @@ func (s *Store) Received(id UploadID) int64 {
 // gives how much is here then. One caller at a time may be at an upload: the error
 // has the code Busy. Other codes: Conflict for another offset, Busy without room.
 func (s *Store) Receive(ctx context.Context, id UploadID, offset int64, from io.Reader) (int64, error) {
-	u, err := s.grab(id, true)
+	return s.ReceiveFrom(ctx, "", id, offset, from)
+}
+
+// ReceiveFrom is Receive within the share of an owner. An upload that finds no room is dropped at
+// once, and the error wraps ErrNoRoom.
+func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offset int64, from io.Reader) (int64, error) {
+	u, err := s.grab(id, owner, true)
 	if err != nil {
 		return 0, err
 	}
@@ -71,7 +78,8 @@ func (s *Store) Receive(ctx context.Context, id UploadID, offset int64, from io.
 		n, err := from.Read(buf)
 		if n > 0 {
 			if err := s.append(f, u, buf[:n]); err != nil {
-				return u.have, err
+				s.forget(id, u)
+				return 0, err
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -87,9 +95,9 @@ func (s *Store) Receive(ctx context.Context, id UploadID, offset int64, from io.
 // append writes a piece.
 func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	s.mu.Lock()
-	err := s.room(int64(len(b)), nil)
+	err := s.room(int64(len(b)), nil, u.owner)
 	if err == nil {
-		s.used += int64(len(b))
+		s.count(u.owner, int64(len(b)))
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -97,7 +105,7 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	}
 	if err := WriteSparse(f, b, u.have); err != nil {
 		s.mu.Lock()
-		s.used -= int64(len(b))
+		s.count(u.owner, -int64(len(b)))
 		s.mu.Unlock()
 		return fmt.Errorf("keep what is sent: %w", err)
 	}
@@ -124,7 +132,7 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 // Commit makes of an upload the file of a digest and a size. When that is not what was
 // sent the upload is gone, and the error has the code Failed.
 func (s *Store) Commit(id UploadID, d Digest, size int64) error {
-	u, err := s.grab(id, size == 0)
+	u, err := s.grab(id, "", size == 0)
 	if err != nil {
 		return err
 	}
@@ -161,12 +169,12 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	}
 	delete(s.uploads, id)
 	now := time.Now()
-	s.files[d] = &file{digest: d, size: size, have: size, whole: true, kept: true, at: now, noted: now, change: make(chan struct{})}
+	s.files[d] = &file{digest: d, owner: u.owner, size: size, have: size, whole: true, kept: true, at: now, noted: now, change: make(chan struct{})}
 	return nil
 }
 
 // grab takes an upload for one caller.
-func (s *Store) grab(id UploadID, begin bool) (*upload, error) {
+func (s *Store) grab(id UploadID, owner string, begin bool) (*upload, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.uploads[id]
@@ -175,10 +183,10 @@ func (s *Store) grab(id UploadID, begin bool) (*upload, error) {
 		return nil, errClosed
 	case u == nil && !begin:
 		return nil, call.Errorf(call.NotFound, "nothing of that was sent")
-	case u == nil && len(s.uploads) >= maxUploads && !s.oldUploads(uploadLife) && !s.oldUploads(uploadIdle):
+	case u == nil && !s.mayBegin(owner) && !s.oldUploads(uploadLife) && !s.oldUploads(uploadIdle):
 		return nil, call.Errorf(call.Busy, "%d files are being sent", len(s.uploads))
 	case u == nil:
-		u = &upload{sum: sha256.New()}
+		u = &upload{owner: owner, sum: sha256.New()}
 		s.uploads[id] = u
 	case u.busy:
 		return nil, call.Errorf(call.Busy, "it is being sent at this moment")
@@ -207,7 +215,7 @@ func (s *Store) forgetLocked(id UploadID, u *upload) {
 		return
 	}
 	delete(s.uploads, id)
-	s.used -= u.have
+	s.count(u.owner, -u.have)
 	if err := s.root.Remove(id.name()); err != nil {
 		s.opt.Log.Error("upload not removed", "error", err)
 	}

@@ -1,0 +1,86 @@
+package blob
+
+import (
+	"errors"
+	"fmt"
+
+	"dominion/call"
+)
+
+// Disk is the file system under a Store.
+type Disk interface {
+	// Spare returns how many more bytes it may take; less than 0 if it has too many.
+	Spare() int64
+}
+
+// ErrNoRoom is wrapped, beside a *call.Error with code Busy, when a limit is met and nothing more
+// can be removed.
+var ErrNoRoom = errors.New("no room for files")
+
+func noRoom(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", ErrNoRoom, call.Errorf(call.Busy, format, args...))
+}
+
+// count notes that there are n bytes more; mu is held.
+func (s *Store) count(owner string, n int64) {
+	s.used += n
+	if owner != "" {
+		s.owned[owner] += n
+	}
+}
+
+// room makes room for more bytes by removing what was not used for the longest time, but not keep.
+// An owner has three quarters of the room, and beyond that only his own files go. mu is held.
+func (s *Store) room(more int64, keep *file, owner string) error {
+	s.oldUploads(uploadLife)
+	most, bound := s.opt.Max, ""
+	if s.opt.Disk != nil && more > 0 {
+		if disk := max(s.used+s.opt.Disk.Spare(), 0); disk < most {
+			most, bound = disk, ", and the rest of the disk stays free"
+		}
+	}
+	if more > most {
+		return noRoom("there is no room for %d more bytes: files may take %d%s", more, most, bound)
+	}
+	for share := most / 4 * 3; owner != "" && s.owned[owner]+more > share; {
+		if !s.evict(keep, owner) {
+			return noRoom("there is no room for %d more bytes: %s has %d, one operator may have %d%s", more, owner, s.owned[owner], share, bound)
+		}
+	}
+	for s.used+more > most {
+		if !s.evict(keep, "") {
+			s.opt.Log.Warn("no room for blobs", "actor", owner, "bytes", more, "used", s.used, "max", most)
+			return noRoom("there is no room for %d more bytes: %d of %d are in use%s", more, s.used, most, bound)
+		}
+	}
+	return nil
+}
+
+// evict removes the oldest file that nobody needs, of one owner or (empty) of anybody, or else idle
+// uploads. It reports whether it removed anything; mu is held.
+func (s *Store) evict(keep *file, owner string) bool {
+	var oldest *file
+	for _, f := range s.files {
+		needed := f == keep || f.readers > 0 || f.flight != nil || s.pins[f.digest] > 0
+		if !needed && (owner == "" || f.owner == owner) && (oldest == nil || f.at.Before(oldest.at)) {
+			oldest = f
+		}
+	}
+	if oldest == nil {
+		return s.oldUploads(uploadIdle)
+	}
+	s.opt.Log.Info("blob removed to make room", "actor", oldest.owner, "blob", oldest.digest.String(), "bytes", oldest.have, "used_last", oldest.at)
+	s.drop(oldest)
+	return true
+}
+
+// mayBegin reports whether an owner may begin another upload; mu is held.
+func (s *Store) mayBegin(owner string) bool {
+	his := 0
+	for _, u := range s.uploads {
+		if owner != "" && u.owner == owner {
+			his++
+		}
+	}
+	return len(s.uploads) < maxUploads && his < maxUploads/4
+}
