@@ -119,7 +119,7 @@ func Parse(text []byte) (*Policy, error) {
 const keys = "operators, methods and targets"
 
 func parseLine(n *yaml.Node) (line, error) {
-	var l line
+	l := line{number: n.Line}
 	if n.Kind != yaml.MappingNode {
 		return l, wrong(n, "wants a line with the keys "+keys)
 	}
@@ -156,6 +156,7 @@ func (l *line) set(name string, key, value *yaml.Node) error {
 	}
 	switch name {
 	case "operators":
+		l.who = text
 		l.operators, err = target.Glob(text)
 	case "methods":
 		l.methods, err = parseMethods(text)

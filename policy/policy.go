@@ -43,6 +43,8 @@ type Policy struct {
 
 // line allows.
 type line struct {
+	number    int    // in the file
+	who       string // operators, as written
 	operators target.Pattern
 	methods   []method
 	targets   *target.Expr
@@ -126,9 +128,10 @@ func (p *Policy) among(e *target.Expr, machines []string) []string {
 }
 
 func (l *line) covers(operator, name string) bool {
-	if !l.operators.Match(operator) {
-		return false
-	}
+	return l.operators.Match(operator) && l.coversMethod(name)
+}
+
+func (l *line) coversMethod(name string) bool {
 	head := ""
 	for _, g := range guarded {
 		if strings.HasPrefix(strings.ToLower(name)+".", g+".") {
