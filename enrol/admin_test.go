@@ -23,18 +23,19 @@ func TestRevoke(t *testing.T) {
 	key := newKey(t)
 	first := w.must(enrol.StateGranted)(w.ask("minion/web1", key, ""))
 	leaf := w.verify(first.Chain, "minion/web1")
-	_, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", "")
+	_, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", "")
 	wantCode(t, err, call.NotFound, "minion/web2 has no valid certificate")
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "123", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "123", "")
 	wantCode(t, err, call.NotFound, `serial "123"`)
-	_, _, err = w.Revoke(t.Context(), "operator/alice", pki.Identity{Role: "king", Name: "x"}, "", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", pki.Identity{Role: "king", Name: "x"}, "", "")
 	wantCode(t, err, call.Invalid, "king")
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", strings.Repeat("x", 300))
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", strings.Repeat("x", 300))
 	wantCode(t, err, call.Invalid, "300 bytes")
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "\xff")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "\xff")
 	wantCode(t, err, call.Invalid, "UTF-8")
 
-	serials, number, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen")
+	done, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen")
+	serials, number := done.Serials(), done.Number
 	if err != nil || number != 1 || !slices.Equal(serials, []string{leaf.SerialNumber.Text(16)}) {
 		t.Fatalf("Revoke = %q, %d, %v", serials, number, err)
 	}
@@ -96,12 +97,12 @@ func TestFullRevocationList(t *testing.T) {
 	fill(10_850)
 	_, err := w.ask("minion/web1", newKey(t), token)
 	wantCode(t, err, call.Busy, "10851 entries")
-	if _, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen"); err != nil {
 		t.Errorf("an operator revokes: %v", err)
 	}
 	w.must(enrol.StateGranted)(w.ask("minion/web2", newKey(t), ""))
 	fill(14_400)
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", strings.Repeat("x", pki.MaxReason))
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", strings.Repeat("x", pki.MaxReason))
 	wantCode(t, err, call.Busy, "full (14401 entries)")
 	if !slices.Equal(w.cut, []string{"minion/web1"}) {
 		t.Errorf("cut %q; want web1 alone", w.cut)
@@ -113,7 +114,7 @@ func TestRevokeWithDamagedList(t *testing.T) {
 	w := newWorld(t, nil)
 	w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
 	w.store.data.revoked = []byte("damaged")
-	if _, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", ""); err == nil || !strings.Contains(err.Error(), "stored list") {
+	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", ""); err == nil || !strings.Contains(err.Error(), "stored list") {
 		t.Errorf("Revoke = %v; want an error about the stored list", err)
 	}
 	if len(w.cut) != 0 {
@@ -324,7 +325,7 @@ func TestRenew(t *testing.T) {
 	for err = nil; err == nil; _, err = w.Renew(t.Context(), peer, csr(t, "minion/web1", newKey(t))) {
 	}
 	wantCode(t, err, call.Busy, "8 keys with valid certificates")
-	if _, _, err := w.Revoke(t.Context(), "operator/alice", peer.Identity, "", "stolen"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/alice", peer.Identity, "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	_, err = w.Renew(t.Context(), peer, csr(t, "minion/web1", newKey(t)))
@@ -358,7 +359,7 @@ func TestRenewOfRevokedKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := w.Revoke(t.Context(), "operator/alice", peer.Identity, peer.Cert.SerialNumber.Text(16), "leaked"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/alice", peer.Identity, peer.Cert.SerialNumber.Text(16), "leaked"); err != nil {
 		t.Fatal(err)
 	}
 	peer.Cert = w.verify(chain, "minion/web1")
@@ -373,7 +374,7 @@ func TestStandby(t *testing.T) {
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, w.token(enrol.TokenSpec{Name: "*", Uses: 9, Replace: true})))
 	_, _, err := w.AddOperator(t.Context(), "operator/alice", "bob", 0)
 	wantCode(t, err, call.Unavailable, "root's key")
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "")
 	wantCode(t, err, call.Unavailable, "root's key")
 	bob := newKey(t)
 	w.must(enrol.StateWaiting)(w.ask("operator/bob", bob, ""))

@@ -183,7 +183,7 @@ func (w *world) revokeSomebody() {
 	if _, err := w.ask("minion/old", newKey(w.t), w.token(enrol.TokenSpec{Name: "old"})); err != nil {
 		w.t.Error(err)
 	}
-	if _, _, err := w.Revoke(w.t.Context(), "operator/alice", ident(w.t, "minion/old"), "", ""); err != nil {
+	if _, err := w.Revoke(w.t.Context(), "operator/alice", ident(w.t, "minion/old"), "", ""); err != nil {
 		w.t.Error(err)
 	}
 }

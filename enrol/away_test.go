@@ -88,7 +88,7 @@ func TestRequestAfterRevocationAndALongAbsence(t *testing.T) {
 	w.pass(longAway)
 	w.must(enrol.StateWaiting)(w.ask("minion/web1", second, w.token(enrol.TokenSpec{Name: "*"}))) // the name is taken
 	w.must(enrol.StateGranted)(w.ask("minion/web1", second, w.token(enrol.TokenSpec{Name: "*", Replace: true})))
-	if _, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	if err := w.SetAutosign([]enrol.Rule{{Name: "web*"}}); err != nil {
@@ -156,7 +156,8 @@ func TestRemoveAMachineThatIsAway(t *testing.T) {
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, token))
 	w.pass(longAway)
 	w.must(enrol.StateWaiting)(w.ask("minion/web1", key, token))
-	serials, number, err := w.Revoke(t.Context(), "operator/alice", web1, "", "sold")
+	done, err := w.Revoke(t.Context(), "operator/alice", web1, "", "sold")
+	serials, number := done.Serials(), done.Number
 	if err != nil || len(serials) != 1 || number != 0 || !slices.Equal(removed, []string{"minion/web1"}) {
 		t.Fatalf("Revoke = %q, %d, %v, told of %q; want one serial, no list, web1", serials, number, err, removed)
 	}
@@ -170,13 +171,13 @@ func TestRemoveAMachineThatIsAway(t *testing.T) {
 	w.must(enrol.StateRejected)(w.ask("minion/web1", key, token))
 	other := newKey(t)
 	w.must(enrol.StateWaiting)(w.ask("minion/web1", other, ""))
-	_, _, err = w.Revoke(t.Context(), "operator/alice", web1, "", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", web1, "", "")
 	wantCode(t, err, call.NotFound, "dominion cert list")
 	if _, err := w.Sign(t.Context(), "operator/alice", "web1", "", true); err != nil {
 		t.Errorf("to let the name in again with another key: %v", err)
 	}
 	w.must(enrol.StateGranted)(w.ask("minion/web1", other, ""))
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web9"), "", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web9"), "", "")
 	wantCode(t, err, call.NotFound, "dominion cert pending")
 }
 
@@ -188,7 +189,7 @@ func TestRevokeAnOperatorWhoseCertificateEnded(t *testing.T) {
 	}
 	w.must(enrol.StateGranted)(w.ask("operator/alice", newKey(t), token))
 	w.pass(longAway)
-	_, _, err = w.Revoke(t.Context(), "operator/root", ident(t, "operator/alice"), "", "")
+	_, err = w.Revoke(t.Context(), "operator/root", ident(t, "operator/alice"), "", "")
 	wantCode(t, err, call.NotFound, "ended on")
 }
 

@@ -65,6 +65,10 @@ type lost struct {
 // name, since a clock that was ahead had dropped them: what the store says of each certificate
 // counts. Below another overlord the host of the root's key is asked to do it.
 func (r *Registrar) Relist(ctx context.Context) error {
+	if r.cfg.ListAway != nil {
+		_, err := r.listAway(ctx)
+		return err
+	}
 	var rev *revoking
 	var above []lost
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
@@ -173,10 +177,14 @@ func (r *Registrar) relist(tx Tx, all []lost) (*revoking, error) {
 	if err != nil {
 		return nil, err
 	}
+	return rev, r.recordList(tx, rev, fmt.Sprintf("%d certificates that were revoked are on the list again", len(entries)))
+}
+
+func (r *Registrar) recordList(tx Tx, rev *revoking, detail string) error {
 	sum := sha256.Sum256(rev.signed)
-	return rev, tx.Audit(&auditpb.Record{
+	return tx.Audit(&auditpb.Record{
 		TimeMs: r.cfg.Now().UnixMilli(), Actor: "overlord/" + r.cfg.Overlord, Action: "revocations", Subject: fmt.Sprintf("list/%d", rev.list.Number()), Digest: sum[:],
-		Detail: fmt.Sprintf("%d certificates that were revoked are on the list again", len(entries)),
+		Detail: detail,
 	})
 }
 

@@ -41,13 +41,13 @@ func TestRevokedWhileClockAhead(t *testing.T) {
 	stolen, other := enrolled("minion/web1", w.token(enrol.TokenSpec{Name: "*"})), enrolled("minion/web2", w.token(enrol.TokenSpec{Name: "*"}))
 	alice := enrolled("operator/alice", invitation)
 	for _, id := range []string{"minion/web1", "operator/alice"} {
-		if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, id), "", "stolen"); err != nil {
+		if _, err := w.Revoke(t.Context(), "operator/root", ident(t, id), "", "stolen"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	*doubt = true
 	w.wrong(95*day, func() {
-		if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web2"), "", "sold"); err != nil {
+		if _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web2"), "", "sold"); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -68,12 +68,12 @@ func TestRelist(t *testing.T) {
 	w, _ := doubtful(t)
 	d := w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
 	w.must(enrol.StateGranted)(w.ask("minion/web2", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
-	if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	w.wrong(95*day, func() {
 		w.must(enrol.StateGranted)(w.ask("minion/web3", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
-		if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web3"), "", "sold"); err != nil {
+		if _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web3"), "", "sold"); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -143,13 +143,13 @@ func TestNothingForgottenInDoubt(t *testing.T) {
 func TestRelistBelow(t *testing.T) {
 	top, mid := topAndMid(t)
 	d := mid.must(enrol.StateGranted)(mid.ask("minion/web1", newKey(t), mid.token(enrol.TokenSpec{Name: "*"})))
-	if _, _, err := mid.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
+	if _, err := mid.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	mid.adopt(top.store.data.revoked)
 	top.wrong(95*day, func() {
 		top.must(enrol.StateGranted)(top.ask("minion/top1", newKey(t), top.token(enrol.TokenSpec{Name: "*"})))
-		if _, _, err := top.Revoke(t.Context(), "operator/root", ident(t, "minion/top1"), "", "sold"); err != nil {
+		if _, err := top.Revoke(t.Context(), "operator/root", ident(t, "minion/top1"), "", "sold"); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -225,7 +225,7 @@ func TestRevokedWhileAheadAndBack(t *testing.T) {
 	w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
 	w.pass(time.Hour)
 	w.wrong(50*day, func() {
-		if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
+		if _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web1"), "", "stolen"); err != nil {
 			t.Fatal(err)
 		}
 	})

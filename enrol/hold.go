@@ -130,7 +130,7 @@ func dropAll(tx Tx, drop []Pending) error {
 	return nil
 }
 
-func split(all []Pending, is func(Pending) bool) (yes, no []Pending) {
+func split[T any](all []T, is func(T) bool) (yes, no []T) {
 	for _, p := range all {
 		if is(p) {
 			yes = append(yes, p)

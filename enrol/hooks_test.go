@@ -143,13 +143,13 @@ func TestHookVetoesOthers(t *testing.T) {
 	if _, err := w.Sign(t.Context(), "operator/alice", "keep1", "", false); err != nil {
 		t.Fatalf("the rejection that was vetoed counts: %v", err)
 	}
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/keep1"), "", "sold")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/keep1"), "", "sold")
 	wantCode(t, err, call.Denied, why)
 	w.must(enrol.StateGranted)(w.ask("minion/keep1", key, ""))
 	if got := w.details("vetoed"); !slices.Equal(got[1:], []string{"operator/alice keep1 cert.reject: " + why, "operator/alice keep1 cert.revoke: " + why}) {
 		t.Errorf("the audit log has %q", got)
 	}
-	_, _, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/nobody"), "", "")
+	_, err = w.Revoke(t.Context(), "operator/alice", ident(t, "minion/nobody"), "", "")
 	wantCode(t, err, call.NotFound, "no valid certificate")
 }
 
@@ -168,7 +168,7 @@ func TestHookFacts(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.must(enrol.StateGranted)(w.ask("minion/web1", key, ""))
-	if _, _, err := w.Revoke(t.Context(), "operator/bob", ident(t, "minion/web1"), "", ""); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/bob", ident(t, "minion/web1"), "", ""); err != nil {
 		t.Fatal(err)
 	}
 	text, info, err := w.CreateToken(t.Context(), "operator/alice", enrol.TokenSpec{Name: "web2"})

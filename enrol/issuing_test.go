@@ -15,7 +15,7 @@ func TestAnotherIssuingCA(t *testing.T) {
 	in, revoked := newKey(t), newKey(t)
 	old := w.must(enrol.StateGranted)(w.ask("minion/web1", in, w.token(enrol.TokenSpec{Name: "*"})))
 	w.must(enrol.StateGranted)(w.ask("minion/web2", revoked, w.token(enrol.TokenSpec{Name: "*"})))
-	if _, _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web2"), "", "stolen"); err != nil {
+	if _, err := w.Revoke(t.Context(), "operator/root", ident(t, "minion/web2"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	key := newKey(t)

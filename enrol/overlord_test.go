@@ -288,18 +288,18 @@ func TestRevokeBelow(t *testing.T) {
 	top, mid := topAndMid(t)
 	key := newKey(t)
 	granted := mid.must(enrol.StateGranted)(mid.ask("minion/web1", key, mid.token(enrol.TokenSpec{Name: "*"})))
-	for range 2 { // asked again when the answer was lost
-		serials, number, err := mid.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "sold")
-		if err != nil || len(serials) != 1 || number != 1 {
-			t.Fatalf("Revoke = %v, %d, %v; want one certificate on list 1", serials, number, err)
-		}
+	if done, err := mid.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", "sold"); err != nil || len(done.Certs) != 1 || done.Number != 1 {
+		t.Fatalf("Revoke = %v, %d, %v; want one certificate on list 1", done.Serials(), done.Number, err)
+	}
+	if err := mid.Relist(t.Context()); err != nil || top.list.Number() != 1 { // asked again when the answer was lost
+		t.Fatalf("Relist = %v, and the list has number %d; want 1", err, top.list.Number())
 	}
 	if why, ok := top.list.Revoked(mid.verify(granted.Chain, "minion/web1")); !ok || why != "sold" {
 		t.Errorf("on the list: %v, %q", ok, why)
 	}
-	_, _, err := mid.Revoke(t.Context(), "operator/alice", ident(t, "operator/alice"), "", "")
+	_, err := mid.Revoke(t.Context(), "operator/alice", ident(t, "operator/alice"), "", "")
 	wantCode(t, err, call.Unavailable, "overlord/top")
-	_, _, err = mid.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", "")
+	_, err = mid.Revoke(t.Context(), "operator/alice", ident(t, "minion/web2"), "", "")
 	wantCode(t, err, call.NotFound, "no valid certificate")
 	// Not what another has signed, not by another's word.
 	d := top.must(enrol.StateGranted)(top.ask("minion/web9", newKey(t), top.token(enrol.TokenSpec{Name: "*"})))
@@ -363,7 +363,8 @@ func TestReplaceBelow(t *testing.T) {
 // With an overlord goes what it has signed.
 func TestRevokeOverlord(t *testing.T) {
 	top, mid := topAndMid(t)
-	serials, _, err := top.Revoke(t.Context(), "operator/alice", ident(t, "overlord/mid"), "", "stolen")
+	done, err := top.Revoke(t.Context(), "operator/alice", ident(t, "overlord/mid"), "", "stolen")
+	serials := done.Serials()
 	if err != nil || len(serials) != 2 {
 		t.Fatalf("Revoke = %v, %v; want leaf and issuing CA", serials, err)
 	}

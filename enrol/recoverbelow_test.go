@@ -84,7 +84,7 @@ func TestRecoverBelow(t *testing.T) {
 	}
 	_, err = ask("low", what(1, 10), top.token(enrol.TokenSpec{Name: "low", Role: pki.Overlord}), n.key)
 	wantCode(t, err, call.Conflict, "has come to epoch 2")
-	if _, _, err := top.Revoke(t.Context(), "local/root", ident(t, "overlord/low"), "", "stolen"); err != nil {
+	if _, err := top.Revoke(t.Context(), "local/root", ident(t, "overlord/low"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	_, err = ask("low", what(2, 12), "", n.key)

@@ -49,7 +49,7 @@ type Rule struct {
 type Config struct {
 	Store    Store             // required
 	RootCert *x509.Certificate // required
-	Root     *pki.Authority    // nil where the root's key is not: operators and revocation wait
+	Root     *pki.Authority    // nil where the root's key is not: operators and revocation lists wait
 	Issuing  *pki.Authority    // required
 	Overlord string            // this overlord's own name; empty: not held against those who ask
 	LogID    string            // of this overlord's own store; empty: as above
@@ -63,6 +63,8 @@ type Config struct {
 	// RenewAway has that host renew an operator's certificate (both DER) as SignRenewal
 	// does, while it stands by. Nil: operators are renewed here, or not at all.
 	RenewAway func(ctx context.Context, cert, csr []byte) (leaf []byte, err error)
+	// ListAway has that host add entries to a signed list as SignList does. Nil: there is no such host.
+	ListAway func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error)
 	// RelayRevoke asks the host of the root's key, through the overlord above, to
 	// revoke certificates of this overlord's machines: it signs the request, passes it
 	// on, and gives the number of the list that names them. Nil: Unavailable.
@@ -79,6 +81,9 @@ type Config struct {
 	// lists. Nil: nobody listens.
 	OnRevoked func(signed []byte, list *pki.RevocationList, ids []pki.Identity)
 
+	// OnUnlisted is OnRevoked for certificates that no signed list names yet. The caller has to
+	// refuse them, and to call Relist until a list does. Nil: nobody listens.
+	OnUnlisted func(entries []pki.Revoked, ids []pki.Identity)
 	// OnRemoved is called after a machine or overlord was removed whose certificates had all
 	// ended, and that is durable. Nil: nobody listens.
 	OnRemoved func(id pki.Identity)
@@ -116,6 +121,8 @@ type Registrar struct {
 	invited   chan struct{} // holds one for each request with a token whose hooks run
 	strangers strangers     // those without
 
+	listing sync.Mutex // held while another host signs the next list
+
 	mu    sync.RWMutex
 	rules []rule
 }
@@ -144,6 +151,9 @@ func New(cfg Config) (*Registrar, error) {
 	}
 	if cfg.Look == nil {
 		cfg.Look = func() (time.Time, bool) { return cfg.Now(), true }
+	}
+	if cfg.OnUnlisted == nil {
+		cfg.OnUnlisted = func([]pki.Revoked, []pki.Identity) {}
 	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)

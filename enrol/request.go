@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -270,12 +271,13 @@ func (r *Registrar) conflict(a *asking) string {
 	if owner := a.owner(); owner != nil && !owner.Live(now) {
 		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
 	}
+	out := len(lasting(a.certs)) == 0 // certificates of one second come in any order
 	for i, c := range a.certs {
 		switch {
 		case c.Fingerprint == a.fingerprint:
 		case c.Live(now):
 			return fmt.Sprintf("%s has a certificate with another key (%s) until %s", a.Identity, c.Fingerprint, c.NotAfter.UTC().Format(time.RFC3339))
-		case i == 0 && !c.Revoked.IsZero() && c.Reason != pki.Replaced:
+		case (i == 0 || out && c.NotBefore.Equal(a.certs[0].NotBefore)) && !c.Revoked.IsZero() && c.Reason != pki.Replaced:
 			return fmt.Sprintf("the last certificate of %s was revoked: %s", a.Identity, c.Reason)
 		}
 	}
@@ -339,6 +341,9 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 	p, known, err := tx.Pending(a.Identity, a.fingerprint)
 	if err != nil {
 		return Decision{}, nil, nil, err
+	}
+	if a.revokedSince(t, r.cfg.Now()) {
+		return r.hold(tx, a, p, known, cmp.Or(conflict, fmt.Sprintf("%s was revoked after token %s was made", a.Identity, t.ID)))
 	}
 	if conflict != "" && a.Identity.Role != pki.Operator && (!t.Replace || a.taken != "") {
 		return r.hold(tx, a, p, known, conflict)

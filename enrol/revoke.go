@@ -33,11 +33,17 @@ type revoking struct {
 	signed []byte
 	list   *pki.RevocationList
 	ids    []pki.Identity
+
+	unlisted []pki.Revoked // in place of a list, if the root's key is out of reach
 }
 
 // announce tells of a revocation that is durable.
 func (r *Registrar) announce(rev *revoking) {
 	if rev == nil {
+		return
+	}
+	if rev.list == nil {
+		r.cfg.OnUnlisted(rev.unlisted, rev.ids)
 		return
 	}
 	r.cfg.Log.Info("certificates revoked", "number", rev.list.Number(), "identities", len(rev.ids))
@@ -46,44 +52,33 @@ func (r *Registrar) announce(rev *revoking) {
 	}
 }
 
-// Revoke refuses certificates of an identity from now on: the one with this
-// serial (hex), or all that have not expired when serial is empty, each
-// together with its key. It gives their serials and the number of the new list. A machine or
-// overlord whose certificates have all ended is removed from the fleet; the number is 0 then.
-// Codes: NotFound, Denied by a hook, Unavailable where the root's key is absent.
-func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, serial, reason string) (serials []string, number uint64, err error) {
+// Revoke refuses certificates of an identity from now on: the one with this serial (hex), or all
+// that have not expired when serial is empty, each together with its key. The same transaction
+// closes the identity's ways back in. A machine or overlord whose certificates have all ended is
+// removed from the fleet. Codes: NotFound, Denied by a hook, Unavailable.
+func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, serial, reason string) (Revocation, error) {
 	if err := id.Check(); err != nil {
-		return nil, 0, call.Errorf(call.Invalid, "%v", err)
+		return Revocation{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {
-		return nil, 0, call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8", len(reason), pki.MaxReason)
+		return Revocation{}, call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8", len(reason), pki.MaxReason)
 	}
 	if reason == "" || reason == pki.Replaced {
 		reason = "revoked by " + actor
 	}
-	v, err := r.vetRevoke(ctx, actor, id, serial)
+	hooks, err := r.vetRevoke(ctx, actor, id, serial)
 	if err != nil {
-		return nil, 0, fmt.Errorf("revoke %s: %w", id, err)
+		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
 	}
-	if serial == "" {
-		serials, err = r.remove(ctx, actor, id, reason)
+	v, err := r.revokeHere(ctx, actor, id, serial, reason)
+	if err != nil {
+		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
 	}
-	switch {
-	case err != nil:
-	case len(serials) > 0:
-		r.cfg.Log.Info("removed from the fleet", "identity", id.String())
-		if r.cfg.OnRemoved != nil {
-			r.cfg.OnRemoved(id)
-		}
-	case r.cfg.Root == nil && r.cfg.RelayRevoke != nil:
-		serials, number, err = r.revokeAbove(ctx, actor, id, serial, reason)
-	default:
-		serials, number, err = r.revokeHere(ctx, actor, id, serial, reason)
+	if v.Unlisted {
+		r.listNow(ctx, actor, &v, reason)
 	}
-	if err == nil {
-		v.follow(ctx)
-	}
-	return serials, number, err
+	hooks.follow(ctx)
+	return v, nil
 }
 
 // vetRevoke asks the hooks about a machine that has certificates; nil when there are none.
@@ -111,39 +106,34 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 	return r.vetOrFail(ctx, hookRemove, []subjectOf{s})
 }
 
-// revokeHere is Revoke where the root's key is.
-func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identity, serial, reason string) (serials []string, number uint64, err error) {
+// revokeHere is the transaction of Revoke.
+func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identity, serial, reason string) (v Revocation, err error) {
 	var rev *revoking
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		certs, err := tx.Certs(id)
-		if err != nil {
+		if v, err = r.planRevoke(tx, id, serial); err != nil {
 			return err
 		}
-		if id.Role == pki.Overlord { // with it goes what it has signed
-			issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: id.Name})
-			if err != nil {
-				return err
-			}
-			certs = append(certs, issuing...)
+		if err := r.withdraw(tx, actor, id, v.Withdrawn); err != nil || len(v.Certs) == 0 {
+			return err
 		}
-		var chosen []Cert
-		for _, c := range certs {
-			if r.mayCount(c) && (serial == "" || c.Serial == serial) {
-				chosen = append(chosen, c)
-				serials = append(serials, c.Serial)
-			}
+		if v.Removed {
+			return r.remove(tx, actor, id, v, reason)
 		}
-		if len(chosen) == 0 {
-			return call.Errorf(call.NotFound, "%s", noneToRevoke(id, serial, certs))
-		}
-		rev, err = r.revoke(tx, actor, id, chosen, reason)
+		rev, err = r.revoke(tx, actor, id, v.Certs, reason)
 		return err
 	})
-	if err != nil {
-		return nil, 0, fmt.Errorf("revoke %s: %w", id, err)
+	switch {
+	case err != nil:
+	case v.Removed:
+		r.cfg.Log.Info("removed from the fleet", "identity", id.String())
+		if r.cfg.OnRemoved != nil {
+			r.cfg.OnRemoved(id)
+		}
+	case rev != nil:
+		v.Number, v.Unlisted = rev.list.Number(), rev.list == nil
+		r.announce(rev)
 	}
-	r.announce(rev)
-	return serials, rev.list.Number(), nil
+	return v, err
 }
 
 func ofSerial(serial string) string {
@@ -175,12 +165,12 @@ func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
 }
 
-// revoke makes, signs and keeps the next list.
+// revoke marks certificates as revoked. Where the root's key is, it makes, signs and keeps the next list.
 func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, reason string) (*revoking, error) {
 	if r.cfg.Root == nil && r.cfg.RelayRevoke != nil && id.Role == pki.Minion && reason == pki.Replaced {
 		return nil, replaceAbove(actor, certs)
 	}
-	if r.cfg.Root == nil {
+	if r.cfg.Root == nil && r.cfg.ListAway == nil && (r.cfg.RelayRevoke == nil || id.Role != pki.Minion) {
 		return nil, r.noRoot("only it can revoke")
 	}
 	now := r.cfg.Now()
@@ -195,6 +185,10 @@ func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, r
 		if err := tx.PutCert(c); err != nil {
 			return nil, err
 		}
+	}
+	if r.cfg.Root == nil {
+		detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(certs), reason)
+		return &revoking{ids: []pki.Identity{id}, unlisted: entries}, r.record(tx, actor, "cert.revoke", id, nil, detail)
 	}
 	limit := pki.MaxRevocations
 	if reason == pki.Replaced {

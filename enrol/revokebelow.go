@@ -15,38 +15,6 @@ import (
 	"dominion/pki"
 )
 
-// revokeAbove asks the host of the root's key to revoke certificates of this
-// overlord's own machines.
-func (r *Registrar) revokeAbove(ctx context.Context, actor string, id pki.Identity, serial, reason string) (serials []string, number uint64, err error) {
-	if id.Role != pki.Minion {
-		return nil, 0, r.noRoot("only it can revoke the certificate of an " + string(id.Role))
-	}
-	var leaves [][]byte
-	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		certs, err := tx.Certs(id)
-		if err != nil {
-			return err
-		}
-		for _, c := range certs {
-			if r.mayCount(c) && (serial == "" || c.Serial == serial) && len(leaves) < pki.MaxRevokeCerts {
-				leaves, serials = append(leaves, c.DER), append(serials, c.Serial)
-			}
-		}
-		if len(leaves) == 0 {
-			return call.Errorf(call.NotFound, "%s", noneToRevoke(id, serial, certs))
-		}
-		return r.record(tx, actor, "cert.revoke", id, nil, fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(leaves), reason))
-	})
-	if err != nil {
-		return nil, 0, fmt.Errorf("revoke %s: %w", id, err)
-	}
-	number, err = r.cfg.RelayRevoke(ctx, pki.RevokeRequest{Overlord: r.cfg.Overlord, Leaves: leaves, Reason: reason, Actor: actor})
-	if err != nil {
-		return nil, 0, fmt.Errorf("revoke %s: %w", id, err)
-	}
-	return serials, number, nil
-}
-
 // A replacing is the error of a transaction that has to replace certificates which
 // only the host of the root's key can revoke: nobody waits for it in a transaction.
 type replacing struct{ request pki.RevokeRequest }

@@ -42,7 +42,7 @@ func TestRevokeBelowLeavesRoom(t *testing.T) {
 		_, err = mid.cfg.RelayRevoke(t.Context(), r)
 	}
 	wantCode(t, err, call.Busy, "list is full")
-	if _, _, err := top.Revoke(t.Context(), "operator/alice", ident(t, "overlord/mid"), "", "stolen"); err != nil {
+	if _, err := top.Revoke(t.Context(), "operator/alice", ident(t, "overlord/mid"), "", "stolen"); err != nil {
 		t.Errorf("revoke the one that filled it: %v", err)
 	}
 	old := top.must(enrol.StateGranted)(top.ask("minion/web1", newKey(t), top.token(enrol.TokenSpec{Name: "*"})))

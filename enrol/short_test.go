@@ -63,8 +63,8 @@ func TestShortCertificateLapsed(t *testing.T) {
 	// One that was revoked while it was away stays away.
 	w.must(enrol.StateGranted)(w.ask("minion/n3", key, w.token(enrol.TokenSpec{Name: "n3"})))
 	w.pass(5 * 24 * time.Hour)
-	if serials, _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/n3"), "", "stolen"); err != nil || len(serials) != 1 {
-		t.Fatalf("revoked %q, %v", serials, err)
+	if done, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/n3"), "", "stolen"); err != nil || len(done.Serials()) != 1 {
+		t.Fatalf("revoked %q, %v", done.Serials(), err)
 	}
 	w.must(enrol.StateRejected)(w.ask("minion/n3", key, ""))
 }

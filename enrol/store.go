@@ -135,6 +135,16 @@ type Tx interface {
 	PendingTx
 	RecordTx
 	OverlordTx
+	NodeTx
+}
+
+// NodeTx keeps the approvals of nodes. An approved node gets a join token at each boot.
+type NodeTx interface {
+	// Approvals returns the nodes whose approval ends with an identity: a machine's own node, or
+	// those that an operator approved and that have not booted since.
+	Approvals(id pki.Identity) ([]string, error)
+	// HoldNode takes a node's approval away and ends its boot.
+	HoldNode(name string) error
 }
 
 // OverlordTx keeps what concerns other overlords.

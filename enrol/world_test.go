@@ -366,3 +366,6 @@ func wantCode(t testing.TB, err error, want call.Code, has string) {
 		t.Errorf("error %v has code %v; want %v with %q", err, call.CodeOf(err), want, has)
 	}
 }
+
+func (t *memoryTx) Approvals(pki.Identity) ([]string, error) { return nil, nil }
+func (t *memoryTx) HoldNode(name string) error               { return errors.New("there is no node " + name) }

@@ -14,6 +14,7 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/pki"
+	"dominion/policy"
 	"dominion/provision"
 )
 
@@ -22,6 +23,7 @@ type caller struct {
 	pki.Identity      // an operator
 	local        bool // on the socket, as root or as the daemon's own user
 	cert         *x509.Certificate
+	root         *x509.Certificate // which signed cert; nil on the socket
 }
 
 // actor is how the audit log names the caller.
@@ -81,13 +83,12 @@ func (o *Overlord) callerOf(r *http.Request) (caller, error) {
 	if id.Role != pki.Operator {
 		return caller{}, call.Errorf(call.Denied, "%s is not an operator", id)
 	}
-	return caller{Identity: id, cert: v.Leaf}, nil
+	return caller{Identity: id, cert: v.Leaf, root: o.keys.rootCert}, nil
 }
 
 // guard lets only operators through to h, but for enrolment, which answers
 // anybody, and provisioning, which knows its nodes itself.
 func (o *Overlord) guard(h http.Handler) http.Handler {
-	refuse := connect.NewErrorWriter()
 	stranger := hurried(h, strangerBody)
 	node := hurried(o.prov.handler(), strangerBody)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -108,16 +109,25 @@ func (o *Overlord) guard(h http.Handler) http.Handler {
 			if more, ok := o.refusals.Take(); ok { // anybody can be refused, as often as he likes
 				o.log.Info("request refused", "from", r.RemoteAddr, "path", cutText(r.URL.Path, 200), "error", err, "not_told_before", more)
 			}
-			if refuse.IsSupported(r) {
-				out, _ := apierr.ToPeer(err)
-				_ = refuse.Write(w, r, out)
-				return
-			}
-			http.Error(w, err.Error(), http.StatusForbidden)
+			refuseRequest(w, r, err)
 			return
 		}
-		h.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), callerKey{}, c)))
+		if r = r.WithContext(context.WithValue(r.Context(), callerKey{}, c)); c.local {
+			h.ServeHTTP(w, r)
+		} else if err := o.serveShare(h, w, r, c); err != nil {
+			refuseRequest(w, r, err)
+		}
 	})
+}
+
+// refuseRequest answers with an error, in the protocol of the request.
+func refuseRequest(w http.ResponseWriter, r *http.Request, err error) {
+	if refuse := connect.NewErrorWriter(); refuse.IsSupported(r) {
+		out, _ := apierr.ToPeer(err)
+		_ = refuse.Write(w, r, out)
+		return
+	}
+	http.Error(w, err.Error(), http.StatusForbidden)
 }
 
 // callerFrom gives the operator that guard let through.
@@ -126,14 +136,25 @@ func callerFrom(ctx context.Context) caller {
 	return c
 }
 
-// admit says whether the caller may do an administrative action, and puts a
-// refusal on the audit log. Root on the overlord's host could edit the policy,
-// so it is not asked.
-func (o *Overlord) admit(ctx context.Context, action, subject string) (caller, error) {
+// admit returns the caller if he has all rights of an administrative action.
+func (o *Overlord) admit(ctx context.Context, action policy.Action, subject string) (caller, error) {
 	c := callerFrom(ctx)
-	if c.local || o.currentPolicy().Allow(c.Name, action, "") {
-		return c, nil
+	for _, right := range action.Rights() {
+		if !o.allows(c, right) {
+			return c, o.deny(ctx, right, subject)
+		}
 	}
-	o.auditDenied(ctx, c, action, subject, "policy")
-	return c, call.Errorf(call.Denied, "operator %q may not call %s here", c.Name, action)
+	return c, nil
+}
+
+// allows asks the policy. Root on the overlord's host could edit it, so he has every right.
+func (o *Overlord) allows(c caller, right string) bool {
+	return c.local || o.currentPolicy().Allow(c.Name, right, "")
+}
+
+// deny puts the lack of a right on the audit log, and returns it as an error.
+func (o *Overlord) deny(ctx context.Context, right, subject string) error {
+	c := callerFrom(ctx)
+	o.auditDenied(ctx, c, right, subject, "policy")
+	return call.Errorf(call.Denied, "operator %q may not call %s here", c.Name, right)
 }

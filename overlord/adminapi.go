@@ -12,6 +12,8 @@ import (
 	"dominion/call"
 	"dominion/enrol"
 	"dominion/pki"
+	"dominion/policy"
+	"dominion/store"
 	"dominion/target"
 )
 
@@ -69,26 +71,20 @@ func certPB(c enrol.Cert) *apipb.Cert {
 	}
 }
 
-// addOverlord is what it takes, beside cert.sign or token.create, to let an
-// overlord in.
-const addOverlord = "overlord.add"
-
 // SignCert implements AdminServiceHandler. To sign an operator is to add one: who
 // may sign machines could make himself anybody otherwise. So it is with overlords.
 func (a adminAPI) SignCert(ctx context.Context, r *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
-	action := "cert.sign"
+	action := policy.CertSign
 	role, name := enrol.CutRole(r.Msg.Name)
-	if role == pki.Operator {
-		action = "operator.add"
+	switch role {
+	case pki.Operator:
+		action = policy.OperatorAdd
+	case pki.Overlord:
+		action = policy.CertSignOverlord
 	}
 	c, err := a.o.admit(ctx, action, r.Msg.Name)
 	if err != nil {
 		return nil, err
-	}
-	if role == pki.Overlord {
-		if _, err := a.o.admit(ctx, addOverlord, r.Msg.Name); err != nil {
-			return nil, err
-		}
 	}
 	if role == pki.Operator && strings.EqualFold(name, localOperator) {
 		return nil, errLocalOperator
@@ -109,7 +105,7 @@ func (a adminAPI) SignCert(ctx context.Context, r *connect.Request[apipb.SignCer
 
 // RejectCert implements AdminServiceHandler.
 func (a adminAPI) RejectCert(ctx context.Context, r *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error) {
-	c, err := a.o.admit(ctx, "cert.reject", r.Msg.Name)
+	c, err := a.o.admit(ctx, policy.CertReject, r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -124,38 +120,15 @@ func (a adminAPI) RejectCert(ctx context.Context, r *connect.Request[apipb.Rejec
 	return connect.NewResponse(out), nil
 }
 
-// RevokeCert implements AdminServiceHandler.
-func (a adminAPI) RevokeCert(ctx context.Context, r *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
-	role := pki.Role(r.Msg.Role)
-	if role == "" {
-		role = pki.Minion
-	}
-	name, err := call.ParseName(r.Msg.Name)
-	if err != nil || !role.Valid() {
-		return nil, call.Errorf(call.Invalid, "%q of role %q is no identity", r.Msg.Name, role)
-	}
-	id := pki.Identity{Role: role, Name: name}
-	c, err := a.o.admit(ctx, "cert.revoke", id.String())
-	if err != nil {
-		return nil, err
-	}
-	serials, number, err := a.o.registrar.Revoke(ctx, c.actor(), id, strings.ToLower(r.Msg.Serial), r.Msg.Reason)
-	if err != nil {
-		return nil, err
-	}
-	return connect.NewResponse(&apipb.RevokeCertResponse{Serials: serials, Number: number}), nil
-}
-
 // CreateToken implements AdminServiceHandler.
 func (a adminAPI) CreateToken(ctx context.Context, r *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error) {
-	c, err := a.o.admit(ctx, "token.create", r.Msg.Name)
+	action := policy.TokenCreate
+	if pki.Role(r.Msg.Role) == pki.Overlord {
+		action = policy.TokenCreateOverlord
+	}
+	c, err := a.o.admit(ctx, action, r.Msg.Name)
 	if err != nil {
 		return nil, err
-	}
-	if pki.Role(r.Msg.Role) == pki.Overlord {
-		if _, err := a.o.admit(ctx, addOverlord, r.Msg.Name); err != nil {
-			return nil, err
-		}
 	}
 	spec := enrol.TokenSpec{
 		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
@@ -199,11 +172,11 @@ func (a adminAPI) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensReq
 
 // RevokeToken implements AdminServiceHandler.
 func (a adminAPI) RevokeToken(ctx context.Context, r *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error) {
-	c, err := a.o.admit(ctx, "token.revoke", r.Msg.Id)
+	c, err := a.o.admit(ctx, policy.TokenRevoke, r.Msg.Id)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.o.registrar.RevokeToken(ctx, c.actor(), r.Msg.Id); err != nil {
+	if err := a.o.registrar.RevokeToken(store.Urgent(ctx), c.actor(), r.Msg.Id); err != nil {
 		return nil, err
 	}
 	return connect.NewResponse(&apipb.RevokeTokenResponse{}), nil
@@ -214,7 +187,7 @@ var errLocalOperator = call.Errorf(call.Conflict, "operator %q is root on the ov
 
 // AddOperator implements AdminServiceHandler.
 func (a adminAPI) AddOperator(ctx context.Context, r *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
-	c, err := a.o.admit(ctx, "operator.add", r.Msg.Name)
+	c, err := a.o.admit(ctx, policy.OperatorAdd, r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}

@@ -173,6 +173,12 @@ func fits(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
 
 // Verify implements AuditServiceHandler.
 func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVerifyRequest], out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
+	if r := requestFrom(ctx); r != nil {
+		if !r.share.verifies.CompareAndSwap(false, true) {
+			return call.Errorf(call.Busy, "operator %q has the audit log verified already; try again when that has ended", r.operator)
+		}
+		defer r.share.verifies.Store(false)
+	}
 	if !a.o.verifying.TryAcquire(1) {
 		return call.Errorf(call.Busy, "%d verifications of the audit log are running; try again later", maxVerifying)
 	}

@@ -62,7 +62,8 @@ const (
 
 // openBlobs opens the directory of files by digest.
 func (o *Overlord) openBlobs() error {
-	s, err := blob.Open(filepath.Join(o.dir.Path(), dirBlobs), blob.Options{Max: int64(o.cfg.Blobs.Max), Log: o.log})
+	dir := filepath.Join(o.dir.Path(), dirBlobs)
+	s, err := blob.Open(dir, blob.Options{Max: int64(o.cfg.Blobs.Max), Disk: blobDisk{dir, int64(o.cfg.Blobs.KeepFree)}, Log: o.log})
 	if err != nil {
 		return err
 	}

@@ -2,10 +2,12 @@ package overlord
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"io"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"dominion/api/apipb"
@@ -31,6 +33,9 @@ type running struct {
 	run *job.Run
 	id  uint64 // of its calls, on every session
 
+	signer  *x509.Certificate // nil: it cannot be read
+	verdict atomic.Pointer[verdict]
+
 	live     chan<- *apipb.Output // to the one watcher of live output
 	copied   *copied              // files that its machines may read; nil: none
 	gone     chan struct{}        // closed when the watcher left: output is dropped from then on
@@ -51,6 +56,9 @@ type streamKey struct{ machine, name string }
 
 // Send implements job's wire.
 func (r *running) Send(machine string, again bool, shared, part []byte) error {
+	if err := r.mayStart(machine); err != nil {
+		return err
+	}
 	var sent bool
 	err := r.o.fleet.on(machine, func(s *session.Session) error {
 		if r.claim(machine) != nil { // the run hears of it as of an arrival
@@ -244,6 +252,10 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
 	}
+	if denied := o.currentPolicy().AllowAll(c.Name, p.Order.Method, p.Tree.All()); !c.local && len(denied) > 0 {
+		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
+		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s", c.Name, p.Order.Method, target.Fold(denied))
+	}
 	p.Read = m.Effect() == module.Read
 	if err := o.confirmed(m.Effect(), p.Order); err != nil {
 		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
@@ -251,13 +263,6 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 	}
 	if err := m.Validate(req.Args); err != nil {
 		return nil, err
-	}
-	if c.local {
-		return p, nil
-	}
-	if denied := o.currentPolicy().AllowAll(c.Name, p.Order.Method, p.Tree.All()); len(denied) > 0 {
-		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
-		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s", c.Name, p.Order.Method, target.Fold(denied))
 	}
 	return p, nil
 }
@@ -286,17 +291,12 @@ func (o *Overlord) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 
 // start makes a planned job and its record durable, and starts it.
 func (o *Overlord) start(ctx context.Context, p *job.Plan, live chan<- *apipb.Output, rec *auditpb.Record) (*running, error) {
-	// One order of the parent can come for ever other machines, each time as a job of its own.
-	switch cost := partCost(p); {
-	case o.jobs.reserve(o.cfg.MaxJobs, max(o.cfg.MaxJobs/2, 1), cost):
-	case cost > 0:
-		return nil, call.Errorf(call.Busy, "the jobs that the overlord above began here are too many, or too large; try again later")
-	default:
-		return nil, call.Errorf(call.Busy, "%d jobs are running; try again later", o.cfg.MaxJobs)
+	if err := o.jobs.reserve(o.cfg.MaxJobs, ticketOf(p)); err != nil {
+		return nil, err
 	}
 	away := o.fleet.away(p)
 	if err := o.keep.begin(ctx, p, rec, away); err != nil {
-		o.jobs.release(partCost(p))
+		o.jobs.release(ticketOf(p))
 		return nil, err
 	}
 	r := o.newRunning(p, live)
@@ -307,7 +307,8 @@ func (o *Overlord) start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 }
 
 func (o *Overlord) newRunning(p *job.Plan, live chan<- *apipb.Output) *running {
-	return &running{o: o, run: job.NewRun(p, &o.budget, o.log), id: o.callID.Add(1), live: live, copied: o.blobs.begin(p), gone: make(chan struct{})}
+	signer, _ := x509.ParseCertificate(p.Signed.Cert) // machines refuse an order whose certificate was damaged in the store
+	return &running{o: o, signer: signer, run: job.NewRun(p, &o.budget, o.log), id: o.callID.Add(1), live: live, copied: o.blobs.begin(p), gone: make(chan struct{})}
 }
 
 // carryOut does a job and takes it off the table when it is closed. One that the

@@ -85,6 +85,8 @@ func (r *running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate,
 	if err := r.awaitClaim(ctx, hop); err != nil {
 		return err
 	}
+	r.review()
+	d.Cancel = d.Cancel || r.run.Cancelled()
 	d.Names, d.Via = r.run.Plan.Folded(), append(slices.Clone(r.run.Plan.Via), r.o.cfg.Name)
 	c := &hopCall{r: r, hop: hop, id: r.o.callID.Add(1), session: s, answer: make(chan hopAnswer, 1), events: make(chan *session.Stream, 1), took: make(map[string]bool)}
 	if d.Cancel { // which says it

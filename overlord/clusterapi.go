@@ -11,15 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/cluster"
-)
-
-// Methods of the cluster's administration, for policy and audit.
-const (
-	actClusterSet    = "cluster.set"
-	actClusterImport = "cluster.import"
-	actClusterExport = "cluster.export"
-	actKeyShow       = "cluster.key.show"
-	actKeyRotate     = "cluster.key.rotate"
+	"dominion/policy"
 )
 
 // clusterAPI serves dominion.v1.ClusterService.
@@ -73,13 +65,13 @@ func (a clusterAPI) candidate(name string, states map[string]candidateState) *ap
 // edit makes a change of the nodes or instances, for an operator. With the first
 // one that may begin a cluster there is one.
 func (a clusterAPI) edit(ctx context.Context, begin bool, subject, detail string, do ...cluster.Change) (*connect.Response[apipb.ClusterChanged], error) {
-	c, err := a.o.admit(ctx, actClusterSet, subject)
+	c, err := a.o.admit(ctx, policy.ClusterSet, subject)
 	if err != nil {
 		return nil, err
 	}
 	k := &a.o.cluster
 	return a.changed(ctx, clusterChange{
-		actor: c.actor(), action: actClusterSet, subject: subject, detail: detail,
+		actor: c.actor(), action: policy.ClusterSet.Name, subject: subject, detail: detail,
 		make: func(v *clusterVersion) (*cluster.Document, error) {
 			changes := append([]cluster.Change{k.inventory()}, do...)
 			if v != nil {

@@ -14,6 +14,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/cluster"
+	"dominion/policy"
 )
 
 // Instances implements ClusterServiceHandler.
@@ -94,7 +95,7 @@ func unzip(packed []byte) ([]byte, error) {
 // Import implements ClusterServiceHandler. The serial goes on above that of the
 // file and that of what was there, so that no client sees it fall.
 func (a clusterAPI) Import(ctx context.Context, r *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	c, err := a.o.admit(ctx, actClusterImport, "cluster")
+	c, err := a.o.admit(ctx, policy.ClusterImport, "cluster")
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +104,7 @@ func (a clusterAPI) Import(ctx context.Context, r *connect.Request[apipb.Cluster
 		return nil, err
 	}
 	if key != nil { // who may not change it alone may not do it in this way
-		if _, err := a.o.admit(ctx, actKeyRotate, "cluster"); err != nil {
+		if _, err := a.o.admit(ctx, policy.ClusterImportKey, "cluster"); err != nil {
 			return nil, err
 		}
 	}
@@ -117,7 +118,7 @@ func (a clusterAPI) Import(ctx context.Context, r *connect.Request[apipb.Cluster
 	}
 	k, note := &a.o.cluster, ""
 	out, err := a.changed(ctx, clusterChange{
-		actor: c.actor(), action: actClusterImport, subject: doc.Name(), key: key, mend: r.Msg.Replace,
+		actor: c.actor(), action: policy.ClusterImport.Name, subject: doc.Name(), key: key, mend: r.Msg.Replace,
 		detail: fmt.Sprintf("cluster %s, %d nodes, serial %d in the file", doc.UUID(), len(doc.Nodes()), doc.Serial()),
 		make: func(v *clusterVersion) (*cluster.Document, error) {
 			if v != nil && !r.Msg.Replace {
@@ -140,7 +141,7 @@ func (a clusterAPI) Import(ctx context.Context, r *connect.Request[apipb.Cluster
 
 // Export implements ClusterServiceHandler.
 func (a clusterAPI) Export(ctx context.Context, _ *connect.Request[apipb.ClusterExportRequest]) (*connect.Response[apipb.ClusterExportResponse], error) {
-	c, err := a.o.admit(ctx, actClusterExport, "cluster")
+	c, err := a.o.admit(ctx, policy.ClusterExport, "cluster")
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +149,7 @@ func (a clusterAPI) Export(ctx context.Context, _ *connect.Request[apipb.Cluster
 	if v == nil {
 		return nil, errNoCluster()
 	}
-	r := &auditpb.Record{Actor: c.actor(), Action: actClusterExport, Subject: v.doc.Name(), Detail: fmt.Sprintf("serial %d", v.serial)}
+	r := &auditpb.Record{Actor: c.actor(), Action: policy.ClusterExport.Name, Subject: v.doc.Name(), Detail: fmt.Sprintf("serial %d", v.serial)}
 	if err := a.o.keep.record(ctx, r); err != nil {
 		return nil, err
 	}
@@ -169,7 +170,7 @@ func clusterKey(key []byte) ([]byte, error) {
 // ShowKey implements ClusterServiceHandler. Nobody gets the key before it is on
 // the audit log that he has it.
 func (a clusterAPI) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
-	c, err := a.o.admit(ctx, actKeyShow, "cluster")
+	c, err := a.o.admit(ctx, policy.ClusterKeyShow, "cluster")
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +181,7 @@ func (a clusterAPI) ShowKey(ctx context.Context, _ *connect.Request[apipb.Cluste
 	case len(v.key) == 0:
 		return nil, call.Errorf(call.NotFound, "there is no key yet: it is made with the first candidate")
 	}
-	if err := a.o.keep.record(ctx, &auditpb.Record{Actor: c.actor(), Action: actKeyShow, Subject: v.doc.Name()}); err != nil {
+	if err := a.o.keep.record(ctx, &auditpb.Record{Actor: c.actor(), Action: policy.ClusterKeyShow.Name, Subject: v.doc.Name()}); err != nil {
 		return nil, err
 	}
 	return connect.NewResponse(&apipb.ClusterKeyResponse{Key: v.key}), nil
@@ -189,7 +190,7 @@ func (a clusterAPI) ShowKey(ctx context.Context, _ *connect.Request[apipb.Cluste
 // RotateKey implements ClusterServiceHandler. The document is the same but for its
 // serial: candidates take the new key with the new version.
 func (a clusterAPI) RotateKey(ctx context.Context, r *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error) {
-	c, err := a.o.admit(ctx, actKeyRotate, "cluster")
+	c, err := a.o.admit(ctx, policy.ClusterKeyRotate, "cluster")
 	if err != nil {
 		return nil, err
 	}
@@ -202,7 +203,7 @@ func (a clusterAPI) RotateKey(ctx context.Context, r *connect.Request[apipb.Clus
 		key, detail = newClusterKey(), "a new key"
 	}
 	return a.changed(ctx, clusterChange{
-		actor: c.actor(), action: actKeyRotate, subject: "cluster", detail: detail, key: key,
+		actor: c.actor(), action: policy.ClusterKeyRotate.Name, subject: "cluster", detail: detail, key: key,
 		make: func(v *clusterVersion) (*cluster.Document, error) {
 			if v == nil {
 				return nil, errNoCluster()

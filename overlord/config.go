@@ -114,6 +114,8 @@ type Config struct {
 type BlobConfig struct {
 	// How much is kept, such as 500M or 20G; what was not used for the longest time goes first. Default 20G.
 	Max Bytes `yaml:"max"`
+	// How much of the disk files leave free for the store. Default: a tenth of it, and at least 1G.
+	KeepFree Bytes `yaml:"keep_free"`
 }
 
 // AutosignRule signs the requests of minions whose name and address fit.

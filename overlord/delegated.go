@@ -248,10 +248,10 @@ func otherID(order call.JobID, machines string) call.JobID {
 	return id
 }
 
-// withdraw cancels a job because the parent says so, whatever becomes of its session.
-func (o *Overlord) withdraw(r *running, parent string) {
-	above := caller{Identity: pki.Identity{Role: pki.Overlord, Name: parent}}
-	if err := o.keep.cancel(o.life, above, r.run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {
+// withdraw cancels a job in the name of an overlord, whatever becomes of its session.
+func (o *Overlord) withdraw(r *running, overlord string) {
+	by := caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}}
+	if err := o.keep.cancel(o.life, by, r.run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {
 		o.log.Error("withdrawal not stored; it holds until this overlord restarts", "job", r.run.Plan.ID.String(), "error", err)
 	}
 	r.run.Cancel()

@@ -27,11 +27,11 @@ const (
 
 // door bounds the connections of those who are no operators: enrolment answers
 // anybody, so anybody can connect. The one that came first makes room for a new
-// one, as a request takes moments; operators are neither counted nor sent away.
+// one, as a request takes moments; operators have shares of their own.
 // Nodes that are provisioned are counted apart: what they fetch takes minutes.
 type door struct {
 	max      int
-	operator func(certs []*x509.Certificate) bool
+	operator func(c net.Conn, certs []*x509.Certificate) bool // reports whether c counts against an operator's share
 
 	mu        sync.Mutex
 	strangers list.List // of net.Conn, the first to come in front
@@ -40,9 +40,9 @@ type door struct {
 }
 
 func newDoor(o *Overlord) *door {
-	return &door{max: maxStrangers, operator: func(certs []*x509.Certificate) bool {
+	return &door{max: maxStrangers, operator: func(c net.Conn, certs []*x509.Certificate) bool {
 		v, err := o.verify(certs)
-		return err == nil && v.Identity.Role == pki.Operator
+		return err == nil && v.Identity.Role == pki.Operator && o.shares.connect(c, v.Identity.Name)
 	}}
 }
 
@@ -54,7 +54,7 @@ func (d *door) state(c net.Conn, s http.ConnState) {
 		if !ok { // the socket is for root alone
 			return
 		}
-		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 && d.operator(certs) {
+		if certs := t.ConnectionState().PeerCertificates; len(certs) > 0 && d.operator(c, certs) {
 			return
 		}
 		if first := d.enter(c); first != nil {

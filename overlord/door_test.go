@@ -59,7 +59,7 @@ func alive(c *tls.Conn) bool {
 
 func TestStrangersAreBounded(t *testing.T) {
 	t.Parallel()
-	d := &door{max: 3, operator: func([]*x509.Certificate) bool { return true }}
+	d := &door{max: 3, operator: func(net.Conn, []*x509.Certificate) bool { return true }}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "x") }))
 	s.Config.ConnState = d.state
 	root, err := pki.NewRoot(time.Now())

@@ -3,6 +3,7 @@ package overlord
 import (
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -129,7 +130,14 @@ func (a fileAPI) receive(w http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the offset is not a number")
 	}
-	n, err := a.o.blobs.store.Receive(r.Context(), id, offset, &slowly{r.Body, http.NewResponseController(w)})
+	owner := ""
+	if c := callerFrom(r.Context()); !c.local {
+		owner = c.Name
+	}
+	n, err := a.o.blobs.store.ReceiveFrom(r.Context(), owner, id, offset, &slowly{r.Body, http.NewResponseController(w)})
+	if errors.Is(err, blob.ErrNoRoom) { // as busy, a client would send it all again
+		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", errorText(err))
+	}
 	return haveFile{Have: n}, err
 }
 

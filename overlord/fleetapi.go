@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/policy"
 	"dominion/target"
 )
 
@@ -70,7 +71,7 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 		PendingRequests: uint64(pending), LogId: o.keep.logID(), LogSize: uint64(o.keep.logSize()), AuditProblem: o.keep.auditProblem(),
 		RunningJobs: uint64(o.jobs.count()), RevocationNumber: o.revoked().Number(), RootKeyHere: o.keys.root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.keys.pin(),
 		Parent: o.parent.status(), RootHost: o.rootHostPB(), Delegate: o.cfg.Delegate, Nodes: nodes,
-		NextEnd: next, Ending: late,
+		NextEnd: next, Ending: late, PolicyWarnings: o.policyWarnings(),
 	}
 	o.addRefusals(out)
 	return connect.NewResponse(out), nil
@@ -149,7 +150,7 @@ func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMin
 			return nil, call.Errorf(call.Invalid, "address %q is not host:port", addr)
 		}
 	}
-	c, err := a.o.admit(ctx, "minion.set", name)
+	c, err := a.o.admit(ctx, policy.MinionSet, name)
 	if err != nil {
 		return nil, err
 	}

@@ -55,7 +55,8 @@ func (o *Overlord) machinesAndNodes(ctx context.Context) ([]string, error) {
 }
 
 // setGroup changes the members of a group and gives them as they are then.
-func (k *keep) setGroup(ctx context.Context, c caller, name string, members []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
+func (k *keep) setGroup(ctx context.Context, c caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
+	var members []string
 	err := k.db.Update(ctx, func(tx *store.Tx) error {
 		var old []string
 		g, err := tx.Group(ctx, name)
@@ -65,6 +66,12 @@ func (k *keep) setGroup(ctx context.Context, c caller, name string, members []st
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
+		if mode != apipb.SetGroupRequest_REMOVE {
+			if err := changeListed(ctx, tx, name, nil, named); err != nil {
+				return err
+			}
+		}
+		members = slices.Clone(named) // the transaction may run again
 		switch mode {
 		case apipb.SetGroupRequest_ADD:
 			members = append(members, old...)

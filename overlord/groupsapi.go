@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/policy"
 	"dominion/target"
 )
 
@@ -78,7 +79,7 @@ func (a fleetAPI) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGrou
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	c, err := a.o.admit(ctx, "groups.set", name)
+	c, err := a.o.admit(ctx, policy.GroupsSet, name)
 	if err != nil {
 		return nil, err
 	}
@@ -86,17 +87,19 @@ func (a fleetAPI) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGrou
 	if err != nil {
 		return nil, err
 	}
+	a.o.reviewJobs()
 	return connect.NewResponse(&apipb.SetGroupResponse{Group: groupOf(name, members)}), nil
 }
 
 // DeleteGroup implements FleetServiceHandler.
 func (a fleetAPI) DeleteGroup(ctx context.Context, r *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error) {
-	c, err := a.o.admit(ctx, "groups.delete", r.Msg.Name)
+	c, err := a.o.admit(ctx, policy.GroupsDelete, r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}
 	if err := a.o.keep.deleteGroup(ctx, c, r.Msg.Name); err != nil {
 		return nil, err
 	}
+	a.o.reviewJobs()
 	return connect.NewResponse(&apipb.DeleteGroupResponse{}), nil
 }

@@ -86,6 +86,7 @@ func (o *Overlord) giveKeys(w http.ResponseWriter, r *http.Request) {
 	}
 	now := time.Now()
 	o.askedKeys.Store(&now)
+	o.hosted.standbys.Store(ipOf(r.RemoteAddr), true)
 }
 
 func errorText(err error) string {

@@ -12,6 +12,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/job"
+	"dominion/policy"
 	"dominion/rollout"
 	"dominion/store"
 	"dominion/target"
@@ -36,7 +37,13 @@ func (a fleetAPI) carryOut(ctx context.Context, req *apipb.CallRequest, rules *r
 	if problem := a.o.keep.auditProblem(); problem != "" {
 		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; dominion audit verify says more", problem)
 	}
+	open := requestFrom(ctx)
+	done, err := open.work(ctx)
+	if err != nil {
+		return err
+	}
 	p, err := a.o.plan(ctx, req, rules)
+	done()
 	if err != nil {
 		return err
 	}
@@ -46,6 +53,10 @@ func (a fleetAPI) carryOut(ctx context.Context, req *apipb.CallRequest, rules *r
 		return err
 	}
 	defer run.leave()
+	a.o.shares.noteOrder(p.Operator)
+	if open != nil {
+		open.release() // the table of jobs counts the order from now on
+	}
 	accepted := &apipb.Accepted{Job: p.ID.String(), Counts: countsPB(run.run.Watch(0).Counts)}
 	if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}}); err != nil {
 		return err
@@ -202,7 +213,7 @@ func (a fleetAPI) Cancel(ctx context.Context, r *connect.Request[apipb.CancelReq
 	}
 	c := callerFrom(ctx)
 	if c.Name != run.run.Plan.Operator {
-		if c, err = a.o.admit(ctx, "job.cancel", id.String()); err != nil {
+		if c, err = a.o.admit(ctx, policy.JobCancel, id.String()); err != nil {
 			return nil, err
 		}
 	}

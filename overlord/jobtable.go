@@ -16,8 +16,7 @@ import (
 type jobTable struct {
 	mu       sync.RWMutex
 	reserved int
-	parts    int // of which the parent's orders began
-	cost     int // of those
+	shares   map[string]jobShare // by ticket.owner
 	byCall   map[uint64]*running
 	byJob    map[call.JobID]*running   // by what it is called here
 	byOrder  map[call.JobID][]*running // by the order: what machines know it by; several when it came by several ways
@@ -25,52 +24,70 @@ type jobTable struct {
 	hops     map[uint64]*hopCall
 }
 
-// Limits of the jobs that the parent's orders begin, beside their number: what they
-// take in memory, which one order that comes again and again for other machines, and
-// by ever longer ways, would otherwise multiply.
+// Limits of one owner's jobs, beside their number: what they take in memory.
 const (
-	maxPartCost = 1 << 30 // bytes, estimated
-	costOfName  = 128     // bytes of a machine of the order, with its part of the tree
+	maxOwnerCost = 1 << 30 // bytes, estimated
+	costOfName   = 128     // bytes of a machine of the order, with its part of the tree
 )
 
-// partCost estimates the memory of a job that an order of the parent begins; 0: it is none.
-func partCost(p *job.Plan) int {
-	if !p.Part {
-		return 0
-	}
-	return 1 + 3*proto.Size(p.Reach) + costOfName*p.Tree.Len()
+// ownerAbove owns the jobs that the parent's orders begin.
+const ownerAbove = "the overlord above"
+
+// ticket is what one job takes of the table.
+type ticket struct {
+	owner string // for people; empty: root on this host, who has no share
+	cost  int    // bytes of memory, estimated
 }
 
-// reserve takes a place for a job, of limit in all and of partLimit for those that
-// the parent's orders begin, which have a cost. A single one may cost anything.
-func (t *jobTable) reserve(limit, partLimit, cost int) bool {
+type jobShare struct{ jobs, cost int }
+
+func ticketOf(p *job.Plan) ticket {
+	t := ticket{cost: 1 + 3*proto.Size(p.Reach) + 2*len(p.Args) + len(p.Target) + costOfName*(p.Tree.Len()+len(p.Unknown))}
+	switch {
+	case p.Part:
+		t.owner = ownerAbove
+	case p.Operator != localOperator:
+		t.owner = "operator " + p.Operator
+	}
+	return t
+}
+
+// reserve takes one of most places for a job. An owner has half of them, and maxOwnerCost; a single
+// job may cost anything. The error has code Busy.
+func (t *jobTable) reserve(most int, x ticket) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.reserved >= limit || cost > 0 && (t.parts >= partLimit || t.parts > 0 && t.cost+cost > maxPartCost) {
-		return false
+	if s := t.shares[x.owner]; x.owner != "" && s.jobs > 0 && (s.jobs >= most/2 || s.cost+x.cost > maxOwnerCost) {
+		return call.Errorf(call.Busy, "the jobs that %s began here are too many, or too large; try again later", x.owner)
 	}
-	t.takeLocked(1, cost)
-	return true
+	if t.reserved >= most {
+		return call.Errorf(call.Busy, "%d jobs are running; try again later", most)
+	}
+	t.takeLocked(1, x)
+	return nil
 }
 
 // resume takes a place for a job whatever there is.
-func (t *jobTable) resume(cost int) {
+func (t *jobTable) resume(x ticket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.takeLocked(1, cost)
+	t.takeLocked(1, x)
 }
 
-func (t *jobTable) release(cost int) {
+func (t *jobTable) release(x ticket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.takeLocked(-1, cost)
+	t.takeLocked(-1, x)
 }
 
-func (t *jobTable) takeLocked(n, cost int) {
+func (t *jobTable) takeLocked(n int, x ticket) {
+	if t.shares == nil {
+		t.shares = make(map[string]jobShare)
+	}
 	t.reserved += n
-	if cost > 0 {
-		t.parts += n
-		t.cost += n * cost
+	s := t.shares[x.owner]
+	if t.shares[x.owner] = (jobShare{s.jobs + n, s.cost + n*x.cost}); s.jobs+n == 0 {
+		delete(t.shares, x.owner)
 	}
 }
 
@@ -96,7 +113,7 @@ func (t *jobTable) remove(r *running) {
 	} else {
 		delete(t.byOrder, order)
 	}
-	t.takeLocked(-1, partCost(r.run.Plan))
+	t.takeLocked(-1, ticketOf(r.run.Plan))
 }
 
 // rename makes a job known by another call id; old or id may be 0.

@@ -58,6 +58,7 @@ func openKeep(ctx context.Context, o *Overlord) (*keep, error) {
 		// It is behind the log by a moment anyway; an older one is no sign of a cut tail.
 		OnCheckpoint: func(note []byte) error { return o.dir.ReplaceFile(fileCheckpoint, note) },
 		Standby:      o.room.told(),
+		Reserve:      storeReserve,
 	})
 	if err != nil {
 		return nil, err

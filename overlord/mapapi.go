@@ -19,6 +19,7 @@ import (
 	"dominion/call"
 	"dominion/delegation"
 	"dominion/pki"
+	"dominion/policy"
 	"dominion/store"
 )
 
@@ -65,7 +66,7 @@ func (o *Overlord) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 
 // Build implements MapServiceHandler. Only one map is built at a time.
 func (a *mapAPI) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRequest], out *connect.ServerStream[apipb.BuildMapEvent]) error {
-	c, err := a.o.admit(ctx, "map.build", "map")
+	c, err := a.o.admit(ctx, policy.MapBuild, "map")
 	if err != nil {
 		return err
 	}

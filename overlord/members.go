@@ -137,7 +137,12 @@ func (k *keep) readChanged(ctx context.Context, all map[string]enrol.Cert, chang
 // update is one transaction in the words of package enrol.
 func (k *keep) update(ctx context.Context, fn func(enrolTx) error) error {
 	var names []string
-	err := k.db.Update(ctx, func(tx *store.Tx) error { return fn(enrolTx{ctx, tx, &names}) })
+	err := k.db.Update(ctx, func(tx *store.Tx) error {
+		if err := callerFrom(ctx).stillIn(ctx, tx); err != nil {
+			return err
+		}
+		return fn(enrolTx{ctx, tx, &names})
+	})
 	if len(names) > 0 { // also after an error: whether it was committed may not be known
 		k.members.touch(names)
 	}

@@ -71,11 +71,12 @@ func TestMachinesStayInTheFleet(t *testing.T) {
 	if !o.fleet.isSub("low") {
 		t.Error("low is no sub-overlord any more")
 	}
-	serials, number, err := o.registrar.Revoke(t.Context(), "operator/alice", pki.Identity{Role: pki.Minion, Name: "away"}, "", "sold")
+	done, err := o.registrar.Revoke(t.Context(), "operator/alice", pki.Identity{Role: pki.Minion, Name: "away"}, "", "sold")
+	serials, number := done.Serials(), done.Number
 	if _, there := o.fleet.look("away"); err != nil || len(serials) != 1 || number != 0 || there {
 		t.Errorf("Revoke = %q, %d, %v; the machine is still there: %v", serials, number, err, there)
 	}
-	_, _, err = o.registrar.Revoke(t.Context(), "operator/alice", pki.Identity{Role: pki.Minion, Name: "away"}, "", "")
+	_, err = o.registrar.Revoke(t.Context(), "operator/alice", pki.Identity{Role: pki.Minion, Name: "away"}, "", "")
 	if call.CodeOf(err) != call.NotFound {
 		t.Errorf("to revoke it again: %v", err)
 	}

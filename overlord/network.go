@@ -94,6 +94,13 @@ func (o *Overlord) verifySub(leaf *x509.Certificate) error {
 // serve runs one minion's session until it ends. Sessions outlive the listener
 // by the grace, so they hang on the daemon's life.
 func (o *Overlord) serve(conn *tls.Conn) {
+	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
+		if _, ok := o.connects.Take(time.Now(), id.Name, sessionsPerMinute); !ok {
+			o.log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
+			conn.Close()
+			return
+		}
+	}
 	s, err := session.New(conn, &o.sess)
 	if err != nil {
 		o.log.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", err)
@@ -107,7 +114,7 @@ func (o *Overlord) serve(conn *tls.Conn) {
 // newServer serves the API on the port and on the socket.
 func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
-		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}), connect.WithReadMaxBytes(maxRequest), connect.WithCompressMinBytes(4096),
+		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, shareInterceptor{}), connect.WithReadMaxBytes(maxRequest), connect.WithCompressMinBytes(4096),
 	}
 	mux := http.NewServeMux()
 	mux.Handle(o.registrar.Handler())
@@ -129,7 +136,7 @@ func (o *Overlord) newServer() *http.Server {
 		o.prov.door = d
 	}
 	return &http.Server{
-		Handler: withPatience(o.guard(mux), readerPatience), ConnContext: connContext, ConnState: d.state, Protocols: p,
+		Handler: withPatience(o.guard(mux), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: strangerWindow, MaxReceiveBufferPerStream: strangerWindow},
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: quietLog(o.log),
 	}
@@ -191,8 +198,12 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 			}
 		case <-refusing.C:
 			o.background.Go(o.lookAtRefusals)
+			o.findHosted()
 		case <-look.C:
 			clock.look(ctx)
+			if o.currentPolicy() != nil {
+				o.findHosted()
+			}
 		case <-o.cfg.Reload:
 			o.reload()
 		}
@@ -203,6 +214,8 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 // approve nodes, log level.
 func (o *Overlord) reload() {
 	err := o.loadPolicy()
+	o.reviewJobs()
+	o.warnOfPolicy()
 	o.lookForStrays()
 	if o.parent != nil {
 		select {

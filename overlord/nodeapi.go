@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/policy"
 	"dominion/provision"
 	"dominion/target"
 )
@@ -110,7 +111,7 @@ func (a nodeAPI) Nodes(ctx context.Context, r *connect.Request[apipb.NodesReques
 
 // AddNode implements NodeServiceHandler.
 func (a nodeAPI) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
-	s, c, err := a.admitIn(ctx, "node.add", cutText(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
+	s, c, err := a.admit(ctx, policy.NodeAdd, cutText(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
 	if err != nil {
 		return nil, err
 	}
@@ -123,18 +124,8 @@ func (a nodeAPI) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRe
 	return connect.NewResponse(&apipb.AddNodeResponse{Node: nodePB(n, provision.Nonce{}), MissingVnfs: a.o.missing(n.VNFS)}), nil
 }
 
-// admitIn is admit for what lets a machine in, under a name that may be in use: a
-// token that replaces does the same, so it takes that right as well.
-func (a nodeAPI) admitIn(ctx context.Context, action, subject string) (*provision.Service, caller, error) {
-	s, c, err := a.admit(ctx, action, subject)
-	if err == nil {
-		_, err = a.o.admit(ctx, "token.create", subject)
-	}
-	return s, c, err
-}
-
 // admit gives the service to those who may do an action.
-func (a nodeAPI) admit(ctx context.Context, action, subject string) (*provision.Service, caller, error) {
+func (a nodeAPI) admit(ctx context.Context, action policy.Action, subject string) (*provision.Service, caller, error) {
 	s, err := a.o.nodes()
 	if err != nil {
 		return nil, caller{}, err
@@ -145,7 +136,14 @@ func (a nodeAPI) admit(ctx context.Context, action, subject string) (*provision.
 
 // SetNodes implements NodeServiceHandler.
 func (a nodeAPI) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
-	s, c, err := a.admit(ctx, "node.set", r.Msg.Target)
+	action := policy.NodeSet
+	if provision.Boot(r.Msg.GetBoot()) == provision.BootProvision {
+		action = policy.NodeSetProvision
+	}
+	s, c, err := a.admit(ctx, action, r.Msg.Target)
+	if err == nil && r.Msg.Group != nil {
+		_, err = a.o.admit(ctx, policy.NodeSetGroup, r.Msg.Target)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -169,7 +167,7 @@ func (a nodeAPI) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNodes
 
 // ApproveNodes implements NodeServiceHandler.
 func (a nodeAPI) ApproveNodes(ctx context.Context, r *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error) {
-	s, c, err := a.admitIn(ctx, "node.approve", r.Msg.Target)
+	s, c, err := a.admit(ctx, policy.NodeApprove, r.Msg.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +184,7 @@ func (a nodeAPI) ApproveNodes(ctx context.Context, r *connect.Request[apipb.Appr
 
 // DeleteNodes implements NodeServiceHandler.
 func (a nodeAPI) DeleteNodes(ctx context.Context, r *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error) {
-	s, c, err := a.admit(ctx, "node.delete", r.Msg.Target)
+	s, c, err := a.admit(ctx, policy.NodeDelete, r.Msg.Target)
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +209,7 @@ func (a nodeAPI) ReplaceNode(ctx context.Context, r *connect.Request[apipb.Repla
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	s, c, err := a.admitIn(ctx, "node.replace", name)
+	s, c, err := a.admit(ctx, policy.NodeReplace, name)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dominion/internal/limit"
+	"dominion/module/run"
+
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
@@ -81,8 +84,11 @@ type Overlord struct {
 
 	prov *provisioning // nil: it does not
 
-	policy  atomic.Pointer[policy.Policy] // nil: no file
-	revlist atomic.Pointer[revocations]
+	policy   atomic.Pointer[policy.Policy] // nil: no file
+	revlist  atomic.Pointer[revocations]
+	unsigned atomic.Pointer[pki.RevocationList] // see isRevoked
+	shares   shares
+	hosted   hosted
 
 	minionCalls *semaphore.Weighted
 	pulling     *semaphore.Weighted // candidates that are sent a piece of the cluster data
@@ -91,7 +97,8 @@ type Overlord struct {
 	taking      *semaphore.Weighted
 	scopes      scopes
 	matches     recent[matchKey, match] // of the last expressions
-	denials     *audit.Meter            // of what goes on the audit log
+	denials     limit.PerMinute         // on the audit log, by operator
+	connects    limit.PerMinute         // sessions, by machine
 	refusals    *audit.Meter            // of what is only logged
 
 	asksRefusing sync.Mutex         // held while machines are asked whether they still refuse orders
@@ -132,6 +139,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) (err error) {
 	if err != nil {
 		return err
 	}
+	run.HideDescriptors()
 	for {
 		if err = once(ctx, &cfg, log); !errors.Is(err, errTakenOver) || ctx.Err() != nil {
 			return err
@@ -244,6 +252,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	g.Go(func() error { return ignoreClosed(o.sess.Heartbeat.Run(life)) })
 	g.Go(func() error { return o.dialer.run(gctx) })
 	g.Go(func() error { return o.housekeeping(gctx) })
+	g.Go(func() error { o.relistUnlisted(gctx); return nil })
 	g.Go(func() error { o.retain(gctx); return nil })
 	g.Go(func() error { o.cluster.run(gctx); return nil })
 	g.Go(func() error { o.events.runHooks(gctx); return nil })
@@ -293,6 +302,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	}
 	o.jobs.wait(last)
 	o.keep.db.Leave()
+	o.findHosted() // for the next start
 	for _, s := range o.fleet.all() {
 		s.Close(call.Unavailable, "the overlord stops")
 	}
@@ -312,9 +322,9 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 		return nil, err
 	}
 	o := &Overlord{
-		cfg: cfg, log: log, uid: uint32(os.Getuid()), started: time.Now(), dir: dir,
+		cfg: cfg, log: limit.Log(log), uid: uint32(os.Getuid()), started: time.Now(), dir: dir,
 		stopping:    make(chan struct{}),
-		minionCalls: semaphore.NewWeighted(256), pulling: semaphore.NewWeighted(64), verifying: semaphore.NewWeighted(maxVerifying), taking: semaphore.NewWeighted(maxTaking), denials: audit.NewMeter(time.Now), refusals: audit.NewMeter(time.Now),
+		minionCalls: semaphore.NewWeighted(256), pulling: semaphore.NewWeighted(64), verifying: semaphore.NewWeighted(maxVerifying), taking: semaphore.NewWeighted(maxTaking), refusals: audit.NewMeter(time.Now),
 	}
 	o.conditions = where.New(facts.Schema())
 	o.sources = groupsource.New(groupsource.Options{Dir: cfg.Groups.Dir, Life: time.Duration(cfg.Groups.Life), Timeout: time.Duration(cfg.Groups.Timeout)})
@@ -480,7 +490,7 @@ func (o *Overlord) verify(certs []*x509.Certificate) (pki.Verified, error) {
 
 // notRevoked refuses a certificate that was revoked, or whose issuing CA was.
 func (o *Overlord) notRevoked(v pki.Verified) error {
-	if reason, yes := o.revoked().Revoked(v.Leaf, v.Issuer); yes {
+	if reason, yes := o.isRevoked(v.Leaf, v.Issuer); yes {
 		return call.Errorf(call.Revoked, "the certificate of %s was revoked: %s", v.Identity, reason)
 	}
 	return nil

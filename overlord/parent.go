@@ -281,7 +281,7 @@ func (o *Overlord) enrolWithParent(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, err := o.keep.adopt(ctx, g.Root, g.Revocations, list, "overlord/"+g.Overlord, o.mayRemove); err != nil {
+		if _, err := o.storeList(ctx, g.Root, g.Revocations, list, "overlord/"+g.Overlord); err != nil {
 			return err
 		}
 	}

@@ -255,7 +255,7 @@ func TestRenewSub(t *testing.T) {
 		wait.Until(t, "the agent has another session", func() bool { s, ok := o.parent.agent.Connected(); return ok && s.After(since) })
 	}
 	id := pki.Identity{Role: pki.Overlord, Name: "low"}
-	if _, _, err := top.registrar.Revoke(t.Context(), "local/root", id, "", "sold"); err != nil {
+	if _, err := top.registrar.Revoke(t.Context(), "local/root", id, "", "sold"); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(t, "low knows that it is revoked", func() bool { _, yes := low.revoked().Revoked(low.keys.server.Load().Leaf); return yes })
@@ -271,7 +271,7 @@ func TestFirstListIsThereAlready(t *testing.T) {
 	t.Parallel()
 	top := started(t, Config{Name: "top"})
 	gone := below(t, top, top, "gone")
-	if _, _, err := top.registrar.Revoke(t.Context(), "local/root", pki.Identity{Role: pki.Overlord, Name: "gone"}, "", "sold"); err != nil {
+	if _, err := top.registrar.Revoke(t.Context(), "local/root", pki.Identity{Role: pki.Overlord, Name: "gone"}, "", "sold"); err != nil {
 		t.Fatal(err)
 	}
 	wait.Until(t, "the list is in force", func() bool { return gone.revoked().Number() == 1 })

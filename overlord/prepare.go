@@ -27,6 +27,9 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.prepareRegistrar(ctx); err != nil {
 		return err
 	}
+	if err := o.loadUnlisted(ctx); err != nil {
+		return err
+	}
 	if o.parent != nil {
 		if err := o.embed(ctx); err != nil {
 			return err
@@ -35,6 +38,8 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.loadFleet(ctx); err != nil {
 		return err
 	}
+	o.hosted.machines = readHosted(o.dir.Path())
+	o.warnOfPolicy()
 	if err := o.loadRefusals(ctx); err != nil {
 		return err
 	}
@@ -89,6 +94,7 @@ func (o *Overlord) prepareRegistrar(ctx context.Context) error {
 			p, err := target.Glob(pattern)
 			return p.Match, err
 		},
+		ListAway: o.listAwayOr(), OnUnlisted: o.onUnlisted,
 		OnRevoked: o.onRevoked, OnRemoved: func(id pki.Identity) { o.dropRevoked([]pki.Identity{id}) }, OnGranted: o.onGranted, Life: o.certLife,
 		Hooks: o.hooks, Look: o.mayRemove, Log: o.log,
 	})
@@ -120,7 +126,11 @@ func (o *Overlord) prepareRegistrar(ctx context.Context) error {
 func (o *Overlord) onRevoked(signed []byte, list *pki.RevocationList, ids []pki.Identity) {
 	newest := o.takeRevocations(&revocations{list: list, signed: signed})
 	o.log.Info("revocation list changed", "number", list.Number(), "revoked", fmt.Sprint(ids))
+	o.background.Go(o.cutOperators)
 	o.background.Go(func() {
+		if o.room != nil && o.joinedTo == nil {
+			o.rememberRevocations()
+		}
 		if newest { // a later list holds this one's entries, and was sent
 			o.pushRevocations()
 		}
@@ -175,6 +185,11 @@ func (o *Overlord) dropRevoked(ids []pki.Identity) {
 // cutExpired ends the sessions of machines whose certificate has ended: an
 // agent renews it long before, and begins a new session with the new one.
 func (o *Overlord) cutExpired(now time.Time) {
+	for _, r := range o.shares.requests() {
+		if now.After(r.cert.NotAfter) { // nobody could revoke it; a client that has renewed comes back
+			r.hangUp()
+		}
+	}
 	for _, s := range o.fleet.all() {
 		if end := s.PeerCert().NotAfter; now.After(end) {
 			o.log.Warn("session cut: the machine's certificate expired", "machine", s.Peer().Name, "expired", end)

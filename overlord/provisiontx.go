@@ -4,15 +4,14 @@ import (
 	"context"
 	"errors"
 	"net/netip"
-	"slices"
 	"time"
 
 	"dominion/api/auditpb"
 	"dominion/enrol"
 	"dominion/pki"
+	"dominion/policy"
 	"dominion/provision"
 	"dominion/store"
-	"dominion/target"
 )
 
 // provStore gives a provision.Service the store in its own words.
@@ -23,10 +22,17 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 	regrouped := false
 	err := s.o.keep.db.Update(ctx, func(tx *store.Tx) error {
 		regrouped = false
+		if err := callerFrom(ctx).stillIn(ctx, tx); err != nil {
+			return err
+		}
 		return fn(provTx{provView{ctx, tx}, tx, s.o, &regrouped})
 	})
+	if e, ok := errors.AsType[regroupDenied](err); ok {
+		return s.o.deny(ctx, policy.GroupsSet.Name, e.group)
+	}
 	if err == nil && regrouped {
 		err = s.o.keep.loadGroups(context.WithoutCancel(ctx)) // they are changed, whether or not the caller stays
+		s.o.reviewJobs()
 	}
 	return err
 }
@@ -162,61 +168,6 @@ func (t provTx) DeleteNode(name string) error {
 		return err
 	}
 	return t.tx.DeleteNode(t.ctx, name)
-}
-
-// Join implements provision.NodeTx.
-func (t provTx) Join(group string, nodes ...string) error {
-	return t.regroup(group, func(members []string) []string { return append(members, nodes...) })
-}
-
-// Leave implements provision.NodeTx.
-func (t provTx) Leave(group string, nodes ...string) error {
-	return t.regroup(group, func(members []string) []string { return without(members, nodes) })
-}
-
-// LeaveAll implements provision.NodeTx.
-func (t provTx) LeaveAll(nodes ...string) error {
-	groups, err := t.tx.Groups(t.ctx)
-	if err != nil {
-		return err
-	}
-	for _, g := range groups {
-		members, err := expand(g.Members)
-		if err != nil {
-			return err
-		}
-		if n := len(members); len(without(members, nodes)) == n {
-			continue
-		}
-		if err := t.Leave(g.Name, nodes...); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// without takes names out of others. Both may be many, and the store's one writer waits.
-func without(names, gone []string) []string {
-	is := make(map[string]struct{}, len(gone))
-	for _, n := range gone {
-		is[n] = struct{}{}
-	}
-	return slices.DeleteFunc(names, func(n string) bool { _, yes := is[n]; return yes })
-}
-
-func (t provTx) regroup(name string, change func([]string) []string) error {
-	g, err := t.tx.Group(t.ctx, name)
-	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return err
-	}
-	members, err := expand(g.Members)
-	if err != nil {
-		return err
-	}
-	members = change(members)
-	slices.Sort(members)
-	*t.regrouped = true
-	return t.tx.PutGroup(t.ctx, store.Group{Name: name, Members: target.Fold(slices.Compact(members))})
 }
 
 // PutNonce implements provision.NonceTx.

@@ -15,6 +15,7 @@ import (
 	"dominion/enrol"
 	"dominion/pki"
 	"dominion/session"
+	"dominion/store"
 )
 
 // How many of what the parent takes of us (askBurst at once, and then one every
@@ -217,7 +218,7 @@ func (o *Overlord) adopt(ctx context.Context, signed []byte, list *pki.Revocatio
 // store keeps a list that is in force, or is about to be, whether that succeeds or
 // not: the agent has it on disk, too. It gives whose certificates it names.
 func (o *Overlord) store(ctx context.Context, signed []byte, list *pki.RevocationList) []pki.Identity {
-	ids, err := o.keep.adopt(ctx, o.keys.rootCert, signed, list, "overlord/"+o.parent.Name, o.mayRemove)
+	ids, err := o.storeList(ctx, o.keys.rootCert, signed, list, "overlord/"+o.parent.Name)
 	if err != nil {
 		o.log.Error("revocation list not stored; trying again", "number", list.Number(), "error", err)
 	}
@@ -234,10 +235,11 @@ func (o *Overlord) storeAgain(ctx context.Context) {
 	}
 }
 
-// adopt stores a list that came from above, and notes which of the certificates
+// storeList stores a list that came from above, and notes which of the certificates
 // granted here it names. It gives whose they are.
-func (k *keep) adopt(ctx context.Context, root *x509.Certificate, signed []byte, list *pki.RevocationList, from string, look func() (time.Time, bool)) (ids []pki.Identity, err error) {
-	now, sure := look()
+func (o *Overlord) storeList(ctx context.Context, root *x509.Certificate, signed []byte, list *pki.RevocationList, from string) (ids []pki.Identity, err error) {
+	k := o.keep
+	now, sure := o.mayRemove()
 	ended := now
 	if !sure {
 		ended = time.Time{} // by this clock they may only seem to have
@@ -246,19 +248,13 @@ func (k *keep) adopt(ctx context.Context, root *x509.Certificate, signed []byte,
 	if err != nil {
 		return nil, err
 	}
-	err = k.update(ctx, func(t enrolTx) error {
-		old, err := t.Revocations()
-		if err != nil {
+	err = k.update(store.Urgent(ctx), func(t enrolTx) error {
+		before, err := t.list(root)
+		if err != nil || before.Number() >= list.Number() {
 			return err
 		}
-		if len(old) > 0 {
-			have, err := pki.ParseRevocations(root, old)
-			if err != nil {
-				return fmt.Errorf("stored list: %w", err)
-			}
-			if have.Number() >= list.Number() {
-				return nil
-			}
+		if err := o.withdrawListed(t, from, before, list); err != nil {
+			return err
 		}
 		for _, c := range fromCerts(certs) {
 			leaf, err := x509.ParseCertificate(c.DER)

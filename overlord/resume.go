@@ -35,7 +35,7 @@ func (o *Overlord) findOpen(ctx context.Context) error {
 			}
 			continue
 		}
-		o.jobs.resume(partCost(r.run.Plan))
+		o.jobs.resume(ticketOf(r.run.Plan))
 		o.jobs.add(r)
 	}
 	o.resumed.Store(true)
@@ -46,6 +46,7 @@ func (o *Overlord) findOpen(ctx context.Context) error {
 func (o *Overlord) takeUp() {
 	for _, r := range o.jobs.all() {
 		o.log.Info("job goes on", "job", r.run.Plan.ID.String(), "method", r.run.Plan.Order.Method, "waiting", len(r.run.Waiting(call.MaxMachines)))
+		r.review()
 		o.background.Go(func() { o.carryOut(r) })
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/job"
+	"dominion/policy"
 	"dominion/rollout"
 	"dominion/store"
 	"dominion/target"
@@ -185,9 +186,9 @@ func (a fleetAPI) Steer(ctx context.Context, r *connect.Request[apipb.SteerReque
 	if run == nil {
 		return nil, call.Errorf(call.NotFound, "no job %s is running", id)
 	}
-	action := "job.resume"
+	action := policy.JobResume
 	if r.Msg.Pause {
-		action = "job.pause"
+		action = policy.JobPause
 	}
 	c := callerFrom(ctx)
 	if c.Name != run.run.Plan.Operator {

@@ -10,6 +10,8 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	"dominion/call"
@@ -34,10 +36,11 @@ const (
 
 // renewal is what the active host passes to that of the root's key.
 type renewal struct {
-	Cert        []byte `json:"cert"`        // that is renewed, DER
-	CSR         []byte `json:"csr"`         // PKCS#10, DER
-	Revocations []byte `json:"revocations"` // the newest list, signed; empty: none yet
-	Hops        int    `json:"hops"`        // hosts that passed it on
+	Cert        []byte        `json:"cert"`             // that is renewed, DER
+	CSR         []byte        `json:"csr"`              // PKCS#10, DER
+	Revocations []byte        `json:"revocations"`      // the newest list, signed; empty: none yet
+	Revoke      []pki.Revoked `json:"revoke,omitempty"` // in place of Cert and CSR: renew the list, with these entries
+	Hops        int           `json:"hops"`             // hosts that passed it on
 }
 
 // rootContact is when the host of the root's key was heard of.
@@ -88,6 +91,8 @@ func (k *keys) await(ctx context.Context, most time.Duration) bool {
 
 // rememberRevocations keeps the newest list for when this host stands by.
 func (o *Overlord) rememberRevocations() {
+	o.lists.keeping.Lock()
+	defer o.lists.keeping.Unlock()
 	if _, err := newestList(o.dir, o.keys.rootCert, o.revokedBytes()); err != nil {
 		o.log.Warn("the revocation list is not kept beside the store", "error", err)
 	}
@@ -121,11 +126,8 @@ func (o *Overlord) takeShared(ctx context.Context) error {
 // warnings says what works now and will not: renewals that are overdue, and how the store
 // can lose something.
 func (o *Overlord) warnings(ctx context.Context) string {
-	overdue, store := o.overdue(time.Now()), o.keep.db.Warning(ctx)
-	if overdue != "" && store != "" {
-		return overdue + "; " + store
-	}
-	return overdue + store
+	all := []string{o.overdue(time.Now()), o.unlistedWarning(), o.keep.db.Warning(ctx)}
+	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
 }
 
 // overdue says for status what cannot be renewed, and which host must be started; empty: nothing.
@@ -158,6 +160,16 @@ func (o *Overlord) renewAwayOr() func(ctx context.Context, cert, csr []byte) ([]
 	}
 	return func(ctx context.Context, cert, csr []byte) ([]byte, error) {
 		return o.joinedTo.renew(ctx, o.dir, renewal{Cert: cert, CSR: csr, Revocations: o.revokedBytes()})
+	}
+}
+
+// listAwayOr is renewAwayOr for the revocation list.
+func (o *Overlord) listAwayOr() func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error) {
+	if o.joinedTo == nil {
+		return nil
+	}
+	return func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error) {
+		return o.joinedTo.renew(ctx, o.dir, renewal{Revocations: signed, Revoke: entries})
 	}
 }
 
@@ -247,6 +259,9 @@ func (r *waitingRoom) renewal(req *http.Request) ([]byte, error) {
 	list, err := newestList(r.o.dir, r.keys.rootCert, in.Revocations)
 	if err != nil {
 		return nil, err
+	}
+	if r.keys.root != nil && len(in.Revoke) > 0 {
+		return enrol.SignList(r.keys.root, list, in.Revoke, time.Now())
 	}
 	if r.keys.root != nil {
 		return enrol.SignRenewal(r.keys.root, list, in.Cert, in.CSR, time.Now())

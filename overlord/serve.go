@@ -247,7 +247,7 @@ func (o *Overlord) peerRevoked(s *session.Session) (reason string, revoked bool)
 	if issuer := o.keys.issuerOf(s.PeerCert()); issuer != nil {
 		certs = append(certs, issuer)
 	}
-	return o.revoked().Revoked(certs...)
+	return o.isRevoked(certs...)
 }
 
 // listEvery is the least time between two revocation lists that sessions are sent: each
@@ -259,6 +259,7 @@ type listing struct {
 	waiting atomic.Bool // somebody will send the newest
 	mu      sync.Mutex  // held by who does
 	last    time.Time   // when that was done; covered by mu
+	keeping sync.Mutex  // held while the list is written beside the store
 }
 
 // pushRevocations cuts the sessions that the list in force names, at once, and has all

@@ -4,12 +4,14 @@ import (
 	"context"
 	"crypto/ecdsa"
 	"fmt"
+	"slices"
 	"time"
 
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/job"
 	"dominion/pki"
+	"dominion/policy"
 )
 
 // verifySigner checks that the caller himself signed the order, with a
@@ -50,20 +52,29 @@ func (o *Overlord) verifyOrder(s call.Signed) (pki.Identity, error) {
 
 // Limits of the record of a denial. What is denied may be as large as a request.
 const (
-	recordTime    = 30 * time.Second // for the store to take it
-	deniedSubject = 300              // bytes of what it is about
-	deniedWhy     = 4000             // bytes of the reason
+	recordTime      = 30 * time.Second // for the store to take it
+	deniedPerMinute = 60               // records of one caller
+	deniedSubject   = 300              // bytes of what it is about
+	deniedWhy       = 4000             // bytes of the reason
 )
 
 // auditDenied puts a refusal on the audit log. When the log takes none, the
-// refusal stands all the same. Refusals are bounded in number, so that a caller
-// who is denied cannot fill the disk.
+// refusal stands all the same. Each caller's refusals are bounded in number, so that he
+// cannot fill the disk, but his first of each action in a minute is always recorded.
 func (o *Overlord) auditDenied(ctx context.Context, c caller, action, subject, why string) {
 	subject, why = cutText(subject, deniedSubject), cutText(why, deniedWhy)
 	o.metrics.denied.Inc()
 	o.log.Warn("denied", "actor", c.actor(), "action", action, "subject", subject, "why", why)
-	more, ok := o.denials.Take()
+	now := time.Now()
+	_, first := o.denials.Take(now, c.actor()+" "+o.kindOf(action), 1)
+	more, ok := 0, true
+	if !first {
+		more, ok = o.denials.Take(now, c.actor(), deniedPerMinute)
+	}
 	if !ok {
+		if r := requestFrom(ctx); r != nil { // he floods, whether or not others are at work
+			_ = r.share.requests.Wait(ctx) // an error: he has left
+		}
 		return
 	}
 	rec := &auditpb.Record{Actor: c.actor(), Action: "denied", Subject: subject, Detail: action + ": " + why}
@@ -76,4 +87,13 @@ func (o *Overlord) auditDenied(ctx context.Context, c caller, action, subject, w
 	if err := o.keep.record(last, rec); err != nil {
 		o.log.Error("denial not on the audit log", "error", err)
 	}
+}
+
+// kindOf returns an action's name, or "" for a name that the caller made up.
+func (o *Overlord) kindOf(action string) string {
+	_, known := o.method(action)
+	if known || slices.ContainsFunc(policy.Actions(), func(a policy.Action) bool { return slices.Contains(a.Rights(), action) }) {
+		return action
+	}
+	return ""
 }

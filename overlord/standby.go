@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -142,7 +143,7 @@ func (r *waitingRoom) open() {
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: boundShown},
 		Serve: func(_ context.Context, conn *tls.Conn) { r.wait(conn) }, Standby: true, Log: r.o.log,
 	})
-	strangers := &door{max: maxStrangers, operator: func([]*x509.Certificate) bool { return false }}
+	strangers := &door{max: maxStrangers, operator: func(net.Conn, []*x509.Certificate) bool { return false }}
 	api := &http.Server{
 		Handler: http.HandlerFunc(r.answer), ConnState: strangers.state,
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ErrorLog: quietLog(r.o.log),

@@ -178,7 +178,11 @@ type given struct {
 
 func (g given) request(t *testing.T, f *fleettest.Fleet) (call.JobID, *apipb.CallRequest) {
 	t.Helper()
-	cert := operator(t, f, "alice")
+	return g.signed(t, operator(t, f, "alice"))
+}
+
+func (g given) signed(t *testing.T, cert *tls.Certificate) (call.JobID, *apipb.CallRequest) {
+	t.Helper()
 	tree, err := call.NewNames(g.machines)
 	if err != nil {
 		t.Fatal(err)

@@ -121,6 +121,9 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
+		if err := s.mayRecord(n.Name); err != nil {
+			return err
+		}
 		now := s.cfg.Now()
 		n.Addr, n.Contact = from, now
 		n.Ended = Run{State: req.State, At: now, Exit: req.Exit, Took: time.Duration(req.TookMS) * time.Millisecond, Detail: cut(req.Detail, 1000)}

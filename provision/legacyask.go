@@ -175,6 +175,9 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 		if n, _, err = s.legacyNode(tx, a); err != nil {
 			return err
 		}
+		if err := s.mayRecord("legacy/" + n.Name); err != nil { // a share of its own: anybody can ask in its name
+			return err
+		}
 		now := s.cfg.Now()
 		if a.State == StateInit {
 			if err := s.legacyBoot(tx, n, a.from); err != nil {

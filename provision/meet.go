@@ -20,13 +20,16 @@ func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error
 	n := Node{
 		HWAddr: hwaddr, Enabled: true, Boot: BootProvision, Created: now, Source: from, Addr: from, Contact: now,
 	}
-	if slices.ContainsFunc(s.approve.Load().rules, func(r Rule) bool { return r.covers(hwaddr, from) }) {
+	revoked, err := tx.Revoked(hwaddr)
+	if err != nil {
+		return err
+	}
+	if !revoked && slices.ContainsFunc(s.approve.Load().rules, func(r Rule) bool { return r.covers(hwaddr, from) }) {
 		n.Approved, n.ApprovedBy = now, "rule"
 	}
 	if err := s.room(tx, n); err != nil {
 		return err
 	}
-	var err error
 	if n.held() {
 		n.Name, err = wished(tx, wish)
 	}

@@ -236,3 +236,5 @@ func (b *bench) logged(text string) int {
 	}
 	return n
 }
+
+func (t memoryTx) Revoked(string) (bool, error) { return false, nil }

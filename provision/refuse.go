@@ -120,3 +120,14 @@ func (f *Refusal) write(w http.ResponseWriter) {
 	w.WriteHeader(f.Status)
 	_, _ = w.Write(append(b, '\n')) // who left does not need it
 }
+
+// recordsPerMinute bounds the scripts and results of one node, each of which is an audit record.
+const recordsPerMinute = 120
+
+// mayRecord refuses a node that has used up its share of the audit log.
+func (s *Service) mayRecord(node string) error {
+	if _, ok := s.records.Take(s.cfg.Now(), node, recordsPerMinute); ok {
+		return nil
+	}
+	return busy(node, "it asks too often")
+}

@@ -87,6 +87,9 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return s.firstContact(r, req, from, err)
 	}
+	if err := s.mayRecord(n.Name); err != nil {
+		return err
+	}
 	leave, err := s.admit(r, n.Name)
 	if err != nil {
 		return err

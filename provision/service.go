@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"dominion/internal/limit"
+
 	"dominion/audit"
 	"dominion/nodescript"
 )
@@ -93,14 +95,15 @@ func (r Rule) covers(hwaddr string, source netip.Addr) bool {
 
 // Service answers nodes. Its methods may be called at the same time.
 type Service struct {
-	cfg   Config
-	root  *os.Root
-	sums  sums
-	seen  seen         // files of which the audit log says already that a node got them
-	meets *pace        // of machines that are not known yet
-	lacks *pace        // of what is asked for and is not there, on the log
-	meter *audit.Meter // of refusals and claims on the audit log
-	asked *audit.Meter // of what nodes asked for that is not there
+	cfg     Config
+	records limit.PerMinute // by node
+	root    *os.Root
+	sums    sums
+	seen    seen         // files of which the audit log says already that a node got them
+	meets   *pace        // of machines that are not known yet
+	lacks   *pace        // of what is asked for and is not there, on the log
+	meter   *audit.Meter // of refusals and claims on the audit log
+	asked   *audit.Meter // of what nodes asked for that is not there
 
 	approve  atomic.Pointer[approval]
 	times    legacyTimes

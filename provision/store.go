@@ -56,7 +56,7 @@ type NodeTx interface {
 	// DeleteNode removes a node with its nonce.
 	DeleteNode(name string) error
 	// Join makes nodes members of a group, which it makes if it is missing; Leave
-	// ends that, and LeaveAll that in all groups. Being one already, or not being one,
+	// ends what Join began, and LeaveAll every membership. Being one already, or not being one,
 	// is no error.
 	Join(group string, nodes ...string) error
 	Leave(group string, nodes ...string) error
@@ -84,4 +84,6 @@ type RoomTx interface {
 	// Taken says whether a machine or an overlord has, or had, a certificate of
 	// this name.
 	Taken(name string) (bool, error)
+	// Revoked reports whether a node with this MAC address ever lost its approval by a revocation.
+	Revoked(hwaddr string) (bool, error)
 }

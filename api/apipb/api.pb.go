@@ -10,11 +10,12 @@
 package apipb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -423,15 +424,16 @@ type StatusResponse struct {
 	RootKeyHere      bool                   `protobuf:"varint,13,opt,name=root_key_here,json=rootKeyHere,proto3" json:"root_key_here,omitempty"`
 	StoreProblem     string                 `protobuf:"bytes,14,opt,name=store_problem,json=storeProblem,proto3" json:"store_problem,omitempty"` // empty: the store takes writes
 	Pin              string                 `protobuf:"bytes,15,opt,name=pin,proto3" json:"pin,omitempty"`
-	Parent           *Parent                `protobuf:"bytes,16,opt,name=parent,proto3" json:"parent,omitempty"`                                    // absent: this overlord has none
-	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"`                // the overlord that holds the root's key; empty: this one
-	Delegate         bool                   `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`                               // by its configuration orders go through the map, unless the command says otherwise
-	Nodes            *NodeCounts            `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"`                                      // absent: this overlord does not provision
-	StoreWarning     string                 `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`    // what works now and may not for long: the store, renewals; empty: nothing is known of that
-	NextEnd          *CertificateEnd        `protobuf:"bytes,21,opt,name=next_end,json=nextEnd,proto3" json:"next_end,omitempty"`                   // of the certificates that count here, the first that ends; absent: not known yet
-	Ending           []*CertificateEnd      `protobuf:"bytes,22,rep,name=ending,proto3" json:"ending,omitempty"`                                    // those whose renewal is overdue, the first to end first
-	Refusing         uint64                 `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"`                               // connected machines that refuse every order
-	RefusingNames    string                 `protobuf:"bytes,41,opt,name=refusing_names,json=refusingNames,proto3" json:"refusing_names,omitempty"` // folded; at most 1,000 of them
+	Parent           *Parent                `protobuf:"bytes,16,opt,name=parent,proto3" json:"parent,omitempty"`                                       // absent: this overlord has none
+	RootHost         string                 `protobuf:"bytes,17,opt,name=root_host,json=rootHost,proto3" json:"root_host,omitempty"`                   // the overlord that holds the root's key; empty: this one
+	Delegate         bool                   `protobuf:"varint,18,opt,name=delegate,proto3" json:"delegate,omitempty"`                                  // by its configuration orders go through the map, unless the command says otherwise
+	Nodes            *NodeCounts            `protobuf:"bytes,19,opt,name=nodes,proto3" json:"nodes,omitempty"`                                         // absent: this overlord does not provision
+	StoreWarning     string                 `protobuf:"bytes,20,opt,name=store_warning,json=storeWarning,proto3" json:"store_warning,omitempty"`       // what works now and may not for long: the store, renewals; empty: nothing is known of that
+	NextEnd          *CertificateEnd        `protobuf:"bytes,21,opt,name=next_end,json=nextEnd,proto3" json:"next_end,omitempty"`                      // of the certificates that count here, the first that ends; absent: not known yet
+	Ending           []*CertificateEnd      `protobuf:"bytes,22,rep,name=ending,proto3" json:"ending,omitempty"`                                       // those whose renewal is overdue, the first to end first
+	Refusing         uint64                 `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"`                                  // connected machines that refuse every order
+	RefusingNames    string                 `protobuf:"bytes,41,opt,name=refusing_names,json=refusingNames,proto3" json:"refusing_names,omitempty"`    // folded; at most 1,000 of them
+	PolicyWarnings   []string               `protobuf:"bytes,42,rep,name=policy_warnings,json=policyWarnings,proto3" json:"policy_warnings,omitempty"` // lines of the policy that give away the host of an overlord
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -632,6 +634,13 @@ func (x *StatusResponse) GetRefusingNames() string {
 		return x.RefusingNames
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetPolicyWarnings() []string {
+	if x != nil {
+		return x.PolicyWarnings
+	}
+	return nil
 }
 
 // CertificateEnd is when a certificate ends, or the first of those of several names.
@@ -5734,11 +5743,14 @@ func (x *RejectCertResponse) GetRejected() []string {
 }
 
 type RevokeCertRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`     // empty: minion
-	Serial        string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"` // empty: every certificate of the name
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role   string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`     // empty: minion
+	Serial string                 `protobuf:"bytes,3,opt,name=serial,proto3" json:"serial,omitempty"` // empty: every certificate of the name
+	Reason string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// In place of name: only say what would end. An overlord that does not know this field finds
+	// no name and refuses, where it would ignore a flag and revoke.
+	DryRunName    string `protobuf:"bytes,5,opt,name=dry_run_name,json=dryRunName,proto3" json:"dry_run_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5801,10 +5813,27 @@ func (x *RevokeCertRequest) GetReason() string {
 	return ""
 }
 
+func (x *RevokeCertRequest) GetDryRunName() string {
+	if x != nil {
+		return x.DryRunName
+	}
+	return ""
+}
+
 type RevokeCertResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Serials       []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
-	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"` // of the new revocation list; 0: there is none, the machine was removed whose certificates had ended
+	Number        uint64                 `protobuf:"varint,2,opt,name=number,proto3" json:"number,omitempty"`                                 // of the new revocation list; 0: there is none, the machine was removed whose certificates had ended
+	Removed       bool                   `protobuf:"varint,3,opt,name=removed,proto3" json:"removed,omitempty"`                               // the certificates had ended
+	Unlisted      bool                   `protobuf:"varint,4,opt,name=unlisted,proto3" json:"unlisted,omitempty"`                             // this overlord refuses them; the list follows when the root's key is in reach
+	Tokens        []*Token               `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty"`                                  // withdrawn
+	Requests      []string               `protobuf:"bytes,6,rep,name=requests,proto3" json:"requests,omitempty"`                              // rejected, by the fingerprints of their keys
+	Nodes         string                 `protobuf:"bytes,7,opt,name=nodes,proto3" json:"nodes,omitempty"`                                    // folded; they lose their approval
+	Jobs          []string               `protobuf:"bytes,8,rep,name=jobs,proto3" json:"jobs,omitempty"`                                      // open jobs that start nothing more of this operator, or on this machine
+	Streams       uint64                 `protobuf:"varint,9,opt,name=streams,proto3" json:"streams,omitempty"`                               // open requests of the operator, or the machine's session
+	Machines      string                 `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`                             // folded; below the sub-overlord, as far as the map knows
+	OtherSerials  []string               `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // certificates with other keys, which stay valid
+	SharedTokens  []*Token               `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"` // let the machine in, and still enrol other names
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5851,6 +5880,76 @@ func (x *RevokeCertResponse) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *RevokeCertResponse) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *RevokeCertResponse) GetUnlisted() bool {
+	if x != nil {
+		return x.Unlisted
+	}
+	return false
+}
+
+func (x *RevokeCertResponse) GetTokens() []*Token {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetRequests() []string {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetNodes() string {
+	if x != nil {
+		return x.Nodes
+	}
+	return ""
+}
+
+func (x *RevokeCertResponse) GetJobs() []string {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetStreams() uint64 {
+	if x != nil {
+		return x.Streams
+	}
+	return 0
+}
+
+func (x *RevokeCertResponse) GetMachines() string {
+	if x != nil {
+		return x.Machines
+	}
+	return ""
+}
+
+func (x *RevokeCertResponse) GetOtherSerials() []string {
+	if x != nil {
+		return x.OtherSerials
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetSharedTokens() []*Token {
+	if x != nil {
+		return x.SharedTokens
+	}
+	return nil
 }
 
 type CreateTokenRequest struct {
@@ -7148,7 +7247,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aPENDING\x10\x01\x12\v\n" +
 	"\aGRANTED\x10\x02\x12\f\n" +
 	"\bREJECTED\x10\x03\"\x0f\n" +
-	"\rStatusRequest\"\xca\x06\n" +
+	"\rStatusRequest\"\xf3\x06\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\"\n" +
@@ -7174,7 +7273,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bnext_end\x18\x15 \x01(\v2\x1b.dominion.v1.CertificateEndR\anextEnd\x123\n" +
 	"\x06ending\x18\x16 \x03(\v2\x1b.dominion.v1.CertificateEndR\x06ending\x12\x1a\n" +
 	"\brefusing\x18( \x01(\x04R\brefusing\x12%\n" +
-	"\x0erefusing_names\x18) \x01(\tR\rrefusingNames\"\xab\x01\n" +
+	"\x0erefusing_names\x18) \x01(\tR\rrefusingNames\x12'\n" +
+	"\x0fpolicy_warnings\x18* \x03(\tR\x0epolicyWarnings\"\xab\x01\n" +
 	"\x0eCertificateEnd\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
@@ -7578,15 +7678,28 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"0\n" +
 	"\x12RejectCertResponse\x12\x1a\n" +
-	"\brejected\x18\x01 \x03(\tR\brejected\"k\n" +
+	"\brejected\x18\x01 \x03(\tR\brejected\"\x8d\x01\n" +
 	"\x11RevokeCertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"F\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
+	"\fdry_run_name\x18\x05 \x01(\tR\n" +
+	"dryRunName\"\x82\x03\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"\x9f\x01\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
+	"\aremoved\x18\x03 \x01(\bR\aremoved\x12\x1a\n" +
+	"\bunlisted\x18\x04 \x01(\bR\bunlisted\x12*\n" +
+	"\x06tokens\x18\x05 \x03(\v2\x12.dominion.v1.TokenR\x06tokens\x12\x1a\n" +
+	"\brequests\x18\x06 \x03(\tR\brequests\x12\x14\n" +
+	"\x05nodes\x18\a \x01(\tR\x05nodes\x12\x12\n" +
+	"\x04jobs\x18\b \x03(\tR\x04jobs\x12\x18\n" +
+	"\astreams\x18\t \x01(\x04R\astreams\x12\x1a\n" +
+	"\bmachines\x18\n" +
+	" \x01(\tR\bmachines\x12#\n" +
+	"\rother_serials\x18\v \x03(\tR\fotherSerials\x127\n" +
+	"\rshared_tokens\x18\f \x03(\v2\x12.dominion.v1.TokenR\fsharedTokens\"\x9f\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -7742,121 +7855,124 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 	return file_apipb_api_proto_rawDescData
 }
 
-var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
-var file_apipb_api_proto_goTypes = []any{
-	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
-	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
-	(*EnrolRequest)(nil),                 // 2: dominion.v1.EnrolRequest
-	(*OverlordRequest)(nil),              // 3: dominion.v1.OverlordRequest
-	(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
-	(*StatusRequest)(nil),                // 5: dominion.v1.StatusRequest
-	(*StatusResponse)(nil),               // 6: dominion.v1.StatusResponse
-	(*CertificateEnd)(nil),               // 7: dominion.v1.CertificateEnd
-	(*Parent)(nil),                       // 8: dominion.v1.Parent
-	(*ResolveRequest)(nil),               // 9: dominion.v1.ResolveRequest
-	(*ResolveResponse)(nil),              // 10: dominion.v1.ResolveResponse
-	(*MinionsRequest)(nil),               // 11: dominion.v1.MinionsRequest
-	(*MinionsResponse)(nil),              // 12: dominion.v1.MinionsResponse
-	(*Minion)(nil),                       // 13: dominion.v1.Minion
-	(*SetMinionRequest)(nil),             // 14: dominion.v1.SetMinionRequest
-	(*SetMinionResponse)(nil),            // 15: dominion.v1.SetMinionResponse
-	(*ModulesRequest)(nil),               // 16: dominion.v1.ModulesRequest
-	(*ModulesResponse)(nil),              // 17: dominion.v1.ModulesResponse
-	(*OfferedMethod)(nil),                // 18: dominion.v1.OfferedMethod
-	(*DisabledModule)(nil),               // 19: dominion.v1.DisabledModule
-	(*PingRequest)(nil),                  // 20: dominion.v1.PingRequest
-	(*PingEvent)(nil),                    // 21: dominion.v1.PingEvent
-	(*Pong)(nil),                         // 22: dominion.v1.Pong
-	(*Counts)(nil),                       // 23: dominion.v1.Counts
-	(*CallRequest)(nil),                  // 24: dominion.v1.CallRequest
-	(*RollOutRequest)(nil),               // 25: dominion.v1.RollOutRequest
-	(*WatchRequest)(nil),                 // 26: dominion.v1.WatchRequest
-	(*JobsRequest)(nil),                  // 27: dominion.v1.JobsRequest
-	(*JobsResponse)(nil),                 // 28: dominion.v1.JobsResponse
-	(*Job)(nil),                          // 29: dominion.v1.Job
-	(*CallEvent)(nil),                    // 30: dominion.v1.CallEvent
-	(*Accepted)(nil),                     // 31: dominion.v1.Accepted
-	(*Output)(nil),                       // 32: dominion.v1.Output
-	(*ResultGroup)(nil),                  // 33: dominion.v1.ResultGroup
-	(*Progress)(nil),                     // 34: dominion.v1.Progress
-	(*Closed)(nil),                       // 35: dominion.v1.Closed
-	(*CancelRequest)(nil),                // 36: dominion.v1.CancelRequest
-	(*CancelResponse)(nil),               // 37: dominion.v1.CancelResponse
-	(*GroupsRequest)(nil),                // 38: dominion.v1.GroupsRequest
-	(*Group)(nil),                        // 39: dominion.v1.Group
-	(*GroupsResponse)(nil),               // 40: dominion.v1.GroupsResponse
-	(*GroupSource)(nil),                  // 41: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 42: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 43: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 44: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 45: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 46: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 47: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 48: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 49: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 50: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 51: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 52: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 53: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 54: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 55: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 56: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 57: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 58: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 59: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 60: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 61: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 62: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 63: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 64: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 65: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 66: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 67: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 68: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 69: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 70: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 71: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 72: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 73: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 74: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 75: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 76: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 77: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 78: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 79: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 80: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 81: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 82: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 83: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 84: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 85: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 86: dominion.v1.Token
-	(*TokensRequest)(nil),                // 87: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 88: dominion.v1.TokensResponse
-	(*RevokeTokenRequest)(nil),           // 89: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 90: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 91: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 92: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 93: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 94: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 95: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 96: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 97: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 98: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 99: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 100: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 101: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 102: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 103: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 104: dominion.v1.AuditRecoverResponse
-	(*AuditVerifyEvent_Problem)(nil),     // 105: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 106: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 107: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 108: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 109: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 110: dominion.v1.SteerResponse
-}
+var (
+	file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 104)
+	file_apipb_api_proto_goTypes   = []any{
+		EnrolResponse_State(0),               // 0: dominion.v1.EnrolResponse.State
+		SetGroupRequest_Mode(0),              // 1: dominion.v1.SetGroupRequest.Mode
+		(*EnrolRequest)(nil),                 // 2: dominion.v1.EnrolRequest
+		(*OverlordRequest)(nil),              // 3: dominion.v1.OverlordRequest
+		(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
+		(*StatusRequest)(nil),                // 5: dominion.v1.StatusRequest
+		(*StatusResponse)(nil),               // 6: dominion.v1.StatusResponse
+		(*CertificateEnd)(nil),               // 7: dominion.v1.CertificateEnd
+		(*Parent)(nil),                       // 8: dominion.v1.Parent
+		(*ResolveRequest)(nil),               // 9: dominion.v1.ResolveRequest
+		(*ResolveResponse)(nil),              // 10: dominion.v1.ResolveResponse
+		(*MinionsRequest)(nil),               // 11: dominion.v1.MinionsRequest
+		(*MinionsResponse)(nil),              // 12: dominion.v1.MinionsResponse
+		(*Minion)(nil),                       // 13: dominion.v1.Minion
+		(*SetMinionRequest)(nil),             // 14: dominion.v1.SetMinionRequest
+		(*SetMinionResponse)(nil),            // 15: dominion.v1.SetMinionResponse
+		(*ModulesRequest)(nil),               // 16: dominion.v1.ModulesRequest
+		(*ModulesResponse)(nil),              // 17: dominion.v1.ModulesResponse
+		(*OfferedMethod)(nil),                // 18: dominion.v1.OfferedMethod
+		(*DisabledModule)(nil),               // 19: dominion.v1.DisabledModule
+		(*PingRequest)(nil),                  // 20: dominion.v1.PingRequest
+		(*PingEvent)(nil),                    // 21: dominion.v1.PingEvent
+		(*Pong)(nil),                         // 22: dominion.v1.Pong
+		(*Counts)(nil),                       // 23: dominion.v1.Counts
+		(*CallRequest)(nil),                  // 24: dominion.v1.CallRequest
+		(*RollOutRequest)(nil),               // 25: dominion.v1.RollOutRequest
+		(*WatchRequest)(nil),                 // 26: dominion.v1.WatchRequest
+		(*JobsRequest)(nil),                  // 27: dominion.v1.JobsRequest
+		(*JobsResponse)(nil),                 // 28: dominion.v1.JobsResponse
+		(*Job)(nil),                          // 29: dominion.v1.Job
+		(*CallEvent)(nil),                    // 30: dominion.v1.CallEvent
+		(*Accepted)(nil),                     // 31: dominion.v1.Accepted
+		(*Output)(nil),                       // 32: dominion.v1.Output
+		(*ResultGroup)(nil),                  // 33: dominion.v1.ResultGroup
+		(*Progress)(nil),                     // 34: dominion.v1.Progress
+		(*Closed)(nil),                       // 35: dominion.v1.Closed
+		(*CancelRequest)(nil),                // 36: dominion.v1.CancelRequest
+		(*CancelResponse)(nil),               // 37: dominion.v1.CancelResponse
+		(*GroupsRequest)(nil),                // 38: dominion.v1.GroupsRequest
+		(*Group)(nil),                        // 39: dominion.v1.Group
+		(*GroupsResponse)(nil),               // 40: dominion.v1.GroupsResponse
+		(*GroupSource)(nil),                  // 41: dominion.v1.GroupSource
+		(*SetGroupRequest)(nil),              // 42: dominion.v1.SetGroupRequest
+		(*SetGroupResponse)(nil),             // 43: dominion.v1.SetGroupResponse
+		(*DeleteGroupRequest)(nil),           // 44: dominion.v1.DeleteGroupRequest
+		(*DeleteGroupResponse)(nil),          // 45: dominion.v1.DeleteGroupResponse
+		(*BuildMapRequest)(nil),              // 46: dominion.v1.BuildMapRequest
+		(*BuildMapEvent)(nil),                // 47: dominion.v1.BuildMapEvent
+		(*MapRequest)(nil),                   // 48: dominion.v1.MapRequest
+		(*MapResponse)(nil),                  // 49: dominion.v1.MapResponse
+		(*FleetMap)(nil),                     // 50: dominion.v1.FleetMap
+		(*MapNode)(nil),                      // 51: dominion.v1.MapNode
+		(*MapConflict)(nil),                  // 52: dominion.v1.MapConflict
+		(*ClusterChanged)(nil),               // 53: dominion.v1.ClusterChanged
+		(*ClusterShowRequest)(nil),           // 54: dominion.v1.ClusterShowRequest
+		(*ClusterShowResponse)(nil),          // 55: dominion.v1.ClusterShowResponse
+		(*ClusterNode)(nil),                  // 56: dominion.v1.ClusterNode
+		(*ClusterCandidate)(nil),             // 57: dominion.v1.ClusterCandidate
+		(*ClusterSetMasterRequest)(nil),      // 58: dominion.v1.ClusterSetMasterRequest
+		(*ClusterSetCandidatesRequest)(nil),  // 59: dominion.v1.ClusterSetCandidatesRequest
+		(*ClusterSetNodeRequest)(nil),        // 60: dominion.v1.ClusterSetNodeRequest
+		(*ClusterRemoveNodeRequest)(nil),     // 61: dominion.v1.ClusterRemoveNodeRequest
+		(*ClusterInstancesRequest)(nil),      // 62: dominion.v1.ClusterInstancesRequest
+		(*ClusterInstancesResponse)(nil),     // 63: dominion.v1.ClusterInstancesResponse
+		(*ClusterInstance)(nil),              // 64: dominion.v1.ClusterInstance
+		(*ClusterNIC)(nil),                   // 65: dominion.v1.ClusterNIC
+		(*ClusterInstanceRequest)(nil),       // 66: dominion.v1.ClusterInstanceRequest
+		(*ClusterRemoveInstanceRequest)(nil), // 67: dominion.v1.ClusterRemoveInstanceRequest
+		(*ClusterImportRequest)(nil),         // 68: dominion.v1.ClusterImportRequest
+		(*ClusterExportRequest)(nil),         // 69: dominion.v1.ClusterExportRequest
+		(*ClusterExportResponse)(nil),        // 70: dominion.v1.ClusterExportResponse
+		(*ClusterShowKeyRequest)(nil),        // 71: dominion.v1.ClusterShowKeyRequest
+		(*ClusterKeyResponse)(nil),           // 72: dominion.v1.ClusterKeyResponse
+		(*ClusterRotateKeyRequest)(nil),      // 73: dominion.v1.ClusterRotateKeyRequest
+		(*CertsRequest)(nil),                 // 74: dominion.v1.CertsRequest
+		(*CertsResponse)(nil),                // 75: dominion.v1.CertsResponse
+		(*PendingRequest)(nil),               // 76: dominion.v1.PendingRequest
+		(*Cert)(nil),                         // 77: dominion.v1.Cert
+		(*SignCertRequest)(nil),              // 78: dominion.v1.SignCertRequest
+		(*SignCertResponse)(nil),             // 79: dominion.v1.SignCertResponse
+		(*RejectCertRequest)(nil),            // 80: dominion.v1.RejectCertRequest
+		(*RejectCertResponse)(nil),           // 81: dominion.v1.RejectCertResponse
+		(*RevokeCertRequest)(nil),            // 82: dominion.v1.RevokeCertRequest
+		(*RevokeCertResponse)(nil),           // 83: dominion.v1.RevokeCertResponse
+		(*CreateTokenRequest)(nil),           // 84: dominion.v1.CreateTokenRequest
+		(*CreateTokenResponse)(nil),          // 85: dominion.v1.CreateTokenResponse
+		(*Token)(nil),                        // 86: dominion.v1.Token
+		(*TokensRequest)(nil),                // 87: dominion.v1.TokensRequest
+		(*TokensResponse)(nil),               // 88: dominion.v1.TokensResponse
+		(*RevokeTokenRequest)(nil),           // 89: dominion.v1.RevokeTokenRequest
+		(*RevokeTokenResponse)(nil),          // 90: dominion.v1.RevokeTokenResponse
+		(*AddOperatorRequest)(nil),           // 91: dominion.v1.AddOperatorRequest
+		(*AddOperatorResponse)(nil),          // 92: dominion.v1.AddOperatorResponse
+		(*OperatorsRequest)(nil),             // 93: dominion.v1.OperatorsRequest
+		(*OperatorsResponse)(nil),            // 94: dominion.v1.OperatorsResponse
+		(*RenewOperatorRequest)(nil),         // 95: dominion.v1.RenewOperatorRequest
+		(*RenewOperatorResponse)(nil),        // 96: dominion.v1.RenewOperatorResponse
+		(*AuditListRequest)(nil),             // 97: dominion.v1.AuditListRequest
+		(*AuditRecord)(nil),                  // 98: dominion.v1.AuditRecord
+		(*AuditVerifyRequest)(nil),           // 99: dominion.v1.AuditVerifyRequest
+		(*AuditVerifyEvent)(nil),             // 100: dominion.v1.AuditVerifyEvent
+		(*AuditHeadRequest)(nil),             // 101: dominion.v1.AuditHeadRequest
+		(*AuditHeadResponse)(nil),            // 102: dominion.v1.AuditHeadResponse
+		(*AuditRecoverRequest)(nil),          // 103: dominion.v1.AuditRecoverRequest
+		(*AuditRecoverResponse)(nil),         // 104: dominion.v1.AuditRecoverResponse
+		(*AuditVerifyEvent_Problem)(nil),     // 105: dominion.v1.AuditVerifyEvent.Problem
+		(*NodeCounts)(nil),                   // 106: dominion.v1.NodeCounts
+		(*Rollout)(nil),                      // 107: dominion.v1.Rollout
+		(*Rolling)(nil),                      // 108: dominion.v1.Rolling
+		(*SteerRequest)(nil),                 // 109: dominion.v1.SteerRequest
+		(*SteerResponse)(nil),                // 110: dominion.v1.SteerResponse
+	}
+)
+
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
@@ -7898,106 +8014,108 @@ var file_apipb_api_proto_depIdxs = []int32{
 	65,  // 37: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
 	76,  // 38: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
 	77,  // 39: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	86,  // 40: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	86,  // 41: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	86,  // 42: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	77,  // 43: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	105, // 44: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 45: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 46: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	9,   // 47: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	11,  // 48: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	14,  // 49: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	16,  // 50: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	20,  // 51: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	24,  // 52: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	25,  // 53: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	109, // 54: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	26,  // 55: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	27,  // 56: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	36,  // 57: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	38,  // 58: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	42,  // 59: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	44,  // 60: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	46,  // 61: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	48,  // 62: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	54,  // 63: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	62,  // 64: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	58,  // 65: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	59,  // 66: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	60,  // 67: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	61,  // 68: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	66,  // 69: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	66,  // 70: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	67,  // 71: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	68,  // 72: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	69,  // 73: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	71,  // 74: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	73,  // 75: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	74,  // 76: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	78,  // 77: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	80,  // 78: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	82,  // 79: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	84,  // 80: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	87,  // 81: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	89,  // 82: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	91,  // 83: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	93,  // 84: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	95,  // 85: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	97,  // 86: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	99,  // 87: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	101, // 88: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	103, // 89: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	4,   // 90: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 91: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	10,  // 92: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	12,  // 93: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	15,  // 94: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	17,  // 95: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	21,  // 96: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	30,  // 97: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	30,  // 98: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	110, // 99: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	30,  // 100: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	28,  // 101: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	37,  // 102: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	40,  // 103: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	43,  // 104: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	45,  // 105: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	47,  // 106: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	49,  // 107: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	55,  // 108: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	63,  // 109: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	53,  // 110: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	53,  // 111: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	53,  // 112: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 113: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 114: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 115: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 116: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 117: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	70,  // 118: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	72,  // 119: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	53,  // 120: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	75,  // 121: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	79,  // 122: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	81,  // 123: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	83,  // 124: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	85,  // 125: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	88,  // 126: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	90,  // 127: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	92,  // 128: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	94,  // 129: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	96,  // 130: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	98,  // 131: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	100, // 132: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	102, // 133: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	104, // 134: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	90,  // [90:135] is the sub-list for method output_type
-	45,  // [45:90] is the sub-list for method input_type
-	45,  // [45:45] is the sub-list for extension type_name
-	45,  // [45:45] is the sub-list for extension extendee
-	0,   // [0:45] is the sub-list for field type_name
+	86,  // 40: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	86,  // 41: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	86,  // 42: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	86,  // 43: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	86,  // 44: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	77,  // 45: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	105, // 46: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 47: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 48: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	9,   // 49: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	11,  // 50: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	14,  // 51: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	16,  // 52: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	20,  // 53: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	24,  // 54: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	25,  // 55: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	109, // 56: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	26,  // 57: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	27,  // 58: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	36,  // 59: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	38,  // 60: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	42,  // 61: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	44,  // 62: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	46,  // 63: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	48,  // 64: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	54,  // 65: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	62,  // 66: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	58,  // 67: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	59,  // 68: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	60,  // 69: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	61,  // 70: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	66,  // 71: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	66,  // 72: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	67,  // 73: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	68,  // 74: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	69,  // 75: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	71,  // 76: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	73,  // 77: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	74,  // 78: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	78,  // 79: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	80,  // 80: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	82,  // 81: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	84,  // 82: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	87,  // 83: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	89,  // 84: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	91,  // 85: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	93,  // 86: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	95,  // 87: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	97,  // 88: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	99,  // 89: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	101, // 90: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	103, // 91: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	4,   // 92: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 93: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	10,  // 94: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	12,  // 95: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	15,  // 96: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	17,  // 97: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	21,  // 98: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	30,  // 99: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	30,  // 100: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	110, // 101: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	30,  // 102: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	28,  // 103: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	37,  // 104: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	40,  // 105: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	43,  // 106: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	45,  // 107: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	47,  // 108: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	49,  // 109: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	55,  // 110: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	63,  // 111: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	53,  // 112: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	53,  // 113: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	53,  // 114: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 115: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 116: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 117: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 118: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 119: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	70,  // 120: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	72,  // 121: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	53,  // 122: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	75,  // 123: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	79,  // 124: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	81,  // 125: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	83,  // 126: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	85,  // 127: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	88,  // 128: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	90,  // 129: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	92,  // 130: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	94,  // 131: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	96,  // 132: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	98,  // 133: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	100, // 134: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	102, // 135: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	104, // 136: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	92,  // [92:137] is the sub-list for method output_type
+	47,  // [47:92] is the sub-list for method input_type
+	47,  // [47:47] is the sub-list for extension type_name
+	47,  // [47:47] is the sub-list for extension extendee
+	0,   // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }

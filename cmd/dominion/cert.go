@@ -202,39 +202,3 @@ func (a *app) listCerts(name string, docs []certDoc) error {
 		return []string{c.Name, c.Role, expires, c.Serial, c.GrantedBy, note}
 	})
 }
-
-func (a *app) certRevokeCmd() *cobra.Command {
-	req := &apipb.RevokeCertRequest{}
-	cmd := &cobra.Command{
-		Use: "revoke NAME", Short: "Take a certificate back",
-		Long: `Revoke puts the certificates of NAME on the revocation list, which reaches all
-minions and cuts live sessions. An operator's orders are refused from then on.
-
-A machine stays in the fleet until you remove it with this command, even if its
-certificates end while it is off.`,
-		Example: `  dominion cert revoke web1 --reason 'disk sold'
-  dominion cert revoke alice --role operator`,
-		Args: args(1, 1, "a name"),
-	}
-	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		req.Name = words[0]
-		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
-		if err != nil {
-			return err
-		}
-		if len(resp.Msg.GetSerials()) == 0 {
-			return call.Errorf(call.NotFound, "%s has no certificate to revoke; see: dominion cert list", words[0])
-		}
-		if a.output != outText {
-			return a.document(map[string]any{"revoked": resp.Msg.GetSerials(), "list": resp.Msg.GetNumber()})
-		}
-		if resp.Msg.GetNumber() == 0 {
-			return a.text("removed %s from the fleet; its certificates had ended\n", words[0])
-		}
-		return a.text("revoked %s of %s; revocation list %d\n", plural(len(resp.Msg.GetSerials()), "certificate"), words[0], resp.Msg.GetNumber())
-	})
-	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator, overlord")
-	cmd.Flags().StringVar(&req.Serial, "serial", "", "only the certificate with this `SERIAL`, in hex")
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` kept in the list and the audit log")
-	return cmd
-}

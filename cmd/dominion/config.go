@@ -25,7 +25,10 @@ func (a *app) configCheckCmd() *cobra.Command {
 		Use: "check [FILE]...", Short: "Say what is wrong in a configuration file, with line and key",
 		Long: `Check reads configuration files as the daemons do, and starts nothing. Without
 FILE it checks /etc/dominion/overlord.yaml and /etc/dominion/minion.yaml, those
-that are there. What a file is for is told by its name, or by --kind.`,
+that are there. What a file is for is told by its name, or by --kind.
+
+For an overlord it also reads the policy, and warns of lines that let an operator
+become root on the host of an overlord.`,
 		Example: "  dominion config check\n  dominion config check --kind minion new.yaml",
 		Args:    args(0, -1, "files"),
 	}
@@ -40,7 +43,7 @@ that are there. What a file is for is told by its name, or by --kind.`,
 				continue
 			}
 			found = true
-			if err := checkConfig(kind, f); err != nil {
+			if err := a.checkConfig(kind, f); err != nil {
 				return err
 			}
 			if err := a.text("%s: good\n", f); err != nil {
@@ -57,7 +60,7 @@ that are there. What a file is for is told by its name, or by --kind.`,
 }
 
 // checkConfig checks one file.
-func checkConfig(kind, file string) error {
+func (a *app) checkConfig(kind, file string) error {
 	if kind == "" {
 		base := filepath.Base(file)
 		switch {
@@ -84,7 +87,7 @@ func checkConfig(kind, file string) error {
 		}
 		return nil
 	case "overlord":
-		return checkOverlordConfig(file)
+		return a.checkOverlordConfig(file)
 	}
 	return usagef("--kind %q: use overlord or minion", kind)
 }

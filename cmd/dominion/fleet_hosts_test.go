@@ -141,7 +141,6 @@ func testTwoHosts(t *testing.T, binary string) {
 
 	if p.active == 1 { // what needs the root's key waits for its host
 		const there = "the root's key is on the host that this one joined"
-		p.alice.run("cert", "revoke", "m01").exits(1).tells(there)
 		p.alice.run("operator", "add", "bob").exits(1).tells(there)
 		p.alice.run("status").prints("root key", "on the host that this one joined")
 	}

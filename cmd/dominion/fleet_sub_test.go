@@ -102,7 +102,6 @@ func testParentGone(t *testing.T, binary string) {
 	low.up("--autosign", "low-*") // the state directory says what it is
 	low.await(1)
 	alice.run(low.orders("call", "*", "test.ping")...).exits(0).prints("low-1: ok: true")
-	low.root.run("cert", "revoke", "low-1").exits(1).tells("no session with its parent")
 	other, flags := low.below("other")
 	other.launch(flags...)
 	other.overlord.awaitSaid("parent not reached; asking again", "has no session with its parent overlord/mid")

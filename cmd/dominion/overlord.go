@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 
 	"github.com/spf13/cobra"
 
 	"dominion/overlord"
+	"dominion/policy"
 )
 
 // overlordConfigFile is read when no other is named.
@@ -139,13 +141,23 @@ func (a *app) runOverlord(ctx context.Context, cfg overlord.Config) error {
 }
 
 // checkOverlordConfig says what is wrong in an overlord's file.
-func checkOverlordConfig(file string) error {
+func (a *app) checkOverlordConfig(file string) error {
 	cfg, err := overlord.LoadConfig(file)
 	if err != nil {
 		return badConfig(err)
 	}
 	if err := cfg.Check(); err != nil {
 		return usagef("%s: %v", file, err)
+	}
+	warnings, err := cfg.PolicyWarnings()
+	if errors.Is(err, policy.ErrPolicy) {
+		return usagef("%s: %v", file, err)
+	}
+	if err != nil { // such as for another user than the overlord's
+		a.note("%s: the policy was not checked: %v", file, err)
+	}
+	for _, w := range warnings {
+		a.note("%s: warning: %s", file, w)
 	}
 	return nil
 }

@@ -31,12 +31,13 @@ type statusDoc struct {
 	Revocations  uint64     `json:"revocation_number"`
 	RootKeyHere  bool       `json:"root_key_here"`
 	Pin          string     `json:"pin"`
-	RootHost     string     `json:"root_host,omitempty"` // the overlord that holds the root's key; empty: this one
-	Parent       *parentDoc `json:"parent,omitempty"`    // of a sub-overlord
-	Nodes        *nodesDoc  `json:"nodes,omitempty"`     // left out: this overlord does not provision
-	Delegate     bool       `json:"delegate,omitempty"`  // orders go by the map unless the command says otherwise
-	NextEnd      *endDoc    `json:"next_end,omitempty"`  // the certificate that ends first
-	Ending       []endDoc   `json:"ending,omitempty"`    // certificates whose renewal is overdue
+	RootHost     string     `json:"root_host,omitempty"`       // the overlord that holds the root's key; empty: this one
+	Parent       *parentDoc `json:"parent,omitempty"`          // of a sub-overlord
+	Nodes        *nodesDoc  `json:"nodes,omitempty"`           // left out: this overlord does not provision
+	Delegate     bool       `json:"delegate,omitempty"`        // orders go by the map unless the command says otherwise
+	NextEnd      *endDoc    `json:"next_end,omitempty"`        // the certificate that ends first
+	Ending       []endDoc   `json:"ending,omitempty"`          // certificates whose renewal is overdue
+	Policy       []string   `json:"policy_warnings,omitempty"` // lines that give away the host of an overlord
 	refusingDoc
 }
 
@@ -106,7 +107,7 @@ nodes wait for approval, and how many boots somebody else claimed.`,
 				Minions: s.GetMinions(), Connected: s.GetConnected(), Pending: s.GetPendingRequests(), RunningJobs: s.GetRunningJobs(),
 				LogID: s.GetLogId(), LogSize: s.GetLogSize(), AuditProblem: s.GetAuditProblem(), StoreProblem: s.GetStoreProblem(), StoreWarning: s.GetStoreWarning(),
 				Revocations: s.GetRevocationNumber(), RootKeyHere: s.GetRootKeyHere(), Pin: s.GetPin(), RootHost: s.GetRootHost(),
-				Delegate: s.GetDelegate(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
+				Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
 			}
 			if p := s.GetParent(); p != nil {
 				d.Parent = &parentDoc{Name: p.GetName(), Address: p.GetAddress(), Connected: p.GetConnected(), Since: jsonTime(p.GetSinceMs())}
@@ -166,7 +167,7 @@ func statusTable(d statusDoc) table {
 		if host == "" {
 			host = "elsewhere"
 		}
-		t = append(t, []string{"root key", "on " + host + ": operators, revocation and renewal of overlords need it"})
+		t = append(t, []string{"root key", "on " + host + ": operators, revocation lists and renewal of overlords need it"})
 	}
 	if e := d.NextEnd; e != nil && e.Ends != nil {
 		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
@@ -182,6 +183,9 @@ func statusTable(d statusDoc) table {
 	}
 	if d.Refusing > 0 {
 		t = append(t, []string{"REFUSING", d.refusingDoc.String()})
+	}
+	for _, w := range d.Policy {
+		t = append(t, []string{"POLICY", w})
 	}
 	if d.StoreWarning != "" {
 		t = append(t, []string{"WARNING", d.StoreWarning})
