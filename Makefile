@@ -30,9 +30,12 @@ RACE = -race $(foreach p,modernc.org/sqlite/lib modernc.org/libc,-gcflags='$(p)=
 
 .DEFAULT_GOAL := build
 
-## build: bin/dominion, and bin/provisiond for initial file systems
+## build: bin/dominion, bin/provisiond for initial file systems, and the licences of what they link
 .PHONY: build
-build: $(BIN)/dominion $(BIN)/provisiond
+build: $(BIN)/dominion $(BIN)/provisiond $(BIN)/THIRD-PARTY-LICENCES
+
+$(BIN)/THIRD-PARTY-LICENCES: $(BIN)/dominion
+	@tools/licences.sh >$@
 
 # Go knows when a program is out of date. Package fleettest/program describes the builds.
 .PHONY: $(PROGRAMS)
@@ -97,7 +100,7 @@ test-boot: setup build
 ## night: what takes too long for each change
 .PHONY: night
 night: setup
-	@$(call summarised,full years shake soak fuzz)
+	@$(call summarised,full years shake soak fuzz vulncheck)
 
 ## full: make test at full size, with all unit tests under the race detector
 .PHONY: full
@@ -128,6 +131,11 @@ FUZZTIME = 60s
 fuzz:
 	@tools/fuzz.sh $(FUZZTIME)
 
+## vulncheck: govulncheck, where its database can be reached
+.PHONY: vulncheck
+vulncheck:
+	@tools/vulncheck.sh
+
 ## bench: every budget and every promised time beside its measured figure
 .PHONY: bench
 bench:
@@ -148,11 +156,12 @@ promises: $(PROGRAMS)
 lint:
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run ./...
 
-## generate: the code of api/*.proto (needs protoc), and docs/modules from the schemas
+## generate: the code of api/*.proto (needs protoc), docs/modules, and the table of rights
 .PHONY: generate
 generate:
 	api/generate.sh
 	$(GO) test ./module -run TestDocs -count=1 -update
+	$(GO) test ./overlord -run TestRightsPage -count=1 -update
 
 ## help: this list
 .PHONY: help
