@@ -29,7 +29,7 @@ type Options struct {
 	// has the database: while that waited another host may have told of a newer one.
 	Outside func() ([]byte, error)
 	// OnCheckpoint keeps a signed checkpoint outside the database, durably. It
-	// is called from one goroutine after commits; when checkpoints come faster
+	// is called after commits, one call at a time; when checkpoints come faster
 	// than it returns, only with the newest. Nil: they are not kept.
 	OnCheckpoint func(note []byte) error
 
@@ -68,6 +68,8 @@ type DB struct {
 	running sync.WaitGroup
 	fenced  chan struct{} // see Fenced
 	giveUp  func()        // see Leave
+
+	keeping sync.Mutex // held while a checkpoint is kept outside
 
 	closing sync.RWMutex // held for reading while an op is put into queue
 	closed  bool
@@ -316,6 +318,12 @@ func (db *DB) newest(note []byte, wait time.Duration) []byte {
 
 func (db *DB) outside(note []byte) error {
 	if db.opt.OnCheckpoint == nil {
+		return nil
+	}
+	db.keeping.Lock()
+	defer db.keeping.Unlock()
+	head, _ := db.Checkpoint()
+	if c, err := audit.PeekCheckpoint(note); err == nil && c.Epoch < head.Epoch { // Recover keeps a newer one
 		return nil
 	}
 	err := db.opt.OnCheckpoint(note)

@@ -515,6 +515,10 @@ func TestPostgresRollBack(t *testing.T) {
 	opt.Outside = storetest.Outside(k.Note())
 	place = database(server.Database())
 	server.Restore("d2", dump)
+	opt.OnCheckpoint = func(note []byte) error { // a slow disk: Recover has to wait for it
+		<-time.After(200 * time.Millisecond)
+		return k.Keep(note)
+	}
 	db = place.Open(t, opt)
 	defer db.Close()
 	if got := db.AuditProblem(); !strings.Contains(got, "has 310 records") || !strings.Contains(got, "counts 317") {

@@ -311,6 +311,8 @@ func (db *DB) Recover(ctx context.Context, actor string, seen [][]byte, sign fun
 	if err != nil {
 		return p, fmt.Errorf("recover the audit log: %w", err)
 	}
+	_, note := db.Checkpoint()
+	_ = db.outside(note) // at once, or a verification would still find the log cut; Problem reports an error
 	db.report(func(problems *problems) { problems.audit = "" })
 	db.log.Warn("audit log goes on after a recovery", "epoch", p.Epoch, "abandoned", p.Abandoned.Size, "restored", p.Restored.Size)
 	return p, nil
