@@ -211,6 +211,27 @@ func TestRevokedOperatorsStreamEnds(t *testing.T) {
 	wait.Promise(t, "a revoked operator's stream ends", time.Since(began), 2*time.Second)
 }
 
+func TestStreamEndsWithItsLastCertificate(t *testing.T) {
+	t.Parallel()
+	s := policed(t, "[]")
+	ctx, stop := context.WithTimeout(t.Context(), 2*wait.Patience)
+	defer stop()
+	root := authority(t, s.Fleet, "root")
+	var stream *connect.ServerStreamForClient[apipb.EventsResponse]
+	s.Until("a stream begins before its certificate ends", func() bool {
+		cert := mint(t, root, root, "dominion://operator/bob", 4*time.Second)
+		var err error
+		stream, err = apipbconnect.NewEventServiceClient(api(s.Fleet, &cert), "https://"+s.Address).Events(ctx, connect.NewRequest(&apipb.EventsRequest{Follow: true}))
+		return err == nil && stream.Receive()
+	})
+	defer stream.Close()
+	for stream.Receive() {
+	}
+	if ctx.Err() != nil {
+		t.Error("the stream outlived its certificate")
+	}
+}
+
 func TestNodesChangeNoGroupAndNoName(t *testing.T) {
 	t.Parallel()
 	s := policed(t, allow("all", "*")+allow("nodes", "node.*,token.create"))

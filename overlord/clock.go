@@ -74,6 +74,7 @@ func (c *byClock) look(ctx context.Context) {
 	}
 	if sure { // else all machines would lose their sessions by a wrong clock
 		o.cutExpired(now)
+		o.cutLapsed(ctx, now)
 	}
 }
 

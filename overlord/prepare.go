@@ -185,11 +185,6 @@ func (o *Overlord) dropRevoked(ids []pki.Identity) {
 // cutExpired ends the sessions of machines whose certificate has ended: an
 // agent renews it long before, and begins a new session with the new one.
 func (o *Overlord) cutExpired(now time.Time) {
-	for _, r := range o.shares.requests() {
-		if now.After(r.cert.NotAfter) { // nobody could revoke it; a client that has renewed comes back
-			r.hangUp()
-		}
-	}
 	for _, s := range o.fleet.all() {
 		if end := s.PeerCert().NotAfter; now.After(end) {
 			o.log.Warn("session cut: the machine's certificate expired", "machine", s.Peer().Name, "expired", end)

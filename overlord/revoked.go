@@ -90,6 +90,21 @@ func (o *Overlord) cutOperators() {
 	o.reviewJobs()
 }
 
+// cutLapsed ends the requests whose key has no valid certificate any more, since nobody could revoke
+// it. A sub-overlord knows of no renewal; a client that has one connects again.
+func (o *Overlord) cutLapsed(ctx context.Context, now time.Time) {
+	for _, r := range o.shares.requests() {
+		if !now.After(r.cert.NotAfter) {
+			continue
+		}
+		key := pki.FingerprintOf(r.cert)
+		rows, err := o.keep.db.CertsOf(ctx, string(pki.Operator), r.operator)
+		if err == nil && !slices.ContainsFunc(rows, func(c store.Cert) bool { return c.Fingerprint == key && c.Revoked.IsZero() && now.Before(c.NotAfter) }) {
+			r.hangUp()
+		}
+	}
+}
+
 // stillIn refuses a transaction of an operator who was revoked after his request was accepted. A
 // token made in that moment would outlive him.
 func (c caller) stillIn(ctx context.Context, tx *store.Tx) error {
