@@ -56,10 +56,8 @@ type share struct {
 	verifies atomic.Bool // he has the audit log verified
 }
 
-// connect counts a new connection, and reports whether the operator's share has room for it.
-func (s *shares) connect(c net.Conn, operator string) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// shareOf returns an operator's share; mu is held.
+func (s *shares) shareOf(operator string) *share {
 	if s.of == nil {
 		s.of, s.conns, s.open = make(map[string]*share), make(map[net.Conn]*share), make(map[*request]struct{})
 	}
@@ -73,6 +71,14 @@ func (s *shares) connect(c net.Conn, operator string) bool {
 		}
 		s.of[operator] = sh
 	}
+	return sh
+}
+
+// connect counts a new connection, and reports whether the operator's share has room for it.
+func (s *shares) connect(c net.Conn, operator string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	sh := s.shareOf(operator)
 	if sh.conns >= operatorConns {
 		return false
 	}
@@ -98,7 +104,9 @@ func (s *shares) connState(c net.Conn, state http.ConnState) {
 func (s *shares) begin(r *request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.share = s.conns[r.conn]; r.share != nil {
+	// A connection that began while a clock was wrong counts among those of strangers.
+	if sh := s.shareOf(r.operator); s.conns[r.conn] != nil || sh.conns < operatorConns {
+		r.share = sh
 		s.open[r] = struct{}{}
 		r.share.open.Add(1)
 	}
