@@ -15,7 +15,10 @@ import (
 	"dominion/event"
 )
 
-const followAgain = 2 * time.Second // between tries to reach an overlord again
+const (
+	followAgain  = 2 * time.Second // between tries to reach an overlord again
+	followDenied = 30              // tries in a row that may be denied: a clock may be wrong for a moment
+)
 
 func (a *app) eventsCmd() *cobra.Command {
 	var (
@@ -110,18 +113,25 @@ func (d eventDoc) cells() []string {
 // events shows what there is, and with follow goes on when the overlord was away.
 func (a *app) events(ctx context.Context, req *apipb.EventsRequest) error {
 	v := eventView{a: a, req: req}
-	for told := false; ; {
+	for denied := 0; ; {
 		err := v.read(ctx)
 		if !req.Follow || !v.listed || ctx.Err() != nil || err == nil {
 			return err
 		}
-		if code := call.CodeOf(err); code != call.Unavailable && code != call.NoSession && !client.IsBroken(err) {
+		if v.away == call.OK {
+			denied = 0
+		}
+		switch code := call.CodeOf(err); {
+		case code == call.Unavailable, code == call.NoSession, code == call.Busy, client.IsBroken(err):
+		case code == call.Denied && v.away != call.OK && denied < followDenied:
+			denied++
+		default:
 			return err
 		}
-		if !told {
+		if v.away != call.CodeOf(err) {
+			v.away = call.CodeOf(err)
 			a.note("dominion events: the overlord is away, trying again: %v", err)
 		}
-		told = v.silent
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -136,11 +146,10 @@ type eventView struct {
 	req    *apipb.EventsRequest
 	docs   []eventDoc // until all that there was has come
 	listed bool
-	silent bool // nothing came since the overlord was away
+	away   call.Code // why the overlord was last said to be away; OK: something came since
 }
 
 func (v *eventView) read(ctx context.Context) error {
-	v.silent = true
 	conn, err := v.a.dial(ctx)
 	if err != nil {
 		return err
@@ -152,7 +161,10 @@ func (v *eventView) read(ctx context.Context) error {
 	}
 	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
 	for stream.Receive() {
-		v.silent = false
+		if v.away != call.OK {
+			v.away = call.OK
+			v.a.note("dominion events: the overlord is back")
+		}
 		if err := v.take(stream.Msg()); err != nil {
 			return err
 		}

@@ -72,6 +72,21 @@ func (c *command) goesOn() {
 	}
 }
 
+// The overlord restarts while all clocks are wrong, so the follower's first tries are denied.
+func TestFleetFollowOutlivesAWrongClock(t *testing.T) {
+	t.Parallel()
+	c := clock.New(t, anHour)
+	s := newSite(t, program.Clock(t), c.Env())
+	s.up()
+	follower := s.login("alice").followEvents()
+	c.Wrong(500 * day)
+	s.overlord.stop()
+	follower.awaitTells("expired")
+	c.Wrong(0)
+	s.up()
+	follower.awaitTells("the overlord is back")
+}
+
 // A program that only follows events renews the certificate that all of its user's commands
 // need.
 func testFollowForMonths(t *testing.T) {

@@ -221,7 +221,12 @@ func (y *lasting) renewed() {
 	}
 	for _, file := range files {
 		y.hosts[0].until(file+" is renewed", func() bool {
-			return leafEnd(y.t, file).Sub(y.clock.Now()) > 8*day
+			if leafEnd(y.t, file).Sub(y.clock.Now()) > 8*day {
+				return true
+			}
+			y.watching.goesOn()
+			y.clock.Pass(time.Minute) // half a day may have passed in the middle of a renewal, and the next try waits for minutes
+			return false
 		})
 	}
 	for _, s := range overlords {
