@@ -15,6 +15,7 @@ import (
 const (
 	MaxJobOutput = 256 << 20 // bytes per job; the rest is counted
 	maxAllOutput = 1 << 30   // bytes held by all open jobs of the process
+	alwaysKept   = 16 << 10  // bytes per job, even on a disk that is nearly full
 	maxHeld      = 1 << 20   // bytes of stored output that a job holds for its watchers
 )
 
@@ -25,7 +26,18 @@ const (
 
 // Budget bounds the output held by all open jobs of a process. The zero value
 // is ready.
-type Budget struct{ used atomic.Int64 }
+type Budget struct {
+	// Spare returns how many more bytes of output the store's disk can take. Nil means any number.
+	Spare func() int64
+
+	used atomic.Int64
+}
+
+// fitsDisk reports whether n more bytes leave the store its room. Outputs in memory may not be
+// written yet, and the store writes each one twice: to its log and to its file.
+func (b *Budget) fitsDisk(n int) bool {
+	return b.Spare == nil || 2*(b.used.Load()+int64(n)) <= b.Spare()
+}
 
 func (b *Budget) take(n int) bool {
 	if b.used.Add(int64(n)) > maxAllOutput {
@@ -247,7 +259,7 @@ func (r *Run) addAllLocked(at []int32, res call.Result) {
 }
 
 func (r *Run) keepLocked(n int) bool {
-	if r.kept+int64(n) > MaxJobOutput || !r.budget.take(n) {
+	if all := r.kept + int64(n); all > MaxJobOutput || all > alwaysKept && !r.budget.fitsDisk(n) || !r.budget.take(n) {
 		return false
 	}
 	r.kept += int64(n)

@@ -49,11 +49,16 @@ type keep struct {
 
 const maxSeen = 64
 
+// storeAddress returns the path of the SQLite file, or the URL of PostgreSQL.
+func (o *Overlord) storeAddress() string {
+	return defaulted(o.cfg.Store, filepath.Join(o.dir.Path(), fileStore))
+}
+
 // openKeep opens the store and certifies the log key.
 func openKeep(ctx context.Context, o *Overlord) (*keep, error) {
 	k := &keep{dir: o.dir, root: o.keys.root, seen: make(map[string][]byte)}
 	var err error
-	k.db, err = store.Open(ctx, defaulted(o.cfg.Store, filepath.Join(o.dir.Path(), fileStore)), store.Options{
+	k.db, err = store.Open(ctx, o.storeAddress(), store.Options{
 		Log: o.log, Overlord: o.cfg.Name, LogKey: o.keys.logKey, Outside: k.outside, MaxOutput: int64(o.cfg.Retention.Outputs),
 		// It is behind the log by a moment anyway; an older one is no sign of a cut tail.
 		OnCheckpoint: func(note []byte) error { return o.dir.ReplaceFile(fileCheckpoint, note) },

@@ -357,6 +357,7 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 	if err := o.makeTable(); err != nil {
 		return nil, err
 	}
+	o.budget.Spare = o.spareForOutputs
 	o.keep, err = openKeep(ctx, o)
 	if o.room != nil && o.room.close() && err == nil {
 		err = o.loadKeys() // they may have been renewed meanwhile

@@ -126,7 +126,7 @@ func (o *Overlord) takeShared(ctx context.Context) error {
 // warnings says what works now and will not: renewals that are overdue, and how the store
 // can lose something.
 func (o *Overlord) warnings(ctx context.Context) string {
-	all := []string{o.overdue(time.Now()), o.unlistedWarning(), o.keep.db.Warning(ctx)}
+	all := []string{o.overdue(time.Now()), o.unlistedWarning(), o.diskWarning(), o.keep.db.Warning(ctx)}
 	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
 }
 

@@ -31,6 +31,7 @@ func TestRefusalsHaveShares(t *testing.T) {
 		_ = try(t, bob.CreateToken, &apipb.CreateTokenRequest{Name: "x"})
 	}
 	records := s.audited("denied")
+	t.Logf("figure: %d refusals: %d records", flood+4, len(records))
 	log := strings.Join(records, "\n")
 	if bobs, other := strings.Count(log, "operator/bob"), strings.Count(log, "operator.add"); bobs != 3 || other != 1 || len(records) >= flood {
 		t.Errorf("%d records, %d of bob's 3, %d of eve's other action", len(records), bobs, other)

@@ -193,6 +193,13 @@ func (r *reader) StoredResults(ctx context.Context, size int64) (int64, error) {
 	return one(ctx, r.q, scanInt, "results", "SELECT count(*) FROM results WHERE record < $1", size)
 }
 
+// oldestOutputs finds the jobs whose outputs go next. An operator who has more than $1 bytes loses
+// his first, so that he cannot push out those of the others.
+const oldestOutputs = `SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 0 AND output_bytes > 0 AND operator = COALESCE((
+	SELECT operator FROM jobs WHERE closed_ms > 0 AND output_bytes > 0
+	GROUP BY operator HAVING SUM(output_bytes) > CAST($1 AS BIGINT) ORDER BY SUM(output_bytes) DESC LIMIT 1
+), operator) ORDER BY closed_ms LIMIT 64`
+
 // dropOldest removes outputs of the jobs that were closed first, until excess
 // bytes are gone. The rows stay and say so, and so does an audit record.
 func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
@@ -203,7 +210,7 @@ func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
 	jobs, err := all(ctx, tx, func(s scanner) (o old, err error) {
 		err = s.Scan(&o.num, &o.size, &o.id)
 		return o, err
-	}, "SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 0 AND output_bytes > 0 ORDER BY closed_ms LIMIT 64")
+	}, oldestOutputs, tx.w.db.opt.MaxOutput/2)
 	if err != nil {
 		return err
 	}

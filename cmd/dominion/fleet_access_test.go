@@ -36,6 +36,37 @@ func TestFleetCopyLargerThanTheDisk(t *testing.T) {
 	}
 }
 
+func TestFleetOutputsLargerThanTheDisk(t *testing.T) {
+	t.Parallel()
+	s, _ := onSmallDisk(t, "")
+	bob, file, cut := s.login("bob"), s.write("large", strings.Repeat("x", 512<<10)), 0
+	for range 130 {
+		if strings.Contains(bob.run("call", "m01", "file.read", file, "limit=524288", "-o", "jsonl").exits(0).out.String(), `"result":null,"cut":`) {
+			cut++
+		}
+	}
+	t.Logf("figure: 130 outputs of 512 KiB on a disk of 64 MiB: %d not kept", cut)
+	if cut == 0 || cut > 70 {
+		t.Errorf("%d of 130 outputs were not kept; want those that do not fit", cut)
+	}
+	s.root.run("run", "m01", "--", "echo", "still here").exits(0).prints("still here")
+	s.root.run("status").prints("large outputs of jobs are not kept")
+	s.root.run("audit", "verify").exits(0)
+}
+
+func TestFleetJobsHaveShares(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, program.Today(t))
+	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", "max_jobs: 10"))
+	s.away("m01")
+	eve, order := s.login("eve"), []string{"call", "m01", "test.ping", "--wait-for", "1h", "--async"}
+	for range 5 {
+		eve.run(order...).exits(0)
+	}
+	eve.run(order...).exits(1).tells("operator eve", "too many")
+	s.login("bob").run(order...).exits(0)
+}
+
 // withPolicy starts an overlord with a policy, and returns what puts another one in force.
 func withPolicy(t *testing.T, lines string) (s *site, change func(lines string)) {
 	t.Helper()

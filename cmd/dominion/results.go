@@ -10,7 +10,7 @@ import (
 	"dominion/target"
 )
 
-// resultDoc is one machine's result in json and jsonl. All four keys are
+// resultDoc is one machine's result in json and jsonl. The first four keys are
 // always there: reason is empty and result is what the method gave when the
 // machine answered; result is null when there is none.
 type resultDoc struct {
@@ -18,10 +18,11 @@ type resultDoc struct {
 	Status  string          `json:"status"` // answered, failed, unreachable, skipped; awaited while the job is open
 	Reason  string          `json:"reason"`
 	Result  json.RawMessage `json:"result"`
+	Cut     uint64          `json:"cut,omitempty"` // bytes of the result that the overlord did not keep
 }
 
 func resultDocOf(r call.Result, status call.Status) resultDoc {
-	return resultDoc{Machine: r.Machine, Status: status.String(), Reason: reason(r.Code, r.Detail), Result: rawJSON(r.Output)}
+	return resultDoc{Machine: r.Machine, Status: status.String(), Reason: reason(r.Code, r.Detail), Result: rawJSON(r.Output), Cut: r.Cut}
 }
 
 // rawJSON gives what a machine answered, or null; what is not JSON becomes a

@@ -14,6 +14,30 @@ import (
 	"dominion/store"
 )
 
+func testOutputShares(t *testing.T, p Place) {
+	opt := Options(t, new(Keeper))
+	opt.MaxOutput = 10_000
+	db := open(t, p, opt)
+	jobs := make([]store.Job, 32)
+	for i := range jobs {
+		j := &jobs[i]
+		if *j = Job(stamp()); i >= 2 {
+			j.Operator = "eve"
+		}
+		AddJob(t, db, j)
+		Update(t, db, func(tx *store.Tx) error {
+			return errors.Join(
+				tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Names: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 1000)}}),
+				tx.CloseJob(t.Context(), j.ID, stamp().Add(time.Duration(i)*time.Second), call.Counts{}, ""))
+		})
+	}
+	for i, want := range map[int]bool{0: false, 1: false, 2: true, 31: false} {
+		if got, err := db.Job(t.Context(), jobs[i].ID); err != nil || got.Dropped != want {
+			t.Errorf("job %d of %s: dropped %v, %v; want %v", i, got.Operator, got.Dropped, err, want)
+		}
+	}
+}
+
 func testRoom(t *testing.T, p Place) {
 	k := new(Keeper)
 	opt := Options(t, k)

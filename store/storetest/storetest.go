@@ -87,6 +87,7 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 		{"an error is nobody else's", testIsolation},
 		{"what was written is there after opening again", testReopen},
 		{"outputs of old jobs make room", testRoom},
+		{"one operator does not push out the outputs of others", testOutputShares},
 		{"nodes and nonces", testNodes},
 		{"ends of certificates", testCertEnds},
 		{"events", testEvents},
