@@ -129,7 +129,7 @@ func TestFetchOnceForAll(t *testing.T) {
 	if n := src.gave.Load(); n != int64(len(data)) {
 		t.Errorf("the source gave %d bytes; want %d", n, len(data))
 	}
-	wait.Until(t, "the file has its name", func() bool { return exists(filepath.Join(dir, hexName(d))) })
+	wait.Until(t, "the file has its name", func() bool { return s.Kept(d) && exists(filepath.Join(dir, hexName(d))) })
 	s.Close()
 	s = open(t, dir, blob.Options{})
 	r, err := s.Open(d)
@@ -317,7 +317,7 @@ func TestRoom(t *testing.T) {
 		}
 		defer r.Close()
 		read(t, r, data)
-		wait.Until(t, "kept", func() bool { return exists(filepath.Join(dir, hexName(d))) })
+		wait.Until(t, "kept", func() bool { return s.Kept(d) && exists(filepath.Join(dir, hexName(d))) })
 		return nil
 	}
 	for i := range 3 {

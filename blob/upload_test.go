@@ -98,7 +98,7 @@ func TestUploadWithoutRoom(t *testing.T) {
 	s := open(t, dir, blob.Options{Max: 400_000})
 	read(t, fetch(t, s, d, len(data), (&source{data: data}).from), data)
 	release := s.Pin([]blob.Digest{d})
-	wait.Until(t, "kept", func() bool { return exists(filepath.Join(dir, hexName(d))) })
+	wait.Until(t, "kept", func() bool { return s.Kept(d) && exists(filepath.Join(dir, hexName(d))) })
 	s.Close()
 	s = open(t, dir, blob.Options{Max: 400_000})
 	release()
@@ -130,7 +130,7 @@ func TestSparse(t *testing.T) {
 		r := fetch(t, s, d, len(b), (&source{data: b, cut: cut}).from)
 		read(t, r, b)
 		path := filepath.Join(dir, hexName(d))
-		wait.Until(t, "kept", func() bool { return exists(path) })
+		wait.Until(t, "kept", func() bool { return s.Kept(d) && exists(path) })
 		st, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
