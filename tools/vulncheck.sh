@@ -1,12 +1,17 @@
 #!/bin/sh
-# vulncheck.sh: looks for known vulnerabilities in what the programs call. GOVULNDB names another
-# database, such as a mirror. One that cannot be reached is a skip, which the summary names.
+# vulncheck.sh: looks for known vulnerabilities in what the programs call. The database comes as a
+# module, so any Go proxy serves it; GOVULNDB names another one. A database that cannot be had is a
+# skip, which the summary names.
 set -eu
-db=${GOVULNDB:-https://vuln.go.dev}
 mkdir -p .test
-if ! curl -fsS --max-time 20 -o /dev/null "$db/index/db.json"; then
-	echo "vulncheck: SKIPPED: $db cannot be reached" | tee -a .test/summary
-	exit
+db=${GOVULNDB:-}
+if [ -z "$db" ]; then
+	dir=$(cd / && go mod download -json golang.org/x/vulndb@latest | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
+	if [ -z "$dir" ]; then
+		echo "vulncheck: SKIPPED: golang.org/x/vulndb cannot be downloaded" | tee -a .test/summary
+		exit
+	fi
+	db=file://$dir/data/osv
 fi
 go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 -db "$db" ./cmd/...
 echo "vulncheck: nothing found in $db" >>.test/summary
