@@ -37,7 +37,7 @@ func appendLevel(b []byte, nodes []Node, depth int) []byte {
 // Func writes it, and when YAML 1.1 would read something else than a name.
 func needsQuotes(name string) bool {
 	switch name {
-	case "", "null", "true", "false", "yes", "no", "on", "off":
+	case "", "null", "true", "false", "yes", "no", "y", "n", "on", "off":
 		return true
 	}
 	return name[0] >= '0' && name[0] <= '9'

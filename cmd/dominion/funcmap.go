@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 
@@ -27,7 +31,8 @@ func (a *app) funcRoot() *cobra.Command {
 		Use:   funcBuildMap,
 		Short: "Build the delegation map",
 		Long: `Ask all sub-overlords below this overlord for their machines and write the map,
-as dominion map build does, and a copy of it where Func keeps its own.`,
+as dominion map build does, and a copy of it where Func keeps its own. With
+--append that copy keeps the machines that only it knows.`,
 		Example: `  func-build-map --append --verbose`,
 		Args:    args(0, 0, "flags only"),
 	})
@@ -41,7 +46,7 @@ as dominion map build does, and a copy of it where Func keeps its own.`,
 		if err != nil {
 			return err
 		}
-		if err := delegation.Save(copy, m.Unambiguous()); err != nil {
+		if err := a.saveFuncMap(copy, m, f.append); err != nil {
 			a.note("%s: no copy for Func: %v", funcBuildMap, err)
 			return nil
 		}
@@ -51,4 +56,25 @@ as dominion map build does, and a copy of it where Func keeps its own.`,
 		return nil
 	})
 	return cmd
+}
+
+// saveFuncMap writes the file that Func's clients read. With merge it keeps what the file has.
+func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
+	if merge {
+		switch old, err := delegation.Load(file); {
+		case err == nil:
+			m.Map = delegation.Merge(old, m.Map)
+			for _, c := range old.Cuts {
+				a.note("%s: %s: %s", funcBuildMap, file, c)
+			}
+		case !errors.Is(err, fs.ErrNotExist):
+			a.note("%s: the old map could not be read, and the fresh one replaces it: %v", funcBuildMap, err)
+		}
+	}
+	if file == funcMapFile {
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil { //nolint:gosec // scripts of all users read it
+			return err
+		}
+	}
+	return delegation.Save(file, m.Unambiguous())
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"dominion/delegation"
+	"dominion/overlord"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -60,6 +64,8 @@ names are there as an autosign rule takes them. --only GLOB moves a part of the 
 
 Groups: option host of etc/func/groups; a glob stands for the machines that match it
 now. A group that is here already stays, unless --replace is given.
+
+The map: it becomes this overlord's, unless that has one and --replace is not given.
 
 Access lists: --acl-out DIR writes them for func: {acl_dir: …} in minion.yaml, with the
 CN-HASH that machines have here; read them before you use them.
@@ -114,7 +120,7 @@ func (f *funcImport) run(ctx context.Context) error {
 	if err != nil {
 		f.a.note("dominion import func: what the overlord has is not looked at: %v", err)
 	}
-	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls}
+	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls, f.takeMap}
 	for _, step := range steps {
 		if err = step(ctx, old); err != nil {
 			break // what was done before is told all the same
@@ -344,5 +350,28 @@ func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 		}
 		f.did("acl", l.name, didDo, "%s", plural(l.lines, "line"))
 	}
+	return nil
+}
+
+// takeMap puts the old map into the overlord's state directory. Delegated orders then report the
+// machines that have not moved yet as unreachable.
+func (f *funcImport) takeMap(_ context.Context, old *oldFunc) error {
+	n := old.tree.Count().Machines
+	file := filepath.Join(cmp.Or(f.a.endpoint().State, overlord.DefaultState), "map")
+	switch _, err := os.Stat(file); {
+	case n == 0:
+		return nil
+	case f.conn != nil && !f.conn.Local():
+		f.did("map", "map", didLeave, "it can only be imported on the overlord's host; dominion map build makes a new one")
+		return nil
+	case err == nil && !f.replace:
+		f.did("map", "map", didSkip, "this overlord has a map; --replace takes the old overlord's")
+		return nil
+	case !f.dry:
+		if err := delegation.Save(file, old.tree); err != nil {
+			return err
+		}
+	}
+	f.did("map", "map", didDo, "%s", plural(n, "machine"))
 	return nil
 }

@@ -39,6 +39,9 @@ overlords counts, and of equally short ones the first by name.`,
 			if err != nil {
 				return err
 			}
+			for _, c := range m.Cut {
+				a.note("%s: %s", cmd.CommandPath(), c)
+			}
 			ix := m.Index()
 			groups, err := a.groupsFor(ctx, e)
 			if err != nil {

@@ -46,6 +46,7 @@ type oldFunc struct {
 	callers  map[string]string // CN-HASH as access lists have it, in lower case: the machine
 	hashes   map[string]string // CN-HASH here, by machine, as far as it was asked for
 	subs     []string          // machines that have others below them, sorted
+	tree     delegation.Map
 	groups   []oldGroup
 	acls     []oldACL
 	left     []importDoc
@@ -215,6 +216,7 @@ func (o *oldFunc) readMap(s spot) error {
 		o.leave("map", s.path, "%v", err)
 		return nil
 	}
+	o.tree = m
 	for _, c := range m.Cuts {
 		o.leave("map", s.path, "%s", c)
 	}
