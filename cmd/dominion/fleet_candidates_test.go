@@ -66,8 +66,14 @@ func quorumPort(t *testing.T) int {
 // first the master, and returns when each serves.
 func startQuorum(t *testing.T, binary string, n int) *quorum {
 	t.Helper()
-	q := &quorum{site: newSite(t, binary), port: quorumPort(t), agents: make(map[string]*daemon)}
-	q.up("--autosign", "m*")
+	return quorumOf(newSite(t, binary), n)
+}
+
+// quorumOf starts a site's overlord with flags, and n candidates.
+func quorumOf(s *site, n int, flags ...string) *quorum {
+	s.t.Helper()
+	q := &quorum{site: s, port: quorumPort(s.t), agents: make(map[string]*daemon)}
+	q.up(append(flags, "--autosign", "m*")...)
 	for i := range n {
 		q.names = append(q.names, fmt.Sprintf("m%02d", i+1))
 		q.join(q.names[i])

@@ -73,6 +73,7 @@ and time is left alone; with --force its bytes are compared.`,
 	fl.StringVar(&remote, "remotepath", "", "its `PATH` on the machines")
 	fl.BoolVar(&force, "force", false, "compare bytes, too")
 	fl.BoolP("verbose", "v", false, "accepted")
+	l.mayDelegate(cmd)
 	return cmd
 }
 
@@ -102,7 +103,17 @@ error.`,
 	fl.StringVarP(&dir, "localdir", "l", "", "the `DIR` that files go to; it is made")
 	fl.StringVarP(&remote, "remotesource", "r", "", "the file's `PATH` on the machines")
 	fl.BoolP("verbose", "v", false, "accepted")
+	l.mayDelegate(cmd)
 	return cmd
+}
+
+// mayDelegate gives a command the flags --delegate and --map.
+func (l *funcLine) mayDelegate(cmd *cobra.Command) {
+	l.way.register(cmd)
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
+		l.delegates, err = l.way.set(cmd, new(client.Options))
+		return err
+	}
 }
 
 // writable makes a directory, and says why nothing can be written to it.

@@ -27,6 +27,9 @@ type funcLine struct {
 	conf     string  // overlord.conf, which is not read
 	yesCount int
 	upTo     int
+
+	way       delegateFlags // of copyfile and getfile
+	delegates delegates
 }
 
 // funcLineRoot is the whole command line when the program is called func.
@@ -209,7 +212,7 @@ func (l *funcLine) check() error {
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
 	o := client.Options{
 		Exclude: l.exclude, Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.reconnect,
-		Delegate: mapped, Confirmed: l.yesCount, Confirm: l.confirm,
+		Delegate: mapped || l.delegates == byMap, MapFile: l.way.file, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
 			if len(r.Silent) > 0 {
 				l.tell("%s did not say who is in the groups there: machines may be missing", target.Fold(r.Silent))
@@ -219,7 +222,7 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 	if mapped {
 		return o, nil
 	}
-	return o, undecided.decide(ctx, conn, &o)
+	return o, l.delegates.decide(ctx, conn, &o)
 }
 
 func (l *funcLine) tell(format string, words ...any) { l.a.note(funcName+": "+format, words...) }

@@ -41,6 +41,9 @@ type funcTool struct {
 	delegate, no bool
 	yesCount     int // of machines, for what changes many
 	upTo         int
+	exclude      string // a target
+	mapFile      string
+	facts        any // a query, as funccall.Options has it
 
 	reads  bool // whatever it calls, it changes nothing
 	failed bool // some machine gave an error in place of an answer
@@ -120,7 +123,7 @@ func (t *funcTool) target() (string, error) {
 
 // options are those of a call to the machines of a target.
 func (t *funcTool) options(ctx context.Context, target string) (funccall.Options, error) {
-	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate}}
+	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate, Exclude: t.exclude, MapFile: t.mapFile}, Facts: t.facts}
 	switch t.timeout {
 	case 0:
 		o.Timeout = -1

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -83,7 +84,32 @@ What keeps the method from being called is told by a document, too:
 	cmd.Flags().BoolVarP(&json, "json", "j", false, "JSON, the default")
 	cmd.Flags().BoolVarP(&yaml, "yaml", "y", false, "YAML")
 	t.confirms(cmd)
+	t.narrows(cmd)
 	return cmd
+}
+
+// narrows adds the flags that Func's Python client has as arguments. They are no keys of the
+// document, since an older program would pass over those and call too many machines.
+func (t *funcTool) narrows(cmd *cobra.Command) {
+	var way delegateFlags
+	way.register(cmd)
+	fl := cmd.Flags()
+	fl.StringVar(&t.exclude, "exclude", "", "leave out the machines of `TARGET`")
+	fl.Func("timeout", "how many `SECONDS` a machine may take (default: as the method has it)", func(text string) error {
+		var s seconds
+		err := s.Set(text)
+		t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
+		return err
+	})
+	fl.Func("facts", `only where facts match a query in JSON, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
+		t.facts, err = python.ReadJSON([]byte(text))
+		return err
+	})
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		d, err := way.set(cmd, new(client.Options))
+		t.delegate, t.no, t.mapFile = d == byMap, d == direct, way.file
+		return err
+	}
 }
 
 // document writes the answer.
@@ -224,7 +250,11 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	case "open_job_ids":
 		return t.openJobs(ctx)
 	case "list_minions", "local.utils.list_minions":
-		c, err := t.conn.Target(r.clients, client.Options{})
+		opt, err := t.options(ctx, r.clients)
+		if err != nil {
+			return nil, err
+		}
+		c, err := t.conn.Target(r.clients, opt.Options)
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,3 @@
+"""Ask master candidates for facts about a cluster. In a script for Ganeti, import dominion in place of ganeti."""
+
+from dominion.confd.client import *  # noqa: F403

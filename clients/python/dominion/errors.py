@@ -1,0 +1,25 @@
+"""The exceptions of this package. Those of confd have Ganeti's names."""
+
+
+class Error(Exception):
+    """An order was not given, or not followed to its end. The text says which."""
+
+
+class NoMatch(Error):
+    """The target names no machine."""
+
+
+class Incomplete(Error):
+    """Some machines failed or did not answer."""
+
+
+class GenericError(Exception):
+    """The base of the errors of the confd client."""
+
+
+class ProgrammerError(GenericError):
+    """An argument has the wrong type."""
+
+
+class ConfdClientError(GenericError):
+    """A confd request cannot be sent."""

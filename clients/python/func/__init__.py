@@ -1,0 +1,1 @@
+"""The modules that scripts for Func import. They work through the dominion program."""

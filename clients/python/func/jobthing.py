@@ -1,0 +1,7 @@
+"""The codes that job_status returns."""
+
+JOB_ID_RUNNING = 0
+JOB_ID_FINISHED = 1
+JOB_ID_LOST_IN_SPACE = 2
+JOB_ID_PARTIAL = 3
+JOB_ID_REMOTE_ERROR = 4

@@ -1,0 +1,1 @@
+"""Only the queries for facts, which clients import from here."""
