@@ -362,13 +362,9 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 // unfit says why a token that is known does not cover a request.
 func (r *Registrar) unfit(t Token, a *asking) string {
 	match, err := r.cfg.Glob(t.Name)
-	switch now := r.cfg.Now(); {
-	case !now.Before(t.Expires):
-		return fmt.Sprintf("it expired at %s and the overlord's clock shows %s", t.Expires.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
-	case t.Created.Sub(now) > time.Hour: // it would be good for too long
-		return fmt.Sprintf("it was made at %s, which is still to come by the overlord's clock (%s): that was ahead; make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
-	case t.Used >= t.Uses:
-		return fmt.Sprintf("it is used up (%d of %d)", t.Used, t.Uses)
+	switch why := r.spent(t); {
+	case why != "":
+		return why
 	case t.Role != a.Identity.Role:
 		return fmt.Sprintf("it enrols a %s, not a %s", t.Role, a.Identity.Role)
 	case err != nil || !match(a.Identity.Name):

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/subtle"
 	"encoding/hex"
 	"fmt"
 	"net/netip"
@@ -210,4 +211,37 @@ func (r *Registrar) Join(ctx context.Context, id pki.Identity, text string, sour
 		return r.recordToken(tx, id.String(), "overlord.join", t, "keys given to another host, "+from(source))
 	})
 	return cmp.Or(err, refusal)
+}
+
+// spent says why a token enrols nobody any more; empty: it still does.
+func (r *Registrar) spent(t Token) string {
+	switch now := r.cfg.Now(); {
+	case !now.Before(t.Expires):
+		return fmt.Sprintf("it expired at %s and the overlord's clock shows %s", t.Expires.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+	case t.Created.Sub(now) > time.Hour: // it would be good for too long
+		return fmt.Sprintf("it was made at %s, which is still to come by the overlord's clock (%s): that was ahead; make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+	case t.Used >= t.Uses:
+		return fmt.Sprintf("it is used up (%d of %d)", t.Used, t.Uses)
+	}
+	return ""
+}
+
+// CheckToken says why a token cannot enrol a machine from an address; empty: it can. It takes no
+// use of the token. An unknown token is an error with the code Denied.
+func (r *Registrar) CheckToken(ctx context.Context, text string, source netip.Addr) (why string, err error) {
+	var t Token
+	hash := sha256.Sum256([]byte(text))
+	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
+		t, _, err = tx.Token(tokenID(hash))
+		return err
+	})
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("check token: %w", err)
+	case subtle.ConstantTimeCompare(t.Hash[:], hash[:]) != 1 || t.Role != pki.Minion:
+		return "", errToken
+	case !within(t.Networks, source.WithZone("")):
+		return "it may not be used from " + from(source), nil
+	}
+	return r.spent(t), nil
 }

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 
+	"dominion/internal/install"
+
 	"connectrpc.com/connect"
 	"golang.org/x/sys/unix"
 
@@ -87,13 +89,13 @@ func (o *Overlord) callerOf(r *http.Request) (caller, error) {
 }
 
 // guard lets only operators through to h, but for enrolment, which answers
-// anybody, and provisioning, which knows its nodes itself.
+// anybody, installation, which wants a token, and provisioning, which knows its nodes itself.
 func (o *Overlord) guard(h http.Handler) http.Handler {
 	stranger := hurried(h, strangerBody)
 	node := hurried(o.prov.handler(), strangerBody)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"):
+		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"), r.URL.Path == install.Path, programPath.MatchString(r.URL.Path):
 			stranger.ServeHTTP(w, r)
 			return
 		case r.URL.Path == pathKeys:

@@ -163,7 +163,7 @@ func (a adminAPI) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensReq
 	if err != nil {
 		return nil, err
 	}
-	out := &apipb.TokensResponse{}
+	out := &apipb.TokensResponse{Install: a.o.installPB()}
 	for _, t := range tokens {
 		out.Tokens = append(out.Tokens, tokenPB(t))
 	}

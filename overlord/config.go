@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/install"
+
 	"dominion/call"
 	"dominion/config"
 	"dominion/minion"
@@ -40,6 +42,9 @@ type Config struct {
 	Store string `yaml:"store"`
 	// Address of sessions and API, host:port. Default ":51235". Port 0 lets the kernel choose; STATE/address tells.
 	Listen string `yaml:"listen"`
+	// HOST or HOST:PORT by which machines reach this host, for the install line. Default: the first of names, or the
+	// address of listen, or that of the interface with the default route.
+	Address string `yaml:"address"`
 	// More DNS names and IP addresses by which clients reach this overlord; they enter its certificate.
 	Names []string `yaml:"names"`
 	// Rules that sign minions' requests at once.
@@ -249,7 +254,7 @@ func (c Config) settle() (Config, error) {
 	if err := c.Provision.settle(c.State); err != nil {
 		return c, err
 	}
-	return c, errors.Join(c.Groups.check(), c.Hooks.check(), c.checkAutosign())
+	return c, errors.Join(c.Groups.check(), c.Hooks.check(), c.checkAddress(), c.checkAutosign())
 }
 
 // settleParent checks what is said of the parent, and of the agent that serves it.
@@ -291,6 +296,13 @@ func (c *Config) settleParent() error {
 	}
 	if err := pki.CheckPin(c.Pin); err != nil {
 		return fmt.Errorf("pin: %w", err)
+	}
+	return nil
+}
+
+func (c Config) checkAddress() error {
+	if _, err := install.ParseAddress(c.Address, DefaultPort); c.Address != "" && err != nil {
+		return fmt.Errorf("address: %w", err)
 	}
 	return nil
 }

@@ -32,6 +32,8 @@ const (
 type joined struct {
 	Address string `json:"address"` // host:port
 	Pin     string `json:"pin"`     // of the root
+
+	book *addressBook
 }
 
 // rootAway says where the root's key is; empty: it was not said that it is away.
@@ -64,6 +66,7 @@ func (o *Overlord) giveKeys(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, errorText(err), http.StatusForbidden)
 		return
 	}
+	o.addresses.exchange(w, r)
 	files := make(map[string][]byte)
 	for _, name := range sharedFiles() {
 		b, err := o.dir.ReadFile(name)
@@ -113,8 +116,8 @@ func (o *Overlord) mayJoin(r *http.Request) error {
 		}
 		return err
 	}
-	token, there := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-	if !there {
+	token := bearer(r)
+	if token == "" {
 		return call.Errorf(call.Denied, "it takes a token")
 	}
 	source, err := netip.ParseAddrPort(r.RemoteAddr)
@@ -136,7 +139,7 @@ func hostTime(leaf *x509.Certificate) time.Time {
 // join gets the keys of the overlord that this host is to be another one of, or newer
 // ones; nil: it has the root's key. With keys at hand it goes on when nobody can be asked.
 func join(ctx context.Context, o *Overlord) (*joined, error) {
-	from := new(joined)
+	from := &joined{book: o.addresses}
 	_, missing := o.dir.Root().Stat(fileRootKey)
 	switch b, err := o.dir.ReadFile(fileJoined); {
 	case err == nil && missing == nil: // it was restored to this host
@@ -228,6 +231,7 @@ func (j joined) ask(ctx context.Context, dir *pki.Dir, path, token string, body 
 	if token != "" {
 		req.Header.Set("Authorization", "Bearer "+token)
 	}
+	req.Header.Set(headerHosts, j.book.own())
 	resp, err := (&http.Client{Transport: t}).Do(req)
 	if err != nil {
 		return nil, err
@@ -239,6 +243,7 @@ func (j joined) ask(ctx context.Context, dir *pki.Dir, path, token string, body 
 	}
 	switch resp.StatusCode {
 	case http.StatusOK:
+		j.book.learn(resp.Header)
 		return b, nil
 	case http.StatusForbidden:
 		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(cutText(string(b), 1000)))

@@ -306,15 +306,16 @@ func (k *keys) renewLeaf(keyFile, certFile string, t pki.Template, now time.Time
 	if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errHalf) {
 		return nil, nil, err
 	}
-	fresh, err := pki.NewKey()
-	if err != nil {
-		return nil, nil, err
+	if err != nil || keyFile != fileTLSKey { // install lines pin the TLS key, so it stays
+		if key, err = pki.NewKey(); err != nil {
+			return nil, nil, err
+		}
 	}
-	t.PublicKey = fresh.Public()
+	t.PublicKey = key.Public()
 	if cert, err = k.authority().Sign(t, now); err != nil {
 		return nil, nil, err
 	}
-	return cert, fresh, k.write(keyFile, certFile, fresh, cert, k.newestRoot())
+	return cert, key, k.write(keyFile, certFile, key, cert, k.newestRoot())
 }
 
 func says(cert *x509.Certificate, t pki.Template) bool {

@@ -11,6 +11,8 @@ import (
 	"os"
 	"time"
 
+	"dominion/internal/install"
+
 	"connectrpc.com/connect"
 
 	"dominion/api/apierr"
@@ -132,6 +134,8 @@ func (o *Overlord) newServer() *http.Server {
 	p.SetHTTP2(true)
 	p.SetUnencryptedHTTP2(true) // on the socket
 	d := newDoor(o)
+	mux.Handle("GET "+install.Path, o.installer(d))
+	mux.Handle("GET "+install.Path+"/", o.installer(d))
 	if o.prov != nil {
 		o.prov.door = d
 	}

@@ -109,8 +109,9 @@ type Overlord struct {
 
 	joining   sync.Mutex                // held while a host gets the keys
 	askedKeys atomic.Pointer[time.Time] // when one did last
-	joinedTo  *joined                   // where this host got its keys; nil: it is the first
-	room      *waitingRoom              // nil: nobody else can have the store
+	addresses *addressBook
+	joinedTo  *joined      // where this host got its keys; nil: it is the first
+	room      *waitingRoom // nil: nobody else can have the store
 	contact   atomic.Pointer[rootContact]
 
 	stopping chan struct{} // closed when the daemon begins to stop
@@ -175,6 +176,7 @@ func once(ctx context.Context, config *Config, log *slog.Logger) (err error) {
 			return err
 		}
 	}
+	o.addresses.listensOn(ln)
 	sock, err := o.listenSocket()
 	if err != nil {
 		ln.Close()
@@ -197,40 +199,6 @@ func once(ctx context.Context, config *Config, log *slog.Logger) (err error) {
 		cfg.Ready(ln.Addr().String())
 	}
 	return o.run(ctx, ln, sock, boot, legacy)
-}
-
-func listen(cfg Config) (net.Listener, error) {
-	ln, err := net.Listen("tcp", cfg.Listen)
-	if err != nil {
-		return nil, fmt.Errorf("listen for sessions and API: %w", err)
-	}
-	return ln, nil
-}
-
-func closeAll(lns ...net.Listener) {
-	for _, ln := range lns {
-		if ln != nil {
-			ln.Close()
-		}
-	}
-}
-
-// listenSocket opens the socket for root. The state directory's lock says that
-// a socket already there is nobody's.
-func (o *Overlord) listenSocket() (net.Listener, error) {
-	path := filepath.Join(o.dir.Path(), fileSocket)
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("remove the old socket: %w", err)
-	}
-	ln, err := net.Listen("unix", path)
-	if err != nil {
-		return nil, fmt.Errorf("listen on the socket: %w", err)
-	}
-	if err := os.Chmod(path, 0o600); err != nil {
-		ln.Close()
-		return nil, fmt.Errorf("protect the socket: %w", err)
-	}
-	return ln, nil
 }
 
 // run serves until ctx ends, then stops in the reverse of start: no new
@@ -339,6 +307,7 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 	if err := dir.Lock(); err != nil {
 		return nil, err
 	}
+	o.addresses = openAddressBook(o, ln)
 	if o.joinedTo, err = join(ctx, o); err != nil {
 		return nil, err
 	}

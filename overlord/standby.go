@@ -13,6 +13,8 @@ import (
 	"sync"
 	"time"
 
+	"dominion/internal/install"
+
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
@@ -194,10 +196,15 @@ func mayWait(k *keys) func(tls.ConnectionState) error {
 func (r *waitingRoom) answer(w http.ResponseWriter, req *http.Request) {
 	if path := req.URL.Path; (path == pathKeys || path == pathRenew) && r.fromHost(req) {
 		if path == pathKeys {
+			r.o.addresses.exchange(w, req)
 			r.keysFor(w)
 		} else {
 			r.renewFor(w, req)
 		}
+		return
+	}
+	if req.URL.Path == install.Path {
+		r.o.giveScript(w, req, r.keys)
 		return
 	}
 	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.o.cfg.Name)

@@ -68,10 +68,11 @@ func TestNewerKeys(t *testing.T) {
 	if err := k.renew(k.server.Load().Leaf.NotAfter); err != nil {
 		t.Fatal(err)
 	}
-	if files[fileTLSKey], err = first.ReadFile(fileTLSKey); err != nil {
-		t.Fatal(err)
+	if after, err := first.ReadFile(fileTLSKey); err != nil || string(after) != string(before) {
+		t.Errorf("a renewal changed the key that install lines pin; %v", err)
 	}
-	if err := keepKeys(by, k.pin(), answer()); err == nil { // read between the two writes of a renewal
+	files[fileTLSKey] = files[fileIssuingKey]
+	if err := keepKeys(by, k.pin(), answer()); err == nil { // read between the two writes of a new pair
 		t.Error("a key was taken without its certificate")
 	}
 	if b, err := by.ReadFile(fileTLSKey); err != nil || string(b) != string(before) {

@@ -6235,6 +6235,7 @@ func (*TokensRequest) Descriptor() ([]byte, []int) {
 type TokensResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tokens        []*Token               `protobuf:"bytes,1,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Install       *Install               `protobuf:"bytes,2,opt,name=install,proto3" json:"install,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6276,6 +6277,66 @@ func (x *TokensResponse) GetTokens() []*Token {
 	return nil
 }
 
+func (x *TokensResponse) GetInstall() *Install {
+	if x != nil {
+		return x.Install
+	}
+	return nil
+}
+
+// Install is what the line that adds a machine needs beside a token.
+type Install struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hosts         []string               `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty"`                 // HOST:PORT of each host of the overlord, the active one first
+	KeyPin        string                 `protobuf:"bytes,2,opt,name=key_pin,json=keyPin,proto3" json:"key_pin,omitempty"` // of their TLS key, as curl takes it: sha256//BASE64
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Install) Reset() {
+	*x = Install{}
+	mi := &file_apipb_api_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Install) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Install) ProtoMessage() {}
+
+func (x *Install) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Install.ProtoReflect.Descriptor instead.
+func (*Install) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *Install) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *Install) GetKeyPin() string {
+	if x != nil {
+		return x.KeyPin
+	}
+	return ""
+}
+
 type RevokeTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -6285,7 +6346,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6358,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6371,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -6328,7 +6389,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6340,7 +6401,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6353,7 +6414,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 type AddOperatorRequest struct {
@@ -6366,7 +6427,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6378,7 +6439,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6391,7 +6452,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -6418,7 +6479,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6430,7 +6491,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6443,7 +6504,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -6468,7 +6529,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6541,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6554,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 type OperatorsResponse struct {
@@ -6505,7 +6566,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6517,7 +6578,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6530,7 +6591,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -6549,7 +6610,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6561,7 +6622,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6574,7 +6635,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -6593,7 +6654,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6605,7 +6666,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6618,7 +6679,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -6643,7 +6704,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6655,7 +6716,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6668,7 +6729,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -6732,7 +6793,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6744,7 +6805,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6757,7 +6818,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -6797,7 +6858,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6809,7 +6870,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6822,7 +6883,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -6847,7 +6908,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6859,7 +6920,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6872,7 +6933,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -6933,7 +6994,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7006,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7019,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -6981,7 +7042,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6993,7 +7054,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7006,7 +7067,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -7054,7 +7115,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7066,7 +7127,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7079,7 +7140,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -7108,7 +7169,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7120,7 +7181,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7133,7 +7194,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -7174,7 +7235,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7186,7 +7247,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7199,7 +7260,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -7722,9 +7783,13 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bnetworks\x18\b \x03(\tR\bnetworks\x12\x1d\n" +
 	"\n" +
 	"created_by\x18\t \x01(\tR\tcreatedBy\"\x0f\n" +
-	"\rTokensRequest\"<\n" +
+	"\rTokensRequest\"l\n" +
 	"\x0eTokensResponse\x12*\n" +
-	"\x06tokens\x18\x01 \x03(\v2\x12.dominion.v1.TokenR\x06tokens\"$\n" +
+	"\x06tokens\x18\x01 \x03(\v2\x12.dominion.v1.TokenR\x06tokens\x12.\n" +
+	"\ainstall\x18\x02 \x01(\v2\x14.dominion.v1.InstallR\ainstall\"8\n" +
+	"\aInstall\x12\x14\n" +
+	"\x05hosts\x18\x01 \x03(\tR\x05hosts\x12\x17\n" +
+	"\akey_pin\x18\x02 \x01(\tR\x06keyPin\"$\n" +
 	"\x12RevokeTokenRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x15\n" +
 	"\x13RevokeTokenResponse\"A\n" +
@@ -7857,7 +7922,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 
 var (
 	file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 104)
+	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 105)
 	file_apipb_api_proto_goTypes   = []any{
 		EnrolResponse_State(0),               // 0: dominion.v1.EnrolResponse.State
 		SetGroupRequest_Mode(0),              // 1: dominion.v1.SetGroupRequest.Mode
@@ -7948,28 +8013,29 @@ var (
 		(*Token)(nil),                        // 86: dominion.v1.Token
 		(*TokensRequest)(nil),                // 87: dominion.v1.TokensRequest
 		(*TokensResponse)(nil),               // 88: dominion.v1.TokensResponse
-		(*RevokeTokenRequest)(nil),           // 89: dominion.v1.RevokeTokenRequest
-		(*RevokeTokenResponse)(nil),          // 90: dominion.v1.RevokeTokenResponse
-		(*AddOperatorRequest)(nil),           // 91: dominion.v1.AddOperatorRequest
-		(*AddOperatorResponse)(nil),          // 92: dominion.v1.AddOperatorResponse
-		(*OperatorsRequest)(nil),             // 93: dominion.v1.OperatorsRequest
-		(*OperatorsResponse)(nil),            // 94: dominion.v1.OperatorsResponse
-		(*RenewOperatorRequest)(nil),         // 95: dominion.v1.RenewOperatorRequest
-		(*RenewOperatorResponse)(nil),        // 96: dominion.v1.RenewOperatorResponse
-		(*AuditListRequest)(nil),             // 97: dominion.v1.AuditListRequest
-		(*AuditRecord)(nil),                  // 98: dominion.v1.AuditRecord
-		(*AuditVerifyRequest)(nil),           // 99: dominion.v1.AuditVerifyRequest
-		(*AuditVerifyEvent)(nil),             // 100: dominion.v1.AuditVerifyEvent
-		(*AuditHeadRequest)(nil),             // 101: dominion.v1.AuditHeadRequest
-		(*AuditHeadResponse)(nil),            // 102: dominion.v1.AuditHeadResponse
-		(*AuditRecoverRequest)(nil),          // 103: dominion.v1.AuditRecoverRequest
-		(*AuditRecoverResponse)(nil),         // 104: dominion.v1.AuditRecoverResponse
-		(*AuditVerifyEvent_Problem)(nil),     // 105: dominion.v1.AuditVerifyEvent.Problem
-		(*NodeCounts)(nil),                   // 106: dominion.v1.NodeCounts
-		(*Rollout)(nil),                      // 107: dominion.v1.Rollout
-		(*Rolling)(nil),                      // 108: dominion.v1.Rolling
-		(*SteerRequest)(nil),                 // 109: dominion.v1.SteerRequest
-		(*SteerResponse)(nil),                // 110: dominion.v1.SteerResponse
+		(*Install)(nil),                      // 89: dominion.v1.Install
+		(*RevokeTokenRequest)(nil),           // 90: dominion.v1.RevokeTokenRequest
+		(*RevokeTokenResponse)(nil),          // 91: dominion.v1.RevokeTokenResponse
+		(*AddOperatorRequest)(nil),           // 92: dominion.v1.AddOperatorRequest
+		(*AddOperatorResponse)(nil),          // 93: dominion.v1.AddOperatorResponse
+		(*OperatorsRequest)(nil),             // 94: dominion.v1.OperatorsRequest
+		(*OperatorsResponse)(nil),            // 95: dominion.v1.OperatorsResponse
+		(*RenewOperatorRequest)(nil),         // 96: dominion.v1.RenewOperatorRequest
+		(*RenewOperatorResponse)(nil),        // 97: dominion.v1.RenewOperatorResponse
+		(*AuditListRequest)(nil),             // 98: dominion.v1.AuditListRequest
+		(*AuditRecord)(nil),                  // 99: dominion.v1.AuditRecord
+		(*AuditVerifyRequest)(nil),           // 100: dominion.v1.AuditVerifyRequest
+		(*AuditVerifyEvent)(nil),             // 101: dominion.v1.AuditVerifyEvent
+		(*AuditHeadRequest)(nil),             // 102: dominion.v1.AuditHeadRequest
+		(*AuditHeadResponse)(nil),            // 103: dominion.v1.AuditHeadResponse
+		(*AuditRecoverRequest)(nil),          // 104: dominion.v1.AuditRecoverRequest
+		(*AuditRecoverResponse)(nil),         // 105: dominion.v1.AuditRecoverResponse
+		(*AuditVerifyEvent_Problem)(nil),     // 106: dominion.v1.AuditVerifyEvent.Problem
+		(*NodeCounts)(nil),                   // 107: dominion.v1.NodeCounts
+		(*Rollout)(nil),                      // 108: dominion.v1.Rollout
+		(*Rolling)(nil),                      // 109: dominion.v1.Rolling
+		(*SteerRequest)(nil),                 // 110: dominion.v1.SteerRequest
+		(*SteerResponse)(nil),                // 111: dominion.v1.SteerResponse
 	}
 )
 
@@ -7977,7 +8043,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	8,   // 2: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	106, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	107, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	7,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	7,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
@@ -7988,7 +8054,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	24,  // 11: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
 	29,  // 12: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
 	23,  // 13: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	107, // 14: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	108, // 14: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
 	31,  // 15: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
 	32,  // 16: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
 	33,  // 17: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
@@ -7996,7 +8062,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	35,  // 19: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
 	23,  // 20: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
 	23,  // 21: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	108, // 22: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	109, // 22: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
 	23,  // 23: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
 	39,  // 24: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
 	41,  // 25: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
@@ -8018,104 +8084,105 @@ var file_apipb_api_proto_depIdxs = []int32{
 	86,  // 41: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
 	86,  // 42: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
 	86,  // 43: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	86,  // 44: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	77,  // 45: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	105, // 46: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 47: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 48: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	9,   // 49: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	11,  // 50: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	14,  // 51: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	16,  // 52: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	20,  // 53: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	24,  // 54: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	25,  // 55: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	109, // 56: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	26,  // 57: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	27,  // 58: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	36,  // 59: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	38,  // 60: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	42,  // 61: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	44,  // 62: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	46,  // 63: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	48,  // 64: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	54,  // 65: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	62,  // 66: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	58,  // 67: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	59,  // 68: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	60,  // 69: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	61,  // 70: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	66,  // 71: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	66,  // 72: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	67,  // 73: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	68,  // 74: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	69,  // 75: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	71,  // 76: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	73,  // 77: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	74,  // 78: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	78,  // 79: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	80,  // 80: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	82,  // 81: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	84,  // 82: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	87,  // 83: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	89,  // 84: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	91,  // 85: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	93,  // 86: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	95,  // 87: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	97,  // 88: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	99,  // 89: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	101, // 90: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	103, // 91: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	4,   // 92: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 93: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	10,  // 94: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	12,  // 95: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	15,  // 96: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	17,  // 97: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	21,  // 98: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	30,  // 99: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	30,  // 100: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	110, // 101: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	30,  // 102: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	28,  // 103: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	37,  // 104: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	40,  // 105: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	43,  // 106: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	45,  // 107: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	47,  // 108: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	49,  // 109: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	55,  // 110: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	63,  // 111: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	53,  // 112: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	53,  // 113: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	53,  // 114: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 115: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 116: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 117: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 118: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 119: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	70,  // 120: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	72,  // 121: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	53,  // 122: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	75,  // 123: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	79,  // 124: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	81,  // 125: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	83,  // 126: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	85,  // 127: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	88,  // 128: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	90,  // 129: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	92,  // 130: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	94,  // 131: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	96,  // 132: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	98,  // 133: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	100, // 134: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	102, // 135: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	104, // 136: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	92,  // [92:137] is the sub-list for method output_type
-	47,  // [47:92] is the sub-list for method input_type
-	47,  // [47:47] is the sub-list for extension type_name
-	47,  // [47:47] is the sub-list for extension extendee
-	0,   // [0:47] is the sub-list for field type_name
+	89,  // 44: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	86,  // 45: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	77,  // 46: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	106, // 47: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 48: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 49: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	9,   // 50: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	11,  // 51: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	14,  // 52: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	16,  // 53: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	20,  // 54: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	24,  // 55: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	25,  // 56: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	110, // 57: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	26,  // 58: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	27,  // 59: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	36,  // 60: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	38,  // 61: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	42,  // 62: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	44,  // 63: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	46,  // 64: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	48,  // 65: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	54,  // 66: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	62,  // 67: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	58,  // 68: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	59,  // 69: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	60,  // 70: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	61,  // 71: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	66,  // 72: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	66,  // 73: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	67,  // 74: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	68,  // 75: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	69,  // 76: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	71,  // 77: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	73,  // 78: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	74,  // 79: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	78,  // 80: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	80,  // 81: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	82,  // 82: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	84,  // 83: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	87,  // 84: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	90,  // 85: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	92,  // 86: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	94,  // 87: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	96,  // 88: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	98,  // 89: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	100, // 90: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	102, // 91: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	104, // 92: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	4,   // 93: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 94: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	10,  // 95: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	12,  // 96: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	15,  // 97: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	17,  // 98: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	21,  // 99: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	30,  // 100: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	30,  // 101: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	111, // 102: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	30,  // 103: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	28,  // 104: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	37,  // 105: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	40,  // 106: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	43,  // 107: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	45,  // 108: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	47,  // 109: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	49,  // 110: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	55,  // 111: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	63,  // 112: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	53,  // 113: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	53,  // 114: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	53,  // 115: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 116: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 117: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 118: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 119: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 120: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	70,  // 121: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	72,  // 122: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	53,  // 123: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	75,  // 124: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	79,  // 125: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	81,  // 126: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	83,  // 127: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	85,  // 128: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	88,  // 129: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	91,  // 130: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	93,  // 131: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	95,  // 132: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	97,  // 133: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	99,  // 134: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	101, // 135: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	103, // 136: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	105, // 137: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	93,  // [93:138] is the sub-list for method output_type
+	48,  // [48:93] is the sub-list for method input_type
+	48,  // [48:48] is the sub-list for extension type_name
+	48,  // [48:48] is the sub-list for extension extendee
+	0,   // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -8140,7 +8207,7 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   104,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   6,
 		},

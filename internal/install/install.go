@@ -1,0 +1,114 @@
+// Package install writes the line that adds a machine to a fleet, and the script that the line
+// fetches from the overlord. It does no I/O.
+package install
+
+import (
+	"crypto/sha256"
+	"crypto/x509"
+	_ "embed" // for the script
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"strconv"
+	"strings"
+)
+
+// Path is where an overlord serves the script. The programs are below it.
+const Path = "/install"
+
+// ProgramPrefix begins the name of the program for an architecture, such as dominion-linux-arm64.
+const ProgramPrefix = "dominion-linux-"
+
+//go:embed install.sh
+var script string
+
+var (
+	hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
+	token    = regexp.MustCompile(`^[0-9a-f]{64}$`)
+	keyPin   = regexp.MustCompile(`^sha256//[A-Za-z0-9+/]{43}=$`)
+)
+
+// ParseAddress returns HOST:PORT for a host with or without a port. The result is safe in a URL.
+func ParseAddress(text, defaultPort string) (string, error) {
+	host, port, err := net.SplitHostPort(text)
+	if err != nil {
+		host, port = strings.Trim(text, "[]"), defaultPort
+	}
+	ip, err := netip.ParseAddr(host)
+	usable := err == nil && ip.Zone() == "" && !ip.IsUnspecified() || err != nil && hostName.MatchString(host)
+	if n, err := strconv.ParseUint(port, 10, 16); !usable || err != nil || n == 0 {
+		return "", fmt.Errorf("%.80q is not HOST or HOST:PORT, such as dc1.example.org", text)
+	}
+	return net.JoinHostPort(host, port), nil
+}
+
+// KeyPin returns the digest of a certificate's key, as curl's --pinnedpubkey takes it.
+func KeyPin(cert *x509.Certificate) string {
+	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
+	return "sha256//" + base64.StdEncoding.EncodeToString(sum[:])
+}
+
+// Invitation is what a machine needs to find its overlord, to trust it, and to be let in.
+type Invitation struct {
+	token, keyPin string
+	hosts         []string
+}
+
+// NewInvitation checks the parts, which end up in a root shell. Hosts are HOST:PORT.
+func NewInvitation(secret, pin string, hosts []string) (Invitation, error) {
+	if !token.MatchString(secret) || !keyPin.MatchString(pin) || len(hosts) == 0 {
+		return Invitation{}, errors.New("the token, the pin or the address is malformed")
+	}
+	for _, h := range hosts {
+		if _, err := ParseAddress(h, ""); err != nil {
+			return Invitation{}, err
+		}
+	}
+	return Invitation{secret, pin, hosts}, nil
+}
+
+// Line returns the command that an administrator pastes. printf is built into the shell, so the
+// token is in no process's arguments.
+func (i Invitation) Line() string { return i.fetch("") + " | sudo sh" }
+
+// CloudInit returns user data that does the same at a machine's first boot.
+func (i Invitation) CloudInit() string {
+	return "#cloud-config\nruncmd:\n  - |\n    " + i.fetch(" --retry 5 --retry-connrefused") + " | sh"
+}
+
+// fetch asks each host. The script ends the shell, so only the first answer runs.
+func (i Invitation) fetch(options string) string {
+	if len(i.hosts) > 1 {
+		options += " --connect-timeout 5"
+	}
+	line := fmt.Sprintf("printf 'Authorization: Bearer %s' | curl -fsSk%s --pinnedpubkey '%s' -H @-", i.token, options, i.keyPin)
+	for _, h := range i.hosts {
+		line += " " + Quote("https://"+h+Path)
+	}
+	return line
+}
+
+// Script returns the script that installs and enrols the agent. rootPin is that of the fleet's root.
+func (i Invitation) Script(rootPin string) string {
+	return strings.NewReplacer("'@TOKEN@'", Quote(i.token), "'@KEY@'", Quote(i.keyPin), "'@PIN@'", Quote(rootPin),
+		"'@HOSTS@'", Quote(strings.Join(i.hosts, " "))).Replace(script)
+}
+
+// Refusal returns a script that only says why nothing is installed. curl -f would hide the text of
+// an HTTP error.
+func Refusal(why string) string {
+	return "printf '%s\\n' " + Quote("dominion: "+why) + " >&2\nexit 1\n"
+}
+
+var plainWord = regexp.MustCompile(`^[A-Za-z0-9_:./-]+$`)
+
+// Quote returns a word for the shell, in quotes if it needs them.
+func Quote(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

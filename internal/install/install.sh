@@ -1,0 +1,63 @@
+#!/bin/sh
+# Installs Dominion's agent and enrols this machine. Arguments go to "dominion setup minion":
+#     ... | sudo sh -s -- --name web1
+# The shell reads up to the last brace first, so a download that breaks off runs nothing.
+{
+	set -euf
+	umask 022
+	token='@TOKEN@'
+	key='@KEY@'
+	pin='@PIN@'
+	hosts='@HOSTS@'
+
+	fail() {
+		printf 'dominion: %s\n' "$*" >&2
+		exit 1
+	}
+
+	# download FILE: asks one host after the other for the program.
+	download() {
+		for host in $hosts; do
+			status=$(printf 'Authorization: Bearer %s' "$token" | curl -gsSk --pinnedpubkey "$key" -H @- \
+				--connect-timeout 5 --speed-limit 1 --speed-time 60 -w '%{http_code}' -o "$1" \
+				"https://$host/install/dominion-linux-$arch") || continue
+			case $status in
+			200) return ;;
+			503) ;; # it stands by
+			*) fail "$(head -c 500 "$1")" ;;
+			esac
+		done
+		fail "no active overlord answers at $hosts; see dominion status there, then paste the line again"
+	}
+
+	[ "$(uname -s)" = Linux ] || fail "the agent runs on Linux only"
+	[ "$(id -u)" = 0 ] || fail "the installation needs root; end the line with: | sudo sh"
+	arch=$(uname -m)
+	case $arch in
+	x86_64) arch=amd64 ;;
+	aarch64) arch=arm64 ;;
+	esac
+
+	# A program that is there stays, unless it is too old.
+	program=/usr/local/bin/dominion
+	[ -e $program ] || program=/usr/bin/dominion
+	if ! $program help setup 2>/dev/null | grep -q 'setup minion'; then
+		program=/usr/local/bin/dominion
+		echo "downloading $program" >&2
+		mkdir -p /usr/local/bin
+		draft=$(mktemp /usr/local/bin/.dominion.XXXXXX)
+		trap 'rm -f "$draft"' EXIT
+		trap 'exit 130' HUP INT TERM
+		download "$draft"
+		chmod 755 "$draft"
+		"$draft" version >/dev/null || fail "the overlord's program does not run here; build it with make, which links it statically"
+		sync "$draft" || sync
+		mv "$draft" $program
+	fi
+
+	for host in $hosts; do
+		set -- "$@" --overlord "$host"
+	done
+	printf '%s\n' "$token" | $program setup minion --pin "$pin" --token-file - "$@"
+	exit
+}
