@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/install"
+
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
@@ -103,7 +105,7 @@ func (a *app) demo(ctx context.Context, minions int, once bool) (err error) {
 	if err := d.tour(ctx); err != nil || once {
 		return err
 	}
-	if err := a.text(demoHints, d.state()); err != nil {
+	if err := a.text(demoHints, d.pathHint(), install.Quote(d.state())); err != nil {
 		return err
 	}
 	if err := a.flush(); err != nil {
@@ -120,7 +122,7 @@ func (a *app) demo(ctx context.Context, minions int, once bool) (err error) {
 const demoHints = `
 The fleet runs until you press Ctrl-C here. In another terminal:
 
-  export DOMINION_STATE=%s
+%s  export DOMINION_STATE=%s
   dominion minions
   dominion modules
   dominion call 'web*' test.add 1 2
@@ -128,6 +130,17 @@ The fleet runs until you press Ctrl-C here. In another terminal:
   dominion call web01 facts.all
   dominion audit list
 `
+
+// pathHint returns the line that makes dominion mean this program; empty: it does already.
+func (d *demo) pathHint() string {
+	if found, err := exec.LookPath("dominion"); err == nil && sameFile(found, d.exe) {
+		return ""
+	}
+	if filepath.Base(d.exe) != "dominion" {
+		return "  dominion() { " + install.Quote(d.exe) + " \"$@\"; }\n"
+	}
+	return "  export PATH=" + install.Quote(filepath.Dir(d.exe)) + ":\"$PATH\"\n"
+}
 
 // demoEnv is our environment without what would lead commands elsewhere.
 func demoEnv() []string {

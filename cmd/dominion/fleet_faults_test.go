@@ -313,10 +313,11 @@ func testDemo(t *testing.T, binary string) {
 	nothing("after demo --once")
 
 	c := u.start("demo", "--minions", "3")
-	c.awaitPrints("export DOMINION_STATE=")
-	_, rest, _ := strings.Cut(c.out.String(), "export DOMINION_STATE=")
-	state, _, _ := strings.Cut(rest, "\n")
-	s.user("other", "DOMINION_STATE="+state).run("call", "*", "test.ping").exits(0)
+	c.awaitPrints("dominion audit list")
+	_, hints, _ := strings.Cut(c.out.String(), "In another terminal:")
+	other := s.user("other")
+	other.binary = "/bin/sh"
+	other.run("-ec", hints).exits(0).prints("sum: 3")
 	c.signal(syscall.SIGINT)
 	c.exits(0)
 	nothing("after Ctrl-C")
