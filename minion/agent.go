@@ -95,7 +95,8 @@ type Agent struct {
 	version      string
 	now          func() time.Time
 	log          *slog.Logger
-	opt          session.Options // without what belongs to one session
+	status       func(text string) // see Config.Status; set before the first session
+	opt          session.Options   // without what belongs to one session
 	trust        *pki.Trust
 	save         func(name string, content []byte) error
 	patience     time.Duration // of Drain with calls that were cancelled

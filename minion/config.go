@@ -94,6 +94,8 @@ type Config struct {
 	Version string `yaml:"-"`
 	// Reload, when not nil, makes Run read the policy again each time it yields.
 	Reload <-chan os.Signal `yaml:"-"`
+	// Status, when not nil, is told in words when a session begins or ends.
+	Status func(text string) `yaml:"-"`
 	// Now, when not nil, is this machine's clock.
 	Now func() time.Time `yaml:"-"`
 	// Ready, when not nil, is called once the agent listens and begins to enrol

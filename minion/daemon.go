@@ -99,6 +99,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 	if _, err := run.Cgroup(); err != nil {
 		log.Debug("commands get no cgroup of their own", "err", err)
 	}
+	d.agent.status = cfg.Status
 	err = d.run(ctx, cfg.Reload, cfg.Ready)
 	return errors.Join(err, d.close())
 }

@@ -37,6 +37,65 @@ type asker func(ctx context.Context, o enrol.Options) (*enrol.Granted, error)
 // asked for again. It ends early with an error that asking again cannot change. While the agent
 // runs, which enrols by itself, the error wraps pki.ErrLocked.
 func Enrol(ctx context.Context, cfg Config, log *slog.Logger) error {
+	return enrolling(cfg, log, func(d *daemon) error { //nolint:contextcheck // as in Run
+		g, ctx := errgroup.WithContext(ctx)
+		for _, addr := range d.cfg.overlords {
+			if !d.validAt(ctx, addr) {
+				g.Go(func() error { return d.enrol(ctx, addr, 0) })
+			}
+		}
+		return g.Wait()
+	})
+}
+
+// ErrWaiting is wrapped by the error of EnrolOnce when an operator has to sign the request.
+var ErrWaiting = errors.New("the request waits for an operator")
+
+// EnrolOnce is Enrol for somebody who watches. It asks one address after the other, ends with the
+// first certificate or refusal, and does not wait for an operator. It asks even with a certificate
+// at hand, which may have been revoked.
+func EnrolOnce(ctx context.Context, cfg Config) error {
+	return enrolling(cfg, nil, func(d *daemon) error { //nolint:contextcheck // as in Run
+		d.ask = askOnce
+		var unreached []error
+		for _, addr := range d.cfg.overlords {
+			err := d.enrol(ctx, addr, 2)
+			if err == nil || errors.Is(err, ErrWaiting) || errors.Is(err, enrol.ErrRejected) || call.CodeOf(err) == call.Denied {
+				return err
+			}
+			unreached = append(unreached, err)
+		}
+		return errors.Join(unreached...)
+	})
+}
+
+func askOnce(ctx context.Context, o enrol.Options) (*enrol.Granted, error) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	o.Progress = func(p enrol.Progress) {
+		if p.Err == nil {
+			end(fmt.Errorf("%w (%s); its fingerprint is %s", ErrWaiting, p.Detail, p.Fingerprint))
+		}
+	}
+	for { // an overlord is busy when many machines are installed at once
+		g, err := enrol.Ask(ctx, o)
+		if call.CodeOf(err) != call.Busy || ctx.Err() != nil {
+			return g, cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// validAt reports whether this machine has a valid certificate of the overlord at an address.
+func (d *daemon) validAt(ctx context.Context, addr string) bool {
+	c := d.at(addr)
+	if c == nil && d.meet(ctx, addr) {
+		c = d.at(addr)
+	}
+	return c != nil && d.cfg.now().Before(c.leaf().NotAfter) && !d.early(c.overlord)
+}
+
+// enrolling opens the agent's state for as long as ask runs.
+func enrolling(cfg Config, log *slog.Logger, ask func(*daemon) error) error {
 	s, err := cfg.check()
 	if err != nil {
 		return fmt.Errorf("configuration: %w", err)
@@ -45,25 +104,14 @@ func Enrol(ctx context.Context, cfg Config, log *slog.Logger) error {
 		log = slog.New(slog.DiscardHandler)
 	}
 	d := newDaemon(s, log)
-	if err := d.open(); err != nil { //nolint:contextcheck // as in Run
+	if err := d.open(); err != nil {
 		return errors.Join(err, d.close())
 	}
 	if there, err := d.dir.List(dirCerts); err != nil || len(there) > len(d.certs) {
 		other := fmt.Errorf("%s has certificates that are not for this key and the name %s; they would be lost", filepath.Join(s.state, dirCerts), s.name)
 		return errors.Join(cmp.Or(err, other), d.close())
 	}
-	g, ctx := errgroup.WithContext(ctx)
-	for _, addr := range d.cfg.overlords {
-		c := d.at(addr)
-		if c == nil && d.meet(ctx, addr) {
-			c = d.at(addr)
-		}
-		if c != nil && d.cfg.now().Before(c.leaf().NotAfter) && !d.early(c.overlord) {
-			continue
-		}
-		g.Go(func() error { return d.enrol(ctx, addr, 0) })
-	}
-	return errors.Join(g.Wait(), d.close())
+	return errors.Join(ask(d), d.close())
 }
 
 // enrol gets a certificate from the overlord at an address and takes it into use. attempts

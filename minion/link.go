@@ -117,6 +117,7 @@ func (l *link) ready(s *session.Session) {
 		return
 	}
 	l.opened = true
+	l.tellStatus()
 	l.agent.log.Info("session opened", "overlord", l.peer, "address", s.RemoteAddr().String(), "dialled", s.Dialled())
 	l.wg.Go(func() { l.announce(l.agent.books.finished(l.peer, maxAnnounced)) })
 	l.wg.Go(func() { l.sendFacts(l.ctx) })
@@ -319,6 +320,7 @@ func (l *link) Open(_ *session.Session, st *session.Stream) { l.openedOrder(st) 
 // Closed implements session.Handler.
 func (l *link) Closed(_ *session.Session, err error) {
 	l.agent.detach(l)
+	l.tellStatus()
 	l.agent.log.Info("session closed", "overlord", l.peer, "reason", err.Error())
 }
 
@@ -449,4 +451,17 @@ func decodeArgs(b []byte, to any) error {
 // millis reads a duration that a peer sent.
 func millis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(call.MaxLife/time.Millisecond))) * time.Millisecond
+}
+
+// StatusConnected begins the status of an agent that has a session.
+const StatusConnected = "connected to "
+
+func (l *link) tellStatus() {
+	switch a := l.agent; {
+	case a.status == nil:
+	case a.Connected(l.peer):
+		a.status(StatusConnected + l.peer)
+	default:
+		a.status("no session with " + l.peer)
+	}
 }

@@ -12,7 +12,7 @@ import (
 
 func (a *app) manCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "man DIR", Short: "Write the man pages into a directory", Hidden: true,
+		Use: "man DIR", Short: "Write the man pages into a directory",
 		Example: "  dominion man /usr/local/share/man/man1",
 		Args:    args(1, 1, "a directory"),
 		RunE: a.do(func(_ context.Context, cmd *cobra.Command, words []string) error {
@@ -28,6 +28,9 @@ func (a *app) manCmd() *cobra.Command {
 			head := &doc.GenManHeader{Section: "1", Source: "Dominion " + buildVersion(), Manual: "Dominion", Date: new(time.Time)}
 			if info, err := os.Stat(os.Args[0]); err == nil {
 				head.Date = new(info.ModTime())
+			}
+			if a.getenv("SOURCE_DATE_EPOCH") != "" {
+				head.Date = nil // cobra reads the variable
 			}
 			for _, root := range roots {
 				root.DisableAutoGenTag = true // the same pages from the same program

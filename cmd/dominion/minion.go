@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"sync"
 
+	"dominion/internal/setup"
+
 	"github.com/spf13/cobra"
 
 	"dominion/minion"
@@ -123,6 +125,7 @@ func (a *app) runMinion(ctx context.Context, cfg minion.Config, path string) err
 	})
 	defer hup.stop()
 	cfg.Reload = hup.out
+	cfg.Status = func(text string) { setup.Notify(a.getenv("NOTIFY_SOCKET"), text) }
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer stop() // ends what is in the background, too

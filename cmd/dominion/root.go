@@ -18,6 +18,7 @@ verified.
 Exit codes: 0 done, 1 failed, 2 usage, 3 incomplete (some or all machines failed
 or did not answer), 4 no machine matched, 130 interrupted.`,
 		Example: `  dominion demo
+  sudo dominion setup overlord
   dominion ping '*'
   dominion call 'web[01-20]' test.ping
   dominion run '@web' -- uname -r`,
@@ -53,7 +54,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	add("orders", a.callCmd(), a.runCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.jobCmd())
 	add("fleet", a.minionsCmd(), a.eventsCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd(), a.clusterCmd(), a.confdCmd(), a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd())
 	add("trust", a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd(), a.importCmd())
-	add("daemons", a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.provisiondCmd(), a.configCmd(), a.storeCmd())
+	add("daemons", a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.provisiondCmd(), a.configCmd(), a.storeCmd())
 	root.AddCommand(a.versionCmd(), a.linksCmd(), a.manCmd(), a.completionCmd(), a.perceusCmd())
 	a.completeTargetFlags(root)
 	return root

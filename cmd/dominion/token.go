@@ -28,6 +28,8 @@ type tokenDoc struct {
 	Replace   bool       `json:"replace"`
 	Networks  []string   `json:"networks,omitempty"`
 	CreatedBy string     `json:"created_by,omitempty"`
+	Install   string     `json:"install,omitempty"`
+	CloudInit string     `json:"cloud_init,omitempty"`
 }
 
 func tokenDocOf(secret string, t *apipb.Token) tokenDoc {
@@ -41,53 +43,11 @@ func (a *app) tokenCmd() *cobra.Command {
 	return parent("token", "Make tokens with which machines enrol",
 		`A join token lets machines enrol without a signature by hand: give it to them in
 a file, with dominion minion --token-file.`,
-		`  dominion token create --name 'web*' --uses 10 --for 1h > token
+		`  dominion token create --name 'web*' --uses 10 --for 1h --to token
+  dominion token create --install
   dominion token list
   dominion token revoke 1a2b3c4d`,
 		a.tokenCreateCmd(), a.tokenListCmd(), a.tokenRevokeCmd())
-}
-
-func (a *app) tokenCreateCmd() *cobra.Command {
-	var (
-		req  = &apipb.CreateTokenRequest{}
-		life time.Duration
-	)
-	cmd := &cobra.Command{
-		Use: "create --name NAME", Short: "Make a join token",
-		Long: `Create prints the token alone on standard output; it is kept nowhere and shown
-only once. It enrols minions whose names match --name; with --role overlord one
-overlord of exactly that name, on the overlord that holds the root's key.`,
-		Example: `  dominion token create --name 'web*' --uses 10 --for 1h > token
-  dominion token create --name web1 --replace --network 10.0.0.0/8
-  dominion token create --role overlord --name dc1 > token`,
-		Args: args(0, 0, "flags only"),
-	}
-	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
-		switch {
-		case req.Name == "":
-			return usagef("give the names that the token is for with --name, such as --name 'web*'")
-		case req.Uses == 0:
-			return usagef("--uses 0: a token needs at least one use")
-		}
-		ms, err := lifeMs(life)
-		if err != nil {
-			return err
-		}
-		req.LifeMs = ms
-		resp, err := conn.Admin.CreateToken(ctx, connect.NewRequest(req))
-		if err != nil {
-			return err
-		}
-		return a.newToken(resp.Msg.GetToken(), resp.Msg.GetInfo())
-	})
-	f := cmd.Flags()
-	f.StringVar(&req.Name, "name", "", "`NAME` or glob of the machines it may enrol")
-	f.Uint64Var(&req.Uses, "uses", 1, "how `MANY` machines it enrols")
-	f.DurationVar(&life, "for", time.Hour, "how long it is good for, a `DURATION`")
-	f.StringVar(&req.Role, "role", "minion", "`ROLE` it grants: minion or overlord")
-	f.BoolVar(&req.Replace, "replace", false, "revoke the certificate that the name has now")
-	f.StringSliceVar(&req.Networks, "network", nil, "only from this `CIDR`; may be repeated")
-	return cmd
 }
 
 func lifeMs(d time.Duration) (uint64, error) {

@@ -1,0 +1,112 @@
+// Package setup makes a service of a daemon: it writes the configuration, installs the program and
+// its unit, and starts it. Each step leaves alone what is already there.
+package setup
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"dominion/config"
+	"dominion/module/place"
+	"dominion/packaging"
+)
+
+// Key is a key that a configuration should have.
+type Key struct {
+	Name  string
+	Value any  // a string, or a list of them; the empty string: nothing is asked
+	Yield bool // another value in the file wins; otherwise it is an error
+}
+
+// Config is a configuration file with the keys that it lacked.
+type Config[T any] struct {
+	Value   T    // what the daemon will read
+	Changed bool // Save has something to write
+
+	path string
+	text []byte
+}
+
+// Configure adds keys to the file at a path, or to the sample of that name if there is no file. It
+// writes nothing.
+func Configure[T any](path string, keys ...Key) (*Config[T], error) {
+	old, err := place.ReadFile(path, config.MaxSize)
+	text := old
+	if _, missing := os.Lstat(path); errors.Is(missing, fs.ErrNotExist) {
+		text, err = packaging.Files.ReadFile("etc/" + filepath.Base(path))
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := config.Parse[T](path, text); err != nil {
+		return nil, err
+	}
+	var has map[string]yaml.Node
+	if err := yaml.Unmarshal(text, &has); err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	for _, k := range keys {
+		switch node, there := has[k.Name]; {
+		case k.Value == "", there && (k.Yield || k.Value == node.Value):
+		case there:
+			return nil, fmt.Errorf("%s:%d has another %s than you gave, and setup replaces nothing; change it there", path, node.Line, k.Name)
+		default:
+			if text, err = withKey(text, k); err != nil {
+				return nil, err
+			}
+		}
+	}
+	c := &Config[T]{Changed: !bytes.Equal(old, text), path: path, text: text}
+	if c.Value, err = config.Parse[T](path, text); err != nil {
+		return nil, fmt.Errorf("add keys to %s; write it with one key on each line: %w", path, err)
+	}
+	return c, nil
+}
+
+// withKey puts a key in the place of the sample's comment for it, or at the end.
+func withKey(text []byte, k Key) ([]byte, error) {
+	line, err := yaml.Marshal(map[string]any{k.Name: k.Value})
+	if err != nil {
+		return nil, fmt.Errorf("encode %s: %w", k.Name, err)
+	}
+	if at := regexp.MustCompile(`(?m)^#` + k.Name + `: .*\n`).FindIndex(text); at != nil {
+		return slices.Concat(text[:at[0]], line, text[at[1]:]), nil
+	}
+	return slices.Concat(text, []byte("\n"), line), nil
+}
+
+// Save writes the file if it has changed, and tells did. An existing one keeps its mode and owner.
+func (c *Config[T]) Save(did func(format string, args ...any)) error {
+	if !c.Changed {
+		return nil
+	}
+	if err := write(c.path, c.text, place.As{}); err != nil {
+		return err
+	}
+	did("wrote %s", c.path)
+	return nil
+}
+
+// WriteSecret writes one line to a file that only its owner can read.
+func WriteSecret(path, secret string) error {
+	return write(path, []byte(secret+"\n"), place.As{Mode: new(fs.FileMode(0o600)), Fresh: true})
+}
+
+func write(path string, content []byte, as place.As) error {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil { //nolint:gosec // /etc/dominion and /usr/local/bin are for everybody
+		return err
+	}
+	return place.WriteFile(path, content, as)
+}

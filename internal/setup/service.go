@@ -1,0 +1,149 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"dominion/module/place"
+	"dominion/packaging"
+)
+
+const packagedProgram = "/usr/bin/dominion"
+
+// HasSystemd reports whether systemd runs this machine.
+func HasSystemd() bool {
+	_, err := os.Stat("/run/systemd/system")
+	return err == nil
+}
+
+// Service is one of our units.
+type Service struct {
+	Unit string                           // such as dominion-minion.service
+	Did  func(format string, args ...any) // is told of each change
+}
+
+func run(ctx context.Context, name string, args ...string) (string, error) {
+	var problem bytes.Buffer
+	cmd := exec.CommandContext(ctx, name, args...) //nolint:gosec // systemd's tools, with our own words
+	cmd.Stderr = &problem
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, bytes.TrimSpace(problem.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// Property returns what systemctl show says; empty if it fails.
+func (s Service) Property(ctx context.Context, name string) string {
+	out, _ := run(ctx, "systemctl", "show", "-p", name, s.Unit)
+	return strings.TrimPrefix(out, name+"=")
+}
+
+// Running reports whether the daemon runs.
+func (s Service) Running(ctx context.Context) bool { return s.Property(ctx, "ActiveState") == "active" }
+
+// Systemctl does something to the unit, such as stop.
+func (s Service) Systemctl(ctx context.Context, verb string) error {
+	_, err := run(ctx, "systemctl", verb, s.Unit)
+	return err
+}
+
+// Start installs, enables and starts the unit as far as that is needed. With restart, a daemon that
+// runs is started anew.
+func (s Service) Start(ctx context.Context, restart bool) error {
+	if s.Property(ctx, "LoadState") == "not-found" {
+		if err := s.install(ctx); err != nil {
+			return err
+		}
+	}
+	if s.Property(ctx, "UnitFileState") != "enabled" {
+		if err := s.Systemctl(ctx, "enable"); err != nil {
+			return err
+		}
+		s.Did("enabled %s", s.Unit)
+	}
+	if !restart && s.Running(ctx) {
+		return nil
+	}
+	if err := s.Systemctl(ctx, "restart"); err != nil {
+		return err
+	}
+	s.Did("started %s", s.Unit)
+	return nil
+}
+
+func (s Service) install(ctx context.Context) error {
+	program, err := s.installProgram()
+	if err != nil {
+		return fmt.Errorf("install the program: %w", err)
+	}
+	text, err := packaging.Files.ReadFile("systemd/" + s.Unit)
+	if err != nil {
+		return err
+	}
+	path := "/etc/systemd/system/" + s.Unit
+	if err := write(path, bytes.ReplaceAll(text, []byte(packaging.Program), []byte(program)), place.As{}); err != nil {
+		return err
+	}
+	s.Did("wrote %s", path)
+	_, err = run(ctx, "systemctl", "daemon-reload")
+	return err
+}
+
+// installProgram returns a lasting path of this program. A service must not run it from a checkout
+// or a download folder, where others than root may replace it.
+func (s Service) installProgram() (string, error) {
+	self, err := os.Executable()
+	if resolved, _ := filepath.EvalSymlinks(packaging.Program); err != nil || self == packagedProgram || self == resolved {
+		return self, err
+	}
+	program, err := os.ReadFile("/proc/self/exe")
+	if err != nil {
+		return "", err
+	}
+	if err := write(packaging.Program, program, place.As{Mode: new(fs.FileMode(0o755)), Fresh: true}); err != nil {
+		return "", err
+	}
+	s.Did("installed %s", packaging.Program)
+	return packaging.Program, nil
+}
+
+// Await waits until ready holds. If the daemon ends, or a minute passes, the error has the end of its log.
+func (s Service) Await(ctx context.Context, ready func() bool) error {
+	for began := time.Now(); !ready(); {
+		if !s.Running(ctx) || time.Since(began) > time.Minute {
+			_, _ = run(ctx, "journalctl", "--sync") // without a journal the message is only shorter
+			log, _ := run(ctx, "journalctl", "-u", s.Unit, "-n", "6", "-o", "cat")
+			return fmt.Errorf("%s is not ready; mend the cause and run this again. The end of journalctl -u %[1]s:\n%s", s.Unit, log)
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	return nil
+}
+
+// Notify sets the line that systemctl status shows, as sd_notify(3) does. socket is the value of
+// NOTIFY_SOCKET. A failure only leaves the old line.
+func Notify(socket, status string) {
+	if socket == "" {
+		return
+	}
+	conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: socket})
+	if err != nil {
+		return
+	}
+	_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
+	_, _ = conn.Write([]byte("STATUS=" + status))
+	_ = conn.Close()
+}

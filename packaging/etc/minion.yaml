@@ -1,0 +1,23 @@
+# The minion, Dominion's agent. It needs overlords and pin; docs/operations.md lists all keys.
+# After a change: dominion config check && systemctl restart dominion-minion
+
+# The overlord, with each of its hosts. The default port is 51235.
+#overlords: [dc1.example.org]
+
+# The fingerprint of the fleet's root. "dominion pin" prints it on the overlord.
+#pin: sha256:0000000000000000000000000000000000000000000000000000000000000000
+
+# The name of this machine. Default: the host name.
+#name: web1.example.org
+
+# A file with a join token. Without one the machine waits for "dominion cert sign".
+#token_file: /etc/dominion/minion.token
+
+# Who may call what on this machine, whatever the overlord allows.
+#policy: /etc/dominion/minion-policy.yaml
+
+# Whether orders may install your own modules.
+#modules_push: false
+
+# debug, info, warn or error.
+#log_level: info

@@ -1,0 +1,35 @@
+# The overlord, Dominion's server. Every key is optional; docs/operations.md lists all of them.
+# After a change: dominion config check && systemctl restart dominion-overlord
+
+# The name in its certificate. The first start fixes it. Default: the host name.
+#name: dc1.example.org
+
+# Where it listens for machines and operators.
+#listen: ":51235"
+
+# How machines reach this host; the install line has it. Default: the host's main IP address.
+#address: dc1.example.org
+
+# Keys and data. Back this directory up: it has the fleet's root key.
+#state: /var/lib/dominion/overlord
+
+# PostgreSQL in place of the SQLite file. Its password belongs in /root/.pgpass.
+#store: postgres://dominion@db1/dominion
+
+# Who may call what, and where. Without a policy every operator may do everything.
+#policy: /etc/dominion/policy.yaml
+
+# Machines that get a certificate without a token.
+#autosign: [{names: "web*", networks: [10.0.0.0/8]}]
+
+# An operator has to confirm a change on more machines than this.
+#guard: 100
+
+# How long results stay, and how much room their outputs get.
+#retention: {results: 8760h, outputs: 2G}
+
+# Metrics for Prometheus, on loopback.
+#metrics_listen: 127.0.0.1:9235
+
+# debug, info, warn or error.
+#log_level: info

@@ -1,0 +1,12 @@
+// Package packaging holds the files that both the packages and `dominion setup` install.
+package packaging
+
+import "embed"
+
+// Program is the path of the program in the units, before an installation replaces it.
+const Program = "/usr/local/bin/dominion"
+
+// Files has the units below systemd/, and the sample configurations below etc/.
+//
+//go:embed systemd etc
+var Files embed.FS
