@@ -2,6 +2,7 @@
 // process of namespaces of its own, with the programs of this machine and
 // nothing else of it. It is as good as a machine for what systemd, its journal
 // and logind do; the kernel, the network and the devices are those of the host.
+// [Network.Add] gives one with a root and a network of its own.
 package box
 
 import (
@@ -25,8 +26,14 @@ import (
 	"dominion/module/run"
 )
 
-//go:embed box.sh
-var script string
+var (
+	//go:embed box.sh
+	hostRoot string
+	//go:embed fresh.sh
+	freshRoot string
+	//go:embed boot.sh
+	bootScript string
+)
 
 const bootTime = 60 * time.Second // on a machine that is busy with other tests
 
@@ -38,6 +45,8 @@ type Box struct {
 
 	t      testing.TB
 	units  string
+	root   string // the script that makes it
+	ownNet string // unshare's flag; empty: the host's network
 	cgroup string
 	cmd    *exec.Cmd
 	out    bytes.Buffer  // of the first process; read it after ended
@@ -49,6 +58,19 @@ type Box struct {
 // the test ends. Without root or systemd's programs the test is skipped, and
 // says so.
 func New(t testing.TB, units map[string]string) *Box {
+	t.Helper()
+	b := prepare(t, hostRoot)
+	for name, text := range units {
+		if err := os.WriteFile(filepath.Join(b.units, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.Boot()
+	return b
+}
+
+// prepare makes the folders and the cgroup of a machine.
+func prepare(t testing.TB, root string) *Box {
 	t.Helper()
 	if os.Getuid() != 0 {
 		t.Skipf("SKIPPED %s: it needs root, to run systemd in namespaces", t.Name())
@@ -67,7 +89,7 @@ func New(t testing.TB, units map[string]string) *Box {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b := &Box{t: t, Run: dir + "/run", Files: dir + "/srv", units: dir + "/units"}
+	b := &Box{t: t, root: root, Run: dir + "/run", Files: dir + "/srv", units: dir + "/units"}
 	if b.cgroup, err = os.MkdirTemp(home, "box-"); err != nil { //nolint:usetesting // a cgroup
 		t.Skipf("SKIPPED %s: systemd needs a cgroup of version 2: %v", t.Name(), err)
 	}
@@ -77,12 +99,6 @@ func New(t testing.TB, units map[string]string) *Box {
 			t.Fatal(err)
 		}
 	}
-	for name, text := range units {
-		if err := os.WriteFile(filepath.Join(b.units, name), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	b.Boot()
 	return b
 }
 
@@ -97,8 +113,8 @@ func (b *Box) Boot() {
 	}
 	b.out.Reset()
 	b.ended = make(chan struct{})
-	b.cmd = exec.Command("/bin/sh", "-c", `echo $$ >"$1/cgroup.procs" && exec unshare --fork --pid --mount --uts --ipc --cgroup --kill-child /bin/sh -c "$2" box "$3"`,
-		"box", b.cgroup, script, filepath.Dir(b.Run))
+	b.cmd = exec.Command("/bin/sh", "-c", `echo $$ >"$1/cgroup.procs" && exec unshare $4 --fork --pid --mount --uts --ipc --cgroup --kill-child /bin/sh -c "$2" box "$3"`,
+		"box", b.cgroup, b.root+bootScript, filepath.Dir(b.Run), b.ownNet)
 	b.cmd.Env = run.Environment()
 	b.cmd.Stdout, b.cmd.Stderr = &b.out, &b.out
 	if err := b.cmd.Start(); err != nil {
@@ -131,7 +147,7 @@ func (b *Box) Command(ctx context.Context, argv ...string) *exec.Cmd {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	args := append([]string{"-t", strconv.Itoa(pid), "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--root", "--wd=/", "--"}, argv...)
+	args := append([]string{"-t", strconv.Itoa(pid), "--net", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--root", "--wd=/", "--"}, argv...)
 	cmd := exec.CommandContext(ctx, "/usr/bin/nsenter", args...)
 	cmd.Env = run.Environment()
 	return cmd

@@ -1,5 +1,5 @@
-# Makes the root of a box below $1, in namespaces of its own, and becomes its
-# systemd. Of the host it has /usr (but for unit files and generators), what
+# Makes the root of a box below $1, in namespaces of its own, for boot.sh.
+# Of the host it has /usr (but for unit files and generators), what
 # names users and libraries in /etc, and a few devices; /run and /srv are
 # directories below $1.
 set -eu
@@ -54,24 +54,3 @@ done
 echo box >etc/hostname
 if [ ! -e "$top/srv/machine-id" ]; then tr -d - </proc/sys/kernel/random/uuid >"$top/srv/machine-id"; fi
 cp "$top/srv/machine-id" etc/machine-id
-mount --bind "$top/run" run
-mount --bind "$top/srv" srv
-mount -t proc proc proc
-cat proc/sys/kernel/random/uuid >boot_id
-mount --bind boot_id proc/sys/kernel/random/boot_id
-mount --rbind proc/sys proc/sys
-mount -o remount,bind,ro proc/sys
-mount -t sysfs -o ro sysfs sys
-mount -t cgroup2 cgroup2 sys/fs/cgroup
-mount -t tmpfs -o mode=755 tmpfs dev
-for n in null zero full random urandom tty; do
-	: >"dev/$n"
-	mount --bind "/dev/$n" "dev/$n"
-done
-mkdir dev/shm dev/pts
-ln -s /proc/self/fd dev/fd
-mkdir old
-pivot_root . old
-umount -l /old
-exec env -i container=dominion-box PATH=/usr/sbin:/usr/bin:/sbin:/bin \
-	/usr/lib/systemd/systemd --system --unit=box.target --show-status=0 --log-target=console --log-level=info
