@@ -1,6 +1,6 @@
 version: "2"
 run:
-  build-tags: [bench, boottest, faults, fleet, shake, soak]
+  build-tags: [bench, boottest, faults, fleet, installtest, night, shake, soak]
 issues:
   max-issues-per-linter: 0
   max-same-issues: 0

@@ -8,7 +8,7 @@ RELEASED = ae6d57e
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
 # has compiled.
 export CGO_ENABLED = 0
-export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS) -trimpath)
+export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
 
 # make shake sets these three.
 BIN = bin
@@ -35,7 +35,7 @@ RACE = -race $(foreach p,modernc.org/sqlite/lib modernc.org/libc,-gcflags='$(p)=
 build: $(BIN)/dominion $(BIN)/provisiond $(BIN)/THIRD-PARTY-LICENCES
 
 $(BIN)/THIRD-PARTY-LICENCES: $(BIN)/dominion
-	@tools/licences.sh >$@
+	@tools/licences.sh >$@.new && mv $@.new $@
 
 # Go knows when a program is out of date. Package fleettest/program describes the builds.
 .PHONY: $(PROGRAMS)
@@ -48,15 +48,33 @@ $(BIN)/dominion-clock:
 $(BIN)/dominion-released:
 	tools/build-released.sh $(RELEASED) $(abspath $@)
 
+## packages: deb, rpm and tar.gz for each of ARCHS, and Python's wheel and deb, in dist/
+ARCHS = amd64 arm64
+DIST = dist
+.PHONY: packages $(ARCHS:%=bin/linux-%)
+packages: build $(ARCHS:%=bin/linux-%)
+	@packaging/packages.sh '$(DIST)' $(ARCHS)
+$(ARCHS:%=bin/linux-%): bin/linux-%:
+	GOOS=linux GOARCH=$* $(BUILD) -buildvcs=false -o $@/ ./cmd/...
+
+## install, uninstall: the program with units, man pages and completion, below DESTDIR and PREFIX
+PREFIX = /usr/local
+.PHONY: install uninstall
+# Under sudo it takes the user's build: root may have no Go, and would leave its files in the checkout.
+install: $(if $(and $(SUDO_USER),$(wildcard bin/THIRD-PARTY-LICENCES)),,build)
+install uninstall:
+	@packaging/install.sh $@ '$(DESTDIR)' '$(PREFIX)'
+
 ## demo: an overlord and 12 minions on this machine, until Ctrl-C
 .PHONY: demo
-demo: build
+demo:
+	@tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
 	@exec bin/dominion demo
 
 ## test: everything that must hold before a change lands
 .PHONY: test
 test: setup rules
-	@$(call summarised,unit race fleet test-boot)
+	@$(call summarised,unit race fleet test-install test-boot)
 
 # $(call summarised,TARGETS) makes all targets, even if one fails, and ends with their summary.
 summarised = rm -f .test/summary; $(MAKE) --no-print-directory -k $(1); status=$$?; echo; cat .test/summary; exit $$status
@@ -91,6 +109,12 @@ race:
 fleet: $(PROGRAMS)
 	@$(RUN) -tags 'fleet,faults,$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 $(call tagged,(fleet|faults))
 
+## test-install: packages, setup and the install line on fresh systems (when root), and the README's commands
+.PHONY: test-install
+test-install: setup
+	@$(MAKE) -s packages DIST=.test/dist $(if $(DOMINION_NIGHT),,ARCHS=$$($(GO) env GOARCH))
+	@$(RUN) -tags installtest,$(if $(DOMINION_NIGHT),night) -parallel 4 ./packaging/
+
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
 .PHONY: test-boot
 test-boot: setup build
@@ -105,7 +129,7 @@ night: setup
 ## full: make test at full size, with all unit tests under the race detector
 .PHONY: full
 full:
-	@DOMINION_NIGHT=1 $(MAKE) --no-print-directory -k race fleet test-boot CONCURRENT=./...
+	@DOMINION_NIGHT=1 $(MAKE) --no-print-directory -k race fleet test-install test-boot CONCURRENT=./...
 
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years
@@ -148,12 +172,13 @@ budgets: build
 ## promises: the tests that promise a time, one after the other
 .PHONY: promises
 promises: $(PROGRAMS)
-	@for run in unit race fleet; do [ -s .test/$$run.json ] || $(MAKE) --no-print-directory $$run || exit; done
-	@DOMINION_PROGRAMS=$(abspath $(BIN)) tools/promises.sh .test/unit.json .test/race.json .test/fleet.json
+	@for run in unit race fleet test-install; do [ -s .test/$$run.json ] || $(MAKE) --no-print-directory $$run || exit; done
+	@DOMINION_PROGRAMS=$(abspath $(BIN)) tools/promises.sh .test/unit.json .test/race.json .test/fleet.json .test/test-install.json
 
-## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them
+## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck
 .PHONY: lint
-lint:
+lint: setup
+	tools/lint-scripts.sh
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run ./...
 
 ## generate: the code of api/*.proto (needs protoc), docs/modules, and the table of rights

@@ -49,6 +49,11 @@ command -v snmpd >/dev/null 2>&1 || need="$need snmpd"
 command -v apache2 >/dev/null 2>&1 || need="$need apache2"
 command -v smartctl >/dev/null 2>&1 || need="$need smartmontools"
 command -v virsh >/dev/null 2>&1 || need="$need libvirt-clients"
+# Packages, the systems that they are installed on, and linters.
+/usr/bin/python3 -I -c "import build, setuptools, wheel" >/dev/null 2>&1 || need="$need python3-build python3-setuptools python3-wheel"
+command -v debootstrap >/dev/null 2>&1 || need="$need debootstrap debian-archive-keyring"
+command -v shellcheck >/dev/null 2>&1 || need="$need shellcheck"
+command -v mypy >/dev/null 2>&1 || need="$need mypy"
 [ -n "$need" ] || exit 0
 if [ "$(id -u)" != 0 ] || ! command -v apt-get >/dev/null 2>&1; then
 	echo "setup: not root, or no apt-get; missing:$need" >&2

@@ -1,0 +1,29 @@
+#!/bin/sh
+# install.sh install|uninstall DESTDIR PREFIX: installs a checkout's build, or removes it.
+# Configuration and state always stay.
+set -eu
+umask 022
+dest=$2 prefix=$3
+top=$dest$prefix
+list=$top/share/doc/dominion/installed-files
+
+has_systemd() { [ -z "$dest" ] && [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; }
+
+if [ "$1" = install ]; then
+	[ -x bin/dominion ] || { echo "install: run make build first, as a user who has Go" >&2; exit 1; }
+	stage=$(mktemp -d)
+	trap 'rm -rf "$stage"' EXIT
+	packaging/stage.sh "$stage" "$prefix" bin
+	find "$stage" -type f -printf '%m %P\n' | while read -r mode file; do install -D -m "$mode" "$stage/$file" "$top/$file"; done
+	find "$stage" -type f -printf '%P\n' >>"$list" # with the files of earlier versions
+	sort -u -o "$list" "$list"
+	echo "Installed below $top. On the server, go on with: sudo dominion setup overlord"
+else
+	[ -e "$list" ] || { echo "uninstall: make install has put nothing below $top"; exit; }
+	if has_systemd; then sh packaging/preremove.sh remove "$prefix"; fi
+	while read -r file; do rm -f "$top/$file"; done <"$list"
+	rm "$list"
+	find "${list%/*}" -type d -empty -delete
+	echo "Removed from $top. /etc/dominion and /var/lib/dominion stay."
+fi
+if has_systemd; then systemctl daemon-reload; fi

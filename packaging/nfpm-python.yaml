@@ -1,0 +1,19 @@
+# The deb package of clients/python.
+name: python3-dominion
+arch: all
+version: ${PACKAGE_VERSION}
+version_schema: none
+maintainer: ${MAINTAINER}
+license: Apache-2.0
+section: python
+description: |-
+  Python clients for Dominion
+  dominion.Client for new scripts, and the modules that scripts for Func and for
+  Ganeti's confd import.
+depends: ["python3 (>= 3.9)"]
+recommends: [dominion]
+contents:
+  - {src: modules/, dst: /usr/lib/python3/dist-packages}
+  - {src: python/LICENSE, dst: /usr/share/doc/python3-dominion/copyright}
+scripts:
+  preremove: packaging/preremove-python.sh

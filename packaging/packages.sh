@@ -1,0 +1,67 @@
+#!/bin/sh
+# packages.sh DIST ARCH...: writes the packages of bin/linux-ARCH and of clients/python into DIST.
+# One commit gives the same bytes with the same tools.
+set -eu
+umask 022
+mkdir -p "$1"
+dist=$(cd "$1" && pwd)
+shift
+python=${PYTHON:-/usr/bin/python3}
+"$python" -I -c 'import build, setuptools, wheel' ||
+	{ echo "packages: the wheel needs python3-build, python3-setuptools and python3-wheel" >&2; exit 1; }
+
+# version prints 1.2.3 for the tag v1.2.3, and 1.2.3+5.gCOMMIT for the fifth commit after it.
+version() {
+	{ git describe --tags --match 'v[0-9]*' --abbrev=7 2>/dev/null || echo "v0.0.0-$(git rev-list --count HEAD)-g$(git rev-parse --short=7 HEAD)"; } |
+		sed -E 's/^v//; s/-([0-9]+)-g/+\1.g/; s/-/~/'
+}
+: "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}" "${PACKAGE_VERSION:=$(version)}" "${MAINTAINER:=The Dominion maintainers}"
+export SOURCE_DATE_EPOCH PACKAGE_VERSION MAINTAINER ARCH TZ=UTC LC_ALL=C
+
+nfpm=$(go tool -n -modfile=tools/nfpm/go.mod nfpm)
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+mkdir "$work/out"
+cp -R packaging "$work/"
+cat LICENSE bin/THIRD-PARTY-LICENCES >"$work/copyright"
+
+# package CONFIG FORMAT
+package() {
+	find "$work" -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
+	(cd "$work" && "$nfpm" package -f "packaging/$1" -p "$2" -t out >/dev/null)
+}
+
+# stage NAME PREFIX ARCH...: lays out the files for $ARCH. The overlord serves the programs of the others.
+stage() {
+	dir=$work/$1
+	rm -rf "$dir"
+	packaging/stage.sh "$dir" "$2" "bin/linux-$ARCH"
+	shift 2
+	for other; do
+		[ "$other" = "$ARCH" ] || install -D "bin/linux-$other/dominion" "$dir/lib/dominion/dominion-linux-$other"
+	done
+}
+
+for ARCH; do
+	echo "packages: $PACKAGE_VERSION for $ARCH"
+	stage usr /usr "$@"
+	package nfpm.yaml deb
+	package nfpm.yaml rpm
+	name=dominion-$PACKAGE_VERSION-linux-$ARCH
+	stage "$name" /usr/local "$@"
+	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$work/out/$name.tar.gz" "$name"
+done
+
+echo "packages: $PACKAGE_VERSION for Python"
+(cd clients/python && find dominion func \( -name '*.py' -o -name py.typed \) -exec install -D -m 644 {} "$work/python/{}" \;)
+install -m 644 LICENSE "$work/python/"
+sed "s/^version = .*/version = \"$(echo "$PACKAGE_VERSION" | tr -d '~')\"/" clients/python/pyproject.toml >"$work/python/pyproject.toml"
+"$python" -I -m build --wheel --no-isolation -o "$work/out" "$work/python" >"$work/log" 2>&1 || { cat "$work/log" >&2; exit 1; }
+"$python" -I -m zipfile -e "$work"/out/*.whl "$work/modules"
+package nfpm-python.yaml deb
+
+cd "$work/out"
+rm -f "$dist"/*dominion[-_]*.deb "$dist"/dominion-*.rpm "$dist"/dominion-*.tar.gz "$dist"/dominion_client-*.whl
+sha256sum -- * >"$dist/SHA256SUMS"
+mv -- * "$dist/"
+ls -1sh "$dist"

@@ -1,0 +1,66 @@
+//go:build installtest
+
+package packaging_test
+
+import (
+	"os"
+	"regexp"
+	"runtime"
+	"strings"
+	"testing"
+
+	"dominion/fleettest/night"
+	"dominion/fleettest/program"
+)
+
+// readme returns an indented block of a section of the README.
+func readme(t *testing.T, heading string, block int) string {
+	t.Helper()
+	text, err := os.ReadFile("../README.md")
+	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
+	if err != nil || block >= len(blocks) {
+		t.Fatalf("the README has %d blocks under %q: %v", len(blocks), heading, err)
+	}
+	return strings.ReplaceAll(blocks[block], "amd64", runtime.GOARCH)
+}
+
+func TestContents(t *testing.T) {
+	t.Parallel()
+	want := []string{
+		"/bin/dominion", "/bin/provisiond", "/lib/systemd/system/dominion-minion.service", "/man1/dominion-setup-overlord.1.gz",
+		"/completions/dominion", "/_dominion", "/dominion.fish", "/LICENSE", "/THIRD-PARTY-LICENCES", "/examples/overlord.yaml", "/docs/install.md",
+	}
+	dest := t.TempDir()
+	here(t, "make -C .. -o build install DESTDIR='"+dest+"/a b' PREFIX=/opt; find "+dest+"; grep -r ^ExecStart=/opt/bin/dominion "+dest+"/*/opt/lib", want...)
+	here(t, "make -C .. uninstall DESTDIR='"+dest+"/a b' PREFIX=/opt; ! find "+dest+" -type f | grep .")
+	if night.On() {
+		want = append(want, "/lib/dominion/dominion-linux-")
+	}
+	here(t, "tar -tf "+built(t, tarball), want...)
+	want = append(want, "/etc/dominion/minion.yaml.example")
+	here(t, "dpkg-deb -c "+built(t, deb), want...)
+	here(t, "rpm -qlp "+built(t, rpm()), want...)
+	here(t, "PYTHONPATH="+built(t, "*.whl")+" /usr/bin/python3 -Sc 'import dominion.confd, func.overlord.groups'")
+	here(t, "cd "+dist+"; sha256sum -c SHA256SUMS", "python3-dominion")
+}
+
+// Programs outside the tree build as the README says, with the checkout and with its URL.
+func TestGoPrograms(t *testing.T) {
+	t.Parallel()
+	top := program.Source(t)
+	head := strings.TrimSpace(here(t, "git rev-parse HEAD"))
+	// Git finds the README's URL in this checkout, and may use no network.
+	env := "export GIT_CONFIG_COUNT=3 GIT_CONFIG_KEY_0=url.file://" + top + ".insteadOf GIT_CONFIG_VALUE_0=https://git.example.org/dominion" +
+		" GIT_CONFIG_KEY_1=protocol.allow GIT_CONFIG_VALUE_1=never GIT_CONFIG_KEY_2=protocol.file.allow GIT_CONFIG_VALUE_2=always\n"
+	for block := range 2 {
+		commands := strings.NewReplacer("../dominion", top, "@main", "@"+head).Replace(readme(t, "Go and Python", block))
+		here(t, env+"cd "+t.TempDir()+"; cp "+top+"/cmd/dominion/testdata/outside/main.go .; go mod init example.org/outside\n"+commands+"test -x outside")
+	}
+	bin := t.TempDir()
+	version := here(t, "cd ..; GOBIN="+bin+" go install -buildvcs=auto -ldflags=-s ./cmd/dominion; "+bin+"/dominion version")
+	if info, err := os.Stat(top + "/.git"); err == nil && info.IsDir() && !strings.Contains(version, head[:12]) && here(t, "git tag --points-at") == "" {
+		t.Errorf("the program calls itself %s; want commit %s", version, head)
+	}
+}

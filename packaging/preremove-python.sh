@@ -1,0 +1,3 @@
+#!/bin/sh
+# Removes the byte code that Python has cached, or the folders would stay.
+py3clean -p python3-dominion || true

@@ -1,0 +1,19 @@
+#!/bin/sh
+# lint-scripts.sh: checks the Python package, and the shell scripts that users run. Debian 12 has
+# no ruff, so micromamba fetches it from conda-forge.
+set -eu
+cache=${XDG_CACHE_HOME:-$HOME/.cache}/dominion
+PATH=$PATH:$cache/ruff/bin
+if ! command -v ruff >/dev/null && command -v micromamba >/dev/null; then
+	micromamba create -y -q -p "$cache/ruff" -c conda-forge ruff=0.16.9
+fi
+
+# check TOOL ARGUMENTS
+check() {
+	if command -v "$1" >/dev/null; then "$@"; else echo "lint: SKIPPED: $1 is not installed"; fi
+}
+check shellcheck packaging/*.sh internal/install/install.sh tools/progress.sh tools/fresh-root.sh "$0"
+cd clients/python
+check ruff check --no-cache
+check ruff format --no-cache --diff
+check mypy --cache-dir "$cache/mypy"
