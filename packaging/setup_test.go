@@ -96,7 +96,7 @@ func TestMistakes(t *testing.T) {
 	server.run("sudo dominion cert revoke web1")
 	web.await("systemctl status dominion-minion | grep 'Status: .no session'")
 	web.exits(1, line, "revoked", "/var/lib/dominion/minion")
-	web.run("sudo systemctl stop dominion-minion; sudo mv /var/lib/dominion/minion old; "+server.line("sudo dominion token create --install"), "web1 has joined")
+	web.run("sudo systemctl stop dominion-minion; sudo mv /var/lib/dominion/minion old; "+server.line("sudo dominion token create --install --replace --name web1"), "web1 has joined")
 
 	other := add(t, n, "other")
 	other.exits(1, "sudo mv /run/systemd/system /run/systemd/away; "+line, "systemd does not run here", "\n  /usr/local/bin/dominion minion\n")

@@ -137,7 +137,8 @@ func (s *settingUp) enrol(ctx context.Context, cfg minion.Config, token string) 
 		return errors.New("an agent that was started by hand runs here; stop it, then run this again")
 	}
 	if errors.Is(err, enrol.ErrRejected) {
-		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s away, then use a new install line", err, cmp.Or(cfg.State, minion.DefaultState))
+		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s away, then paste the line from: dominion token create --install --replace --name %s",
+			err, cmp.Or(cfg.State, minion.DefaultState), s.doc.Name)
 	}
 	return err
 }
