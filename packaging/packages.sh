@@ -18,6 +18,9 @@ version() {
 : "${SOURCE_DATE_EPOCH:=$(git log -1 --format=%ct)}" "${PACKAGE_VERSION:=$(version)}" "${MAINTAINER:=The Dominion maintainers}"
 export SOURCE_DATE_EPOCH PACKAGE_VERSION MAINTAINER ARCH TZ=UTC LC_ALL=C
 
+case $(go env GOVERSION) in
+go1.26.[0-9]) echo "packages: warning: this Go has known vulnerabilities in HTTP and TLS; ship only builds by Go 1.26.10 or newer (docs/install.md)" >&2 ;;
+esac
 nfpm=$(go tool -n -modfile=tools/nfpm/go.mod nfpm)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
