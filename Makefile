@@ -23,7 +23,10 @@ PROGRAMS = $(addprefix $(BIN)/,dominion provisiond dominion-faults dominion-cloc
 tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*' '^//go:build (.* )?$(1)\b' .)))
 
 # Packages whose goroutines share state, the slowest first. make test runs them under the race detector.
-CONCURRENT = ./overlord ./store ./minion ./client ./provision ./session ./funcd ./blob ./confd ./job ./minion/candidate ./minion/journal ./module/run
+# The tests of client run an overlord and its store inside their process; make full has all packages.
+CONCURRENT = ./minion ./client ./session ./blob ./job ./minion/candidate ./minion/journal ./module/run
+# These begin first, so that no core waits for them at the end.
+SLOWEST = dominion/overlord dominion/cmd/dominion dominion/store
 # SQLite is translated C that keeps its data outside Go's heap. The detector sees nothing there,
 # and makes it many times slower.
 RACE = -race $(foreach p,modernc.org/sqlite/lib modernc.org/libc,-gcflags='$(p)=-race=false -d=checkptr=0')
@@ -74,7 +77,12 @@ demo:
 ## test: everything that must hold before a change lands
 .PHONY: test
 test: setup rules
-	@$(call summarised,unit race fleet test-install test-boot)
+	@$(call summarised,unit-and-systems fleet)
+
+# A system that boots leaves the cores half idle, so the unit tests run beside it.
+.PHONY: unit-and-systems
+unit-and-systems:
+	@$(MAKE) --no-print-directory -k -j2 unit test-boot test-install race
 
 # $(call summarised,TARGETS) makes all targets, even if one fails, and ends with their summary.
 summarised = rm -f .test/summary; $(MAKE) --no-print-directory -k $(1); status=$$?; echo; cat .test/summary; exit $$status
@@ -97,7 +105,7 @@ rules:
 ## unit: the unit tests and command scripts that make race leaves out
 .PHONY: unit
 unit:
-	@$(RUN) -tags '$(TAGS)' -p 3 -parallel 6 $(filter-out $(CONCURRENT:./%=dominion/%),$(shell $(GO) list ./...))
+	@$(RUN) -tags '$(TAGS)' -p 3 -parallel 6 $(filter-out $(CONCURRENT:./%=dominion/%),$(SLOWEST) $(shell $(GO) list ./...))
 
 ## race: the unit tests of concurrent packages, under the race detector
 .PHONY: race
@@ -107,7 +115,7 @@ race:
 ## fleet: tests with whole fleets of processes, the released program among them
 .PHONY: fleet
 fleet: $(PROGRAMS)
-	@$(RUN) -tags 'fleet,faults,$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 $(call tagged,(fleet|faults))
+	@$(RUN) -tags 'fleet,faults,$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 10 $(call tagged,(fleet|faults))
 
 ## test-install: packages, setup and the install line on fresh systems (when root), and the README's commands
 .PHONY: test-install

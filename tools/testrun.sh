@@ -21,6 +21,7 @@ name=$1
 shift
 log=.test/$name.log
 mkdir -p .test
+unset MAKEFLAGS # a test that runs make is no part of this make
 export GORACE=atexit_sleep_ms=0 # otherwise each process under the race detector ends a second late
 {
 	status=0
