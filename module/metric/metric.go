@@ -122,13 +122,15 @@ func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	}
 	s := NewSampler(in.Names)
 	s.Begin()
-	tick, end := time.NewTicker(in.Interval), time.NewTimer(in.For+in.Interval/2)
+	tick := time.NewTicker(in.Interval)
 	defer tick.Stop()
-	defer end.Stop()
+	// Counted, not timed: on a busy machine a tick and the end of the time would race.
+	want := int((in.For + in.Interval/2) / in.Interval)
 	for out := (Watched{}); ; out.Samples++ {
-		select {
-		case <-end.C:
+		if out.Samples == want {
 			return out, nil
+		}
+		select {
 		case <-ctx.Done():
 			return out, context.Cause(ctx)
 		case <-tick.C:

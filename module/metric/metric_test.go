@@ -150,3 +150,20 @@ func FuzzProc(f *testing.F) {
 		_, _, _ = parseLoad(b), parseNetwork(b), first(b)
 	})
 }
+
+type slowWriter struct{}
+
+func (slowWriter) Write(b []byte) (int, error) {
+	time.Sleep(time.Minute)
+	return len(b), nil
+}
+
+func TestWatchOnASlowMachine(t *testing.T) {
+	m := method(t, "metric.watch")
+	synctest.Test(t, func(t *testing.T) {
+		out, err := m.Run(t.Context(), &module.Env{Stdout: slowWriter{}}, []byte(`{"names":["load"],"interval":"1s","for":"20s"}`))
+		if err != nil || string(out) != `{"samples":20}` {
+			t.Errorf("%s, %v; want 20 samples", out, err)
+		}
+	})
+}
