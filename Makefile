@@ -115,7 +115,7 @@ race:
 ## fleet: tests with whole fleets of processes, the released program among them
 .PHONY: fleet
 fleet: $(PROGRAMS)
-	@$(RUN) -tags 'fleet,faults,$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 10 $(call tagged,(fleet|faults))
+	@$(RUN) -tags 'fleet,faults,$(if $(DOMINION_NIGHT),night),$(TAGS)' -run '^Test(Fleet|Faults)' -p 2 -parallel 8 $(call tagged,(fleet|faults))
 
 ## test-install: packages, setup and the install line on fresh systems (when root), and the README's commands
 .PHONY: test-install
@@ -124,10 +124,11 @@ test-install: setup
 	@$(RUN) -tags installtest,$(if $(DOMINION_NIGHT),night) -parallel 4 ./packaging/
 
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
+BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
 .PHONY: test-boot
 test-boot: setup build
-	@tools/setup-boot.sh .test/boot
-	@DOMINION_BOOT_KERNEL=$(CURDIR)/.test/boot/kernel $(RUN) -tags boottest -run TestBoot ./boot/
+	@tools/setup-boot.sh '$(BOOT)'
+	@DOMINION_BOOT_KERNEL='$(BOOT)/kernel' $(RUN) -tags boottest -run TestBoot ./boot/
 
 ## night: what takes too long for each change
 .PHONY: night
