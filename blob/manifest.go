@@ -74,10 +74,49 @@ type header struct {
 	Bytes   int64 `json:"bytes"`
 }
 
+// wireEntry is an Entry as it is encoded: see EscapeName.
+type wireEntry struct {
+	Entry
+	Escaped       bool `json:"escaped,omitempty"`
+	TargetEscaped bool `json:"target_escaped,omitempty"`
+}
+
+func (e *Entry) wire() *wireEntry {
+	w := &wireEntry{Entry: *e}
+	w.Path, w.Escaped = EscapeName(e.Path)
+	w.Target, w.TargetEscaped = EscapeName(e.Target)
+	return w
+}
+
+func readEntry(in *bufio.Reader) (e Entry, err error) {
+	var w wireEntry
+	if err := readLine(in, &w); err != nil {
+		return e, noEOF(err)
+	}
+	e = w.Entry
+	if e.Path, err = UnescapeName(w.Path, w.Escaped); err == nil {
+		e.Target, err = UnescapeName(w.Target, w.TargetEscaped)
+	}
+	if err != nil {
+		return e, fmt.Errorf("%w: %v", ErrManifest, err)
+	}
+	return e, nil
+}
+
+// version returns 2 only if a name needs escapes, because older programs read version 1 alone.
+func (m *Manifest) version() int {
+	for i := range m.Entries {
+		if e := &m.Entries[i]; !utf8.ValidString(e.Path) || !utf8.ValidString(e.Target) {
+			return 2
+		}
+	}
+	return 1
+}
+
 // Append appends the encoded manifest: lines of JSON, a header and each entry. The
 // same manifest has one encoding. The error wraps ErrManifest.
 func (m *Manifest) Append(b []byte) ([]byte, error) {
-	h := header{Version: 1, Entries: len(m.Entries)}
+	h := header{Version: m.version(), Entries: len(m.Entries)}
 	c := checker{}
 	for i := range m.Entries {
 		if err := c.take(&m.Entries[i]); err != nil {
@@ -88,7 +127,7 @@ func (m *Manifest) Append(b []byte) ([]byte, error) {
 	m.Bytes = h.Bytes
 	b, err := appendLine(b, h)
 	for i := 0; i < len(m.Entries) && err == nil; i++ {
-		b, err = appendLine(b, &m.Entries[i])
+		b, err = appendLine(b, m.Entries[i].wire())
 	}
 	if err != nil {
 		return nil, err
@@ -114,14 +153,14 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 	if err := readLine(in, &h); err != nil {
 		return nil, noEOF(err)
 	}
-	if h.Version != 1 || h.Entries < 1 || h.Entries > MaxEntries || h.Bytes < 0 {
+	if h.Version < 1 || h.Version > 2 || h.Entries < 1 || h.Entries > MaxEntries || h.Bytes < 0 {
 		return nil, fmt.Errorf("%w: version %d, %d entries", ErrManifest, h.Version, h.Entries)
 	}
 	m, c := &Manifest{}, checker{}
 	for range h.Entries {
-		var e Entry
-		if err := readLine(in, &e); err != nil {
-			return nil, noEOF(err)
+		e, err := readEntry(in)
+		if err != nil {
+			return nil, err
 		}
 		if err := c.take(&e); err != nil {
 			return nil, err
@@ -133,6 +172,9 @@ func ReadManifest(r io.Reader) (*Manifest, error) {
 			err = fmt.Errorf("%w: something after its end", ErrManifest)
 		}
 		return nil, err
+	}
+	if h.Version != m.version() {
+		return nil, fmt.Errorf("%w: its names do not fit version %d", ErrManifest, h.Version)
 	}
 	m.Bytes = h.Bytes
 	return m, c.end(h)
@@ -237,7 +279,7 @@ func (e *Entry) check() error {
 		return fmt.Errorf("mode %o", e.Mode)
 	case file != (e.Digest != nil), !file && (e.Size != 0 || e.Sparse), e.Size < 0:
 		return errors.New("it has no bytes, or no digest")
-	case link != (e.Target != ""), len(e.Target) > maxTarget, strings.ContainsRune(e.Target, 0), !utf8.ValidString(e.Target):
+	case link != (e.Target != ""), len(e.Target) > maxTarget, strings.ContainsRune(e.Target, 0):
 		return errors.New("it leads nowhere")
 	}
 	if o := e.Owner; o != nil && (len(o.User) > maxOwner || len(o.Group) > maxOwner || !utf8.ValidString(o.User+o.Group)) {
@@ -251,8 +293,8 @@ func CheckPath(p string) error {
 	if p == "." {
 		return nil
 	}
-	if len(p) > maxPath || !utf8.ValidString(p) || strings.ContainsRune(p, 0) {
-		return fmt.Errorf("not a path of at most %d bytes of UTF-8", maxPath)
+	if len(p) > maxPath || strings.ContainsRune(p, 0) {
+		return fmt.Errorf("not a path of at most %d bytes", maxPath)
 	}
 	for name := range strings.SplitSeq(p, "/") {
 		if name == "" || name == "." || name == ".." || len(name) > maxName {

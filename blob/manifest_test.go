@@ -71,7 +71,6 @@ func TestManifestMistakes(t *testing.T) {
 		"an empty name":         {dir("."), dir("a"), file("a//b")},
 		"a slash at the end":    {dir("."), dir("a/")},
 		"nul":                   {dir("."), file("a\x00b")},
-		"not UTF-8":             {dir("."), file("a\xff")},
 		"a long name":           {dir("."), file(strings.Repeat("x", 256))},
 		"a long path":           {dir("."), file(strings.Repeat("x/", 2100) + "x")},
 		"twice":                 {dir("."), file("a"), file("a")},
@@ -105,6 +104,7 @@ func TestManifestMistakes(t *testing.T) {
 func FuzzManifest(f *testing.F) {
 	b := encoded(f, sample())
 	f.Add(b)
+	f.Add(encoded(f, latin1()))
 	f.Add(b[:len(b)-1])
 	f.Add([]byte(`{"dominion_manifest":1,"entries":1,"bytes":0}` + "\n" + `{"path":".","type":"link","target":"x"}` + "\n"))
 	f.Add([]byte(`{"dominion_manifest":1,"entries":1,"bytes":0}` + "\n" + `{"type":"dir","path":"."}` + "\n"))
