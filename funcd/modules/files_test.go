@@ -91,6 +91,7 @@ func TestGetfile(t *testing.T) {
 	m.gives(t, `3`, "getfile.chunkslen", dir+"/f")
 	m.gives(t, `2`, "getfile.chunkslen", dir+"/exact")
 	m.gives(t, `0`, "getfile.chunkslen", dir+"/empty")
+	m.gives(t, `1`, "getfile.chunkslen", "/proc/version")
 	m.gives(t, `-1`, "getfile.chunkslen", dir+"/none")
 	var got []byte
 	for n := range 3 {

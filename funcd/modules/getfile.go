@@ -19,7 +19,7 @@ func getfile() funcd.Module {
 			{
 				Name: "chunkslen", Doc: "Gives the number of pieces of 60000 bytes, or -1.", Effect: module.Read, Args: []funcd.Arg{file},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
-					p, err := piece(ctx, env, funcd.Args(args).Text(0, ""), 0, 1)
+					p, err := piece(ctx, env, funcd.Args(args).Text(0, ""), -1, 1) // reading from the end measures files in /proc, too
 					if err != nil {
 						return instead(env, err, -1)
 					}

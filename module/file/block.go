@@ -12,7 +12,7 @@ import (
 
 type blockIn struct {
 	Path       string `json:"path" doc:"absolute path of the file; it is made when it does not exist" required:"true" max:"4095"`
-	Content    string `json:"content" doc:"lines of the block" max:"524288" secret:"true"`
+	Content    string `json:"content" doc:"lines of the block; they get the file's line ends" max:"524288" secret:"true"`
 	Name       string `json:"name" doc:"what the markers call it; a file may have several blocks" default:"dominion" min:"1" max:"128"`
 	Comment    string `json:"comment" doc:"what begins a comment in the file" default:"#" min:"1" max:"16"`
 	CommentEnd string `json:"comment_end" doc:"what ends a comment in the file" max:"16"`
@@ -32,9 +32,8 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	if in.Absent && in.Content != "" {
 		return Result{}, call.Errorf(call.Invalid, "fields absent and content: only one of them")
 	}
-	lines := slices.Collect(bytes.Lines(ended([]byte(in.Content))))
-	for _, l := range lines {
-		if s := strings.TrimSpace(string(l)); s == begins || s == ends {
+	for l := range strings.Lines(in.Content) {
+		if s := strings.TrimSpace(l); s == begins || s == ends {
 			return Result{}, call.Errorf(call.Invalid, "the content has a line that is a marker of the block")
 		}
 	}
@@ -54,26 +53,21 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	mark, old := cutMark(old)
+	var lines [][]byte
 	if !in.Absent {
-		lines = slices.Concat([][]byte{[]byte(begins + "\n")}, lines, [][]byte{[]byte(ends + "\n")})
+		end := lineEnd(old, []byte(in.Content))
+		lines = [][]byte{[]byte(begins + end), withEnds([]byte(in.Content), end), []byte(ends + end)}
 	}
 	content, err := splice(old, begins, ends, lines)
 	if err != nil {
 		return Result{}, call.Errorf(call.Failed, "%s: %v", e.place.Path(), err)
 	}
-	return e.replace(ctx, content, d, false, in.Show)
+	return e.replace(ctx, slices.Concat(mark, content), d, false, in.Show)
 }
 
 func (in blockIn) marker(which string) string {
 	return strings.TrimSpace(strings.Join([]string{in.Comment, which, in.Name, in.CommentEnd}, " "))
-}
-
-// ended is b with a line feed at its end.
-func ended(b []byte) []byte {
-	if len(b) == 0 || b[len(b)-1] == '\n' {
-		return b
-	}
-	return append(b, '\n')
 }
 
 type blockError string
@@ -106,7 +100,7 @@ func splice(old []byte, begins, ends string, lines [][]byte) ([]byte, error) {
 		return old, nil
 	case from < 0:
 		if n := len(all); n > 0 {
-			all[n-1] = ended(bytes.Clone(all[n-1]))
+			all[n-1] = ended(all[n-1], lineEnd(lines...))
 		}
 		from, to = len(all), len(all)
 	}

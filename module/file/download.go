@@ -80,7 +80,10 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	if !out.Changed || in.DryRun {
 		return out, nil
 	}
-	return out, draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid})
+	if err := draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid}); err != nil {
+		return Downloaded{}, err
+	}
+	return out, nil
 }
 
 // fetch writes what a URL gives.

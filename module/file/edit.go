@@ -106,10 +106,14 @@ func (e *edit) replace(ctx context.Context, content []byte, d dress, fresh bool,
 	if !out.Changed || show.DryRun {
 		return out, nil
 	}
-	return out, e.commit(d, fresh, func(to io.Writer) error {
+	err = e.commit(d, fresh, func(to io.Writer) error {
 		_, err := to.Write(content)
 		return err
 	})
+	if err != nil {
+		return Result{}, err
+	}
+	return out, nil
 }
 
 // commit writes the new file.
@@ -188,7 +192,7 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Content module.Bytes `json:"content" doc:"what is added" required:"true" secret:"true"`
-	Once    bool         `json:"once" doc:"add whole lines, and nothing when the file has them already, one after the other"`
+	Once    bool         `json:"once" doc:"add whole lines with the file's line ends, and nothing when the file has them already, one after the other"`
 	InPlace bool         `json:"in_place" doc:"write to the file itself, which a program may hold open, not to a copy that takes its place; a reader can see the addition in parts, and who loses power too"`
 	Show
 }
@@ -217,22 +221,6 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 		content = withLines(old, in.Content)
 	}
 	return e.replace(ctx, content, dress{}, false, in.Show)
-}
-
-// withLines gives old when it has the lines, and otherwise both.
-func withLines(old, lines []byte) []byte {
-	end := func(b []byte) []byte {
-		if len(b) == 0 || b[len(b)-1] == '\n' {
-			return b
-		}
-		return append(slices.Clip(b), '\n')
-	}
-	lines = end(lines)
-	all := end(old)
-	if bytes.HasPrefix(all, lines) || bytes.Contains(all, append([]byte{'\n'}, lines...)) {
-		return old
-	}
-	return slices.Concat(all, lines)
 }
 
 // copyAndAdd is for files that are not held in memory.

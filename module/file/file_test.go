@@ -306,7 +306,7 @@ func FuzzSplice(f *testing.F) {
 	f.Add([]byte("# END x\n"), []byte(""))
 	f.Add([]byte("a line that ends like a marker # BEGIN x"), []byte(""))
 	f.Fuzz(func(t *testing.T, old, content []byte) {
-		lines := [][]byte{[]byte("# BEGIN x\n"), ended(content), []byte("# END x\n")}
+		lines := [][]byte{[]byte("# BEGIN x\n"), ended(content, "\n"), []byte("# END x\n")}
 		got, err := splice(old, "# BEGIN x", "# END x", lines)
 		if err != nil {
 			return
@@ -322,7 +322,7 @@ func FuzzSplice(f *testing.F) {
 		}
 		gone, err := splice(got, "# BEGIN x", "# END x", nil)
 		rest, _ := splice(old, "# BEGIN x", "# END x", nil)
-		if err != nil || string(ended(gone)) != string(ended(rest)) {
+		if err != nil || string(ended(gone, "\n")) != string(ended(rest, "\n")) {
 			t.Fatalf("without the block: %q, %v; want %q", gone, err, rest)
 		}
 	})

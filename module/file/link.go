@@ -47,7 +47,8 @@ func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
 	if in.DryRun {
 		return Made{Changed: true}, nil
 	}
-	return Made{Changed: true}, establish(p, to, in, taken)
+	err = establish(p, to, in, taken)
+	return Made{Changed: err == nil}, err
 }
 
 // present says whether the link is there already, or something else is.

@@ -13,6 +13,7 @@ import (
 	"os"
 	"unicode/utf8"
 
+	"dominion/blob"
 	"dominion/module"
 	"dominion/module/place"
 )
@@ -62,7 +63,7 @@ type Content struct {
 	Content module.Bytes `json:"content" doc:"what was read"`
 	Offset  int64        `json:"offset" doc:"where that begins"`
 	Next    int64        `json:"next" doc:"where to read on"`
-	Size    int64        `json:"size" doc:"bytes that the file has; 0 for many below /proc and /sys, which have some all the same"`
+	Size    int64        `json:"size" doc:"bytes that the file has; below /proc and /sys it is right only with the last bytes, or with an offset below 0"`
 	End     bool         `json:"end" doc:"nothing follows"`
 }
 
@@ -78,17 +79,22 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 	}
 	defer f.Close()
 	out := Content{Offset: in.Offset, Size: info.Size()}
-	if out.Offset < 0 {
-		out.Offset = max(0, info.Size()+in.Offset)
-	}
-	if out.Offset > 0 {
+	reading := place.Reading(ctx, f)
+	defer reading.Stop()
+	var r io.Reader = reading
+	if in.Offset < 0 {
+		all, err := blob.ContentOf(f, info)
+		if err != nil {
+			return Content{}, err
+		}
+		out.Size, out.Offset = all.Size(), max(0, all.Size()+in.Offset)
+		r = io.NewSectionReader(all, out.Offset, out.Size-out.Offset)
+	} else if in.Offset > 0 {
 		if _, err := f.Seek(out.Offset, io.SeekStart); err != nil {
 			return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
 		}
 	}
 	// One more than is wanted tells whether anything follows.
-	r := place.Reading(ctx, f)
-	defer r.Stop()
 	b, err := io.ReadAll(io.LimitReader(r, int64(in.Limit)+1))
 	if err != nil {
 		return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
@@ -96,6 +102,9 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 	out.Content = fit(b, in.Limit)
 	out.End = len(out.Content) == len(b)
 	out.Next = out.Offset + int64(len(out.Content))
+	if out.End && (len(b) > 0 || out.Offset == 0) {
+		out.Size = out.Next
+	}
 	return out, nil
 }
 

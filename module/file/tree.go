@@ -201,14 +201,15 @@ func mkdir(ctx context.Context, env *module.Env, in mkdirIn) (Made, error) {
 	if err != nil {
 		return Made{}, err
 	}
+	made := false
 	if in.Parents {
-		made, err := parents(ctx, path.Dir(path.Clean(in.Path)), in.DryRun)
+		made, err = parents(ctx, path.Dir(path.Clean(in.Path)), in.DryRun)
 		if err != nil || made && in.DryRun {
 			return Made{Changed: made}, err
 		}
 	}
 	changed, err := directory(in.Path, d, in.DryRun)
-	return Made{Changed: changed}, err
+	return Made{Changed: made || changed}, err
 }
 
 // parents makes the directories of a path that are missing.
@@ -228,8 +229,8 @@ func parents(ctx context.Context, name string, dry bool) (changed bool, err erro
 	if err != nil || above && dry {
 		return above, err
 	}
-	_, err = directory(name, dress{}, dry)
-	return true, err
+	changed, err = directory(name, dress{}, dry)
+	return above || changed, err
 }
 
 // directory makes a directory, or gives the one that is there owner and mode.
@@ -245,7 +246,11 @@ func directory(name string, d dress, dry bool) (changed bool, err error) {
 		if dry {
 			return true, nil
 		}
-		return true, makeDirectory(p, d)
+		// Nobody else gets in before the directory has its owner and mode.
+		if err := p.Dir.Mkdir(p.Base, 0o700); err != nil {
+			return false, fmt.Errorf("make %s: %w", p.Path(), bare(err))
+		}
+		return true, finishDirectory(p, d)
 	case err != nil:
 		return false, err
 	case !info.IsDir():
@@ -258,14 +263,12 @@ func directory(name string, d dress, dry bool) (changed bool, err error) {
 		return false, err
 	}
 	defer f.Close()
-	return true, d.keep(info).apply(f)
+	err = d.keep(info).apply(f)
+	return err == nil, err
 }
 
-// makeDirectory gives nobody a way in before it is as it shall be.
-func makeDirectory(p *place.Place, d dress) error {
-	if err := p.Dir.Mkdir(p.Base, 0o700); err != nil {
-		return fmt.Errorf("make %s: %w", p.Path(), bare(err))
-	}
+// finishDirectory gives a new directory its owner and mode.
+func finishDirectory(p *place.Place, d dress) error {
 	f, info, err := dirOrFile(p)
 	if err != nil {
 		return err

@@ -129,5 +129,6 @@ func (t *Tracker) change(ctx context.Context, dry bool, fn func(*state) error) (
 	if after, err = json.Marshal(s); err == nil {
 		err = t.dir.WriteFile(fileState, after)
 	}
+	out.Changed = err == nil
 	return out, err
 }

@@ -1,0 +1,60 @@
+package file
+
+import (
+	"bytes"
+	"slices"
+)
+
+// byteOrderMark begins the files of some Windows editors. It is no part of the first line.
+const byteOrderMark = "\ufeff"
+
+// lineEnd returns the first line end in the texts, LF or CRLF; LF if they have none.
+func lineEnd(texts ...[]byte) string {
+	for _, text := range texts {
+		if i := bytes.IndexByte(text, '\n'); i > 0 && text[i-1] == '\r' {
+			return "\r\n"
+		} else if i >= 0 {
+			break
+		}
+	}
+	return "\n"
+}
+
+// withEnds returns a copy of text in which each line has that end, the last line too.
+func withEnds(text []byte, end string) []byte {
+	out := make([]byte, 0, len(text)+len(end))
+	for line := range bytes.Lines(text) {
+		out = append(append(out, bytes.TrimRight(line, "\r\n")...), end...)
+	}
+	return out
+}
+
+// ended returns text with an end after its last line.
+func ended(text []byte, end string) []byte {
+	if len(text) == 0 || text[len(text)-1] == '\n' {
+		return text
+	}
+	if text[len(text)-1] == '\r' {
+		end = "\n"
+	}
+	return slices.Concat(text, []byte(end))
+}
+
+// cutMark splits a text after its byte-order mark, if it has one.
+func cutMark(text []byte) (mark, rest []byte) {
+	rest = bytes.TrimPrefix(text, []byte(byteOrderMark))
+	return text[:len(text)-len(rest)], rest
+}
+
+// withLines returns old if it has the lines, whatever their ends. Otherwise it adds them
+// with the line end of old.
+func withLines(old, lines []byte) []byte {
+	mark, text := cutMark(old)
+	_, lines = cutMark(lines)
+	have, want := withEnds(text, "\n"), withEnds(lines, "\n")
+	if bytes.HasPrefix(have, want) || bytes.Contains(have, append([]byte{'\n'}, want...)) {
+		return old
+	}
+	end := lineEnd(text, lines)
+	return slices.Concat(mark, ended(text, end), withEnds(lines, end))
+}
