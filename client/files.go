@@ -22,7 +22,6 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unicode/utf8"
 
 	"dominion/blob"
 	"dominion/call"
@@ -37,8 +36,8 @@ const smallFile = 1 << 20
 
 // SendOptions say how a file, or a directory, is sent.
 type SendOptions struct {
-	// Owner notes who owns the files. Otherwise they are to belong to who writes
-	// them, or who owned what they replace, and nobody may run them as another user.
+	// Owner gives the copies the owners and modes of the source. Otherwise an existing file
+	// keeps both, a new file belongs to the agent's user, and none becomes setuid or setgid.
 	Owner bool
 	// Progress is told, from the goroutine that sends, how many bytes of how many are
 	// at the overlord. Nil: nobody is.
@@ -46,6 +45,9 @@ type SendOptions struct {
 	// Reconnect is how long a broken connection is tried again without a byte more;
 	// zero: DefaultReconnect.
 	Reconnect time.Duration
+	// Unreadable receives the error of each file below a directory that cannot be read or
+	// keeps changing; Send leaves that file out. Nil: the first such error ends Send.
+	Unreadable func(error)
 }
 
 // Sent is a file, or a directory, that the overlord has, for an order of copy.put.
@@ -60,6 +62,7 @@ type Sent struct {
 // Send gives the overlord a file or what is in a directory, which is read once, and
 // goes on where it was when the connection broke. A file whose bytes the overlord has
 // already is not sent, but read; the overlord keeps them as long as there is room.
+// A file that grows is sent as it was when Send opened it.
 func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, error) {
 	if opt.Reconnect == 0 {
 		opt.Reconnect = DefaultReconnect
@@ -75,14 +78,8 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 	if len(s.paths) == 0 {
 		return nil, call.Errorf(call.Invalid, "%s is neither a file nor a directory", path)
 	}
-	for i, p := range s.paths {
-		e := &s.m.Entries[i]
-		if e.Type != blob.File {
-			continue
-		}
-		if err := s.file(ctx, p, e); err != nil {
-			return nil, fmt.Errorf("send %s: %w", p, err)
-		}
+	if err := s.files(ctx); err != nil {
+		return nil, err
 	}
 	text, err := s.m.Append(nil)
 	if err != nil {
@@ -115,10 +112,13 @@ type sender struct {
 func (s *sender) walk(top string) error {
 	return filepath.WalkDir(top, func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
-			return err
+			return s.unreadable(p, err)
 		}
 		info, err := d.Info()
 		if err != nil {
+			if err = s.unreadable(p, err); err == nil && d.IsDir() {
+				return fs.SkipDir
+			}
 			return err
 		}
 		rel, err := filepath.Rel(top, p)
@@ -127,8 +127,6 @@ func (s *sender) walk(top string) error {
 		}
 		e := blob.Entry{Path: filepath.ToSlash(rel)}
 		switch {
-		case !utf8.ValidString(e.Path):
-			return call.Errorf(call.Invalid, "%q: the name is not UTF-8", p)
 		case info.Mode().IsRegular():
 			e.Type, e.Size, e.Sparse = blob.File, info.Size(), blob.Sparse(info)
 		case d.IsDir():
@@ -136,7 +134,7 @@ func (s *sender) walk(top string) error {
 		case info.Mode()&fs.ModeSymlink != 0:
 			e.Type = blob.Link
 			if e.Target, err = os.Readlink(p); err != nil {
-				return err
+				return s.unreadable(p, err)
 			}
 		default:
 			s.out.LeftOut = append(s.out.LeftOut, p)
@@ -177,28 +175,6 @@ func (s *sender) dress(e *blob.Entry, info fs.FileInfo) {
 	}
 }
 
-// file sends a file and notes its digest.
-func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	d, err := s.content(ctx, &source{at: f, size: e.Size})
-	if err != nil {
-		return err
-	}
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	if info.Size() != e.Size || info.ModTime().UnixNano() != e.Mtime {
-		return errors.New("it changed while it was sent")
-	}
-	e.Digest = &d
-	return nil
-}
-
 // source is what is sent.
 type source struct {
 	at   io.ReaderAt
@@ -232,9 +208,9 @@ func (r *section) Read(p []byte) (int, error) {
 		return n, nil
 	}
 	if errors.Is(err, io.EOF) {
-		err = errors.New("it has become shorter")
+		err = blob.ErrChanged
 	}
-	return 0, err
+	return 0, &sourceError{err}
 }
 
 // content sends bytes and gives their digest.

@@ -1,0 +1,91 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"dominion/blob"
+)
+
+// maxReads is how often Send reads a file that changes meanwhile.
+const maxReads = 3
+
+// sourceError is trouble with one local file, not with the overlord.
+type sourceError struct{ error }
+
+// Unwrap returns the cause.
+func (e *sourceError) Unwrap() error { return e.error }
+
+// unreadable reports a file that is left out, or returns err if Send has to end.
+func (s *sender) unreadable(path string, err error) error {
+	if s.opt.Unreadable == nil || len(s.paths) == 0 || path == s.paths[0] {
+		return err
+	}
+	s.opt.Unreadable(err)
+	return nil
+}
+
+// files sends the files of the manifest, and removes the unreadable ones from it.
+func (s *sender) files(ctx context.Context) error {
+	for i, path := range s.paths {
+		e := &s.m.Entries[i]
+		if e.Type != blob.File {
+			continue
+		}
+		done, err := s.done, blob.ErrChanged
+		for try := 0; try < maxReads && errors.Is(err, blob.ErrChanged); try++ {
+			s.done = done
+			err = s.file(ctx, path, e)
+		}
+		if err == nil {
+			continue
+		}
+		err = fmt.Errorf("send %s: %w", path, err)
+		if _, local := errors.AsType[*sourceError](err); !local || ctx.Err() != nil || s.unreadable(path, err) != nil {
+			return err
+		}
+		s.done, s.all = done, s.all-e.Size
+	}
+	s.m.Entries = slices.DeleteFunc(s.m.Entries, func(e blob.Entry) bool { return e.Type == blob.File && e.Digest == nil })
+	return nil
+}
+
+// file sends the bytes that a file has now, and notes their size, time and digest.
+func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK|syscall.O_NOFOLLOW, 0)
+	if err != nil {
+		return &sourceError{err}
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return &sourceError{err}
+	}
+	if !info.Mode().IsRegular() {
+		return &sourceError{blob.ErrChanged}
+	}
+	content, err := blob.ContentOf(f, info)
+	if err != nil {
+		return &sourceError{err}
+	}
+	s.all += content.Size() - e.Size
+	e.Size, e.Mtime = content.Size(), info.ModTime().UnixNano()
+	if content.Buffered { // machines take a file of the same size and time for unchanged
+		e.Mtime = time.Now().UnixNano()
+	}
+	d, err := s.content(ctx, &source{at: content, size: e.Size})
+	if d != (blob.Digest{}) { // also after an error: the overlord refuses bytes that changed after they were hashed
+		if err := content.Verify(ctx, d); err != nil {
+			return &sourceError{err}
+		}
+	}
+	if err == nil {
+		e.Digest = &d
+	}
+	return err
+}
