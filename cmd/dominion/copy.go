@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/blob"
 	"dominion/client"
 	"dominion/module"
 	"dominion/module/copy"
@@ -28,17 +30,19 @@ writes it beside its place and renames it when its SHA-256 is right, so nobody s
 part of it. What breaks off goes on where it was, also when the command is given again.
 
 A file is left alone when the machine's has the same size and time, or the same bytes;
-with --checksum the bytes alone decide. Permissions, times and holes are kept, symbolic
-links are copied as links. Files belong to who owned what they replace, or else to the
-agent's user; with --owner to who owns them here, by name, or by number where there is
-no such name. Without --owner nothing is setuid or setgid. The top directory keeps its
-permissions if it was there.`
+with --checksum the bytes alone decide. Times and holes are kept, symbolic links are
+copied as links. --dry-run and --diff show the lines, modes and owners that change.
+
+An existing file or directory keeps its mode and owner. A new one gets the mode that it
+has here, without setuid and setgid, and belongs to the agent's user. --mode and
+--owner=USER:GROUP set others; --owner alone gives everything the owner and the mode that
+it has here. The top directory stays as it is if it exists.`
 
 func (a *app) copyCmd() *cobra.Command {
 	var (
-		flags           jobFlags
-		how             orderFlags
-		checksum, owner bool
+		flags jobFlags
+		how   orderFlags
+		own   copyFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "copy FILE|DIR TARGET:PATH",
@@ -46,9 +50,10 @@ func (a *app) copyCmd() *cobra.Command {
 		Long:  copyLong,
 		Example: `  dominion copy nginx.conf '@web:/etc/nginx/'
   dominion copy motd '*:/etc/motd' --dry-run
+  dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
   dominion copy site 'web[01-20]:/srv/www/site' --checksum
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
-		Args: args(2, 2, "a file or a directory, and TARGET:PATH"),
+		Args: copyWords,
 	}
 	cmd.RunE = a.raw(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		opt, err := flags.options(cmd)
@@ -58,19 +63,14 @@ func (a *app) copyCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		where, to, err := targetPath(words[1])
-		if err != nil {
+		v := &jobView{a: a, name: cmd.CommandPath(), method: copy.MethodPut, body: resultLines, async: how.async, dry: how.dryRun, way: how.way}
+		c := &copying{v: v, from: words[0], have: make(map[string]int64)}
+		if err := cmp.Or(c.setDestination(words[1]), own.set(cmd, c)); err != nil {
 			return err
 		}
-		if strings.HasSuffix(to, "/") {
-			name, err := filepath.Abs(words[0])
-			if err != nil {
-				return err
-			}
-			to = path.Join(to, filepath.Base(name))
+		if how.dryRun {
+			v.body = dryCopyLines
 		}
-		v := &jobView{a: a, name: cmd.CommandPath(), target: where, method: copy.MethodPut, body: resultLines, async: how.async, dry: how.dryRun, way: how.way}
-		c := &copying{v: v, from: words[0], in: copy.PutIn{Path: to, Checksum: checksum}, owner: owner, have: make(map[string]int64)}
 		opt.Stream = a.errTerm && a.output == outText && !how.async
 		if opt.Stream {
 			v.taker = c.progress
@@ -78,13 +78,16 @@ func (a *app) copyCmd() *cobra.Command {
 				opt.Timeout = -1
 			}
 		}
-		return v.follow(ctx, func(ctx context.Context) (*client.Job, error) { return c.order(ctx, opt) })
+		err = v.follow(ctx, func(ctx context.Context) (*client.Job, error) { return c.order(ctx, opt) })
+		if err == nil && c.unread > 0 {
+			return fmt.Errorf("%s of %s could not be read here", plural(c.unread, "file"), c.from)
+		}
+		return explainOldAgents(err)
 	})
 	flags.register(cmd, "how long a machine may take, a `DURATION` (default: no limit)")
 	how.register(cmd)
 	how.stages.register(cmd)
-	cmd.Flags().BoolVar(&checksum, "checksum", false, "compare files by their bytes, not by size and time")
-	cmd.Flags().BoolVar(&owner, "owner", false, "keep owner and group, and setuid and setgid")
+	own.register(cmd)
 	return cmd
 }
 
@@ -104,10 +107,37 @@ type copying struct {
 	in    copy.PutIn
 	owner bool
 
-	sent  *client.Sent
-	began time.Time
-	count int              // machines
-	have  map[string]int64 // bytes, by machine
+	sent   *client.Sent
+	unread int // files here that were left out after an error
+	began  time.Time
+	count  int              // machines
+	have   map[string]int64 // bytes, by machine
+}
+
+// setDestination takes TARGET:PATH.
+func (c *copying) setDestination(word string) error {
+	where, to, err := targetPath(word)
+	if err != nil {
+		return err
+	}
+	if strings.HasSuffix(to, "/") {
+		name, err := filepath.Abs(c.from)
+		if err != nil {
+			return err
+		}
+		to = path.Join(to, filepath.Base(name))
+	}
+	c.v.target = where
+	c.in.Path, c.in.Escaped = blob.EscapeName(to)
+	return nil
+}
+
+func (c *copying) arguments(s module.Schema) ([]byte, error) {
+	b, err := json.Marshal(c.in)
+	if err != nil {
+		return nil, fmt.Errorf("encode the arguments: %w", err)
+	}
+	return b, overlordKnows(s, b)
 }
 
 // order sends the files, and then orders them to be copied.
@@ -134,6 +164,10 @@ func (c *copying) order(ctx context.Context, opt client.Options) (*client.Job, e
 	if c.sent, err = conn.Send(ctx, c.from, client.SendOptions{
 		Owner: c.owner, Reconnect: v.a.reconnect,
 		Progress: func(sent, all int64) { v.bar.text("sending to the overlord: " + meter.line(sent, all)) },
+		Unreadable: func(err error) {
+			c.unread++
+			v.tell("left out: %v", err)
+		},
 	}); err != nil {
 		return nil, err
 	}
@@ -150,7 +184,7 @@ func (c *copying) order(ctx context.Context, opt client.Options) (*client.Job, e
 		}
 		return ", " + speed.line(have, c.sent.Bytes*int64(c.count))
 	}
-	return v.order(ctx, opt, func(module.Schema) ([]byte, error) { return json.Marshal(c.in) })
+	return v.order(ctx, opt, c.arguments)
 }
 
 // progress takes what machines say of how far they are.

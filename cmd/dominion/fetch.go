@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/blob"
 	"dominion/call"
 	"dominion/client"
 	"dominion/module"
@@ -23,6 +24,10 @@ import (
 const fetchLong = `Fetch writes a file, or the files of a directory, of every machine that TARGET names
 to DIR/MACHINE/PATH. A file gets its name when its SHA-256 is right. What broke off, of
 files of 1 MiB and more, goes on where it was when the command is given again.
+
+A file that grows arrives as it was when its turn came. A file that is truncated or
+overwritten meanwhile is read again. Files in /proc and /sys are read to their end. A file
+that cannot be read is named at the end, and the other files arrive.
 
 Permissions, times and holes are kept, owners are not. Links and devices are left out,
 and named.`
@@ -67,9 +72,15 @@ func (a *app) fetchCmd() *cobra.Command {
 		err = v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
 			meter := newMeter()
 			v.bar.more = func() string { return ", " + meter.rate(f.bytes) }
-			return v.order(ctx, opt, func(module.Schema) ([]byte, error) { return f.arguments() })
+			return v.order(ctx, opt, func(s module.Schema) ([]byte, error) {
+				b, err := f.arguments()
+				if err != nil {
+					return nil, err
+				}
+				return b, overlordKnows(s, b)
+			})
 		})
-		return f.verdict(err)
+		return f.verdict(explainOldAgents(err))
 	})
 	flags.register(cmd, "how long a machine may take, a `DURATION` (default: no limit)")
 	how.register(cmd)
@@ -96,7 +107,8 @@ const maxResume = 256 << 10
 
 // arguments says where the machines go on of which a part is here.
 func (f *fetching) arguments() ([]byte, error) {
-	in := copy.GetIn{Path: f.path}
+	var in copy.GetIn
+	in.Path, in.Escaped = blob.EscapeName(f.path)
 	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
 		return nil, err
 	}
@@ -118,9 +130,6 @@ func (f *fetching) arguments() ([]byte, error) {
 			in.Resume = make(map[string]string)
 		}
 		in.Resume[name] = text
-	}
-	if in.Resume == nil { // a method's argument is left out, or has a value
-		return json.Marshal(map[string]string{"path": in.Path})
 	}
 	b, err := json.Marshal(in)
 	if err != nil {

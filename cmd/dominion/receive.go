@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -35,10 +34,14 @@ type receiver struct {
 	err  error // why nothing more is taken
 	done bool  // the end came
 
+	unwritten      int // files and directories that could not be written here
+	firstUnwritten error
+
 	head  []byte // a frame that has not come whole, or a digest
 	frame *copy.Frame
-	file  *os.File // of frame; nil: it is to be begun
+	file  *os.File // of frame; nil: its bytes are dropped
 	part  string
+	noted bool  // the next fetch can resume the part
 	left  int64 // bytes that are to come of it
 	at    int64
 	sum   hash.Hash
@@ -59,13 +62,40 @@ func (r *receiver) problem() string {
 	switch {
 	case r.err != nil:
 		return r.err.Error()
+	case r.unwritten == 1:
+		return r.firstUnwritten.Error()
+	case r.unwritten > 1:
+		return fmt.Sprintf("%v, and %d more could not be written", r.firstUnwritten, r.unwritten-1)
 	case !r.done:
 		return "the end is missing"
 	}
 	return ""
 }
 
+// skip gives up one file or directory if err is not nil. The other files go on.
+func (r *receiver) skip(name string, err error) {
+	if err == nil {
+		return
+	}
+	if r.unwritten++; r.unwritten == 1 {
+		r.firstUnwritten = fmt.Errorf("write %s: %w", r.name(name), err)
+	}
+	r.discard()
+}
+
+// discard removes the part that is being written, if there is one.
+func (r *receiver) discard() {
+	if r.file != nil {
+		r.file.Close()
+		r.file = nil
+		_ = r.root.Remove(r.part) // the next fetch replaces a part that stays
+	}
+}
+
 func (r *receiver) close() {
+	if !r.noted {
+		r.discard()
+	}
 	if r.file != nil {
 		r.file.Close()
 		r.file = nil
@@ -100,8 +130,8 @@ func (r *receiver) some(b []byte) (int, error) {
 		return r.header(b)
 	case r.left > 0:
 		n := int(min(int64(len(b)), r.left))
-		if err := r.write(b[:n]); err != nil {
-			return 0, fmt.Errorf("write %s: %w", r.frame.Path, err)
+		if r.left -= int64(n); r.file != nil {
+			r.skip(r.frame.Path, r.write(b[:n]))
 		}
 		return n, nil
 	}
@@ -137,12 +167,15 @@ func (r *receiver) header(b []byte) (int, error) {
 var errFrame = errors.New("it sent something that cannot be read")
 
 // begin begins with what a frame describes.
-func (r *receiver) begin(f *copy.Frame) error {
+func (r *receiver) begin(f *copy.Frame) (err error) {
 	if f.End {
 		r.done = true
+		r.forget("")
 		r.close()
-		r.forget()
 		return nil
+	}
+	if f.Path, err = blob.UnescapeName(f.Path, f.Escaped); err != nil {
+		return errFrame
 	}
 	if err := blob.CheckPath(f.Path); err != nil || f.Size < 0 || f.Offset < 0 || f.Offset > f.Size || f.Mode > 0o777 || f.Type != blob.File && f.Type != blob.Dir {
 		return errFrame
@@ -159,15 +192,12 @@ func (r *receiver) begin(f *copy.Frame) error {
 	}
 	name := r.name(f.Path)
 	if f.Type == blob.Dir {
-		return r.makeDir(name, modeOf(f))
-	}
-	if up := path.Dir(name); up != "." {
-		if err := r.root.MkdirAll(up, 0o755); err != nil {
-			return err
-		}
+		r.skip(f.Path, r.makeDir(name, modeOf(f)))
+		return nil
 	}
 	r.frame, r.at, r.left, r.sum = f, f.Offset, f.Size-f.Offset, sha256.New()
-	return r.open(name)
+	r.skip(f.Path, r.open(name))
+	return nil
 }
 
 // name is where something goes, below the machine's directory.
@@ -210,7 +240,12 @@ func partOf(name string) string {
 
 // open opens the file that is written, at the offset where it goes on.
 func (r *receiver) open(name string) error {
-	r.part = partOf(name)
+	if up := path.Dir(name); up != "." {
+		if err := r.root.MkdirAll(up, 0o755); err != nil {
+			return err
+		}
+	}
+	r.part, r.noted = partOf(name), false
 	flag := os.O_RDWR | os.O_CREATE
 	if r.at == 0 {
 		if err := r.root.Remove(r.part); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -244,23 +279,34 @@ func (r *receiver) write(b []byte) error {
 	}
 	r.sum.Write(b)
 	r.at += int64(len(b))
-	r.left -= int64(len(b))
 	return nil
 }
 
 // finish gives a file its name, if it has the digest.
 func (r *receiver) finish(d blob.Digest) error {
-	f, name := r.file, r.name(r.frame.Path)
-	r.file = nil
-	defer f.Close()
-	if blob.Digest(r.sum.Sum(nil)) != d {
-		return errors.Join(fmt.Errorf("%s arrived with other bytes", r.frame.Path), r.root.Remove(r.part))
+	if r.file == nil || d == (blob.Digest{}) { // the machine sends a withdrawn file again, or names it
+		r.discard()
+		return nil
 	}
+	if blob.Digest(r.sum.Sum(nil)) != d {
+		r.discard()
+		return fmt.Errorf("%s arrived with other bytes", r.frame.Path)
+	}
+	r.skip(r.frame.Path, r.commit())
+	return nil
+}
+
+func (r *receiver) commit() error {
 	t := time.Unix(0, r.frame.Mtime)
-	if err := errors.Join(f.Chmod(modeOf(r.frame)), f.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
+	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), r.file.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
 		return err
 	}
-	return r.root.Rename(r.part, name)
+	if err := r.root.Rename(r.part, r.name(r.frame.Path)); err != nil {
+		return err
+	}
+	r.file.Close()
+	r.file = nil
+	return nil
 }
 
 // notePath is where it is noted of which file a part is here.
@@ -269,17 +315,36 @@ func notePath(asked string) string {
 	return ".dominion-fetch-" + hex.EncodeToString(sum[:8])
 }
 
-// note notes what is written, if it is worth to go on with it.
+// note notes what is written, if it is worth to go on with it. The note never moves past a
+// missing file, because a resumed fetch leaves out all files before the noted one.
 func (r *receiver) note() error {
-	if r.frame.Size < minResume {
+	if r.frame.Size < minResume || r.frame.Gap || r.unwritten > 0 {
 		return nil
 	}
+	r.forget(r.frame.Path)
+	r.noted = true
 	text := copy.Resume{Size: r.frame.Size, Mtime: r.frame.Mtime, Path: r.frame.Path}.String()
 	return r.root.WriteFile(notePath(r.path), []byte(text), 0o600)
 }
 
-func (r *receiver) forget() {
-	_ = os.Remove(filepath.Join(r.dir, notePath(r.path))) // it says nothing any more
+// forget removes the note. It removes the noted part too, unless that belongs to the file
+// keep: the machine may have lost the file since the last fetch broke off.
+func (r *receiver) forget(keep string) {
+	if r.root == nil {
+		return
+	}
+	if n, ok := readNote(r.root, r.path); ok && n.Path != keep {
+		_ = r.root.Remove(partOf(r.name(n.Path))) // a file that arrived has no part
+	}
+	_ = r.root.Remove(notePath(r.path)) // small files leave no note
+}
+
+func readNote(root *os.Root, asked string) (n copy.Resume, ok bool) {
+	b, err := root.ReadFile(notePath(asked))
+	if err == nil {
+		n, err = copy.ParseResume(string(b))
+	}
+	return n, err == nil && blob.CheckPath(n.Path) == nil
 }
 
 // resumeOf says where a machine is to go on.
@@ -289,12 +354,8 @@ func resumeOf(dir, asked string) (text string, ok bool) {
 		return "", false
 	}
 	defer root.Close()
-	b, err := root.ReadFile(notePath(asked))
-	if err != nil {
-		return "", false
-	}
-	n, err := copy.ParseResume(string(bytes.TrimSpace(b)))
-	if err != nil || blob.CheckPath(n.Path) != nil {
+	n, ok := readNote(root, asked)
+	if !ok {
 		return "", false
 	}
 	name := path.Join(strings.TrimPrefix(asked, "/"), n.Path)

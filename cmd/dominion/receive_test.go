@@ -140,7 +140,7 @@ func TestReceiveHostile(t *testing.T) {
 			asked = "/"
 		}
 		r := in(t, filepath.Join(dir, "got"), asked, sent)
-		if r.problem() == "" || r.err == nil {
+		if r.problem() == "" || r.err == nil && r.unwritten == 0 {
 			t.Errorf("%s: taken: %q", name, r.problem())
 		}
 		r.close()
@@ -155,6 +155,7 @@ func TestReceiveHostile(t *testing.T) {
 func FuzzReceive(f *testing.F) {
 	f.Add(append(framed(nil, copy.Frame{Path: "a", Type: blob.File, Size: 4}, []byte("text")), end...))
 	f.Add(append(framed(nil, copy.Frame{Path: "../a", Type: blob.Dir}, nil), end...))
+	f.Add(append(framed(nil, copy.Frame{Path: "a%E9", Escaped: true, Type: blob.Dir}, nil), end...))
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, sent []byte) {
 		r := in(t, filepath.Join(dir, "got"), "/f", sent)

@@ -35,13 +35,27 @@ type PutIn struct {
 	ManifestSize int64  `json:"manifest_size" doc:"bytes of the manifest" required:"true" min:"1" max:"33554432"`
 	Checksum     bool   `json:"checksum" doc:"compare by digest also files whose size and time are equal"`
 	DryRun       bool   `json:"dry_run" doc:"only say what would change"`
+
+	// The first release refuses the following fields, so they are left out when empty.
+
+	Diff    bool   `json:"diff,omitempty" doc:"show what changes, as dry_run does"`
+	Mode    string `json:"mode,omitempty" doc:"mode of all files in octal, or source for the modes of the manifest; without it an existing file keeps its mode, unless the manifest names owners" pattern:"(0?[0-7]{3,4}|source)?"`
+	Owner   string `json:"owner,omitempty" doc:"owner of files and directories, by name or number" max:"256"`
+	Group   string `json:"group,omitempty" doc:"their group, by name or number" max:"256"`
+	Escaped bool   `json:"escaped,omitempty" doc:"path is not UTF-8: %XX stands for each invalid byte and each percent sign"`
 }
 
 // PutOut is the output of put.
 type PutOut struct {
-	Changed bool  `json:"changed" doc:"whether anything was changed, or would be"`
+	Changed bool  `json:"changed" doc:"whether anything but a time was changed, or would be"`
 	Written int   `json:"written" doc:"files, directories and links that were written, made or given another mode, owner or time"`
 	Bytes   int64 `json:"bytes" doc:"bytes of the files that were written"`
+
+	Changes     []string `json:"changes,omitempty" doc:"one line for each path that changes, with modes and owners; with dry_run or diff only"`
+	MoreChanges int      `json:"more_changes,omitempty" doc:"how many other paths change"`
+	Diff        string   `json:"diff,omitempty" doc:"what changes in texts of at most 4 MiB, in the unified format; with dry_run or diff only"`
+	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of it that were left out"`
+	Failed      []string `json:"failed,omitempty" doc:"the first 20 files of a directory that failed, with the reasons; the other files went on"`
 }
 
 // Progress is one line of live output of put.

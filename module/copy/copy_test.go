@@ -88,6 +88,10 @@ func (o *overlordOf) put(t testing.TB, in PutIn) (PutOut, error) {
 	return put(t.Context(), &module.Env{Blob: o.blob}, in)
 }
 
+func sameCounts(a, b PutOut) bool {
+	return a.Changed == b.Changed && a.Written == b.Written && a.Bytes == b.Bytes
+}
+
 func dirOf(path string) blob.Entry {
 	return blob.Entry{Path: path, Type: blob.Dir, Mode: 0o755, Mtime: 1_700_000_000_000_000_001}
 }
@@ -101,13 +105,13 @@ func TestPutFile(t *testing.T) {
 	dry := in
 	dry.DryRun = true
 	want := PutOut{Changed: true, Written: 1, Bytes: int64(len(text))}
-	if out, err := o.put(t, dry); err != nil || out != want {
+	if out, err := o.put(t, dry); err != nil || !sameCounts(out, want) {
 		t.Fatalf("dry run: %+v, %v", out, err)
 	}
 	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Fatalf("a dry run wrote: %v", err)
 	}
-	if out, err := o.put(t, in); err != nil || out != want {
+	if out, err := o.put(t, in); err != nil || !sameCounts(out, want) {
 		t.Fatalf("%+v, %v", out, err)
 	}
 	st, err := os.Stat(path)
@@ -119,10 +123,11 @@ func TestPutFile(t *testing.T) {
 	}
 	for _, checksum := range []bool{false, true} {
 		in.Checksum = checksum
-		if out, err := o.put(t, in); err != nil || out != (PutOut{}) {
+		if out, err := o.put(t, in); err != nil || !sameCounts(out, PutOut{}) {
 			t.Errorf("again: %+v, %v", out, err)
 		}
 	}
+	in.Mode, dry.Mode = ModeOfSource, ModeOfSource
 	// Another mode, another time, another name of the same file: what to do is said
 	// beforehand, and then done.
 	for name, spoil := range map[string]func() error{
@@ -135,10 +140,10 @@ func TestPutFile(t *testing.T) {
 		}
 		dry.Checksum = true
 		said, err := o.put(t, dry)
-		if err != nil || !said.Changed || said.Written != 1 {
+		if err != nil || said.Changed != (name != "time") || said.Written != 1 {
 			t.Errorf("%s: dry run: %+v, %v", name, said, err)
 		}
-		if out, err := o.put(t, in); err != nil || out != said {
+		if out, err := o.put(t, in); err != nil || !sameCounts(out, said) {
 			t.Errorf("%s: %+v, %v; said was %+v", name, out, err, said)
 		}
 		if st, err := os.Stat(path); err != nil || st.Mode() != 0o755 {
@@ -238,15 +243,16 @@ func TestPutTree(t *testing.T) {
 	if err != nil || said.Written != 6 {
 		t.Fatalf("dry run: %+v, %v", said, err)
 	}
-	if out, err := o.put(t, in); err != nil || out != said {
+	if out, err := o.put(t, in); err != nil || !sameCounts(out, said) {
 		t.Fatalf("%+v, %v; said was %+v", out, err, said)
 	}
-	if out, err := o.put(t, in); err != nil || out != (PutOut{}) {
+	if out, err := o.put(t, in); err != nil || !sameCounts(out, PutOut{}) {
 		t.Errorf("again: %+v, %v", out, err)
 	}
 	if to, err := os.Readlink(filepath.Join(dir, "top/d/link")); err != nil || to != "../x" {
 		t.Errorf("link to %q, %v", to, err)
 	}
+	in.Mode = ModeOfSource
 	// What is there beside stays; a top directory that is there keeps its mode.
 	if err := errors.Join(os.WriteFile(filepath.Join(dir, "top/own"), nil, 0o600), os.Chmod(filepath.Join(dir, "top"), 0o700), os.Chmod(filepath.Join(dir, "top/d"), 0o700)); err != nil {
 		t.Fatal(err)

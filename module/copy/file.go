@@ -12,8 +12,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"os/user"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -46,80 +44,49 @@ func (l *limited) Write(b []byte) (int, error) {
 	return l.buf.Write(b)
 }
 
-// modeOf gives the permissions of an entry. Who runs a file with another's rights must
-// be said with it.
-func modeOf(e *blob.Entry) fs.FileMode {
-	mode := fs.FileMode(e.Mode & 0o777)
-	for bit, m := range map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky} {
-		if e.Mode&bit != 0 && (e.Owner != nil || bit == 0o1000) {
-			mode |= m
-		}
-	}
-	return mode
-}
-
-const permissions = fs.ModePerm | fs.ModeSetuid | fs.ModeSetgid | fs.ModeSticky
-
-// ids gives the numbers of an owner here; false: it is nobody in particular.
-func ids(o *blob.Owner) (uid, gid int, ok bool) {
-	if o == nil {
-		return -1, -1, false
-	}
-	uid, gid = int(o.UID), int(o.GID)
-	if u, err := user.Lookup(o.User); err == nil && o.User != "" {
-		if n, err := strconv.Atoi(u.Uid); err == nil {
-			uid = n
-		}
-	}
-	if g, err := user.LookupGroup(o.Group); err == nil && o.Group != "" {
-		if n, err := strconv.Atoi(g.Gid); err == nil {
-			gid = n
-		}
-	}
-	return uid, gid, true
-}
-
-// dressed says whether something has the mode, owner and time of its entry.
-func dressed(info fs.FileInfo, e *blob.Entry) bool {
-	if info.Mode()&permissions != modeOf(e) || info.ModTime().UnixNano() != e.Mtime {
-		return false
-	}
-	uid, gid, ok := ids(e.Owner)
-	st, known := info.Sys().(*syscall.Stat_t)
-	return !ok || known && int(st.Uid) == uid && int(st.Gid) == gid
-}
-
 // file brings a file about.
 func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	done := p.have + e.Size
 	defer func() { p.have = done; p.tell(false) }()
-	info, err := at.Lstat()
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	old, err := at.Lstat()
+	if errors.Is(err, fs.ErrNotExist) {
+		return p.replace(at, change{entry: e, content: true})
+	}
+	if err != nil {
 		return err
 	}
-	if err == nil {
-		if err := place.Regular(info); err != nil {
-			return fmt.Errorf("write %s: %w", at.Path(), err)
-		}
-		same, err := p.same(at, info, e)
-		if err != nil {
-			return err
-		}
-		if same && dressed(info, e) {
+	if err := place.Regular(old); err != nil {
+		return fmt.Errorf("write %s: %w", at.Path(), err)
+	}
+	same, err := p.same(at, old, e)
+	if err != nil {
+		return err
+	}
+	c := change{entry: e, old: old, content: !same}
+	if same {
+		if c.to = p.wanted(e, old, false); c.settled() {
 			return nil
 		}
-		if same {
-			if done, err := p.mend(at, e); done || err != nil {
-				return err
-			}
-		}
-	}
-	if !p.in.DryRun {
-		if err := p.write(at, e); err != nil {
+		if done, err := p.mend(at, c); done || err != nil {
 			return err
 		}
 	}
-	p.count(e)
+	return p.replace(at, c)
+}
+
+// replace writes a file anew, unless this is a dry run, and records the change.
+func (p *putter) replace(at *place.Place, c change) error {
+	c.to = p.wanted(c.entry, c.old, true)
+	if err := p.compare(at, &c); err != nil {
+		return err
+	}
+	if !p.in.DryRun {
+		if err := p.write(at, c.entry, c.to); err != nil {
+			return err
+		}
+	}
+	p.record(c)
+	p.out.Bytes += c.entry.Size
 	return nil
 }
 
@@ -167,35 +134,29 @@ func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 // other names, which are somebody else's affair, is written anew: false. So is one that
 // runs with its owner's rights: whoever can write to the directory could have put his own
 // there, of the same size and time, or in the moment since its bytes were read.
-func (p *putter) mend(at *place.Place, e *blob.Entry) (bool, error) {
+func (p *putter) mend(at *place.Place, c change) (bool, error) {
 	f, info, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
-	if !at.Trusted && (place.Links(info) != 1 || modeOf(e)&(fs.ModeSetuid|fs.ModeSetgid) != 0) {
+	grants := c.to.mode&setID != 0 && c.to != accessOf(info)
+	if !at.Trusted && (place.Links(info) != 1 || grants) {
 		return false, nil
 	}
-	p.out.Changed = true
-	p.out.Written++
-	if p.in.DryRun {
-		return true, nil
-	}
-	if uid, gid, ok := ids(e.Owner); ok {
-		if err := f.Chown(uid, gid); err != nil {
-			return true, err
+	if !p.in.DryRun {
+		if err := c.to.apply(f, accessOf(info), c.entry.Mtime); err != nil {
+			return true, fmt.Errorf("change %s: %w", at.Path(), err)
 		}
 	}
-	if err := f.Chmod(modeOf(e)); err != nil {
-		return true, err
-	}
-	return true, place.SetTime(f, time.Unix(0, e.Mtime))
+	p.record(c)
+	return true, nil
 }
 
 // write writes a file anew. What came is kept when the rest does not, unless the disk
 // is full.
-func (p *putter) write(at *place.Place, e *blob.Entry) error {
-	d, err := p.alone(at, e)
+func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
+	d, err := p.alone(at, e, to.uid)
 	if err != nil {
 		return err
 	}
@@ -205,10 +166,13 @@ func (p *putter) write(at *place.Place, e *blob.Entry) error {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
 	if err := p.pull(*e.Digest, e.Size, w.have, w); err != nil {
-		if _, ours := errors.AsType[*writeError](err); !ours {
-			return errors.Join(fmt.Errorf("write %s: %w", at.Path(), err), d.Keep())
+		if _, ours := errors.AsType[*writeError](err); ours {
+			return fmt.Errorf("write %s: %w", at.Path(), err)
 		}
-		return fmt.Errorf("write %s: %w", at.Path(), err)
+		if w.have > 0 {
+			err = errors.Join(err, d.Keep())
+		}
+		return &transferError{fmt.Errorf("write %s: %w", at.Path(), err)}
 	}
 	if got := blob.Digest(w.sum.Sum(nil)); got != *e.Digest {
 		return call.Errorf(call.Failed, "write %s: other bytes came than those of %s", at.Path(), e.Digest)
@@ -216,11 +180,7 @@ func (p *putter) write(at *place.Place, e *blob.Entry) error {
 	if err := d.File.Truncate(e.Size); err != nil {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
-	as := place.As{Mode: new(modeOf(e)), ModTime: new(time.Unix(0, e.Mtime))}
-	if uid, gid, ok := ids(e.Owner); ok {
-		as.UID, as.GID = &uid, &gid
-	}
-	return d.Commit(as)
+	return d.Commit(place.As{Mode: new(to.fileMode()), UID: &to.uid, GID: &to.gid, ModTime: new(time.Unix(0, e.Mtime))})
 }
 
 // How long another copy that writes the same file is waited for: one that the overlord
@@ -232,7 +192,7 @@ const (
 )
 
 // alone begins, or takes up, the draft of a file when nobody else writes it.
-func (p *putter) alone(at *place.Place, e *blob.Entry) (*place.Draft, error) {
+func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, error) {
 	gone := 0
 	for began := time.Now(); ; {
 		d, err := at.Resume(partName(*e.Digest))
@@ -240,7 +200,7 @@ func (p *putter) alone(at *place.Place, e *blob.Entry) (*place.Draft, error) {
 		if errors.Is(err, fs.ErrNotExist) { // it was there, and then put in place; or the directory is gone
 			gone++
 		}
-		busy := errors.Is(err, place.ErrKind) && dressing(at, e) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
+		busy := errors.Is(err, place.ErrKind) && dressing(at, e, uid) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
 		if err != nil && (!busy || waited > alonePatience) {
 			return nil, err
 		}
@@ -266,7 +226,7 @@ func (p *putter) alone(at *place.Place, e *blob.Entry) (*place.Draft, error) {
 
 // dressing says whether another copy has given the draft its mode already, and is about
 // to put it in place.
-func dressing(at *place.Place, e *blob.Entry) bool {
+func dressing(at *place.Place, e *blob.Entry, uid int) bool {
 	info, err := at.Dir.Lstat(partName(*e.Digest))
 	if errors.Is(err, fs.ErrNotExist) { // it just was; or what is in the place is the trouble
 		info, err = at.Lstat()
@@ -276,7 +236,6 @@ func dressing(at *place.Place, e *blob.Entry) bool {
 		return false
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
-	uid, _, _ := ids(e.Owner)
 	return ok && info.Mode().IsRegular() && (int(st.Uid) == os.Geteuid() || int(st.Uid) == uid)
 }
 
@@ -352,16 +311,15 @@ func (p *putter) link(at *place.Place, e *blob.Entry) error {
 			return fmt.Errorf("write %s: %w", at.Path(), err)
 		}
 	}
-	p.count(e)
-	if p.in.DryRun {
-		return nil
+	if !p.in.DryRun {
+		draft := place.DraftPrefix + strings.ToLower(rand.Text())
+		if err := at.Dir.Symlink(e.Target, draft); err != nil {
+			return fmt.Errorf("write %s: %w", at.Path(), err)
+		}
+		if err := at.Dir.Rename(draft, at.Base); err != nil {
+			return errors.Join(err, at.Dir.Remove(draft))
+		}
 	}
-	draft := place.DraftPrefix + strings.ToLower(rand.Text())
-	if err := at.Dir.Symlink(e.Target, draft); err != nil {
-		return err
-	}
-	if err := at.Dir.Rename(draft, at.Base); err != nil {
-		return errors.Join(err, at.Dir.Remove(draft))
-	}
+	p.record(change{entry: e, content: true})
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -28,20 +29,29 @@ type putter struct {
 	stack []*level
 	buf   []byte
 
+	top      string // in.Path, with links resolved
+	ordered  access // in.Mode, in.Owner and in.Group as numbers, where they are given
+	failed   failures
+	listed   int   // bytes of out.Changes
+	compared int64 // bytes that were pulled for diffs
+
 	have int64 // bytes of files that are done, and of the one that is written
 	told time.Time
 }
 
 // level is a directory that the walk is in.
 type level struct {
-	entry *blob.Entry
-	root  *os.Root // nil: it does not exist, and nothing is written
-	set   bool     // its mode, owner and time are to be set when everything is in it
+	entry   *blob.Entry
+	root    *os.Root // nil: it does not exist, and nothing is written
+	set     *access  // it gets this, and its time, when everything is in it; nil: it stays as it is
+	pending *change  // recorded when set has been applied
+	failed  bool     // its entries are skipped
 }
 
 func put(ctx context.Context, env *module.Env, in PutIn) (PutOut, error) {
 	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10)}
 	err := p.put()
+	p.out.Failed = p.failed.named
 	return p.out, err
 }
 
@@ -49,27 +59,44 @@ func (p *putter) put() error {
 	if p.env.Blob == nil {
 		return call.Errorf(call.Unavailable, "no overlord brought this call, so there is nobody to get the files from")
 	}
+	if err := p.lookUp(); err != nil {
+		return err
+	}
 	m, err := p.manifest()
 	if err != nil {
 		return err
 	}
-	at, err := place.Follow(p.in.Path)
+	at, err := follow(p.in.Path, p.in.Escaped)
 	if err != nil {
 		return err
 	}
 	defer at.Close()
-	defer func() { _ = p.leave(0, false) }() // closes only, after an error
+	p.top = at.Path()
+	defer p.leave(0, false) // closes only, after an error
 	for i := range m.Entries {
 		if err := p.ctx.Err(); err != nil {
 			return context.Cause(p.ctx)
 		}
 		if err := p.entry(at, &m.Entries[i]); err != nil {
-			return err
+			if i == 0 || endsCall(p.ctx, err) {
+				return err
+			}
+			p.failed.add(err)
+			p.skip(&m.Entries[i])
 		}
 	}
-	err = p.leave(0, true)
+	p.leave(0, true)
 	p.tell(true)
-	return err
+	return p.failed.err()
+}
+
+// follow finds the path of an order.
+func follow(text string, escaped bool) (*place.Place, error) {
+	name, err := blob.UnescapeName(text, escaped)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "field path: %v", err)
+	}
+	return place.Follow(name)
 }
 
 // entry brings one entry about.
@@ -81,10 +108,12 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 		for n > 0 && p.stack[n-1].entry.Path != up {
 			n--
 		}
-		if err := p.leave(n, true); err != nil {
-			return err
-		}
+		p.leave(n, true)
 		dir := p.stack[n-1] // the manifest was checked: it is there
+		if dir.failed {
+			p.skip(e)
+			return nil
+		}
 		if dir.root == nil {
 			return p.missing(e)
 		}
@@ -102,93 +131,100 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 	return p.file(at, e)
 }
 
-// missing counts what would be written into a directory that is not there.
-func (p *putter) missing(e *blob.Entry) error {
-	p.count(e)
+// skip makes the walk pass over the entries of a directory.
+func (p *putter) skip(e *blob.Entry) {
 	if e.Type == blob.Dir {
+		p.stack = append(p.stack, &level{entry: e, failed: true})
+	}
+}
+
+// missing records a directory that a dry run does not make, or an entry of it.
+func (p *putter) missing(e *blob.Entry) error {
+	switch e.Type {
+	case blob.File:
+		return p.replace(nil, change{entry: e, content: true})
+	case blob.Dir:
 		p.stack = append(p.stack, &level{entry: e})
 	}
+	p.record(change{entry: e, to: p.wanted(e, nil, false)})
 	return nil
 }
 
-func (p *putter) count(e *blob.Entry) {
-	p.out.Changed = true
-	p.out.Written++
-	p.out.Bytes += e.Size
-}
-
 // leave ends the directories from the n-th on; with set they get their modes and times.
-func (p *putter) leave(n int, set bool) (err error) {
+func (p *putter) leave(n int, set bool) {
 	for len(p.stack) > n {
 		l := p.stack[len(p.stack)-1]
 		p.stack = p.stack[:len(p.stack)-1]
 		if l.root == nil {
 			continue
 		}
-		if set && l.set && err == nil {
-			err = dress(l.root, l.entry)
+		if set && l.set != nil {
+			if err := p.dress(l); err != nil {
+				p.failed.add(err)
+			}
 		}
 		l.root.Close()
 	}
-	return err
 }
 
 // dir makes a directory, or goes into the one that is there.
 func (p *putter) dir(at *place.Place, e *blob.Entry) error {
-	l := &level{entry: e, set: e.Path != "."}
-	info, err := at.Lstat()
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		p.count(e)
-		l.set = true
-		if !p.in.DryRun {
-			err = makeDir(at, e)
-		} else {
-			p.stack = append(p.stack, l)
-			return nil
+	old, err := at.Lstat()
+	if errors.Is(err, fs.ErrNotExist) {
+		if p.in.DryRun {
+			return p.missing(e)
 		}
-	case err == nil && l.set && !dressed(info, e):
-		p.count(e)
-		l.set = !p.in.DryRun
-	case err == nil:
-		l.set = l.set && !p.in.DryRun
+		err = at.Dir.Mkdir(at.Base, 0o700)
 	}
 	if err != nil {
 		return err
 	}
+	l := &level{entry: e}
 	if l.root, err = at.Directory(); err != nil {
 		return err
+	}
+	if old != nil && e.Path == "." {
+		p.stack = append(p.stack, l)
+		return nil
+	}
+	c := change{entry: e, old: old, to: p.wanted(e, old, false)}
+	if !p.in.DryRun {
+		l.set = &c.to
+	}
+	if old == nil { // a copy that breaks off leaves a directory that can be used
+		if err := p.dress(l); err != nil {
+			l.root.Close()
+			return errors.Join(err, at.Dir.Remove(at.Base))
+		}
+	}
+	switch {
+	case old == nil, p.in.DryRun && !c.settled():
+		p.record(c)
+	case !c.settled():
+		l.pending = &c
 	}
 	p.stack = append(p.stack, l)
 	return nil
 }
 
-// makeDir makes a directory with its mode and owner, so that what is cut off leaves
-// one that can be used.
-func makeDir(at *place.Place, e *blob.Entry) error {
-	if err := at.Dir.Mkdir(at.Base, 0o700); err != nil {
-		return err
-	}
-	dir, err := at.Directory()
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return dress(dir, e)
-}
-
 // dress gives a directory its owner, mode and time.
-func dress(dir *os.Root, e *blob.Entry) error {
-	if uid, gid, ok := ids(e.Owner); ok {
-		if err := dir.Chown(".", uid, gid); err != nil {
-			return err
-		}
+func (p *putter) dress(l *level) error {
+	f, err := l.root.Open(".")
+	if err != nil {
+		return fmt.Errorf("open %s: %w", p.pathOf(l.entry), err)
 	}
-	if err := dir.Chmod(".", modeOf(e)); err != nil {
-		return err
+	defer f.Close()
+	info, err := f.Stat()
+	if err == nil {
+		err = l.set.apply(f, accessOf(info), l.entry.Mtime)
 	}
-	t := time.Unix(0, e.Mtime)
-	return dir.Chtimes(".", t, t)
+	if err != nil {
+		return fmt.Errorf("change %s: %w", p.pathOf(l.entry), err)
+	}
+	if l.pending != nil {
+		p.record(*l.pending)
+	}
+	return nil
 }
 
 // manifest gets the list of what is to be written.
