@@ -96,6 +96,11 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 			return nil, usagef("--hosts-from and --%s cannot both read standard input", other)
 		}
 	}
+	for _, word := range cmd.Flags().Args() {
+		if file == "-" && cmd.Name() == "call" && (strings.HasSuffix(word, "=@-") || strings.HasSuffix(word, "=@/dev/stdin")) {
+			return nil, usagef("--hosts-from and %s cannot both read standard input", word)
+		}
+	}
 	b, err := readText(cmd.InOrStdin(), file, maxHosts)
 	if err != nil {
 		return nil, usagef("--hosts-from %s: %v", file, err)
@@ -105,7 +110,7 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 		return nil, usagef("--hosts-from %s: %v", file, err)
 	}
 	if len(names) == 0 {
-		return nil, usagef("--hosts-from %s: it names no machine", file)
+		return nil, &exitError{exitNoMatch, "--hosts-from " + file + ": it names no machine"}
 	}
 	return names, nil
 }
