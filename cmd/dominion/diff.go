@@ -20,14 +20,32 @@ func unified(a, b []string, p painter) []string {
 	}
 	out = out[3:]
 	for i, line := range out {
-		switch line[:1] {
-		case "-":
-			out[i] = p.paint(red, line)
-		case "+":
-			out[i] = p.paint(green, line)
-		case "@":
-			out[i] = p.paint(cyan, line)
-		}
+		out[i] = p.paint(diffColour(line), line)
 	}
 	return out
+}
+
+func diffColour(line string) string {
+	switch {
+	case strings.HasPrefix(line, "-"):
+		return red
+	case strings.HasPrefix(line, "+"):
+		return green
+	case strings.HasPrefix(line, "@"):
+		return cyan
+	}
+	return ""
+}
+
+// paintDiff colours the value of the key diff in the lines of a result, in place.
+func paintDiff(lines []string, p painter) []string {
+	inside := false
+	for i, line := range lines {
+		if text, indented := strings.CutPrefix(line, "  "); !indented {
+			inside = line == "diff:"
+		} else if inside {
+			lines[i] = "  " + p.paint(diffColour(text), text)
+		}
+	}
+	return lines
 }

@@ -71,3 +71,11 @@ func TestUnifiedPatches(t *testing.T) {
 		}
 	}
 }
+
+func TestPaintDiff(t *testing.T) {
+	lines := resultLines([]byte(`{"diff":"-a\n+b\u001b\n -c\n","other":"-d\n+e"}`))
+	want := "diff:|  \x1b[31m-a\x1b[0m|  \x1b[32m+b\\x1b\x1b[0m|   -c|other:|  -d|  +e"
+	if got := strings.Join(paintDiff(lines, true), "|"); got != want {
+		t.Errorf("paintDiff = %q; want %q", got, want)
+	}
+}
