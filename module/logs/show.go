@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"dominion/blob"
 	"dominion/call"
 	"dominion/module"
 	"dominion/module/place"
@@ -146,11 +147,7 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 	}
 	defer func() { f.Close() }()
 	o := newOutput(env)
-	from, err := lastLines(f, info.Size(), in.Lines)
-	if err != nil {
-		return Text{}, err
-	}
-	at, err := copyFrom(ctx, o, f, from)
+	at, err := copyLast(o, f, info, in.Lines)
 	if err != nil || in.Follow == 0 {
 		return o.text(), err
 	}
@@ -186,6 +183,20 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 			}
 		}
 	}
+}
+
+// copyLast copies the last n lines of a file, whatever size stat gives it, and returns where they end.
+func copyLast(to io.Writer, f *os.File, info fs.FileInfo, n int) (int64, error) {
+	content, err := blob.ContentOf(f, info)
+	if err != nil {
+		return 0, err
+	}
+	from, err := lastLines(content, content.Size(), n)
+	if err != nil {
+		return 0, err
+	}
+	copied, err := io.Copy(to, io.NewSectionReader(content, from, content.Size()-from))
+	return from + copied, err
 }
 
 func openLog(path string) (*os.File, fs.FileInfo, error) {
