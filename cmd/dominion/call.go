@@ -21,6 +21,8 @@ A word is the value of the method's next field, unless it begins with the name
 of one of its fields and "=". The arguments are checked before anything is sent;
 dominion modules MODULE.METHOD shows what a method takes.
 
+` + fieldFilesHelp + `
+
 ` + targetHelp + `
 
 ` + viewHelp + `
@@ -82,11 +84,11 @@ func (a *app) callCmd() *cobra.Command {
 			v.aside, opt.Stream = newLiveWriter(a.err, a.err, false), true
 		}
 		return v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
-			return v.order(ctx, opt, func(s module.Schema) ([]byte, error) {
+			return v.order(ctx, opt, func(module.Schema) ([]byte, error) {
 				if raw != "" {
 					return a.readArgs(raw)
 				}
-				return v.conn.ParseArgs(ctx, s.Name, words[2:])
+				return v.parseWords(ctx, words[2:])
 			})
 		})
 	})

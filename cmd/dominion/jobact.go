@@ -309,5 +309,5 @@ func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 		_, b, err := f.arguments(r.v.a.in, r.words)
 		return b, err
 	}
-	return module.ParseArgs(s, r.words)
+	return parseWords(r.v.a.in, []module.Schema{s}, r.words)
 }

@@ -26,7 +26,7 @@ func renderGroup(g *client.Group, body func([]byte) []string, p painter) string 
 		head += fmt.Sprintf(" (%d)", len(g.Names))
 	}
 	b.WriteString(p.paint(bold, head+":"))
-	lines := body(g.Output)
+	lines := paintDiff(body(g.Output), p)
 	switch {
 	case g.Status != call.Answered:
 		b.WriteString(" " + p.paint(red, escapeLine(g.Status.String()+": "+reason(g.Code, g.Detail))))
