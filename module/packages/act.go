@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/call"
@@ -85,7 +84,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Packages
 	if err != nil {
 		return Packages{}, err
 	}
-	all = slices.DeleteFunc(all, func(p Package) bool { ok, _ := path.Match(in.Pattern, p.Name); return !ok })
+	all = slices.DeleteFunc(all, func(p Package) bool { ok, _ := path.Match(in.Pattern, p.Name); return !ok || p.removed() })
 	out := Packages{Manager: mgr.name(), Packages: all[:min(len(all), maxPackages)], Cut: max(0, len(all)-maxPackages)}
 	if out.Packages == nil {
 		out.Packages = []Package{}
@@ -94,7 +93,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Packages
 }
 
 // known gives the manager and what is installed, sorted.
-func (m machine) known(ctx context.Context, env *module.Env) (manager, []Package, error) {
+func (m machine) known(ctx context.Context, env *module.Env) (manager, inventory, error) {
 	mgr, err := m.manager(env)
 	if err != nil {
 		return nil, nil, err
@@ -116,12 +115,8 @@ func (m machine) installed(ctx context.Context, env *module.Env, in NamesIn) (In
 	}
 	out := Installed{All: true}
 	for _, name := range in.Names {
-		v, ok := versions(all)[name]
-		s := State{Name: name, Installed: ok}
-		if ok {
-			s.Version = v[len(v)-1]
-		}
-		out.All = out.All && ok
+		s := all.state(name)
+		out.All = out.All && s.Installed
 		out.Packages = append(out.Packages, s)
 	}
 	return out, nil
@@ -137,7 +132,7 @@ func versions(all []Package) map[string][]string {
 }
 
 func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pending, error) {
-	mgr, err := m.manager(env)
+	mgr, have, err := m.known(ctx, env)
 	if err != nil {
 		return Pending{}, err
 	}
@@ -155,76 +150,12 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 	if out.Updates == nil {
 		out.Updates = []Update{}
 	}
-	return out, nil
-}
-
-func (m machine) install(ctx context.Context, env *module.Env, in InstallIn) (Changed, error) {
-	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, task: task{verb: "install", names: in.Names, downgrade: in.Downgrade},
-		needed: func(name string, have map[string][]string) bool {
-			name, version, _ := strings.Cut(name, "=")
-			return len(have[name]) == 0 || version != "" && !slices.Contains(have[name], version)
-		},
-	})
-}
-
-func (m machine) upgrade(ctx context.Context, env *module.Env, in UpgradeIn) (Changed, error) {
-	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0, task: task{verb: "upgrade", names: in.Names},
-		needed: func(name string, have map[string][]string) bool { return len(have[name]) > 0 },
-	})
-}
-
-func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
-	return m.act(ctx, env, order{
-		wait: in.LockWait, dry: in.DryRun, task: task{verb: "remove", names: in.Names, purge: in.Purge},
-		needed: func(name string, have map[string][]string) bool { return len(have[name]) > 0 },
-	})
-}
-
-// order is a task and how it is done.
-type order struct {
-	task
-	refresh, dry bool
-	all          bool // no names: all packages
-	wait         time.Duration
-	// needed says whether something is to be done for a name, given what is
-	// installed; the others are not passed on.
-	needed func(name string, have map[string][]string) bool
-}
-
-func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, error) {
-	mgr, before, err := m.known(ctx, env)
+	held, err := mgr.heldBack(ctx, have)
 	if err != nil {
-		return Changed{}, err
+		return Pending{}, err
 	}
-	out := Changed{Manager: mgr.name()}
-	if o.refresh {
-		if err := m.waiting(ctx, mgr, o.wait, mgr.refresh); err != nil {
-			return out, fmt.Errorf("fetch the lists: %w", err)
-		}
-	}
-	have := versions(before)
-	o.names = slices.DeleteFunc(slices.Clone(o.names), func(name string) bool { return !o.needed(name, have) })
-	if len(o.names) == 0 && !o.all {
-		return out, nil
-	}
-	if o.dry {
-		plan, err := mgr.plan(ctx, o.task)
-		return out.with(plan, before), err
-	}
-	err = m.waiting(ctx, mgr, o.wait, func(ctx context.Context) error { return mgr.do(ctx, o.task) })
-	if ctx.Err() != nil {
-		return out, err
-	}
-	after, listErr := mgr.list(ctx)
-	if listErr != nil && err == nil {
-		err = fmt.Errorf("list packages: %w", listErr)
-	}
-	if listErr != nil {
-		return out, err
-	}
-	return out.with(difference(before, after), nil), err
+	out.Held, out.Cut = held[:min(len(held), maxHeld)], out.Cut+max(0, len(held)-maxHeld)
+	return out, nil
 }
 
 // with completes an answer: sorted, bounded, and with the versions that are

@@ -1,10 +1,14 @@
 package packages
 
 import (
+	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 
 	"dominion/call"
+	"dominion/module/run"
 )
 
 type aptManager struct {
@@ -24,7 +28,7 @@ func (a *aptManager) list(ctx context.Context) ([]Package, error) {
 
 // parseDpkg reads what list has dpkg-query write: of each package, whether it
 // is wanted and what it is ("ii ", "rc "; dpkg-query(1)), name, version and
-// architecture. What is not, or not wholly, unpacked is not installed.
+// architecture.
 func parseDpkg(out string) []Package {
 	var all []Package
 	for line := range strings.Lines(out) {
@@ -32,9 +36,12 @@ func parseDpkg(out string) []Package {
 		if len(f) != 4 || len(f[0]) < 2 || f[1] == "" {
 			continue
 		}
-		switch f[0][1] { // n: not installed, c: only its configuration is left, H: half installed
-		case 'i', 'U', 'F', 'W', 't':
-			all = append(all, Package{Name: f[1], Version: f[2], Arch: f[3]})
+		state, ok := dpkgStates[f[0][1]]
+		if f[0][2:] == "R" && state != halfInstalled {
+			state = reinstRequired
+		}
+		if ok {
+			all = append(all, Package{Name: f[1], Version: f[2], Arch: f[3], State: state, Held: f[0][0] == 'h'})
 		}
 	}
 	return all
@@ -48,11 +55,49 @@ func (a *aptManager) refresh(ctx context.Context) error {
 // locked knows the words of apt and dpkg, which have no status of their own for it.
 func (a *aptManager) locked(err error) bool {
 	s := err.Error()
-	return strings.Contains(s, "Could not get lock ") || strings.Contains(s, "is another process using it?") || strings.Contains(s, "Unable to lock ")
+	return strings.Contains(s, "Could not get lock ") || strings.Contains(s, "is another process using it?") || strings.Contains(s, "Unable to lock ") ||
+		strings.Contains(s, "locked by another process")
 }
 
 func (a *aptManager) pending(ctx context.Context) ([]Update, error) {
-	plan, err := a.simulate(ctx, "dist-upgrade")
+	return a.updates(ctx)
+}
+
+func (a *aptManager) heldBack(ctx context.Context, have inventory) ([]Update, error) {
+	held := have.where(Package.held)
+	if len(held) == 0 {
+		return nil, nil
+	}
+	all, err := a.updates(ctx, "--ignore-hold", allowHeld)
+	if err != nil {
+		return nil, fmt.Errorf("look for newer versions of held packages: %w", err)
+	}
+	slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
+	return slices.DeleteFunc(all, func(u Update) bool { return len(held.named(u.Name)) == 0 }), nil
+}
+
+const allowHeld = "--allow-change-held-packages"
+
+// get runs apt-get. It replaces the advice to use an option that a call cannot give.
+func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
+	out, err := a.output(ctx, a.apt, args...)
+	if err != nil && strings.Contains(err.Error(), allowHeld) {
+		err = call.Errorf(call.Failed, "this would change a held package; apt-mark showhold lists the holds, and apt-mark unhold NAME lifts one")
+	}
+	return out, err
+}
+
+func (a *aptManager) configure(ctx context.Context) error {
+	dpkg, err := run.Find("dpkg")
+	if err == nil {
+		_, err = a.output(ctx, dpkg, "--force-confdef", "--force-confold", "--configure", "--pending")
+	}
+	return err
+}
+
+// updates gives the installed packages that dist-upgrade would replace.
+func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, error) {
+	plan, err := a.simulate(ctx, append(options, "dist-upgrade")...)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +112,11 @@ func (a *aptManager) pending(ctx context.Context) ([]Update, error) {
 
 // verb gives the words by which apt-get is told what to do.
 func (a *aptManager) verb(t task) []string {
-	words := []string{"-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}
+	// Without a terminal, the errors of dpkg and its scripts reach standard error.
+	words := []string{"-o", "Dpkg::Use-Pty=0", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}
+	if t.reinstall {
+		words = append(words, "--reinstall")
+	}
 	if t.downgrade {
 		words = append(words, "--allow-downgrades")
 	}
@@ -107,7 +156,7 @@ func (a *aptManager) plan(ctx context.Context, t task) ([]Change, error) {
 }
 
 func (a *aptManager) simulate(ctx context.Context, words ...string) ([]step, error) {
-	out, err := a.output(ctx, a.apt, append([]string{"-q", "--simulate", "--yes"}, words...)...)
+	out, err := a.get(ctx, append([]string{"-q", "--simulate", "--yes"}, words...)...)
 	if err != nil {
 		return nil, err
 	}
@@ -118,15 +167,15 @@ func (a *aptManager) do(ctx context.Context, t task) error {
 	if err := a.check(ctx, t); err != nil {
 		return err
 	}
-	_, err := a.output(ctx, a.apt, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
+	_, err := a.get(ctx, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
 	return err
 }
 
 // check sees to it that every name to install is that of a package: apt-get
 // takes any other for a regular expression, and "x.y" would install "xzy".
 func (a *aptManager) check(ctx context.Context, t task) error {
-	if t.verb != "install" {
-		return nil // only names of installed packages come here
+	if t.verb != "install" && !slices.ContainsFunc(t.names, func(n string) bool { return strings.Contains(n, ".") }) {
+		return nil // the names are those of installed packages, and none is dnf's NAME.ARCH
 	}
 	var names []string
 	for _, n := range t.names {
@@ -139,7 +188,7 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	}
 	known := parsePolicy(out)
 	for _, n := range names {
-		if !known[n] {
+		if name, _, _ := strings.Cut(n, ":"); !known[name] {
 			return call.Errorf(call.Failed, "apt knows no package %q; with refresh=true it fetches the lists before", n)
 		}
 	}

@@ -71,6 +71,12 @@ func (d *dnfManager) pending(ctx context.Context) ([]Update, error) {
 	return parseUpgrades(out, installed), nil
 }
 
+// heldBack finds nothing: rpm has no holds.
+func (d *dnfManager) heldBack(context.Context, inventory) ([]Update, error) { return nil, nil }
+
+// configure does nothing: rpm has no unfinished packages.
+func (d *dnfManager) configure(context.Context) error { return nil }
+
 // parseUpgrades reads what pending has dnf write. An older dnf ends each line
 // itself, so that empty ones come between.
 func parseUpgrades(out string, installed []Package) []Update {
@@ -99,7 +105,15 @@ func plainVersion(evr string) string { return strings.TrimPrefix(evr, "0:") }
 func (d *dnfManager) verb(t task) []string {
 	words := []string{t.verb}
 	for _, n := range t.names {
-		words = append(words, strings.Replace(n, "=", "-", 1))
+		name, version, _ := strings.Cut(n, "=")
+		name, arch, _ := strings.Cut(name, ":")
+		if version != "" {
+			name += "-" + version
+		}
+		if arch != "" {
+			name += "." + arch
+		}
+		words = append(words, name)
 	}
 	return words
 }

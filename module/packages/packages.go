@@ -15,9 +15,12 @@ import (
 var Module = module.Module{
 	Name: "package", Missing: here.missing,
 	Doc: "Packages of the machine, by apt or dnf. Files of configuration that somebody changed are kept as they are, and nothing is asked. " +
-		"A method that changes something waits while another program holds the packages' lock. When such a call ends early, apt or dnf get 30 s to come to an orderly end.",
+		"A method that changes something waits while another program holds the packages' lock. When such a call ends early, apt or dnf get 30 s to come to an orderly end. " +
+		"A name may have an architecture: libc6:amd64, or glibc.i686 with dnf. " +
+		"A package counts as installed only when dpkg has wholly configured it; install and upgrade finish the others. " +
+		"A package that apt holds stays as it is: a call that names it changes the other packages, and then fails. The excludes and version locks of dnf are not reported.",
 	Methods: []module.Method{
-		module.Func("list", "Lists installed packages, by name.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("list", "Lists installed and unfinished packages, by name.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("installed", "Tells whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
 		module.Func("pending", "Lists installed packages for which there is a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
 		module.Func("verify", "Finds files of installed packages that are not as they came. It reads them all.", module.Read, here.verify, long),
@@ -33,6 +36,7 @@ const (
 	maxPackages = 8000 // in one answer, which leaves some 120 bytes for each
 	maxUpdates  = 4000 // likewise 250
 	maxChanges  = 6000 // likewise 170
+	maxHeld     = 500
 )
 
 // ListIn is the input of list.
@@ -52,11 +56,13 @@ type Package struct {
 	Name    string `json:"name" doc:"its name"`
 	Version string `json:"version" doc:"its version, with epoch and release"`
 	Arch    string `json:"arch" doc:"architecture that it is for"`
+	State   string `json:"state,omitempty" doc:"only if it is unfinished: half-installed, reinst-required, unpacked, half-configured, triggers-awaited or triggers-pending"`
+	Held    bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
 }
 
 // NamesIn is the input of installed.
 type NamesIn struct {
-	Names []string `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9][A-Za-z0-9+._-]*"`
+	Names []string `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9][A-Za-z0-9+._-]*(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 }
 
 // Installed is the answer of installed.
@@ -68,8 +74,10 @@ type Installed struct {
 // State says whether a package is installed.
 type State struct {
 	Name      string `json:"name" doc:"the package"`
-	Installed bool   `json:"installed" doc:"whether it is"`
+	Installed bool   `json:"installed" doc:"whether it is installed and wholly configured"`
 	Version   string `json:"version,omitempty" doc:"its version; of several the last"`
+	State     string `json:"state,omitempty" doc:"the state of an unfinished package, as in package.list; config-files: only its configuration is left"`
+	Held      bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
 }
 
 // PendingIn is the input of pending.
@@ -81,6 +89,7 @@ type PendingIn struct {
 type Pending struct {
 	Manager string   `json:"manager" doc:"apt or dnf"`
 	Updates []Update `json:"updates" doc:"the packages, by name; 4000 at most"`
+	Held    []Update `json:"held,omitempty" doc:"updates that a hold prevents, which apt-mark unhold lifts; 500 at most"`
 	Cut     int      `json:"cut,omitempty" doc:"packages that were left out"`
 }
 
@@ -95,7 +104,7 @@ type Update struct {
 
 // InstallIn is the input of install.
 type InstallIn struct {
-	Names     []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
+	Names     []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
 	Refresh   bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
 	Downgrade bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
 	LockWait  time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
@@ -104,7 +113,7 @@ type InstallIn struct {
 
 // UpgradeIn is the input of upgrade.
 type UpgradeIn struct {
-	Names    []string      `json:"names" doc:"the packages; when left out all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?"`
+	Names    []string      `json:"names" doc:"the packages; when left out all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Refresh  bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
 	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
@@ -112,7 +121,7 @@ type UpgradeIn struct {
 
 // RemoveIn is the input of remove.
 type RemoveIn struct {
-	Names    []string      `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?"`
+	Names    []string      `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Purge    bool          `json:"purge" doc:"with apt: remove their configuration too"`
 	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
 	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
@@ -123,22 +132,29 @@ type Changed struct {
 	Manager string   `json:"manager" doc:"apt or dnf"`
 	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
 	Changes []Change `json:"changes,omitempty" doc:"what changed, or would, by name; 6000 at most"`
+	Held    []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; 500 at most"`
 }
 
 // Change is one package that changed.
 type Change struct {
-	Name string `json:"name" doc:"the package"`
-	Arch string `json:"arch,omitempty" doc:"architecture that it is for, where a dry run knows it"`
-	From string `json:"from,omitempty" doc:"version before; missing: it was not installed"`
-	To   string `json:"to,omitempty" doc:"version afterwards; missing: it is not installed any more"`
+	Name  string `json:"name" doc:"the package"`
+	Arch  string `json:"arch,omitempty" doc:"architecture that it is for, where a dry run knows it"`
+	From  string `json:"from,omitempty" doc:"version before; missing: it was not installed"`
+	To    string `json:"to,omitempty" doc:"version afterwards; missing: it is not installed any more"`
+	Was   string `json:"was,omitempty" doc:"its state before, if it was unfinished or only its configuration was left"`
+	State string `json:"state,omitempty" doc:"its state afterwards, if it is unfinished"`
 }
 
 // A manager is apt or dnf.
 type manager interface {
-	// list gives what is installed, in any order.
+	// list gives the packages of which the machine has any part, in any order.
 	list(ctx context.Context) ([]Package, error)
 	refresh(ctx context.Context) error
 	pending(ctx context.Context) ([]Update, error)
+	// heldBack gives the updates of the held packages in have.
+	heldBack(ctx context.Context, have inventory) ([]Update, error)
+	// configure finishes the packages that are unpacked.
+	configure(ctx context.Context) error
 	// verify gives the lines that rpm --verify writes about a package, or dpkg.
 	verify(ctx context.Context, p Package) (string, error)
 	// plan says what do would do.
@@ -155,4 +171,5 @@ type task struct {
 	names     []string
 	purge     bool
 	downgrade bool
+	reinstall bool // unpack the packages again
 }

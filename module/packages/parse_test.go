@@ -56,13 +56,13 @@ Install  3 Packages
  trailing                noarch   1.0-1             x          1 k
 `)
 	want := []row{
-		{Change: Change{"kernel", "x86_64", "", "1:6.1-2.el9"}},
-		{Change: Change{"old", "noarch", "0.9-1", ""}},
-		{Change: Change{"a-name-that-is-so-long-that-it-has-a-line-of-its-own", "noarch", "", "1.0-1"}},
-		{Change: Change{"dep", "noarch", "", "2.0-1"}},
-		{Change: Change{"up", "x86_64", "", "3.0-1"}, replaces: true},
-		{Change: Change{"down", "x86_64", "", "0.3-1"}, replaces: true, older: true},
-		{Change: Change{"gone", "noarch", "1.0-1", ""}},
+		{Change: Change{"kernel", "x86_64", "", "1:6.1-2.el9", "", ""}},
+		{Change: Change{"old", "noarch", "0.9-1", "", "", ""}},
+		{Change: Change{"a-name-that-is-so-long-that-it-has-a-line-of-its-own", "noarch", "", "1.0-1", "", ""}},
+		{Change: Change{"dep", "noarch", "", "2.0-1", "", ""}},
+		{Change: Change{"up", "x86_64", "", "3.0-1", "", ""}, replaces: true},
+		{Change: Change{"down", "x86_64", "", "0.3-1", "", ""}, replaces: true, older: true},
+		{Change: Change{"gone", "noarch", "1.0-1", "", "", ""}},
 	}
 	if d := cmp.Diff(want, got, cmp.AllowUnexported(row{})); d != "" {
 		t.Errorf("-want +got:\n%s", d)
@@ -71,11 +71,11 @@ Install  3 Packages
 
 func TestParseLists(t *testing.T) {
 	dpkg := parseDpkg("ii \ta\t1.0-1\tamd64\nrc \tb\t2\tall\niHR\tc\t3\tall\niU \td\t4\tall\nun \te\t\t\nhi \tf\t5\tall\nbroken\n")
-	if d := cmp.Diff([]Package{{"a", "1.0-1", "amd64"}, {"d", "4", "all"}, {"f", "5", "all"}}, dpkg); d != "" {
+	if d := cmp.Diff([]Package{{"a", "1.0-1", "amd64", "", false}, {"b", "2", "all", configFiles, false}, {"c", "3", "all", halfInstalled, false}, {"d", "4", "all", "unpacked", false}, {"f", "5", "all", "", true}}, dpkg); d != "" {
 		t.Errorf("dpkg (-want +got):\n%s", d)
 	}
 	rpm := parseRPM("a\t1-1\tnoarch\ngpg-pubkey\tx-y\t(none)\nb\t2:1-1\tx86_64\nbroken\n")
-	if d := cmp.Diff([]Package{{"a", "1-1", "noarch"}, {"b", "2:1-1", "x86_64"}}, rpm); d != "" {
+	if d := cmp.Diff([]Package{{"a", "1-1", "noarch", "", false}, {"b", "2:1-1", "x86_64", "", false}}, rpm); d != "" {
 		t.Errorf("rpm (-want +got):\n%s", d)
 	}
 	up := parseUpgrades("a\t0:2-1\tnoarch\tmain\n\nb\t2:2-1\tx86_64\tmain\nbroken\n", rpm)
@@ -86,10 +86,10 @@ func TestParseLists(t *testing.T) {
 
 func TestDifference(t *testing.T) {
 	got := Changed{}.with(difference(
-		[]Package{{"same", "1", "all"}, {"up", "1", "all"}, {"gone", "1", "all"}, {"kernel", "1", "x"}, {"kernel", "2", "x"}, {"both", "1", "x"}, {"both", "1", "y"}},
-		[]Package{{"same", "1", "all"}, {"up", "2", "all"}, {"new", "1", "all"}, {"kernel", "2", "x"}, {"kernel", "3", "x"}, {"both", "1", "x"}},
+		[]Package{{"same", "1", "all", "", false}, {"up", "1", "all", "", false}, {"gone", "1", "all", "", false}, {"kernel", "1", "x", "", false}, {"kernel", "2", "x", "", false}, {"both", "1", "x", "", false}, {"both", "1", "y", "", false}},
+		[]Package{{"same", "1", "all", "", false}, {"up", "2", "all", "", false}, {"new", "1", "all", "", false}, {"kernel", "2", "x", "", false}, {"kernel", "3", "x", "", false}, {"both", "1", "x", "", false}},
 	), nil)
-	want := []Change{{"both", "y", "1", ""}, {"gone", "all", "1", ""}, {"kernel", "x", "1", "3"}, {"new", "all", "", "1"}, {"up", "all", "1", "2"}}
+	want := []Change{{"both", "y", "1", "", "", ""}, {"gone", "all", "1", "", "", ""}, {"kernel", "x", "1", "3", "", ""}, {"new", "all", "", "1", "", ""}, {"up", "all", "1", "2", "", ""}}
 	if d := cmp.Diff(want, got.Changes); d != "" || !got.Changed {
 		t.Errorf("-want +got:\n%s", d)
 	}
@@ -144,6 +144,7 @@ func TestInstallOnlyInstalls(t *testing.T) {
 	install, _ := table.Lookup("package.install")
 	for name, ok := range map[string]bool{
 		"tzdata": true, "g++": true, "tzdata=2025b-0+deb12u2": true, "kernel=6.1~rc1^git": true, "x=1": true, "x=1:2": true,
+		"libc6:amd64": true, "libc6:hurd-i386=1:2": true, "libc6:amd64-": false, "libc6:": false,
 		"tzdata-": false, "tzdata=2025b-0+deb12u2-": false, "tzdata=-": false, "x=1--": false, "x=1:": false,
 	} {
 		if err := install.Validate([]byte(`{"names":["` + name + `"]}`)); (err == nil) != ok {

@@ -50,7 +50,7 @@ func (m machine) verify(ctx context.Context, env *module.Env, in VerifyIn) (Veri
 		return Verified{}, err
 	}
 	out := Verified{Manager: mgr.name(), Files: []Broken{}}
-	all = slices.DeleteFunc(all, func(p Package) bool { ok, _ := path.Match(in.Pattern, p.Name); return !ok })
+	all = slices.DeleteFunc(all, func(p Package) bool { ok, _ := path.Match(in.Pattern, p.Name); return !ok || p.removed() })
 	all = slices.CompactFunc(all, func(a, b Package) bool { return a.Name == b.Name && a.Arch == b.Arch })
 	for _, p := range all {
 		text, err := mgr.verify(ctx, p)
