@@ -12,6 +12,7 @@ import (
 
 	"dominion/call"
 	"dominion/module"
+	"dominion/module/lineend"
 	"dominion/module/place"
 	"dominion/module/textdiff"
 )
@@ -126,31 +127,27 @@ func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff s
 const head = "# Values that were set with dominion's sysctl.set and shall last.\n"
 
 // edit gives the file with that value in place of every other of the
-// parameter, at the end if it had none; nil takes it out.
+// parameter, at the end if it had none; nil takes it out. A line that has the value stays as it is.
 func edit(old []byte, name string, value *string) []byte {
 	var out []byte
 	if len(old) == 0 && value != nil {
 		out = append(out, head...)
 	}
-	line := ""
-	if value != nil {
-		line = name + " = " + *value + "\n"
-		if !strings.Contains(name, ".") {
-			line = strings.ReplaceAll(name, "/", ".") + " = " + *value + "\n"
-		}
-	}
+	missing := value != nil
 	for l := range bytes.Lines(old) {
-		key, _, isValue := strings.Cut(strings.TrimSpace(string(l)), "=")
+		key, is, isValue := strings.Cut(string(l), "=")
 		key = strings.TrimPrefix(strings.TrimSpace(key), "-") // an error there is no error
-		if f, _, err := file(key); !isValue || err != nil || f != name {
+		switch f, _, err := file(key); {
+		case !isValue || err != nil || f != name:
 			out = append(out, l...)
-			continue
+		case missing && slices.Equal(strings.Fields(is), strings.Fields(*value)):
+			out, missing = append(out, l...), false
+		case missing:
+			out, missing = append(out, show(name)+" = "+*value+lineend.Of(old)...), false
 		}
-		out = append(out, line...)
-		line = ""
 	}
-	if n := len(out); line != "" && n > 0 && out[n-1] != '\n' {
-		out = append(out, '\n')
+	if missing {
+		return lineend.Append(out, show(name)+" = "+*value)
 	}
-	return append(out, line...)
+	return out
 }

@@ -177,6 +177,9 @@ func TestEdit(t *testing.T) {
 		{"added", "x=2", &one, "x=2\na.b = 1\n"},
 		{"in place", "# c\n a.b=0\nx = 2\n-a/b = 3\n", &one, "# c\na.b = 1\nx = 2\n"},
 		{"gone", "x=1\na.b=1\n; a.b = 2\n", nil, "x=1\n; a.b = 2\n"},
+		{"spelled otherwise", "-a/b=1\r\n", &one, "-a/b=1\r\n"},
+		{"in place with CRLF", "a.b=0\r\nx=2\r\n", &one, "a.b = 1\r\nx=2\r\n"},
+		{"added with CRLF", "x=2\r\ny=3", &one, "x=2\r\ny=3\r\na.b = 1\r\n"},
 		{"not there", "x=1", nil, "x=1"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
