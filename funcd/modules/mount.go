@@ -22,7 +22,7 @@ func mount() funcd.Module {
 				return mounts(ctx, env)
 			}},
 			{
-				Name: "mount", Doc: "Mounts a file system; gives whether it is mounted.", Effect: module.Change,
+				Name: "mount", Doc: "Mounts a file system; gives whether it is mounted.", Effect: module.Change, Secret: true,
 				Args: []funcd.Arg{
 					{Name: "device", Type: "string"},
 					dir,

@@ -2,15 +2,18 @@ package mount
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 
 	"dominion/call"
 	"dominion/module"
+	"dominion/module/lineend"
 	"dominion/module/mountinfo"
 	"dominion/module/place"
 	"dominion/module/textdiff"
@@ -24,7 +27,7 @@ type Entry struct {
 	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
 	Path    string `json:"path" doc:"where; none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
-	Options string `json:"options" doc:"options, separated by commas" default:"defaults" min:"1" max:"4000"`
+	Options string `json:"options" doc:"options, separated by commas" secret:"true" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
 	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all" min:"0" max:"9"`
 }
@@ -37,16 +40,21 @@ type Fstab struct {
 
 // Listed is an entry of fstab.
 type Listed struct {
-	Entry
-	Line    int  `json:"line" doc:"its line"`
-	Mounted bool `json:"mounted" doc:"something is mounted there"`
+	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory"`
+	Path    string `json:"path" doc:"where; none for swap space"`
+	Type    string `json:"type" doc:"type of the file system"`
+	Options string `json:"options" doc:"options, separated by commas"`
+	Dump    int    `json:"dump" doc:"for dump(8)"`
+	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all"`
+	Line    int    `json:"line" doc:"its line"`
+	Mounted bool   `json:"mounted" doc:"something is mounted there"`
 }
 
 type none struct{}
 
 // parseEntry reads a line; ok is false for one without an entry.
 func parseEntry(line string) (e Entry, ok bool) {
-	f := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' })
+	f := strings.FieldsFunc(strings.TrimRight(line, "\r\n"), func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' })
 	if len(f) < 3 || strings.HasPrefix(f[0], "#") {
 		return Entry{}, false
 	}
@@ -62,21 +70,30 @@ func parseEntry(line string) (e Entry, ok bool) {
 	return e, true
 }
 
-// line writes an entry.
+// line writes an entry, without a line end.
 func (e Entry) line() string {
-	f := []string{e.Source, e.Path, e.Type, e.Options}
+	f := []string{e.Source, clean(e.Path), e.Type, e.Options}
 	for i := range f {
 		f[i] = mountinfo.Escape(f[i])
 	}
-	return fmt.Sprintf("%s\t%d\t%d\n", strings.Join(f, "\t"), e.Dump, e.Pass)
+	return fmt.Sprintf("%s\t%d\t%d", strings.Join(f, "\t"), e.Dump, e.Pass)
 }
 
-// same says that two entries are about the same place: swap space has none.
-func (e Entry) same(other Entry) bool {
-	if e.Path == "none" || other.Path == "none" {
-		return e.Source == other.Source && e.Path == other.Path
+// swap reports whether the entry has no directory.
+func (e Entry) swap() bool { return e.Path == "none" || e.Path == "swap" }
+
+// same reports whether the entry is for the wanted directory, or swap space.
+func (e Entry) same(want Entry, mounted points) bool {
+	if e.swap() && want.swap() {
+		return sameSource(e.Source, want.Source) || want.Source == "" && want.Path == "swap" && e.Path == "swap"
 	}
-	return e.Path == other.Path
+	return mounted.resolve(e.Path) == mounted.resolve(want.Path)
+}
+
+// says reports whether two entries for one place mean the same.
+func (e Entry) says(want Entry) bool {
+	return clean(e.Source) == clean(want.Source) && e.Type == want.Type && cmp.Or(e.Options, "defaults") == want.Options &&
+		e.Dump == want.Dump && e.Pass == want.Pass
 }
 
 func (s machine) read() ([]byte, error) {
@@ -92,13 +109,9 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 	if err != nil {
 		return Fstab{}, err
 	}
-	mounts, err := mountinfo.Read()
+	there, err := readPoints()
 	if err != nil {
 		return Fstab{}, err
-	}
-	there := map[string]bool{}
-	for _, m := range mounts {
-		there[m.Point] = true
 	}
 	out := Fstab{Entries: []Listed{}}
 	n, size := 0, 0
@@ -112,9 +125,8 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 			out.More = true
 			break
 		}
-		mounted := there[e.Path]
-		e.Source, e.Path, e.Type, e.Options = text(e.Source), text(e.Path), text(e.Type), text(e.Options)
-		out.Entries = append(out.Entries, Listed{e, n, mounted})
+		_, mounted := there[there.resolve(e.Path)]
+		out.Entries = append(out.Entries, Listed{text(e.Source), text(e.Path), text(e.Type), text(e.Options), e.Dump, e.Pass, n, mounted})
 	}
 	return out, nil
 }
@@ -125,8 +137,12 @@ func (s machine) complete(in *mountIn) error {
 	if err != nil {
 		return err
 	}
+	mounted, err := readPoints()
+	if err != nil {
+		return err
+	}
 	for line := range bytes.Lines(b) {
-		if e, ok := parseEntry(string(line)); ok && e.Path == in.Path {
+		if e, ok := parseEntry(string(line)); ok && e.same(Entry{Path: in.Path}, mounted) {
 			in.Source = e.Source
 			if in.Type == "" {
 				in.Type = e.Type
@@ -148,16 +164,16 @@ type addIn struct {
 // Edited is the answer of fstab_add and fstab_remove.
 type Edited struct {
 	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
-	Diff    string `json:"diff,omitempty" doc:"what changes in it"`
+	Diff    string `json:"diff,omitempty" doc:"what changes in it, with *** for passwords"`
 }
 
 func (s machine) add(_ context.Context, _ *module.Env, in addIn) (Edited, error) {
 	for _, f := range []string{in.Source, in.Path, in.Type, in.Options} {
 		if strings.ContainsAny(f, "\x00\n\r") {
-			return Edited{}, call.Errorf(call.Invalid, "%.60q: a zero byte or a line feed", f)
+			return Edited{}, call.Errorf(call.Invalid, "%.60q: a zero byte or a line feed", masked(f))
 		}
 	}
-	if in.Path != "none" && in.Path != "swap" && !strings.HasPrefix(in.Path, "/") {
+	if !in.swap() && !strings.HasPrefix(in.Path, "/") {
 		return Edited{}, call.Errorf(call.Invalid, "field path: got %.100q; wants an absolute path, or none for swap space", in.Path)
 	}
 	return s.edit(in.Entry, in.Entry.line(), in.DryRun)
@@ -179,7 +195,11 @@ func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 	if err != nil {
 		return Edited{}, err
 	}
-	content, err := replace(old, e, line)
+	mounted, err := readPoints()
+	if err != nil {
+		return Edited{}, err
+	}
+	content, err := replace(old, e, line, mounted)
 	if err != nil {
 		return Edited{}, call.Errorf(call.Conflict, "%s: %v", s.fstab, err)
 	}
@@ -187,41 +207,47 @@ func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 	if !out.Changed {
 		return out, nil
 	}
-	out.Diff, _ = textdiff.Unified(s.fstab, old, content)
+	diff, _ := textdiff.Unified(s.fstab, old, content)
+	out.Diff = masked(diff)
 	if dry {
 		return out, nil
 	}
-	return out, place.WriteFile(s.fstab, content, place.As{})
+	if err := place.WriteFile(s.fstab, content, place.As{}); err != nil {
+		return Edited{}, err
+	}
+	return out, nil
 }
 
 var errTwice = errors.New("several entries for the same directory; which of them is meant is not known")
 
 // replace gives the file with line in the place of the entry, or at the end;
 // without a line the entry is gone. An entry that says the same stays as it is.
-func replace(old []byte, e Entry, line string) ([]byte, error) {
-	var out []byte
-	found := false
-	for l := range bytes.Lines(old) {
-		is, ok := parseEntry(string(l))
-		if !ok || !is.same(e) {
-			out = append(out, l...)
-			continue
-		}
-		if found {
-			return nil, errTwice
-		}
-		found = true
-		if line != "" && is == e {
-			out = append(out, l...)
-		} else {
-			out = append(out, line...)
+func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
+	lines := slices.Collect(bytes.Lines(old))
+	var found, literal []int
+	for i, l := range lines {
+		if is, ok := parseEntry(string(l)); ok && is.same(e, mounted) {
+			found = append(found, i)
+			if is.Path == e.Path {
+				literal = append(literal, i)
+			}
 		}
 	}
-	if !found {
-		if n := len(out); line != "" && n > 0 && out[n-1] != '\n' {
-			out = append(out, '\n')
-		}
-		out = append(out, line...)
+	if len(literal) == 1 {
+		found = literal // the spelling chooses between /srv and /srv/
 	}
-	return out, nil
+	switch {
+	case len(found) > 1:
+		return nil, errTwice
+	case len(found) == 0 && line == "":
+		return old, nil
+	case len(found) == 0:
+		return lineend.Append(slices.Clone(old), line), nil
+	}
+	if is, _ := parseEntry(string(lines[found[0]])); line == "" {
+		lines[found[0]] = nil
+	} else if !is.says(e) {
+		lines[found[0]] = []byte(line + lineend.Of(old))
+	}
+	return slices.Concat(lines...), nil
 }

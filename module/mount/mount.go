@@ -37,7 +37,9 @@ const (
 var Module = module.Module{
 	Name: "mount",
 	Doc: "Mounts, and the entries of /etc/fstab. Types that have a helper program (nfs, cifs), sources such as UUID=… and loop devices are mounted by the program mount, all others by the kernel directly. " +
-		"Where systemd runs it reads fstab again when it is told to (systemctl daemon-reload).",
+		"Where systemd runs it reads fstab again when it is told to (systemctl daemon-reload). " +
+		"All spellings of a directory mean the same entry: /srv, /srv/, //srv/. and root's symbolic links to it. " +
+		"Options are secret, as they can hold a password. The program mount gets password= of cifs in its environment, and all other options as arguments, which local users can see: for other secrets name a file, as with secretfile= of ceph.",
 	Methods: []module.Method{
 		module.Func("list", "Lists what is mounted.", module.Read, list, module.MethodOptions{}),
 		module.Func("mount", "Mounts a file system.", module.Change, system.mount, module.MethodOptions{}),
@@ -85,7 +87,7 @@ func list(_ context.Context, _ *module.Env, in listIn) (List, error) {
 	out := List{Mounts: []Mount{}}
 	size := 0
 	for _, m := range mounts {
-		if ok, _ := path.Match(in.Match, m.Point); in.Match != "" && !ok || in.Type != "" && in.Type != m.Type {
+		if ok, _ := path.Match(clean(in.Match), m.Point); in.Match != "" && !ok || in.Type != "" && in.Type != m.Type {
 			continue
 		}
 		e := Mount{text(m.Point), text(m.Source), text(m.Type), text(m.Options), text(m.Super), ""}
@@ -108,7 +110,7 @@ type mountIn struct {
 	Path    string `json:"path" doc:"absolute path of the directory; it must exist" required:"true" max:"4095"`
 	Source  string `json:"source" doc:"what to mount: a device, UUID=…, server:/directory, or a directory with the option bind; as fstab says when it is left out" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system; found out by the program mount when it is left out" pattern:"[A-Za-z0-9_.-]*" max:"64"`
-	Options string `json:"options" doc:"options, separated by commas, as in fstab" max:"4000"`
+	Options string `json:"options" doc:"options, separated by commas, as in fstab" secret:"true" max:"4000"`
 	DryRun  bool   `json:"dry_run" doc:"only say what would change"`
 }
 
@@ -155,7 +157,8 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 		return out, nil
 	}
 	if program != "" {
-		return out, byProgram(ctx, env, p, program, in)
+		err := byProgram(ctx, env, p, program, in)
+		return Changed{Changed: err == nil, How: program}, err
 	}
 	if err := byKernel(p, in, o); err != nil {
 		return Changed{}, err
@@ -192,7 +195,7 @@ func settled(p *place.Place, there *mountinfo.Mount, in mountIn, o options) erro
 		return nil
 	case o.flags&unix.MS_BIND != 0:
 		return bound(p, in)
-	case there.Source != in.Source && !looked(in.Source) || in.Type != "" && in.Type != "auto" && in.Type != there.Type:
+	case !sameSource(there.Source, in.Source) && !looked(in.Source) || in.Type != "" && in.Type != "auto" && in.Type != there.Type:
 		return call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
 	}
 	return nil
@@ -247,13 +250,14 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, program str
 	if in.Type != "" {
 		args = append(args, "-t", in.Type)
 	}
-	if in.Options != "" {
-		args = append(args, "-o", in.Options)
+	rest, secret := in.withoutPassword()
+	if rest != "" {
+		args = append(args, "-o", rest)
 	}
-	if _, err := run.Output(ctx, env, program, append(args, "--", in.Source, p.Path())...); err != nil {
-		return err
-	}
-	return nil
+	c := run.Tool(env, program, append(args, "--", in.Source, p.Path())...)
+	c.Env = run.Environment(secret...)
+	_, err := run.System.Output(ctx, c)
+	return err
 }
 
 // byKernel mounts on the directory that is open.

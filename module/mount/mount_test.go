@@ -253,9 +253,9 @@ func TestFstab(t *testing.T) {
 	got, err := s.list(t.Context(), nil, none{})
 	must(t, err)
 	want := []Listed{
-		{Entry{"UUID=1-2", "/", "ext4", "defaults", 0, 1}, 2, true},
-		{Entry{"/dev/sdb1", "/my data", "xfs", "tofs", 0, 0}, 3, false},
-		{Entry{"sw", "none", "swap", "sw", 0, 0}, 4, false},
+		{"UUID=1-2", "/", "ext4", "defaults", 0, 1, 2, true},
+		{"/dev/sdb1", "/my data", "xfs", "tofs", 0, 0, 3, false},
+		{"sw", "none", "swap", "sw", 0, 0, 4, false},
 	}
 	if len(got.Entries) != 3 || got.Entries[0] != want[0] || got.Entries[1] != want[1] || got.Entries[2] != want[2] {
 		t.Errorf("entries %+v; want %+v", got.Entries, want)
@@ -314,11 +314,11 @@ func FuzzReplace(f *testing.F) {
 			return
 		}
 		e := Entry{source, path, "ext4", "defaults", 0, 2}
-		got, err := replace(old, e, e.line())
+		got, err := replace(old, e, e.line(), nil)
 		if err != nil {
 			return
 		}
-		if again, err := replace(got, e, e.line()); err != nil || string(again) != string(got) {
+		if again, err := replace(got, e, e.line(), nil); err != nil || string(again) != string(got) {
 			t.Fatalf("replace(%q) = %q, %v; want it unchanged", got, again, err)
 		}
 	})

@@ -1,6 +1,7 @@
 package mount
 
 import (
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -60,7 +61,7 @@ func parseOptions(text string) (options, error) {
 		}
 	}
 	if o.flags&unix.MS_BIND != 0 && len(o.data) > 0 {
-		return o, call.Errorf(call.Invalid, "option %.60q does not go with bind", o.data[0])
+		return o, call.Errorf(call.Invalid, "option %.60q does not go with bind", masked(o.data[0]))
 	}
 	return o, nil
 }
@@ -71,4 +72,26 @@ func isPropagation(word string) bool {
 		return true
 	}
 	return false
+}
+
+// Options that hold a secret. In the value, two commas stand for one.
+var (
+	secretOption = regexp.MustCompile(`\b((?:pass|passwd|password2?|secret)=)(?:,,|[^,\t\n])*`)
+	cifsPassword = regexp.MustCompile(`,pass(?:word)?=([^,](?:,,|[^,])*)`)
+)
+
+// masked hides the secrets of the options in a text.
+func masked(text string) string { return secretOption.ReplaceAllString(text, "${1}***") }
+
+// withoutPassword moves the password of a Windows share from the options, which every user sees
+// among the program's arguments, to the environment (mount.cifs(8)).
+func (in mountIn) withoutPassword() (rest string, env []string) {
+	guessed := (in.Type == "" || in.Type == "auto") && strings.HasPrefix(in.Source, "//")
+	if in.Type != "cifs" && in.Type != "smb3" && !guessed {
+		return in.Options, nil
+	}
+	for _, m := range cifsPassword.FindAllStringSubmatch(","+in.Options, -1) {
+		env = []string{"PASSWD=" + strings.ReplaceAll(m[1], ",,", ",")}
+	}
+	return strings.TrimPrefix(cifsPassword.ReplaceAllString(","+in.Options, ""), ","), env
 }
