@@ -65,3 +65,20 @@ func FuzzKey(f *testing.F) {
 		}
 	})
 }
+
+func TestWithKey(t *testing.T) {
+	expand := strings.NewReplacer("KEY", "ssh-ed25519 "+blob("ssh-ed25519", "x")).Replace
+	for _, tt := range []struct{ name, old, add, want string }{
+		{"restricted", "restrict  KEY a\r\nno-pty KEY", "KEY b", "restrict  KEY a\r\nno-pty KEY"},
+		{"another comment", "KEY a\n", "KEY b", "KEY a\n"},
+		{"one of its lines", "restrict KEY\nno-pty KEY\n", "no-pty KEY", "restrict KEY\nno-pty KEY\n"},
+		{"a free line too", "KEY\nrestrict KEY\n", "restrict KEY", "restrict KEY\n"},
+		{"other options", "no-pty KEY\r\n#\r\npty KEY\r\n", "restrict KEY", "restrict KEY\r\n#\r\n"},
+		{"commented out", "# KEY\r\n#", "KEY", "# KEY\r\n#\r\nKEY\r\n"},
+	} {
+		k, err := parseKey(expand(tt.add))
+		if got, _ := withKey([]byte(expand(tt.old)), k); err != nil || string(got) != expand(tt.want) {
+			t.Errorf("%s: withKey = %q, %v; want %q", tt.name, got, err, tt.want)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package user
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -15,12 +16,17 @@ import (
 	"dominion/call"
 	"dominion/module"
 	"dominion/module/account"
+	"dominion/module/lineend"
 	"dominion/module/place"
+	"dominion/module/textdiff"
 )
 
 const (
 	maxKeysFile = 1 << 20 // bytes of authorized_keys
 	maxKeys     = 1000    // in one answer
+
+	maxOptions    = 20   // lines of one key whose options an answer shows
+	maxOptionText = 4096 // bytes of each
 )
 
 // writing is held by who changes keys, so that of two calls at once neither
@@ -59,10 +65,13 @@ type KeyRemoveIn struct {
 
 // KeyChanged is the answer of key_add and key_remove.
 type KeyChanged struct {
-	Name        string `json:"name" doc:"the account"`
-	Changed     bool   `json:"changed" doc:"whether anything was done, or would be"`
-	Fingerprint string `json:"fingerprint" doc:"of the key"`
-	Keys        int    `json:"keys" doc:"keys that open the account afterwards"`
+	Name        string   `json:"name" doc:"the account"`
+	Changed     bool     `json:"changed" doc:"whether anything was done, or would be"`
+	Fingerprint string   `json:"fingerprint" doc:"of the key"`
+	Keys        int      `json:"keys" doc:"keys that open the account afterwards"`
+	Kept        []string `json:"kept,omitempty" doc:"key_add: other options that the key has, and keeps"`
+	Replaced    []string `json:"replaced,omitempty" doc:"key_add: options that the given ones replace"`
+	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the file"`
 }
 
 func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) {
@@ -70,14 +79,14 @@ func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) 
 	if err != nil {
 		return Keys{}, err
 	}
-	lines, file, err := m.readKeys(u)
+	text, file, err := m.readKeys(u)
 	if err != nil {
 		return Keys{}, fmt.Errorf("keys of %s: %w", u.Name, err)
 	}
 	out := Keys{Name: u.Name, File: file, Keys: []Key{}}
 	size := 0
-	for _, l := range lines {
-		k, err := parseKey(l)
+	for l := range bytes.Lines(text) {
+		k, err := parseKeyLine(l)
 		if err != nil {
 			continue
 		}
@@ -94,52 +103,78 @@ func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) 
 func valid(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
 
 func (m machine) keyAdd(ctx context.Context, _ *module.Env, in KeyIn) (KeyChanged, error) {
-	k, err := parseKey(in.Key)
+	k, err := parseKey(strings.TrimSpace(in.Key))
 	if err != nil {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", err)
 	}
-	return m.changeKeys(ctx, in.Name, k.fingerprint(), in.DryRun, func(lines []string) []string {
-		// One line for each key, in its place: when it comes again with other
-		// options, those count and not the old ones.
-		var after []string
-		found := false
-		for _, l := range lines {
-			old, err := parseKey(l)
-			switch {
-			case err != nil || old.blob != k.blob:
-				after = append(after, l)
-			case !found && old == k:
-				after, found = append(after, l), true
-			case !found:
-				after, found = append(after, k.String()), true
-			}
-		}
-		if found {
-			return after
-		}
-		return append(after, k.String())
+	var options []string
+	out, err := m.changeKeys(ctx, in.Name, k.fingerprint(), in.DryRun, func(text []byte) []byte {
+		text, options = withKey(text, k)
+		return text
 	})
+	if err != nil {
+		return out, err
+	}
+	var shown []string
+	for _, o := range options {
+		if o != "" && o != k.options && len(shown) < maxOptions {
+			shown = append(shown, valid(o[:min(len(o), maxOptionText)]))
+		}
+	}
+	if out.Changed {
+		out.Replaced = shown
+	} else {
+		out.Kept = shown
+	}
+	return out, nil
 }
 
+// withKey returns the file with a key in it, and the options of each line that had the key before.
+func withKey(text []byte, k key) (after []byte, options []string) {
+	for line := range bytes.Lines(text) {
+		old, err := parseKeyLine(line)
+		if err != nil || old.blob != k.blob {
+			after = append(after, line...)
+			continue
+		}
+		if options = append(options, old.options); len(options) == 1 {
+			after = append(after, k.String()+lineend.Of(text)...)
+		}
+	}
+	switch {
+	case len(options) == 0:
+		return lineend.Append(after, k.String()), nil
+	case k.options == "":
+		return text, options
+	case slices.Contains(options, k.options) && !slices.Contains(options, ""): // a line without options would undo them
+		return text, options
+	}
+	return after, options
+}
+
+func parseKeyLine(line []byte) (key, error) { return parseKey(strings.TrimSuffix(string(line), "\n")) }
+
 func (m machine) keyRemove(ctx context.Context, _ *module.Env, in KeyRemoveIn) (KeyChanged, error) {
-	print := in.Key
+	print := strings.TrimSpace(in.Key)
 	if !strings.HasPrefix(print, "SHA256:") {
-		k, err := parseKey(in.Key)
+		k, err := parseKey(strings.TrimSpace(in.Key))
 		if err != nil {
 			return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v, and no fingerprint", err)
 		}
 		print = k.fingerprint()
 	}
-	return m.changeKeys(ctx, in.Name, print, in.DryRun, func(lines []string) []string {
-		return slices.DeleteFunc(slices.Clone(lines), func(l string) bool {
-			k, err := parseKey(l)
-			return err == nil && k.fingerprint() == print
-		})
+	return m.changeKeys(ctx, in.Name, print, in.DryRun, func(text []byte) (after []byte) {
+		for line := range bytes.Lines(text) {
+			if k, err := parseKeyLine(line); err != nil || k.fingerprint() != print {
+				after = append(after, line...)
+			}
+		}
+		return after
 	})
 }
 
-// changeKeys replaces the lines of a user's file by what change makes of them.
-func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, change func([]string) []string) (KeyChanged, error) {
+// changeKeys replaces the text of a user's file by the result of change.
+func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, change func([]byte) []byte) (KeyChanged, error) {
 	u, err := m.NeedUser(name)
 	if err != nil {
 		return KeyChanged{}, err
@@ -150,16 +185,19 @@ func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, c
 	case <-ctx.Done():
 		return KeyChanged{}, context.Cause(ctx)
 	}
-	before, _, err := m.readKeys(u)
+	before, file, err := m.readKeys(u)
 	if err != nil {
 		return KeyChanged{}, fmt.Errorf("keys of %s: %w", u.Name, err)
 	}
 	after := change(before)
-	out := KeyChanged{Name: u.Name, Fingerprint: print, Changed: !slices.Equal(before, after)}
-	for _, l := range after {
-		if _, err := parseKey(l); err == nil {
+	out := KeyChanged{Name: u.Name, Fingerprint: print, Changed: !bytes.Equal(before, after)}
+	for l := range bytes.Lines(after) {
+		if _, err := parseKeyLine(l); err == nil {
 			out.Keys++
 		}
+	}
+	if dry {
+		out.Diff, _ = textdiff.Unified(file, before, after)
 	}
 	if out.Changed && !dry {
 		if err := m.writeKeys(u, after); err != nil {
@@ -175,8 +213,8 @@ func (m machine) ssh(u account.User) string {
 	return filepath.Join("/", m.Root, u.Home, ".ssh")
 }
 
-// readKeys gives the lines of a user's file; none when it is not there.
-func (m machine) readKeys(u account.User) (lines []string, file string, err error) {
+// readKeys gives the text of a user's file; none when it is not there.
+func (m machine) readKeys(u account.User) (text []byte, file string, err error) {
 	file = filepath.Join(m.ssh(u), "authorized_keys")
 	if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 {
 		return nil, file, call.Errorf(call.Failed, "%q is no home of its own", u.Home)
@@ -207,11 +245,7 @@ func (m machine) readKeys(u account.User) (lines []string, file string, err erro
 	if len(b) > maxKeysFile {
 		return nil, file, call.Errorf(call.Failed, "%s has more than %d bytes", file, maxKeysFile)
 	}
-	text := strings.TrimSuffix(string(b), "\n")
-	if text == "" {
-		return nil, file, nil
-	}
-	return strings.Split(text, "\n"), file, nil
+	return b, file, nil
 }
 
 func owner(info fs.FileInfo) (uint32, bool) {
@@ -224,7 +258,7 @@ func owner(info fs.FileInfo) (uint32, bool) {
 
 // writeKeys replaces a user's file as a whole, and makes its directory first
 // when that is not there.
-func (m machine) writeKeys(u account.User, lines []string) error {
+func (m machine) writeKeys(u account.User, text []byte) error {
 	if err := m.makeSSH(u); err != nil {
 		return err
 	}
@@ -245,10 +279,8 @@ func (m machine) writeKeys(u account.User, lines []string) error {
 		return err
 	}
 	defer d.Discard()
-	for _, l := range lines {
-		if _, err := d.File.WriteString(l + "\n"); err != nil {
-			return err
-		}
+	if _, err := d.File.Write(text); err != nil {
+		return err
 	}
 	return d.Commit(place.As{Mode: new(fs.FileMode(0o600)), UID: new(int(u.UID)), GID: new(int(u.GID))})
 }

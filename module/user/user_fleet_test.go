@@ -162,11 +162,13 @@ func keysOf(t *testing.T, do func(string, any) (string, error), home string) {
 		want, text   string
 	}{
 		{"none", "keys", args{"name": "alice"}, `"keys":[]`, "-"},
-		{"dry", "key_add", args{"name": "alice", "key": one, "dry_run": true}, fmt.Sprintf(`{"name":"alice","changed":true,"fingerprint":"%s","keys":1}`, print1), "-"},
+		{"dry", "key_add", args{"name": "alice", "key": one, "dry_run": true}, fmt.Sprintf(`{"name":"alice","changed":true,"fingerprint":"%s","keys":1,"diff":"--- `, print1), "-"},
 		{"first", "key_add", args{"name": "alice", "key": one}, `"changed":true`, one + "\n"},
 		{"again", "key_add", args{"name": "alice", "key": one}, `"changed":false`, one + "\n"},
 		{"second", "key_add", args{"name": "alice", "key": two}, `"keys":2`, one + "\n" + two + "\n"},
 		{"options", "key_add", args{"name": "alice", "key": `command="echo \"a b\"",no-pty ` + one}, `"changed":true`, `command="echo \"a b\"",no-pty ` + one + "\n" + two + "\n"},
+		{"options stay", "key_add", args{"name": "alice", "key": one + "\n"}, `"kept":["command=`, `command="echo \"a b\"",no-pty ` + one + "\n" + two + "\n"},
+		{"other options", "key_add", args{"name": "alice", "key": "restrict " + one, "dry_run": true}, `"replaced":["command=`, ""},
 		{"list", "keys", args{"name": "alice"}, fmt.Sprintf(`{"type":"ssh-ed25519","fingerprint":"%s","comment":"one at home","options":"command=\"echo \\\"a b\\\"\",no-pty"},{"type":"ssh-ed25519","fingerprint":"%s","comment":"two"}`, print1, print2), ""},
 		{"dry remove", "key_remove", args{"name": "alice", "key": print1, "dry_run": true}, `"keys":1`, ""},
 		{"remove by print", "key_remove", args{"name": "alice", "key": print1}, `"changed":true`, two + "\n"},
