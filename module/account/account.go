@@ -12,10 +12,13 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"dominion/call"
 	"dominion/module"
@@ -25,6 +28,16 @@ import (
 // NamePattern is what the programs take as the name of a new account, with
 // the dots and capitals that directory services and other systems allow.
 const NamePattern = `[A-Za-z_][A-Za-z0-9_.-]*[$]?`
+
+var newName = regexp.MustCompile(`^` + NamePattern + `$`)
+
+// CheckNewName refuses a name for a new user or group, with code Invalid. Existing names need not pass.
+func CheckNewName(name string) error {
+	if len(name) > 32 || !newName.MatchString(name) {
+		return call.Errorf(call.Invalid, "%q cannot be a new name: use at most 32 letters, digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
+	}
+	return nil
+}
 
 const maxFile = 32 << 20 // bytes of one of the files
 
@@ -103,7 +116,7 @@ func parseGroups(text string) []Group {
 		if gid, err := strconv.ParseUint(f[2], 10, 32); err == nil {
 			g := Group{Name: f[0], GID: uint32(gid)}
 			for name := range strings.SplitSeq(f[3], ",") {
-				if name != "" {
+				if name = strings.TrimLeft(name, " \t"); name != "" { // as the C library reads it
 					g.Members = append(g.Members, name)
 				}
 			}
@@ -182,7 +195,13 @@ func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 		return Group{}, false, fmt.Errorf("read groups: %w", err)
 	}
 	if i := slices.IndexFunc(groups, func(g Group) bool { return g.Name == name }); i >= 0 {
-		return groups[i], true, nil
+		g = groups[i]
+		for _, more := range groups[i+1:] { // a large group may have several lines (login.defs(5))
+			if more.Name == name && more.GID == g.GID {
+				g.Members = append(g.Members, more.Members...)
+			}
+		}
+		return g, true, nil
 	}
 	return Group{}, false, nil
 }
@@ -209,6 +228,10 @@ func (m Machine) Tool(ctx context.Context, env *module.Env, stdin, name string, 
 	c := run.Tool(env, file, args...)
 	c.Stdin = []byte(stdin)
 	_, err = run.System.Output(ctx, c)
+	// The programs would say "cannot lock /etc/passwd; try again later".
+	if _, failed := run.Status(err); failed && errors.Is(unix.Access(filepath.Join("/", m.Root, "etc"), unix.W_OK), unix.EROFS) {
+		return call.Errorf(call.Failed, "/etc is on a read-only file system, so accounts cannot be changed; look for disk errors with dmesg, or remount it: mount -o remount,rw /")
+	}
 	return err
 }
 

@@ -11,18 +11,20 @@ import (
 	"dominion/call"
 	"dominion/module"
 	"dominion/module/account"
+	"dominion/module/names"
 )
 
 // Module is the table of the methods.
 var Module = module.Module{
 	Name: "group",
-	Doc:  "Groups of the machine's own, those of /etc/group, changed with the programs of the shadow suite. Groups of a directory service are not shown.",
+	Doc: "Groups of the machine's own, those of /etc/group, changed with the programs of the shadow suite. Groups of a directory service are not shown. " +
+		"An existing group may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
 	Methods: []module.Method{
 		module.Func("list", "Lists groups, by number.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("add", "Makes a group if it is not there.", module.Change, here.add, module.MethodOptions{}),
 		module.Func("modify", "Changes the name or number of a group; what is left out stays as it is.", module.Change, here.modify, module.MethodOptions{}),
 		module.Func("remove", "Removes a group; not one that is the primary group of a user.", module.Destroy, here.remove, module.MethodOptions{}),
-		module.Func("join", "Makes users members of a group.", module.Change, here.join, module.MethodOptions{}),
+		module.Func("join", "Makes users members of a group, also users of a directory service.", module.Change, here.join, module.MethodOptions{}),
 		module.Func("leave", "Ends that users are members of a group.", module.Change, here.leave, module.MethodOptions{}),
 	},
 }
@@ -86,7 +88,7 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Groups, erro
 
 // AddIn is the input of add.
 type AddIn struct {
-	Name   string `json:"name" doc:"the group" required:"true" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	GID    int64  `json:"gid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
 	Shared bool   `json:"shared" doc:"with gid: another group may have that number, too"`
 	System bool   `json:"system" doc:"take a number from the range of the system's own"`
@@ -111,6 +113,9 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 			return Changed{}, call.Errorf(call.Failed, "group %s is there and has number %d", in.Name, g.GID)
 		}
 		return Changed{Name: in.Name, GID: new(g.GID)}, nil
+	}
+	if err := account.CheckNewName(in.Name); err != nil {
+		return Changed{}, err
 	}
 	if err := m.Taken(ctx, env, "group", in.Name); err != nil {
 		return Changed{}, err
@@ -158,7 +163,7 @@ func (m machine) number(gid int64, shared bool) ([]string, error) {
 
 // ModifyIn is the input of modify.
 type ModifyIn struct {
-	Name    string `json:"name" doc:"the group" required:"true" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Name    string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	NewName string `json:"new_name" doc:"its new name" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
 	GID     int64  `json:"gid" doc:"its new number; -1: as it is. Files keep the old one" default:"-1" min:"-1" max:"4294967294"`
 	Shared  bool   `json:"shared" doc:"with gid: another group may have that number, too"`
@@ -203,7 +208,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 
 // RemoveIn is the input of remove.
 type RemoveIn struct {
-	Name   string `json:"name" doc:"the group" required:"true" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	DryRun bool   `json:"dry_run" doc:"only say what would change"`
 }
 
@@ -229,8 +234,8 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 
 // MembersIn is the input of join and leave.
 type MembersIn struct {
-	Name   string   `json:"name" doc:"the group" required:"true" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Name   string   `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	DryRun bool     `json:"dry_run" doc:"only say what would change"`
 }
 
@@ -252,7 +257,7 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 	var todo []string
 	for _, name := range in.Users {
 		if !now {
-			if _, err := m.NeedUser(name); err != nil {
+			if _, err := m.NeedUser(name); err != nil && !m.inDirectory(ctx, env, name) {
 				return Changed{}, err
 			}
 		}
@@ -269,4 +274,13 @@ func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, opt
 		out.Changed, out.Users = true, append(out.Users, name)
 	}
 	return out, nil
+}
+
+// inDirectory reports whether a directory service has a user.
+func (m machine) inDirectory(ctx context.Context, env *module.Env, name string) bool {
+	if m.Root != "" {
+		return false
+	}
+	_, ok := names.FindUser(ctx, env, name)
+	return ok
 }

@@ -10,6 +10,7 @@ import (
 	"os/user"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"dominion/call"
 	"dominion/module"
@@ -48,12 +49,30 @@ func lookup(ctx context.Context, env *module.Env, database, what, name string) (
 	if n, err := number(name); err == nil {
 		return n, nil
 	}
-	for id, n := range ask(ctx, env, database, name) {
-		if n == name {
-			return int(id), nil
-		}
+	if id, ok := askName(ctx, env, database, name); ok {
+		return id, nil
 	}
 	return 0, call.Errorf(call.Failed, "no %s %q on this machine", what, name)
+}
+
+// FindUser returns the number of the user who has a name. Unlike UID, it takes no number for a name.
+func FindUser(ctx context.Context, env *module.Env, name string) (uid int, ok bool) {
+	if u, err := user.Lookup(name); err == nil {
+		uid, err = number(u.Uid)
+		return uid, err == nil
+	}
+	return askName(ctx, env, "passwd", name)
+}
+
+// askName asks getent for one name. A directory service may answer with another spelling: joe for
+// EXAMPLE\Joe. A word without letters must match, since getent may have read it as a number.
+func askName(ctx context.Context, env *module.Env, database, name string) (int, bool) {
+	for id, spelled := range ask(ctx, env, database, name) {
+		if spelled == name || strings.ContainsFunc(name, unicode.IsLetter) {
+			return int(id), true
+		}
+	}
+	return 0, false
 }
 
 // ask gives the entries of a database that getent finds.

@@ -16,8 +16,8 @@ import (
 type AddIn struct {
 	Which
 	UID     int64    `json:"uid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
-	Group   string   `json:"group" doc:"its primary group; when left out one of its own, or what the machine does" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	Groups  []string `json:"groups" doc:"other groups" max:"1000" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Group   string   `json:"group" doc:"its primary group; when left out one of its own, or what the machine does" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Groups  []string `json:"groups" doc:"other groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Comment string   `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
 	Home    string   `json:"home" doc:"home directory; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`
 	Shell   string   `json:"shell" doc:"login shell; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`
@@ -38,6 +38,9 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 		return out, m.same(u, in)
 	}
 	if err := m.mayAdd(ctx, env, in); err != nil {
+		return out, err
+	}
+	if in, err = m.findGroups(in); err != nil {
 		return out, err
 	}
 	out.Changed = true
@@ -89,6 +92,9 @@ func (in AddIn) options() []string {
 
 // mayAdd names what useradd would refuse, before a dry run promises it.
 func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
+	if err := account.CheckNewName(in.Name); err != nil {
+		return err
+	}
 	if err := m.Taken(ctx, env, "passwd", in.Name); err != nil {
 		return err
 	}
@@ -99,16 +105,30 @@ func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 	if i := slices.IndexFunc(users, func(u account.User) bool { return int64(u.UID) == in.UID }); i >= 0 {
 		return call.Errorf(call.Failed, "number %d is that of user %s", in.UID, users[i].Name)
 	}
-	groups := in.Groups
-	if in.Group != "" {
-		groups = append(slices.Clone(groups), in.Group)
+	return nil
+}
+
+// groupWord returns the word by which useradd finds a group. It reads a name of digits as a number.
+func (m machine) groupWord(name string) (string, error) {
+	g, err := m.NeedGroup(name)
+	if strings.Trim(name, "0123456789 ") == "" {
+		name = strconv.FormatUint(uint64(g.GID), 10)
 	}
-	for _, g := range groups {
-		if _, err := m.NeedGroup(g); err != nil {
-			return err
+	return name, err
+}
+
+// findGroups returns the input with the groups as useradd takes them. They must exist.
+func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
+	in.Groups = slices.Clone(in.Groups)
+	for i, name := range in.Groups {
+		if in.Groups[i], err = m.groupWord(name); err != nil {
+			return in, err
 		}
 	}
-	return nil
+	if in.Group != "" {
+		in.Group, err = m.groupWord(in.Group)
+	}
+	return in, err
 }
 
 // same says whether an account that is there is the one that was asked for.
@@ -131,14 +151,16 @@ func (m machine) same(u account.User, in AddIn) error {
 	if err != nil {
 		return fmt.Errorf("read groups: %w", err)
 	}
-	for _, g := range groups {
-		if g.GID == u.GID && in.Group != "" && g.Name != in.Group {
-			return differs("primary group", g.Name)
+	// Several names may share a number, and a group may have several lines.
+	if in.Group != "" && !slices.ContainsFunc(groups, func(g account.Group) bool { return g.Name == in.Group && g.GID == u.GID }) {
+		if i := slices.IndexFunc(groups, func(g account.Group) bool { return g.GID == u.GID }); i >= 0 {
+			return differs("primary group", groups[i].Name)
 		}
 	}
 	for _, name := range in.Groups {
-		i := slices.IndexFunc(groups, func(g account.Group) bool { return g.Name == name })
-		if i < 0 || groups[i].GID != u.GID && !slices.Contains(groups[i].Members, u.Name) {
+		if !slices.ContainsFunc(groups, func(g account.Group) bool {
+			return g.Name == name && (g.GID == u.GID || slices.Contains(g.Members, u.Name))
+		}) {
 			return call.Errorf(call.Failed, "user %s is there and not a member of %s; group.join makes it one", u.Name, name)
 		}
 	}

@@ -21,7 +21,7 @@ type ModifyIn struct {
 	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep theirs" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
 	UID       int64  `json:"uid" doc:"its new number; -1: as it is. Its files in its home follow" default:"-1" min:"-1" max:"4294967294"`
 	Shared    bool   `json:"shared" doc:"with uid: another account may have that number, too"`
-	Group     string `json:"group" doc:"its new primary group" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Group     string `json:"group" doc:"its new primary group" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Comment   string `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
 	NoComment bool   `json:"no_comment" doc:"take the comment away"`
 	Home      string `json:"home" doc:"its new home directory" max:"1024" pattern:"/[^:\\n]*"`

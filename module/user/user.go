@@ -18,7 +18,8 @@ import (
 var Module = module.Module{
 	Name: "user",
 	Doc: "Accounts of the machine's own, those of /etc/passwd, changed with the programs of the shadow suite. Accounts of a directory service are not shown. " +
-		"Passwords are given as hashes, such as `openssl passwd -6` prints, and are never among the arguments of a program.",
+		"Passwords are given as hashes, such as `openssl passwd -6` prints, and are never among the arguments of a program. " +
+		"An existing account may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
 	Methods: []module.Method{
 		module.Func("list", "Lists accounts, by number.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("add", "Makes an account if it is not there.", module.Change, here.add, module.MethodOptions{}),
@@ -28,7 +29,7 @@ var Module = module.Module{
 		module.Func("unlock", "Unlocks the password of an account.", module.Change, here.unlock, module.MethodOptions{}),
 		module.Func("password", "Sets the password of an account by its hash.", module.Change, here.password, module.MethodOptions{}),
 		module.Func("keys", "Lists the ssh keys that open an account, those of ~/.ssh/authorized_keys.", module.Read, here.keys, module.MethodOptions{}),
-		module.Func("key_add", "Adds an ssh key to those that open an account.", module.Change, here.keyAdd, module.MethodOptions{}),
+		module.Func("key_add", "Adds an ssh key to those that open an account. A key that is there keeps its lines, unless it is given with other options. To drop all its options, remove the key first.", module.Change, here.keyAdd, module.MethodOptions{}),
 		module.Func("key_remove", "Takes an ssh key away from those that open an account.", module.Change, here.keyRemove, module.MethodOptions{}),
 	},
 }
@@ -117,7 +118,7 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Users, error
 
 // Which is an account that is there.
 type Which struct {
-	Name string `json:"name" doc:"the account" required:"true" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	Name string `json:"name" doc:"the account" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 }
 
 // Changed is the answer of methods that change an account.

@@ -44,3 +44,16 @@ func Root(t testing.TB) account.Machine {
 	}
 	return account.Machine{Root: dir}
 }
+
+// Append adds a line to a file in the machine's /etc.
+func Append(t testing.TB, m account.Machine, name, line string) {
+	t.Helper()
+	file := filepath.Join(m.Root, "etc", name)
+	text, err := os.ReadFile(file)
+	if err == nil {
+		err = os.WriteFile(file, append(text, line+"\n"...), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
