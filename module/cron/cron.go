@@ -11,18 +11,21 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
 	"dominion/module"
+	"dominion/module/account"
+	"dominion/module/names"
 	"dominion/module/place"
 )
 
 // Module is the table of the methods.
 var Module = module.Module{
 	Name: "cron",
-	Doc:  "What cron runs. Timers of systemd are units: service.list with pattern=*.timer.",
+	Doc: "What cron runs. Timers of systemd are units: service.list with pattern=*.timer. " +
+		"A table, line or script that cron leaves out is listed as a problem, not as a job. Debian and its kin are judged by the rules of Debian's cron, where one bad line disables its whole table; " +
+		"other machines by those of cronie. The daemon's options, SELinux labels and PAM rules other than an account's expiry are not considered.",
 	Methods: []module.Method{
 		module.Func("list", "Lists the jobs of cron, by file.", module.Read, here.list, module.MethodOptions{}),
 	},
@@ -38,14 +41,15 @@ const (
 
 // ListIn is the input of list.
 type ListIn struct {
-	User string `json:"user" doc:"only what runs as this user" max:"32"`
+	User string `json:"user" doc:"only what runs as this user" max:"256"`
 }
 
 // Jobs is the answer of list.
 type Jobs struct {
-	Jobs     []Job    `json:"jobs" doc:"the jobs, by file and line; 2000 at most"`
-	Cut      int      `json:"cut,omitempty" doc:"jobs that were left out"`
-	Problems []string `json:"problems,omitempty" doc:"what could not be read, or understood; 50 at most"`
+	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; 2000 at most"`
+	Cut         int      `json:"cut,omitempty" doc:"jobs that were left out"`
+	Problems    []string `json:"problems,omitempty" doc:"each table, line or script that cron leaves out or that could not be read, with the reason; 50 at most"`
+	ProblemsCut int      `json:"problems_cut,omitempty" doc:"problems that were left out"`
 }
 
 // Job is something that cron runs.
@@ -58,49 +62,81 @@ type Job struct {
 }
 
 // machine is where tables are; tests have one of their own.
-type machine struct{ root string }
+type machine struct {
+	root     string
+	admin    int // the number of root
+	findUser func(ctx context.Context, env *module.Env, name string) (uid int, ok bool)
+}
 
-var here = machine{"/"}
+var here = machine{root: "/", findUser: names.FindUser}
 
-func (m machine) list(ctx context.Context, _ *module.Env, in ListIn) (Jobs, error) {
-	l := &lister{machine: m}
-	l.table("/etc/crontab", "")
-	l.dir("/etc/cron.d", true, func(file, _ string) { l.table(file, "") })
-	for _, d := range []string{"/var/spool/cron/crontabs", "/var/spool/cron"} { // Debian's, and Fedora's
-		l.dir(d, false, func(file, name string) { l.table(file, name) })
+func (m machine) has(file string) bool {
+	_, err := os.Lstat(filepath.Join(m.root, file))
+	return err == nil
+}
+
+func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Jobs, error) {
+	l := &lister{machine: m, env: env, only: in.User, uids: map[string]int{}}
+	l.debian = m.has("/etc/debian_version") && !m.has("/usr/sbin/crond")
+	l.shadow, _ = account.Machine{Root: m.root}.Secrets() // only root can read it
+	if m.has("/etc/crontab") {
+		l.table(ctx, "/etc/crontab", "")
+	}
+	l.dir("/etc/cron.d", func(file, _ string) { l.table(ctx, file, "") })
+	for _, d := range []string{debianSpool, "/var/spool/cron", "/var/spool/cron/tabs"} { // Debian, Fedora, SUSE
+		l.dir(d, func(file, name string) { l.table(ctx, file, name) })
 	}
 	for _, every := range []string{"hourly", "daily", "weekly", "monthly"} {
-		l.dir("/etc/cron."+every, true, func(file, _ string) {
-			l.jobs = append(l.jobs, Job{File: file, User: "root", Schedule: every, Command: file})
+		l.dir("/etc/cron."+every, func(file, _ string) {
+			if err := l.checkScript(file); err != nil {
+				l.problem(file, err)
+			} else {
+				l.add(Job{File: file, User: "root", Schedule: every, Command: file})
+			}
 		})
 	}
 	if ctx.Err() != nil {
 		return Jobs{}, context.Cause(ctx)
 	}
-	all := slices.DeleteFunc(l.jobs, func(j Job) bool { return in.User != "" && j.User != in.User })
+	if len(l.jobs) > 0 && !slices.ContainsFunc(daemons, m.has) {
+		l.problem("cron", errors.New("it is not installed, so none of the jobs runs"))
+	}
+	all := l.jobs
 	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line)) })
-	return Jobs{Jobs: append([]Job{}, all[:min(len(all), maxJobs)]...), Cut: max(0, len(all)-maxJobs), Problems: l.problems[:min(len(l.problems), problems)]}, nil
+	return Jobs{Jobs: append([]Job{}, all[:min(len(all), maxJobs)]...), Cut: max(0, len(all)-maxJobs), Problems: l.problems, ProblemsCut: l.problemsCut}, nil
 }
 
 // lister gathers jobs.
 type lister struct {
 	machine
-	jobs     []Job
-	problems []string
+	dialect
+	env         *module.Env
+	only        string         // the user whose jobs are wanted; empty: all
+	uids        map[string]int // of the users that were looked up; -1: there is none
+	shadow      map[string]account.Secret
+	jobs        []Job
+	problems    []string
+	problemsCut int
+}
+
+func (l *lister) add(j Job) {
+	if l.only == "" || j.User == l.only {
+		l.jobs = append(l.jobs, j)
+	}
 }
 
 func (l *lister) problem(file string, err error) {
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case len(l.problems) == problems:
+		l.problemsCut++
+	default:
 		l.problems = append(l.problems, fmt.Sprintf("%s: %v", file, err))
 	}
 }
 
-// plainName is what run-parts(8) and Debian's cron take as a name; others,
-// such as those that dpkg leaves beside a file, are not run.
-var plainName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
-
-// dir calls each with the regular files of a directory.
-func (l *lister) dir(name string, plain bool, each func(file, base string)) {
+// dir calls each with the files of a directory that are not hidden, by name.
+func (l *lister) dir(name string, each func(file, base string)) {
 	p, err := place.Follow(filepath.Join(l.root, name))
 	if err != nil {
 		l.problem(name, err)
@@ -123,8 +159,9 @@ func (l *lister) dir(name string, plain bool, each func(file, base string)) {
 	if err != nil && !errors.Is(err, io.EOF) {
 		l.problem(name, err)
 	}
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
 	for _, e := range entries {
-		if e.Type().IsDir() || plain && !plainName.MatchString(e.Name()) || strings.HasPrefix(e.Name(), ".") {
+		if e.Type().IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
 		each(filepath.Join(name, e.Name()), e.Name())
@@ -132,22 +169,36 @@ func (l *lister) dir(name string, plain bool, each func(file, base string)) {
 }
 
 // table reads a table. user is whose it is; empty: each line says so.
-func (l *lister) table(file, user string) {
+func (l *lister) table(ctx context.Context, file, user string) {
+	if err := l.checkTable(ctx, file, user); err != nil {
+		l.problem(file, fmt.Errorf("%w; cron ignores the table", err))
+		return
+	}
 	text, err := l.read(file)
 	if err != nil {
 		l.problem(file, err)
 		return
 	}
-	n := 0
+	before, n := len(l.jobs), 0
 	for line := range strings.Lines(text) {
 		n++
-		j, ok, err := parseLine(strings.TrimSuffix(line, "\n"), user)
-		if err != nil {
-			l.problem(fmt.Sprintf("%s:%d", file, n), err)
-		}
+		j, ok, err := l.parseLine(line, user)
 		if ok {
+			err = l.checkUser(ctx, j.User)
+		}
+		switch {
+		case err == nil && ok:
 			j.File, j.Line = file, n
-			l.jobs = append(l.jobs, j)
+			l.add(j)
+		case err == nil:
+		case errors.Is(err, errNever):
+			l.problem(fmt.Sprintf("%s:%d", file, n), err)
+		case l.debian:
+			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the whole table", err))
+			l.jobs = l.jobs[:before]
+			return
+		default:
+			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the line", err))
 		}
 	}
 }
@@ -167,51 +218,5 @@ func (l *lister) read(file string) (string, error) {
 	if err == nil && len(b) > maxFile {
 		err = fmt.Errorf("it has more than %d bytes", maxFile)
 	}
-	return strings.ToValidUTF8(string(b), "\ufffd"), err
-}
-
-var (
-	errLine  = errors.New("neither a job nor a variable")
-	variable = regexp.MustCompile(`^["']?[A-Za-z_][A-Za-z0-9_]*["']?[ \t]*=`)
-)
-
-// parseLine reads a line of crontab(5); ok is false when it is no job. user is
-// whose table it is; empty: the line names the user.
-func parseLine(line, user string) (j Job, ok bool, err error) {
-	line = strings.Trim(line, " \t\r")
-	if line == "" || line[0] == '#' || variable.MatchString(line) {
-		return Job{}, false, nil
-	}
-	line = strings.TrimPrefix(line, "-") // SUSE's: not told to syslog
-	n := 5
-	if strings.HasPrefix(line, "@") {
-		n = 1
-	}
-	if user == "" {
-		n++
-	}
-	var words []string
-	for range n {
-		var w string
-		w, line = word(line)
-		words = append(words, w)
-	}
-	if line == "" {
-		return Job{}, false, errLine
-	}
-	j = Job{User: user, Command: strings.ToValidUTF8(line[:min(len(line), maxCommand)], "")}
-	if user == "" {
-		j.User, words = words[n-1], words[:n-1]
-	}
-	j.Schedule = strings.Join(words, " ")
-	return j, true, nil
-}
-
-// word takes the first word off a line.
-func word(s string) (first, rest string) {
-	i := strings.IndexAny(s, " \t")
-	if i < 0 {
-		return s, ""
-	}
-	return s[:i], strings.TrimLeft(s[i:], " \t")
+	return string(b), err
 }

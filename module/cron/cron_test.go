@@ -10,13 +10,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestList works on a tree as Debian's cron and Fedora's have it.
+// TestList works on a tree with the rules of cronie.
 func TestList(t *testing.T) {
 	root := t.TempDir()
 	for name, text := range map[string]string{
 		"etc/crontab":                    "SHELL=/bin/sh\n# m h dom mon dow user command\n17 *\t* * *\troot    cd / && run-parts --report /etc/cron.hourly\n@reboot web /bin/start\nnonsense\n",
 		"etc/cron.d/backup":              "MAILTO = \"x\"\n*/5 0-3 * * 1,2 backup /usr/bin/backup --all % x\n",
-		"etc/cron.d/backup.dpkg-old":     "* * * * * root /bin/old\n",
+		"etc/cron.d/backup.rpmsave":      "* * * * * root /bin/old\n",
 		"etc/cron.d/.placeholder":        "",
 		"etc/cron.daily/logrotate":       "#!/bin/sh\n",
 		"etc/cron.weekly/0x":             "#!/bin/sh\n",
@@ -29,14 +29,18 @@ func TestList(t *testing.T) {
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+		mode := os.FileMode(0o644)
+		if strings.HasPrefix(text, "#!") {
+			mode = 0o755
+		}
+		if err := os.WriteFile(file, []byte(text), mode); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if err := syscall.Mkfifo(filepath.Join(root, "var/spool/cron/crontabs/eve"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	got, err := machine{root}.list(t.Context(), nil, ListIn{})
+	got, err := at(root).list(t.Context(), nil, ListIn{})
 	want := []Job{
 		{"/etc/cron.d/backup", 2, "backup", "*/5 0-3 * * 1,2", "/usr/bin/backup --all % x"},
 		{"/etc/cron.daily/logrotate", 0, "root", "daily", "/etc/cron.daily/logrotate"},
@@ -49,7 +53,7 @@ func TestList(t *testing.T) {
 	if d := cmp.Diff(want, got.Jobs); d != "" || err != nil {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
-	for _, want := range []string{"/etc/crontab:5: neither a job nor a variable", "/etc/cron.d/large: it has more than", "crontabs/eve: "} {
+	for _, want := range []string{"/etc/crontab:5: neither a job nor a variable", "/etc/cron.d/large: it has more than", "crontabs/eve: ", "cron: it is not installed"} {
 		found := false
 		for _, p := range got.Problems {
 			found = found || strings.Contains(p, want)
@@ -58,10 +62,10 @@ func TestList(t *testing.T) {
 			t.Errorf("no problem %q in %q", want, got.Problems)
 		}
 	}
-	if got, err = (machine{root}).list(t.Context(), nil, ListIn{User: "alice"}); err != nil || len(got.Jobs) != 1 {
+	if got, err = at(root).list(t.Context(), nil, ListIn{User: "alice"}); err != nil || len(got.Jobs) != 1 {
 		t.Errorf("alice's: %+v, %v", got, err)
 	}
-	if got, err = (machine{t.TempDir()}).list(t.Context(), nil, ListIn{}); err != nil || len(got.Jobs)+len(got.Problems) > 0 {
+	if got, err = at(t.TempDir()).list(t.Context(), nil, ListIn{}); err != nil || len(got.Jobs)+len(got.Problems) > 0 {
 		t.Errorf("a machine without cron: %+v, %v", got, err)
 	}
 }
@@ -70,15 +74,18 @@ func TestList(t *testing.T) {
 func FuzzLine(f *testing.F) {
 	f.Add("17 * * * * root cd /", true)
 	f.Add("@daily x", false)
+	f.Add("1-5/2,~ */3 30 feb sun-2 x", false)
 	f.Add("A = b", false)
 	f.Fuzz(func(t *testing.T, line string, system bool) {
 		user := "alice"
 		if system {
 			user = ""
 		}
-		j, ok, err := parseLine(line, user)
-		if ok && (err != nil || j.Schedule == "" || j.User == "" || len(j.Command) > maxCommand) {
-			t.Errorf("parseLine(%q) = %+v, %v", line, j, err)
+		for _, d := range []dialect{{true}, {false}} {
+			j, ok, err := d.parseLine(line+"\n", user)
+			if ok && (err != nil || j.Schedule == "" || j.User == "" || len(j.Command) > maxCommand) {
+				t.Errorf("parseLine(%q) = %+v, %v", line, j, err)
+			}
 		}
 	})
 }
