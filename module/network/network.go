@@ -120,7 +120,7 @@ type Checked struct {
 type ResolveIn struct {
 	Name    string  `json:"name" doc:"a name, or an address for its names" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Type    string  `json:"type" doc:"what to look for; addresses are looked for in /etc/hosts too" default:"address" enum:"address,cname,mx,ns,txt,srv,ptr"`
-	Server  string  `json:"server" doc:"a name server's address, with a port or without; when left out those of /etc/resolv.conf" max:"128" pattern:"[0-9A-Fa-f.:%\\[\\]a-z]*"`
+	Server  string  `json:"server" doc:"a name server's address, with a port or without; when left out those of /etc/resolv.conf" max:"128" pattern:"[A-Za-z0-9_.:%\\[\\]-]*"`
 	Seconds float64 `json:"seconds" doc:"how long to wait" default:"5" min:"0.01" max:"50"`
 }
 

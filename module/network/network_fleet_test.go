@@ -53,6 +53,7 @@ func TestFleetInNamespace(t *testing.T) {
 		"link set eth7 mtu 1400 up",
 		"addr add 192.0.2.1/24 dev eth7",
 		"addr add 2001:db8::1/64 dev eth7 nodad",
+		"addr add fe80::7/64 dev peer7 nodad",
 		"route add default via 192.0.2.254 metric 50 proto dhcp",
 		"route add 198.51.100.0/24 via 192.0.2.253 src 192.0.2.1 proto static",
 		"route add blackhole 203.0.113.0/24",
@@ -69,6 +70,9 @@ func TestFleetInNamespace(t *testing.T) {
 	t.Run("routes", inRoutes)
 	t.Run("ports", inPorts)
 	t.Run("check", inCheck)
+	if got, err := ping(t.Context(), nil, PingIn{Host: "fe80::7%peer7", Count: 1, Seconds: 30}); err != nil || got.Received != 1 {
+		t.Errorf("ping of a link-local address = %+v, %v", got, err)
+	}
 }
 
 func inAddresses(t *testing.T) {

@@ -90,13 +90,13 @@ type pinger struct {
 }
 
 func newPinger(ctx context.Context, name string) (*pinger, error) {
-	all, err := net.DefaultResolver.LookupNetIP(ctx, "ip", name)
+	all, err := net.DefaultResolver.LookupIPAddr(ctx, name) // unlike LookupNetIP, it keeps the zone
 	if err != nil {
 		return nil, fmt.Errorf("look up %s: %w", name, err)
 	}
 	p, proto := &pinger{request: 8, reply: 0}, "ip4:1"
-	to := all[0].Unmap()
-	if to.Is6() {
+	to := all[0]
+	if to.IP.To4() == nil {
 		p.request, p.reply, proto = 128, 129, "ip6:58"
 	}
 	var d net.Dialer
