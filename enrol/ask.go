@@ -20,6 +20,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/hosturl"
 	"dominion/pki"
 )
 
@@ -102,7 +103,7 @@ func Ask(ctx context.Context, o Options) (*Granted, error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	for host := range strings.SplitSeq(o.Address, ",") {
-		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, "https://"+host, connect.WithReadMaxBytes(maxResponse)))
+		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, hosturl.HTTPS(host), connect.WithReadMaxBytes(maxResponse)))
 	}
 	if len(a.hosts) > 1 { // a silent one is not the last that may be asked
 		transport.DialContext, transport.TLSHandshakeTimeout = (&net.Dialer{Timeout: hostTime}).DialContext, hostTime

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/hosturl"
 	"dominion/pki"
 )
 
@@ -154,7 +155,7 @@ func (l *link) post(ctx context.Context, server, path string, msg any, want int)
 	if err != nil {
 		return nil, fmt.Errorf("encode the request: %w", err)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+server+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, hosturl.HTTPS(server)+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("address %q: %w", server, err)
 	}
