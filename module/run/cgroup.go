@@ -221,6 +221,13 @@ func (g *group) signal(sig syscall.Signal, except int) {
 	if g == nil {
 		return
 	}
+	for _, pid := range g.processes() {
+		g.signalOne(int(pid), sig, except)
+	}
+}
+
+// processes lists the processes of the group and of those below it.
+func (g *group) processes() (pids []uint32) {
 	_ = filepath.WalkDir(g.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
 			return nil // removed meanwhile
@@ -232,11 +239,12 @@ func (g *group) signal(sig syscall.Signal, except int) {
 		for line := range strings.Lines(string(b)) {
 			pid, err := strconv.Atoi(strings.TrimSpace(line))
 			if err == nil && pid > 1 { // 0: a process that cannot be seen from here
-				g.signalOne(pid, sig, except)
+				pids = append(pids, uint32(pid))
 			}
 		}
 		return nil
 	})
+	return pids
 }
 
 // signalOne does not meet a stranger who got the id of a process that ended:

@@ -10,7 +10,8 @@
 // that left the group get both too, and none is left but one that moved itself
 // to another cgroup, as root can. What a program leaves behind in the
 // background goes on when it ends by itself, and is no longer listened to,
-// unless Command.Whole says otherwise.
+// unless Command.Whole says otherwise. Under systemd it moves to a scope unit, so
+// that it outlives the agent's service.
 //
 // Most methods need no more than Find and Output:
 //
@@ -112,6 +113,9 @@ func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 		return nil, err
 	}
 	stopped := p.wait(ctx)
+	if !stopped && !c.Whole {
+		p.group.handOver(ctx)
+	}
 	p.group.release()
 	return p.result(ctx, stopped)
 }
