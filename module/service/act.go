@@ -8,6 +8,7 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"dominion/call"
+	"dominion/module"
 )
 
 // action is what can be done to a unit.
@@ -28,7 +29,7 @@ var (
 	reload  = action{"reload", "ReloadUnit", func(*unit) bool { return false }}
 )
 
-func (m machine) act(ctx context.Context, in ActIn, a action) (Acted, error) {
+func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (Acted, error) {
 	s, err := m.dial(ctx)
 	if err != nil {
 		return Acted{}, err
@@ -43,8 +44,11 @@ func (m machine) act(ctx context.Context, in ActIn, a action) (Acted, error) {
 	}
 	out := Acted{Name: u.name, Changed: !u.idle(a)}
 	if out.Changed && !in.DryRun {
+		later := a.method == restart.method && u.runsAgent(ctx) && u.leaveNote(env)
 		if err = u.act(ctx, a); err != nil {
 			out.Changed = false // unless the state says otherwise
+		} else if later {
+			return Acted{}, module.ErrLater
 		}
 	}
 	before := u.text("ActiveState") + string(get[[]byte](u.props, "InvocationID"))
@@ -106,10 +110,14 @@ func (u *unit) act(ctx context.Context, a action) error {
 	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !direct(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
+	endsAgent := (a.method == stop.method || a.method == restart.method) && u.runsAgent(ctx)
 	var job dbus.ObjectPath
 	// "replace": a job that waits and says otherwise gives way, as for systemctl.
 	if err := u.ask(ctx, u.root, manager+a.method, []any{&job}, u.name, "replace"); err != nil {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
+	}
+	if endsAgent {
+		return nil // the job waits for the agent's end, and the agent waits for this call
 	}
 	result, err := await(ctx, signals, job)
 	if err != nil {

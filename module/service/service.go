@@ -15,13 +15,14 @@ import (
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
 	Doc: "Units of systemd. A name without a suffix is that of a service: sshd is sshd.service. What starts or stops something waits until systemd has done it; when the call's time is over before, systemd goes on with it. " +
+		"The new agent answers a restart of the agent's own unit. A stop of that unit is answered when systemd has begun it. " +
 		"A machine without systemd answers with an error that says so.",
 	Methods: []module.Method{
 		module.Func("status", "Tells the state of one unit.", module.Read, here.status, module.MethodOptions{}),
 		module.Func("list", "Lists units, by name.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("start", "Starts a unit if it does not run.", module.Change, here.start, actTime),
 		module.Func("stop", "Stops a unit if it runs.", module.Change, here.stop, actTime),
-		module.Func("restart", "Stops and starts a unit.", module.Change, here.restart, actTime),
+		module.Func("restart", "Stops and starts a unit.", module.Change, here.restart, module.MethodOptions{Timeout: actTime.Timeout, Resume: here.resume}),
 		module.Func("reload", "Makes a unit that runs read its configuration again.", module.Change, here.reload, actTime),
 		module.Func("enable", "Has a unit started at boot.", module.Change, here.enable, module.MethodOptions{}),
 		module.Func("disable", "Has a unit no longer started at boot.", module.Change, here.disable, module.MethodOptions{}),
@@ -133,20 +134,20 @@ func (m machine) list(ctx context.Context, _ *module.Env, in ListIn) (Units, err
 	return s.list(ctx, in)
 }
 
-func (m machine) start(ctx context.Context, _ *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, in, start)
+func (m machine) start(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
+	return m.act(ctx, env, in, start)
 }
 
-func (m machine) stop(ctx context.Context, _ *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, in, stop)
+func (m machine) stop(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
+	return m.act(ctx, env, in, stop)
 }
 
-func (m machine) restart(ctx context.Context, _ *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, in, restart)
+func (m machine) restart(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
+	return m.act(ctx, env, in, restart)
 }
 
-func (m machine) reload(ctx context.Context, _ *module.Env, in ActIn) (Acted, error) {
-	return m.act(ctx, in, reload)
+func (m machine) reload(ctx context.Context, env *module.Env, in ActIn) (Acted, error) {
+	return m.act(ctx, env, in, reload)
 }
 
 func (m machine) enable(ctx context.Context, _ *module.Env, in EnableIn) (Enabled, error) {
