@@ -12,7 +12,7 @@ import (
 // Module is the table of the methods.
 var Module = module.Module{
 	Name: "log",
-	Doc:  "What the machine has logged. With follow, lines are shown as they come; the answer has the first 512 KiB of them.",
+	Doc:  "What the machine has logged. With follow and --live, lines are shown as they come, and not again at the end. The job and JSON output have the first 512 KiB of them.",
 	Methods: []module.Method{
 		module.Func("journal", "Shows the end of the journal of systemd.", module.Read, here.journal, endless),
 		module.Func("tail", "Shows the end of a file.", module.Read, tail, endless),
@@ -31,7 +31,7 @@ const (
 // JournalIn is the input of journal.
 type JournalIn struct {
 	Unit       string        `json:"unit" doc:"only what this unit logged; a glob is allowed" max:"255" pattern:"[A-Za-z0-9:_.\\\\@*?-]*"`
-	Identifier string        `json:"identifier" doc:"only what was logged under this name, such as sshd or sudo" max:"255" pattern:"[^-\\n][^\\n]*|"`
+	Identifier string        `json:"identifier" doc:"only what was logged under this name, such as sshd or sudo" max:"255" pattern:"[^\\n]*"`
 	Priority   string        `json:"priority" doc:"only what is at least as important" default:"debug" enum:"emerg,alert,crit,err,warning,notice,info,debug"`
 	Since      time.Duration `json:"since" doc:"only what is younger; 0s: all" default:"0s" min:"0s" max:"87600h"`
 	Grep       string        `json:"grep" doc:"only messages that match this expression of Perl's kind" max:"1024"`
