@@ -21,6 +21,7 @@ import (
 
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/hosturl"
 	"dominion/module"
 	"dominion/pki"
 )
@@ -197,7 +198,7 @@ func openContext(oc *Context) (*Conn, error) {
 		h := newHosts(oc.Overlord, cfg)
 		tr.DialTLSContext, alert = h.dial, func(ctx context.Context) error { return readAlert(ctx, h.addrs[h.good.Load()], cfg) }
 	}
-	return newConn(tr, "https://"+first, errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
+	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.fresh
 	}), nil
 }

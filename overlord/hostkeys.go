@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/hosturl"
 	"dominion/pki"
 )
 
@@ -224,7 +225,7 @@ func (j joined) ask(ctx context.Context, dir *pki.Dir, path, token string, body 
 	}
 	t := &http.Transport{TLSClientConfig: cfg, DisableKeepAlives: true}
 	defer t.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+j.Address+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, hosturl.HTTPS(j.Address)+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}

@@ -81,7 +81,7 @@ func (a *app) callCmd() *cobra.Command {
 		v := &jobView{a: a, name: cmd.CommandPath(), target: words[0], async: how.async, dry: how.dryRun, way: how.way, view: view}
 		v.of(words[1])
 		if live && !how.async {
-			v.aside, opt.Stream = newLiveWriter(a.err, a.err, false), true
+			v.aside, v.seen, opt.Stream = newLiveWriter(a.err, a.err, false), liveBytes{}, true
 		}
 		return v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
 			return v.order(ctx, opt, func(module.Schema) ([]byte, error) {

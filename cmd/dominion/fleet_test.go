@@ -57,6 +57,8 @@ func TestFleet(t *testing.T) {
 		{"FuncBelow", testFuncBelow},
 		{"BigOutput", testBigOutput},
 		{"Reboot", testReboot},
+		{"OwnUnit", testOwnUnit},
+		{"AddressWithZone", testAddressWithZone},
 		{"Everyday", testEveryday},
 		{"Candidates", testCandidates},
 		{"CandidateFiles", testCandidateFiles},

@@ -18,6 +18,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/hosturl"
 	"dominion/minion"
 	"dominion/pki"
 )
@@ -283,7 +284,7 @@ func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodHead, "https://"+addr+"/", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, hosturl.HTTPS(addr)+"/", nil)
 	if err != nil {
 		c.wrong("%v", err)
 		return

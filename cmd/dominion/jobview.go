@@ -48,6 +48,7 @@ type jobView struct {
 	body   func([]byte) []string // shows a result in text
 	live   *liveWriter           // nil: results are folded at the end
 	aside  *liveWriter           // shows live output beside the results; nil: it is not asked for
+	seen   liveBytes             // by aside
 	view   viewFlags
 	// tabular says that answers may be lists of objects, to be shown as tables.
 	tabular bool
@@ -263,6 +264,7 @@ func (v *jobView) output(o *client.Output) error {
 		}
 		return v.a.flush()
 	case v.aside != nil:
+		v.seen[o.Machine] += uint64(len(o.Data))
 		return v.aside.write(o.Machine, o.Stream, o.Data, o.Dropped)
 	}
 	return nil
@@ -274,6 +276,7 @@ func (v *jobView) group(g *client.Group) error {
 		g.Output = nil // is shown as it comes
 		fallthrough
 	case v.a.output == outText:
+		v.seen.trim(v.method, g)
 		v.folder.Add(g)
 		return v.a.flush()
 	}
