@@ -56,7 +56,8 @@ func (d *dnfManager) refresh(ctx context.Context) error {
 
 func (d *dnfManager) locked(err error) bool {
 	status, ok := run.Status(err)
-	return ok && status == dnfLocked
+	// dnf sometimes ends with 1 when the holder of the lock ends at that moment.
+	return ok && (status == dnfLocked || strings.Contains(err.Error(), " already locked by "))
 }
 
 func (d *dnfManager) pending(ctx context.Context) ([]Update, error) {
