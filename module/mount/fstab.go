@@ -40,12 +40,12 @@ type Fstab struct {
 
 // Listed is an entry of fstab.
 type Listed struct {
-	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory"`
-	Path    string `json:"path" doc:"where; none for swap space"`
-	Type    string `json:"type" doc:"type of the file system"`
-	Options string `json:"options" doc:"options, separated by commas"`
-	Dump    int    `json:"dump" doc:"for dump(8)"`
-	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all"`
+	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"where; none for swap space" required:"true" min:"1" max:"4095"`
+	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
+	Options string `json:"options" doc:"options, separated by commas" default:"defaults" min:"1" max:"4000"`
+	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
+	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all" min:"0" max:"9"`
 	Line    int    `json:"line" doc:"its line"`
 	Mounted bool   `json:"mounted" doc:"something is mounted there"`
 }
