@@ -99,3 +99,6 @@ func CodeOf(err error) Code {
 	}
 	return Internal
 }
+
+// Unheard reports whether an overlord gave up a machine that may have run the call.
+func (c Code) Unheard() bool { return c == NoAnswer || c == SessionLost }

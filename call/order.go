@@ -238,3 +238,15 @@ func signedSum(order []byte) [sha256.Size]byte {
 	h.Write(order)
 	return [sha256.Size]byte(h.Sum(nil))
 }
+
+// Limits of the options of an order.
+const (
+	MaxComment = 256                // bytes
+	MaxAhead   = 6 * 24 * time.Hour // from its issue to its start
+)
+
+// Timed reports whether the order starts at NotBefore instead of at once.
+func (o *Order) Timed() bool { return o.NotBefore.After(o.IssuedAt) }
+
+// Early reports whether a timed order still has to wait.
+func (o *Order) Early(now time.Time) bool { return o.Timed() && now.Before(o.NotBefore) }
