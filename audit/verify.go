@@ -18,6 +18,7 @@ type Row struct {
 	Index int64
 	Leaf  []byte // empty: it was removed, see Pruned
 	Hash  Hash   // as stored beside it
+	Note  Note   // of an order; empty: none
 }
 
 // StoredResult is a stored group of results, as far as its record vouches for it.
@@ -348,6 +349,9 @@ func (v *verifier) row(row Row) error {
 	r, err := Decode(row.Leaf)
 	if err != nil {
 		return bad(i, "record %d: %v", i, err)
+	}
+	if err := v.note(row, r); err != nil {
+		return err
 	}
 	return v.content(i, r)
 }

@@ -28,9 +28,10 @@ import (
 
 // Limits of one event.
 const (
-	MaxText  = 1 << 10 // bytes
-	MaxValue = 256     // bytes
-	MaxWay   = call.MaxHops * (call.MaxName + 1)
+	MaxText     = 1 << 10  // bytes
+	MaxValue    = 256      // bytes
+	MaxMachines = 16 << 10 // bytes of folded names
+	MaxWay      = call.MaxHops * (call.MaxName + 1)
 )
 
 // Level is how bad a state is: the higher, the worse. The numbers are stored and are
@@ -94,6 +95,8 @@ type Event struct {
 	Since   time.Time `json:"since"`
 	Machine string    `json:"machine,omitempty"`
 	Way     string    `json:"way,omitempty"`
+	// Machines is a folded list if the event tells of several, of which Machine is the first.
+	Machines string `json:"machines,omitempty"`
 }
 
 var nameShape = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
@@ -123,6 +126,8 @@ func (e *Event) Check() error {
 		return fmt.Errorf("a value of %d bytes that is no line, or too long", len(e.Value))
 	case !sane(e.Time) || !sane(e.Since):
 		return fmt.Errorf("times %v and %v", e.Time, e.Since)
+	case len(e.Machines) > MaxMachines || Line(e.Machines, MaxMachines) != e.Machines || e.Machine == "" && e.Machines != "":
+		return fmt.Errorf("a list of machines of %d bytes that is no line, too long, or has no first", len(e.Machines))
 	case (e.Machine == "") && e.Way != "":
 		return errors.New("a way without a machine")
 	}

@@ -1,10 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
+	"strconv"
 
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
@@ -15,7 +17,13 @@ import (
 // Audit appends a leaf when the transaction is committed, and gives its index.
 // A record without a time gets the present one. While AuditProblem is set the
 // error has code Unavailable.
-func (tx *Tx) Audit(r *auditpb.Record) (int64, error) {
+func (tx *Tx) Audit(r *auditpb.Record) (int64, error) { return tx.AuditNoted(r, nil) }
+
+// AuditNoted is Audit for a record with a note beside it. It sets the record's digest.
+func (tx *Tx) AuditNoted(r *auditpb.Record, note audit.Note) (int64, error) {
+	if note != nil {
+		r.Digest = note.Digest()
+	}
 	if tx.refused != "" {
 		return 0, unavailable("the audit log takes no records: " + tx.refused + "; see: dominion audit verify")
 	}
@@ -26,11 +34,11 @@ func (tx *Tx) Audit(r *auditpb.Record) (int64, error) {
 	if err != nil {
 		return 0, fmt.Errorf("audit %s: %w", r.GetAction(), err)
 	}
-	tx.leaves = append(tx.leaves, leaf)
+	tx.leaves = append(tx.leaves, audit.Row{Leaf: leaf, Note: note})
 	return tx.tree.Size() + int64(len(tx.leaves)) - 1, nil
 }
 
-const recordColumns = "idx, hash, leaf"
+const recordColumns = "idx, hash, leaf, note"
 
 // seal appends the group's leaves to the log, and signs what it is then. The
 // note is nil when there are none.
@@ -38,18 +46,18 @@ func (tx *Tx) seal(ctx context.Context) ([]byte, error) {
 	if err := tx.countOutputs(ctx); err != nil || len(tx.leaves) == 0 {
 		return nil, err
 	}
-	rows := make([]any, 0, 3*len(tx.leaves))
+	rows := make([]any, 0, 4*len(tx.leaves))
 	var done []audit.Hash
-	for _, leaf := range tx.leaves {
+	for _, row := range tx.leaves {
 		i := tx.tree.Size()
-		h := audit.LeafHash(leaf)
+		h := audit.LeafHash(row.Leaf)
 		done = tx.tree.Append(done[:0], h)
 		for level := audit.NodeLevel; level < len(done); level++ {
 			if err := tx.putNode(ctx, level, i>>level, done[level]); err != nil {
 				return nil, err
 			}
 		}
-		rows = append(rows, i, h[:], leaf)
+		rows = append(rows, i, h[:], row.Leaf, []byte(row.Note))
 	}
 	if err := tx.insert(ctx, into{"records", recordColumns}, rows); err != nil {
 		return nil, err
@@ -69,7 +77,7 @@ func (tx *Tx) putNode(ctx context.Context, level int, number int64, h audit.Hash
 
 // Record gives one leaf.
 func (r *reader) Record(ctx context.Context, index int64) (audit.Row, error) {
-	return one(ctx, r.q, scanRow, fmt.Sprintf("audit record %d", index), "SELECT idx, leaf, hash FROM records WHERE idx = $1", index)
+	return one(ctx, r.q, scanRow, fmt.Sprintf("audit record %d", index), "SELECT idx, leaf, hash, note FROM records WHERE idx = $1", index)
 }
 
 // rowsPerPage are read at once: a leaf has at most 16 MiB, and seldom 1 KiB.
@@ -82,7 +90,7 @@ func (r *reader) LogRows(ctx context.Context, from, to int64) iter.Seq2[audit.Ro
 		if last != nil {
 			at = last.Index + 1
 		}
-		return all(ctx, r.q, scanRow, "SELECT idx, leaf, hash FROM records WHERE idx >= $1 AND idx < $2 ORDER BY idx LIMIT $3", at, to, rowsPerPage)
+		return all(ctx, r.q, scanRow, "SELECT idx, leaf, hash, note FROM records WHERE idx >= $1 AND idx < $2 ORDER BY idx LIMIT $3", at, to, rowsPerPage)
 	})
 }
 
@@ -93,14 +101,14 @@ func (r *reader) LogRowsBackwards(ctx context.Context, before int64) iter.Seq2[a
 		if last != nil {
 			at = last.Index
 		}
-		return all(ctx, r.q, scanRow, "SELECT idx, leaf, hash FROM records WHERE idx < $1 ORDER BY idx DESC LIMIT $2", at, rowsPerPage)
+		return all(ctx, r.q, scanRow, "SELECT idx, leaf, hash, note FROM records WHERE idx < $1 ORDER BY idx DESC LIMIT $2", at, rowsPerPage)
 	})
 }
 
 func scanRow(s scanner) (audit.Row, error) {
 	var row audit.Row
 	var h []byte
-	if err := s.Scan(&row.Index, &row.Leaf, &h); err != nil {
+	if err := s.Scan(&row.Index, &row.Leaf, &h, (*[]byte)(&row.Note)); err != nil {
 		return audit.Row{}, err
 	}
 	row.Hash = hashOf(h)
@@ -220,9 +228,13 @@ func (db *DB) HeadFor(ctx context.Context, remembered []byte) (*fleetpb.LogHead,
 // Verify recomputes the whole log and compares it with outside, the newest
 // checkpoint kept outside the database (nil: none), and with the results.
 func (db *DB) Verify(ctx context.Context, outside []byte, progress func(done, total int64)) (*audit.Report, error) {
-	return audit.Verify(ctx, db, db, audit.VerifyOptions{
+	blocks := blockCheck{db: db}
+	report, err := audit.Verify(ctx, db, db, audit.VerifyOptions{
 		Keys: db.logKeys(), Outside: outside, Progress: progress,
+		Each: func(index int64, r *audit.Record) { blocks.add(ctx, index, r) },
 	})
+	report.Problem = cmp.Or(report.Problem, blocks.problem)
+	return report, cmp.Or(err, blocks.err)
 }
 
 func (db *DB) logKeys() []audit.LogKey {
@@ -251,4 +263,21 @@ func (db *DB) opensFirst(note []byte) error {
 	}
 	_, err = db.openNote(note)
 	return err
+}
+
+// Redact removes the note of a record, and appends the record that says so.
+func (tx *Tx) Redact(ctx context.Context, actor string, index int64) error {
+	row, err := tx.Record(ctx, index)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return err
+	}
+	if line, _ := row.Note.Text(); line == "" {
+		return call.Errorf(call.NotFound, "record %d has no readable line", index)
+	}
+	by, err := tx.Audit(&auditpb.Record{Actor: actor, Action: audit.ActionRedact, Subject: strconv.FormatInt(index, 10)})
+	if err != nil {
+		return err
+	}
+	tx.w.wiped = false
+	return tx.exec(ctx, "UPDATE records SET note = $1 WHERE idx = $2", []byte(audit.RedactedNote(by)), index)
 }

@@ -13,6 +13,7 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/seal"
 )
 
 // Options are what a store needs besides its file.
@@ -78,6 +79,8 @@ type DB struct {
 	problems problems
 	head     audit.Checkpoint // newest committed
 	headNote []byte
+
+	sealKey seal.Key // of the arguments of open jobs
 }
 
 // problems are what a human must hear of; empty: nothing.
@@ -130,6 +133,9 @@ func open(ctx context.Context, e engine, opt Options) (_ *DB, err error) {
 		opt.MaxOutput = 2 << 30
 	}
 	db := &DB{place: e.String(), engine: e, opt: opt, log: opt.Log, queue: make(chan *op, maxGroup), latest: make(chan []byte, 1), fenced: make(chan struct{})}
+	if db.sealKey, err = seal.NewKey(opt.LogKey); err != nil {
+		return nil, err
+	}
 	if p, ok := e.(*postgres); ok {
 		p.standby, p.opens = opt.Standby, db.opensFirst
 	}

@@ -20,13 +20,14 @@ type Event struct {
 	Time     time.Time // by the machine's clock
 	Since    time.Time // likewise
 	Received time.Time
+	Machines string // folded; set if it tells of several, of which Machine is the first
 }
 
-const eventColumns = "id, source, way, machine, name, level, open, text, value, time_ms, since_ms, received_ms"
+const eventColumns = "id, source, way, machine, name, level, open, text, value, time_ms, since_ms, received_ms, machines"
 
 func scanEvent(s scanner) (Event, error) {
 	var e Event
-	err := s.Scan(&e.ID, &e.Source, &e.Way, &e.Machine, &e.Name, &e.Level, flag{&e.Open}, &e.Text, &e.Value, at{&e.Time}, at{&e.Since}, at{&e.Received})
+	err := s.Scan(&e.ID, &e.Source, &e.Way, &e.Machine, &e.Name, &e.Level, flag{&e.Open}, &e.Text, &e.Value, at{&e.Time}, at{&e.Since}, at{&e.Received}, &e.Machines)
 	return e, err
 }
 
@@ -51,8 +52,8 @@ func (tx *Tx) AddEvent(ctx context.Context, e Event) (id int64, err error) {
 		return 0, err
 	}
 	id = last + 1
-	return id, tx.exec(ctx, "INSERT INTO events ("+eventColumns+") VALUES ("+params(12)+")",
-		id, e.Source, e.Way, e.Machine, e.Name, e.Level, bit(e.Level > 0), e.Text, e.Value, ms(e.Time), ms(e.Since), ms(e.Received))
+	return id, tx.exec(ctx, "INSERT INTO events ("+eventColumns+") VALUES ("+params(13)+")",
+		id, e.Source, e.Way, e.Machine, e.Name, e.Level, bit(e.Level > 0), e.Text, e.Value, ms(e.Time), ms(e.Since), ms(e.Received), e.Machines)
 }
 
 // CloseEvents ends all events that a source brought: it will not say that they are over.
@@ -147,7 +148,7 @@ func (r *reader) OpenEvents(ctx context.Context) (map[int]int64, error) {
 	return out, err
 }
 
-// EventMachines gives the machines that there are events of, sorted.
+// EventMachines gives folded lists of the machines that there are events of, sorted.
 func (r *reader) EventMachines(ctx context.Context) ([]string, error) {
-	return all(ctx, r.q, scanText, "SELECT DISTINCT machine FROM events ORDER BY machine")
+	return all(ctx, r.q, scanText, "SELECT machine FROM events UNION SELECT machines FROM events WHERE machines <> '' ORDER BY 1")
 }

@@ -6,17 +6,20 @@ import "context"
 type Group struct {
 	Name    string
 	Members string // folded names
+	Live    string // in place of Members: an expression that names them at each use
+	Where   string // with Live: a condition over facts
 }
 
 func scanGroup(s scanner) (Group, error) {
 	var g Group
-	err := s.Scan(&g.Name, &g.Members)
+	err := s.Scan(&g.Name, &g.Members, &g.Live, &g.Where)
 	return g, err
 }
 
 // PutGroup stores a group, whether it was there or not.
 func (tx *Tx) PutGroup(ctx context.Context, g Group) error {
-	return tx.exec(ctx, "INSERT INTO machine_groups (name, members) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET members = excluded.members", g.Name, g.Members)
+	return tx.exec(ctx, "INSERT INTO machine_groups (name, members, live, live_where) VALUES ($1, $2, $3, $4) ON CONFLICT (name) "+
+		"DO UPDATE SET members = excluded.members, live = excluded.live, live_where = excluded.live_where", g.Name, g.Members, g.Live, g.Where)
 }
 
 // DeleteGroup removes a group; the error wraps ErrNotFound when it is not there.
@@ -26,10 +29,10 @@ func (tx *Tx) DeleteGroup(ctx context.Context, name string) error {
 
 // Group gives one group.
 func (r *reader) Group(ctx context.Context, name string) (Group, error) {
-	return one(ctx, r.q, scanGroup, "group "+name, "SELECT name, members FROM machine_groups WHERE name = $1", name)
+	return one(ctx, r.q, scanGroup, "group "+name, "SELECT name, members, live, live_where FROM machine_groups WHERE name = $1", name)
 }
 
 // Groups gives every group, sorted by name.
 func (r *reader) Groups(ctx context.Context) ([]Group, error) {
-	return all(ctx, r.q, scanGroup, "SELECT name, members FROM machine_groups ORDER BY name")
+	return all(ctx, r.q, scanGroup, "SELECT name, members, live, live_where FROM machine_groups ORDER BY name")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,15 +39,20 @@ type Job struct {
 	Cancelled    time.Time     // when it was withdrawn; zero: it was not
 	Bare         bool          // its arguments were {}; set by AddJob
 	Delegated    []byte        // an encoded fleetpb.Delegate without what is in other fields; nil: it goes through no sub-overlord
+	Late         int           // results that came after their machines were given up
+	Note         audit.Note    // of its audit record
 }
 
 const jobColumns = `id, record, operator, method, order_bytes, signature, operator_cert, args, salt, target, names, unknown_names,
 	created_ms, expires_ms, closed_ms, targeted, answered, failed, unreachable, skipped, reason, output_bytes, dropped,
 	timeout_ms, wait, cancelled_ms, bare, delegated`
 
-// briefColumns are jobColumns without what can be large or secret.
-var briefColumns = strings.NewReplacer("order_bytes, signature, operator_cert, args, salt", "NULL, NULL, NULL, NULL, NULL",
-	"target, names, unknown_names", "substr(target, 1, 1000), '', ''", "bare, delegated", "bare, NULL").Replace(jobColumns)
+// readColumns are jobColumns with what is added later, or kept elsewhere.
+const readColumns = jobColumns + ", late, (SELECT note FROM records WHERE idx = jobs.record)"
+
+// briefColumns are readColumns without what can be large or secret.
+var briefColumns = strings.NewReplacer("signature, operator_cert, args, salt", "NULL, NULL, NULL, NULL",
+	"target, names, unknown_names", "substr(target, 1, 1000), '', ''", "bare, delegated", "bare, NULL").Replace(readColumns)
 
 func scanJob(s scanner) (Job, error) {
 	var j Job
@@ -55,7 +61,7 @@ func scanJob(s scanner) (Job, error) {
 	c := &j.Counts
 	err := s.Scan(&id, &j.Record, &j.Operator, &j.Method, &j.Order, &j.Signature, &j.OperatorCert, &j.Args, &j.Salt, &j.Target, &j.Names, &j.Unknown,
 		at{&j.Created}, at{&j.Expires}, at{&j.Closed}, &c.Targeted, &c.Answered, &c.Failed, &c.Unreachable, &c.Skipped, &j.Reason, &j.OutputBytes, flag{&j.Dropped},
-		&timeout, flag{&j.Wait}, at{&j.Cancelled}, flag{&j.Bare}, &j.Delegated)
+		&timeout, flag{&j.Wait}, at{&j.Cancelled}, flag{&j.Bare}, &j.Delegated, &j.Late, (*[]byte)(&j.Note))
 	j.Timeout = time.Duration(timeout) * time.Millisecond
 	if err == nil && len(id) != len(j.ID) {
 		err = fmt.Errorf("a job has an id of %d bytes", len(id))
@@ -70,7 +76,7 @@ func (tx *Tx) AddJob(ctx context.Context, j Job) error {
 	c := j.Counts
 	n, err := tx.execCount(ctx, "INSERT INTO jobs (num, "+jobColumns+") VALUES ("+params(29)+") ON CONFLICT (id) DO NOTHING",
 		tx.nextJob, j.ID[:], j.Record, j.Operator, j.Method, bytesOrEmpty(j.Order), bytesOrEmpty(j.Signature), bytesOrEmpty(j.OperatorCert),
-		j.Args, j.Salt, j.Target, j.Names, j.Unknown, ms(j.Created), ms(j.Expires), 0,
+		tx.w.db.sealArgs(j), []byte(nil), j.Target, j.Names, j.Unknown, ms(j.Created), ms(j.Expires), 0,
 		c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped, j.Reason, 0, 0,
 		j.Timeout.Milliseconds(), bit(j.Wait), 0, bit(string(j.Args) == "{}"), j.Delegated)
 	if err != nil {
@@ -145,8 +151,27 @@ func (tx *Tx) CancelJob(ctx context.Context, id call.JobID, now time.Time) (bool
 }
 
 // Job gives one job.
-func (r *reader) Job(ctx context.Context, id call.JobID) (Job, error) {
-	return one(ctx, r.q, scanJob, "job "+id.String(), "SELECT "+jobColumns+" FROM jobs WHERE id = $1", id[:])
+func (db *DB) Job(ctx context.Context, id call.JobID) (Job, error) {
+	return one(ctx, db.q, db.scanWholeJob, "job "+id.String(), "SELECT "+readColumns+" FROM jobs WHERE id = $1", id[:])
+}
+
+// sealArgs encrypts the salt and the arguments of a job, since a database keeps old rows in its
+// files and backups. The key comes from the log key, which all hosts have and the database lacks.
+func (db *DB) sealArgs(j Job) []byte {
+	return db.sealKey.Seal(j.ID[:], slices.Concat([]byte{byte(len(j.Salt))}, j.Salt, j.Args))
+}
+
+// scanWholeJob reverses sealArgs. Format version 1 has both in the clear, the salt in its own column.
+func (db *DB) scanWholeJob(s scanner) (Job, error) {
+	j, err := scanJob(s)
+	if sealed := j.Args; sealed != nil && j.Salt == nil {
+		j.Args = nil // the job cannot go on, unless they open
+		if plain, err := db.sealKey.Open(j.ID[:], sealed); err == nil {
+			n := 1 + int(plain[0])
+			j.Salt, j.Args = plain[1:n], plain[n:]
+		}
+	}
+	return j, err
 }
 
 // JobQuery says which jobs are wanted.
@@ -155,12 +180,16 @@ type JobQuery struct {
 	Limit    int        // jobs at most
 	Open     bool       // only those that are not closed
 	Operator string     // only hers; empty: everybody's
+	Search   *Search    // only those whose audit record fits; nil: all
 }
 
-// Jobs gives jobs, the newest first. Their orders, certificates, arguments,
+// Jobs gives jobs, the newest first. Their signatures, certificates, arguments,
 // salts and machines are left out, and of a target there are the first 1,000
 // characters: a page must not grow with the fleet.
 func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
+	if q.Search != nil {
+		return r.searchJobs(ctx, q)
+	}
 	query, args := "SELECT "+briefColumns+" FROM jobs", []any{}
 	word := " WHERE "
 	where := func(text string, arg any) {
@@ -184,8 +213,8 @@ func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 
 // OpenJobs gives the jobs that are not closed: at the start, those that the
 // overlord was carrying out when it died.
-func (r *reader) OpenJobs(ctx context.Context) ([]Job, error) {
-	return all(ctx, r.q, scanJob, "SELECT "+jobColumns+" FROM jobs WHERE closed_ms = 0 ORDER BY num")
+func (db *DB) OpenJobs(ctx context.Context) ([]Job, error) {
+	return all(ctx, db.q, db.scanWholeJob, "SELECT "+readColumns+" FROM jobs WHERE closed_ms = 0 ORDER BY num")
 }
 
 // jobNumber gives the key that the results of a job are stored under.

@@ -19,29 +19,30 @@ type Minion struct {
 	Facts        []byte // JSON; nil when there are none, or they were not asked for
 	FactsAt      time.Time
 	FactsDigest  []byte // SHA-256 of Facts; empty: none
+	Away         string // why its last session ended, at LastSeen; empty: it has one
 }
 
-const minionColumns = "name, fingerprint, first_seen_ms, last_seen_ms, agent_version, address, dial_address, facts_ms, facts_digest"
+const minionColumns = "name, fingerprint, first_seen_ms, last_seen_ms, agent_version, address, dial_address, facts_ms, facts_digest, away"
 
 func scanMinion(s scanner) (Minion, error) {
 	var m Minion
-	err := s.Scan(&m.Name, &m.Fingerprint, at{&m.FirstSeen}, at{&m.LastSeen}, &m.AgentVersion, &m.Address, &m.DialAddress, at{&m.FactsAt}, &m.FactsDigest, &m.Facts)
+	err := s.Scan(&m.Name, &m.Fingerprint, at{&m.FirstSeen}, at{&m.LastSeen}, &m.AgentVersion, &m.Address, &m.DialAddress, at{&m.FactsAt}, &m.FactsDigest, &m.Away, &m.Facts)
 	return m, err
 }
 
 // PutMinion stores a machine, whether it was known or not.
 func (tx *Tx) PutMinion(ctx context.Context, m Minion) error {
-	return tx.exec(ctx, "INSERT INTO minions ("+minionColumns+", facts) VALUES ("+params(10)+`) ON CONFLICT (name) DO UPDATE SET
+	return tx.exec(ctx, "INSERT INTO minions ("+minionColumns+", facts) VALUES ("+params(11)+`) ON CONFLICT (name) DO UPDATE SET
 		fingerprint = excluded.fingerprint, first_seen_ms = excluded.first_seen_ms, last_seen_ms = excluded.last_seen_ms,
 		agent_version = excluded.agent_version, address = excluded.address, dial_address = excluded.dial_address,
-		facts_ms = excluded.facts_ms, facts_digest = excluded.facts_digest, facts = excluded.facts`,
-		m.Name, m.Fingerprint, ms(m.FirstSeen), ms(m.LastSeen), m.AgentVersion, m.Address, m.DialAddress, ms(m.FactsAt), bytesOrEmpty(m.FactsDigest), m.Facts)
+		facts_ms = excluded.facts_ms, facts_digest = excluded.facts_digest, away = excluded.away, facts = excluded.facts`,
+		m.Name, m.Fingerprint, ms(m.FirstSeen), ms(m.LastSeen), m.AgentVersion, m.Address, m.DialAddress, ms(m.FactsAt), bytesOrEmpty(m.FactsDigest), m.Away, m.Facts)
 }
 
 // SeeMinion notes a session of a known machine: when, which agent, from where.
 // Nothing else of the row changes; the error wraps ErrNotFound when there is none.
 func (tx *Tx) SeeMinion(ctx context.Context, name string, seen time.Time, agentVersion, address string) error {
-	return tx.changed(ctx, "machine "+name, "UPDATE minions SET last_seen_ms = $1, agent_version = $2, address = $3 WHERE name = $4", ms(seen), agentVersion, address, name)
+	return tx.changed(ctx, "machine "+name, "UPDATE minions SET last_seen_ms = $1, agent_version = $2, address = $3, away = '' WHERE name = $4", ms(seen), agentVersion, address, name)
 }
 
 // PutFacts stores a known machine's facts, JSON, with their SHA-256.
@@ -96,4 +97,9 @@ func (tx *Tx) changed(ctx context.Context, what, query string, args ...any) erro
 		err = fmt.Errorf("%s: %w", what, ErrNotFound)
 	}
 	return err
+}
+
+// MinionLeft notes when and why a machine's session ended.
+func (tx *Tx) MinionLeft(ctx context.Context, name string, when time.Time, why string) error {
+	return tx.exec(ctx, "UPDATE minions SET last_seen_ms = $1, away = $2 WHERE name = $3", ms(when), why, name)
 }

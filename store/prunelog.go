@@ -183,8 +183,9 @@ func (tx *Tx) emptyRecords(ctx context.Context, from, to int64) (end int64, err 
 		return from, err
 	}
 	return end, errors.Join(
-		tx.exec(ctx, "UPDATE records SET leaf = $1 WHERE idx >= $2 AND idx < $3 AND idx NOT IN (SELECT record FROM cluster_versions)", []byte{}, from, end),
+		tx.exec(ctx, "UPDATE records SET leaf = $1, note = NULL WHERE idx >= $2 AND idx < $3 AND idx NOT IN (SELECT record FROM cluster_versions)", []byte{}, from, end),
 		tx.exec(ctx, "DELETE FROM checkpoints WHERE size < $1", end),
+		tx.exec(ctx, "DELETE FROM record_blocks WHERE block < $1", (end+blockSize-1)/blockSize),
 		tx.SetMeta(ctx, metaEmptied, strconv.FormatInt(end, 10)),
 	)
 }

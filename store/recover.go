@@ -305,8 +305,10 @@ func (db *DB) Recover(ctx context.Context, actor string, seen [][]byte, sign fun
 	var p RecoveryPlan
 	err := db.update(ctx, &op{recover: true, done: make(chan struct{}), fn: func(tx *Tx) error {
 		var err error
-		p, err = tx.recover(ctx, actor, seen, sign)
-		return err
+		if p, err = tx.recover(ctx, actor, seen, sign); err != nil {
+			return err
+		}
+		return tx.exec(ctx, "DELETE FROM record_blocks")
 	}})
 	if err != nil {
 		return p, fmt.Errorf("recover the audit log: %w", err)

@@ -39,6 +39,10 @@ const resultColumns = "id, record, machines, status, code, cut, dropped, sum, na
 // AddResults stores groups of results of a job, and appends for each the audit
 // record that vouches for it.
 func (tx *Tx) AddResults(ctx context.Context, job call.JobID, groups []ResultGroup) error {
+	return tx.addResults(ctx, job, groups, "results")
+}
+
+func (tx *Tx) addResults(ctx context.Context, job call.JobID, groups []ResultGroup, action string) error {
 	num, err := tx.jobNumber(ctx, job)
 	if err != nil {
 		return err
@@ -51,7 +55,7 @@ func (tx *Tx) AddResults(ctx context.Context, job call.JobID, groups []ResultGro
 			return call.Errorf(call.TooMany, "job %s has more than %d groups of results", job, MaxGroups)
 		}
 		sum := sha256.Sum256(g.Output)
-		if g.Record, err = tx.Audit(g.record(tx.w.db.opt.Overlord, job, sum)); err != nil {
+		if g.Record, err = tx.Audit(g.record(tx.w.db.opt.Overlord, action, job, sum)); err != nil {
 			return err
 		}
 		size += int64(len(g.Output))
@@ -105,14 +109,14 @@ func (w *writer) keepJob(id call.JobID, num int64) {
 	w.jobs[id] = num
 }
 
-func (g *ResultGroup) record(overlord string, job call.JobID, sum [sha256.Size]byte) *auditpb.Record {
+func (g *ResultGroup) record(overlord, action string, job call.JobID, sum [sha256.Size]byte) *auditpb.Record {
 	sent := g.SentSum
 	if sent == ([sha256.Size]byte{}) {
 		sent = sum
 	}
 	digest := g.stored(sum).Digest()
 	return &auditpb.Record{
-		Actor: "overlord/" + overlord, Action: "results", Subject: job.String(), Digest: digest[:],
+		Actor: "overlord/" + overlord, Action: action, Subject: job.String(), Digest: digest[:],
 		Results: &auditpb.Results{
 			Job: job[:], Group: uint64(g.Number), Names: g.Names, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
 			OutputSha256: sent[:], StoredSha256: sum[:],
@@ -147,6 +151,10 @@ const resultsPerPage = 16
 
 // Results yields the groups of a job from number first on, in their order.
 func (r *reader) Results(ctx context.Context, job call.JobID, first int) iter.Seq2[ResultGroup, error] {
+	return r.results(ctx, job, first, false)
+}
+
+func (r *reader) results(ctx context.Context, job call.JobID, first int, late bool) iter.Seq2[ResultGroup, error] {
 	return func(yield func(ResultGroup, error) bool) {
 		num, err := jobNumber(ctx, r, job)
 		if err != nil {
@@ -156,10 +164,10 @@ func (r *reader) Results(ctx context.Context, job call.JobID, first int) iter.Se
 		for g, err := range paged(resultsPerPage, func(last *storedGroup) ([]storedGroup, error) {
 			at := num<<20 | int64(first)
 			if last != nil {
-				at = num<<20 | int64(last.Number+1)
+				at = num<<20 + int64(last.Number+1)
 			}
-			return all(ctx, r.q, scanResult, "SELECT "+resultColumns+" FROM results WHERE id >= $1 AND id < $2 ORDER BY id LIMIT $3",
-				at, (num+1)<<20, resultsPerPage)
+			return all(ctx, r.q, scanResult, "SELECT "+resultColumns+" FROM results WHERE id >= $1 AND id < $2 AND late = $3 ORDER BY id LIMIT $4",
+				at, (num+1)<<20, bit(late), resultsPerPage)
 		}) {
 			if !yield(g.ResultGroup, err) {
 				return
@@ -174,7 +182,7 @@ func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) 
 	if err != nil {
 		return 0, err
 	}
-	n, err := one(ctx, r.q, scanInt, "results", "SELECT count(*) FROM results WHERE id >= $1 AND id < $2", num<<20, (num+1)<<20)
+	n, err := one(ctx, r.q, scanInt, "results", "SELECT count(*) FROM results WHERE id >= $1 AND id < $2 AND late = 0", num<<20, (num+1)<<20)
 	return int(n), err
 }
 

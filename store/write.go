@@ -437,7 +437,7 @@ type Tx struct {
 
 	// What is written when the group is sealed. These only grow, so that taking
 	// back an op is taking back their lengths.
-	leaves  [][]byte
+	leaves  []audit.Row
 	outputs []output
 
 	outputBytes int64 // change of the kept outputs

@@ -79,6 +79,7 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 	}{
 		{"jobs", testJobs},
 		{"cancelled jobs", testCancelJob},
+		{"searches", testSearch},
 		{"results", testResults},
 		{"many results in one write", testManyResults},
 		{"tables", testTables},
@@ -228,7 +229,7 @@ func testJobs(t *testing.T, p Place) {
 func brief(jobs []store.Job) []store.Job {
 	out := slices.Clone(jobs)
 	for i := range out {
-		out[i].Order, out[i].Signature, out[i].OperatorCert, out[i].Args, out[i].Salt = nil, nil, nil, nil, nil
+		out[i].Signature, out[i].OperatorCert, out[i].Args, out[i].Salt = nil, nil, nil, nil
 		out[i].Delegated = nil
 		out[i].Names, out[i].Unknown = "", ""
 		out[i].Target = out[i].Target[:min(len(out[i].Target), 1000)]

@@ -1,0 +1,92 @@
+package audit
+
+import (
+	"bytes"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
+	"strconv"
+	"strings"
+)
+
+// Actions of records about orders.
+const (
+	ActionLate   = "results.late" // a result came after its machine was given up
+	ActionRedact = "audit.redact" // the note of the record whose index is the subject was removed
+)
+
+// A Note says what an order does. It lies beside the order's record, whose digest binds it, so it
+// can be removed without a change of the log. It has 16 random bytes, the line, a line end, and
+// the comment. A removed note has 8 bytes: the big-endian index of the record of its removal.
+type Note []byte
+
+const noteSalt = 16
+
+// NewNote makes a note of two texts without line ends.
+func NewNote(line, comment string) Note {
+	n := make(Note, noteSalt, noteSalt+len(line)+1+len(comment))
+	rand.Read(n) // never fails (crypto/rand since Go 1.24)
+	return append(append(append(n, line...), '\n'), comment...)
+}
+
+// RedactedNote returns what replaces a note that the record at index has removed.
+func RedactedNote(index int64) Note { return binary.BigEndian.AppendUint64(nil, uint64(index)) }
+
+// Redacted returns the index of the record that removed the note, if one did.
+func (n Note) Redacted() (index int64, ok bool) {
+	if len(n) != 8 {
+		return 0, false
+	}
+	return int64(binary.BigEndian.Uint64(n)), true
+}
+
+// Text returns the line and the comment. Both are empty if there is no note.
+func (n Note) Text() (line, comment string) {
+	line, comment, _ = strings.Cut(strings.ToValidUTF8(string(n[min(len(n), noteSalt):]), "?"), "\n")
+	return line, comment
+}
+
+// Digest is Record.digest of an order: SHA-256 over "dominion-note-v1" and the note.
+func (n Note) Digest() []byte {
+	sum := sha256.Sum256(append([]byte("dominion-note-v1"), n...))
+	return sum[:]
+}
+
+// note compares the note beside a record with the record's digest.
+func (v *verifier) note(row Row, r *Record) error {
+	if len(row.Note) == 0 && (r.GetOrder() == nil || len(r.Digest) == 0) || bytes.Equal(row.Note.Digest(), r.Digest) {
+		return nil
+	}
+	if by, ok := row.Note.Redacted(); ok && by > row.Index {
+		for later, err := range v.log.LogRows(v.ctx, by, by+1) {
+			if err != nil {
+				return err
+			}
+			if r, err := Decode(later.Leaf); err == nil && r.Action == ActionRedact && r.Subject == strconv.FormatInt(row.Index, 10) {
+				return nil
+			}
+		}
+	}
+	return bad(row.Index, "record %d: the readable line of its order was changed or removed", row.Index)
+}
+
+// linePrefix begins the detail of a MinionRecord that has a readable line.
+const linePrefix = "order: "
+
+// MinionDetail joins the readable line of an order, its comment, and the detail of its result.
+// They share one field because released programs refuse a record with fields that they do not know.
+func MinionDetail(line, comment, detail string) string {
+	if line == "" {
+		return detail
+	}
+	return linePrefix + line + "\n" + comment + "\n" + detail
+}
+
+// SplitMinionDetail reverses MinionDetail.
+func SplitMinionDetail(text string) (line, comment, detail string) {
+	rest, ok := strings.CutPrefix(text, linePrefix)
+	if parts := strings.SplitN(rest, "\n", 3); ok && len(parts) == 3 {
+		return parts[0], parts[1], parts[2]
+	}
+	return "", "", text
+}

@@ -1,0 +1,61 @@
+package store
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"iter"
+	"strings"
+	"time"
+
+	"dominion/audit"
+	"dominion/call"
+)
+
+// AddLate stores the result of one machine that the job had given up, unless it has a late one.
+// The job's counts stay. Late groups are numbered downwards from the highest number.
+func (tx *Tx) AddLate(ctx context.Context, job call.JobID, r call.Result, sent [sha256.Size]byte) error {
+	num, err := tx.jobNumber(ctx, job)
+	if err != nil {
+		return err
+	}
+	late, err := one(ctx, tx, scanInt, "job "+job.String(), "SELECT late FROM jobs WHERE num = $1", num)
+	if err != nil {
+		return err
+	}
+	number := MaxGroups - 1 - late
+	id := num<<20 | number
+	known, err := all(ctx, tx, scanInt, "SELECT id FROM results WHERE id > $1 AND id < $2 AND names = $3", id, (num+1)<<20, r.Machine)
+	if err != nil || len(known) > 0 {
+		return err
+	}
+	g := ResultGroup{
+		Number: int(number), Names: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,
+		Output: r.Output, Cut: r.Cut, SentSum: sent, Took: []time.Duration{r.Took},
+	}
+	if err := tx.addResults(ctx, job, []ResultGroup{g}, audit.ActionLate); err != nil {
+		return err
+	}
+	return errors.Join(tx.exec(ctx, "UPDATE results SET late = 1 WHERE id = $1", id), tx.exec(ctx, "UPDATE jobs SET late = late + 1 WHERE num = $1", num))
+}
+
+// LateResults yields what AddLate stored.
+func (r *reader) LateResults(ctx context.Context, job call.JobID) iter.Seq2[ResultGroup, error] {
+	return r.results(ctx, job, 0, true)
+}
+
+// Unheard returns the machines that a job gave up although they may have run it, and those with a
+// late result. Both are folded.
+func (r *reader) Unheard(ctx context.Context, job call.JobID) (givenUp, late string, err error) {
+	num, err := jobNumber(ctx, r, job)
+	if err != nil {
+		return "", "", err
+	}
+	const names = "SELECT names FROM results WHERE id >= $1 AND id < $2 AND "
+	first, err := all(ctx, r.q, scanText, names+"late = 0 AND code IN ($3, $4)", num<<20, (num+1)<<20, int64(call.NoAnswer), int64(call.SessionLost))
+	if err != nil || len(first) == 0 {
+		return "", "", err
+	}
+	second, err := all(ctx, r.q, scanText, names+"late = 1", num<<20, (num+1)<<20)
+	return strings.Join(first, ","), strings.Join(second, ","), err
+}
