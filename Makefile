@@ -175,7 +175,7 @@ bench:
 	@$(MAKE) --no-print-directory -k -j1 budgets promises
 
 .PHONY: budgets
-budgets: build
+budgets: build $(BIN)/dominion-released
 	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 30m $(call tagged,bench)
 
 ## promises: the tests that promise a time, one after the other

@@ -15,7 +15,7 @@ const (
 	Answered    Status = 1 // the method succeeded
 	DidFail     Status = 2 // the method's error, denied, clock skew, unknown, time-out after start
 	Unreachable Status = 3 // no session, no answer, a name nobody knows
-	Skipped     Status = 4 // cancelled, expired, stage not started
+	Skipped     Status = 4 // it never ran: cancelled, expired, stage not started
 )
 
 // String gives the word of the accounting identity.
@@ -70,8 +70,13 @@ type Result struct {
 	Took    time.Duration // at the minion; zero when it never ran
 }
 
-// Status is how the result is counted.
-func (r Result) Status() Status { return StatusOf(r.Code) }
+// Status is how the result is counted. A call that ran is neither skipped nor unreachable.
+func (r Result) Status() Status {
+	if r.Took > 0 && (r.Code == Cancelled || r.Code == Busy || r.Code == Unavailable) {
+		return DidFail
+	}
+	return StatusOf(r.Code)
+}
 
 // Counts are the terms of the accounting identity.
 type Counts struct {

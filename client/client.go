@@ -2,8 +2,8 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
@@ -82,6 +82,14 @@ type Options struct {
 	// Confirm is asked for that number when the overlord's guard wants it and
 	// Confirmed is zero. Nil: the order is refused with the code Unconfirmed.
 	Confirm func(context.Context, Guarded) (int, error)
+
+	// Comment stands beside the order in jobs and logs; at most call.MaxComment bytes.
+	Comment string
+	// Private keeps the arguments out of jobs and logs. Only their digest stays.
+	Private bool
+	// At is when the order starts, at most call.MaxAhead from now; zero: at once. Machines that
+	// are away then may start it within Wait, or within OrderLife.
+	At time.Time
 }
 
 // Client gives orders to one target through one overlord. It may be used by
@@ -142,7 +150,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	if opt.Limit < 0 {
 		return nil, call.Errorf(call.Invalid, "limit %d: give a number of machines", opt.Limit)
 	}
-	if err := cl.settle(); err != nil {
+	if err := cmp.Or(cl.settle(), opt.checkNotes()); err != nil {
 		return nil, err
 	}
 	if opt.MapFile != "" && !opt.Delegate {
@@ -177,6 +185,9 @@ type Resolved struct {
 	// Drawn is how many machines Options.Sample was drawn from; zero: there was none.
 	Drawn int
 
+	// Hints say for people what unknown names may mean, and what the target leaves out.
+	Hints []string
+
 	plan plan
 }
 
@@ -199,7 +210,7 @@ func (c *Client) Resolve(ctx context.Context) (Resolved, error) {
 	if err != nil {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
-	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), plan: p}
+	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
 	for _, list := range []struct {
 		folded string
 		to     *[]string
@@ -315,6 +326,11 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 		clear(job.awaited)
 		return job, nil
 	}
+	if c.opt.Comment != "" || !c.opt.At.IsZero() {
+		if err := c.conn.Needs(ctx, "--at and --comment"); err != nil {
+			return nil, err
+		}
+	}
 	confirmed, err := c.confirm(ctx, schema, r)
 	if err != nil {
 		return nil, err
@@ -352,7 +368,7 @@ func newJob(conn *Conn, names, unknown []string) *Job {
 
 // order signs for exactly the resolved machines.
 func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*apipb.CallRequest, call.JobID, error) {
-	key, cert, err := c.conn.signer()
+	key, cert, err := c.conn.Signer()
 	if err != nil {
 		return nil, call.JobID{}, err
 	}
@@ -360,22 +376,15 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	if err != nil {
 		return nil, call.JobID{}, fmt.Errorf("make the order: %w", err)
 	}
-	salt := make([]byte, call.SaltSize)
-	rand.Read(salt) // never fails (crypto/rand since Go 1.24)
+	salt := call.NewSalt(c.opt.Private)
 	now := time.Now().Truncate(time.Millisecond)
-	life := OrderLife
-	switch {
-	case c.opt.Wait > 0:
-		life = max(c.opt.Wait, time.Millisecond)
-		if err := outlives(cert, now.Add(life)); err != nil {
-			return nil, call.JobID{}, err
-		}
-	case c.opt.Rollout.On():
-		life = rollout.Life
+	start, expiry, err := c.opt.times(now, cert)
+	if err != nil {
+		return nil, call.JobID{}, err
 	}
 	o := &call.Order{
 		Job: call.NewJobID(now), Method: method, ArgsDigest: call.Digest(salt, args),
-		IssuedAt: now, NotBefore: now, Expiry: now.Add(life), Count: tree.Len(), Root: tree.Root(),
+		IssuedAt: now, NotBefore: start, Expiry: expiry, Count: tree.Len(), Root: tree.Root(),
 		Confirmed: confirmed,
 	}
 	signed, err := call.Sign(o, key, cert)
@@ -385,7 +394,7 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	return &apipb.CallRequest{
 		Order: signed.Order, Signature: signed.Signature, OperatorCert: signed.Cert, Salt: salt, Args: args,
 		Names: target.Fold(r.Names), Unknown: target.Fold(r.unreached()), Stream: c.opt.Stream, Target: c.described(),
-		Wait: c.opt.Wait > 0, Delegate: c.opt.Delegate, Map: r.plan.text,
+		Wait: c.opt.Wait > 0, Delegate: c.opt.Delegate, Map: r.plan.text, Comment: c.opt.Comment,
 	}, o.Job, nil
 }
 

@@ -64,6 +64,8 @@ type Conn struct {
 	Cluster apipbconnect.ClusterServiceClient
 	Nodes   apipbconnect.NodeServiceClient
 	Events  apipbconnect.EventServiceClient
+	Rules   apipbconnect.RuleServiceClient
+	History apipbconnect.HistoryServiceClient
 
 	where   string
 	state   string     // not empty: over the socket in it
@@ -79,7 +81,8 @@ type Conn struct {
 
 	mu       sync.Mutex
 	warning  string
-	schemas  map[string]module.Schema   // of all methods, by name; nil: not asked yet
+	learnt   map[string]bool            // modules whose schemas were asked for
+	schemas  map[string]module.Schema   // by method
 	versions map[string][]module.Schema // of the methods of sites, those that most machines have first
 }
 
@@ -159,7 +162,7 @@ func openSocket(state string) *Conn {
 func socketError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; start one with: dominion overlord, or name another with --state DIR or --overlord ADDR", path)
+		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; for an overlord elsewhere run dominion login first; start one with: dominion overlord, or name another with --state DIR", path)
 	case errors.Is(err, fs.ErrPermission):
 		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; from another account use --overlord ADDR after: dominion login", path)
 	}
@@ -244,6 +247,8 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Maps = apipbconnect.NewMapServiceClient(hc, base, opts...)
 	c.Cluster = apipbconnect.NewClusterServiceClient(hc, base, opts...)
 	c.Events = apipbconnect.NewEventServiceClient(hc, base, opts...)
+	c.Rules = apipbconnect.NewRuleServiceClient(hc, base, opts...)
+	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
 	c.Nodes = apipbconnect.NewNodeServiceClient(hc, base, opts...)
 	return c
 }
@@ -271,8 +276,8 @@ func (c *Conn) Warning() string {
 	return c.warning
 }
 
-// signer gives the operator's key and certificate (DER) for orders.
-func (c *Conn) signer() (crypto.Signer, []byte, error) {
+// Signer gives the operator's key and certificate (DER) for orders.
+func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 	if c.context != nil {
 		cert := c.context.certificate()
 		key, ok := cert.PrivateKey.(crypto.Signer)

@@ -83,10 +83,8 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.schemas == nil {
-		if err := c.learn(ctx); err != nil {
-			return module.Schema{}, err
-		}
+	if err := c.learn(ctx, method[:strings.IndexByte(method, '.')]); err != nil {
+		return module.Schema{}, err
 	}
 	s, ok := c.schemas[method]
 	if !ok {
@@ -100,23 +98,29 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.schemas == nil {
-		if err := c.learn(ctx); err != nil {
-			return nil, err
-		}
+	if err := c.learn(ctx, ""); err != nil {
+		return nil, err
 	}
 	return slices.SortedFunc(maps.Values(c.schemas), func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// learn asks for all schemas; c.mu is held.
-func (c *Conn) learn(ctx context.Context) error {
-	all, err := c.Catalogue(ctx, "")
-	if err != nil {
+// learn asks once for the schemas of a module; empty means all. Reading all of them would take half
+// of the processor time of a command. c.mu is held.
+func (c *Conn) learn(ctx context.Context, name string) error {
+	if c.learnt[""] || c.learnt[name] {
+		return nil
+	}
+	all, err := c.Catalogue(ctx, name)
+	if err != nil && (name == "" || call.CodeOf(err) != call.NotFound) {
 		return err
 	}
-	c.schemas, c.versions = make(map[string]module.Schema, len(all.Schemas)), make(map[string][]module.Schema)
+	if c.learnt == nil {
+		c.learnt, c.schemas, c.versions = make(map[string]bool), make(map[string]module.Schema), make(map[string][]module.Schema)
+	}
+	c.learnt[name] = true
 	for _, s := range all.Schemas {
 		c.schemas[s.Name] = s
+		delete(c.versions, s.Name)
 	}
 	for _, o := range all.Offered {
 		c.versions[o.Schema.Name] = append(c.versions[o.Schema.Name], o.Schema)

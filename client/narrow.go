@@ -150,8 +150,16 @@ func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 			names = append(names, g.Names...)
 		}
 	}
+	late, err := c.LateResults(ctx, &info)
+	var answered []string
+	for _, g := range late {
+		if g.Status == call.Answered {
+			answered = append(answered, g.Names...)
+		}
+	}
 	slices.Sort(names)
-	return names, nil
+	slices.Sort(answered)
+	return without(names, answered), err
 }
 
 const (

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/hex"
 	"time"
 
 	"connectrpc.com/connect"
@@ -32,6 +33,12 @@ type JobInfo struct {
 	Record    uint64        // index of its audit record
 	Delegate  bool          // it goes by the map
 	Rollout   *Rollout      // nil: it has no stages; nil in a list
+	Line      string        // what was ordered, secrets masked; empty: it is not kept
+	Comment   string
+	Digest    string    // of salt and arguments, in hex
+	Late      int       // results that came after their machines were given up
+	Starts    time.Time // zero: at once
+	Held      string    // folded; who gets the order only at Starts; empty in a list
 }
 
 // Open says that the job is not closed.
@@ -39,10 +46,11 @@ func (i *JobInfo) Open() bool { return i.Closed.IsZero() }
 
 // JobFilter says which jobs to list. Zero: the newest 100.
 type JobFilter struct {
-	Before   call.JobID // only older ones: the last of the page before; zero: from the newest
-	Limit    int        // at most so many, at most 1,000; zero: 100
-	Open     bool       // only those that are not closed
-	Operator string     // only hers; empty: everybody's
+	Before   call.JobID    // only older ones: the last of the page before; zero: from the newest
+	Limit    int           // at most so many, at most 1,000; zero: 100
+	Open     bool          // only those that are not closed
+	Operator string        // only hers; empty: everybody's
+	Search   *apipb.Search // by machine, method, text or time; nil: all
 }
 
 // Jobs lists jobs, the newest first.
@@ -50,7 +58,12 @@ func (c *Conn) Jobs(ctx context.Context, f JobFilter) ([]JobInfo, error) {
 	if f.Limit < 0 {
 		return nil, call.Errorf(call.Invalid, "limit %d: give a number of jobs", f.Limit)
 	}
-	req := &apipb.JobsRequest{Limit: uint64(f.Limit), Open: f.Open, Operator: f.Operator}
+	req := &apipb.JobsRequest{Limit: uint64(f.Limit), Open: f.Open, Operator: f.Operator, Search: f.Search}
+	if f.Search != nil {
+		if err := c.Needs(ctx, "a search"); err != nil {
+			return nil, err
+		}
+	}
 	if !f.Before.IsZero() {
 		req.Before = f.Before.String()
 	}
@@ -97,6 +110,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Counts: countsOf(j.GetCounts()), Reason: j.GetReason(), Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond,
 		Wait: j.GetWait(), Waiting: j.GetWaiting(), Dropped: j.GetDropped(), Bare: j.GetBare(), Record: j.GetRecord(), Delegate: j.GetDelegate(),
 		Rollout: rolloutOf(j.GetRollout()),
+		Line:    j.GetLine(), Comment: j.GetComment(), Digest: hex.EncodeToString(j.GetArgsDigest()), Late: int(j.GetLate()), Starts: timeOf(j.GetStartsMs()), Held: j.GetHeld(),
 	}, nil
 }
 

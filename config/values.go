@@ -34,3 +34,15 @@ func (t *Text) UnmarshalYAML(n *yaml.Node) error {
 	t.Value, t.Line = n.Value, n.Line
 	return nil
 }
+
+// LogFormat is the form of a daemon's log: text or json. Empty means text on a terminal, else json.
+type LogFormat string
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (f *LogFormat) UnmarshalYAML(n *yaml.Node) error {
+	if n.Value != "text" && n.Value != "json" {
+		return fmt.Errorf("line %d: log_format: %q is neither text nor json", n.Line, n.Value)
+	}
+	*f = LogFormat(n.Value)
+	return nil
+}

@@ -267,8 +267,8 @@ func (h *hop) job(ctx context.Context, id string) (*apipb.Job, []call.Result, er
 			if err != nil {
 				return nil, nil, err
 			}
-			for _, n := range names {
-				out = append(out, call.Result{Machine: n, Code: call.Code(g.Code), Detail: g.Detail, Output: g.Output})
+			for i, n := range names {
+				out = append(out, call.Result{Machine: n, Code: call.Code(g.Code), Detail: g.Detail, Output: g.Output, Took: time.Duration(g.TookUs[i]) * time.Microsecond})
 			}
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/pki"
+	"dominion/policy"
 	"dominion/xmlrpc"
 )
 
@@ -108,7 +110,8 @@ func (c *running) allowed() error {
 			return call.Errorf(call.Denied, "%v", err)
 		}
 	}
-	if c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name) {
+	_, limited := policy.Limit(c.peer.Identity.Name) // such a key is for orders alone
+	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name)) {
 		return nil
 	}
 	return call.Errorf(call.Denied, "no access list lets %s call %s", c.peer, cut(c.name, call.MaxMethod))

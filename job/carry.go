@@ -251,14 +251,9 @@ func (b *batch) run(ctx context.Context) {
 
 // once sends the order once and takes what comes.
 func (b *batch) once(life context.Context) error {
-	ctx := life
-	if !b.deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, b.deadline, errDeadline)
-		defer cancel()
-	}
-	ctx, giveUp := context.WithCancelCause(ctx)
+	ctx, giveUp := context.WithCancelCause(life)
 	defer giveUp(nil)
+	defer b.atDeadline(func() { giveUp(errDeadline) })()
 	for _, i := range b.rest() { // first: what Cancel has ended by now it has told us
 		b.r.advance(int(i), call.Sent)
 	}
@@ -337,6 +332,7 @@ func (b *batch) request() *fleetpb.Delegate {
 	d := &fleetpb.Delegate{
 		Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert, Salt: p.Salt, Args: p.Args, Reach: b.reach,
 		NominalMs: uint64(p.Nominal.Milliseconds()), Stream: p.Stream, Wait: p.Wait, Seen: b.seen, Cancel: !b.cancelled.IsZero(), Target: p.Target,
+		Comment: p.Comment,
 	}
 	switch {
 	case p.Timeout == 0:
@@ -419,6 +415,8 @@ func (b *batch) awaitedUntil() time.Time {
 		return later(b.lost, b.cancelled).Add(returnGrace)
 	case !b.cancelled.IsZero():
 		return b.cancelled.Add(confirmTime)
+	case p.Restarts && p.Timeout > 0:
+		return time.Time{}
 	case !p.Wait:
 		return b.lost.Add(returnGrace)
 	case p.Timeout == 0:
@@ -505,6 +503,9 @@ func (b *batch) take(ctx context.Context, g Told) {
 		g.Took = nil
 	}
 	res := call.Result{Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	if len(g.Took) > 0 {
+		res.Took = Micros(slices.Max(g.Took)) // the status depends on whether the call ran
+	}
 	left := b.counting(at, res)
 	if g.Code == call.NoSession { // it cannot reach them; somebody else may
 		left = b.reroute(ctx, left, false)

@@ -49,6 +49,7 @@ type driver struct {
 	moved     map[int16][]int32 // machines that another way leads to, by sub-overlord
 	part      []byte
 	timer     *time.Timer
+	extended  bool // the deadline has passed once: see endingTime
 }
 
 func (r *Run) newDriver(w wire, of []int32, begun time.Time) *driver {
@@ -100,6 +101,9 @@ func (d *driver) limits() {
 		d.expiry = d.r.expiry
 		if p.Timeout > 0 {
 			d.deadline = d.r.expiry.Add(p.Timeout)
+		}
+		if p.Timeout > 0 && p.Order.Timed() { // it may have run while no overlord was there
+			d.deadline = later(d.deadline, d.start.Add(returnGrace))
 		}
 	case p.Timeout == 0:
 	case d.r.resumed:
@@ -284,7 +288,9 @@ func (d *driver) send(i int, name string, again bool) {
 	}
 	l := d.lateOf(i)
 	l.why, l.orphan, l.away = detail, false, code == call.NoSession
-	if code != call.NoSession {
+	if errors.Is(err, ErrHeld) {
+		d.retry(l, d.r.Plan.NextLook())
+	} else if code != call.NoSession {
 		d.retry(l, time.Now().Add(retryEvery))
 	}
 	d.planAgain(i, name)
@@ -384,6 +390,10 @@ func (d *driver) look() {
 
 // search asks the machines that have kept us waiting.
 func (d *driver) search(now time.Time) {
+	if d.r.Plan.Order.Early(now) {
+		d.patrol = d.r.Plan.NextLook().Add(AskEvery)
+		return
+	}
 	flying := false
 	for i := range d.machines {
 		if at := d.r.at(i); at == call.Planned || at >= call.Finished || d.r.carried(i) {
@@ -433,8 +443,14 @@ func (d *driver) unconfirmed() {
 
 // giveUp ends every call that has no result, and tells its machine to stop.
 func (d *driver) giveUp(detail string) {
+	mayExtend := !d.extended
+	d.extended = true
 	for i, name := range d.machines {
 		if d.r.carried(i) { // its batch has the same deadline
+			continue
+		}
+		if mayExtend && d.r.takeEnding(name) {
+			d.deadline = time.Now().Add(endingTime)
 			continue
 		}
 		res := call.Result{Machine: name, Code: call.NoAnswer, Detail: detail}

@@ -56,7 +56,7 @@ func (f *folder) places() int { return len(f.plan.Machines()) + len(f.plan.Unkno
 func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
 	h := maphash.Bytes(f.seed, r.Output) ^ maphash.String(f.seed, r.Detail) ^ uint64(r.Code)
 	for _, g := range f.byHash[h] {
-		if g.Code == r.Code && g.Detail == r.Detail && g.sameOutput(r) {
+		if g.Code == r.Code && g.Status == r.Status() && g.Detail == r.Detail && g.sameOutput(r) {
 			if n := len(g.at); n+len(at) > cap(g.at) { // soon it has all machines, most often
 				g.at = slices.Grow(g.at, min(max(4*n, len(at)), f.places()))
 			}

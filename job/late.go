@@ -82,6 +82,8 @@ func (d *driver) awaitedUntil(lost time.Time) time.Time {
 		return later(lost, d.cancelled).Add(returnGrace)
 	case !d.cancelled.IsZero():
 		return d.cancelled.Add(confirmTime)
+	case p.Restarts && p.Timeout > 0:
+		return time.Time{}
 	case !p.Wait:
 		return lost.Add(returnGrace)
 	case p.Timeout == 0:

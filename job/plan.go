@@ -36,6 +36,10 @@ type Request struct {
 	// Rollout divides the machines into stages; nil: all are sent the order at once. It
 	// excludes Wait: a stage would wait for machines that are away.
 	Rollout *Rollout
+	// Comment is the operator's, for people.
+	Comment string
+	// Restarts says that the method may take its agent down, which is then awaited until Timeout.
+	Restarts bool
 }
 
 // Plan is a checked request: what every machine is sent.
@@ -93,7 +97,7 @@ func NewPlan(r Request) (*Plan, error) {
 	r.Unknown = slices.Compact(r.Unknown)
 	shared, err := proto.Marshal(&fleetpb.Call{
 		Method: o.Method, Args: r.Args, Salt: r.Salt, Order: r.Signed.Order, Signature: r.Signed.Signature,
-		OperatorCert: r.Signed.Cert, Stream: r.Stream,
+		OperatorCert: r.Signed.Cert, Stream: r.Stream, Comment: []byte(r.Comment),
 	})
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "encode the call: %v", err)

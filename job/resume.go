@@ -128,8 +128,8 @@ func (r *Run) Busy(connected func(machine string) bool) bool {
 	r.mu.Lock()
 	unstored := r.known.Done() < r.counts.Done()
 	r.mu.Unlock()
-	if unstored {
-		return true
+	if unstored || r.Plan.Order.Early(time.Now()) {
+		return unstored
 	}
 	for i, name := range r.Plan.Machines() {
 		if hop := r.hopOf(i); hop != "" {

@@ -112,8 +112,10 @@ type Run struct {
 	flowed   atomic.Int64   // when the last one was, in nanoseconds of Unix time
 
 	mu        sync.Mutex
-	rolling   *rolling  // nil: there are no stages
-	told      time.Time // of the last complaint about the store
+	rolling   *rolling        // nil: there are no stages
+	ending    map[string]bool // machines and sub-overlords that stop a call whose time is over
+	anyEnding chan struct{}   // closed with the first of them
+	told      time.Time       // of the last complaint about the store
 	fold      *folder
 	counts    call.Counts // of results known, stored or not
 	kept      int64       // bytes of output not cut off
@@ -144,7 +146,7 @@ func NewRun(p *Plan, budget *Budget, log *slog.Logger) *Run {
 	now := time.Now()
 	r := &Run{
 		Plan: p, expiry: now.Add(p.Order.Expiry.Sub(now)), budget: budget, log: log, wake: make(chan struct{}, 1), poke: make(chan struct{}, 1), state: make([]atomic.Uint32, len(p.Machines())),
-		fold: newFolder(p), counts: targeted, known: targeted, stop: make(chan struct{}), complete: make(chan struct{}), over: make(chan struct{}), changed: make(chan struct{}),
+		fold: newFolder(p), counts: targeted, known: targeted, anyEnding: make(chan struct{}), stop: make(chan struct{}), complete: make(chan struct{}), over: make(chan struct{}), changed: make(chan struct{}),
 	}
 	for i := range r.state {
 		r.state[i].Store(uint32(call.Planned))

@@ -179,6 +179,8 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case !time.Now().Before(expiry):
 			r.leaveOut(call.Result{Code: call.Expired, Detail: fmt.Sprintf("the order expired at %s, before stage %d of %d", expiry.UTC().Format(time.RFC3339), now.Stage+1, now.Stages)})
 			return
+		case r.Plan.Order.Early(time.Now()):
+			r.hold(ctx, r.Plan.NextLook())
 		case now.Step == rollout.Begin:
 			if time.Now().Before(back) && !r.returned(ctx, w, back) {
 				continue

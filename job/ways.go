@@ -18,7 +18,7 @@ const (
 	direct       = -1                   // in place of a hop: the machine is our own
 	nowhere      = -2                   // no way is known
 	detailNoWay  = "the map knows no way to it"
-	detailNoName = "no machine of that name has enrolled"
+	detailNoName = "no machine of that name is enrolled"
 	detailClash  = "machines with different keys bear this name; dominion map show tells where they are"
 	detailNoMap  = "it is not in the map"
 )

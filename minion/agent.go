@@ -108,6 +108,13 @@ type Agent struct {
 	forwardEvery time.Duration // between two calls with records, or with events
 	feed         Feed          // may be nil
 
+	// The daemon sets these before the first session.
+	schedule  *schedule    // nil: the overlord holds timed orders
+	shared    *sharedRules // nil: it takes no rules
+	quietFeed bool         // the machine has no rules of its own
+	features  []string
+	former    string // its name before ResetIdentity
+
 	verifier verifier
 	books    books
 	crew     crew
@@ -189,7 +196,10 @@ func New(opt Options) (*Agent, error) {
 func (a *Agent) Name() string { return a.name }
 
 // SetPolicy takes another policy into use; nil allows everything.
-func (a *Agent) SetPolicy(p *policy.Policy) { a.verifier.setPolicy(p) }
+func (a *Agent) SetPolicy(p *policy.Policy) {
+	a.verifier.setPolicy(p)
+	a.shared.review()
+}
 
 // SetTable takes another table of methods into use. Calls that were accepted go on
 // with the method that they had.

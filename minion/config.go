@@ -58,6 +58,8 @@ type Config struct {
 	Policy string `yaml:"policy"`
 	// LogLevel is debug, info, warn or error. Empty: info.
 	LogLevel string `yaml:"log_level"`
+	// LogFormat is text or json. Empty: text on a terminal, else json.
+	LogFormat config.LogFormat `yaml:"log_format"`
 	// MaxRunning bounds the calls that run at a time. Zero: 64.
 	MaxRunning int `yaml:"max_running"`
 	// MaxQueued bounds the calls that wait to run; more are refused as busy.

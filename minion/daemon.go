@@ -65,7 +65,7 @@ type daemon struct {
 	below    []module.Below    // what machines below an embedded agent's overlord offer; covered by offering
 	missing  []module.Disabled // modules that lack something here, as it was told; covered by offering
 
-	spool *rules.Spool // events of this machine's rules; nil: there are none
+	spool *rules.Spool // events of this machine; nil in a sub-overlord
 	feed  Feed         // what the agent tells the overlords: the spool, or what Embed was given
 
 	onList func(signed []byte, list *pki.RevocationList) // see Options.OnRevocations
@@ -187,13 +187,18 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	if err != nil {
 		return err
 	}
-	if err := d.openFace(); err != nil {
+	d.agent.features, d.agent.former = []string{session.FeatureAt, session.FeatureRules}, d.formerName()
+	if d.spool != nil {
+		d.agent.quietFeed = d.cfg.rules.Len() == 0
+		d.openSharedRules()
+	}
+	if err := errors.Join(d.openSchedule(), d.openFace()); err != nil {
 		return err
 	}
 	d.agent.opened = func() {
-		select {
-		case d.wake <- struct{}{}:
-		default:
+		notify(d.wake)
+		if d.agent.former != "" {
+			_ = d.dir.Remove(fileFormer) // at worst it is told again
 		}
 	}
 	return nil
@@ -229,6 +234,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)
 	g.Go(func() error { return ended(work, d.clock.Run(work)) })
+	d.startBooks(accept, g)
 	if ln != nil {
 		opt := session.ListenOptions{
 			Fleet: session.TLSOptions{Certificate: d.anyCertificate, Verify: d.agent.VerifyPeer},
@@ -244,7 +250,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 		}
 		g.Go(func() error { return ended(accept, l.Run(accept)) })
 	}
-	g.Go(d.siteModules(accept))
+
 	for _, addr := range d.cfg.overlords {
 		g.Go(func() error { d.keep(accept, work, addr); return nil })
 	}
@@ -341,4 +347,18 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 		d.agent.SetPolicy(p)
 		d.log.Info("policy read again", "path", d.cfg.policy, "present", p != nil)
 	}
+}
+
+// startBooks starts what must be there before the first session.
+func (d *daemon) startBooks(ctx context.Context, g *errgroup.Group) {
+	g.Go(d.siteModules(ctx))
+	d.agent.schedule.load()
+	g.Go(func() error { d.agent.schedule.run(ctx); return nil })
+	d.reserveRoom()
+	g.Go(func() error {
+		for sleep(ctx, roomEvery) {
+			d.reserveRoom()
+		}
+		return nil
+	})
 }

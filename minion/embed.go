@@ -97,7 +97,7 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)
 	g.Go(func() error { return ended(work, d.clock.Run(work)) })
-	g.Go(d.siteModules(accept))
+	d.startBooks(accept, g)
 	for _, addr := range d.cfg.overlords {
 		g.Go(func() error {
 			var t tries

@@ -2,6 +2,7 @@ package minion
 
 import (
 	"context"
+	"errors"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
@@ -19,6 +20,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 	if err != nil {
 		r = failure(err)
 	} else {
+		a.logOrder("order starts", w)
 		r = a.perform(ctx, w)
 	}
 	if r == nil { // it ends when the agent has been started again
@@ -26,7 +28,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		a.log.Info("call ends after a restart", "job", w.verdict.order.Job, "method", w.verdict.order.Method)
 		return
 	}
-	if err := a.own.ran(record(a.now(), w.verdict, w.link.peer, r)); err != nil {
+	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
 		a.log.Error("call not recorded", "job", w.verdict.order.Job, "err", err)
 	}
 	a.finish(w, r)
@@ -47,6 +49,7 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 	if err := w.book.Start(o.Job); err != nil {
 		return err
 	}
+	a.schedule.discard(w)
 	if ctx.Err() != nil { // withdrawn while the disk was waited for
 		return context.Cause(ctx)
 	}
@@ -56,6 +59,10 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 // turnAway answers a call that was accepted and cannot start now. The job is
 // forgotten, so that it may be sent again.
 func (a *Agent) turnAway(w *work, why error) {
+	if w.timed {
+		a.schedule.putBack(w)
+		return
+	}
 	w.book.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
 	r := failure(why)
@@ -68,17 +75,32 @@ func (a *Agent) turnAway(w *work, why error) {
 // so.
 func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	o := w.verdict.order
+	a.schedule.discard(w)
 	if err := w.book.Finish(o.Job, r); err != nil {
 		a.log.Error("result not kept on disk", "job", o.Job, "err", err)
 	}
 	w.link.forget(w.id)
 	a.log.Debug("call done", "job", o.Job, "method", o.Method, "code", codeText(r), "took_us", r.TookUs)
-	err := w.link.session.Reply(w.id, r)
+	err := errNoSession
+	if w.link != nil {
+		err = w.link.session.Reply(w.id, r)
+	}
 	if err == nil {
 		return
 	}
-	a.log.Info("result not delivered", "job", o.Job, "overlord", w.link.peer, "err", err)
-	if l := a.link(w.link.peer); l != nil && l != w.link {
+	a.log.Info("result not delivered", "job", o.Job, "overlord", w.overlord, "err", err)
+	if l := a.link(w.overlord); l != nil && l != w.link {
 		l.announce([]call.JobID{o.Job})
 	}
+}
+
+var errNoSession = errors.New("the session that brought the call is over")
+
+// logOrder writes who ordered what to the agent's log.
+func (a *Agent) logOrder(what string, w *work, more ...any) {
+	d := w.verdict
+	if d.comment != "" {
+		more = append(more, "comment", d.comment)
+	}
+	a.log.Info(what, append([]any{"operator", d.operator, "line", d.line, "job", d.order.Job.String()}, more...)...) //nolint:sloglint // callers give constants
 }

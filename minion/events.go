@@ -11,7 +11,6 @@ import (
 	"dominion/call"
 	"dominion/event"
 	"dominion/minion/rules"
-	"dominion/module/check"
 	"dominion/session"
 )
 
@@ -45,6 +44,9 @@ func (l *link) forwardEvents() {
 	next, asked := int64(0), ""
 	l.forward("events", l.events, func(ctx context.Context) (again time.Duration, err error) {
 		id, end := l.agent.feed.Feed()
+		if end == 0 && l.agent.quietFeed {
+			return waitForNews, nil
+		}
 		if id != asked {
 			if next, err = l.sendEvents(ctx, id, nil); err != nil {
 				return 0, err
@@ -103,29 +105,19 @@ func (l *link) sendEvents(ctx context.Context, feed string, events []event.Event
 	return r.Next, nil
 }
 
-// openSpool opens what keeps events; a machine that has no rules, and never had any,
-// has none.
+// openSpool opens what keeps events. The agent of a sub-overlord has its overlord's feed instead.
 func (d *daemon) openSpool() error {
-	saved, err := d.dir.ReadFile(FileEvents)
-	switch {
-	case errors.Is(err, fs.ErrNotExist) && d.cfg.rules.Len() == 0:
+	if d.host != nil {
 		return nil
-	case err != nil && !errors.Is(err, fs.ErrNotExist):
+	}
+	saved, err := d.dir.ReadFile(FileEvents)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	save := func(b []byte) error { return d.dir.WriteFile(FileEvents, b) }
 	d.spool = rules.OpenSpool(saved, save, func() { d.agent.TellEvents() }, d.log)
 	d.feed = d.spool
 	return nil
-}
-
-// watchRules watches this machine by its rules until ctx ends.
-func (d *daemon) watchRules(ctx context.Context) {
-	if d.spool == nil {
-		return
-	}
-	w := rules.Watcher{Set: d.cfg.rules, Spool: d.spool, Plugins: check.Plugins{Dir: d.cfg.checksDir}, Log: d.log}
-	w.Run(ctx)
 }
 
 // TellEvents says that there are more events to be passed up: see Embed.Events.

@@ -15,7 +15,7 @@ import (
 // Host is the overlord in whose process an agent is embedded: what its parent
 // asks of it.
 type Host interface {
-	// Answer carries out session.map or session.groups. An error is answered with
+	// Answer carries out session.map, .groups, .late or .rules. An error is answered with
 	// its code.
 	Answer(ctx context.Context, method string, args []byte) (result any, err error)
 	// Delegate carries out an order that the parent passes on, and gives the answer

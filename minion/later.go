@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
+	"dominion/audit"
 	"dominion/call"
 	"dominion/minion/journal"
 	"dominion/module"
@@ -33,6 +34,7 @@ type note struct {
 	Operator string `json:"operator"`
 	Digest   []byte `json:"digest"` // of the arguments, for the record
 	Note     []byte `json:"note"`
+	Line     string `json:"line,omitempty"` // begins the record's detail
 	kept     bool   // the call is not over
 }
 
@@ -67,7 +69,10 @@ func (a *Agent) keeper(w *work) func([]byte) error {
 		if l.notes == nil {
 			l.notes = make(map[string]note)
 		}
-		l.notes[job] = note{Operator: w.verdict.operator, Digest: w.verdict.order.ArgsDigest[:], Note: b, kept: true}
+		l.notes[job] = note{
+			Operator: w.verdict.operator, Digest: w.verdict.order.ArgsDigest[:], Note: b, kept: true,
+			Line: audit.MinionDetail(w.verdict.line, w.verdict.comment, ""),
+		}
 		err := a.saveNotes()
 		if err != nil {
 			delete(l.notes, job)
@@ -120,7 +125,7 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 		f := failure(err)
 		r.Code, r.Detail = f.Code, f.Detail
 	}
-	m.Operator, m.ArgsDigest = n.Operator, n.Digest
+	m.Operator, m.ArgsDigest, m.Detail = n.Operator, n.Digest, n.Line
 	if len(output) > 0 {
 		sum := sha256.Sum256(output)
 		m.OutputSha256 = sum[:]

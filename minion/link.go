@@ -119,7 +119,10 @@ func (l *link) ready(s *session.Session) {
 	l.opened = true
 	l.tellStatus()
 	l.agent.log.Info("session opened", "overlord", l.peer, "address", s.RemoteAddr().String(), "dialled", s.Dialled())
-	l.wg.Go(func() { l.announce(l.agent.books.finished(l.peer, maxAnnounced)) })
+	l.wg.Go(func() {
+		// Orders that wait are named too: one may have been cancelled while this machine was away.
+		l.announce(append(l.agent.schedule.jobs(l.peer), l.agent.books.finished(l.peer, maxAnnounced)...))
+	})
 	l.wg.Go(func() { l.sendFacts(l.ctx) })
 	if l.agent.forward != nil {
 		l.wg.Go(l.forwardRecords)
@@ -229,6 +232,9 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 // accept claims the job and hands it to the crew.
 func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) error {
 	a := l.agent
+	if a.schedule != nil && d.order.Early(now) {
+		return a.schedule.accept(l, id, c, d)
+	}
 	// Asked first, so that a busy machine does not use up the job's only try.
 	if err := a.crew.room(d.operator); err != nil {
 		return err
@@ -237,13 +243,8 @@ func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	if err := b.Receive(d.order.Job, d.order.Expiry, l.peer, d.order.Method, now); err != nil {
 		return err
 	}
-	w := &work{link: l, id: id, verdict: d, book: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
-	l.mu.Lock()
-	if l.calls == nil {
-		l.calls = make(map[uint64]*work)
-	}
-	l.calls[id] = w
-	l.mu.Unlock()
+	w := &work{link: l, overlord: l.peer, id: id, verdict: d, book: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
+	l.remember(w)
 	if err := a.crew.add(l.ctx, w); err != nil { // only when several sessions raced for the last place
 		l.forget(id)
 		b.Withdraw(d.order.Job)
@@ -259,7 +260,7 @@ func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 	a := l.agent
 	before, ok := a.own.wants(now)
 	if ok {
-		a.log.Info("call refused", "overlord", l.peer, "operator", d.operator, "code", codeText(r), "detail", r.Detail, "not_told_before", before)
+		a.log.Info("call refused", "overlord", l.peer, "operator", d.operator, "line", d.line, "code", codeText(r), "detail", r.Detail, "not_told_before", before)
 	}
 	if !ok || a.own.log == nil {
 		_ = s.Reply(id, r) // an error: the session is over, and nobody asks
@@ -273,8 +274,21 @@ func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 	})
 }
 
+// remember begins the bookkeeping of one call.
+func (l *link) remember(w *work) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.calls == nil {
+		l.calls = make(map[uint64]*work)
+	}
+	l.calls[w.id] = w
+}
+
 // forget ends the bookkeeping of one call.
 func (l *link) forget(id uint64) {
+	if l == nil {
+		return
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.calls, id)
@@ -430,7 +444,12 @@ func (l *link) answer(c *fleetpb.Call) (any, error) {
 			return nil, err
 		}
 		return l.cluster(in, millis(c.TimeoutMs)), nil
-	case session.MethodMap, session.MethodGroups:
+	case session.MethodRules:
+		if a.shared != nil {
+			return struct{}{}, a.shared.take(l.peer, c.Args)
+		}
+		fallthrough
+	case session.MethodMap, session.MethodGroups, session.MethodLate:
 		if a.host == nil {
 			break
 		}

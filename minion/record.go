@@ -49,7 +49,7 @@ type recorder struct {
 // record makes the leaf of one call.
 func record(now time.Time, d verdict, overlord string, r *fleetpb.Result) *auditpb.MinionRecord {
 	m := &auditpb.MinionRecord{
-		TimeMs: now.UnixMilli(), Operator: d.operator, Code: r.Code, Detail: r.Detail, Overlord: overlord,
+		TimeMs: now.UnixMilli(), Operator: d.operator, Code: r.Code, Detail: audit.MinionDetail(d.line, d.comment, r.Detail), Overlord: overlord,
 	}
 	if d.order != nil {
 		m.Job, m.Method, m.ArgsDigest = d.order.Job[:], d.order.Method, d.order.ArgsDigest[:]
@@ -77,7 +77,7 @@ func (a *Agent) recordLost() {
 			a.books.disk.Continue(lost.Job)
 			continue
 		}
-		m.Code, m.Detail = r.Code, r.Detail
+		m.Code, m.Detail = r.Code, m.Detail+r.Detail
 		if a.own.log != nil {
 			if _, err := a.own.log.Append(m); err != nil {
 				a.own.keep(m, true, err) // written before the next call starts

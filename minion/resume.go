@@ -2,6 +2,7 @@ package minion
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"time"
 
@@ -102,7 +103,7 @@ func (l *link) withdraw(args []byte) {
 		return
 	}
 	if id, err := call.ParseJobID(in.Job); err == nil && l.brought(id) != nil {
-		l.agent.cancel(l.agent.crew.find(id))
+		l.agent.cancel(cmp.Or(l.agent.schedule.find(id), l.agent.crew.find(id)))
 	}
 }
 
@@ -135,7 +136,7 @@ func (a *Agent) cancel(w *work) {
 		return
 	}
 	cause := call.Errorf(call.Cancelled, "withdrawn by the operator")
-	if a.crew.withdraw(w, cause) {
+	if a.schedule.withdraw(w) || a.crew.withdraw(w, cause) {
 		a.finish(w, failure(cause))
 	}
 }

@@ -27,13 +27,15 @@ const maxDetail = 4 << 10
 
 // work is one accepted call.
 type work struct {
-	link    *link
-	id      uint64 // of the call on its session
-	verdict verdict
-	book    book
-	args    []byte
-	timeout time.Duration // zero: none
-	stream  bool
+	link     *link  // nil: an earlier process took the call
+	overlord string // that brought it
+	timed    bool   // it went through the schedule
+	id       uint64 // of the call on its session
+	verdict  verdict
+	book     book
+	args     []byte
+	timeout  time.Duration // zero: none
+	stream   bool
 
 	cancel context.CancelCauseFunc // set when it runs
 }
@@ -229,10 +231,18 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 		// machine, and says nothing to the operator. The overlord knows what was given.
 		ctx, stop = context.WithTimeoutCause(ctx, w.timeout, &call.Error{Code: call.Timeout})
 		defer stop()
+		defer context.AfterFunc(ctx, func() {
+			if w.link != nil && call.CodeOf(context.Cause(ctx)) == call.Timeout {
+				_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // an error: the session is over
+			}
+		})()
 	}
 	env := &module.Env{
 		Machine: a.name, Job: o.Job, Operator: w.verdict.operator, Version: a.version,
-		Keep: a.keeper(w), Blob: w.blob,
+		Keep: a.keeper(w),
+		Blob: func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error) {
+			return a.blob(ctx, w, digest, offset)
+		},
 	}
 	var out, errs *live
 	if w.stream {

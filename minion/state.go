@@ -88,6 +88,7 @@ func (a *Agent) keep(name string, content []byte) {
 func (a *Agent) hello(remembered audit.Memories) *fleetpb.Hello {
 	_, digest := a.currentFacts()
 	return &fleetpb.Hello{
+		Features: a.features, FormerName: a.former,
 		Offer:        a.offerDigest(),
 		AgentVersion: a.version, TimeMs: a.now().UnixMilli(), RevocationNumber: a.verifier.revocations().Number(),
 		JournalId: a.books.id, JournalBirthMs: a.bornMs(), Checkpoints: remembered.Notes(), FactsDigest: digest, Cluster: a.replica != nil && a.replica.Holds(),
@@ -118,6 +119,7 @@ func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 		}
 	}
 	a.keep(FileRevocations, signed)
+	a.shared.review()
 	a.log.Info("revocation list taken", "number", list.Number(), "entries", len(list.Entries()))
 	if a.onList != nil {
 		a.onList(signed, list)

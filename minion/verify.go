@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/event"
 	"dominion/module"
 	"dominion/pki"
 	"dominion/policy"
@@ -21,9 +22,10 @@ const maxOperators = 256
 // in the order of the methods below, and the first that fails decides the
 // code. Its fields above mu never change.
 type verifier struct {
-	name  string // of this machine, from its certificate
-	trust *pki.Trust
-	jobs  memory
+	name      string // of this machine, from its certificate
+	trust     *pki.Trust
+	jobs      memory
+	keepsTime bool // the agent keeps timed orders until their time
 
 	mu        sync.RWMutex
 	methods   *module.Table
@@ -61,10 +63,11 @@ type sessionView struct {
 // verdict is a call that may run, or as much of it as was understood before it
 // was refused.
 type verdict struct {
-	order    *call.Order       // nil: its encoding does not hold
-	operator string            // empty: the certificate does not hold
-	cert     *x509.Certificate // the operator's; set with operator
-	method   module.Method     // set when all checks passed
+	order         *call.Order       // nil: its encoding does not hold
+	operator      string            // empty: the certificate does not hold
+	cert          *x509.Certificate // the operator's; set with operator
+	method        module.Method     // set when all checks passed
+	line, comment string            // what the order does, for people; set when signature and arguments hold
 }
 
 // verify runs every check. The error is a *call.Error.
@@ -93,7 +96,15 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := call.VerifyName(v.name, leafIndex(c.LeafIndex), o.Count, o.Root, c.Proof); err != nil {
 		return d, call.Errorf(call.BadOrder, "%v", err)
 	}
-	if err := checkTime(o, s, now); err != nil {
+	m, known := v.table().Lookup(o.Method)
+	if known {
+		d.line, d.comment = m.Line(c.Salt, c.Args), event.Line(string(c.Comment), call.MaxComment)
+	}
+	times := *o
+	if v.keepsTime && o.Timed() {
+		times.NotBefore = o.IssuedAt
+	}
+	if err := checkTime(&times, s, now); err != nil {
 		return d, err
 	}
 	if err := v.jobs.Check(o.Job, o.Expiry, now); err != nil {
@@ -105,8 +116,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := v.allowed(op.name, o.Method); err != nil {
 		return d, err
 	}
-	m, ok := v.table().Lookup(o.Method)
-	if !ok {
+	if !known {
 		return d, call.Errorf(call.NotFound, "this machine has no method %s", o.Method)
 	}
 	if err := m.Validate(c.Args); err != nil {

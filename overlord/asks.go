@@ -11,6 +11,8 @@ import (
 	"dominion/call"
 	"dominion/job"
 	"dominion/session"
+	"dominion/store"
+	"dominion/target"
 )
 
 // maxTold bounds what a machine says about a job, in bytes of JSON: its output
@@ -20,6 +22,9 @@ const maxTold = session.MaxCallOutput
 // maxFinished is how many jobs in one ACK FINISHED are looked at; the minion
 // says at most so many after HELLO.
 const maxFinished = 4000
+
+// maxFinishing bounds those of all machines that wait for the store: a whole fleet may come back at once.
+const maxFinishing = 1 << 16
 
 // asking is a question to one machine about its call of a job. It is the
 // session.Waiter of the answer.
@@ -117,7 +122,11 @@ func (r *running) Ask(machine string, number uint64, cancel bool) error {
 // Stored implements job's wire.
 func (r *running) Stored(machines []string) {
 	for _, s := range r.o.fleet.of(machines) {
-		s.Acknowledge(r.run.Plan.Order.Job)
+		if r.unheard[s.Peer().Name] {
+			r.o.collectLate(s, r.run.Plan.ID, r.run.Plan.Order.Job)
+		} else {
+			s.Acknowledge(r.run.Plan.Order.Job)
+		}
 	}
 }
 
@@ -211,7 +220,7 @@ func (a *asking) opened(s *session.Session, st *session.Stream) {
 }
 
 // finished takes a minion's word that results of jobs wait with it: those that
-// are awaited are asked for, and those that nobody awaits need not be kept.
+// are awaited are asked for, as are late ones, and the others need not be kept.
 func (o *Overlord) finished(s *session.Session, jobs [][]byte) {
 	var closed []call.JobID // or another host's, should that have taken over
 	for i, b := range jobs {
@@ -224,23 +233,26 @@ func (o *Overlord) finished(s *session.Session, jobs [][]byte) {
 			if r != nil {
 				r.run.Finishing(s.Peer().Name)
 			}
-		case r != nil:
-			s.Acknowledge(id)
 		default:
 			closed = append(closed, id)
 		}
 	}
-	if len(closed) == 0 || !o.minionCalls.TryAcquire(1) { // the machine says it again in its next session
+	if len(closed) == 0 || !o.finishing.TryAcquire(int64(len(closed))) { // the machine says it again in its next session
 		return
 	}
 	o.background.Go(func() {
-		defer o.minionCalls.Release(1)
+		defer o.finishing.Release(int64(len(closed)))
 		if err := o.keep.holds(o.life); err != nil {
 			o.log.Debug("results not given up", "machine", s.Peer().Name, "error", err)
 			return
 		}
 		for _, id := range closed {
-			s.Acknowledge(id)
+			switch givenUp, late, err := o.keep.db.Unheard(o.life, id); {
+			case target.Contains(givenUp, s.Peer().Name) && !target.Contains(late, s.Peer().Name):
+				o.collectLate(s, id, id)
+			case err == nil || errors.Is(err, store.ErrNotFound):
+				s.Acknowledge(id)
+			}
 		}
 	})
 }

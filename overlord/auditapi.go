@@ -13,6 +13,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/store"
 )
 
 // auditAPI serves dominion.v1.AuditService.
@@ -55,7 +56,39 @@ func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 }
 
 func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
-	records := a.records(ctx, m)
+	search, err := searchOf(m.Search)
+	if err != nil {
+		return err
+	}
+	size := a.o.keep.logSize()
+	switch {
+	case !m.Follow:
+		return a.send(ctx, m, search, size, send)
+	case m.Newest || m.Limit > 0:
+		return call.Errorf(call.Invalid, "follow excludes newest and limit")
+	case m.From > uint64(size):
+		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot go on at %d; after a restore begin again with --from", size, m.From)
+	}
+	for ; ; size = a.o.keep.logSize() {
+		if m.From < uint64(size) {
+			if err := a.send(ctx, m, search, size, send); err != nil {
+				return err
+			}
+			m.From = uint64(size)
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-a.o.stopping:
+			return call.Errorf(call.Unavailable, "the overlord stops")
+		case <-time.After(time.Second / 4):
+		}
+	}
+}
+
+// send sends the records below index size that fit.
+func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64, send func(*apipb.AuditRecord) error) error {
+	records := a.records(ctx, m, search, size)
 	if m.Fold {
 		records = folded(records)
 	}
@@ -75,13 +108,16 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 }
 
 // records yields those that fit.
-func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest) iter.Seq2[*apipb.AuditRecord, error] {
+func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
 	db := a.o.keep.db
 	var rows iter.Seq2[audit.Row, error]
-	if m.Newest {
-		rows = db.LogRowsBackwards(ctx, a.o.keep.logSize())
-	} else {
-		rows = db.LogRows(ctx, int64(min(m.From, 1<<62)), a.o.keep.logSize())
+	switch from := int64(min(m.From, 1<<62)); {
+	case search != nil:
+		rows = db.Search(ctx, search, from, size, m.Newest)
+	case m.Newest:
+		rows = db.LogRowsBackwards(ctx, size)
+	default:
+		rows = db.LogRows(ctx, from, size)
 	}
 	return func(yield func(*apipb.AuditRecord, error) bool) {
 		for row, err := range rows {
@@ -97,7 +133,7 @@ func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest) iter.S
 				continue
 			}
 			// A record that cannot be read is shown too: verify says more.
-			if !yield(&apipb.AuditRecord{Index: uint64(row.Index), Body: row.Leaf, LeafHash: row.Hash[:]}, nil) {
+			if !yield(&apipb.AuditRecord{Index: uint64(row.Index), Body: row.Leaf, LeafHash: row.Hash[:], Note: row.Note}, nil) {
 				return
 			}
 		}

@@ -12,7 +12,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
+	"dominion/audit"
 	"dominion/call"
+	"dominion/event"
 	"dominion/job"
 	"dominion/module"
 	"dominion/rollout"
@@ -49,6 +51,8 @@ type running struct {
 
 	steering sync.Mutex // held while an operator's word about a roll-out is stored
 	unsent   unsent
+
+	unheard map[string]bool // machines that were given up; owned by the goroutine of Do
 }
 
 // streamKey names a stream of live output within its job.
@@ -61,6 +65,12 @@ func (r *running) Send(machine string, again bool, shared, part []byte) error {
 	}
 	var sent bool
 	err := r.o.fleet.on(machine, func(s *session.Session) error {
+		if err := r.o.fleet.cloneError(machine); err != nil {
+			return err
+		}
+		if r.holdsFor(s) {
+			return job.ErrHeld
+		}
 		if r.claim(machine) != nil { // the run hears of it as of an arrival
 			return errUnclaimed()
 		}
@@ -237,6 +247,7 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		Rollout: stages, Whom: whom, Scope: scope, Clashing: o.clashing(req, unknown), Signed: call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert}, Salt: req.Salt, Args: req.Args,
 		Unknown: unknown, Timeout: time.Duration(req.TimeoutMs) * time.Millisecond, Stream: req.Stream,
 		Target: req.Target, Operator: c.Name, Wait: req.Wait,
+		Comment: event.Line(req.Comment, call.MaxComment),
 	})
 	if err != nil {
 		return nil, err
@@ -248,6 +259,7 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 	if err := late(p.Order); err != nil {
 		return nil, err
 	}
+	p.Wait = p.Wait || p.Order.Timed() && rules == nil
 	m, ok := o.method(p.Order.Method)
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
@@ -256,15 +268,12 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
 		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s", c.Name, p.Order.Method, target.Fold(denied))
 	}
-	p.Read = m.Effect() == module.Read
+	m.describe(p)
 	if err := o.confirmed(m.Effect(), p.Order); err != nil {
 		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
 		return nil, err
 	}
-	if err := m.Validate(req.Args); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return p, m.Validate(req.Args)
 }
 
 // confirmed says whether an order that destroys, or changes many machines, was
@@ -295,10 +304,11 @@ func (o *Overlord) start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 		return nil, err
 	}
 	away := o.fleet.away(p)
-	if err := o.keep.begin(ctx, p, rec, away); err != nil {
+	if err := o.keep.begin(ctx, p, rec, audit.NewNote(o.lineOf(p), p.Comment), away); err != nil {
 		o.jobs.release(ticketOf(p))
 		return nil, err
 	}
+	o.metrics.orders.Inc()
 	r := o.newRunning(p, live)
 	r.unsent.set(away)
 	o.jobs.add(r)
@@ -319,7 +329,7 @@ func (o *Overlord) carryOut(r *running) {
 	defer r.copied.end()
 	defer r.forgetIDs()
 	defer r.endStreams()
-	if err := r.run.Do(o.life, r, o.keep); err != nil {
+	if err := r.run.Do(o.life, r, jobKeeper{o.keep, r}); err != nil {
 		o.log.Info("job goes on at the next start", "job", id.String(), "why", err)
 		return
 	}

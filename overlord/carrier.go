@@ -3,6 +3,7 @@ package overlord
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -80,6 +81,9 @@ func (r *running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate,
 	}
 	if s.Peer().Role != pki.Overlord {
 		return call.Errorf(call.Denied, "it is no overlord, so nothing is behind it")
+	}
+	if err := cmp.Or(r.awaitTime(ctx, s, withdraw), r.o.fleet.cloneError(hop)); err != nil {
+		return err
 	}
 	if err := r.awaitClaim(ctx, hop); err != nil {
 		return err

@@ -55,6 +55,8 @@ type Config struct {
 	MetricsListen string `yaml:"metrics_listen"`
 	// Least urgent messages logged: debug, info, warn or error. Default info.
 	LogLevel string `yaml:"log_level"`
+	// LogFormat is text or json. Empty: text on a terminal, else json.
+	LogFormat config.LogFormat `yaml:"log_format"`
 	// How long calls may go on after SIGTERM, a duration. Default 30s.
 	Grace Duration `yaml:"grace"`
 	// Jobs that may run at once; a further order is refused as busy. Default 1000.
@@ -69,6 +71,8 @@ type Config struct {
 	Groups GroupsConfig `yaml:"groups"`
 	// Programs that are asked before a machine is let in or removed, and told afterwards.
 	Hooks HooksConfig `yaml:"hooks"`
+	// Presence says when a machine that is away raises an event.
+	Presence PresenceConfig `yaml:"presence"`
 
 	// Address of the overlord above this one, host:port (51235 when the port is left out), with commas between those of
 	// its hosts when it has several. Only with a state directory that is fresh, or that was made so: this overlord then

@@ -12,6 +12,7 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/job"
+	"dominion/module/command"
 	"dominion/module/copy"
 	"dominion/pki"
 	"dominion/session"
@@ -36,22 +37,19 @@ type copied struct {
 // begin notes that a job is open whose machines copy files; nil: they do not. end
 // takes the note back.
 func (b *blobs) begin(p *job.Plan) *copied {
-	if p.Order.Method != copy.MethodPut {
+	digest, size := blobOf(p)
+	if digest == "" {
 		return nil
 	}
-	var in copy.PutIn
-	if json.Unmarshal(p.Args, &in) != nil {
-		return nil
-	}
-	d, err := blob.ParseDigest(in.Manifest)
-	if err != nil || in.ManifestSize < 0 || in.ManifestSize > blob.MaxManifest {
+	d, err := blob.ParseDigest(digest)
+	if err != nil || size < 0 || size > blob.MaxManifest {
 		return nil
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	c := b.copies[d]
 	if c == nil {
-		c = &copied{b: b, manifest: d, size: in.ManifestSize, unpin: []func(){b.store.Pin([]blob.Digest{d})}}
+		c = &copied{b: b, manifest: d, size: size, unpin: []func(){b.store.Pin([]blob.Digest{d})}}
 		b.copies[d] = c
 	}
 	c.refs++
@@ -181,4 +179,21 @@ func (c *copied) load(ctx context.Context, job string) (map[blob.Digest]int64, e
 	}
 	c.sizes, c.unpin = sizes, append(c.unpin, c.b.store.Pin(list))
 	return sizes, nil
+}
+
+// blobOf returns the file that an order's arguments name: a manifest, or a large script.
+func blobOf(p *job.Plan) (digest string, size int64) {
+	switch p.Order.Method {
+	case copy.MethodPut:
+		var in copy.PutIn
+		if json.Unmarshal(p.Args, &in) == nil {
+			return in.Manifest, in.ManifestSize
+		}
+	case command.MethodScript:
+		var in command.ScriptIn
+		if json.Unmarshal(p.Args, &in) == nil && len(in.Content) == 0 {
+			return in.Digest, in.Size
+		}
+	}
+	return "", 0
 }

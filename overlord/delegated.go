@@ -14,9 +14,9 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/event"
 	"dominion/job"
 	"dominion/minion"
-	"dominion/module"
 	"dominion/pki"
 	"dominion/session"
 	"dominion/store"
@@ -136,13 +136,14 @@ func (o *Overlord) planDelegated(ctx context.Context, parent string, req *fleetp
 	p, err := job.NewPlan(job.Request{
 		Signed: signed, Salt: req.Salt, Args: req.Args, Whom: whom, Scope: scope, Timeout: millis(req.TimeoutMs), Nominal: millis(req.NominalMs), Stream: req.Stream,
 		Wait: req.Wait, Target: cutText(req.Target, 64<<10),
+		Comment: event.Line(req.Comment, call.MaxComment),
 	})
 	if err != nil {
 		return nil, err
 	}
 	p.Operator = who.Name
 	if m, ok := o.method(p.Order.Method); ok {
-		p.Read = m.Effect() == module.Read
+		m.describe(p)
 	}
 	if denied := o.currentPolicy().AllowAll(who.Name, p.Order.Method, p.Machines()); len(denied) > 0 {
 		why := "the policy of overlord/" + o.cfg.Name + " does not let " + who.String() + " call " + p.Order.Method + " on " + cutText(target.Fold(denied), 300)
@@ -265,6 +266,13 @@ func (o *Overlord) answerParent(ctx context.Context, d minion.Delegation, r *run
 	if r == nil {
 		err = fleetAPI{o}.sendStored(ctx, j.ID, seen, store.MaxGroups, up)
 	} else {
+		go func() { // ends with the answer
+			select {
+			case <-r.run.AnyEnding():
+				_ = d.Session.Ack(d.ID, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // an error: the session is over
+			case <-ctx.Done():
+			}
+		}()
 		flowing := make(chan struct{})
 		if live != nil {
 			go func() { // ends with the job, or when the parent does not listen any more

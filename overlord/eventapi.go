@@ -134,11 +134,17 @@ func (a eventAPI) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	if err != nil {
 		return nil, "", err
 	}
-	known, err := a.o.keep.db.EventMachines(ctx)
+	lists, err := a.o.keep.db.EventMachines(ctx)
 	if err != nil {
 		return nil, "", err
 	}
-	known = append(known, a.o.fleet.list()...)
+	known := slices.Clone(a.o.fleet.list())
+	for _, folded := range lists {
+		if len(known) < call.MaxMachines {
+			some, _ := expand(folded) // a sub-overlord may have sent anything
+			known = append(known, some...)
+		}
+	}
 	slices.Sort(known)
 	res, err := e.Resolve(target.Env{Known: slices.Compact(known), Group: groups.get})
 	if err != nil {
@@ -155,7 +161,16 @@ func among(rows []store.Event, names map[string]bool) []store.Event {
 	if names == nil {
 		return rows
 	}
-	return slices.DeleteFunc(rows, func(e store.Event) bool { return !names[e.Machine] })
+	return slices.DeleteFunc(rows, func(e store.Event) bool {
+		if e.Machines != "" {
+			for name := range names {
+				if target.Contains(e.Machines, name) {
+					return false
+				}
+			}
+		}
+		return !names[e.Machine]
+	})
 }
 
 func eventsPB(rows []store.Event) *apipb.EventsResponse {

@@ -1,6 +1,7 @@
 package overlord
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,7 @@ type hookedEvent struct {
 	Time     time.Time   `json:"time"`
 	Since    time.Time   `json:"since"`
 	Received time.Time   `json:"received"`
+	Machines string      `json:"machines,omitempty"` // folded; set if it tells of several
 }
 
 // runHooks runs the programs until ctx ends. Those that have begun go on to their end, or
@@ -112,11 +114,11 @@ func (e *eventKeeper) hook(ctx context.Context, rows []store.Event) {
 		wg.Go(func() {
 			input, err := json.Marshal(hookedEvent{
 				ID: r.ID, Machine: r.Machine, Way: r.Way, Name: r.Name, Level: event.Level(r.Level), Text: r.Text, Value: r.Value,
-				Time: r.Time.UTC(), Since: r.Since.UTC(), Received: r.Received.UTC(),
+				Time: r.Time.UTC(), Since: r.Since.UTC(), Received: r.Received.UTC(), Machines: r.Machines,
 			})
 			if err == nil {
 				env := []string{
-					"DOMINION_MACHINE=" + r.Machine, "DOMINION_EVENT=" + r.Name, "DOMINION_LEVEL=" + event.Level(r.Level).String(), "DOMINION_EVENT_ID=" + strconv.FormatInt(r.ID, 10),
+					"DOMINION_MACHINE=" + r.Machine, "DOMINION_EVENT=" + r.Name, "DOMINION_LEVEL=" + event.Level(r.Level).String(), "DOMINION_EVENT_ID=" + strconv.FormatInt(r.ID, 10), "DOMINION_MACHINES=" + cmp.Or(r.Machines, r.Machine),
 				}
 				err = e.o.hooks.Run(context.WithoutCancel(ctx), pointEvent, []string{r.Machine}, env, append(input, '\n'))
 			}

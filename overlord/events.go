@@ -166,7 +166,7 @@ func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
 
 func storedEvent(peer pki.Identity, e event.Event, now time.Time) store.Event {
 	out := store.Event{
-		Source: peer.Name, Machine: peer.Name, Name: e.Name, Level: int(e.Level), Text: e.Text, Value: e.Value, Time: e.Time, Since: e.Since, Received: now,
+		Source: peer.Name, Machine: peer.Name, Name: e.Name, Level: int(e.Level), Text: e.Text, Value: e.Value, Time: e.Time, Since: e.Since, Received: now, Machines: e.Machines,
 	}
 	if e.Machine != "" {
 		out.Machine, out.Way = e.Machine, strings.TrimSuffix(peer.Name+"/"+e.Way, "/")
@@ -287,7 +287,7 @@ func (u parentFeed) Read(from int64, n int) ([]event.Event, error) {
 // eventUp is an event as a parent gets it.
 func eventUp(e store.Event) event.Event {
 	return event.Event{
-		Index: e.ID, Name: e.Name, Level: event.Level(e.Level), Text: e.Text, Value: e.Value, Time: e.Time.UTC(), Since: e.Since.UTC(), Machine: e.Machine, Way: e.Way,
+		Index: e.ID, Name: e.Name, Level: event.Level(e.Level), Text: e.Text, Value: e.Value, Time: e.Time.UTC(), Since: e.Since.UTC(), Machine: e.Machine, Way: e.Way, Machines: e.Machines,
 	}
 }
 
@@ -306,7 +306,7 @@ func (u parentFeed) Renew() error {
 func eventPB(e store.Event) *apipb.Event {
 	return &apipb.Event{
 		Id: uint64(e.ID), Machine: e.Machine, Way: e.Way, Name: e.Name, Level: uint32(e.Level), Open: e.Open, Text: e.Text, Value: e.Value,
-		TimeMs: ms(e.Time), SinceMs: ms(e.Since), ReceivedMs: ms(e.Received),
+		TimeMs: ms(e.Time), SinceMs: ms(e.Since), ReceivedMs: ms(e.Received), Machines: e.Machines,
 	}
 }
 

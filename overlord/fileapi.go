@@ -12,6 +12,7 @@ import (
 	"dominion/api/apierr"
 	"dominion/blob"
 	"dominion/call"
+	"dominion/module/command"
 	"dominion/module/copy"
 )
 
@@ -47,7 +48,7 @@ func (a fileAPI) handler() http.Handler {
 // may says why a caller may not send files: only who may copy to some machine may.
 func (a fileAPI) may(r *http.Request) error {
 	c := callerFrom(r.Context())
-	if c.local || a.o.currentPolicy().Somewhere(c.Name, copy.MethodPut) {
+	if c.local || a.o.currentPolicy().Somewhere(c.Name, copy.MethodPut) || a.o.currentPolicy().Somewhere(c.Name, command.MethodScript) {
 		return nil
 	}
 	a.o.auditDenied(r.Context(), c, copy.MethodPut, "", "policy, for sending a file")

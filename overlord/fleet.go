@@ -9,15 +9,17 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/pki"
 	"dominion/session"
 )
 
 // fleet knows the minions: which exist, and which have a session.
 type fleet struct {
-	mu    sync.RWMutex
-	known map[string]*minionState
-	names []string // sorted keys of known; replaced, never changed
-	up    int
+	mu     sync.RWMutex
+	known  map[string]*minionState
+	names  []string // sorted keys of known; replaced, never changed
+	up     int
+	clones map[string]*clone // by name
 }
 
 // minionState is what the overlord knows of one minion. fleet.mu covers it.
@@ -33,6 +35,8 @@ type minionState struct {
 	asking  time.Time        // when it asked last
 	arrive  chan struct{}    // closed when it has a session; nil: nobody waits
 	refusal refusal          // why it runs no order
+
+	restart time.Time // when an operator had it restart; zero: nobody did
 }
 
 // What a minion may ask for on its own account, over all its sessions: facts and
@@ -63,7 +67,7 @@ func (f *fleet) mayAsk(name string, now time.Time) bool {
 func (f *fleet) load(names []string, dial map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.known = make(map[string]*minionState, len(names))
+	f.known, f.clones = make(map[string]*minionState, len(names)), make(map[string]*clone)
 	for _, n := range names {
 		f.known[n] = &minionState{reason: "not connected since the overlord started", dial: dial[n]}
 	}
@@ -141,6 +145,7 @@ func (f *fleet) forget(name string) (left *session.Session) {
 			f.up--
 		}
 		delete(f.known, name)
+		delete(f.clones, name)
 		f.names = slices.Sorted(maps.Keys(f.known))
 	}
 	return left
@@ -160,6 +165,12 @@ func (f *fleet) join(s *session.Session, now time.Time, refused func() bool) (ol
 		f.up++
 	}
 	m.session, m.since, m.reason, m.ends = s, now, "", s.PeerCert().NotAfter
+	if c := f.clones[s.Peer().Name]; c != nil && c.key != pki.FingerprintOf(s.PeerCert()) {
+		delete(f.clones, s.Peer().Name)
+	}
+	if now.After(m.restart) {
+		m.restart = time.Time{}
+	}
 	if m.arrive != nil {
 		close(m.arrive)
 		m.arrive = nil
@@ -318,8 +329,10 @@ func (f *fleet) why(name string) string {
 		return "it is not enrolled any more"
 	case m.reason == "":
 		return "its connection just ended"
-	default:
+	case m.since.IsZero():
 		return m.reason
+	default:
+		return awayText(m.since, time.Now(), m.reason)
 	}
 }
 

@@ -1,6 +1,7 @@
 package overlord
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -17,6 +18,9 @@ import (
 type fleetAPI struct{ o *Overlord }
 
 const defaultPing = 5 * time.Second
+
+// apiLevel tells clients which fields of their requests this overlord understands.
+const apiLevel = 1
 
 // parseTarget reads a target and what is taken out of it, if anything is.
 func parseTarget(expr, exclude string) (*target.Expr, error) {
@@ -71,9 +75,10 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 		PendingRequests: uint64(pending), LogId: o.keep.logID(), LogSize: uint64(o.keep.logSize()), AuditProblem: o.keep.auditProblem(),
 		RunningJobs: uint64(o.jobs.count()), RevocationNumber: o.revoked().Number(), RootKeyHere: o.keys.root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.keys.pin(),
 		Parent: o.parent.status(), RootHost: o.rootHostPB(), Delegate: o.cfg.Delegate, Nodes: nodes,
-		NextEnd: next, Ending: late, PolicyWarnings: o.policyWarnings(),
+		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.policyWarnings(),
 	}
 	o.addRefusals(out)
+	o.fleet.addPresence(out)
 	return connect.NewResponse(out), nil
 }
 
@@ -96,6 +101,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: ms(time.Now()), Guard: uint64(a.o.cfg.Guard),
 		Unjudged: target.Fold(res.unjudged), UnjudgedCount: uint64(len(res.unjudged)),
+		Hints: a.o.hints(q.target, res.Unknown),
 	}), nil
 }
 
@@ -122,7 +128,10 @@ func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsR
 		}
 		if st, ok := a.o.fleet.look(n); ok {
 			m.Connected, m.SinceMs, m.Problem, m.DialAddress = st.session != nil, ms(st.since), st.problem(time.Now(), a.o.revoked().Number()), st.dial
-			m.Overlord = st.sub
+			m.Overlord, m.LastSeenMs = st.sub, ms(st.since)
+			if text := a.o.fleet.cloneText(n); text != "" {
+				m.Cloned, m.Problem = true, text
+			}
 			if st.session != nil {
 				m.Address = st.session.RemoteAddr().String()
 				m.LastSeenMs = ms(time.Now())
@@ -201,7 +210,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if len(res.Unknown) > 0 {
 		pongs := make([]pong, len(res.Unknown))
 		for i, n := range res.Unknown {
-			pongs[i] = pong{machine: n, code: call.UnknownName, detail: "no machine of that name has enrolled"}
+			pongs[i] = pong{machine: n, code: call.UnknownName, detail: cmp.Or(a.o.hint(n), "no machine of that name is enrolled")}
 		}
 		if err := send(pongs); err != nil {
 			return err

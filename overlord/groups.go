@@ -13,7 +13,7 @@ import (
 	"dominion/target"
 )
 
-// group gives the members of a group. It reads memory: targets and policy ask
+// group gives the members of a fixed group. It reads memory: targets and policy ask
 // it for every order.
 func (k *keep) group(name string) ([]string, bool) {
 	members, ok := (*k.groups.Load())[name]
@@ -29,11 +29,21 @@ func (k *keep) loadGroups(ctx context.Context) error {
 		return err
 	}
 	out := make(map[string][]string, len(rows))
+	live := make(map[string]*liveGroup)
 	for _, r := range rows {
+		if r.Live != "" {
+			e, err := target.Parse(r.Live)
+			if err != nil {
+				return fmt.Errorf("group %s: %w", r.Name, err)
+			}
+			live[r.Name] = &liveGroup{r, e}
+			continue
+		}
 		if out[r.Name], err = expand(r.Members); err != nil {
 			return fmt.Errorf("group %s: %w", r.Name, err)
 		}
 	}
+	k.live.Store(&live) // first: a new value of groups says that either has changed
 	k.groups.Store(&out)
 	return nil
 }
@@ -65,6 +75,9 @@ func (k *keep) setGroup(ctx context.Context, c caller, name string, named []stri
 		}
 		if err != nil && !errors.Is(err, store.ErrNotFound) {
 			return err
+		}
+		if g.Live != "" && mode != apipb.SetGroupRequest_REPLACE {
+			return errLive(g)
 		}
 		if mode != apipb.SetGroupRequest_REMOVE {
 			if err := changeListed(ctx, tx, name, nil, named); err != nil {

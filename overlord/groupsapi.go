@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/policy"
+	"dominion/store"
 	"dominion/target"
 )
 
@@ -26,12 +27,16 @@ func (a fleetAPI) Groups(ctx context.Context, r *connect.Request[apipb.GroupsReq
 			return nil, err
 		}
 		members, _ := groups.get(name)
-		out.Groups = append(out.Groups, groupOf(name, members))
+		out.Groups = append(out.Groups, a.groupPB(name, members))
 		return connect.NewResponse(out), nil
 	}
-	for name, members := range *a.o.keep.groups.Load() {
+	all, err := a.o.allGroups(ctx, a.o.fleet.list())
+	if err != nil {
+		return nil, err
+	}
+	for name, members := range all {
 		if r.Msg.Name == "" || r.Msg.Name == name {
-			out.Groups = append(out.Groups, groupOf(name, members))
+			out.Groups = append(out.Groups, a.groupPB(name, members))
 		}
 	}
 	if r.Msg.Name != "" && len(out.Groups) == 0 {
@@ -54,8 +59,12 @@ func (a fleetAPI) Groups(ctx context.Context, r *connect.Request[apipb.GroupsReq
 	return connect.NewResponse(out), nil
 }
 
-func groupOf(name string, members []string) *apipb.Group {
-	return &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
+func (a fleetAPI) groupPB(name string, members []string) *apipb.Group {
+	out := &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
+	if g := a.o.keep.liveGroup(name); g != nil {
+		out.Live, out.Where = g.Live, g.Where
+	}
+	return out
 }
 
 // SetGroup implements FleetServiceHandler.
@@ -83,12 +92,20 @@ func (a fleetAPI) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGrou
 	if err != nil {
 		return nil, err
 	}
-	members, err := a.o.keep.setGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), r.Msg.Mode)
+	var members []string
+	switch m := r.Msg; {
+	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
+		members, err = a.o.setLiveGroup(ctx, c, &liveGroup{store.Group{Name: name, Live: m.Members, Where: m.Where}, e})
+	case m.Live || m.Where != "":
+		err = call.Errorf(call.Invalid, "a condition needs --live, and a live group is set as a whole")
+	default:
+		members, err = a.o.keep.setGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
+	}
 	if err != nil {
 		return nil, err
 	}
 	a.o.reviewJobs()
-	return connect.NewResponse(&apipb.SetGroupResponse{Group: groupOf(name, members)}), nil
+	return connect.NewResponse(&apipb.SetGroupResponse{Group: a.groupPB(name, members), Unknown: target.Fold(res.Unknown)}), nil
 }
 
 // DeleteGroup implements FleetServiceHandler.

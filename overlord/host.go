@@ -22,6 +22,10 @@ func (h host) Answer(ctx context.Context, method string, args []byte) (any, erro
 	switch method {
 	case session.MethodMap:
 		return h.o.mapBelow(ctx, args)
+	case session.MethodLate:
+		return h.o.lateForParent(ctx, args)
+	case session.MethodRules:
+		return struct{}{}, h.o.rules.inherit(ctx, args)
 	case session.MethodGroups:
 		return h.o.groupsBelow(ctx, args)
 	}

@@ -254,6 +254,11 @@ func (a fleetAPI) find(ctx context.Context, text string) (*running, store.Job, e
 
 // Watch implements FleetServiceHandler.
 func (a fleetAPI) Watch(ctx context.Context, r *connect.Request[apipb.WatchRequest], out *connect.ServerStream[apipb.CallEvent]) error {
+	if callerFrom(ctx).limited() {
+		if _, err := a.oneJob(ctx, r.Msg.Job); err != nil {
+			return err
+		}
+	}
 	run, j, err := a.find(ctx, r.Msg.Job)
 	if err != nil {
 		return err
@@ -331,6 +336,9 @@ func (a fleetAPI) Jobs(ctx context.Context, r *connect.Request[apipb.JobsRequest
 			return nil, err
 		}
 		out.Jobs[0].Groups = uint64(n)
+		if run := a.o.jobs.job(rows[0].ID); run != nil {
+			out.Jobs[0].Held = run.held()
+		}
 		if out.Jobs[0].Rollout, err = a.rolloutPB(ctx, rows[0]); err != nil {
 			return nil, err
 		}
@@ -344,19 +352,25 @@ func (a fleetAPI) oneJob(ctx context.Context, text string) (store.Job, error) {
 		return store.Job{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	row, err := a.o.keep.db.Job(ctx, id)
-	if errors.Is(err, store.ErrNotFound) {
+	if c := callerFrom(ctx); errors.Is(err, store.ErrNotFound) || err == nil && c.limited() && row.Operator != c.Name {
 		err = a.o.noJob(id)
 	}
 	return row, err
 }
 
 func (a fleetAPI) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]store.Job, error) {
-	q := store.JobQuery{Limit: int(min(m.Limit, maxJobs)), Open: m.Open, Operator: m.Operator}
+	search, err := searchOf(m.Search)
+	if err != nil {
+		return nil, err
+	}
+	q := store.JobQuery{Limit: int(min(m.Limit, maxJobs)), Open: m.Open, Operator: m.Operator, Search: search}
+	if c := callerFrom(ctx); c.limited() {
+		q.Operator = c.Name
+	}
 	if q.Limit == 0 {
 		q.Limit = defaultJobs
 	}
 	if m.Before != "" {
-		var err error
 		if q.Before, err = call.ParseJobID(m.Before); err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
@@ -381,6 +395,13 @@ func (a fleetAPI) jobPB(j store.Job) *apipb.Job {
 		CreatedMs: ms(j.Created), ExpiresMs: ms(j.Expires), ClosedMs: ms(j.Closed), CancelledMs: ms(j.Cancelled), Reason: j.Reason,
 		TimeoutMs: uint64(j.Timeout.Milliseconds()), Wait: j.Wait, Dropped: j.Dropped, Bare: j.Bare, Record: uint64(j.Record),
 		Delegate: byMap(j.Delegated),
+	}
+	out.Late = uint64(j.Late)
+	out.Line, out.Comment = j.Note.Text()
+	if order, err := call.ParseOrder(j.Order); err == nil {
+		if out.ArgsDigest = order.ArgsDigest[:]; order.Timed() {
+			out.StartsMs = ms(order.NotBefore)
+		}
 	}
 	if r := a.o.jobs.job(j.ID); r != nil && j.Closed.IsZero() {
 		j.Counts = r.run.Watch(0).Counts

@@ -40,8 +40,9 @@ type keep struct {
 
 	members members
 
-	groups  atomic.Pointer[map[string][]string] // all groups, as the store has them; the map is not changed
-	reading sync.Mutex                          // held while they are read again, so that the last to read has the newest
+	groups  atomic.Pointer[map[string][]string]   // fixed groups, as the store has them; the map is not changed
+	live    atomic.Pointer[map[string]*liveGroup] // likewise, and not among groups
+	reading sync.Mutex                            // held while they are read again, so that the last to read has the newest
 
 	mu   sync.Mutex
 	seen map[string][]byte // newest checkpoint of our log that a minion showed and that is ahead of ours, by minion; at most maxSeen
@@ -234,7 +235,7 @@ func (k *keep) record(ctx context.Context, r *auditpb.Record) error {
 }
 
 // begin makes a job durable, its audit record with it, and who cannot be sent its order yet.
-func (k *keep) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, unsent []string) error {
+func (k *keep) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, note audit.Note, unsent []string) error {
 	names, delegated := rec.Order.Names, []byte(nil)
 	if p.Reach != nil {
 		d := &fleetpb.Delegate{Reach: p.Reach, NominalMs: uint64(p.Nominal.Milliseconds()), Via: p.Via}
@@ -254,7 +255,7 @@ func (k *keep) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, unse
 		stages = storedRollout(p.ID, p.Rollout)
 	}
 	return k.db.Update(ctx, func(tx *store.Tx) error {
-		index, err := tx.Audit(rec)
+		index, err := tx.AuditNoted(rec, note)
 		if err != nil {
 			return err
 		}

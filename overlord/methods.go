@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/job"
 	"dominion/module"
 )
 
@@ -103,4 +104,30 @@ func (o *Overlord) modules(name string) (*apipb.ModulesResponse, error) {
 	var err error
 	out.Modules, err = json.Marshal(schemas)
 	return out, err
+}
+
+// describe tells a plan what its method is like.
+func (m anyMethod) describe(p *job.Plan) {
+	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes()
+}
+
+// lineOf returns the readable line of an order. It masks a field that any version of the method calls secret.
+func (o *Overlord) lineOf(p *job.Plan) string {
+	m, known := o.method(p.Order.Method)
+	if known && m.site == nil {
+		return m.builtin.Line(p.Salt, p.Args)
+	}
+	all := module.Schema{Name: p.Order.Method}
+	if known {
+		for _, v := range m.site.versions {
+			for _, f := range v.schema.Fields {
+				if i := slices.IndexFunc(all.Fields, func(x module.Field) bool { return x.Name == f.Name }); i < 0 {
+					all.Fields = append(all.Fields, f)
+				} else if f.Secret {
+					all.Fields[i] = f
+				}
+			}
+		}
+	}
+	return all.Line(p.Salt, p.Args)
 }

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/install"
 
 	"connectrpc.com/connect"
+	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apierr"
 	"dominion/api/apipb/apipbconnect"
@@ -127,6 +128,8 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewClusterServiceHandler(clusterAPI{o}, opts...))
 	mux.Handle(apipbconnect.NewNodeServiceHandler(nodeAPI{o}, opts...))
 	mux.Handle(apipbconnect.NewEventServiceHandler(eventAPI{o}, opts...))
+	mux.Handle(apipbconnect.NewRuleServiceHandler(&o.rules, opts...))
+	mux.Handle(apipbconnect.NewHistoryServiceHandler(historyAPI{o}, opts...))
 	mux.Handle("GET /metrics", o.metrics.handler())
 	mux.Handle(pathFiles, fileAPI{o}.handler())
 	p := new(http.Protocols)
@@ -140,7 +143,7 @@ func (o *Overlord) newServer() *http.Server {
 		o.prov.door = d
 	}
 	return &http.Server{
-		Handler: withPatience(o.guard(mux), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
+		Handler: withPatience(o.guard(o.limit(mux)), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: strangerWindow, MaxReceiveBufferPerStream: strangerWindow},
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: quietLog(o.log),
 	}
@@ -254,4 +257,34 @@ func autosignRules(rules []AutosignRule) []enrol.Rule {
 		}
 	}
 	return out
+}
+
+// startWatching starts the work that follows behind sessions and orders.
+func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
+	every := func(period time.Duration, what string, do func(context.Context) error) {
+		g.Go(func() error {
+			for failed := false; sleep(ctx, period); {
+				err := do(ctx)
+				if err != nil && !failed && ctx.Err() == nil {
+					o.log.Warn("background work failed, and is tried again", "what", what, "error", err)
+				}
+				failed = err != nil
+			}
+			return nil
+		})
+	}
+	every(time.Second/2, "store presence", o.presence.store)
+	every(time.Second, "raise events about presence", o.presence.raise)
+	every(time.Second, "send rules", o.rules.distribute)
+	every(lookEvery, "index the audit log", o.keep.db.IndexLog)
+}
+
+// sleep reports whether d passed before ctx ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
 }

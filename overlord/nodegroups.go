@@ -101,6 +101,9 @@ func (t provTx) regroup(name string, change func([]string) []string) error {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
+	if g.Live != "" {
+		return errLive(g)
+	}
 	members, err := expand(g.Members)
 	if err != nil {
 		return err

@@ -68,8 +68,11 @@ type Overlord struct {
 	sess    session.Options
 	routes  mapIndex
 
-	builtin   map[string]bool // modules that come with agents
-	catalogue catalogue
+	builtin    map[string]bool // modules that come with agents
+	catalogue  catalogue
+	presence   presence
+	rules      ruleKeeper
+	collecting sync.Map // of lateKey: see collectLate
 
 	cluster    clusterKeeper
 	candidates candidates
@@ -91,6 +94,7 @@ type Overlord struct {
 	hosted   hosted
 
 	minionCalls *semaphore.Weighted
+	finishing   *semaphore.Weighted
 	pulling     *semaphore.Weighted // candidates that are sent a piece of the cluster data
 	looking     lookers             // sub-overlords that look for a file
 	verifying   *semaphore.Weighted
@@ -224,6 +228,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	g.Go(func() error { o.retain(gctx); return nil })
 	g.Go(func() error { o.cluster.run(gctx); return nil })
 	g.Go(func() error { o.events.runHooks(gctx); return nil })
+	o.startWatching(gctx, g)
 	if o.parent != nil {
 		g.Go(func() error { return o.parent.agent.Run(gctx, time.Duration(o.cfg.Grace)) })
 		g.Go(func() error { return o.renewals(gctx) })
@@ -270,6 +275,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	}
 	o.jobs.wait(last)
 	o.keep.db.Leave()
+	o.presence.stop(life)
 	o.findHosted() // for the next start
 	for _, s := range o.fleet.all() {
 		s.Close(call.Unavailable, "the overlord stops")
@@ -292,7 +298,7 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 	o := &Overlord{
 		cfg: cfg, log: limit.Log(log), uid: uint32(os.Getuid()), started: time.Now(), dir: dir,
 		stopping:    make(chan struct{}),
-		minionCalls: semaphore.NewWeighted(256), pulling: semaphore.NewWeighted(64), verifying: semaphore.NewWeighted(maxVerifying), taking: semaphore.NewWeighted(maxTaking), refusals: audit.NewMeter(time.Now),
+		minionCalls: semaphore.NewWeighted(256), pulling: semaphore.NewWeighted(64), verifying: semaphore.NewWeighted(maxVerifying), taking: semaphore.NewWeighted(maxTaking), refusals: audit.NewMeter(time.Now), finishing: semaphore.NewWeighted(maxFinishing),
 	}
 	o.conditions = where.New(facts.Schema())
 	o.sources = groupsource.New(groupsource.Options{Dir: cfg.Groups.Dir, Life: time.Duration(cfg.Groups.Life), Timeout: time.Duration(cfg.Groups.Timeout)})
@@ -443,7 +449,7 @@ func (o *Overlord) loadPolicy() error {
 		return fmt.Errorf("policy %s is gone; without it everything would be allowed, which takes a restart", path)
 	}
 	if p != nil {
-		p = p.WithGroups(o.keep.group)
+		p = p.WithGroups(o.keep.group).WithLiveGroups(o.keep.patternOf)
 	}
 	o.policy.Store(p)
 	return nil

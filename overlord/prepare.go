@@ -40,7 +40,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	}
 	o.hosted.machines = readHosted(o.dir.Path())
 	o.warnOfPolicy()
-	if err := o.loadRefusals(ctx); err != nil {
+	if err := errors.Join(o.loadRefusals(ctx), o.presence.load(ctx, o), o.rules.load(ctx, o)); err != nil {
 		return err
 	}
 	if err := o.cluster.load(ctx, o); err != nil {
@@ -127,6 +127,7 @@ func (o *Overlord) onRevoked(signed []byte, list *pki.RevocationList, ids []pki.
 	newest := o.takeRevocations(&revocations{list: list, signed: signed})
 	o.log.Info("revocation list changed", "number", list.Number(), "revoked", fmt.Sprint(ids))
 	o.background.Go(o.cutOperators)
+	o.rules.changed.Store(true)
 	o.background.Go(func() {
 		if o.room != nil && o.joinedTo == nil {
 			o.rememberRevocations()

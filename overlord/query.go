@@ -108,8 +108,14 @@ func (g knownGroups) get(name string) ([]string, bool) {
 
 // groups asks the sources for those of some groups that are theirs.
 func (o *Overlord) groups(ctx context.Context, names []string) (knownGroups, error) {
-	out := knownGroups{own: o.keep.group}
+	out := knownGroups{own: o.keep.group, sourced: make(map[string][]string)}
 	for _, name := range names {
+		if g := o.keep.liveGroup(name); g != nil {
+			var err error
+			if out.sourced[name], err = o.liveMembers(ctx, g, o.fleet.list()); err != nil {
+				return out, err
+			}
+		}
 		source, group, ok := target.Source(name)
 		if !ok {
 			continue
@@ -120,9 +126,6 @@ func (o *Overlord) groups(ctx context.Context, names []string) (knownGroups, err
 			return out, call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
 		case err != nil:
 			return out, call.Errorf(call.Failed, "%v", err)
-		}
-		if out.sourced == nil {
-			out.sourced = make(map[string][]string)
 		}
 		out.sourced[name] = members
 	}
@@ -171,7 +174,10 @@ func (o *Overlord) judge(ctx context.Context, cond *where.Expr, names []string, 
 	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
 		call.Errorf(call.TooMany, "--where: judging %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
 	defer cancel()
-	groups := o.groupsByMachine(cond, names, members)
+	groups, err := o.groupsByMachine(ctx, cond, names, members)
+	if err != nil {
+		return nil, nil, err
+	}
 	left := make(map[string]struct{}, len(names))
 	for _, n := range names {
 		left[n] = struct{}{}
@@ -219,7 +225,7 @@ func causeOf(ctx context.Context, err error) error {
 }
 
 // groupsByMachine gives the groups of some machines as far as a condition looks at them.
-func (o *Overlord) groupsByMachine(cond *where.Expr, names []string, members map[string][]string) map[string][]string {
+func (o *Overlord) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
 	out := make(map[string][]string)
 	add := func(group string, members []string) {
 		for _, m := range members {
@@ -229,7 +235,11 @@ func (o *Overlord) groupsByMachine(cond *where.Expr, names []string, members map
 		}
 	}
 	if _, all := cond.Groups(); all {
-		for name, own := range *o.keep.groups.Load() {
+		groups, err := o.allGroups(ctx, names)
+		if err != nil {
+			return nil, err
+		}
+		for name, own := range groups {
 			if _, is := members[name]; !is {
 				add(name, own)
 			}
@@ -241,5 +251,5 @@ func (o *Overlord) groupsByMachine(cond *where.Expr, names []string, members map
 	for _, g := range out {
 		slices.Sort(g)
 	}
-	return out
+	return out, nil
 }

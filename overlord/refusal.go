@@ -159,6 +159,7 @@ func (m *minionState) problem(now time.Time, list uint64) string {
 	if m.session == nil {
 		return m.reason
 	}
+
 	if why := m.refusal.why(now); why != "" {
 		return why
 	}
@@ -269,11 +270,11 @@ func refusalGauge(o *Overlord) prometheus.Collector {
 	}, func() float64 { return float64(len(o.fleet.refusing())) })
 }
 
-// withOwn adds the open events that this overlord raised about a machine.
+// withOwn adds the open event about a machine's refusal. Presence ends its own events.
 func withOwn(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
 	own, err := tx.OpenEventsOf(ctx, ownSource)
 	for _, r := range own {
-		if r.Machine == machine {
+		if r.Machine == machine && r.Name == refusalEvent {
 			rows = append(rows, r)
 		}
 	}

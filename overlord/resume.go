@@ -11,7 +11,6 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/job"
-	"dominion/module"
 	"dominion/store"
 	"dominion/target"
 )
@@ -65,6 +64,7 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 		Signed: call.Signed{Order: j.Order, Signature: j.Signature, Cert: j.OperatorCert}, Salt: j.Salt, Args: j.Args,
 		Whom: job.Whom{Names: names}, Unknown: unknown, Timeout: j.Timeout, Wait: j.Wait, Target: j.Target, Operator: j.Operator, Created: j.Created, ID: j.ID,
 	}
+	_, req.Comment = j.Note.Text()
 	if len(j.Delegated) > 0 {
 		if err := delegatedTo(&req, j.Delegated); err != nil {
 			return nil, err
@@ -78,7 +78,7 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 		return nil, err
 	}
 	if m, ok := o.method(p.Order.Method); ok {
-		p.Read = m.Effect() == module.Read
+		m.describe(p)
 	}
 	r := o.newRunning(p, nil)
 	r.leave() // nobody watches its live output

@@ -2,6 +2,7 @@ package overlord
 
 import (
 	"slices"
+	"time"
 
 	"dominion/call"
 	"dominion/policy"
@@ -51,13 +52,16 @@ func (r *running) mayStart(machine string) error {
 
 // review ends the calls that wait and may not start any more. A sub-overlord takes an order for
 // all of its machines or for none, so a job that waits behind one is cancelled.
+// So is a timed order that machines have already.
 func (r *running) review() {
 	denied, why := r.forbidden()
 	if len(denied) == 0 {
 		return
 	}
 	p := r.run.Plan
-	if r.run.Refuse(denied, why.Code, why.Detail) && (p.Wait || p.Rollout != nil) && !r.run.Cancelled() {
+	carried := r.run.Refuse(denied, why.Code, why.Detail) && (p.Wait || p.Rollout != nil)
+	delivered := p.Order.Early(time.Now()) && slices.ContainsFunc(denied, r.run.Awaits)
+	if (carried || delivered) && !r.run.Cancelled() {
 		r.o.log.Warn("job cancelled", "job", p.ID.String(), "why", why.Detail)
 		r.o.withdraw(r, r.o.cfg.Name)
 	}

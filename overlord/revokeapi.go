@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/x509"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -33,10 +34,19 @@ func (a adminAPI) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revok
 	}
 	ctx = store.Urgent(ctx)
 	v, err := a.o.registrar.PlanRevoke(ctx, id, serial)
+	if call.CodeOf(err) == call.NotFound && r.Msg.Forget && role == pki.Minion && serial == "" {
+		return a.forgetRevoked(ctx, c, name, r.Msg.DryRunName != "", err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	out := a.o.atWork(id, v) // first: it ends with the revocation
+	gone := len(v.OtherKeys) == 0
+	if role == pki.Operator {
+		out.Rules = a.o.rules.signedBy(name, v)
+	} else if gone {
+		out.Groups = a.o.groupsToLeave(ctx, name)
+	}
 	if r.Msg.DryRunName == "" {
 		if v, err = a.o.registrar.Revoke(ctx, c.actor(), id, serial, r.Msg.Reason); err != nil {
 			return nil, err
@@ -45,6 +55,11 @@ func (a adminAPI) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revok
 			for _, job := range a.o.jobs.all() {
 				job.run.Refuse([]string{name}, call.Revoked, "the machine was revoked before it had the call")
 			}
+		}
+		// The revocation holds whatever becomes of these.
+		if err := errors.Join(a.o.rules.revoke(ctx, out.Rules), a.o.forgetMachine(ctx, c, name, out.Groups, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
+			a.o.log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
+			out.Groups, out.Rules = nil, nil
 		}
 	}
 	describeRevocation(out, v)
@@ -106,4 +121,41 @@ func (o *Overlord) machinesBelow(sub string) []string {
 		}
 	}
 	return slices.Sorted(maps.Keys(names))
+}
+
+// groupsToLeave returns the fixed groups of a machine. A node keeps its primary group, which chooses its scripts.
+func (o *Overlord) groupsToLeave(ctx context.Context, name string) (out []string) {
+	node, _ := o.keep.db.Node(ctx, name) // most machines are no nodes
+	for group, members := range *o.keep.groups.Load() {
+		if group != node.Group && slices.Contains(members, name) {
+			out = append(out, group)
+		}
+	}
+	slices.Sort(out)
+	return out
+}
+
+// forgetMachine takes a revoked machine out of groups; with facts it deletes its facts and address.
+func (o *Overlord) forgetMachine(ctx context.Context, c caller, name string, groups []string, facts bool) error {
+	for _, group := range groups {
+		if _, err := o.keep.setGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {
+			return err
+		}
+	}
+	if !facts {
+		return nil
+	}
+	return o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.DeleteMinion(ctx, name) })
+}
+
+// forgetRevoked removes what an earlier revocation left of a machine. If there is nothing, it returns notFound.
+func (a adminAPI) forgetRevoked(ctx context.Context, c caller, name string, dry bool, notFound error) (*connect.Response[apipb.RevokeCertResponse], error) {
+	out := &apipb.RevokeCertResponse{Groups: a.o.groupsToLeave(ctx, name)}
+	if _, err := a.o.keep.db.Minion(ctx, name); a.o.fleet.isSub(name) || err != nil && len(out.Groups) == 0 {
+		return nil, notFound
+	}
+	if dry {
+		return connect.NewResponse(out), nil
+	}
+	return connect.NewResponse(out), a.o.forgetMachine(ctx, c, name, out.Groups, true)
 }

@@ -59,6 +59,8 @@ func attempts(job string) []attempt {
 		{policy.JobResume, "FleetService/Steer", &apipb.SteerRequest{Job: job}},
 		{policy.JobCancel, "FleetService/Cancel", &apipb.CancelRequest{Job: job}},
 		{policy.MapBuild, "MapService/Build", nil},
+		{policy.RulesSet, "RuleService/SetRules", &apipb.SignedRules{}},
+		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},
 		{policy.ClusterSet, "ClusterService/SetMaster", &apipb.ClusterSetMasterRequest{Node: "m01"}},
 		{policy.ClusterSet, "ClusterService/SetCandidates", &apipb.ClusterSetCandidatesRequest{Nodes: []string{"m01"}}},
 		{policy.ClusterSet, "ClusterService/SetNode", &apipb.ClusterSetNodeRequest{Node: "m01"}},
@@ -85,7 +87,8 @@ func attempts(job string) []attempt {
 const needNoAction = `EnrolService/Request FleetService/Status FleetService/Resolve FleetService/Minions FleetService/Modules
 	FleetService/Ping FleetService/Call FleetService/RollOut FleetService/Watch FleetService/Jobs FleetService/Groups MapService/Map
 	ClusterService/Show ClusterService/Instances AdminService/Certs AdminService/Tokens AdminService/Operators AdminService/RenewOperator
-	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes`
+	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes
+	RuleService/Rules HistoryService/LateResults`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

@@ -66,7 +66,7 @@ func (o *Overlord) keysOf(ctx context.Context, by string, names []string) (map[s
 			}
 		}
 	default:
-		if err := o.groupOf(by, names, keys); err != nil {
+		if err := o.groupOf(ctx, by, names, keys); err != nil {
 			return nil, err
 		}
 	}
@@ -77,13 +77,17 @@ func (o *Overlord) keysOf(ctx context.Context, by string, names []string) (map[s
 }
 
 // groupOf finds the first of the groups that a machine is in, by name; by is "group" or "group=GLOB".
-func (o *Overlord) groupOf(by string, names []string, keys map[string]string) error {
+func (o *Overlord) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
 	_, glob, _ := strings.Cut(by, "=")
 	pattern, err := target.Glob(defaulted(glob, "*"))
 	if err != nil {
 		return call.Errorf(call.Invalid, "--order-by %s: %v", by, err)
 	}
-	for group, members := range *o.keep.groups.Load() {
+	groups, err := o.allGroups(ctx, names)
+	if err != nil {
+		return err
+	}
+	for group, members := range groups {
 		if !pattern.Match(group) {
 			continue
 		}

@@ -71,8 +71,10 @@ func (o *Overlord) ready(s *session.Session) {
 		return
 	}
 	if old != nil {
-		old.Close(call.Conflict, "a newer session of this machine takes its place")
+		o.background.Go(func() { o.retire(old, s) })
 	}
+	o.fleet.parted(s.PeerHello().FormerName)
+	o.rules.changed.Store(true)
 	for _, r := range o.jobs.all() {
 		r.run.Arrived(peer.Name)
 	}
@@ -86,6 +88,9 @@ func (o *Overlord) ready(s *session.Session) {
 	o.background.Go(func() {
 		if err := o.keep.arrived(o.life, s); err != nil {
 			o.log.Warn("presence not stored", "machine", peer.Name, "error", err)
+		}
+		if s.Err() != nil { // its end may have been stored first
+			o.presence.left(peer.Name)
 		}
 	})
 }
@@ -159,6 +164,7 @@ func (o *Overlord) minionAsks(ctx context.Context, s *session.Session, c *fleetp
 		if len(c.Args) > maxFacts || json.Unmarshal(c.Args, &doc) != nil {
 			return nil, call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
 		}
+		defer o.rules.changed.Store(true) // live groups may ask for facts
 		return struct{}{}, o.keep.facts(ctx, s.Peer().Name, c.Args)
 	case session.MethodRecords:
 		return o.minionRecords(ctx, s.Peer().Name, c.Args)
@@ -203,10 +209,17 @@ func (h handler) Ack(s *session.Session, id uint64, a *fleetpb.Ack) {
 		h.o.finished(s, a.Jobs)
 		return
 	}
+	if c := h.o.jobs.hop(id); c != nil && c.session == s && a.State == fleetpb.Ack_ENDING {
+		c.r.run.Ending(c.hop)
+	}
 	if r := h.o.jobs.call(id); r != nil {
 		switch a.State {
 		case fleetpb.Ack_RECEIVED:
 			r.run.Progress(s.Peer().Name, call.Received)
+		case fleetpb.Ack_ENDING:
+			if r.run.Awaits(s.Peer().Name) {
+				r.run.Ending(s.Peer().Name)
+			}
 		case fleetpb.Ack_STARTED:
 			r.run.Progress(s.Peer().Name, call.Started)
 		}
@@ -234,7 +247,8 @@ func (h handler) Closed(s *session.Session, err error) {
 	if err != nil {
 		reason = "disconnected: " + err.Error()
 	}
-	if o.fleet.leave(s, time.Now(), reason) {
+	if o.fleet.leave(s, time.Now(), whyAway(err)) {
+		o.presence.left(s.Peer().Name)
 		o.log.Info("minion disconnected", "machine", s.Peer().Name, "reason", reason)
 		o.dialer.look()
 	}

@@ -76,6 +76,9 @@ func (o *Overlord) members(ctx context.Context, ref string) ([]string, error) {
 	if source, group, ok := target.Source(ref); ok {
 		return o.sources.Members(ctx, source, group)
 	}
+	if g := o.keep.liveGroup(ref); g != nil {
+		return o.liveMembers(ctx, g, o.fleet.list())
+	}
 	members, ok := o.keep.group(ref)
 	if !ok {
 		return nil, groupsource.ErrNoGroup
@@ -212,6 +215,12 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 // theirs; one that is not there may be another overlord's.
 func (g *groupsFinder) sourcesOf(ctx context.Context, names []string) error {
 	for _, name := range names {
+		if live := g.o.keep.liveGroup(name); live != nil {
+			var err error
+			if g.sourced[name], err = g.o.liveMembers(ctx, live, g.ix.Names()); err != nil {
+				return err
+			}
+		}
 		if _, _, ok := target.Source(name); !ok {
 			continue
 		}

@@ -28,6 +28,8 @@ var (
 	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "stops it, also where it runs"}
 	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "holds its next stage"}
 	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, as far as its own operator still may"}
+	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; rules run nothing"}
+	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
 	ClusterImport       = Action{"cluster.import", "", nil, "the same as `cluster.set`, for all data at once"}
@@ -48,7 +50,7 @@ var (
 func Actions() []Action {
 	return []Action{
 		CertSign, CertSignOverlord, CertReject, CertRevoke, TokenCreate, TokenCreateOverlord, TokenRevoke, OperatorAdd,
-		MinionSet, GroupsSet, GroupsDelete, JobCancel, JobPause, JobResume, MapBuild,
+		MinionSet, GroupsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
 	}

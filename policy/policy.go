@@ -31,7 +31,7 @@ import (
 
 // guarded are the beginnings, whole words, of the methods that a pattern must
 // name.
-var guarded = []string{"cert", "cluster.key", "operator", "overlord", "token"}
+var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overlord", "token"}
 
 // Policy is a checked policy file. A nil *Policy is that of a machine without
 // a file and allows everything. It does not change after it was made and may
@@ -39,6 +39,7 @@ var guarded = []string{"cert", "cluster.key", "operator", "overlord", "token"}
 type Policy struct {
 	lines []line
 	group func(name string) (members []string, ok bool) // nil: groups are not known
+	live  func(name string) *target.Expr                // nil: no group is live
 }
 
 // line allows.
@@ -70,6 +71,9 @@ func (p *Policy) WithGroups(group func(name string) (members []string, ok bool))
 // Allow says whether operator (a name without its role) may call a method on
 // a machine; an empty machine stands for an administrative action.
 func (p *Policy) Allow(operator, method, machine string) bool {
+	if !withinLimit(operator, method) {
+		return false
+	}
 	if p == nil {
 		return true
 	}
@@ -81,12 +85,18 @@ func (p *Policy) Allow(operator, method, machine string) bool {
 
 // Somewhere says whether operator may call a method on some machine.
 func (p *Policy) Somewhere(operator, method string) bool {
+	if !withinLimit(operator, method) {
+		return false
+	}
 	return p == nil || slices.ContainsFunc(p.lines, func(l line) bool { return l.covers(operator, method) })
 }
 
 // AllowAll gives those of machines on which operator may not call a method,
 // in their order; nil: none. Machines are valid names in lower case.
 func (p *Policy) AllowAll(operator, method string, machines []string) (denied []string) {
+	if !withinLimit(operator, method) {
+		return machines
+	}
 	if p == nil || len(machines) == 0 {
 		return nil
 	}
@@ -120,7 +130,7 @@ func (p *Policy) among(e *target.Expr, machines []string) []string {
 		}
 		return nil
 	}
-	r, err := e.Resolve(target.Env{Known: machines, Group: p.group})
+	r, err := e.Resolve(target.Env{Known: machines, Group: p.groupsAmong(machines)})
 	if err != nil {
 		return nil
 	}
@@ -141,4 +151,22 @@ func (l *line) coversMethod(name string) bool {
 	return slices.ContainsFunc(l.methods, func(m method) bool {
 		return m.pattern.Match(name) && strings.HasPrefix(m.text, head)
 	})
+}
+
+// WithLiveGroups adds groups that are patterns of names. The function returns nil for other groups.
+func (p *Policy) WithLiveGroups(live func(name string) *target.Expr) *Policy {
+	return &Policy{lines: p.lines, group: p.group, live: live}
+}
+
+// groupsAmong returns the groups, of which the live ones have only these machines.
+func (p *Policy) groupsAmong(machines []string) func(string) ([]string, bool) {
+	if p.live == nil {
+		return p.group
+	}
+	return func(name string) ([]string, bool) {
+		if e := p.live(name); e != nil {
+			return p.among(e, machines), true
+		}
+		return p.group(name)
+	}
 }

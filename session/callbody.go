@@ -66,7 +66,7 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 // release copies what a call aliases when that is the smaller part of a body of size
 // bytes.
 func release(c *fleetpb.Call, size int) {
-	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert}
+	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment}
 	used := 0
 	for _, f := range fields {
 		used += len(*f)
@@ -107,6 +107,8 @@ func callBytes(c *fleetpb.Call, num protowire.Number, b []byte) bool {
 		c.Signature = b
 	case 7:
 		c.OperatorCert = b
+	case 11:
+		c.Comment = b
 	case 9:
 		if c.Proof == nil {
 			c.Proof = make([][]byte, 0, 16) // of 65,536 machines

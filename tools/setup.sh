@@ -20,6 +20,7 @@ command -v openssl >/dev/null 2>&1 || need="$need openssl"
 command -v sqlite3 >/dev/null 2>&1 || need="$need sqlite3"
 [ -x /usr/sbin/ganeti-confd ] || need="$need ganeti"
 python3 -c "import yaml" >/dev/null 2>&1 || need="$need python3-yaml"
+/usr/bin/python3 -c "import aiosmtpd" >/dev/null 2>&1 || need="$need python3-aiosmtpd" # a mail server
 command -v busybox >/dev/null 2>&1 || need="$need busybox-static"
 command -v wget >/dev/null 2>&1 || need="$need wget"
 command -v git >/dev/null 2>&1 || need="$need git"

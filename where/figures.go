@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -153,4 +154,40 @@ func (c *Condition) figures(details *cel.EvalDetails) string {
 		}
 	}
 	return strings.Join(out, ", ")
+}
+
+// Cause is one entry of a map, such as a disk, that makes a condition hold by itself.
+type Cause struct {
+	Field, Key string // "disk", "/srv"
+	Figures    string // as Judge gives them
+}
+
+// Causes judges a condition with one entry of each map at a time. It leaves out a map without
+// which the condition holds too.
+func (c *Condition) Causes(ctx context.Context, doc []byte) (out []Cause) {
+	var raw map[string]json.RawMessage
+	if json.Unmarshal(doc, &raw) != nil {
+		return nil
+	}
+	for _, name := range c.top.order {
+		var entries map[string]json.RawMessage
+		if !c.top.fields[name].dict || json.Unmarshal(raw[name], &entries) != nil {
+			continue
+		}
+		with := func(some map[string]json.RawMessage) (bool, string) {
+			narrow := maps.Clone(raw)
+			narrow[name], _ = json.Marshal(some) // it was JSON
+			holds, details, err := c.prog.ContextEval(ctx, c.top.values(narrow))
+			return err == nil && holds == types.True, c.figures(details)
+		}
+		if holds, _ := with(map[string]json.RawMessage{}); holds {
+			continue
+		}
+		for _, key := range slices.Sorted(maps.Keys(entries)) {
+			if holds, figures := with(map[string]json.RawMessage{key: entries[key]}); holds {
+				out = append(out, Cause{name, key, figures})
+			}
+		}
+	}
+	return out
 }

@@ -434,6 +434,10 @@ type StatusResponse struct {
 	Refusing         uint64                 `protobuf:"varint,40,opt,name=refusing,proto3" json:"refusing,omitempty"`                                  // connected machines that refuse every order
 	RefusingNames    string                 `protobuf:"bytes,41,opt,name=refusing_names,json=refusingNames,proto3" json:"refusing_names,omitempty"`    // folded; at most 1,000 of them
 	PolicyWarnings   []string               `protobuf:"bytes,42,rep,name=policy_warnings,json=policyWarnings,proto3" json:"policy_warnings,omitempty"` // lines of the policy that give away the host of an overlord
+	Level            uint32                 `protobuf:"varint,43,opt,name=level,proto3" json:"level,omitempty"`                                        // of the API. 1: comments, private and timed orders, searches, live groups, rules
+	Away             uint64                 `protobuf:"varint,44,opt,name=away,proto3" json:"away,omitempty"`                                          // machines without a session
+	AwayNames        string                 `protobuf:"bytes,45,opt,name=away_names,json=awayNames,proto3" json:"away_names,omitempty"`                // folded; at most 10 of them
+	ClonedNames      string                 `protobuf:"bytes,46,opt,name=cloned_names,json=clonedNames,proto3" json:"cloned_names,omitempty"`          // folded; names whose key several machines use
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -641,6 +645,34 @@ func (x *StatusResponse) GetPolicyWarnings() []string {
 		return x.PolicyWarnings
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetAway() uint64 {
+	if x != nil {
+		return x.Away
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetAwayNames() string {
+	if x != nil {
+		return x.AwayNames
+	}
+	return ""
+}
+
+func (x *StatusResponse) GetClonedNames() string {
+	if x != nil {
+		return x.ClonedNames
+	}
+	return ""
 }
 
 // CertificateEnd is when a certificate ends, or the first of those of several names.
@@ -918,6 +950,7 @@ type ResolveResponse struct {
 	Silent        string                 `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`       // folded; with delegate: sub-overlords that did not say who is in their groups, or whom the condition fits
 	Unjudged      string                 `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`  // folded; with where: machines that the target names and that could not be judged, mostly for want of facts
 	UnjudgedCount uint64                 `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
+	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"` // for people: what unknown names may mean, and what the target leaves out
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1060,13 @@ func (x *ResolveResponse) GetUnjudgedCount() uint64 {
 		return x.UnjudgedCount
 	}
 	return 0
+}
+
+func (x *ResolveResponse) GetHints() []string {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
 }
 
 type MinionsRequest struct {
@@ -1197,6 +1237,7 @@ type Minion struct {
 	Problem       string                 `protobuf:"bytes,12,opt,name=problem,proto3" json:"problem,omitempty"`    // why it has no session, or why it refuses every order; empty: not known, or nothing
 	Chain         [][]byte               `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`        // DER: its certificate and the issuing CA's; only while connected, and when asked for
 	Overlord      bool                   `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // the agent of a sub-overlord, with machines of its own behind it
+	Cloned        bool                   `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // several machines use its key
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1325,6 +1366,13 @@ func (x *Minion) GetChain() [][]byte {
 func (x *Minion) GetOverlord() bool {
 	if x != nil {
 		return x.Overlord
+	}
+	return false
+}
+
+func (x *Minion) GetCloned() bool {
+	if x != nil {
+		return x.Cloned
 	}
 	return false
 }
@@ -1955,6 +2003,7 @@ type CallRequest struct {
 	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                           // machines that are away get the call when they are back, until the order's expiry
 	Delegate      bool                   `protobuf:"varint,12,opt,name=delegate,proto3" json:"delegate,omitempty"`                   // through sub-overlords, by the map
 	Map           []byte                 `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`                              // with delegate: the map's file; empty: the overlord's own
+	Comment       string                 `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                      // at most 256 bytes; not signed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2080,6 +2129,13 @@ func (x *CallRequest) GetMap() []byte {
 	return nil
 }
 
+func (x *CallRequest) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
 type RollOutRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Call          *CallRequest           `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`   // without wait
@@ -2199,6 +2255,7 @@ type JobsRequest struct {
 	Limit         uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`      // 0: 100; at most 1,000
 	Open          bool                   `protobuf:"varint,4,opt,name=open,proto3" json:"open,omitempty"`        // only those that are not closed
 	Operator      string                 `protobuf:"bytes,5,opt,name=operator,proto3" json:"operator,omitempty"` // only hers; empty: everybody's
+	Search        *Search                `protobuf:"bytes,6,opt,name=search,proto3" json:"search,omitempty"`     // only jobs whose audit record fits
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2268,6 +2325,13 @@ func (x *JobsRequest) GetOperator() string {
 	return ""
 }
 
+func (x *JobsRequest) GetSearch() *Search {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
 type JobsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
@@ -2335,6 +2399,12 @@ type Job struct {
 	Groups        uint64                 `protobuf:"varint,19,opt,name=groups,proto3" json:"groups,omitempty"`                              // groups of results that are stored; only when asked for by id
 	Delegate      bool                   `protobuf:"varint,20,opt,name=delegate,proto3" json:"delegate,omitempty"`                          // it goes by the map; only when asked for by id
 	Rollout       *Rollout               `protobuf:"bytes,21,opt,name=rollout,proto3" json:"rollout,omitempty"`                             // its stages; absent: it has none; only when asked for by id
+	Line          string                 `protobuf:"bytes,22,opt,name=line,proto3" json:"line,omitempty"`                                   // what was ordered, secrets masked; empty: not kept
+	Comment       string                 `protobuf:"bytes,23,opt,name=comment,proto3" json:"comment,omitempty"`
+	Late          uint64                 `protobuf:"varint,24,opt,name=late,proto3" json:"late,omitempty"`                              // results that came after their machines were given up
+	StartsMs      int64                  `protobuf:"varint,25,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"`      // when it starts; 0: at once
+	Held          string                 `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`                               // folded; machines and sub-overlords that get it only at that time; only when asked for by id
+	ArgsDigest    []byte                 `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"` // as in the order
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2512,6 +2582,48 @@ func (x *Job) GetDelegate() bool {
 func (x *Job) GetRollout() *Rollout {
 	if x != nil {
 		return x.Rollout
+	}
+	return nil
+}
+
+func (x *Job) GetLine() string {
+	if x != nil {
+		return x.Line
+	}
+	return ""
+}
+
+func (x *Job) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
+func (x *Job) GetLate() uint64 {
+	if x != nil {
+		return x.Late
+	}
+	return 0
+}
+
+func (x *Job) GetStartsMs() int64 {
+	if x != nil {
+		return x.StartsMs
+	}
+	return 0
+}
+
+func (x *Job) GetHeld() string {
+	if x != nil {
+		return x.Held
+	}
+	return ""
+}
+
+func (x *Job) GetArgsDigest() []byte {
+	if x != nil {
+		return x.ArgsDigest
 	}
 	return nil
 }
@@ -3139,6 +3251,8 @@ type Group struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Members       string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // a target expression without groups, folded
 	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	Live          string                 `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`   // the expression that names its members at each use; empty: they are fixed
+	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: a condition over facts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3192,6 +3306,20 @@ func (x *Group) GetCount() uint64 {
 		return x.Count
 	}
 	return 0
+}
+
+func (x *Group) GetLive() string {
+	if x != nil {
+		return x.Live
+	}
+	return ""
+}
+
+func (x *Group) GetWhere() string {
+	if x != nil {
+		return x.Where
+	}
+	return ""
 }
 
 type GroupsResponse struct {
@@ -3320,6 +3448,8 @@ type SetGroupRequest struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Members       string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // an expression of names and ranges
 	Mode          SetGroupRequest_Mode   `protobuf:"varint,3,opt,name=mode,proto3,enum=dominion.v1.SetGroupRequest_Mode" json:"mode,omitempty"`
+	Live          bool                   `protobuf:"varint,4,opt,name=live,proto3" json:"live,omitempty"`  // keep the expression; only with REPLACE
+	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: as in ResolveRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3375,9 +3505,24 @@ func (x *SetGroupRequest) GetMode() SetGroupRequest_Mode {
 	return SetGroupRequest_REPLACE
 }
 
+func (x *SetGroupRequest) GetLive() bool {
+	if x != nil {
+		return x.Live
+	}
+	return false
+}
+
+func (x *SetGroupRequest) GetWhere() string {
+	if x != nil {
+		return x.Where
+	}
+	return ""
+}
+
 type SetGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; given names that are neither machines nor nodes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3417,6 +3562,13 @@ func (x *SetGroupResponse) GetGroup() *Group {
 		return x.Group
 	}
 	return nil
+}
+
+func (x *SetGroupResponse) GetUnknown() string {
+	if x != nil {
+		return x.Unknown
+	}
+	return ""
 }
 
 type DeleteGroupRequest struct {
@@ -5751,6 +5903,7 @@ type RevokeCertRequest struct {
 	// In place of name: only say what would end. An overlord that does not know this field finds
 	// no name and refuses, where it would ignore a flag and revoke.
 	DryRunName    string `protobuf:"bytes,5,opt,name=dry_run_name,json=dryRunName,proto3" json:"dry_run_name,omitempty"`
+	Forget        bool   `protobuf:"varint,6,opt,name=forget,proto3" json:"forget,omitempty"` // also delete the machine's facts and address
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5820,6 +5973,13 @@ func (x *RevokeCertRequest) GetDryRunName() string {
 	return ""
 }
 
+func (x *RevokeCertRequest) GetForget() bool {
+	if x != nil {
+		return x.Forget
+	}
+	return false
+}
+
 type RevokeCertResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Serials       []string               `protobuf:"bytes,1,rep,name=serials,proto3" json:"serials,omitempty"`
@@ -5834,6 +5994,8 @@ type RevokeCertResponse struct {
 	Machines      string                 `protobuf:"bytes,10,opt,name=machines,proto3" json:"machines,omitempty"`                             // folded; below the sub-overlord, as far as the map knows
 	OtherSerials  []string               `protobuf:"bytes,11,rep,name=other_serials,json=otherSerials,proto3" json:"other_serials,omitempty"` // certificates with other keys, which stay valid
 	SharedTokens  []*Token               `protobuf:"bytes,12,rep,name=shared_tokens,json=sharedTokens,proto3" json:"shared_tokens,omitempty"` // let the machine in, and still enrol other names
+	Groups        []string               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`                                 // that lose the machine
+	Rules         []string               `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`                                   // groups whose rules the operator signed; these rules end
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5948,6 +6110,20 @@ func (x *RevokeCertResponse) GetOtherSerials() []string {
 func (x *RevokeCertResponse) GetSharedTokens() []*Token {
 	if x != nil {
 		return x.SharedTokens
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetGroups() []string {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *RevokeCertResponse) GetRules() []string {
+	if x != nil {
+		return x.Rules
 	}
 	return nil
 }
@@ -6698,6 +6874,8 @@ type AuditListRequest struct {
 	Subject       string                 `protobuf:"bytes,5,opt,name=subject,proto3" json:"subject,omitempty"` // filter, exact
 	Actor         string                 `protobuf:"bytes,6,opt,name=actor,proto3" json:"actor,omitempty"`     // filter, exact
 	Fold          bool                   `protobuf:"varint,7,opt,name=fold,proto3" json:"fold,omitempty"`      // neighbours whose content was removed come as one AuditRecord
+	Search        *Search                `protobuf:"bytes,8,opt,name=search,proto3" json:"search,omitempty"`
+	Follow        bool                   `protobuf:"varint,9,opt,name=follow,proto3" json:"follow,omitempty"` // go on with records to come; not with newest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6781,12 +6959,27 @@ func (x *AuditListRequest) GetFold() bool {
 	return false
 }
 
+func (x *AuditListRequest) GetSearch() *Search {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+func (x *AuditListRequest) GetFollow() bool {
+	if x != nil {
+		return x.Follow
+	}
+	return false
+}
+
 type AuditRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Body          []byte                 `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"` // an encoded audit Record: the leaf; empty: it was removed, as a later record says
 	LeafHash      []byte                 `protobuf:"bytes,3,opt,name=leaf_hash,json=leafHash,proto3" json:"leaf_hash,omitempty"`
 	Folded        uint64                 `protobuf:"varint,4,opt,name=folded,proto3" json:"folded,omitempty"` // how many records this stands for, from index on; 0: itself
+	Note          []byte                 `protobuf:"bytes,5,opt,name=note,proto3" json:"note,omitempty"`      // of an order: its readable line, which the record's digest binds (audit.Note)
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6847,6 +7040,13 @@ func (x *AuditRecord) GetFolded() uint64 {
 		return x.Folded
 	}
 	return 0
+}
+
+func (x *AuditRecord) GetNote() []byte {
+	if x != nil {
+		return x.Note
+	}
+	return nil
 }
 
 type AuditVerifyRequest struct {
@@ -7225,6 +7425,207 @@ func (x *AuditRecoverResponse) GetDone() bool {
 	return false
 }
 
+// Search chooses audit records. Each field that is set must fit.
+type Search struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"` // one name
+	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`   // a glob, such as reboot.*
+	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
+	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"` // RE2, without regard to case, in line, comment or detail
+	SinceMs       int64                  `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Search) Reset() {
+	*x = Search{}
+	mi := &file_apipb_api_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Search) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Search) ProtoMessage() {}
+
+func (x *Search) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Search.ProtoReflect.Descriptor instead.
+func (*Search) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *Search) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *Search) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Search) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *Search) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *Search) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+type LateResultsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LateResultsRequest) Reset() {
+	*x = LateResultsRequest{}
+	mi := &file_apipb_api_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LateResultsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LateResultsRequest) ProtoMessage() {}
+
+func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
+func (*LateResultsRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+}
+
+func (x *LateResultsRequest) GetJob() string {
+	if x != nil {
+		return x.Job
+	}
+	return ""
+}
+
+type RedactRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Record        uint64                 `protobuf:"varint,1,opt,name=record,proto3" json:"record,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedactRequest) Reset() {
+	*x = RedactRequest{}
+	mi := &file_apipb_api_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedactRequest) ProtoMessage() {}
+
+func (x *RedactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
+func (*RedactRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *RedactRequest) GetRecord() uint64 {
+	if x != nil {
+		return x.Record
+	}
+	return 0
+}
+
+type RedactResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedactResponse) Reset() {
+	*x = RedactResponse{}
+	mi := &file_apipb_api_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedactResponse) ProtoMessage() {}
+
+func (x *RedactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
+func (*RedactResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+}
+
 type AuditVerifyEvent_Problem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         int64                  `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // of the first bad record; -1: not one record
@@ -7235,7 +7636,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7247,7 +7648,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7308,7 +7709,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aPENDING\x10\x01\x12\v\n" +
 	"\aGRANTED\x10\x02\x12\f\n" +
 	"\bREJECTED\x10\x03\"\x0f\n" +
-	"\rStatusRequest\"\xf3\x06\n" +
+	"\rStatusRequest\"\xdf\a\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\"\n" +
@@ -7335,7 +7736,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06ending\x18\x16 \x03(\v2\x1b.dominion.v1.CertificateEndR\x06ending\x12\x1a\n" +
 	"\brefusing\x18( \x01(\x04R\brefusing\x12%\n" +
 	"\x0erefusing_names\x18) \x01(\tR\rrefusingNames\x12'\n" +
-	"\x0fpolicy_warnings\x18* \x03(\tR\x0epolicyWarnings\"\xab\x01\n" +
+	"\x0fpolicy_warnings\x18* \x03(\tR\x0epolicyWarnings\x12\x14\n" +
+	"\x05level\x18+ \x01(\rR\x05level\x12\x12\n" +
+	"\x04away\x18, \x01(\x04R\x04away\x12\x1d\n" +
+	"\n" +
+	"away_names\x18- \x01(\tR\tawayNames\x12!\n" +
+	"\fcloned_names\x18. \x01(\tR\vclonedNames\"\xab\x01\n" +
 	"\x0eCertificateEnd\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\asubject\x18\x02 \x01(\tR\asubject\x12\x14\n" +
@@ -7357,7 +7763,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x03map\x18\x05 \x01(\fR\x03map\x12\x14\n" +
 	"\x05where\x18\x06 \x01(\tR\x05where\x12\x16\n" +
 	"\x06narrow\x18\a \x01(\bR\x06narrow\x12\x14\n" +
-	"\x05among\x18\b \x01(\tR\x05among\"\xc5\x02\n" +
+	"\x05among\x18\b \x01(\tR\x05among\"\xdb\x02\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -7371,7 +7777,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06silent\x18\t \x01(\tR\x06silent\x12\x1a\n" +
 	"\bunjudged\x18\n" +
 	" \x01(\tR\bunjudged\x12%\n" +
-	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\"\xb2\x01\n" +
+	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\x12\x14\n" +
+	"\x05hints\x18\f \x03(\tR\x05hints\"\xb2\x01\n" +
 	"\x0eMinionsRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -7383,7 +7790,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0fMinionsResponse\x12-\n" +
 	"\aminions\x18\x01 \x03(\v2\x13.dominion.v1.MinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1a\n" +
-	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xa5\x03\n" +
+	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xbd\x03\n" +
 	"\x06Minion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x19\n" +
@@ -7400,7 +7807,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\vfacts_at_ms\x18\v \x01(\x03R\tfactsAtMs\x12\x18\n" +
 	"\aproblem\x18\f \x01(\tR\aproblem\x12\x14\n" +
 	"\x05chain\x18\r \x03(\fR\x05chain\x12\x1a\n" +
-	"\boverlord\x18\x0e \x01(\bR\boverlord\"I\n" +
+	"\boverlord\x18\x0e \x01(\bR\boverlord\x12\x16\n" +
+	"\x06cloned\x18\x0f \x01(\bR\x06cloned\"I\n" +
 	"\x10SetMinionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fdial_address\x18\x02 \x01(\tR\vdialAddress\"\x13\n" +
@@ -7442,7 +7850,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\xcf\x02\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\xe9\x02\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -7458,22 +7866,24 @@ const file_apipb_api_proto_rawDesc = "" +
 	" \x01(\tR\x06target\x12\x12\n" +
 	"\x04wait\x18\v \x01(\bR\x04wait\x12\x1a\n" +
 	"\bdelegate\x18\f \x01(\bR\bdelegate\x12\x10\n" +
-	"\x03map\x18\r \x01(\fR\x03map\"T\n" +
+	"\x03map\x18\r \x01(\fR\x03map\x12\x18\n" +
+	"\acomment\x18\x0e \x01(\tR\acomment\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"F\n" +
 	"\fWatchRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04seen\x18\x02 \x01(\x04R\x04seen\x12\x10\n" +
-	"\x03now\x18\x03 \x01(\bR\x03now\"}\n" +
+	"\x03now\x18\x03 \x01(\bR\x03now\"\xaa\x01\n" +
 	"\vJobsRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\tR\x06before\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12\x12\n" +
 	"\x04open\x18\x04 \x01(\bR\x04open\x12\x1a\n" +
-	"\boperator\x18\x05 \x01(\tR\boperator\"4\n" +
+	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
+	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xcd\x04\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xe1\x05\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7499,7 +7909,14 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06record\x18\x12 \x01(\x04R\x06record\x12\x16\n" +
 	"\x06groups\x18\x13 \x01(\x04R\x06groups\x12\x1a\n" +
 	"\bdelegate\x18\x14 \x01(\bR\bdelegate\x12.\n" +
-	"\arollout\x18\x15 \x01(\v2\x14.dominion.v1.RolloutR\arollout\"\x92\x02\n" +
+	"\arollout\x18\x15 \x01(\v2\x14.dominion.v1.RolloutR\arollout\x12\x12\n" +
+	"\x04line\x18\x16 \x01(\tR\x04line\x12\x18\n" +
+	"\acomment\x18\x17 \x01(\tR\acomment\x12\x12\n" +
+	"\x04late\x18\x18 \x01(\x04R\x04late\x12\x1b\n" +
+	"\tstarts_ms\x18\x19 \x01(\x03R\bstartsMs\x12\x12\n" +
+	"\x04held\x18\x1a \x01(\tR\x04held\x12\x1f\n" +
+	"\vargs_digest\x18\x1b \x01(\fR\n" +
+	"argsDigest\"\x92\x02\n" +
 	"\tCallEvent\x123\n" +
 	"\baccepted\x18\x01 \x01(\v2\x15.dominion.v1.AcceptedH\x00R\baccepted\x12-\n" +
 	"\x06output\x18\x02 \x01(\v2\x13.dominion.v1.OutputH\x00R\x06output\x124\n" +
@@ -7539,11 +7956,13 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\askipped\x18\x02 \x01(\tR\askipped\"=\n" +
 	"\rGroupsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\asources\x18\x02 \x01(\bR\asources\"K\n" +
+	"\asources\x18\x02 \x01(\bR\asources\"u\n" +
 	"\x05Group\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\tR\amembers\x12\x14\n" +
-	"\x05count\x18\x03 \x01(\x04R\x05count\"p\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12\x12\n" +
+	"\x04live\x18\x04 \x01(\tR\x04live\x12\x14\n" +
+	"\x05where\x18\x05 \x01(\tR\x05where\"p\n" +
 	"\x0eGroupsResponse\x12*\n" +
 	"\x06groups\x18\x01 \x03(\v2\x12.dominion.v1.GroupR\x06groups\x122\n" +
 	"\asources\x18\x02 \x03(\v2\x18.dominion.v1.GroupSourceR\asources\"g\n" +
@@ -7551,18 +7970,21 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04file\x18\x02 \x01(\tR\x04file\x12\x16\n" +
 	"\x06groups\x18\x03 \x03(\tR\x06groups\x12\x18\n" +
-	"\aproblem\x18\x04 \x01(\tR\aproblem\"\xa0\x01\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\"\xca\x01\n" +
 	"\x0fSetGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\tR\amembers\x125\n" +
-	"\x04mode\x18\x03 \x01(\x0e2!.dominion.v1.SetGroupRequest.ModeR\x04mode\"(\n" +
+	"\x04mode\x18\x03 \x01(\x0e2!.dominion.v1.SetGroupRequest.ModeR\x04mode\x12\x12\n" +
+	"\x04live\x18\x04 \x01(\bR\x04live\x12\x14\n" +
+	"\x05where\x18\x05 \x01(\tR\x05where\"(\n" +
 	"\x04Mode\x12\v\n" +
 	"\aREPLACE\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x02\"<\n" +
+	"\x06REMOVE\x10\x02\"V\n" +
 	"\x10SetGroupResponse\x12(\n" +
-	"\x05group\x18\x01 \x01(\v2\x12.dominion.v1.GroupR\x05group\"(\n" +
+	"\x05group\x18\x01 \x01(\v2\x12.dominion.v1.GroupR\x05group\x12\x18\n" +
+	"\aunknown\x18\x02 \x01(\tR\aunknown\"(\n" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
 	"\x13DeleteGroupResponse\"y\n" +
@@ -7739,14 +8161,15 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\"0\n" +
 	"\x12RejectCertResponse\x12\x1a\n" +
-	"\brejected\x18\x01 \x03(\tR\brejected\"\x8d\x01\n" +
+	"\brejected\x18\x01 \x03(\tR\brejected\"\xa5\x01\n" +
 	"\x11RevokeCertRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x16\n" +
 	"\x06serial\x18\x03 \x01(\tR\x06serial\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
-	"dryRunName\"\x82\x03\n" +
+	"dryRunName\x12\x16\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xb0\x03\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -7760,7 +8183,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bmachines\x18\n" +
 	" \x01(\tR\bmachines\x12#\n" +
 	"\rother_serials\x18\v \x03(\tR\fotherSerials\x127\n" +
-	"\rshared_tokens\x18\f \x03(\v2\x12.dominion.v1.TokenR\fsharedTokens\"\x9f\x01\n" +
+	"\rshared_tokens\x18\f \x03(\v2\x12.dominion.v1.TokenR\fsharedTokens\x12\x16\n" +
+	"\x06groups\x18\r \x03(\tR\x06groups\x12\x14\n" +
+	"\x05rules\x18\x0e \x03(\tR\x05rules\"\x9f\x01\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
@@ -7805,7 +8230,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x14RenewOperatorRequest\x12\x10\n" +
 	"\x03csr\x18\x01 \x01(\fR\x03csr\"-\n" +
 	"\x15RenewOperatorResponse\x12\x14\n" +
-	"\x05chain\x18\x01 \x03(\fR\x05chain\"\xb0\x01\n" +
+	"\x05chain\x18\x01 \x03(\fR\x05chain\"\xf5\x01\n" +
 	"\x10AuditListRequest\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12\x16\n" +
@@ -7813,12 +8238,15 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06action\x18\x04 \x01(\tR\x06action\x12\x18\n" +
 	"\asubject\x18\x05 \x01(\tR\asubject\x12\x14\n" +
 	"\x05actor\x18\x06 \x01(\tR\x05actor\x12\x12\n" +
-	"\x04fold\x18\a \x01(\bR\x04fold\"l\n" +
+	"\x04fold\x18\a \x01(\bR\x04fold\x12+\n" +
+	"\x06search\x18\b \x01(\v2\x13.dominion.v1.SearchR\x06search\x12\x16\n" +
+	"\x06follow\x18\t \x01(\bR\x06follow\"\x80\x01\n" +
 	"\vAuditRecord\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04body\x18\x02 \x01(\fR\x04body\x12\x1b\n" +
 	"\tleaf_hash\x18\x03 \x01(\fR\bleafHash\x12\x16\n" +
-	"\x06folded\x18\x04 \x01(\x04R\x06folded\"*\n" +
+	"\x06folded\x18\x04 \x01(\x04R\x06folded\x12\x12\n" +
+	"\x04note\x18\x05 \x01(\fR\x04note\"*\n" +
 	"\x12AuditVerifyRequest\x12\x14\n" +
 	"\x05fleet\x18\x01 \x01(\bR\x05fleet\"\x88\x02\n" +
 	"\x10AuditVerifyEvent\x12\x18\n" +
@@ -7851,7 +8279,18 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12%\n" +
 	"\x0eabandoned_size\x18\x02 \x01(\x04R\rabandonedSize\x12#\n" +
 	"\rrestored_size\x18\x03 \x01(\x04R\frestoredSize\x12\x12\n" +
-	"\x04done\x18\x04 \x01(\bR\x04done2P\n" +
+	"\x04done\x18\x04 \x01(\bR\x04done\"\x85\x01\n" +
+	"\x06Search\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x12\x16\n" +
+	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1a\n" +
+	"\boperator\x18\x03 \x01(\tR\boperator\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x19\n" +
+	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\"&\n" +
+	"\x12LateResultsRequest\x12\x10\n" +
+	"\x03job\x18\x01 \x01(\tR\x03job\"'\n" +
+	"\rRedactRequest\x12\x16\n" +
+	"\x06record\x18\x01 \x01(\x04R\x06record\"\x10\n" +
+	"\x0eRedactResponse2P\n" +
 	"\fEnrolService\x12@\n" +
 	"\aRequest\x12\x19.dominion.v1.EnrolRequest\x1a\x1a.dominion.v1.EnrolResponse2\xa8\b\n" +
 	"\fFleetService\x12F\n" +
@@ -7906,7 +8345,10 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04List\x12\x1d.dominion.v1.AuditListRequest\x1a\x18.dominion.v1.AuditRecord\"\x03\x90\x02\x010\x01\x12O\n" +
 	"\x06Verify\x12\x1f.dominion.v1.AuditVerifyRequest\x1a\x1d.dominion.v1.AuditVerifyEvent\"\x03\x90\x02\x010\x01\x12J\n" +
 	"\x04Head\x12\x1d.dominion.v1.AuditHeadRequest\x1a\x1e.dominion.v1.AuditHeadResponse\"\x03\x90\x02\x01\x12N\n" +
-	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
+	"\aRecover\x12 .dominion.v1.AuditRecoverRequest\x1a!.dominion.v1.AuditRecoverResponse2\x9f\x01\n" +
+	"\x0eHistoryService\x12J\n" +
+	"\vLateResults\x12\x1f.dominion.v1.LateResultsRequest\x1a\x18.dominion.v1.ResultGroup0\x01\x12A\n" +
+	"\x06Redact\x12\x1a.dominion.v1.RedactRequest\x1a\x1b.dominion.v1.RedactResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
 
 var (
 	file_apipb_api_proto_rawDescOnce sync.Once
@@ -7922,7 +8364,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 
 var (
 	file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 105)
+	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 109)
 	file_apipb_api_proto_goTypes   = []any{
 		EnrolResponse_State(0),               // 0: dominion.v1.EnrolResponse.State
 		SetGroupRequest_Mode(0),              // 1: dominion.v1.SetGroupRequest.Mode
@@ -8030,12 +8472,16 @@ var (
 		(*AuditHeadResponse)(nil),            // 103: dominion.v1.AuditHeadResponse
 		(*AuditRecoverRequest)(nil),          // 104: dominion.v1.AuditRecoverRequest
 		(*AuditRecoverResponse)(nil),         // 105: dominion.v1.AuditRecoverResponse
-		(*AuditVerifyEvent_Problem)(nil),     // 106: dominion.v1.AuditVerifyEvent.Problem
-		(*NodeCounts)(nil),                   // 107: dominion.v1.NodeCounts
-		(*Rollout)(nil),                      // 108: dominion.v1.Rollout
-		(*Rolling)(nil),                      // 109: dominion.v1.Rolling
-		(*SteerRequest)(nil),                 // 110: dominion.v1.SteerRequest
-		(*SteerResponse)(nil),                // 111: dominion.v1.SteerResponse
+		(*Search)(nil),                       // 106: dominion.v1.Search
+		(*LateResultsRequest)(nil),           // 107: dominion.v1.LateResultsRequest
+		(*RedactRequest)(nil),                // 108: dominion.v1.RedactRequest
+		(*RedactResponse)(nil),               // 109: dominion.v1.RedactResponse
+		(*AuditVerifyEvent_Problem)(nil),     // 110: dominion.v1.AuditVerifyEvent.Problem
+		(*NodeCounts)(nil),                   // 111: dominion.v1.NodeCounts
+		(*Rollout)(nil),                      // 112: dominion.v1.Rollout
+		(*Rolling)(nil),                      // 113: dominion.v1.Rolling
+		(*SteerRequest)(nil),                 // 114: dominion.v1.SteerRequest
+		(*SteerResponse)(nil),                // 115: dominion.v1.SteerResponse
 	}
 )
 
@@ -8043,7 +8489,7 @@ var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	8,   // 2: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	107, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	111, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	7,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	7,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	13,  // 6: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
@@ -8052,137 +8498,143 @@ var file_apipb_api_proto_depIdxs = []int32{
 	22,  // 9: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
 	23,  // 10: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
 	24,  // 11: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	29,  // 12: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
-	23,  // 13: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	108, // 14: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	31,  // 15: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	32,  // 16: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	33,  // 17: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	34,  // 18: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	35,  // 19: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	23,  // 20: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	23,  // 21: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	109, // 22: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	23,  // 23: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	39,  // 24: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	41,  // 25: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 26: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	39,  // 27: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	50,  // 28: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	50,  // 29: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	51,  // 30: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	52,  // 31: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	51,  // 32: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	56,  // 33: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	57,  // 34: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	64,  // 35: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	65,  // 36: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	65,  // 37: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	76,  // 38: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	77,  // 39: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	86,  // 40: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	86,  // 41: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	86,  // 42: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	86,  // 43: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	89,  // 44: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	86,  // 45: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	77,  // 46: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	106, // 47: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 48: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 49: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	9,   // 50: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	11,  // 51: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	14,  // 52: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	16,  // 53: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	20,  // 54: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	24,  // 55: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	25,  // 56: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	110, // 57: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	26,  // 58: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	27,  // 59: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	36,  // 60: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	38,  // 61: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	42,  // 62: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	44,  // 63: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	46,  // 64: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	48,  // 65: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	54,  // 66: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	62,  // 67: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	58,  // 68: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	59,  // 69: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	60,  // 70: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	61,  // 71: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	66,  // 72: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	66,  // 73: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	67,  // 74: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	68,  // 75: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	69,  // 76: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	71,  // 77: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	73,  // 78: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	74,  // 79: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	78,  // 80: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	80,  // 81: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	82,  // 82: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	84,  // 83: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	87,  // 84: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	90,  // 85: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	92,  // 86: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	94,  // 87: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	96,  // 88: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	98,  // 89: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	100, // 90: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	102, // 91: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	104, // 92: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	4,   // 93: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 94: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	10,  // 95: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	12,  // 96: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	15,  // 97: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	17,  // 98: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	21,  // 99: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	30,  // 100: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	30,  // 101: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	111, // 102: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	30,  // 103: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	28,  // 104: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	37,  // 105: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	40,  // 106: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	43,  // 107: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	45,  // 108: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	47,  // 109: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	49,  // 110: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	55,  // 111: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	63,  // 112: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	53,  // 113: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	53,  // 114: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	53,  // 115: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 116: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 117: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 118: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 119: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 120: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	70,  // 121: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	72,  // 122: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	53,  // 123: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	75,  // 124: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	79,  // 125: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	81,  // 126: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	83,  // 127: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	85,  // 128: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	88,  // 129: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	91,  // 130: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	93,  // 131: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	95,  // 132: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	97,  // 133: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	99,  // 134: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	101, // 135: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	103, // 136: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	105, // 137: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	93,  // [93:138] is the sub-list for method output_type
-	48,  // [48:93] is the sub-list for method input_type
-	48,  // [48:48] is the sub-list for extension type_name
-	48,  // [48:48] is the sub-list for extension extendee
-	0,   // [0:48] is the sub-list for field type_name
+	106, // 12: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	29,  // 13: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
+	23,  // 14: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
+	112, // 15: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	31,  // 16: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	32,  // 17: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	33,  // 18: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	34,  // 19: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	35,  // 20: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	23,  // 21: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	23,  // 22: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	113, // 23: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	23,  // 24: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	39,  // 25: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	41,  // 26: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 27: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	39,  // 28: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	50,  // 29: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	50,  // 30: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	51,  // 31: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	52,  // 32: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	51,  // 33: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	56,  // 34: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	57,  // 35: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	64,  // 36: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	65,  // 37: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	65,  // 38: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	76,  // 39: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	77,  // 40: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	86,  // 41: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	86,  // 42: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	86,  // 43: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	86,  // 44: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	89,  // 45: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	86,  // 46: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	77,  // 47: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	106, // 48: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	110, // 49: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 50: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 51: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	9,   // 52: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	11,  // 53: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	14,  // 54: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	16,  // 55: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	20,  // 56: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	24,  // 57: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	25,  // 58: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	114, // 59: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	26,  // 60: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	27,  // 61: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	36,  // 62: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	38,  // 63: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	42,  // 64: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	44,  // 65: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	46,  // 66: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	48,  // 67: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	54,  // 68: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	62,  // 69: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	58,  // 70: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	59,  // 71: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	60,  // 72: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	61,  // 73: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	66,  // 74: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	66,  // 75: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	67,  // 76: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	68,  // 77: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	69,  // 78: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	71,  // 79: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	73,  // 80: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	74,  // 81: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	78,  // 82: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	80,  // 83: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	82,  // 84: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	84,  // 85: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	87,  // 86: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	90,  // 87: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	92,  // 88: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	94,  // 89: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	96,  // 90: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	98,  // 91: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	100, // 92: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	102, // 93: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	104, // 94: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	107, // 95: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	108, // 96: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 97: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 98: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	10,  // 99: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	12,  // 100: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	15,  // 101: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	17,  // 102: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	21,  // 103: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	30,  // 104: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	30,  // 105: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	115, // 106: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	30,  // 107: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	28,  // 108: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	37,  // 109: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	40,  // 110: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	43,  // 111: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	45,  // 112: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	47,  // 113: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	49,  // 114: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	55,  // 115: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	63,  // 116: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	53,  // 117: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	53,  // 118: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	53,  // 119: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 120: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 121: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 122: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 123: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 124: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	70,  // 125: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	72,  // 126: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	53,  // 127: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	75,  // 128: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	79,  // 129: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	81,  // 130: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	83,  // 131: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	85,  // 132: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	88,  // 133: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	91,  // 134: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	93,  // 135: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	95,  // 136: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	97,  // 137: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	99,  // 138: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	101, // 139: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	103, // 140: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	105, // 141: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	33,  // 142: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	109, // 143: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	97,  // [97:144] is the sub-list for method output_type
+	50,  // [50:97] is the sub-list for method input_type
+	50,  // [50:50] is the sub-list for extension type_name
+	50,  // [50:50] is the sub-list for extension extendee
+	0,   // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -8207,9 +8659,9 @@ func file_apipb_api_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   105,
+			NumMessages:   109,
 			NumExtensions: 0,
-			NumServices:   6,
+			NumServices:   7,
 		},
 		GoTypes:           file_apipb_api_proto_goTypes,
 		DependencyIndexes: file_apipb_api_proto_depIdxs,

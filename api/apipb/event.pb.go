@@ -9,11 +9,12 @@
 package apipb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -196,6 +197,7 @@ type Event struct {
 	TimeMs        int64                  `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`              // when it was raised, by the machine's clock
 	SinceMs       int64                  `protobuf:"varint,10,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`          // since when it has been so, likewise
 	ReceivedMs    int64                  `protobuf:"varint,11,opt,name=received_ms,json=receivedMs,proto3" json:"received_ms,omitempty"` // by the overlord's
+	Machines      string                 `protobuf:"bytes,12,opt,name=machines,proto3" json:"machines,omitempty"`                        // folded; set if the event tells of several, of which machine is the first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -307,6 +309,205 @@ func (x *Event) GetReceivedMs() int64 {
 	return 0
 }
 
+func (x *Event) GetMachines() string {
+	if x != nil {
+		return x.Machines
+	}
+	return ""
+}
+
+type SignedRules struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // JSON: rules.Document
+	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	OperatorCert  []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
+	Revoked       bool                   `protobuf:"varint,4,opt,name=revoked,proto3" json:"revoked,omitempty"`                              // in an answer: its signer was revoked, and the rules have ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedRules) Reset() {
+	*x = SignedRules{}
+	mi := &file_apipb_event_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedRules) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedRules) ProtoMessage() {}
+
+func (x *SignedRules) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_event_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedRules.ProtoReflect.Descriptor instead.
+func (*SignedRules) Descriptor() ([]byte, []int) {
+	return file_apipb_event_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *SignedRules) GetBody() []byte {
+	if x != nil {
+		return x.Body
+	}
+	return nil
+}
+
+func (x *SignedRules) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+func (x *SignedRules) GetOperatorCert() []byte {
+	if x != nil {
+		return x.OperatorCert
+	}
+	return nil
+}
+
+func (x *SignedRules) GetRevoked() bool {
+	if x != nil {
+		return x.Revoked
+	}
+	return false
+}
+
+type RulesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesRequest) Reset() {
+	*x = RulesRequest{}
+	mi := &file_apipb_event_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesRequest) ProtoMessage() {}
+
+func (x *RulesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_event_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesRequest.ProtoReflect.Descriptor instead.
+func (*RulesRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_event_proto_rawDescGZIP(), []int{4}
+}
+
+type RulesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Documents     []*SignedRules         `protobuf:"bytes,1,rep,name=documents,proto3" json:"documents,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RulesResponse) Reset() {
+	*x = RulesResponse{}
+	mi := &file_apipb_event_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RulesResponse) ProtoMessage() {}
+
+func (x *RulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_event_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RulesResponse.ProtoReflect.Descriptor instead.
+func (*RulesResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_event_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *RulesResponse) GetDocuments() []*SignedRules {
+	if x != nil {
+		return x.Documents
+	}
+	return nil
+}
+
+type SetRulesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	TooOld        string                 `protobuf:"bytes,1,opt,name=too_old,json=tooOld,proto3" json:"too_old,omitempty"` // folded; connected members whose agents take no rules
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetRulesResponse) Reset() {
+	*x = SetRulesResponse{}
+	mi := &file_apipb_event_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetRulesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetRulesResponse) ProtoMessage() {}
+
+func (x *SetRulesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_event_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetRulesResponse.ProtoReflect.Descriptor instead.
+func (*SetRulesResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_event_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *SetRulesResponse) GetTooOld() string {
+	if x != nil {
+		return x.TooOld
+	}
+	return ""
+}
+
 var File_apipb_event_proto protoreflect.FileDescriptor
 
 const file_apipb_event_proto_rawDesc = "" +
@@ -324,7 +525,7 @@ const file_apipb_event_proto_rawDesc = "" +
 	"\x0eEventsResponse\x12*\n" +
 	"\x06events\x18\x01 \x03(\v2\x12.dominion.v1.EventR\x06events\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x16\n" +
-	"\x06listed\x18\x03 \x01(\bR\x06listed\"\x80\x02\n" +
+	"\x06listed\x18\x03 \x01(\bR\x06listed\"\x9c\x02\n" +
 	"\x05Event\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
@@ -338,9 +539,23 @@ const file_apipb_event_proto_rawDesc = "" +
 	"\bsince_ms\x18\n" +
 	" \x01(\x03R\asinceMs\x12\x1f\n" +
 	"\vreceived_ms\x18\v \x01(\x03R\n" +
-	"receivedMs2X\n" +
+	"receivedMs\x12\x1a\n" +
+	"\bmachines\x18\f \x01(\tR\bmachines\"~\n" +
+	"\vSignedRules\x12\x12\n" +
+	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
+	"\roperator_cert\x18\x03 \x01(\fR\foperatorCert\x12\x18\n" +
+	"\arevoked\x18\x04 \x01(\bR\arevoked\"\x0e\n" +
+	"\fRulesRequest\"G\n" +
+	"\rRulesResponse\x126\n" +
+	"\tdocuments\x18\x01 \x03(\v2\x18.dominion.v1.SignedRulesR\tdocuments\"+\n" +
+	"\x10SetRulesResponse\x12\x17\n" +
+	"\atoo_old\x18\x01 \x01(\tR\x06tooOld2X\n" +
 	"\fEventService\x12H\n" +
-	"\x06Events\x12\x1a.dominion.v1.EventsRequest\x1a\x1b.dominion.v1.EventsResponse\"\x03\x90\x02\x010\x01B\x14Z\x12dominion/api/apipbb\x06proto3"
+	"\x06Events\x12\x1a.dominion.v1.EventsRequest\x1a\x1b.dominion.v1.EventsResponse\"\x03\x90\x02\x010\x012\x97\x01\n" +
+	"\vRuleService\x12C\n" +
+	"\x05Rules\x12\x19.dominion.v1.RulesRequest\x1a\x1a.dominion.v1.RulesResponse\"\x03\x90\x02\x01\x12C\n" +
+	"\bSetRules\x12\x18.dominion.v1.SignedRules\x1a\x1d.dominion.v1.SetRulesResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
 
 var (
 	file_apipb_event_proto_rawDescOnce sync.Once
@@ -354,21 +569,33 @@ func file_apipb_event_proto_rawDescGZIP() []byte {
 	return file_apipb_event_proto_rawDescData
 }
 
-var file_apipb_event_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
-var file_apipb_event_proto_goTypes = []any{
-	(*EventsRequest)(nil),  // 0: dominion.v1.EventsRequest
-	(*EventsResponse)(nil), // 1: dominion.v1.EventsResponse
-	(*Event)(nil),          // 2: dominion.v1.Event
-}
+var (
+	file_apipb_event_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+	file_apipb_event_proto_goTypes  = []any{
+		(*EventsRequest)(nil),    // 0: dominion.v1.EventsRequest
+		(*EventsResponse)(nil),   // 1: dominion.v1.EventsResponse
+		(*Event)(nil),            // 2: dominion.v1.Event
+		(*SignedRules)(nil),      // 3: dominion.v1.SignedRules
+		(*RulesRequest)(nil),     // 4: dominion.v1.RulesRequest
+		(*RulesResponse)(nil),    // 5: dominion.v1.RulesResponse
+		(*SetRulesResponse)(nil), // 6: dominion.v1.SetRulesResponse
+	}
+)
+
 var file_apipb_event_proto_depIdxs = []int32{
 	2, // 0: dominion.v1.EventsResponse.events:type_name -> dominion.v1.Event
-	0, // 1: dominion.v1.EventService.Events:input_type -> dominion.v1.EventsRequest
-	1, // 2: dominion.v1.EventService.Events:output_type -> dominion.v1.EventsResponse
-	2, // [2:3] is the sub-list for method output_type
-	1, // [1:2] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	3, // 1: dominion.v1.RulesResponse.documents:type_name -> dominion.v1.SignedRules
+	0, // 2: dominion.v1.EventService.Events:input_type -> dominion.v1.EventsRequest
+	4, // 3: dominion.v1.RuleService.Rules:input_type -> dominion.v1.RulesRequest
+	3, // 4: dominion.v1.RuleService.SetRules:input_type -> dominion.v1.SignedRules
+	1, // 5: dominion.v1.EventService.Events:output_type -> dominion.v1.EventsResponse
+	5, // 6: dominion.v1.RuleService.Rules:output_type -> dominion.v1.RulesResponse
+	6, // 7: dominion.v1.RuleService.SetRules:output_type -> dominion.v1.SetRulesResponse
+	5, // [5:8] is the sub-list for method output_type
+	2, // [2:5] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_apipb_event_proto_init() }
@@ -382,9 +609,9 @@ func file_apipb_event_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_event_proto_rawDesc), len(file_apipb_event_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   7,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_apipb_event_proto_goTypes,
 		DependencyIndexes: file_apipb_event_proto_depIdxs,

@@ -10,11 +10,12 @@
 package fleetpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -32,6 +33,7 @@ const (
 	Ack_STARTED           Ack_State = 2
 	Ack_STORED            Ack_State = 3
 	Ack_FINISHED          Ack_State = 4
+	Ack_ENDING            Ack_State = 5
 )
 
 // Enum value maps for Ack_State.
@@ -42,6 +44,7 @@ var (
 		2: "STARTED",
 		3: "STORED",
 		4: "FINISHED",
+		5: "ENDING",
 	}
 	Ack_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -49,6 +52,7 @@ var (
 		"STARTED":           2,
 		"STORED":            3,
 		"FINISHED":          4,
+		"ENDING":            5,
 	}
 )
 
@@ -96,9 +100,10 @@ type Hello struct {
 	Offer          []byte   `protobuf:"bytes,13,opt,name=offer,proto3" json:"offer,omitempty"`                               // minion: SHA-256 of what it offers beside its agent's methods (session.offer), JSON; empty: nothing
 	Cluster        bool     `protobuf:"varint,12,opt,name=cluster,proto3" json:"cluster,omitempty"`                          // minion: it holds a snapshot of cluster data, or the header of one
 	// The overlord's part.
-	Revocations   []byte          `protobuf:"bytes,9,opt,name=revocations,proto3" json:"revocations,omitempty"`         // the signed list, when the minion's number is older
-	LogHead       *LogHead        `protobuf:"bytes,10,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"` // today's checkpoint and the proof from the one remembered
-	Sharers       []*OverlordName `protobuf:"bytes,11,rep,name=sharers,proto3" json:"sharers,omitempty"`                // overlords that share this one's store
+	Revocations   []byte          `protobuf:"bytes,9,opt,name=revocations,proto3" json:"revocations,omitempty"`                  // the signed list, when the minion's number is older
+	LogHead       *LogHead        `protobuf:"bytes,10,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"`          // today's checkpoint and the proof from the one remembered
+	Sharers       []*OverlordName `protobuf:"bytes,11,rep,name=sharers,proto3" json:"sharers,omitempty"`                         // overlords that share this one's store
+	FormerName    string          `protobuf:"bytes,14,opt,name=former_name,json=formerName,proto3" json:"former_name,omitempty"` // minion: the name that it gave up for a new identity
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +227,13 @@ func (x *Hello) GetSharers() []*OverlordName {
 		return x.Sharers
 	}
 	return nil
+}
+
+func (x *Hello) GetFormerName() string {
+	if x != nil {
+		return x.FormerName
+	}
+	return ""
 }
 
 // OverlordName names an overlord that serves the same store.
@@ -369,6 +381,7 @@ type Call struct {
 	LeafIndex     uint64                 `protobuf:"varint,8,opt,name=leaf_index,json=leafIndex,proto3" json:"leaf_index,omitempty"`         // of the minion's name among the order's sorted names
 	Proof         [][]byte               `protobuf:"bytes,9,rep,name=proof,proto3" json:"proof,omitempty"`                                   // RFC 6962 inclusion proof, hashes of 32 bytes
 	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                               // send output as it is produced
+	Comment       []byte                 `protobuf:"bytes,11,opt,name=comment,proto3" json:"comment,omitempty"`                              // the operator's; not signed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +484,13 @@ func (x *Call) GetStream() bool {
 		return x.Stream
 	}
 	return false
+}
+
+func (x *Call) GetComment() []byte {
+	if x != nil {
+		return x.Comment
+	}
+	return nil
 }
 
 // Order is what an operator signs. It is encoded with ascending field numbers
@@ -680,6 +700,7 @@ type Delegate struct {
 	Target        string                 `protobuf:"bytes,14,opt,name=target,proto3" json:"target,omitempty"`                        // as the operator wrote it
 	Via           []string               `protobuf:"bytes,15,rep,name=via,proto3" json:"via,omitempty"`                              // overlords that it came through, the top first
 	Streamed      bool                   `protobuf:"varint,16,opt,name=streamed,proto3" json:"streamed,omitempty"`
+	Comment       string                 `protobuf:"bytes,17,opt,name=comment,proto3" json:"comment,omitempty"` // as in Call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -826,6 +847,13 @@ func (x *Delegate) GetStreamed() bool {
 	return false
 }
 
+func (x *Delegate) GetComment() string {
+	if x != nil {
+		return x.Comment
+	}
+	return ""
+}
+
 // Branch is a part of the map: machines of one overlord, and the branches of
 // the sub-overlords that lead to others. A machine may stand in several.
 type Branch struct {
@@ -891,6 +919,7 @@ func (x *Branch) GetBelow() []*Branch {
 // Ack says that a result is safe and need not be kept (from the overlord), or
 // that a call was received or started, or that results wait to be asked for
 // (from the minion).
+// ENDING says that the call's time is over, that it is being stopped, and that its result follows.
 type Ack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         Ack_State              `protobuf:"varint,1,opt,name=state,proto3,enum=dominion.fleet.v1.Ack_State" json:"state,omitempty"`
@@ -1761,7 +1790,7 @@ var File_fleetpb_fleet_proto protoreflect.FileDescriptor
 
 const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\n" +
-	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\xe0\x03\n" +
+	"\x13fleetpb/fleet.proto\x12\x11dominion.fleet.v1\"\x81\x04\n" +
 	"\x05Hello\x12\x1a\n" +
 	"\bfeatures\x18\x01 \x03(\tR\bfeatures\x12#\n" +
 	"\ragent_version\x18\x02 \x01(\tR\fagentVersion\x12\x17\n" +
@@ -1777,7 +1806,9 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\vrevocations\x18\t \x01(\fR\vrevocations\x125\n" +
 	"\blog_head\x18\n" +
 	" \x01(\v2\x1a.dominion.fleet.v1.LogHeadR\alogHead\x129\n" +
-	"\asharers\x18\v \x03(\v2\x1f.dominion.fleet.v1.OverlordNameR\asharers\"@\n" +
+	"\asharers\x18\v \x03(\v2\x1f.dominion.fleet.v1.OverlordNameR\asharers\x12\x1f\n" +
+	"\vformer_name\x18\x0e \x01(\tR\n" +
+	"formerName\"@\n" +
 	"\fOverlordName\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\"\xa1\x01\n" +
@@ -1788,7 +1819,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\alog_key\x18\x02 \x01(\fR\x06logKey\x12\x14\n" +
 	"\x05proof\x18\x03 \x03(\fR\x05proof\x12\x1a\n" +
 	"\brecovery\x18\x04 \x01(\fR\brecovery\x12+\n" +
-	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\x8b\x02\n" +
+	"\x11recoveries_before\x18\x05 \x03(\fR\x10recoveriesBefore\"\xa5\x02\n" +
 	"\x04Call\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x12\n" +
 	"\x04args\x18\x02 \x01(\fR\x04args\x12\x1d\n" +
@@ -1802,7 +1833,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"leaf_index\x18\b \x01(\x04R\tleafIndex\x12\x14\n" +
 	"\x05proof\x18\t \x03(\fR\x05proof\x12\x16\n" +
 	"\x06stream\x18\n" +
-	" \x01(\bR\x06stream\"\xfd\x01\n" +
+	" \x01(\bR\x06stream\x12\x18\n" +
+	"\acomment\x18\v \x01(\fR\acomment\"\xfd\x01\n" +
 	"\x05Order\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\fR\x03job\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1f\n" +
@@ -1820,7 +1852,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xae\x03\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xc8\x03\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -1840,21 +1872,24 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06cancel\x18\r \x01(\bR\x06cancel\x12\x16\n" +
 	"\x06target\x18\x0e \x01(\tR\x06target\x12\x10\n" +
 	"\x03via\x18\x0f \x03(\tR\x03via\x12\x1a\n" +
-	"\bstreamed\x18\x10 \x01(\bR\bstreamed\"i\n" +
+	"\bstreamed\x18\x10 \x01(\bR\bstreamed\x12\x18\n" +
+	"\acomment\x18\x11 \x01(\tR\acomment\"i\n" +
 	"\x06Branch\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bmachines\x18\x02 \x01(\tR\bmachines\x12/\n" +
-	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xa2\x01\n" +
+	"\x05below\x18\x03 \x03(\v2\x19.dominion.fleet.v1.BranchR\x05below\"\xae\x01\n" +
 	"\x03Ack\x122\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1c.dominion.fleet.v1.Ack.StateR\x05state\x12\x12\n" +
-	"\x04jobs\x18\x02 \x03(\fR\x04jobs\"S\n" +
+	"\x04jobs\x18\x02 \x03(\fR\x04jobs\"_\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bRECEIVED\x10\x01\x12\v\n" +
 	"\aSTARTED\x10\x02\x12\n" +
 	"\n" +
 	"\x06STORED\x10\x03\x12\f\n" +
-	"\bFINISHED\x10\x04\"3\n" +
+	"\bFINISHED\x10\x04\x12\n" +
+	"\n" +
+	"\x06ENDING\x10\x05\"3\n" +
 	"\x04Open\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x1e\n" +
@@ -1930,33 +1965,36 @@ func file_fleetpb_fleet_proto_rawDescGZIP() []byte {
 	return file_fleetpb_fleet_proto_rawDescData
 }
 
-var file_fleetpb_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_fleetpb_fleet_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
-var file_fleetpb_fleet_proto_goTypes = []any{
-	(Ack_State)(0),         // 0: dominion.fleet.v1.Ack.State
-	(*Hello)(nil),          // 1: dominion.fleet.v1.Hello
-	(*OverlordName)(nil),   // 2: dominion.fleet.v1.OverlordName
-	(*LogHead)(nil),        // 3: dominion.fleet.v1.LogHead
-	(*Call)(nil),           // 4: dominion.fleet.v1.Call
-	(*Order)(nil),          // 5: dominion.fleet.v1.Order
-	(*Result)(nil),         // 6: dominion.fleet.v1.Result
-	(*Delegate)(nil),       // 7: dominion.fleet.v1.Delegate
-	(*Branch)(nil),         // 8: dominion.fleet.v1.Branch
-	(*Ack)(nil),            // 9: dominion.fleet.v1.Ack
-	(*Open)(nil),           // 10: dominion.fleet.v1.Open
-	(*Credit)(nil),         // 11: dominion.fleet.v1.Credit
-	(*Close)(nil),          // 12: dominion.fleet.v1.Close
-	(*Cancel)(nil),         // 13: dominion.fleet.v1.Cancel
-	(*Ping)(nil),           // 14: dominion.fleet.v1.Ping
-	(*Goaway)(nil),         // 15: dominion.fleet.v1.Goaway
-	(*RevocationList)(nil), // 16: dominion.fleet.v1.RevocationList
-	(*Revoked)(nil),        // 17: dominion.fleet.v1.Revoked
-	(*Signed)(nil),         // 18: dominion.fleet.v1.Signed
-	(*LogKey)(nil),         // 19: dominion.fleet.v1.LogKey
-	(*Recovery)(nil),       // 20: dominion.fleet.v1.Recovery
-	(*ClusterHeader)(nil),  // 21: dominion.fleet.v1.ClusterHeader
-	(*ClusterSigned)(nil),  // 22: dominion.fleet.v1.ClusterSigned
-}
+var (
+	file_fleetpb_fleet_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+	file_fleetpb_fleet_proto_msgTypes  = make([]protoimpl.MessageInfo, 22)
+	file_fleetpb_fleet_proto_goTypes   = []any{
+		Ack_State(0),           // 0: dominion.fleet.v1.Ack.State
+		(*Hello)(nil),          // 1: dominion.fleet.v1.Hello
+		(*OverlordName)(nil),   // 2: dominion.fleet.v1.OverlordName
+		(*LogHead)(nil),        // 3: dominion.fleet.v1.LogHead
+		(*Call)(nil),           // 4: dominion.fleet.v1.Call
+		(*Order)(nil),          // 5: dominion.fleet.v1.Order
+		(*Result)(nil),         // 6: dominion.fleet.v1.Result
+		(*Delegate)(nil),       // 7: dominion.fleet.v1.Delegate
+		(*Branch)(nil),         // 8: dominion.fleet.v1.Branch
+		(*Ack)(nil),            // 9: dominion.fleet.v1.Ack
+		(*Open)(nil),           // 10: dominion.fleet.v1.Open
+		(*Credit)(nil),         // 11: dominion.fleet.v1.Credit
+		(*Close)(nil),          // 12: dominion.fleet.v1.Close
+		(*Cancel)(nil),         // 13: dominion.fleet.v1.Cancel
+		(*Ping)(nil),           // 14: dominion.fleet.v1.Ping
+		(*Goaway)(nil),         // 15: dominion.fleet.v1.Goaway
+		(*RevocationList)(nil), // 16: dominion.fleet.v1.RevocationList
+		(*Revoked)(nil),        // 17: dominion.fleet.v1.Revoked
+		(*Signed)(nil),         // 18: dominion.fleet.v1.Signed
+		(*LogKey)(nil),         // 19: dominion.fleet.v1.LogKey
+		(*Recovery)(nil),       // 20: dominion.fleet.v1.Recovery
+		(*ClusterHeader)(nil),  // 21: dominion.fleet.v1.ClusterHeader
+		(*ClusterSigned)(nil),  // 22: dominion.fleet.v1.ClusterSigned
+	}
+)
+
 var file_fleetpb_fleet_proto_depIdxs = []int32{
 	3,  // 0: dominion.fleet.v1.Hello.log_head:type_name -> dominion.fleet.v1.LogHead
 	2,  // 1: dominion.fleet.v1.Hello.sharers:type_name -> dominion.fleet.v1.OverlordName

@@ -50,6 +50,7 @@ type app struct {
 	overlord string
 	context  string
 	output   string
+	csv      bool // output is json, and its document is written as CSV
 }
 
 func newApp(in, out, errs *os.File, getenv func(string) string) *app {

@@ -24,28 +24,48 @@ audit verify.`,
 		`  dominion audit list --limit 20
   dominion audit show 17
   dominion audit verify --fleet`,
-		a.auditListCmd(), a.auditShowCmd(), a.auditVerifyCmd(), a.auditRecoverCmd())
+		a.auditListCmd(), a.auditShowCmd(), a.auditVerifyCmd(), a.auditRedactCmd(), a.auditRecoverCmd())
 }
 
 func (a *app) auditListCmd() *cobra.Command {
 	req := &apipb.AuditListRequest{Fold: true}
+	var search searchFlags
+	var cursor string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the records",
 		Long: `List shows the newest records, or from an index on with --from. -o json and jsonl
 are a complete export: "leaf" holds the bytes that the log hashes, in base64. Records
-whose content is not kept any more are one line together.`,
+whose content is not kept any more are one line together.
+
+--follow prints records as they come, and waits for an overlord that restarts. With
+--cursor it begins at the first record, or behind the last one that it printed before.`,
 		Example: `  dominion audit list --limit 20
-  dominion audit list --actor operator/alice
+  dominion audit list --machine web7 --grep reboot
+  dominion audit list --operator alice --method service --since 7d
+  dominion audit list --follow --cursor /var/lib/audit.cursor -o jsonl
   dominion audit list --from 0 --limit 0 -o jsonl > audit.jsonl`,
 		Args: args(0, 0, "flags only"),
 	}
-	cmd.RunE = a.do(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
+	cmd.RunE = a.do(func(ctx context.Context, cmd *cobra.Command, _ []string) (err error) {
 		req.Newest = !cmd.Flags().Changed("from")
+		if req.Search, err = search.search(); err != nil {
+			return err
+		}
+		if req.Follow {
+			return a.auditFollow(ctx, req, cursor)
+		} else if cursor != "" {
+			return usagef("--cursor needs --follow")
+		}
 		conn, err := a.dial(ctx)
 		if err != nil {
 			return err
 		}
 		defer conn.Close() // nothing is asked of it any more
+		if req.Search != nil {
+			if err := conn.Needs(ctx, "a search"); err != nil {
+				return err
+			}
+		}
 		return a.auditList(ctx, conn, req)
 	})
 	f := cmd.Flags()
@@ -54,6 +74,11 @@ whose content is not kept any more are one line together.`,
 	f.StringVar(&req.Action, "action", "", "only this `ACTION`, such as order, results, denied, enrolled")
 	f.StringVar(&req.Actor, "actor", "", "only what this `ACTOR` did, such as operator/alice")
 	f.StringVar(&req.Subject, "subject", "", "only what is about this `SUBJECT`: a job, a machine, a token")
+	f.StringVar(&search.operator, "operator", "", "only what the operator `NAME` did")
+	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with records as they come, until Ctrl-C")
+	f.StringVar(&cursor, "cursor", "", "with --follow: `FILE` that keeps the index of the next record")
+	a.completeFlag(cmd, "operator", operatorNames)
+	search.register(a, cmd)
 	return cmd
 }
 
@@ -223,4 +248,33 @@ dominion token create --role overlord --name NAME, given in a file or DOMINION_T
 	cmd.Flags().BoolVar(&confirm, "confirm", false, "do it")
 	cmd.Flags().StringVar(&file, "token-file", "", "`FILE` with a token of role overlord, or - for standard input (or DOMINION_TOKEN); at a sub-overlord")
 	return cmd
+}
+
+func (a *app) auditRedactCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "redact INDEX | JOB",
+		Short: "Remove an order's readable line that holds a secret",
+		Long: `Redact removes the readable line and the comment of an order from this overlord, and
+records that. The log still verifies. Machines, sub-overlords and backups keep their
+copies, so change the secret too.`,
+		Example: "  dominion audit redact 17",
+		Args:    args(1, 1, "a record's index or a job's id"),
+		RunE: a.withConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			index, err := strconv.ParseUint(words[0], 10, 63)
+			if err != nil {
+				info, err := conn.FindJob(ctx, words[0])
+				if err != nil {
+					return err
+				}
+				index = info.Record
+			}
+			if _, err := conn.History.Redact(ctx, connect.NewRequest(&apipb.RedactRequest{Record: index})); err != nil {
+				return err
+			}
+			if a.output != outText {
+				return a.document(map[string]uint64{"redacted": index})
+			}
+			return a.text("removed the line of record %d\n", index)
+		}),
+	}
 }

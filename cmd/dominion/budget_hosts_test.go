@@ -20,17 +20,16 @@ func TestBudgetsTakeOver(t *testing.T) {
 		took = append(took, p.kill(fmt.Sprintf("round%d", round)))
 	}
 	slices.Sort(took)
-	within(t, "active host killed: until its job (2 s) ended, median of 5", took[2])
-	within(t, "active host hangs: until the other is active", p.sleep())
+	within(t, "active host killed: until its job (2 s) ended, median of 5", took[2], 15*time.Second)
+	within(t, "active host hangs: until the other is active", p.sleep(), 15*time.Second)
 }
 
-func within(t *testing.T, what string, took time.Duration) {
+func within(t *testing.T, what string, took, limit time.Duration) {
 	t.Helper()
-	const limit = 15 * time.Second
 	word := "within"
 	if took > limit {
 		word = "OVER"
 		t.Fail()
 	}
-	fmt.Printf("budget: %-64s %10.1f s    of %8.0f s    %s\n", what, took.Seconds(), limit.Seconds(), word)
+	fmt.Printf("budget: %-64s %10.2f ms   of %8.2f ms   %s\n", what, took.Seconds()*1000, limit.Seconds()*1000, word)
 }

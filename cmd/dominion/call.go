@@ -61,6 +61,8 @@ func (a *app) callCmd() *cobra.Command {
   dominion call '@db' test.add a=1 b=2 -o jsonl
   dominion call 'web*' -x web07 test.sleep 10 --timeout 5s
   dominion call web1 backups.prune dir=/srv/backup keep=7 --live
+  dominion call '*' disk.usage over=90
+  dominion call '@web' service.restart nginx --batch 10% --max-failures 1 --comment 'ticket 123'
   dominion call '*' test.ping --wait-for 24h --async
   dominion call --delegate 'web*' test.ping
   dominion call '*' facts.all --where 'facts.os == "debian" && facts.memory_gb >= 64'
@@ -128,6 +130,7 @@ func (v *jobView) order(ctx context.Context, opt client.Options, arguments func(
 		return nil, err
 	}
 	opt.Confirm, opt.Reconnect, v.mapped = v.confirm, v.a.reconnect, opt.Delegate
+	v.at = opt.At
 	opt.OnResolve = func(r client.Resolved) {
 		v.resolved(r)
 		tellResolved(v.tell, &opt, r)

@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/install"
 )
 
 // takeoverWait is how long cert revoke waits for a standby to take over.
@@ -31,6 +32,8 @@ type revocationDoc struct {
 	Machines     string   `json:"machines"`      // folded; below a sub-overlord
 	OtherSerials []string `json:"other_serials"` // stay valid
 	SharedTokens []string `json:"shared_tokens"` // stay valid for other names
+	Groups       []string `json:"groups"`        // that lose the machine
+	Rules        []string `json:"rules"`         // groups whose rules end
 }
 
 func (a *app) certRevokeCmd() *cobra.Command {
@@ -108,7 +111,7 @@ func (a *app) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse)
 		return a.document(revocationDoc{
 			DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(), Tokens: tokenIDs(m.GetTokens()),
 			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
-			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()),
+			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
 		})
 	}
 	if err := a.text("%s\n", revocationHead(name, dry, m)); err != nil {
@@ -153,6 +156,12 @@ func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t table) {
 	}
 	for _, job := range m.GetJobs() {
 		t = append(t, []string{verb, "waiting calls of job " + job})
+	}
+	if groups := m.GetGroups(); len(groups) > 0 {
+		t = append(t, []string{verb, "membership of @" + strings.Join(groups, ", @")})
+	}
+	for _, group := range m.GetRules() {
+		t = append(t, []string{verb, "rules for " + group + "; to keep them: dominion rule sign " + install.Quote(group)})
 	}
 	if m.GetStreams() > 0 {
 		t = append(t, []string{verb, plural(int(m.GetStreams()), "open stream")})

@@ -39,7 +39,7 @@ func (a *app) complete(root *cobra.Command) {
 
 // completeOutput registers what --output completes to.
 func completeOutput(cmd *cobra.Command) {
-	f := cobra.FixedCompletions([]string{outText, outJSON, outJSONL}, cobra.ShellCompDirectiveNoFileComp)
+	f := cobra.FixedCompletions([]string{outText, outJSON, outJSONL, outCSV}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("output", f); err != nil {
 		panic(err) // the flag does not exist: a bug here
 	}

@@ -59,7 +59,7 @@ The key is read once. All its bytes count, a line end too.`,
 		ctx, stop := daemonContext(ctx)
 		defer stop()
 		signal.Ignore(syscall.SIGHUP) // there is nothing to read again that is not read anyway
-		return serveConfd(ctx, &f, a.daemonLog(&level))
+		return serveConfd(ctx, &f, a.daemonLog(&level, ""))
 	})
 	fl := cmd.Flags()
 	fl.StringVar(&f.data, "config-data", "", "`FILE` with the cluster data")

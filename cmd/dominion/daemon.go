@@ -8,13 +8,15 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"dominion/config"
 )
 
 // daemonLog is the structured log of a daemon on standard error: text for
 // people, JSON for what collects it. level may change while it runs.
-func (a *app) daemonLog(level *slog.LevelVar) *slog.Logger {
+func (a *app) daemonLog(level *slog.LevelVar, format config.LogFormat) *slog.Logger {
 	opt := &slog.HandlerOptions{Level: level}
-	if a.errTerm {
+	if format == "text" || format == "" && a.errTerm {
 		return slog.New(slog.NewTextHandler(a.err, opt))
 	}
 	return slog.New(slog.NewJSONHandler(a.err, opt))

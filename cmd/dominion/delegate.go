@@ -73,6 +73,9 @@ func (d delegates) decide(ctx context.Context, conn *client.Conn, o *client.Opti
 
 // resolved tells what is missing among the machines of an order before it is sent.
 func (v *jobView) resolved(r client.Resolved) {
+	for _, hint := range r.Hints {
+		v.tell("%s", hint)
+	}
 	if len(r.Silent) > 0 {
 		v.tell("%s did not say who is in the groups there: machines may be missing", target.Fold(r.Silent))
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -11,13 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/client"
 	"dominion/event"
-)
-
-const (
-	followAgain  = 2 * time.Second // between tries to reach an overlord again
-	followDenied = 30              // tries in a row that may be denied: a clock may be wrong for a moment
 )
 
 func (a *app) eventsCmd() *cobra.Command {
@@ -27,8 +22,8 @@ func (a *app) eventsCmd() *cobra.Command {
 		since time.Duration
 	)
 	cmd := &cobra.Command{
-		Use: "events [TARGET]", Short: "Show what the rules of machines have found",
-		Long: `Machines watch themselves by the rules in their minion.yaml (events) and tell the
+		Use: "events [TARGET]", Short: "Show what went wrong: machines that are away, rules that are not ok",
+		Long: `Machines watch themselves by rules (dominion rule, or events in minion.yaml) and tell the
 overlord when the state of one has changed: ok, warning, unknown, critical. Events
 shows the newest of these, the oldest of them first, and with --open how things stand
 now: every rule that is not ok.
@@ -88,23 +83,24 @@ type eventDoc struct {
 	Time     *time.Time  `json:"time"`
 	Since    *time.Time  `json:"since"`
 	Received *time.Time  `json:"received"`
+	Machines string      `json:"machines,omitempty"` // folded; set if it tells of several
 }
 
 func eventDocOf(e *apipb.Event) eventDoc {
 	return eventDoc{
 		ID: e.GetId(), Machine: e.GetMachine(), Way: e.GetWay(), Name: e.GetName(), Level: event.Level(min(e.GetLevel(), uint32(event.Critical))), Open: e.GetOpen(),
-		Text: e.GetText(), Value: e.GetValue(), Time: jsonTime(e.GetTimeMs()), Since: jsonTime(e.GetSinceMs()), Received: jsonTime(e.GetReceivedMs()),
+		Text: e.GetText(), Value: e.GetValue(), Time: jsonTime(e.GetTimeMs()), Since: jsonTime(e.GetSinceMs()), Received: jsonTime(e.GetReceivedMs()), Machines: e.GetMachines(),
 	}
 }
 
 // cells are those of a row.
 func (d eventDoc) cells() []string {
-	where := d.Machine
+	where := cmp.Or(short(d.Machines), d.Machine)
 	if d.Way != "" {
 		where = d.Way + "/" + where
 	}
 	text := d.Text
-	if d.Value != "" {
+	if told := strings.Contains(text, d.Value) || strings.Contains(text, " % full") && strings.HasPrefix(d.Value, "disk["); !told {
 		text += " (" + d.Value + ")"
 	}
 	return []string{stampOf(d.Time), d.Level.String(), where, d.Name, text}
@@ -112,41 +108,18 @@ func (d eventDoc) cells() []string {
 
 // events shows what there is, and with follow goes on when the overlord was away.
 func (a *app) events(ctx context.Context, req *apipb.EventsRequest) error {
-	v := eventView{a: a, req: req}
-	for denied := 0; ; {
-		err := v.read(ctx)
-		if !req.Follow || !v.listed || ctx.Err() != nil || err == nil {
-			return err
-		}
-		if v.away == call.OK {
-			denied = 0
-		}
-		switch code := call.CodeOf(err); {
-		case code == call.Unavailable, code == call.NoSession, code == call.Busy, client.IsBroken(err):
-		case code == call.Denied && v.away != call.OK && denied < followDenied:
-			denied++
-		default:
-			return err
-		}
-		if v.away != call.CodeOf(err) {
-			v.away = call.CodeOf(err)
-			a.note("dominion events: the overlord is away, trying again: %v", err)
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(followAgain):
-		}
+	v := eventView{follower: follower{a: a, name: "dominion events"}, req: req}
+	if !req.Follow {
+		return v.read(ctx)
 	}
+	return v.follow(ctx, v.read)
 }
 
 // eventView shows events as they come.
 type eventView struct {
-	a      *app
-	req    *apipb.EventsRequest
-	docs   []eventDoc // until all that there was has come
-	listed bool
-	away   call.Code // why the overlord was last said to be away; OK: something came since
+	follower
+	req  *apipb.EventsRequest
+	docs []eventDoc // until all that there was has come
 }
 
 func (v *eventView) read(ctx context.Context) error {
@@ -161,10 +134,7 @@ func (v *eventView) read(ctx context.Context) error {
 	}
 	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
 	for stream.Receive() {
-		if v.away != call.OK {
-			v.away = call.OK
-			v.a.note("dominion events: the overlord is back")
-		}
+		v.back()
 		if err := v.take(stream.Msg()); err != nil {
 			return err
 		}

@@ -147,11 +147,9 @@ func TestFleetSecretLeavesTheStore(t *testing.T) {
 	stored := func() bool {
 		return bytes.Contains(slices.Concat(s.read("store.db-wal"), s.read("store.db")), []byte(secret))
 	}
-	l := s.ledger("ran")
-	job := s.root.start("run", "m01", "--env", "PASSWORD="+secret, "--shell", "--", l.held())
-	s.until("the open job has its secret", stored)
-	l.release()
-	job.exits(0)
+	s.root.do("run m01 -- true " + secret)
+	s.until("the readable line has the secret", stored)
+	s.root.do("audit redact " + s.newest())
 	s.until("the secret is gone", func() bool { return !stored() })
 }
 

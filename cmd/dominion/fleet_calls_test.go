@@ -27,13 +27,13 @@ func testUnreachable(t *testing.T, binary string) {
 	lines := s.root.start("call", "*", "test.ping", "--timeout", "5s", "-o", "jsonl")
 
 	text.exits(3).within(limit).prints("m[01-03] (3): ok: true\n").
-		tells("2 of 5 minions unreachable", "m04: no answer within 5s", "m05: no session: disconnected")
+		tells("2 of 5 minions unreachable", "m04: no answer within 5s", "m05: no session: away since")
 	a := doc.exits(3).within(limit).account(all...)
 	if a.Counts.Answered != 3 || a.Counts.Unreachable != 2 {
 		t.Errorf("counts %+v; want 3 answered and 2 unreachable", a.Counts)
 	}
 	rows := lines.exits(3).within(limit).tells("5 targeted: 3 answered, 0 failed, 2 unreachable, 0 skipped").lines(all...)
-	for name, reason := range map[string]string{"m01": "", "m02": "", "m03": "", "m04": "no answer within 5s", "m05": "no session: disconnected"} {
+	for name, reason := range map[string]string{"m01": "", "m02": "", "m03": "", "m04": "no answer within 5s", "m05": "no session: away since"} {
 		if got := rows[name]; !strings.Contains(got.Reason, reason) || (reason == "") != (got.Status == "answered") {
 			t.Errorf("%s: %+v; want a reason with %q", name, got, reason)
 		}

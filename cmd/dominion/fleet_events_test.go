@@ -96,7 +96,7 @@ events:
 		})
 	}
 	told("hooks are told of the full disk", want...)
-	top.root.run("events", "--open").exits(0).prints("mid/mid-1", "top-1", "disk-full", ".percent = 88")
+	top.root.run("events", "--open").exits(0).prints("mid/mid-1", "top-1", "disk-full", " is 88 % full")
 	top.root.run("events", "mid-1", "--level", "critical", "-o", "jsonl").exits(0).prints(`"machine":"mid-1"`, `"way":"mid"`, `"open":true`)
 	follow.awaitPrints(`"name":"disk-full"`)
 

@@ -91,6 +91,8 @@ func testUpgrade(t *testing.T, released, today string, flags ...string) {
 	low.await(1)
 	s.await(4)
 	works()
+	s.root.do("job list m02").prints(done, "digest ")
+	s.root.do("audit list --machine m02").prints(done, "digest ")
 	after := s.outputs(done)
 	for what := range before {
 		if !after[what] {

@@ -13,6 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/fleettest"
+	"dominion/fleettest/night"
 	"dominion/fleettest/program"
 	"dominion/fleettest/wait"
 )
@@ -27,11 +28,11 @@ func TestFleetTreeFaults(t *testing.T) {
 		test func(f *forest)
 	}{
 		{"HopKilledAndBack", treeHopKilled},
-		{"HopDead", treeHopDead},
-		{"HopLost", treeHopLost},
 		{"AnotherWay", treeAnotherWay},
 		{"CancelledMeanwhile", treeCancelledMeanwhile},
-	} {
+		{"HopDead", treeHopDead},
+		{"HopLost", treeHopLost},
+	}[:night.Or(3, 5)] {
 		t.Run(x.name, func(t *testing.T) {
 			t.Parallel()
 			x.test(newForest(t, binary, true))

@@ -164,7 +164,7 @@ func (l *funcLine) order(f func(ctx context.Context, conn *client.Conn, in *inte
 		defer conn.Close() // nothing is asked of it any more
 		ctx, in := watchInterrupts(ctx, l.a.teller(funcName, l.a.bar()))
 		defer in.stop()
-		return in.verdict(interruptedOr(ctx, f(ctx, conn, in, words)))
+		return in.verdict(interruptedOr(ctx, f(ctx, conn, in, words)), false)
 	})
 }
 

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
-	"encoding/json"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -30,9 +27,7 @@ type grid struct {
 // gridOf reads an answer that is a list of objects, or an object with such a list and
 // nothing else, whose values fit into cells.
 func gridOf(output []byte) (grid, bool) {
-	dec := json.NewDecoder(bytes.NewReader(output))
-	dec.UseNumber()
-	v, err := readValue(dec, 0)
+	v, err := parseValue(output)
 	if err != nil {
 		return grid{}, false
 	}
@@ -107,7 +102,7 @@ func (g grid) lines(p painter) []string {
 				continue
 			}
 			widths[j] = max(widths[j], utf8.RuneCountInString(row[j]))
-			if _, err := strconv.ParseFloat(row[j], 64); err != nil {
+			if _, err := cellNumber(row[j]); err != nil {
 				right[j] = false
 			}
 		}
@@ -139,7 +134,9 @@ func (g grid) lines(p painter) []string {
 // sort sorts the rows by a column, numbers as such; a column that is not there
 // changes nothing.
 func (g *grid) sort(column string, down bool) {
-	at := slices.IndexFunc(g.columns, func(c string) bool { return strings.EqualFold(c, column) })
+	at := slices.IndexFunc(g.columns, func(c string) bool {
+		return strings.EqualFold(c, column) || strings.EqualFold(c+"_bytes", column)
+	})
 	if at < 0 {
 		return
 	}
@@ -157,8 +154,8 @@ func (g *grid) sort(column string, down bool) {
 		case down:
 			x, y = y, x
 		}
-		f, ferr := strconv.ParseFloat(x, 64)
-		h, herr := strconv.ParseFloat(y, 64)
+		f, ferr := cellNumber(x)
+		h, herr := cellNumber(y)
 		if ferr == nil && herr == nil {
 			return cmp.Compare(f, h)
 		}

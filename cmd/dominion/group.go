@@ -17,10 +17,12 @@ type groupDoc struct {
 	Name    string `json:"name"`
 	Members string `json:"members"` // folded
 	Count   uint64 `json:"count"`
+	Live    string `json:"live,omitempty"` // the expression that names its members at each use
+	Where   string `json:"where,omitempty"`
 }
 
 func groupDocOf(g *apipb.Group) groupDoc {
-	return groupDoc{Name: g.GetName(), Members: g.GetMembers(), Count: g.GetCount()}
+	return groupDoc{Name: g.GetName(), Members: g.GetMembers(), Count: g.GetCount(), Live: g.GetLive(), Where: g.GetWhere()}
 }
 
 func (a *app) groupCmd() *cobra.Command {
@@ -33,6 +35,7 @@ with dominion node set TARGET group=NAME. A program on the overlord's host may k
 more groups: dominion group list --sources.`,
 		`  dominion group set web 'web[01-20]'
   dominion group add web web21,web22
+  dominion group set db 'db*' --live
   dominion ping @web`,
 		a.groupListCmd(), a.groupShowCmd(),
 		a.groupChangeCmd("set", "Make a group of exactly these machines", apipb.SetGroupRequest_REPLACE),
@@ -125,27 +128,49 @@ func (a *app) showGroups(ctx context.Context, conn *client.Conn, name string) er
 }
 
 func (a *app) listGroups(docs []groupDoc) error {
-	return list(a, "groups", docs, []string{"NAME", "MACHINES", "MEMBERS"}, func(g groupDoc) []string {
-		return []string{g.Name, strconv.FormatUint(g.Count, 10), g.Members}
+	return list(a, "groups", docs, []string{"NAME", "MACHINES", "MEMBERS", "LIVE"}, func(g groupDoc) []string {
+		return []string{g.Name, strconv.FormatUint(g.Count, 10), g.Members, strings.TrimSuffix(g.Live+" where "+g.Where, " where ")}
 	})
 }
 
 func (a *app) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode) *cobra.Command {
-	return &cobra.Command{
-		Use: use + " NAME MEMBERS", Short: short,
-		Long:    short + ". MEMBERS is an expression of names and ranges, such as web[01-20],db1.",
+	req := &apipb.SetGroupRequest{Mode: mode}
+	cmd := &cobra.Command{
+		Use:     use + " NAME MEMBERS",
+		Short:   short,
+		Long:    short + ". MEMBERS is an expression of names, ranges and globs, such as web[01-20],db*.",
 		Example: "  dominion group " + use + " web 'web[01-20],web30'",
-		Args:    args(2, 2, "a group's name and its members"), ValidArgsFunction: a.completeGroup,
+		Args:    args(2, 2, "a group's name and its members"),
+
+		ValidArgsFunction: a.completeGroup,
 		RunE: a.withConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(&apipb.SetGroupRequest{
-				Name: groupName(words[0]), Members: words[1], Mode: mode,
-			}))
+			if req.Name, req.Members = groupName(words[0]), words[1]; req.Live || req.Where != "" {
+				if err := conn.Needs(ctx, "--live"); err != nil {
+					return err
+				}
+			}
+			resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(req))
 			if err != nil {
 				return err
 			}
-			return a.listGroups([]groupDoc{groupDocOf(resp.Msg.GetGroup())})
+			g, adds := resp.Msg.GetGroup(), mode != apipb.SetGroupRequest_REMOVE
+			if unknown := resp.Msg.GetUnknown(); adds && unknown != "" {
+				a.note("dominion group %s: not enrolled: %s", use, unknown)
+			}
+			if adds && !req.Live && strings.ContainsAny(req.Members, "*?") {
+				a.note("dominion group %s: %s, fixed; those that enrol later are not in it: group set --live", use, plural(int(g.GetCount()), "machine"))
+			}
+			if req.Where != "" {
+				a.note("dominion group set: machines report their own facts, so a line of the policy that names @%s allows nothing", g.GetName())
+			}
+			return a.listGroups([]groupDoc{groupDocOf(g)})
 		}),
 	}
+	if mode == apipb.SetGroupRequest_REPLACE {
+		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
+		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts fit this `CONDITION`")
+	}
+	return cmd
 }
 
 func (a *app) groupDeleteCmd() *cobra.Command {

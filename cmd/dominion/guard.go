@@ -29,6 +29,9 @@ type orderFlags struct {
 	delegate delegateFlags
 	stages   rolloutFlags
 	way      delegates // by set
+	comment  string
+	private  bool
+	at       string
 }
 
 func (f *orderFlags) register(cmd *cobra.Command) {
@@ -37,6 +40,9 @@ func (f *orderFlags) register(cmd *cobra.Command) {
 	fl.DurationVar(&f.waitFor, "wait-for", 0, "machines that are away get it if they are back within this `DURATION`, at most 168h")
 	fl.IntVar(&f.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "let the method only say what it would do, or else show whom it would touch")
+	fl.StringVar(&f.comment, "comment", "", "`TEXT` that stands beside the order in jobs and logs, such as a ticket")
+	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
+	fl.StringVar(&f.at, "at", "", "start at this `TIME` of your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h")
 	f.delegate.register(cmd)
 	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "168h"}, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
@@ -55,7 +61,17 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	case f.async && f.dryRun:
 		return usagef("--async and --dry-run exclude each other")
 	}
-	o.Wait, o.Confirmed = f.waitFor, f.yesCount
+	o.Wait, o.Confirmed, o.Comment, o.Private = f.waitFor, f.yesCount, f.comment, f.private
+	if given("at") {
+		if o.At, err = parseAt(f.at, time.Now()); err != nil {
+			return usagef("--at %s: %v", f.at, err)
+		}
+		if f.dryRun {
+			o.At = time.Time{}
+		} else if !given("async") && !given("raw") && cmd.Name() != "fetch" { // these need a reader
+			f.async = true
+		}
+	}
 	if err = f.stages.set(cmd, o); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"dominion/client"
 	"dominion/target"
@@ -25,6 +26,7 @@ type interrupts struct {
 	cancel  context.CancelCauseFunc
 	tell    func(format string, args ...any)
 	asked   atomic.Bool // to withdraw the job
+	quiet   atomic.Bool // the user watches live output, and Ctrl-C is its usual end
 }
 
 // watchInterrupts begins to watch; the context ends with errInterrupted when
@@ -58,8 +60,21 @@ func (in *interrupts) run(ctx context.Context) {
 }
 
 func (in *interrupts) withdraw(ctx context.Context, job *client.Job) {
-	in.tell("interrupted: cancelling what has not started; press Ctrl-C again to leave at once")
+	const patience = 3 * time.Second // before the user is told why live output has not ended
+	speak := make(chan struct{})
+	in.wait.Go(func() {
+		defer close(speak)
+		if in.quiet.Load() {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(patience):
+			}
+		}
+		in.tell("interrupted: cancelling what has not started; press Ctrl-C again to leave at once")
+	})
 	left, err := job.Cancel(ctx)
+	<-speak
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
@@ -71,8 +86,11 @@ func (in *interrupts) withdraw(ctx context.Context, job *client.Job) {
 
 // verdict gives a job that is incomplete because the user withdrew it the exit
 // code of that. One that every machine answered all the same is done.
-func (in *interrupts) verdict(err error) error {
+func (in *interrupts) verdict(err error, onlyStopped bool) error {
 	if e, ok := errors.AsType[*exitError](err); ok && e.code == exitIncomplete && in.asked.Load() {
+		if onlyStopped && in.quiet.Load() {
+			return &exitError{code: exitInterrupted}
+		}
 		return &exitError{exitInterrupted, e.text}
 	}
 	return err

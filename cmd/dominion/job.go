@@ -16,7 +16,7 @@ import (
 const recentJobs = 1000 // in a page of a list
 
 func (a *app) jobCmd() *cobra.Command {
-	return parent("job", "See and steer jobs",
+	return parent("job", "See who ran what on which machine, and steer jobs",
 		`A job is an order being carried out; it outlives the command that gave the order,
 and a restart of the overlord. These commands take the job's id, or enough of its
 beginning or end, at least 6 characters, to tell it from other recent jobs.`,
@@ -44,6 +44,11 @@ type jobRow struct {
 	Reason    string     `json:"reason,omitempty"`    // why it ended early, or who answered for others
 	Waits     bool       `json:"waits,omitempty"`     // machines that are away get it when they are back
 	Delegated bool       `json:"delegated,omitempty"` // it goes by the map
+	Line      string     `json:"line,omitempty"`      // what was ordered, secrets masked
+	Comment   string     `json:"comment,omitempty"`
+	Digest    string     `json:"args_digest,omitempty"`
+	Starts    *time.Time `json:"starts,omitempty"` // of an order with --at
+	Late      int        `json:"late,omitempty"`   // results that came after their machines were given up
 }
 
 // jobDetail is everything about a job.
@@ -57,19 +62,21 @@ type jobDetail struct {
 	Bare     bool        `json:"without_arguments,omitempty"`
 	Record   uint64      `json:"audit_record"`
 	Stages   *rolloutDoc `json:"rollout,omitempty"`
-	Next     string      `json:"next"` // the command to go on with
+	Next     string      `json:"next"`           // the command to go on with
+	Held     string      `json:"held,omitempty"` // who gets the order only when it starts
 }
 
 func jobRowOf(i *client.JobInfo) jobRow {
 	return jobRow{
 		Job: i.ID.String(), Created: timeDoc(i.Created), Operator: i.Operator, Method: i.Method, Target: i.Target, State: jobState(i),
 		Counts: countsDocOf(i.Counts), Expires: timeDoc(i.Expires), Cancelled: timeDoc(i.Cancelled), Closed: timeDoc(i.Closed), Reason: i.Reason, Waits: i.Wait, Delegated: i.Delegate,
+		Line: i.Line, Comment: i.Comment, Digest: i.Digest, Starts: timeDoc(i.Starts), Late: i.Late,
 	}
 }
 
 func jobDetailOf(i *client.JobInfo) jobDetail {
 	d := jobDetail{
-		jobRow: jobRowOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Stages: rolloutDocOf(i.Rollout),
+		jobRow: jobRowOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: rolloutDocOf(i.Rollout),
 	}
 	verb := "results"
 	switch {
@@ -111,7 +118,9 @@ func jobState(i *client.JobInfo) string {
 func jobProgress(i *client.JobInfo) string {
 	c := i.Counts
 	words := []string{jobState(i)}
-	if i.Open() {
+	if jobState(i) == "open" && time.Now().Before(i.Starts) {
+		words = append(words, "waits until "+localStamp(i.Starts))
+	} else if i.Open() {
 		words = append(words, fmt.Sprintf("%d of %d", c.Done(), c.Targeted))
 	} else {
 		words = append(words, fmt.Sprintf("%d answered", c.Answered))
@@ -119,7 +128,7 @@ func jobProgress(i *client.JobInfo) string {
 	for _, k := range []struct {
 		n    int
 		word string
-	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}} {
+	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}, {i.Late, "late"}} {
 		if k.n > 0 {
 			words = append(words, fmt.Sprintf("%d %s", k.n, k.word))
 		}
@@ -129,12 +138,22 @@ func jobProgress(i *client.JobInfo) string {
 
 func (a *app) jobListCmd() *cobra.Command {
 	var f client.JobFilter
+	var search searchFlags
 	cmd := &cobra.Command{
-		Use: "list", Short: "List the jobs, the newest first",
-		Example: "  dominion job list --open\n  dominion job list --operator alice --limit 0 -o jsonl",
-		Args:    args(0, 0, "flags only"),
+		Use:  "list [MACHINE]",
+		Long: "List shows who ordered what, with secrets masked. With MACHINE it shows the jobs\nof that machine, whatever target named it.", Short: "List the jobs, the newest first",
+		Example: "  dominion job list web7\n  dominion job list web7 --grep 'reboot|shutdown'   # who restarted web7\n  dominion job list --open\n  dominion job list --operator alice --limit 0 -o jsonl",
+		Args:    args(0, 1, "at most one machine"),
+
+		ValidArgsFunction: a.completeTarget,
 	}
-	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, words []string) (err error) {
+		if len(words) > 0 {
+			search.machine = words[0]
+		}
+		if f.Search, err = search.search(); err != nil {
+			return err
+		}
 		if f.Limit < 0 {
 			return usagef("--limit %d: give a number of jobs, or 0 for all", f.Limit)
 		}
@@ -148,8 +167,8 @@ func (a *app) jobListCmd() *cobra.Command {
 			rows[i] = jobRowOf(&jobs[i])
 			lines[rows[i].Job] = jobProgress(&jobs[i])
 		}
-		return list(a, "jobs", rows, []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE"}, func(r jobRow) []string {
-			return []string{r.Job, stampOf(r.Created), r.Operator, r.Method, short(r.Target), lines[r.Job]}
+		return list(a, "jobs", rows, []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE", "ARGUMENTS"}, func(r jobRow) []string {
+			return []string{r.Job, stampOf(r.Created), r.Operator, r.Method, short(r.Target), lines[r.Job], commented(r.arguments(), r.Comment)}
 		})
 	})
 	fl := cmd.Flags()
@@ -157,6 +176,7 @@ func (a *app) jobListCmd() *cobra.Command {
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
 	fl.IntVar(&f.Limit, "limit", 50, "at most `N` jobs; 0: all")
 	a.completeFlag(cmd, "operator", operatorNames)
+	search.register(a, cmd)
 	return cmd
 }
 
@@ -227,6 +247,8 @@ func jobTable(i *client.JobInfo) table {
 	add("state", jobProgress(i))
 	add("reason", d.Reason)
 	add("method", d.Method)
+	add("arguments", d.arguments())
+	add("comment", d.Comment)
 	add("operator", d.Operator)
 	if add("target", d.Target); d.Delegated {
 		add("way", "by the map")
@@ -235,6 +257,10 @@ func jobTable(i *client.JobInfo) table {
 	add("unknown", folded(d.Unknown))
 	add("waiting for", d.Waiting)
 	add("ordered", stampOf(d.Created))
+	if d.Starts != nil {
+		add("starts", localStamp(*d.Starts))
+		add("held for", d.Held)
+	}
 	expires := stampOf(d.Expires)
 	if d.Waits {
 		expires += ", machines that are back before get it"
@@ -266,4 +292,13 @@ func folded(s string) string {
 		return s
 	}
 	return fmt.Sprintf("%s (%d)", s, len(names))
+}
+
+// arguments returns the line without its method, or the digest where they are not kept.
+func (r jobRow) arguments() string {
+	text := strings.TrimSpace(strings.TrimPrefix(r.Line, r.Method))
+	if r.Digest != "" && (r.Line == "" || text == "(private)") {
+		return strings.TrimSpace(text + " digest " + r.Digest)
+	}
+	return text
 }

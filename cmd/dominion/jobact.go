@@ -69,6 +69,9 @@ func (a *app) viewJob(ctx context.Context, name, word string, view viewFlags, op
 	}
 	v.target = info.Target
 	v.of(info.Method)
+	if err := v.readLate(ctx, &info); err != nil {
+		return interruptedOr(ctx, err)
+	}
 	opt.Reconnect = a.reconnect
 	job, err := conn.Watch(ctx, info.ID, opt)
 	if err != nil {
@@ -153,6 +156,9 @@ func (v *jobView) cancelJob(ctx context.Context, info *client.JobInfo, noWait bo
 		doc.Closed, doc.Counts = true, new(countsDocOf(job.Counts()))
 		v.bar.clear()
 		if v.a.output == outText {
+			if time.Now().Before(info.Starts) && job.Counts().Unreachable > 0 {
+				v.tell("a machine that is away and has the order still starts it, unless it connects before %s", localStamp(info.Starts))
+			}
 			return v.a.text("closed; %s\n", countsLine(job.Counts()))
 		}
 	}
@@ -263,6 +269,11 @@ func (r *rerun) start(ctx context.Context, word string) (*client.Job, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(names) == 0 {
+		v.tell("the other machines answered job %s late; nothing is ordered", info.ID)
+		return nil, nil
+	}
+	r.opt.Private = r.opt.Private || info.Line == info.Method+" (private)"
 	v.target = target.Fold(names)
 	v.of(info.Method)
 	if v.way == undecided { // as that job
@@ -310,4 +321,15 @@ func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 		return b, err
 	}
 	return parseWords(r.v.a.in, []module.Schema{s}, r.words)
+}
+
+func (v *jobView) readLate(ctx context.Context, info *client.JobInfo) error {
+	late, err := v.conn.LateResults(ctx, info)
+	v.late = make(map[string]*client.Group)
+	for _, g := range late {
+		for _, name := range g.Names {
+			v.late[name] = g
+		}
+	}
+	return err
 }

@@ -71,7 +71,9 @@ type jobView struct {
 	folder  client.Folder
 	results []resultDoc
 	problem string
-	isOpen  bool // the job was not closed when its results were asked for
+	isOpen  bool                     // the job was not closed when its results were asked for
+	late    map[string]*client.Group // results that came after their machines were given up
+	at      time.Time                // when the order starts; zero: at once
 }
 
 func (a *app) bar() *progress {
@@ -98,14 +100,20 @@ func (v *jobView) follow(ctx context.Context, start func(context.Context) (*clie
 		return nil
 	}
 	defer job.Close() // what it tells was told by its events
+	in.quiet.Store(v.live != nil || v.aside != nil || v.raw)
 	in.follow(job)
+	v.tellStart(ctx, job)
 	if job.UsesGroups && v.a.output == outText {
 		v.tell("%q names %s", v.target, plural(job.Targeted(), "minion"))
 	}
 	if v.async && !job.ID.IsZero() {
 		return v.detach(ctx, job)
 	}
-	return in.verdict(v.read(ctx, job))
+	err = v.read(ctx, job)
+	other := func(g *client.Group) bool {
+		return g.Code != call.OK && (g.Code != call.Cancelled || g.Status != call.DidFail)
+	}
+	return in.verdict(err, !slices.ContainsFunc(v.folder.Groups(), other))
 }
 
 // hangUp ends the connection, if there is one.
@@ -271,6 +279,9 @@ func (v *jobView) output(o *client.Output) error {
 }
 
 func (v *jobView) group(g *client.Group) error {
+	if v.method == "agent.log" {
+		g.Output = withEntries(g.Output, v.a.output == outText || v.a.csv)
+	}
 	switch {
 	case v.live != nil:
 		g.Output = nil // is shown as it comes
@@ -282,6 +293,9 @@ func (v *jobView) group(g *client.Group) error {
 	}
 	for r := range g.Results() {
 		doc := resultDocOf(r, g.Status)
+		if late := v.late[r.Machine]; late != nil {
+			doc.Late = new(resultDocOf(slices.Collect(late.Results())[0], late.Status))
+		}
 		if v.a.output == outJSON || v.view.byName() {
 			v.results = append(v.results, doc)
 			continue
@@ -352,7 +366,18 @@ func (v *jobView) show(groups []*client.Group) error {
 	case v.raw:
 		return nil
 	}
-	return v.folded(groups)
+	if err := v.folded(groups); err != nil || len(v.late) == 0 {
+		return err
+	}
+	var late client.Folder
+	for _, g := range v.late {
+		late.Add(g)
+	}
+	text := "late, after the job had given them up:\n"
+	for _, g := range late.Groups() {
+		text += renderGroup(g, v.body, v.a.painter())
+	}
+	return v.a.write([]byte(text))
 }
 
 // open ends the view of a job that is not closed yet.

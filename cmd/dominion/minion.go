@@ -16,6 +16,7 @@ import (
 type minionFlags struct {
 	config, name, pin, tokenFile, listen, logLevel string
 	overlords                                      []string
+	newIdentity                                    bool // of setup
 }
 
 func (a *app) minionCmd() *cobra.Command {
@@ -51,6 +52,7 @@ func (f *minionFlags) register(a *app, cmd *cobra.Command) {
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
 	fl.StringVar(&f.listen, "listen", "", "let overlords dial this machine at `ADDR`, such as :51234")
 	fl.StringVar(&f.config, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml, if it is there)")
+	cmd.AddCommand(a.minionResetCmd())
 	fl.StringVar(&f.logLevel, "log-level", "", "`LEVEL`: debug, info, warn, error")
 	fl.StringVar(&a.state, "state", "", "state `DIR` (or DOMINION_STATE; default /var/lib/dominion/minion)")
 }
@@ -106,7 +108,7 @@ func (a *app) runMinion(ctx context.Context, cfg minion.Config, path string) err
 		return usagef("%v", err)
 	}
 	level.Set(l)
-	log := a.daemonLog(level)
+	log := a.daemonLog(level, cfg.LogFormat)
 	ctx, stop := daemonContext(ctx)
 	defer stop()
 	hup := watchHangups(func() {

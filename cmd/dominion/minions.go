@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,13 +31,16 @@ type minionDoc struct {
 	Facts       json.RawMessage `json:"facts,omitempty"`
 	FactsAt     *time.Time      `json:"facts_at,omitempty"`
 	Overlord    bool            `json:"overlord,omitempty"` // a sub-overlord's own agent
+	Cloned      bool            `json:"cloned,omitempty"`   // several machines use its key
+
+	groups []any // only if a field asks for them
 }
 
 func minionDocOf(m *apipb.Minion) minionDoc {
 	d := minionDoc{
 		Name: m.GetName(), Connected: m.GetConnected(), Since: jsonTime(m.GetSinceMs()), LastSeen: jsonTime(m.GetLastSeenMs()),
 		Version: m.GetAgentVersion(), Address: m.GetAddress(), Fingerprint: m.GetFingerprint(), CertExpires: jsonTime(m.GetCertExpiresMs()),
-		DialAddress: m.GetDialAddress(), Problem: m.GetProblem(), FactsAt: jsonTime(m.GetFactsAtMs()), Overlord: m.GetOverlord(),
+		DialAddress: m.GetDialAddress(), Problem: m.GetProblem(), FactsAt: jsonTime(m.GetFactsAtMs()), Overlord: m.GetOverlord(), Cloned: m.GetCloned(),
 	}
 	if len(m.GetFacts()) > 0 {
 		d.Facts = rawJSON(m.GetFacts())
@@ -48,7 +52,7 @@ func (a *app) minionsCmd() *cobra.Command {
 	var v minionsView
 	cmd := &cobra.Command{
 		Use:   "minions [TARGET]",
-		Short: "List the enrolled machines",
+		Short: "List the machines, see who is away, remove one",
 		Long: `Minions lists the machines that TARGET names, all when it is left out: whether
 each is connected and since when, when it was last seen, its agent's version and
 its address.
@@ -62,6 +66,9 @@ With --facts the inventory is shown too; -o json and jsonl always carry it then.
 
 ` + targetHelp,
 		Example: `  dominion minions
+  dominion minions --away
+  dominion minions --fields name,groups,facts.os,facts.memory_gb -o csv
+  dominion minions remove db1
   dominion minions 'web*' -x web07 --sort -last_seen
   dominion minions --where 'facts.os == "debian"' --fields name,state,facts.memory_gb --sort -facts.memory_gb
   dominion minions '@db' --facts -o jsonl
@@ -79,7 +86,8 @@ With --facts the inventory is shown too; -o json and jsonl always carry it then.
 		return a.minions(ctx, cmd, &v)
 	})
 	v.register(cmd)
-	cmd.AddCommand(a.minionsSetCmd())
+	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, lost, cloned; any other value is the overlord's state directory")
+	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd())
 	return cmd
 }
 
@@ -102,7 +110,10 @@ func (a *app) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	for _, m := range resp.Msg.GetMinions() {
 		docs = append(docs, minionDocOf(m))
 	}
-	if err := v.show(a, docs); err != nil {
+	if err := v.addGroups(ctx, conn, docs); err != nil {
+		return err
+	}
+	if err := v.show(a, slices.DeleteFunc(slices.Clone(docs), v.hides)); err != nil {
 		return err
 	}
 	if u := resp.Msg.GetUnknown(); u != "" {

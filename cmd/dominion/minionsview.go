@@ -29,11 +29,14 @@ type minionsView struct {
 	sort   string   // a field, behind a "-" for the other way; empty: by name
 	opt    client.Options
 	narrow bool // the flags leave fewer than the target names
+	away   bool
+	state  string // only machines in this state; empty: all
 }
 
 func (v *minionsView) register(cmd *cobra.Command) {
 	v.targetFlags.register(cmd)
 	fl := cmd.Flags()
+	fl.BoolVar(&v.away, "away", false, "only machines without a session")
 	fl.BoolVar(&v.facts, "facts", false, "show what is known about each machine")
 	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas")
 	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`, or the other way by -FIELD (default: name)")
@@ -86,6 +89,7 @@ func minionColumns() []minionField {
 		{"cert_expires", func(d *minionDoc) any { return when(d.CertExpires) }},
 		{"facts_at", func(d *minionDoc) any { return when(d.FactsAt) }},
 		{"overlord", func(d *minionDoc) any { return d.Overlord }},
+		{"groups", func(d *minionDoc) any { return append([]any{}, d.groups...) }},
 	}
 }
 
@@ -101,6 +105,9 @@ func minionFields() []string {
 
 // state says in a word whether a machine is there.
 func (d *minionDoc) state() string {
+	if d.Cloned {
+		return "cloned"
+	}
 	if d.Connected {
 		return "connected"
 	}
@@ -220,6 +227,9 @@ func (v *minionsView) show(a *app, docs []minionDoc) error {
 	if a.output == outText && v.facts {
 		for _, d := range docs {
 			g := &client.Group{Names: []string{d.Name}, Status: call.Answered, Output: d.Facts}
+			if a.outTerm {
+				g.Output = withShortSizes(g.Output)
+			}
 			if len(d.Facts) == 0 {
 				g.Output = []byte(`"no facts yet"`)
 			}
@@ -251,6 +261,9 @@ func (v *minionsView) show(a *app, docs []minionDoc) error {
 		row := make([]string, len(columns))
 		for i, c := range columns {
 			row[i] = cell(c.value(&d))
+			if n, err := strconv.ParseUint(row[i], 10, 64); err == nil && a.outTerm && strings.HasSuffix(c.name, "_bytes") {
+				row[i] = shortSize(n)
+			}
 		}
 		return row
 	}
@@ -262,6 +275,9 @@ func (v *minionsView) show(a *app, docs []minionDoc) error {
 		for _, c := range columns {
 			rows[i] = append(rows[i], fieldDoc{c.name, c.value(&docs[i])})
 		}
+	}
+	if a.csv {
+		return a.writeCSV(rows, v.fields)
 	}
 	return list(a, "minions", rows, nil, nil)
 }

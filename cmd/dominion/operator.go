@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/policy"
 )
 
 func (a *app) operatorCmd() *cobra.Command {
@@ -18,11 +19,12 @@ func (a *app) operatorCmd() *cobra.Command {
 operator add makes a token; with it the operator runs dominion login.`,
 		`  dominion operator add alice > alice.token
   dominion operator list`,
-		a.operatorAddCmd(), a.operatorListCmd())
+		a.operatorAddCmd(), a.operatorListCmd(), a.operatorRemoveCmd())
 }
 
 func (a *app) operatorAddCmd() *cobra.Command {
 	var life time.Duration
+	var only string
 	cmd := &cobra.Command{
 		Use: "add NAME", Short: "Make an enrolment token for an operator",
 		Long: `Add prints a token alone on standard output; it is kept nowhere and shown only
@@ -30,14 +32,25 @@ once. On the operator's own machine:
 
   dominion login --overlord HOST:51235 --pin PIN --token-file FILE NAME
 
-An operator is removed with: dominion cert revoke NAME --role operator`,
-		Example: "  dominion operator add alice > alice.token\n  dominion operator add ci --for 24h",
+--only makes a key for a program. It may call that method and see its own jobs, and
+nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
+		Example: "  dominion operator add alice > alice.token\n  dominion operator add ci --for 24h --only service.reload",
 		Args:    args(1, 1, "the operator's name"),
 	}
 	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		name, err := call.ParseName(words[0])
 		if err != nil {
 			return usagef("%q is no name for an operator: use letters, digits, hyphens and dots", words[0])
+		}
+		if cmd.Flags().Changed("only") {
+			if _, err := conn.Schema(ctx, only); err != nil {
+				return err
+			}
+			if err := conn.Needs(ctx, "--only"); err != nil {
+				return err
+			}
+			name = policy.LimitedName(name, only)
+			a.note("dominion operator add: give dominion login the name %s", name)
 		}
 		ms, err := lifeMs(life)
 		if err != nil {
@@ -49,6 +62,7 @@ An operator is removed with: dominion cert revoke NAME --role operator`,
 		}
 		return a.newToken(resp.Msg.GetToken(), resp.Msg.GetInfo())
 	})
+	cmd.Flags().StringVar(&only, "only", "", "limit the key to this `METHOD`")
 	cmd.Flags().DurationVar(&life, "for", time.Hour, "how long the token is good for, a `DURATION`")
 	return cmd
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -14,18 +15,25 @@ const (
 	outText  = "text"
 	outJSON  = "json"  // one document
 	outJSONL = "jsonl" // one line per machine, record or row
+	outCSV   = "csv"   // the document of json as a table
 )
 
 func (a *app) checkOutput() error {
 	switch a.output {
+	case outCSV:
+		a.output, a.csv = outJSON, true
+		return nil
 	case outText, outJSON, outJSONL:
 		return nil
 	}
-	return usagef("--output %q: use text, json or jsonl", a.output)
+	return usagef("--output %q: use text, json, jsonl or csv", a.output)
 }
 
 // document writes v as one JSON document: indented for json, one line for jsonl.
 func (a *app) document(v any) error {
+	if a.csv {
+		return a.writeCSV(v, nil)
+	}
 	b, err := marshal(v, a.output == outJSON)
 	if err != nil {
 		return err
@@ -82,6 +90,9 @@ func list[T any](a *app, name string, rows []T, head []string, cells func(T) []s
 	case outJSON:
 		if rows == nil {
 			rows = []T{}
+		}
+		if a.csv {
+			return a.writeCSV(rows, columnsOf(reflect.TypeFor[T]()))
 		}
 		return a.document(map[string][]T{name: rows})
 	case outJSONL:

@@ -132,7 +132,7 @@ func (a *app) runOverlord(ctx context.Context, cfg overlord.Config) error {
 	hup := watchHangups(func() {}) // the overlord reads its file again itself
 	defer hup.stop()
 	cfg.Reload = hup.out
-	log := a.daemonLog(cfg.Level)
+	log := a.daemonLog(cfg.Level, cfg.LogFormat)
 	if err := overlord.Batch(); err != nil {
 		log.Warn("going on without", "error", err)
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -29,7 +30,11 @@ type recordDoc struct {
 	Pruned   *prunedDoc  `json:"pruned,omitempty"`  // what the record says of others that were removed
 	Removed  uint64      `json:"removed,omitempty"` // this stands for so many records, from index on, whose content was removed
 	Leaf     []byte      `json:"leaf"`
-	LeafHash string      `json:"leaf_hash"` // hex
+	LeafHash string      `json:"leaf_hash"`      // hex
+	Line     string      `json:"line,omitempty"` // what an order does, secrets masked
+	Comment  string      `json:"comment,omitempty"`
+	Note     []byte      `json:"note,omitempty"`        // both with their salt: what digest binds
+	Redacted int64       `json:"redacted_by,omitempty"` // index of the record that removed them
 }
 
 // prunedDoc is what was removed by age or size.
@@ -41,15 +46,16 @@ type prunedDoc struct {
 
 // orderDoc is what an operator signed.
 type orderDoc struct {
-	Job        string    `json:"job"`
-	Method     string    `json:"method"`
-	Machines   int       `json:"machines"`
-	Names      string    `json:"names"`
-	Unknown    string    `json:"unknown,omitempty"`
-	Reach      string    `json:"reach,omitempty"` // of a delegation: those of names that this overlord was to reach
-	IssuedAt   time.Time `json:"issued_at"`
-	Expiry     time.Time `json:"expiry"`
-	ArgsDigest string    `json:"args_digest"` // hex
+	Job        string     `json:"job"`
+	Method     string     `json:"method"`
+	Machines   int        `json:"machines"`
+	Names      string     `json:"names"`
+	Unknown    string     `json:"unknown,omitempty"`
+	Reach      string     `json:"reach,omitempty"` // of a delegation: those of names that this overlord was to reach
+	IssuedAt   time.Time  `json:"issued_at"`
+	Expiry     time.Time  `json:"expiry"`
+	ArgsDigest string     `json:"args_digest"`      // hex
+	Starts     *time.Time `json:"starts,omitempty"` // of an order with --at
 }
 
 // resultsDoc is one group of equal results.
@@ -78,6 +84,17 @@ func recordDocOf(r *apipb.AuditRecord) recordDoc {
 	doc.Digest = hex.EncodeToString(rec.GetDigest())
 	doc.Order, doc.Results = orderDocOf(rec.GetOrder()), resultsDocOf(rec.GetResults())
 	doc.Pruned = prunedDocOf(rec.GetPruned())
+	note := audit.Note(r.GetNote())
+	switch by, redacted := note.Redacted(); {
+	case len(note) == 0:
+	case redacted:
+		doc.Redacted = by
+	case !bytes.Equal(note.Digest(), rec.GetDigest()):
+		doc.Problem = "its readable line was changed"
+	default:
+		doc.Note = note
+		doc.Line, doc.Comment = note.Text()
+	}
 	return doc
 }
 
@@ -104,6 +121,9 @@ func orderDocOf(p *auditpb.Order) *orderDoc {
 	}
 	d.Job, d.Method, d.Machines, d.ArgsDigest = o.Job.String(), o.Method, o.Count, hex.EncodeToString(o.ArgsDigest[:])
 	d.IssuedAt, d.Expiry = o.IssuedAt.UTC(), o.Expiry.UTC()
+	if o.Timed() {
+		d.Starts = timeDoc(o.NotBefore)
+	}
 	return d
 }
 
@@ -138,7 +158,7 @@ func recordLine(d recordDoc) string {
 	switch {
 	case d.Problem != "":
 		words = append(words, "DAMAGED: "+d.Problem)
-	case d.Order != nil && d.Order.Reach != "": // it passed through: what it does is for the machines' logs
+	case d.Order != nil && d.Order.Reach != "": // it passed through
 		words = append(words, fmt.Sprintf("to %s of %d machines", d.Order.Reach, d.Order.Machines))
 	case d.Order != nil:
 		words = append(words, d.Order.Method+" on "+d.Order.Names)
@@ -147,6 +167,9 @@ func recordLine(d recordDoc) string {
 	}
 	if d.Detail != "" && (d.Order == nil || d.Detail != d.Order.Method) {
 		words = append(words, d.Detail)
+	}
+	if text := d.arguments(); text != "" {
+		words = append(words, text)
 	}
 	for i, w := range words {
 		words[i] = escapeLine(w)
@@ -173,6 +196,12 @@ func recordTable(d recordDoc) table {
 	if o := d.Order; o != nil {
 		add("job", o.Job)
 		add("method", o.Method)
+		add("line", d.Line)
+		add("comment", d.Comment)
+		if d.Redacted > 0 {
+			add("line", d.arguments())
+		}
+		add("starts", stampOf(o.Starts))
 		add("machines", fmt.Sprintf("%s (%d)", o.Names, o.Machines))
 		add("unknown", o.Unknown)
 		add("to reach", o.Reach)
@@ -197,4 +226,17 @@ func recordTable(d recordDoc) table {
 	add("digest", d.Digest)
 	add("leaf hash", d.LeafHash)
 	return t
+}
+
+// arguments is what a list shows behind an order.
+func (d recordDoc) arguments() string {
+	switch {
+	case d.Order == nil:
+		return ""
+	case d.Redacted > 0:
+		return fmt.Sprintf("(removed by record %d)", d.Redacted)
+	case d.Order.Reach != "":
+		return commented(d.Line, d.Comment)
+	}
+	return commented(jobRow{Method: d.Order.Method, Line: d.Line, Digest: d.Order.ArgsDigest}.arguments(), d.Comment)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -67,9 +68,7 @@ func resultLines(output []byte) []string {
 	if len(output) == 0 {
 		return nil
 	}
-	dec := json.NewDecoder(bytes.NewReader(output))
-	dec.UseNumber()
-	v, err := readValue(dec, 0)
+	v, err := parseValue(output)
 	if err != nil {
 		return textLines(string(output))
 	}
@@ -83,6 +82,7 @@ type value struct {
 	items  []value // of keys, or of a list
 	list   bool
 	empty  bool // a list or object of nothing
+	text   bool // scalar is a string
 }
 
 const maxDepth = 64 // of nested values shown; deeper ones are shown as the JSON text
@@ -116,7 +116,7 @@ func readValue(dec *json.Decoder, depth int) (value, error) {
 		_, err := dec.Token() // the closing one
 		return v, err
 	case string:
-		return value{scalar: t}, nil
+		return value{scalar: t, text: true}, nil
 	case json.Number:
 		return value{scalar: t.String()}, nil
 	case bool:
@@ -228,3 +228,20 @@ func runLines(output []byte) []string {
 	}
 	return lines
 }
+
+func parseValue(b []byte) (value, error) {
+	dec := json.NewDecoder(bytes.NewReader(b))
+	dec.UseNumber()
+	return readValue(dec, 0)
+}
+
+// member returns the value of a key; the zero value if there is none.
+func (v value) member(key string) value {
+	if at := slices.Index(v.keys, key); at >= 0 {
+		return v.items[at]
+	}
+	return value{}
+}
+
+// objects reports whether v is a list of objects.
+func (v value) objects() bool { return v.list && len(v.items) > 0 && v.items[0].keys != nil }

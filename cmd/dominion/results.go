@@ -18,7 +18,8 @@ type resultDoc struct {
 	Status  string          `json:"status"` // answered, failed, unreachable, skipped; awaited while the job is open
 	Reason  string          `json:"reason"`
 	Result  json.RawMessage `json:"result"`
-	Cut     uint64          `json:"cut,omitempty"` // bytes of the result that the overlord did not keep
+	Cut     uint64          `json:"cut,omitempty"`  // bytes of the result that the overlord did not keep
+	Late    *resultDoc      `json:"late,omitempty"` // what the machine said after it was given up
 }
 
 func resultDocOf(r call.Result, status call.Status) resultDoc {

@@ -37,7 +37,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	root.SetErr(a.err)
 	root.CompletionOptions.DisableDefaultCmd = true
 	a.where(root)
-	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output as `FORMAT`: text, json, jsonl")
+	root.PersistentFlags().StringVarP(&a.output, "output", "o", "text", "output as `FORMAT`: text, json, jsonl, csv")
 	a.complete(root)
 	root.AddGroup(
 		&cobra.Group{ID: "orders", Title: "Orders:"},
@@ -51,8 +51,8 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 			root.AddCommand(c)
 		}
 	}
-	add("orders", a.callCmd(), a.runCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.jobCmd())
-	add("fleet", a.minionsCmd(), a.eventsCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd(), a.clusterCmd(), a.confdCmd(), a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd())
+	add("orders", a.callCmd(), a.runCmd(), a.scriptCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.checkCmd(), a.jobCmd())
+	add("fleet", a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd(), a.clusterCmd(), a.confdCmd(), a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd())
 	add("trust", a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd(), a.importCmd())
 	add("daemons", a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.provisiondCmd(), a.configCmd(), a.storeCmd())
 	root.AddCommand(a.versionCmd(), a.linksCmd(), a.manCmd(), a.completionCmd(), a.perceusCmd())

@@ -6,6 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
+	"path"
+	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -21,14 +24,15 @@ const maxStdin = 400 << 10 // bytes
 // runFlags are what a command line turns into arguments of command.run or
 // command.shell.
 type runFlags struct {
-	shell bool
-	dir   string
-	user  string
-	env   []string
-	stdin string
-	fold  bool
-	raw   bool
-	view  viewFlags
+	shell  bool
+	dir    string
+	user   string
+	env    []string
+	stdin  string
+	fold   bool
+	raw    bool
+	view   viewFlags
+	script *scriptFile // in place of a command; nil: there is none
 }
 
 const runLong = `Run starts a command on every machine that TARGET names, without a shell unless
@@ -45,7 +49,7 @@ With --diff only the most frequent output is shown in full, and of others what d
 from it; --sort name shows outputs in the order of their machines' names.
 
 A command that ends with another status than 0 has failed on that machine. Live
-output has no time limit; folded, the command may run for 60 s unless --timeout
+output and --at have no time limit; folded, the command may run for 60 s unless --timeout
 says otherwise.
 
 A change on many machines (more than 100 unless the overlord is configured
@@ -69,6 +73,8 @@ func (a *app) runCmd() *cobra.Command {
 		Long:  runLong,
 		Example: `  dominion run '*' -- uname -r
   dominion run 'web*' --shell -- 'systemctl is-failed nginx || true'
+  dominion run 'web*' -- journalctl -fu nginx
+  dominion run 'web*' --at 23:00 --comment 'ticket 123' -- systemctl restart nginx
   dominion run db1 --raw -- pg_dump shop > shop.sql
   dominion run '@web' --diff -- cat /etc/ssh/sshd_config
   dominion run '*' --hosts-from broken.txt -- systemctl --failed
@@ -82,24 +88,32 @@ func (a *app) runCmd() *cobra.Command {
 		} else if n == 0 {
 			return usagef("give a target before --")
 		}
+		if a.inTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
+			return usagef("this gives no terminal, so %s would end at once; run commands with --shell -- 'a; b', or a file with dominion script", words[1])
+		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		return fmt.Errorf("%w; write -- before the command", err)
 	})
+	f.register(cmd, &flags, &how)
+	cmd.Flags().BoolVar(&f.shell, "shell", false, "give COMMAND to /bin/sh")
+	return cmd
+}
+
+// register makes the flags that run and script share.
+func (f *runFlags) register(cmd *cobra.Command, flags *jobFlags, how *orderFlags) {
 	flags.register(cmd, "how long the command may run, a `DURATION`; 0: no limit")
 	how.register(cmd)
 	how.stages.register(cmd)
 	f.view.register(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&f.shell, "shell", false, "give COMMAND to /bin/sh")
 	fl.StringVar(&f.dir, "dir", "", "working `DIRECTORY`")
 	fl.StringVar(&f.user, "user", "", "run as `USER`")
-	fl.StringArrayVar(&f.env, "env", nil, "set an environment variable, `KEY=VALUE`; may be repeated")
+	fl.StringArrayVar(&f.env, "env", nil, "set an environment variable, `KEY=VALUE`, or KEY to pass yours on; may be repeated")
 	fl.StringVar(&f.stdin, "stdin", "", "`FILE`, or - for our own, as standard input of the command; at most 400 KiB")
 	fl.BoolVar(&f.fold, "fold", false, "show equal outputs once, at the end (default when not on a terminal)")
 	fl.BoolVar(&f.raw, "raw", false, "pass the output of a single machine on unchanged")
-	return cmd
 }
 
 func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how *orderFlags, f *runFlags, words []string) error {
@@ -135,7 +149,7 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 		v.live = newLiveWriter(a.out, a.err, a.painter())
 	}
 	opt.Stream = v.live != nil || v.raw
-	if opt.Stream && opt.Timeout == 0 {
+	if (opt.Stream || !opt.At.IsZero()) && opt.Timeout == 0 {
 		opt.Timeout = -1
 	}
 	method, arguments, err := f.arguments(a.in, words[1:])
@@ -144,7 +158,7 @@ func (a *app) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	}
 	v.method = method
 	return v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
-		return v.order(ctx, opt, func(module.Schema) ([]byte, error) { return arguments, nil })
+		return v.order(ctx, opt, func(module.Schema) ([]byte, error) { return arguments, f.script.send(ctx, v) })
 	})
 }
 
@@ -156,6 +170,9 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 		method = "command.shell"
 		m = map[string]any{"script": strings.Join(command, " ")}
 	}
+	if f.script != nil {
+		method, m = f.script.arguments(command)
+	}
 	if f.dir != "" {
 		m["dir"] = f.dir
 	}
@@ -166,8 +183,11 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 		env := make(map[string]string, len(f.env))
 		for _, kv := range f.env {
 			k, v, ok := strings.Cut(kv, "=")
+			if !ok {
+				v, ok = os.LookupEnv(k)
+			}
 			if !ok || k == "" {
-				return "", nil, usagef("--env %q: write it as KEY=VALUE", kv)
+				return "", nil, usagef("--env %q: write it as KEY=VALUE, or export a variable of that name", kv)
 			}
 			env[k] = v
 		}

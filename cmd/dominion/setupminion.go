@@ -48,6 +48,7 @@ the overlord, and the exit status is 3.`,
 	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root; dominion pin prints it on the overlord")
 	fl.StringVar(&f.name, "name", "", "`NAME` of this machine (default: its host name)")
 	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
+	fl.BoolVar(&f.newIdentity, "new-identity", false, "on a clone: delete the key and history, and enrol under --name")
 	fl.StringVar(&a.state, "state", "", "state `DIR` (default /var/lib/dominion/minion)")
 	return cmd
 }
@@ -66,7 +67,7 @@ func (s *settingUp) minionFile(f *minionFlags, token string) (*setup.Config[mini
 	} else if token != "" {
 		keys = append(keys, setup.Key{Name: "token_file", Value: minionTokenFile})
 	}
-	file, err := setup.Configure[minion.Config](minion.DefaultConfig, append(keys, setup.Key{Name: "name", Value: cmp.Or(f.name, host), Yield: f.name == ""})...)
+	file, err := setup.Configure[minion.Config](minion.DefaultConfig, append(keys, setup.Key{Name: "name", Value: cmp.Or(f.name, host), Yield: f.name == "", Replace: f.newIdentity})...)
 	if err != nil {
 		return nil, badConfig(err)
 	}
@@ -92,6 +93,11 @@ func (s *settingUp) minion(ctx context.Context, f *minionFlags) error {
 	file, err := s.minionFile(f, token)
 	if err != nil {
 		return err
+	}
+	if f.newIdentity {
+		if err := s.resetIdentity(ctx, f, file); err != nil {
+			return err
+		}
 	}
 	if !setup.HasSystemd() {
 		if token != "" {

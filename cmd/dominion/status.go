@@ -38,6 +38,9 @@ type statusDoc struct {
 	NextEnd      *endDoc    `json:"next_end,omitempty"`        // the certificate that ends first
 	Ending       []endDoc   `json:"ending,omitempty"`          // certificates whose renewal is overdue
 	Policy       []string   `json:"policy_warnings,omitempty"` // lines that give away the host of an overlord
+	Away         uint64     `json:"away"`
+	AwayNames    string     `json:"away_names,omitempty"`   // folded; at most 10
+	Cloned       string     `json:"cloned_names,omitempty"` // folded
 	refusingDoc
 }
 
@@ -107,7 +110,8 @@ nodes wait for approval, and how many boots somebody else claimed.`,
 				Minions: s.GetMinions(), Connected: s.GetConnected(), Pending: s.GetPendingRequests(), RunningJobs: s.GetRunningJobs(),
 				LogID: s.GetLogId(), LogSize: s.GetLogSize(), AuditProblem: s.GetAuditProblem(), StoreProblem: s.GetStoreProblem(), StoreWarning: s.GetStoreWarning(),
 				Revocations: s.GetRevocationNumber(), RootKeyHere: s.GetRootKeyHere(), Pin: s.GetPin(), RootHost: s.GetRootHost(),
-				Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
+				Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(),
+				Away: s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
 			}
 			if p := s.GetParent(); p != nil {
 				d.Parent = &parentDoc{Name: p.GetName(), Address: p.GetAddress(), Connected: p.GetConnected(), Since: jsonTime(p.GetSinceMs())}
@@ -171,6 +175,20 @@ func statusTable(d statusDoc) table {
 	}
 	if e := d.NextEnd; e != nil && e.Ends != nil {
 		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
+	}
+	return append(t, statusProblems(d)...)
+}
+
+func statusProblems(d statusDoc) (t table) {
+	if d.AwayNames != "" {
+		more := ""
+		if d.Away > 10 {
+			more = fmt.Sprintf(" and %d more", d.Away-10)
+		}
+		t = append(t, []string{"AWAY", d.AwayNames + more + "; since when: dominion minions --away"})
+	}
+	if d.Cloned != "" {
+		t = append(t, []string{"CLONED", d.Cloned + ": two machines use one certificate; see: dominion minions --state cloned"})
 	}
 	for _, e := range d.Ending {
 		t = append(t, []string{"ENDING", e.Text})

@@ -71,7 +71,10 @@ func withOutput(groups []*client.Group) []*client.Group {
 
 // folded shows all results at the end: as one table, as differences, or group by group.
 func (v *jobView) folded(all []*client.Group) error {
-	groups := withOutput(all)
+	groups := v.forPeople(withOutput(all))
+	if len(groups) == 0 && len(withOutput(all)) > 0 {
+		return v.a.text("nobody that answered has such a file system\n")
+	}
 	p := v.a.painter()
 	column, down := v.view.column()
 	if !v.view.diff && v.tabular {

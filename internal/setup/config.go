@@ -21,9 +21,10 @@ import (
 
 // Key is a key that a configuration should have.
 type Key struct {
-	Name  string
-	Value any  // a string, or a list of them; the empty string: nothing is asked
-	Yield bool // another value in the file wins; otherwise it is an error
+	Name    string
+	Value   any  // a string, or a list of them; the empty string: nothing is asked
+	Yield   bool // another value in the file wins; otherwise it is an error
+	Replace bool // it takes the place of another value in the file
 }
 
 // Config is a configuration file with the keys that it lacked.
@@ -56,6 +57,11 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 	for _, k := range keys {
 		switch node, there := has[k.Name]; {
 		case k.Value == "", there && (k.Yield || k.Value == node.Value):
+		case there && k.Replace:
+			text = regexp.MustCompile(`(?m)^`+k.Name+`: `).ReplaceAll(text, []byte("#$0"))
+			if text, err = withKey(text, k); err != nil {
+				return nil, err
+			}
 		case there:
 			return nil, fmt.Errorf("%s:%d has another %s than you gave, and setup replaces nothing; change it there", path, node.Line, k.Name)
 		default:

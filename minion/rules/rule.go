@@ -1,4 +1,4 @@
-// Package rules watches a machine by rules of its own configuration, and makes an event
+// Package rules watches a machine by its own rules and those that operators signed, and makes an event
 // when what one finds has changed. Without rules nothing of it runs.
 //
 // A rule is a condition over the machine's figures (package where, module metric), or a
@@ -10,6 +10,7 @@ package rules
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -166,4 +167,15 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 		return nil, wrong(r.Name.Line, "every", fmt.Errorf("rule %s: every is %s to %s, for at most %s", out.name, leastEvery, mostEvery, mostEvery))
 	}
 	return out, nil
+}
+
+// With returns the set and those rules of another whose names it lacks, at most MaxRules in all.
+func (s Set) With(more Set) Set {
+	all := slices.Clone(s.rules)
+	for _, r := range more.rules {
+		if len(all) < MaxRules && !slices.ContainsFunc(all, func(x *rule) bool { return x.name == r.name }) {
+			all = append(all, r)
+		}
+	}
+	return Set{all}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 
@@ -116,7 +117,7 @@ func (s *Spool) retire(rules map[string]bool) {
 	}
 	s.mu.Unlock()
 	for name, level := range last {
-		if level != event.OK && !rules[name] {
+		if level != event.OK && !rules[name] && !strings.HasPrefix(name, OwnPrefix) {
 			now := time.Now()
 			s.Raise(event.Event{Name: name, Text: "there is no such rule any more", Time: now, Since: now})
 		}
@@ -157,4 +158,14 @@ func (s *Spool) Renew() error {
 		return fmt.Errorf("keep events: %w", err)
 	}
 	return nil
+}
+
+// OwnPrefix begins the names of events that the agent raises without a rule.
+const OwnPrefix = "dominion."
+
+// Report raises an event if its level has changed.
+func (s *Spool) Report(name string, level event.Level, text string) {
+	if now := time.Now(); s.level(name) != level {
+		s.Raise(event.Event{Name: name, Level: level, Text: event.Line(text, event.MaxText), Time: now, Since: now})
+	}
 }

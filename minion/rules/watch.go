@@ -15,6 +15,7 @@ import (
 	"dominion/event"
 	"dominion/module/check"
 	"dominion/module/metric"
+	"dominion/where"
 )
 
 const (
@@ -107,17 +108,13 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 		return finding{}, fmt.Errorf("encode figures: %w", err)
 	}
 	var out finding
-	var text string
+	var text, causes string
 	var unclear []string
 	for _, c := range []struct {
 		level event.Level
-		where interface {
-			Judge(ctx context.Context, doc []byte) (bool, string, error, error)
-			String() string
-		}
-		there bool
-	}{{event.Critical, r.critical, r.critical != nil}, {r.level, r.when, r.when != nil}} {
-		if !c.there {
+		where *where.Condition
+	}{{event.Critical, r.critical}, {r.level, r.when}} {
+		if c.where == nil {
 			continue
 		}
 		holds, figures, lacks, err := c.where.Judge(ctx, doc)
@@ -130,7 +127,7 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 		}
 		out.value, text = figures, c.where.String()
 		if holds {
-			out.level = c.level
+			out.level, causes = c.level, causeText(c.where.Causes(ctx, doc), sample.Disk)
 			break
 		}
 	}
@@ -138,6 +135,8 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 		text = r.text
 	}
 	switch {
+	case causes != "":
+		text = strings.TrimPrefix(r.text+": "+causes, ": ")
 	case out.level != event.OK:
 	case len(unclear) > 0:
 		out.level, text = event.Unknown, strings.Join(append(unclear, sample.Problems...), "; ")
@@ -185,4 +184,20 @@ func (w *Watcher) run(ctx context.Context, r *rule, slots chan struct{}) (findin
 		text = r.text + ": " + text
 	}
 	return finding{level: level, text: event.Line(text, event.MaxText), value: event.Line(value.String(), event.MaxValue)}, nil
+}
+
+// causeText names the disks and interfaces that make a condition hold.
+func causeText(causes []where.Cause, disks map[string]metric.Disk) string {
+	var texts []string
+	for _, c := range causes {
+		switch d := disks[c.Key]; {
+		case c.Field == "disk" && strings.Contains(c.Figures, "].inodes_percent ="):
+			texts = append(texts, fmt.Sprintf("%s is %d %% full and uses %d %% of its inodes", c.Key, d.Percent, d.InodesPercent))
+		case c.Field == "disk" && strings.Contains(c.Figures, "].percent ="):
+			texts = append(texts, fmt.Sprintf("%s is %d %% full", c.Key, d.Percent))
+		default:
+			texts = append(texts, strings.TrimSuffix(c.Key+": "+c.Figures, ": "))
+		}
+	}
+	return strings.Join(texts, "; ")
 }

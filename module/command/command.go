@@ -31,6 +31,7 @@ var Module = module.Module{
 	Methods: []module.Method{
 		module.Func("run", "Runs a program with arguments, without a shell.", module.Change, runProgram, module.MethodOptions{}),
 		module.Func("shell", "Runs a script with a shell.", module.Change, runScript, module.MethodOptions{}),
+		module.Func("script", "Runs a script file with its interpreter; dominion script makes the arguments.", module.Change, runFile, module.MethodOptions{}),
 	},
 }
 

@@ -21,3 +21,6 @@
 
 # debug, info, warn or error.
 #log_level: info
+
+# text (key=value) or json.
+log_format: text

@@ -31,5 +31,11 @@
 # Metrics for Prometheus, on loopback.
 #metrics_listen: 127.0.0.1:9235
 
+# How long a machine is away before there is an event.
+#presence: {after: 5m}
+
 # debug, info, warn or error.
 #log_level: info
+
+# text (key=value) or json.
+log_format: text

@@ -8,12 +8,14 @@
 package apipbconnect
 
 import (
-	connect "connectrpc.com/connect"
 	context "context"
-	apipb "dominion/api/apipb"
 	errors "errors"
 	http "net/http"
 	strings "strings"
+
+	connect "connectrpc.com/connect"
+
+	apipb "dominion/api/apipb"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -36,6 +38,8 @@ const (
 	AdminServiceName = "dominion.v1.AdminService"
 	// AuditServiceName is the fully-qualified name of the AuditService service.
 	AuditServiceName = "dominion.v1.AuditService"
+	// HistoryServiceName is the fully-qualified name of the HistoryService service.
+	HistoryServiceName = "dominion.v1.HistoryService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -149,6 +153,11 @@ const (
 	AuditServiceHeadProcedure = "/dominion.v1.AuditService/Head"
 	// AuditServiceRecoverProcedure is the fully-qualified name of the AuditService's Recover RPC.
 	AuditServiceRecoverProcedure = "/dominion.v1.AuditService/Recover"
+	// HistoryServiceLateResultsProcedure is the fully-qualified name of the HistoryService's
+	// LateResults RPC.
+	HistoryServiceLateResultsProcedure = "/dominion.v1.HistoryService/LateResults"
+	// HistoryServiceRedactProcedure is the fully-qualified name of the HistoryService's Redact RPC.
+	HistoryServiceRedactProcedure = "/dominion.v1.HistoryService/Redact"
 )
 
 // EnrolServiceClient is a client for the dominion.v1.EnrolService service.
@@ -1661,4 +1670,104 @@ func (UnimplementedAuditServiceHandler) Head(context.Context, *connect.Request[a
 
 func (UnimplementedAuditServiceHandler) Recover(context.Context, *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.AuditService.Recover is not implemented"))
+}
+
+// HistoryServiceClient is a client for the dominion.v1.HistoryService service.
+type HistoryServiceClient interface {
+	// LateResults gives the results of a job that came after their machines were given up.
+	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest]) (*connect.ServerStreamForClient[apipb.ResultGroup], error)
+	// Redact removes the readable line and the comment of an order, and records that.
+	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
+}
+
+// NewHistoryServiceClient constructs a client for the dominion.v1.HistoryService service. By
+// default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses,
+// and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewHistoryServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) HistoryServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	historyServiceMethods := apipb.File_apipb_api_proto.Services().ByName("HistoryService").Methods()
+	return &historyServiceClient{
+		lateResults: connect.NewClient[apipb.LateResultsRequest, apipb.ResultGroup](
+			httpClient,
+			baseURL+HistoryServiceLateResultsProcedure,
+			connect.WithSchema(historyServiceMethods.ByName("LateResults")),
+			connect.WithClientOptions(opts...),
+		),
+		redact: connect.NewClient[apipb.RedactRequest, apipb.RedactResponse](
+			httpClient,
+			baseURL+HistoryServiceRedactProcedure,
+			connect.WithSchema(historyServiceMethods.ByName("Redact")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// historyServiceClient implements HistoryServiceClient.
+type historyServiceClient struct {
+	lateResults *connect.Client[apipb.LateResultsRequest, apipb.ResultGroup]
+	redact      *connect.Client[apipb.RedactRequest, apipb.RedactResponse]
+}
+
+// LateResults calls dominion.v1.HistoryService.LateResults.
+func (c *historyServiceClient) LateResults(ctx context.Context, req *connect.Request[apipb.LateResultsRequest]) (*connect.ServerStreamForClient[apipb.ResultGroup], error) {
+	return c.lateResults.CallServerStream(ctx, req)
+}
+
+// Redact calls dominion.v1.HistoryService.Redact.
+func (c *historyServiceClient) Redact(ctx context.Context, req *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
+	return c.redact.CallUnary(ctx, req)
+}
+
+// HistoryServiceHandler is an implementation of the dominion.v1.HistoryService service.
+type HistoryServiceHandler interface {
+	// LateResults gives the results of a job that came after their machines were given up.
+	LateResults(context.Context, *connect.Request[apipb.LateResultsRequest], *connect.ServerStream[apipb.ResultGroup]) error
+	// Redact removes the readable line and the comment of an order, and records that.
+	Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error)
+}
+
+// NewHistoryServiceHandler builds an HTTP handler from the service implementation. It returns the
+// path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewHistoryServiceHandler(svc HistoryServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	historyServiceMethods := apipb.File_apipb_api_proto.Services().ByName("HistoryService").Methods()
+	historyServiceLateResultsHandler := connect.NewServerStreamHandler(
+		HistoryServiceLateResultsProcedure,
+		svc.LateResults,
+		connect.WithSchema(historyServiceMethods.ByName("LateResults")),
+		connect.WithHandlerOptions(opts...),
+	)
+	historyServiceRedactHandler := connect.NewUnaryHandler(
+		HistoryServiceRedactProcedure,
+		svc.Redact,
+		connect.WithSchema(historyServiceMethods.ByName("Redact")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/dominion.v1.HistoryService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case HistoryServiceLateResultsProcedure:
+			historyServiceLateResultsHandler.ServeHTTP(w, r)
+		case HistoryServiceRedactProcedure:
+			historyServiceRedactHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedHistoryServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedHistoryServiceHandler struct{}
+
+func (UnimplementedHistoryServiceHandler) LateResults(context.Context, *connect.Request[apipb.LateResultsRequest], *connect.ServerStream[apipb.ResultGroup]) error {
+	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.LateResults is not implemented"))
+}
+
+func (UnimplementedHistoryServiceHandler) Redact(context.Context, *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.HistoryService.Redact is not implemented"))
 }

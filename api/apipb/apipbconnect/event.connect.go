@@ -7,12 +7,14 @@
 package apipbconnect
 
 import (
-	connect "connectrpc.com/connect"
 	context "context"
-	apipb "dominion/api/apipb"
 	errors "errors"
 	http "net/http"
 	strings "strings"
+
+	connect "connectrpc.com/connect"
+
+	apipb "dominion/api/apipb"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -25,6 +27,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// EventServiceName is the fully-qualified name of the EventService service.
 	EventServiceName = "dominion.v1.EventService"
+	// RuleServiceName is the fully-qualified name of the RuleService service.
+	RuleServiceName = "dominion.v1.RuleService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -37,6 +41,10 @@ const (
 const (
 	// EventServiceEventsProcedure is the fully-qualified name of the EventService's Events RPC.
 	EventServiceEventsProcedure = "/dominion.v1.EventService/Events"
+	// RuleServiceRulesProcedure is the fully-qualified name of the RuleService's Rules RPC.
+	RuleServiceRulesProcedure = "/dominion.v1.RuleService/Rules"
+	// RuleServiceSetRulesProcedure is the fully-qualified name of the RuleService's SetRules RPC.
+	RuleServiceSetRulesProcedure = "/dominion.v1.RuleService/SetRules"
 )
 
 // EventServiceClient is a client for the dominion.v1.EventService service.
@@ -113,4 +121,104 @@ type UnimplementedEventServiceHandler struct{}
 
 func (UnimplementedEventServiceHandler) Events(context.Context, *connect.Request[apipb.EventsRequest], *connect.ServerStream[apipb.EventsResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.EventService.Events is not implemented"))
+}
+
+// RuleServiceClient is a client for the dominion.v1.RuleService service.
+type RuleServiceClient interface {
+	Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error)
+	// SetRules replaces the rules of a group. The document must name the serial number in force.
+	SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error)
+}
+
+// NewRuleServiceClient constructs a client for the dominion.v1.RuleService service. By default, it
+// uses the Connect protocol with the binary Protobuf Codec, asks for gzipped responses, and sends
+// uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the connect.WithGRPC() or
+// connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewRuleServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) RuleServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	ruleServiceMethods := apipb.File_apipb_event_proto.Services().ByName("RuleService").Methods()
+	return &ruleServiceClient{
+		rules: connect.NewClient[apipb.RulesRequest, apipb.RulesResponse](
+			httpClient,
+			baseURL+RuleServiceRulesProcedure,
+			connect.WithSchema(ruleServiceMethods.ByName("Rules")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		setRules: connect.NewClient[apipb.SignedRules, apipb.SetRulesResponse](
+			httpClient,
+			baseURL+RuleServiceSetRulesProcedure,
+			connect.WithSchema(ruleServiceMethods.ByName("SetRules")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// ruleServiceClient implements RuleServiceClient.
+type ruleServiceClient struct {
+	rules    *connect.Client[apipb.RulesRequest, apipb.RulesResponse]
+	setRules *connect.Client[apipb.SignedRules, apipb.SetRulesResponse]
+}
+
+// Rules calls dominion.v1.RuleService.Rules.
+func (c *ruleServiceClient) Rules(ctx context.Context, req *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
+	return c.rules.CallUnary(ctx, req)
+}
+
+// SetRules calls dominion.v1.RuleService.SetRules.
+func (c *ruleServiceClient) SetRules(ctx context.Context, req *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
+	return c.setRules.CallUnary(ctx, req)
+}
+
+// RuleServiceHandler is an implementation of the dominion.v1.RuleService service.
+type RuleServiceHandler interface {
+	Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error)
+	// SetRules replaces the rules of a group. The document must name the serial number in force.
+	SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error)
+}
+
+// NewRuleServiceHandler builds an HTTP handler from the service implementation. It returns the path
+// on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewRuleServiceHandler(svc RuleServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	ruleServiceMethods := apipb.File_apipb_event_proto.Services().ByName("RuleService").Methods()
+	ruleServiceRulesHandler := connect.NewUnaryHandler(
+		RuleServiceRulesProcedure,
+		svc.Rules,
+		connect.WithSchema(ruleServiceMethods.ByName("Rules")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	ruleServiceSetRulesHandler := connect.NewUnaryHandler(
+		RuleServiceSetRulesProcedure,
+		svc.SetRules,
+		connect.WithSchema(ruleServiceMethods.ByName("SetRules")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/dominion.v1.RuleService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case RuleServiceRulesProcedure:
+			ruleServiceRulesHandler.ServeHTTP(w, r)
+		case RuleServiceSetRulesProcedure:
+			ruleServiceSetRulesHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedRuleServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedRuleServiceHandler struct{}
+
+func (UnimplementedRuleServiceHandler) Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RuleService.Rules is not implemented"))
+}
+
+func (UnimplementedRuleServiceHandler) SetRules(context.Context, *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.RuleService.SetRules is not implemented"))
 }

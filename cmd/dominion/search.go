@@ -1,0 +1,48 @@
+package main
+
+import (
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+)
+
+// searchFlags choose jobs or audit records.
+type searchFlags struct{ machine, method, operator, since, grep string }
+
+func (f *searchFlags) register(a *app, cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.machine, "machine", "", "only what concerns the machine `NAME`, also as one of many")
+	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
+	fl.StringVar(&f.since, "since", "", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05")
+	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
+	if err := cmd.RegisterFlagCompletionFunc("machine", a.completeTarget); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+}
+
+// search returns nil if no flag is set.
+func (f *searchFlags) search() (*apipb.Search, error) {
+	if *f == (searchFlags{}) {
+		return nil, nil
+	}
+	s := &apipb.Search{Machine: f.machine, Method: f.method, Operator: f.operator, Text: f.grep}
+	if f.since != "" {
+		since, err := parseSince(f.since, time.Now())
+		if err != nil {
+			return nil, err
+		}
+		s.SinceMs = since.UnixMilli()
+	}
+	return s, nil
+}
+
+// commented puts a comment behind a text.
+func commented(text, comment string) string {
+	if comment == "" {
+		return text
+	}
+	return strings.TrimSpace(text + "  # " + comment)
+}

@@ -1,0 +1,47 @@
+package job
+
+import "time"
+
+// endingTime is how long after the deadline we await a machine that is stopping its call. A
+// program that ignores SIGTERM is killed after 5 s, and its output is worth the wait.
+const endingTime = 8 * time.Second
+
+// Ending notes that a machine, or one behind a sub-overlord, is stopping a call whose time is over.
+func (r *Run) Ending(peer string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ending == nil {
+		r.ending = make(map[string]bool)
+		close(r.anyEnding)
+	}
+	r.ending[peer] = true
+}
+
+// AnyEnding returns a channel that the first call of Ending closes.
+func (r *Run) AnyEnding() <-chan struct{} { return r.anyEnding }
+
+// takeEnding reports whether Ending named a peer since the last time.
+func (r *Run) takeEnding(peer string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	defer delete(r.ending, peer)
+	return r.ending[peer]
+}
+
+// atDeadline calls giveUp when the sub-overlord's time is over, unless stop is called before.
+func (b *batch) atDeadline(giveUp func()) (stop func()) {
+	if b.deadline.IsZero() {
+		return func() {}
+	}
+	left := time.Until(b.deadline)
+	first := time.AfterFunc(left, func() {
+		if !b.r.takeEnding(b.name) {
+			giveUp()
+		}
+	})
+	last := time.AfterFunc(left+endingTime, giveUp)
+	return func() {
+		first.Stop()
+		last.Stop()
+	}
+}

@@ -1,0 +1,79 @@
+package command
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/module"
+)
+
+// MethodScript is the whole name of the method that runs a script file.
+const MethodScript = "command.script"
+
+// MaxScript bounds a script, in bytes.
+const MaxScript = 16 << 20
+
+// ScriptIn is the input of script.
+type ScriptIn struct {
+	Name        string       `json:"name" doc:"the script's file name" required:"true" pattern:"[^/]+" max:"255"`
+	Args        []string     `json:"args" doc:"its arguments" max:"8192"`
+	Interpreter []string     `json:"interpreter" doc:"the program that reads it, looked up in PATH, and its options" required:"true" min:"1" max:"64"`
+	Digest      string       `json:"digest" doc:"digest of the script" required:"true" pattern:"sha256:[0-9a-f]{64}"`
+	Size        int64        `json:"size" doc:"bytes of the script" required:"true" min:"1" max:"16777216"`
+	Content     module.Bytes `json:"content" doc:"the script; when left out, the machine fetches it from the overlord" secret:"true"`
+	Options
+}
+
+// runFile gives the script to its interpreter as a file, so standard input stays free and a
+// temporary directory mounted with noexec is no obstacle.
+func runFile(ctx context.Context, env *module.Env, in ScriptIn) (Result, error) {
+	content, err := in.read(ctx, env)
+	if err != nil {
+		return Result{}, err
+	}
+	who, err := findAccount(ctx, in.User)
+	if err != nil {
+		return Result{}, err
+	}
+	dir, err := os.MkdirTemp("", "dominion-script-")
+	if err != nil {
+		return Result{}, fmt.Errorf("store the script: %w", err)
+	}
+	defer os.RemoveAll(dir) //nolint:errcheck // the result matters more
+	file := filepath.Join(dir, in.Name)
+	if err = os.WriteFile(file, content, 0o400); err == nil && who.credential != nil {
+		err = errors.Join(os.Chown(file, int(who.credential.Uid), -1), os.Chmod(dir, 0o711)) //nolint:gosec // the user must reach the file
+	}
+	if err != nil {
+		return Result{}, fmt.Errorf("store the script: %w", err)
+	}
+	return system.run(ctx, env, slices.Concat(in.Interpreter, []string{file}, in.Args), in.Options)
+}
+
+// read returns the script that the operator signed.
+func (in ScriptIn) read(ctx context.Context, env *module.Env) ([]byte, error) {
+	content := []byte(in.Content)
+	if len(content) == 0 && env.Blob != nil {
+		r, err := env.Blob(ctx, in.Digest, 0)
+		if err == nil {
+			defer r.Close()
+			defer context.AfterFunc(ctx, func() { r.Close() })()
+			content, err = io.ReadAll(io.LimitReader(r, in.Size+1))
+		}
+		if err != nil {
+			return nil, call.Errorf(call.Failed, "fetch the script: %v; nothing was run", err)
+		}
+	}
+	if blob.Digest(sha256.Sum256(content)).String() != in.Digest {
+		return nil, call.Errorf(call.Failed, "the script is not the one that the order names; nothing was run")
+	}
+	return content, nil
+}

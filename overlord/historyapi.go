@@ -1,0 +1,80 @@
+package overlord
+
+import (
+	"context"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/policy"
+	"dominion/store"
+	"dominion/target"
+)
+
+// maxSearch bounds the text of a search, in bytes.
+const maxSearch = 256
+
+// searchOf checks a search; nil stays nil.
+func searchOf(m *apipb.Search) (s *store.Search, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	s = &store.Search{Operator: strings.TrimPrefix(strings.ToLower(m.Operator), "operator/"), Since: time.UnixMilli(m.SinceMs)}
+	if m.Machine != "" {
+		if s.Machine, err = call.ParseName(m.Machine); err != nil {
+			return nil, call.Errorf(call.Invalid, "give the name of one machine: %v", err)
+		}
+	}
+	if m.Method != "" {
+		glob, err := target.Glob(m.Method)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "--method: %v", err)
+		}
+		s.Method = func(name string) bool { return glob.Match(name) || strings.HasPrefix(name, m.Method+".") }
+	}
+	if len(m.Text) > maxSearch {
+		return nil, call.Errorf(call.Invalid, "--grep takes at most %d bytes", maxSearch)
+	}
+	if m.Text != "" {
+		if s.Text, err = regexp.Compile("(?i)" + m.Text); err != nil {
+			return nil, call.Errorf(call.Invalid, "--grep: %s", strings.Replace(err.Error(), "(?i)", "", 1))
+		}
+	}
+	return s, nil
+}
+
+// historyAPI serves dominion.v1.HistoryService.
+type historyAPI struct{ o *Overlord }
+
+// Redact implements HistoryServiceHandler.
+func (a historyAPI) Redact(ctx context.Context, r *connect.Request[apipb.RedactRequest]) (*connect.Response[apipb.RedactResponse], error) {
+	c, err := a.o.admit(ctx, policy.AuditRedact, strconv.FormatUint(r.Msg.Record, 10))
+	if err != nil {
+		return nil, err
+	}
+	err = a.o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.Redact(ctx, c.actor(), int64(r.Msg.Record)) })
+	return connect.NewResponse(&apipb.RedactResponse{}), err
+}
+
+// LateResults implements HistoryServiceHandler.
+func (a historyAPI) LateResults(ctx context.Context, r *connect.Request[apipb.LateResultsRequest], out *connect.ServerStream[apipb.ResultGroup]) error {
+	j, err := fleetAPI(a).oneJob(ctx, r.Msg.Job)
+	if err != nil {
+		return err
+	}
+	a.o.collectBelow(ctx, j)
+	for g, err := range a.o.keep.db.LateResults(ctx, j.ID) {
+		if err == nil {
+			err = out.Send(storedPB(g))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,29 @@
+package session
+
+import "slices"
+
+// Features that an agent names in its HELLO.
+const (
+	FeatureAt    = "at"    // it keeps an order until its time
+	FeatureRules = "rules" // it answers MethodRules
+)
+
+// PeerHas reports whether the peer's HELLO named a feature.
+func (s *Session) PeerHas(feature string) bool {
+	return slices.Contains(s.hello.GetFeatures(), feature)
+}
+
+// MethodRules gives a machine all rules that the overlord keeps for it: a list of rules.Signed.
+const MethodRules = "session.rules"
+
+// MethodLate asks a sub-overlord for the results of machines that its parent gave up.
+const MethodLate = "session.late"
+
+// LateArgs are the arguments of MethodLate.
+type LateArgs struct {
+	Job      string `json:"job"`
+	Machines string `json:"machines"` // folded
+}
+
+// LateResult is the answer of MethodLate, by machine. The parent asks again for what did not fit.
+type LateResult map[string]JobResult
