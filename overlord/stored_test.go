@@ -111,7 +111,7 @@ func TestWatchOfLargeOutputs(t *testing.T) {
 			}
 		}
 		m.connect(f)
-		f.Until("its result is stored", func() bool { j := jobOf(t, f, job); return j.Groups == uint64(i+1) })
+		f.Until("its result is stored", func() bool { j := jobOf(t, f, job); return j.Counts.Answered == uint64(i+1) })
 	}
 	got := make(map[string]string)
 	for s.Receive() {

@@ -299,7 +299,7 @@ func TestJobsGoOn(t *testing.T) {
 	job := given{method: "command.run", args: `{"argv":["x"]}`, machines: []string{"m1", "m2", "m3"}, timeout: time.Hour}.order(t, f)
 	withdrawn := given{method: "command.run", args: `{"argv":["x"]}`, machines: []string{"m2", "m3"}, timeout: time.Hour, wait: true}.order(t, f)
 	f.Until("the calls are with the machines", func() bool {
-		return b.look(func() bool { return b.calls == 2 })() && c.look(func() bool { return c.calls == 2 })() && jobOf(t, f, job).Groups == 1
+		return b.look(func() bool { return b.calls == 2 })() && c.look(func() bool { return c.calls == 2 })() && jobOf(t, f, job).Counts.Answered == 1
 	})
 	c.leave()
 	groups, last := follow(t, f, job, 0, true)
@@ -419,7 +419,7 @@ func TestWaitingCalls(t *testing.T) {
 	job := given{method: "test.ping", machines: []string{"m1", "m2"}, timeout: time.Minute, wait: true}.order(t, f)
 	m := newRemembers(t, "m1")
 	m.connect(f)
-	f.Until("m1 has answered", func() bool { return jobOf(t, f, job).Groups == 1 })
+	f.Until("m1 has answered", func() bool { return jobOf(t, f, job).Counts.Answered == 1 })
 	if j := jobOf(t, f, job); !j.Wait || j.Waiting != "m2" || j.TimeoutMs != 60_000 || !j.Bare || j.Operator != "alice" || j.Target != "as written" {
 		t.Errorf("the job is %v", j)
 	}
