@@ -183,7 +183,7 @@ func TestStarLetsNobodyIn(t *testing.T) {
 	t.Parallel()
 	s, job := rightsScene(t, allow("all", "*")+"- {operators: some, methods: '*', targets: 'm*'}\n")
 	before := do(t, s.Conn.Admin.Certs, &apipb.CertsRequest{})
-	guarded := regexp.MustCompile(`^(cert|token|operator|overlord|cluster\.key)\.`)
+	guarded := regexp.MustCompile(`^(cert|token|operator|overlord|cluster\.key)\.|^audit\.redact$`)
 	for _, a := range attempts(job) {
 		if !a.denied(t, s.Fleet, "some") {
 			t.Errorf("%s passes for an operator of some machines", rowName(a.row))
