@@ -31,7 +31,7 @@ func testInterrupt(t *testing.T, binary string) {
 	s.until("the command runs everywhere", func() bool { return len(sleeping()) == 5 })
 	began := time.Now()
 	c.signal(syscall.SIGINT)
-	c.exits(130).tells("interrupted: cancelling what has not started", "still running on m[01-05]", "cancelled")
+	c.exits(130).tells("interrupted: cancelling what has not started", "m[01-05]: cancelled")
 	wait.Promise(t, "a command ends after Ctrl-C", time.Since(began), 3*time.Second)
 	s.until("nothing of it sleeps", func() bool { return len(sleeping()) == 0 })
 
