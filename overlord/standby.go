@@ -81,7 +81,7 @@ type waitingRoom struct {
 	life context.Context //nolint:containedctx // ends when this host will not be active
 	end  context.CancelFunc
 
-	waiting sync.Map // *tls.Conn of a machine to the time.Time when the certificate that it showed ends
+	waiting sync.Map // *tls.Conn of a machine to the *x509.Certificate that it showed
 
 	mu     sync.Mutex
 	parked map[string]int // connections that wait here, by machine
@@ -210,7 +210,7 @@ func (r *waitingRoom) answer(w http.ResponseWriter, req *http.Request) {
 	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.o.cfg.Name)
 	if req.TLS == nil { // by the socket; anybody can ask at the port
 		r.mu.Lock()
-		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.o.cfg.Name, len(r.parked), r.text)
+		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.o.cfg.Name, r.ready(), r.text)
 		r.mu.Unlock()
 	}
 	if refuse := connect.NewErrorWriter(); refuse.IsSupported(req) {
@@ -229,7 +229,7 @@ func (r *waitingRoom) wait(conn *tls.Conn) {
 	}
 	if err == nil {
 		stay := context.AfterFunc(r.life, func() { conn.Close() })
-		r.waiting.Store(conn, conn.ConnectionState().PeerCertificates[0].NotAfter)
+		r.waiting.Store(conn, conn.ConnectionState().PeerCertificates[0])
 		err = session.Hold(conn, r.closed)
 		r.waiting.Delete(conn)
 		stay()
@@ -258,13 +258,25 @@ func (r *waitingRoom) sendBack(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		r.waiting.Range(func(conn, end any) bool {
-			if time.Until(end.(time.Time)) < 2*renewEvery {
+		r.waiting.Range(func(conn, cert any) bool {
+			if time.Until(cert.(*x509.Certificate).NotAfter) < 2*renewEvery {
 				conn.(*tls.Conn).Close()
 			}
 			return true
 		})
 	}
+}
+
+// ready counts the machines that wait with a valid certificate. The others would be refused.
+func (r *waitingRoom) ready() int {
+	names := make(map[pki.Identity]bool)
+	for _, shown := range r.waiting.Range {
+		cert := shown.(*x509.Certificate)
+		if id, err := pki.IdentityOf(cert); err == nil && time.Now().Before(cert.NotAfter) {
+			names[id] = true
+		}
+	}
+	return len(names)
 }
 
 // park counts a connection of a machine, or takes it back.

@@ -183,7 +183,7 @@ func testWaitingMachinesRenew(t *testing.T) {
 	p.connected()
 	p.obey()
 	if said := p.hosts[1].overlord.said(); strings.Contains(said, `"msg":"connection refused"`) {
-		t.Error("a machine that waited was refused")
+		t.Errorf("a machine that waited was refused:\n%s", said)
 	}
 }
 
