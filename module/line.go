@@ -30,7 +30,7 @@ func (m Method) Line(salt, args []byte) string {
 }
 
 // Line says in one line what a call does. It masks secret fields, fields that the schema lacks,
-// and passwords in URLs. Of a private order it shows only the method.
+// and passwords that it recognises. Of a private order it shows only the method.
 //
 //	service.restart name=nginx
 //	command.run bash -c 'echo hello' (env.PASS=*** user=bob)
@@ -112,12 +112,20 @@ func valueText(v any, separator string) string {
 	return fmt.Sprint(v)
 }
 
-var urlPassword = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@-]+@`)
+// Secrets inside a word. A match ends where a shell would begin another word or command, so
+// that the mask hides none.
+var (
+	urlPassword = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
+	namedSecret = regexp.MustCompile(`(?i)((?:password|passwd|secret|token|(?:api|access|secret)[_-]?key|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
+)
 
 // shellWord writes a word as bash reads it, with all that is not printable as escapes.
 func shellWord(word string) string {
 	if strings.Contains(word, "://") {
 		word = urlPassword.ReplaceAllString(word, "${1}"+masked+"@")
+	}
+	if strings.Contains(word, "=") {
+		word = namedSecret.ReplaceAllString(cutAt(word, 16*MaxLine), "${1}"+masked)
 	}
 	word = cutAt(word, MaxLine+utf8.UTFMax)
 	special := func(r rune) bool {

@@ -24,6 +24,9 @@ func lineSchema(name string) module.Schema {
 func TestLine(t *testing.T) {
 	for _, tt := range []struct{ method, args, want string }{
 		{"a.b", `{}`, "a.b"},
+		{"a.b", `{"user":"https://bob:pa$$:w*rd@example.org:8/x?a=1&access_token=x.y&sig=a%2F"}`, "a.b user='https://bob:***@example.org:8/x?a=1&access_token=***&sig=***'"},
+		{"a.b", `{"user":"name=a,secret=AQ/x==,ro"}`, "a.b user='name=a,secret=***,ro'"},
+		{"command.run", `{"argv":["PGPASSWORD=x;id","--password=$(reboot)"]}`, "command.run 'PGPASSWORD=***;id' '--password=$(reboot)'"},
 		{"a.b", `{"n":9007199254740993,"argv":["x","y,z",""]}`, "a.b argv=x,'y,z','' n=9007199254740993"},
 		{"a.b", `{"stdin":{"base64":"c2VjcmV0"},"new":"secret"}`, "a.b stdin=*** ***"},
 		{"a.b", `{"user":"https://bob:secret@example.org/x"}`, "a.b user='https://bob:***@example.org/x'"},
