@@ -19,7 +19,7 @@ func (a *app) eventsCmd() *cobra.Command {
 	var (
 		req   apipb.EventsRequest
 		level string
-		since time.Duration
+		since string
 	)
 	cmd := &cobra.Command{
 		Use: "events [TARGET]", Short: "Show what went wrong: machines that are away, rules that are not ok",
@@ -46,11 +46,12 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 			}
 			req.Level = uint32(l)
 		}
-		switch {
-		case since < 0:
-			return usagef("--since %s: give a duration such as 1h", since)
-		case since > 0:
-			req.SinceMs = time.Now().Add(-since).UnixMilli()
+		if d, isSpan := parseSpan(since); !isSpan || d > 0 {
+			t, err := parseSince(since, time.Now())
+			if err != nil {
+				return err
+			}
+			req.SinceMs = t.UnixMilli()
 		}
 		if a.output == outJSON && req.Follow {
 			return usagef("-o json is one document and never ends here; use -o jsonl")
@@ -59,7 +60,7 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 	})
 	f := cmd.Flags()
 	f.StringVar(&level, "level", "", "only what is at least so bad, a `LEVEL`: warning, unknown, critical")
-	f.DurationVar(&since, "since", 0, "only what came within the last `DURATION`; 0: all that is kept")
+	f.StringVar(&since, "since", "0", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05; 0: all that is kept")
 	f.BoolVar(&req.Open, "open", false, "only rules that are not ok now")
 	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with events as they come, until Ctrl-C")
 	f.Uint64Var(&req.Limit, "limit", 100, "the newest `N` events, at most 10000")
