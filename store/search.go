@@ -41,7 +41,7 @@ func (s *Search) fitsRow(row audit.Row) bool {
 		return false
 	}
 	line, comment := row.Note.Text()
-	return s.Text == nil || slices.ContainsFunc([]string{line, comment, r.Detail}, s.Text.MatchString)
+	return s.Text == nil || slices.ContainsFunc([]string{line, comment, r.Detail, r.GetResults().GetDetail()}, s.Text.MatchString)
 }
 
 // Search yields the records with from <= index < to that fit, the oldest or the newest first.
