@@ -21,6 +21,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		r = failure(err)
 	} else {
 		a.logOrder("order starts", w)
+		a.label(w)
 		r = a.perform(ctx, w)
 	}
 	if r == nil { // it ends when the agent has been started again

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -61,6 +62,17 @@ func record(now time.Time, d verdict, overlord string, r *fleetpb.Result) *audit
 	return m
 }
 
+// label keeps the operator and the line of a call that starts, for recordLost.
+func (a *Agent) label(w *work) {
+	if w.book != book(a.books.disk) {
+		return
+	}
+	d := w.verdict
+	if err := a.books.disk.Label(d.order.Job, d.operator+"\n"+audit.MinionDetail(d.line, d.comment, "")); err != nil {
+		a.log.Warn("the order's line will not survive a crash", "job", d.order.Job, "err", err)
+	}
+}
+
 // recordLost records the jobs that ran when the machine, or its agent, went down:
 // what they did nobody knows, unless they left a note for now, and that they were
 // begun belongs on the log. Once it is there their end is on the disk, so that
@@ -72,6 +84,7 @@ func (a *Agent) recordLost() {
 	defer a.forgetNotes()
 	for _, lost := range a.books.disk.Lost() {
 		m := &auditpb.MinionRecord{TimeMs: a.now().UnixMilli(), Job: lost.Job[:], Method: lost.Method, Overlord: lost.Overlord}
+		m.Operator, m.Detail, _ = strings.Cut(lost.Label, "\n")
 		r := a.resume(lost, m)
 		if r == nil {
 			a.books.disk.Continue(lost.Job)

@@ -13,6 +13,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/private"
 	"dominion/module"
 )
 
@@ -262,7 +263,7 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 	a.dropNote(o.Job)
 	r := &fleetpb.Result{Output: output, TookUs: uint64(max(took.Microseconds(), 1))}
 	if err != nil {
-		f := failure(reason(ctx, err))
+		f := failure(reason(ctx, private.Error(w.verdict.salt, err)))
 		r.Code, r.Detail = f.Code, f.Detail
 	}
 	return r

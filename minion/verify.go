@@ -10,6 +10,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/event"
+	"dominion/internal/private"
 	"dominion/module"
 	"dominion/pki"
 	"dominion/policy"
@@ -68,6 +69,7 @@ type verdict struct {
 	cert          *x509.Certificate // the operator's; set with operator
 	method        module.Method     // set when all checks passed
 	line, comment string            // what the order does, for people; set when signature and arguments hold
+	salt          []byte            // it marks a private order
 }
 
 // verify runs every check. The error is a *call.Error.
@@ -96,6 +98,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := call.VerifyName(v.name, leafIndex(c.LeafIndex), o.Count, o.Root, c.Proof); err != nil {
 		return d, call.Errorf(call.BadOrder, "%v", err)
 	}
+	d.salt = c.Salt
 	m, known := v.table().Lookup(o.Method)
 	if known {
 		d.line, d.comment = m.Line(c.Salt, c.Args), event.Line(string(c.Comment), call.MaxComment)
@@ -119,7 +122,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if !known {
 		return d, call.Errorf(call.NotFound, "this machine has no method %s", o.Method)
 	}
-	if err := m.Validate(c.Args); err != nil {
+	if err := private.Error(c.Salt, m.Validate(c.Args)); err != nil {
 		return d, err
 	}
 	if err := v.oldEnough(m, o); err != nil {

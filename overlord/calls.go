@@ -15,6 +15,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/event"
+	"dominion/internal/private"
 	"dominion/job"
 	"dominion/module"
 	"dominion/rollout"
@@ -273,7 +274,7 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		o.auditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
 		return nil, err
 	}
-	return p, m.Validate(req.Args)
+	return p, private.Error(req.Salt, m.Validate(req.Args))
 }
 
 // confirmed says whether an order that destroys, or changes many machines, was

@@ -113,7 +113,27 @@ func TestFleetWhatWasRun(t *testing.T) {
 		}
 	}
 	s.root.do("audit show "+job).prints("removed by record").lacks(line, comment)
+	s.root.run("run", "m01", "--private", "--", "/no/hidden7").exits(3).tells("--private withholds")
+	s.root.run("run", "m01", "--private", "--", "false").exits(3).tells("exit 1")
+	s.root.do("audit list --grep withholds").prints("results")
+	if got := holders("hidden7", s.dir); len(got) > 0 {
+		t.Errorf("a private argument is in %q", got)
+	}
 	s.root.do("audit verify --fleet")
+}
+
+func TestFleetLineSurvivesTheAgent(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 0)
+	agent, l := s.minion("m01"), s.ledger("runs")
+	s.await(1)
+	s.login("alice").do("run m01 --async --comment the-cause --shell --", "echo fatal; "+l.held())
+	s.until("it runs", func() bool { return len(l.lines()) == 1 })
+	s.root.do("run m01 -- true")
+	agent.kill()
+	l.release()
+	s.minion("m01")
+	s.root.sees("call m01 agent.log -o json", "went down").prints("alice", "echo fatal", "the-cause")
 }
 
 // Whoever changes a line, removes it, or hides its record from searches is found out.

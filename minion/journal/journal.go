@@ -83,6 +83,9 @@ type Journal struct {
 	first     int64                          // no job is forgotten before
 	next      *batch                         // waits to be written; nil: none
 	broken    error                          // nothing is written any more
+
+	labels   *os.File     // under mu; nil until the first Label
+	labelled []call.JobID // under mu; by slot
 }
 
 // entry is what is remembered of one job, in about 100 bytes with its key.
@@ -464,6 +467,9 @@ func (j *Journal) Close() error {
 	defer j.mu.Unlock()
 	if j.broken == nil {
 		j.broken = call.Errorf(call.Unavailable, "this machine's journal is closed")
+	}
+	if j.labels != nil {
+		err = errors.Join(err, j.labels.Close())
 	}
 	return errors.Join(err, j.file.Close(), j.dir.Close())
 }

@@ -10,6 +10,7 @@ type Lost struct {
 	Job              call.JobID
 	Overlord, Method string
 	Result           *fleetpb.Result // of code Unknown
+	Label            string          // empty: the job had none, or the disk lost it
 }
 
 // Lost gives the jobs that ran when the journal was last in use and that were not
@@ -18,10 +19,11 @@ func (j *Journal) Lost() []Lost {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	var out []Lost
+	labels := j.readLabels()
 	for job, e := range j.entries {
 		if e.is(cut) && !e.is(heard) {
 			method := j.names[e.method]
-			out = append(out, Lost{Job: job, Overlord: j.names[e.overlord], Method: method, Result: unknownEnd(method)})
+			out = append(out, Lost{Job: job, Overlord: j.names[e.overlord], Method: method, Result: unknownEnd(method), Label: labels[job]})
 		}
 	}
 	return out
