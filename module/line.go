@@ -105,7 +105,11 @@ func valueText(v any, separator string) string {
 			if i > 0 {
 				b.WriteString(separator)
 			}
-			b.WriteString(valueText(v[i], ","))
+			if i > 0 && isSecretValue(v[i-1], v[i]) {
+				b.WriteString(masked)
+			} else {
+				b.WriteString(valueText(v[i], ","))
+			}
 		}
 		return b.String()
 	}
@@ -115,9 +119,23 @@ func valueText(v any, separator string) string {
 // Secrets inside a word. A match ends where a shell would begin another word or command, so
 // that the mask hides none.
 var (
-	urlPassword = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
-	namedSecret = regexp.MustCompile(`(?i)((?:password|passwd|secret|token|(?:api|access|secret)[_-]?key|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
+	urlPassword  = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
+	namedSecret  = regexp.MustCompile(`(?i)((?:` + secretNames + `|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
+	optionSecret = regexp.MustCompile(`(?i)( ` + secretOptions + ` +)[\w.%+~!=@*^:/][\w.%+~!=@$*^:/-]*`)
+	secretOption = regexp.MustCompile(`(?i)^` + secretOptions + `$`)
 )
+
+const (
+	secretNames   = `password|passwd|secret|token|(?:api|access|secret)[_-]?key`
+	secretOptions = `--(?:[\w-]*-)?(?:` + secretNames + `)`
+)
+
+// isSecretValue reports whether a word is the value of an option such as --password.
+func isSecretValue(option, value any) bool {
+	name, _ := option.(string)
+	word, _ := value.(string)
+	return strings.HasPrefix(name, "--") && !strings.HasPrefix(word, "-") && secretOption.MatchString(name)
+}
 
 // shellWord writes a word as bash reads it, with all that is not printable as escapes.
 func shellWord(word string) string {
@@ -126,6 +144,9 @@ func shellWord(word string) string {
 	}
 	if strings.Contains(word, "=") {
 		word = namedSecret.ReplaceAllString(cutAt(word, 16*MaxLine), "${1}"+masked)
+	}
+	if strings.Contains(word, " --") {
+		word = optionSecret.ReplaceAllString(cutAt(word, 16*MaxLine), "${1}"+masked)
 	}
 	word = cutAt(word, MaxLine+utf8.UTFMax)
 	special := func(r rune) bool {

@@ -27,6 +27,8 @@ func TestLine(t *testing.T) {
 		{"a.b", `{"user":"https://bob:pa$$:w*rd@example.org:8/x?a=1&access_token=x.y&sig=a%2F"}`, "a.b user='https://bob:***@example.org:8/x?a=1&access_token=***&sig=***'"},
 		{"a.b", `{"user":"name=a,secret=AQ/x==,ro"}`, "a.b user='name=a,secret=***,ro'"},
 		{"command.run", `{"argv":["PGPASSWORD=x;id","--password=$(reboot)"]}`, "command.run 'PGPASSWORD=***;id' '--password=$(reboot)'"},
+		{"command.run", `{"argv":["login","--db-password","x y","--token","--now","--password-file","f"]}`, "command.run login --db-password *** --token --now --password-file f"},
+		{"command.run", `{"argv":["a --Token x;id --secret $(id)"]}`, "command.run 'a --Token ***;id --secret $(id)'"},
 		{"a.b", `{"n":9007199254740993,"argv":["x","y,z",""]}`, "a.b argv=x,'y,z','' n=9007199254740993"},
 		{"a.b", `{"stdin":{"base64":"c2VjcmV0"},"new":"secret"}`, "a.b stdin=*** ***"},
 		{"a.b", `{"user":"https://bob:secret@example.org/x"}`, "a.b user='https://bob:***@example.org/x'"},
