@@ -32,22 +32,56 @@ func parseSpan(text string) (time.Duration, bool) {
 	return days + d, err == nil && d >= 0 && days+d >= 0
 }
 
-// parseMoment reads a date, a time of day, or both, in the time zone of now. A time of day is the
-// next such time if step is 1, and the last if it is -1.
+var (
+	namedDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
+	isoT      = regexp.MustCompile(`(\d)T(\d)`)
+	halfDay   = regexp.MustCompile(`(?i)(\d) ?([ap]m)$`)
+)
+
+// cutZone takes a time zone off the end of a text: UTC, or a name such as Europe/Berlin. It also
+// takes the abbreviations of the operator's own zone, since dominion prints them; others are ambiguous.
+func cutZone(text string, now time.Time) (rest string, zone *time.Location) {
+	at := strings.LastIndexByte(text, ' ')
+	rest, word := text[:max(at, 0)], text[at+1:]
+	if strings.EqualFold(word, "UTC") {
+		return rest, time.UTC
+	}
+	for month := range 12 {
+		if name, offset := now.AddDate(0, month, 0).Zone(); strings.EqualFold(word, name) {
+			return rest, time.FixedZone(name, offset)
+		}
+	}
+	if zone, err := time.LoadLocation(word); err == nil && strings.Contains(word, "/") {
+		return rest, zone
+	}
+	return text, now.Location()
+}
+
+// parseMoment reads a date, a time of day, or both, in the time zone of now unless the text names
+// another. A time of day is the next such time if step is 1, and the last if it is -1.
 func parseMoment(text string, now time.Time, step int) (time.Time, error) {
-	text = strings.Replace(strings.TrimSpace(text), "T", " ", 1)
+	text = isoT.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 $2")
 	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.In(now.Location()), nil
 		}
 	}
-	for _, layout := range []string{"15:04", time.TimeOnly, time.DateOnly, "2006-01-02 15:04", time.DateTime} {
+	text, zone := cutZone(text, now)
+	now, text = now.In(zone), strings.ToLower(halfDay.ReplaceAllString(text, "$1$2"))
+	first, _, _ := strings.Cut(text, " ")
+	if days, ok := namedDays[first]; ok {
+		text = now.AddDate(0, 0, days).Format(time.DateOnly) + text[len(first):]
+	}
+	for _, layout := range []string{
+		"15:04", time.TimeOnly, "3pm", "3:04pm",
+		time.DateOnly, "2006-01-02 15:04", time.DateTime, "2006-01-02 3pm", "2006-01-02 3:04pm",
+	} {
 		read, err := time.Parse(layout, text)
 		if err != nil {
 			continue
 		}
 		on := func(day time.Time, later int) time.Time {
-			return time.Date(day.Year(), day.Month(), day.Day()+later, read.Hour(), read.Minute(), read.Second(), 0, now.Location())
+			return time.Date(day.Year(), day.Month(), day.Day()+later, read.Hour(), read.Minute(), read.Second(), 0, zone)
 		}
 		t := on(read, 0)
 		if !strings.Contains(layout, "-") {
@@ -60,7 +94,7 @@ func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 		}
 		return t, nil
 	}
-	return time.Time{}, errors.New("write a time such as 23:00 or '2027-01-05 04:00'")
+	return time.Time{}, errors.New("write a time such as 23:00, 'tomorrow 04:00' or '2027-01-05 04:00 UTC'")
 }
 
 // parseAt reads the value of --at.
