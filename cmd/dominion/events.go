@@ -54,7 +54,7 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 			req.SinceMs = t.UnixMilli()
 		}
 		if a.output == outJSON && req.Follow {
-			return usagef("-o json is one document and never ends here; use -o jsonl")
+			return usagef("-o json and csv are one document, which never ends here; use -o jsonl")
 		}
 		return a.events(ctx, &req)
 	})

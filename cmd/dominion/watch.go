@@ -40,8 +40,8 @@ func (a *app) watchCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "watch TARGET [FIGURE]...", Short: "Show live how busy machines are, and how full",
 		Long: `Watch shows figures of machines as they change: on a terminal one row for each
-machine, drawn anew in its place; elsewhere, and with -o jsonl, a line for each machine
-and time. Ctrl-C ends it, on the machines too.
+machine, drawn anew in its place; elsewhere, and with -o jsonl or csv, a line for each
+machine and time. Ctrl-C ends it, on the machines too.
 
 A FIGURE is cpu, load, memory, swap, disk, network, processes or uptime, with a file
 system or an interface behind a colon, and a part behind a point: cpu.iowait, disk:/srv,
@@ -75,8 +75,8 @@ lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
 // newWatchView checks what was asked for.
 func (a *app) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*watchView, error) {
 	switch {
-	case a.output == outJSON:
-		return nil, usagef("-o json is one document, and this has no end; use -o jsonl")
+	case a.output == outJSON && !a.csv:
+		return nil, usagef("-o json is one document, and this has no end; use -o jsonl or -o csv")
 	case f.interval < 200*time.Millisecond || f.interval > time.Hour:
 		return nil, usagef("--interval %s: give 200ms to 1h", f.interval)
 	case f.count < 0 || f.count == 0 && cmd.Flags().Changed("count"):

@@ -2,10 +2,12 @@ package main
 
 import (
 	"cmp"
+	"encoding/csv"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -143,7 +145,8 @@ type watchView struct {
 	columns []figure
 	by      *figure // to sort by; nil: the name
 	rows    map[string]*watchRow
-	drawn   int // lines on the terminal
+	drawn   int  // lines on the terminal
+	headed  bool // the head of the CSV table was written
 }
 
 // take keeps what a machine showed, or writes it where there is no terminal.
@@ -171,6 +174,10 @@ func (v *watchView) take(n watchNews) error {
 		if err := v.a.line(map[string]any{"machine": r.machine, "sample": n.sample}); err != nil {
 			return err
 		}
+	case v.a.csv:
+		if err := v.writeCSV(r); err != nil {
+			return err
+		}
 	default:
 		words := []string{r.machine}
 		for _, c := range v.columns {
@@ -181,6 +188,23 @@ func (v *watchView) take(n watchNews) error {
 		}
 	}
 	return v.a.flush()
+}
+
+// writeCSV writes one sample as a row, behind the head if it is the first.
+func (v *watchView) writeCSV(r *watchRow) error {
+	head, row := []string{"machine", "time"}, []string{r.machine, r.at.UTC().Format(time.RFC3339)}
+	for _, c := range v.columns {
+		cell := ""
+		if n, ok := c.value(r.sample); ok {
+			cell = strconv.FormatFloat(n, 'f', -1, 64)
+		}
+		head, row = append(head, inert(c.title)), append(row, cell)
+	}
+	rows := [][]string{row}
+	if !v.headed {
+		rows, v.headed = [][]string{head, row}, true
+	}
+	return csv.NewWriter(v.a.out).WriteAll(rows)
 }
 
 // table says whether there is a terminal to draw on.
