@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,6 +37,9 @@ func (f stateFlag) Set(text string) error {
 	case err != nil && slices.Contains([]string{"connected", "lost", "cloned"}, word):
 		f.v.state = word
 	default:
+		if _, err := os.Stat(text); err != nil && !strings.Contains(text, "/") {
+			return errors.New("give connected, away, lost or cloned, or the overlord's state directory")
+		}
 		f.a.state = text
 	}
 	return nil
