@@ -56,7 +56,7 @@ func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 }
 
 func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
-	search, err := searchOf(m.Search)
+	search, err := a.o.searchOf(ctx, m.Search)
 	if err != nil {
 		return err
 	}

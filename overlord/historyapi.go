@@ -16,18 +16,20 @@ import (
 	"dominion/target"
 )
 
-// maxSearch bounds the text of a search, in bytes.
-const maxSearch = 256
+const (
+	maxSearch = 256     // bytes of the text of a search
+	maxJudged = 1 << 14 // lists of machines whose outcome one search remembers
+)
 
 // searchOf checks a search; nil stays nil.
-func searchOf(m *apipb.Search) (s *store.Search, err error) {
+func (o *Overlord) searchOf(ctx context.Context, m *apipb.Search) (s *store.Search, err error) {
 	if m == nil {
 		return nil, nil
 	}
 	s = &store.Search{Operator: strings.TrimPrefix(strings.ToLower(m.Operator), "operator/"), Since: time.UnixMilli(m.SinceMs)}
 	if m.Machine != "" {
-		if s.Machine, err = call.ParseName(m.Machine); err != nil {
-			return nil, call.Errorf(call.Invalid, "give the name of one machine: %v", err)
+		if s.Machines, err = o.machineFilter(ctx, m.Machine); err != nil {
+			return nil, err
 		}
 	}
 	if m.Method != "" {
@@ -46,6 +48,38 @@ func searchOf(m *apipb.Search) (s *store.Search, err error) {
 		}
 	}
 	return s, nil
+}
+
+// machineFilter returns a function that reports whether a folded list has a machine of a target.
+// A pattern also matches machines that were removed. A group means its present members.
+func (o *Overlord) machineFilter(ctx context.Context, text string) (func(folded string) bool, error) {
+	if name, err := call.ParseName(text); err == nil {
+		return func(folded string) bool { return target.Contains(folded, name) }, nil
+	}
+	expr, err := target.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := o.groups(ctx, expr.Groups())
+	if err != nil {
+		return nil, err
+	}
+	env := target.Env{Group: groups.get}
+	if _, err := expr.Resolve(env); err != nil { // names a group that is not there
+		return nil, err
+	}
+	judged := make(map[string]bool) // a search meets the same lists again and again
+	return func(folded string) bool {
+		fits, ok := judged[folded]
+		if !ok {
+			env.Known, _ = target.Expand(folded) // a subject that is no list of names has no machine
+			found, _ := expr.Resolve(env)        // its groups are there
+			if fits = len(found.Names) > 0; len(judged) < maxJudged && len(folded) <= maxSearch {
+				judged[folded] = fits
+			}
+		}
+		return fits
+	}, nil
 }
 
 // historyAPI serves dominion.v1.HistoryService.

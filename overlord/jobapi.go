@@ -359,7 +359,7 @@ func (a fleetAPI) oneJob(ctx context.Context, text string) (store.Job, error) {
 }
 
 func (a fleetAPI) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]store.Job, error) {
-	search, err := searchOf(m.Search)
+	search, err := a.o.searchOf(ctx, m.Search)
 	if err != nil {
 		return nil, err
 	}

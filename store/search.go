@@ -12,12 +12,11 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
-	"dominion/target"
 )
 
 // Search chooses audit records. Each field that is set must fit.
 type Search struct {
-	Machine  string
+	Machines func(folded string) bool // reports whether a folded list has a wanted machine
 	Method   func(name string) bool
 	Operator string
 	Text     *regexp.Regexp // in the note or the detail
@@ -28,7 +27,7 @@ func (s *Search) fits(b block) bool {
 	return b.newest >= ms(s.Since) &&
 		(s.Operator == "" || anyLine(b.operators, func(name string) bool { return name == s.Operator })) &&
 		(s.Method == nil || anyLine(b.methods, s.Method)) &&
-		(s.Machine == "" || anyLine(b.machines, func(folded string) bool { return target.Contains(folded, s.Machine) }))
+		(s.Machines == nil || anyLine(b.machines, s.Machines))
 }
 
 func (s *Search) fitsRow(row audit.Row) bool {

@@ -7428,7 +7428,7 @@ func (x *AuditRecoverResponse) GetDone() bool {
 // Search chooses audit records. Each field that is set must fit.
 type Search struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"` // one name
+	Machine       string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"` // a name, or a target
 	Method        string                 `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`   // a glob, such as reboot.*
 	Operator      string                 `protobuf:"bytes,3,opt,name=operator,proto3" json:"operator,omitempty"`
 	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"` // RE2, without regard to case, in line, comment or detail

@@ -97,6 +97,13 @@ func TestFleetWhatWasRun(t *testing.T) {
 	m02.awaitSaid(`operator=alice line="command.run `+line, comment)
 	s.root.do("job list m02 --grep REBOOT --method command --since 1d").prints(job).lacks("private")
 	s.root.do("job list m0").lacks(job)
+	s.root.do("group set live m*!m01 --live")
+	for _, machines := range []string{"low-*", "nosuch m02", "--machine m02 --machine nosuch", "m[02-09]", "@live"} {
+		s.root.do("job list " + machines).prints(job).lacks("only-m01")
+	}
+	s.root.do("job list db*").lacks(job)
+	s.root.run("job", "list", "@nosuch").exits(1).tells("nosuch")
+	s.root.run("audit", "list", "--machine", "").exits(2).tells("empty")
 	s.root.do("audit list --machine m01").prints("enrolled", "results")
 	s.root.run("call", "low-1", "test.ping").exits(3).tells("it is below low: add --delegate")
 

@@ -140,17 +140,15 @@ func (a *app) jobListCmd() *cobra.Command {
 	var f client.JobFilter
 	var search searchFlags
 	cmd := &cobra.Command{
-		Use:  "list [MACHINE]",
-		Long: "List shows who ordered what, with secrets masked. With MACHINE it shows the jobs\nof that machine, whatever target named it.", Short: "List the jobs, the newest first",
+		Use:  "list [TARGET]...",
+		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had.", Short: "List the jobs, the newest first",
 		Example: "  dominion job list web7\n  dominion job list web7 --grep 'reboot|shutdown'   # who restarted web7\n  dominion job list --open\n  dominion job list --operator alice --limit 0 -o jsonl",
-		Args:    args(0, 1, "at most one machine"),
+		Args:    cobra.ArbitraryArgs,
 
 		ValidArgsFunction: a.completeTarget,
 	}
 	cmd.RunE = a.withConn(func(ctx context.Context, conn *client.Conn, words []string) (err error) {
-		if len(words) > 0 {
-			search.machine = words[0]
-		}
+		search.machines = append(search.machines, words...)
 		if f.Search, err = search.search(); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -10,11 +11,14 @@ import (
 )
 
 // searchFlags choose jobs or audit records.
-type searchFlags struct{ machine, method, operator, since, grep string }
+type searchFlags struct {
+	machines                      []string
+	method, operator, since, grep string
+}
 
 func (f *searchFlags) register(a *app, cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringVar(&f.machine, "machine", "", "only what concerns the machine `NAME`, also as one of many")
+	fl.StringArrayVar(&f.machines, "machine", nil, "only what concerns a machine of `TARGET`, such as web7 or 'web*'; may be repeated")
 	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
 	fl.StringVar(&f.since, "since", "", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05")
 	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
@@ -25,10 +29,16 @@ func (f *searchFlags) register(a *app, cmd *cobra.Command) {
 
 // search returns nil if no flag is set.
 func (f *searchFlags) search() (*apipb.Search, error) {
-	if *f == (searchFlags{}) {
+	if slices.ContainsFunc(f.machines, func(m string) bool { return strings.TrimSpace(m) == "" }) {
+		return nil, usagef("the name of the machine is empty")
+	}
+	if len(f.machines) > 1 && strings.ContainsAny(strings.Join(f.machines[1:], ""), "!&") {
+		return nil, usagef("with ! or & give one target, such as 'web*,db*!db1'")
+	}
+	if len(f.machines) == 0 && f.method+f.operator+f.since+f.grep == "" {
 		return nil, nil
 	}
-	s := &apipb.Search{Machine: f.machine, Method: f.method, Operator: f.operator, Text: f.grep}
+	s := &apipb.Search{Machine: strings.Join(f.machines, ","), Method: f.method, Operator: f.operator, Text: f.grep}
 	if f.since != "" {
 		since, err := parseSince(f.since, time.Now())
 		if err != nil {

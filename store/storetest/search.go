@@ -10,6 +10,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/store"
+	"dominion/target"
 )
 
 // AddHistory stores a closed job with its three records for each target, as an overlord would.
@@ -44,9 +45,10 @@ func testSearch(t *testing.T, p Place) {
 	targets := slices.Repeat([]string{"db[1-9],web17"}, 150)
 	targets[0], targets[21], targets[100], targets[149] = "web7", "web[1-20]", "a,web[5,7]", "web[7,8]"
 	AddHistory(t, db, targets)
+	web7 := func(folded string) bool { return target.Contains(folded, "web7") }
 	for range 2 {
 		var got []string
-		for q := (store.JobQuery{Limit: 3, Search: &store.Search{Machine: "web7", Operator: "alice"}}); ; {
+		for q := (store.JobQuery{Limit: 3, Search: &store.Search{Machines: web7, Operator: "alice"}}); ; {
 			jobs, err := db.Jobs(t.Context(), q)
 			if err != nil {
 				t.Fatal(err)
@@ -60,7 +62,7 @@ func testSearch(t *testing.T, p Place) {
 		}
 		diff(t, "jobs of web7", got, []string{"web[7,8]", "a,web[5,7]", "web[1-20]", "web7"})
 		var records []int64
-		for row, err := range db.Search(t.Context(), &store.Search{Machine: "web7"}, 1, 448, false) {
+		for row, err := range db.Search(t.Context(), &store.Search{Machines: web7}, 1, 448, false) {
 			if err != nil {
 				t.Fatal(err)
 			}
