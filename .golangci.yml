@@ -28,24 +28,24 @@ linters:
         - (*net/http.Server).Close
         - (*database/sql.Rows).Close
         - (*database/sql.DB).Close
-        - (*dominion/pki.Dir).Close
-        - (*dominion/session.Stream).Close
-        - (*dominion/session.Pulled).Close
+        - (*dominion/internal/pki.Dir).Close
+        - (*dominion/internal/session.Stream).Close
+        - (*dominion/internal/session.Pulled).Close
         - (*dominion/blob.Store).Close
         - (*dominion/blob.Reader).Close
         - (*os.Root).Close
-        - (*dominion/module/place.Place).Close
+        - (*dominion/internal/modules/place.Place).Close
         - (*github.com/godbus/dbus/v5.Conn).Close
         - (*dominion/client.Conn).Close
         - (*dominion/audit.FileLog).Close
-        - (*dominion/store.DB).Close
+        - (*dominion/internal/store.DB).Close
         - (*dominion/client.Job).Close
-        - (*dominion/funccall.Job).Close
+        - (*dominion/internal/func/funccall.Job).Close
         - (*dominion/client.Pings).Close
         - (*dominion/confd.Client).Close
-        - (*dominion/nodescript.Tree).Close
-        - (*dominion/vnfs.Store).Close
-        - (*dominion/provision.Service).Close
+        - (*dominion/internal/provision/nodescript.Tree).Close
+        - (*dominion/internal/provision/vnfs.Store).Close
+        - (*dominion/internal/provision.Service).Close
         - (*connectrpc.com/connect.ServerStreamForClient).Close
         - fmt.Fprint
         - fmt.Fprintf
@@ -71,20 +71,20 @@ linters:
           list-mode: strict
           allow: [$gostd]
         xmlrpc:
-          files: ["**/xmlrpc/*.go", "!$test"]
+          files: ["**/internal/func/xmlrpc/*.go", "!$test"]
           list-mode: strict
           allow: [$gostd]
         funcd:
-          files: ["**/funcd/*.go", "!$test"]
+          files: ["**/internal/func/funcd/*.go", "!$test"]
           deny:
-            - {pkg: dominion/overlord, desc: "imports point inward"}
-            - {pkg: dominion/minion, desc: "imports point inward"}
+            - {pkg: dominion/internal/overlord, desc: "imports point inward"}
+            - {pkg: dominion/internal/minion, desc: "imports point inward"}
             - {pkg: dominion/client, desc: "adapters do not know each other"}
-            - {pkg: dominion/session, desc: "adapters do not know each other"}
-            - {pkg: dominion/store, desc: "adapters do not know each other"}
-            - {pkg: dominion/enrol, desc: "adapters do not know each other"}
+            - {pkg: dominion/internal/session, desc: "adapters do not know each other"}
+            - {pkg: dominion/internal/store, desc: "adapters do not know each other"}
+            - {pkg: dominion/internal/enrol, desc: "adapters do not know each other"}
         nodescript:
-          files: ["**/nodescript/*.go", "!$test"]
+          files: ["**/internal/provision/nodescript/*.go", "!$test"]
           list-mode: strict
           allow: [$gostd]
         blob:
@@ -92,20 +92,20 @@ linters:
           list-mode: strict
           allow: [$gostd, dominion/call]
         domain:
-          files: ["**/target/*.go", "**/where/*.go", "**/groupsource/*.go", "**/hook/*.go", "**/job/*.go", "**/audit/*.go", "**/policy/*.go", "**/pki/*.go", "**/module/*.go", "**/minion/journal/*.go", "**/delegation/*.go", "**/cluster/*.go", "**/provision/*.go",
+          files: ["**/target/*.go", "**/internal/where/*.go", "**/internal/groupsource/*.go", "**/internal/hook/*.go", "**/internal/job/*.go", "**/audit/*.go", "**/internal/policy/*.go", "**/internal/pki/*.go", "**/module/*.go", "**/internal/minion/journal/*.go", "**/delegation/*.go", "**/internal/cluster/*.go", "**/internal/provision/*.go",
             "!**/module/docs_test.go"] # it writes the pages from the agent's table of modules
           deny:
             - {pkg: database/sql, desc: "storing is for package store"}
-            - {pkg: dominion/store, desc: "imports point inward"}
-            - {pkg: dominion/session, desc: "imports point inward"}
-            - {pkg: dominion/overlord, desc: "imports point inward"}
-            - {pkg: dominion/minion, desc: "imports point inward"}
+            - {pkg: dominion/internal/store, desc: "imports point inward"}
+            - {pkg: dominion/internal/session, desc: "imports point inward"}
+            - {pkg: dominion/internal/overlord, desc: "imports point inward"}
+            - {pkg: dominion/internal/minion, desc: "imports point inward"}
             - {pkg: dominion/client, desc: "imports point inward"}
         adapters:
-          files: ["**/store/*.go", "**/session/*.go", "**/enrol/*.go"]
+          files: ["**/internal/store/*.go", "**/internal/session/*.go", "**/internal/enrol/*.go"]
           deny:
-            - {pkg: dominion/overlord, desc: "imports point inward"}
-            - {pkg: dominion/minion, desc: "adapters do not know each other"}
+            - {pkg: dominion/internal/overlord, desc: "imports point inward"}
+            - {pkg: dominion/internal/minion, desc: "adapters do not know each other"}
             - {pkg: dominion/client, desc: "adapters do not know each other"}
   exclusions:
     generated: strict
@@ -114,7 +114,7 @@ linters:
       - path: (_test\.go|fleettest/|storetest/|pgtest/|accounttest/)
         linters: [gosec, noctx, errcheck, unparam, contextcheck, sqlclosecheck]
       # The store keeps its prepared statements, and closes rows in its iterators.
-      - path: ^store/
+      - path: ^internal/store/
         linters: [sqlclosecheck]
       # Listening and looking up a port at the start wait for nobody.
       - text: net\.(Listen|LookupPort) must not be called
@@ -126,9 +126,9 @@ linters:
       - path: ^cmd/dominion/man.go
         text: G301
         linters: [gosec]
-      - path: ^store/tokens.go
+      - path: ^internal/store/tokens.go
         text: G101
         linters: [gosec]
-      - path: ^session/tls.go
+      - path: ^internal/session/tls.go
         text: G402
         linters: [gosec]

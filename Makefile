@@ -24,9 +24,9 @@ tagged = $(sort $(dir $(shell grep -rlE --include='*_test.go' --exclude-dir='.?*
 
 # Packages whose goroutines share state, the slowest first. make test runs them under the race detector.
 # The tests of client run an overlord and its store inside their process; make full has all packages.
-CONCURRENT = ./minion ./client ./session ./blob ./job ./minion/candidate ./minion/journal ./module/run
+CONCURRENT = ./internal/minion ./client ./internal/session ./blob ./internal/job ./internal/minion/candidate ./internal/minion/journal ./internal/modules/run
 # These begin first, so that no core waits for them at the end.
-SLOWEST = dominion/overlord dominion/cmd/dominion dominion/store
+SLOWEST = dominion/internal/overlord dominion/cmd/dominion dominion/internal/store
 # SQLite is translated C that keeps its data outside Go's heap. The detector sees nothing there,
 # and makes it many times slower.
 RACE = -race $(foreach p,modernc.org/sqlite/lib modernc.org/libc,-gcflags='$(p)=-race=false -d=checkptr=0')
@@ -40,14 +40,14 @@ build: $(BIN)/dominion $(BIN)/provisiond $(BIN)/THIRD-PARTY-LICENCES
 $(BIN)/THIRD-PARTY-LICENCES: $(BIN)/dominion
 	@tools/licences.sh >$@.new && mv $@.new $@
 
-# Go knows when a program is out of date. Package fleettest/program describes the builds.
+# Go knows when a program is out of date. Package internal/fleettest/program describes the builds.
 .PHONY: $(PROGRAMS)
 $(BIN)/dominion $(BIN)/provisiond:
 	$(BUILD) -tags '$(TAGS)' -o $@ ./cmd/$(@F)
 $(BIN)/dominion-faults:
 	$(BUILD) -tags 'faults,$(TAGS)' -o $@ ./cmd/dominion
 $(BIN)/dominion-clock:
-	overlay=$$($(GO) run ./fleettest/clock/overlay .test/clock $(OVERLAY)) && $(BUILD) -tags '$(TAGS)' -overlay "$$overlay" -o $@ ./cmd/dominion
+	overlay=$$($(GO) run ./internal/fleettest/clock/overlay .test/clock $(OVERLAY)) && $(BUILD) -tags '$(TAGS)' -overlay "$$overlay" -o $@ ./cmd/dominion
 $(BIN)/dominion-released:
 	tools/build-released.sh $(RELEASED) $(abspath $@)
 
@@ -128,7 +128,7 @@ BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
 .PHONY: test-boot
 test-boot: setup build
 	@tools/setup-boot.sh '$(BOOT)'
-	@DOMINION_BOOT_KERNEL='$(BOOT)/kernel' $(RUN) -tags boottest -run TestBoot ./boot/
+	@DOMINION_BOOT_KERNEL='$(BOOT)/kernel' $(RUN) -tags boottest -run TestBoot ./internal/provision/boot/
 
 ## night: what takes too long for each change
 .PHONY: night
@@ -156,7 +156,7 @@ shake: setup
 ## soak: 200 machines, 20 orders, and 40 by the map, while everything breaks (DOMINION_SEED repeats a run)
 .PHONY: soak
 soak: $(BIN)/dominion-faults
-	@$(RUN) -tags soak -run TestSoak -timeout 90m ./fleettest/
+	@$(RUN) -tags soak -run TestSoak -timeout 90m ./internal/fleettest/
 
 ## fuzz: each fuzz test for FUZZTIME
 FUZZTIME = 60s
@@ -195,7 +195,7 @@ lint: setup
 generate:
 	api/generate.sh
 	$(GO) test ./module -run TestDocs -count=1 -update
-	$(GO) test ./overlord -run TestRightsPage -count=1 -update
+	$(GO) test ./internal/overlord -run TestRightsPage -count=1 -update
 
 ## help: this list
 .PHONY: help

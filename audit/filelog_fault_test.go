@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"dominion/call"
-	"dominion/fleettest/smalldisk"
+	"dominion/internal/fleettest/smalldisk"
 )
 
 // TestFileLogTorn cuts the newest file at every byte of its last frame.

@@ -19,7 +19,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // random gives bytes that look alike in every run, and their digest.

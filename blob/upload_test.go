@@ -11,7 +11,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // breaking is a reader that ends with an error.

@@ -17,7 +17,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // checkpointsFile is beside the contexts: what this user has seen of each audit log.

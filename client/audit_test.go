@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest"
+	"dominion/internal/fleettest"
 )
 
 // copyStore copies what an overlord's back-up would hold.

@@ -22,8 +22,8 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/internal/hosturl"
+	"dominion/internal/pki"
 	"dominion/module"
-	"dominion/pki"
 )
 
 const (

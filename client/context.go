@@ -22,7 +22,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/call"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // DefaultPort is the overlord's port when an address names none.

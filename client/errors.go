@@ -11,8 +11,8 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/call"
-	"dominion/pki"
-	"dominion/session"
+	"dominion/internal/pki"
+	"dominion/internal/session"
 )
 
 // errorMapper turns what Connect reports into errors that keep their meaning.

@@ -21,9 +21,9 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/client"
+	modtest "dominion/internal/modules/test"
+	"dominion/internal/pki"
 	"dominion/module"
-	modtest "dominion/module/test"
-	"dominion/pki"
 	"dominion/target"
 )
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/session"
+	"dominion/internal/session"
 )
 
 const hostWait = 3 * time.Second // for one of several hosts

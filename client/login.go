@@ -9,7 +9,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // PrepareLogin makes the directory of a context and the key that its

@@ -15,7 +15,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // Times of renewal.

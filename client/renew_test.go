@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // aged is an overlord that looks at the certificates of requests by a clock of its own.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // echoVariable makes this program an echo server on the address it holds.

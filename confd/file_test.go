@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // syncBuffer is a log that may be read while it is written.

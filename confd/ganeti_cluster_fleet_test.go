@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/cluster"
 	"dominion/confd"
+	"dominion/internal/cluster"
 )
 
 // Documents that package cluster made and changed: the genuine daemon serves them,

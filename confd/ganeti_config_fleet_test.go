@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // mutation changes one place of a configuration.

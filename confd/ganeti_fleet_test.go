@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // ganetiPython is the interpreter that Debian's Python packages are for.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // On data that are not whole, too, every datagram gets the same bytes, or the same

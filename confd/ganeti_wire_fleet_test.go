@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // wireCase is a datagram and what our server says to it.

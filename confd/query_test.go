@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // stub is a candidate that a test tells what to say: reply makes the datagrams

@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"testing"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // testKey is a key file's content, its line end included.

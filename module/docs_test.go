@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"dominion/minion"
+	"dominion/internal/minion"
 	"dominion/module"
 )
 

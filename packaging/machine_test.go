@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/box"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/wait"
 )
 
 // Patterns of what make test-install has built.

@@ -5,7 +5,7 @@ package packaging_test
 import (
 	"testing"
 
-	"dominion/fleettest/box"
+	"dominion/internal/fleettest/box"
 )
 
 // The rpm, Python's package, and the command for cloud-init.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 )
 
 // readme returns an indented block of a section of the README.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"dominion/store/pgtest"
+	"dominion/internal/store/pgtest"
 
-	"dominion/fleettest/box"
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // Three commands make a fleet of fresh systems.

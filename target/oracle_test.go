@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/night"
+	"dominion/internal/fleettest/night"
 	"dominion/target"
 )
 

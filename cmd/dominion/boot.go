@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/boot"
+	"dominion/internal/provision/boot"
 )
 
 func (a *app) bootCmd() *cobra.Command {

@@ -16,11 +16,11 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest/program"
-	"dominion/pki"
-	"dominion/store"
-	"dominion/store/pgtest"
-	"dominion/store/storetest"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/pki"
+	"dominion/internal/store"
+	"dominion/internal/store/pgtest"
+	"dominion/internal/store/storetest"
 )
 
 func median(values []time.Duration) time.Duration {

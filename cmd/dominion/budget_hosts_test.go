@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // TestBudgetsTakeOver: 50 machines, whose overlord's active host is killed in the middle of a

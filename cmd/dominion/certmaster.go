@@ -13,8 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/funcd"
-	"dominion/pki"
+	"dominion/internal/func/funcd"
+	"dominion/internal/pki"
 )
 
 // certmasterCA is the name by which this program has the options of certmaster-ca.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/minion"
-	"dominion/pki"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 )
 
 // certmasterRequest is the name by which this program enrols the machine that it is on.

@@ -14,8 +14,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/modules/check"
 	"dominion/module"
-	"dominion/module/check"
 )
 
 // pluginUnknown is the exit status by which a plugin says that it could not check.

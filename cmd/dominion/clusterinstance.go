@@ -11,7 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/cluster"
+	"dominion/internal/cluster"
 )
 
 // instanceDoc is an instance in json.

@@ -16,10 +16,10 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/fleettest"
-	"dominion/fleettest/wait"
-	"dominion/minion"
-	"dominion/overlord"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/minion"
+	"dominion/internal/overlord"
 )
 
 // shellOf is how a shell is started for a test of completion.

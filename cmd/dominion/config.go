@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/config"
-	"dominion/minion"
+	"dominion/internal/config"
+	"dominion/internal/minion"
 )
 
 func (a *app) configCmd() *cobra.Command {

@@ -15,8 +15,8 @@ import (
 
 	"dominion/blob"
 	"dominion/client"
+	"dominion/internal/modules/copy"
 	"dominion/module"
-	"dominion/module/copy"
 )
 
 const copyLong = `Copy writes a file, or what is in a directory, to every machine that TARGET names.

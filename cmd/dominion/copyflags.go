@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/modules/copy"
 	"dominion/module"
-	"dominion/module/copy"
 )
 
 // copyFlags are the flags that only copy has.

@@ -9,7 +9,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"dominion/config"
+	"dominion/internal/config"
 )
 
 // daemonLog is the structured log of a daemon on standard error: text for

@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/event"
+	"dominion/internal/event"
 )
 
 func (a *app) eventsCmd() *cobra.Command {

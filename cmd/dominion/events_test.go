@@ -11,8 +11,8 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"dominion/api/apipb"
-	"dominion/fleettest"
-	"dominion/minion"
+	"dominion/internal/fleettest"
+	"dominion/internal/minion"
 )
 
 // cmdWatched runs "watched NAME FILE": a minion more, with the configuration in the

@@ -24,11 +24,11 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/fleettest/wait"
-	"dominion/pki"
-	"dominion/session"
-	"dominion/store"
-	"dominion/store/storetest"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/internal/store"
+	"dominion/internal/store/storetest"
 	"dominion/target"
 )
 

@@ -23,10 +23,10 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/modules/command"
+	"dominion/internal/modules/metric"
+	"dominion/internal/pki"
 	"dominion/module"
-	"dominion/module/command"
-	"dominion/module/metric"
-	"dominion/pki"
 	"dominion/target"
 )
 

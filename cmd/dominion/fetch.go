@@ -16,8 +16,8 @@ import (
 	"dominion/blob"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/modules/copy"
 	"dominion/module"
-	"dominion/module/copy"
 	"dominion/target"
 )
 

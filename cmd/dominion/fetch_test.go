@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"dominion/client"
+	"dominion/internal/modules/copy"
 	"dominion/module"
-	"dominion/module/copy"
 )
 
 // logFetch joins copy.get to a receiver, and acts in the middle of each large file.

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 func TestFleetCopyLargerThanTheDisk(t *testing.T) {

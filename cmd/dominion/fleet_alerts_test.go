@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/freeport"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
 )
 
 // An agent is killed: one mail and one request of the webhook arrive.

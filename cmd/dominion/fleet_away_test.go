@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/program"
-	"dominion/pki"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/pki"
 )
 
 // Machines and overlords that are off for longer than their certificates last.

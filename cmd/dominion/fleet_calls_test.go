@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // One machine is stopped, one is dead: both are named with the reason of each,

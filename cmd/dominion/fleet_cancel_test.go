@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	modrun "dominion/module/run"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	modrun "dominion/internal/modules/run"
 )
 
 // TestFleetCancel: Ctrl-C ends what runs on a whole fleet, with what left the

@@ -19,7 +19,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/confd"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // quorum is a site whose machines m01 and on are candidates, each at an address of

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest"
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // copySize is how large the file is that is copied through trouble: 96 MiB, or as

@@ -13,8 +13,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
 )
 
 // Orders by the map as those see them who give them.

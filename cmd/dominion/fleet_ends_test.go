@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
-	"dominion/pki"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/pki"
 )
 
 // What ends after years, and must not, on fleets whose clock the test moves.

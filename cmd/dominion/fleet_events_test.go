@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/smalldisk"
+	"dominion/internal/fleettest/smalldisk"
 )
 
 // noticed is a file to which a hook of events writes a line for each.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/box"
+	"dominion/internal/fleettest/box"
 )
 
 // Every module that looks after a machine is called once, as a user does it:

@@ -15,9 +15,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	"dominion/session"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/session"
 )
 
 func publicOf(key ed25519.PrivateKey) ed25519.PublicKey {

@@ -18,9 +18,9 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/fleettest/wait"
-	"dominion/pki"
-	"dominion/session"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
+	"dominion/internal/session"
 )
 
 // minted makes a certificate with the bare key of a CA: nothing is checked.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
+	"dominion/internal/fleettest/night"
 )
 
 // Live output is taken for a hop's own machines alone, and is no program for terminals.

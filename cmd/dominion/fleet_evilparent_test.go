@@ -17,8 +17,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/pki"
-	"dominion/session"
+	"dominion/internal/pki"
+	"dominion/internal/session"
 )
 
 // delegate sends a sub-overlord an order.

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
-	"dominion/fleettest/smalldisk"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/smalldisk"
+	"dominion/internal/fleettest/wait"
 	"dominion/target"
 )
 

@@ -24,9 +24,9 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/fleettest"
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // provisioning is an overlord.yaml.

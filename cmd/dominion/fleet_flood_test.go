@@ -20,10 +20,10 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	"dominion/session"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/session"
 )
 
 // dialAs connects as an operator who has logged in.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/freeport"
+	"dominion/internal/fleettest/freeport"
 )
 
 // funcPython calls a machine with Python's own xmlrpc.client, as docs/func.md says; only

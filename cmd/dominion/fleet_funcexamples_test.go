@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/freeport"
+	"dominion/internal/fleettest/freeport"
 )
 
 // The programs in examples/func, as a site runs them: through the overlord, and to

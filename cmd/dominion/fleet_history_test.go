@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/store/pgtest"
 )
 
 // do runs a command whose words have no blanks, and wants success.

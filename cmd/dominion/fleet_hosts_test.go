@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/store/pgtest"
 )
 
 // pair are two hosts of one overlord with one store, of which one is active.

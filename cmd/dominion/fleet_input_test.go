@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // Configuration that does not hold is refused with line and key, and by the

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/freeport"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	"dominion/pki"
-	"dominion/session"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
+	"dominion/internal/session"
 )
 
 // Once the issuing key is removed because it was stolen, machines come back by themselves,

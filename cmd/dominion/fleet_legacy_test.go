@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/wait"
 )
 
 // Machines that boot with the old program's initramfs are provisioned by an

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // named starts a machine whose name its overlord signs only with a token.

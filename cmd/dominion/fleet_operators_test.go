@@ -10,11 +10,11 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
-	"dominion/pki"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
 )
 
 // Operators over months and years: nobody who uses the fleet is locked out of it.

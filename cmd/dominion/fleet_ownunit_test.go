@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/fleettest/box"
+	"dominion/internal/fleettest/box"
 	"dominion/packaging"
 )
 

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/night"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/store/pgtest"
 )
 
 // What holds for an overlord that is killed holds on PostgreSQL, too.

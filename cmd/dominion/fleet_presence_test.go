@@ -18,12 +18,12 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest"
-	"dominion/fleettest/clock"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
-	"dominion/fleettest/smalldisk"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/smalldisk"
+	"dominion/internal/fleettest/wait"
 )
 
 // cable carries connections to an address until a test pulls it.

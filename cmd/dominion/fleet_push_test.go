@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // The promises of docs/files.md about configuration files, sizes and names.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // python returns a user whose program is Debian's Python, with modules from a folder.

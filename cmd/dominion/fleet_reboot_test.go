@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/box"
+	"dominion/internal/fleettest/box"
 )
 
 // A machine with systemd is restarted by an order that waits for it: the job

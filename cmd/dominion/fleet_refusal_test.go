@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/program"
 )
 
 // A machine that will refuse every order is seen before somebody needs it.

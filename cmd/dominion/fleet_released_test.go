@@ -13,8 +13,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/program"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/store/pgtest"
 )
 
 // The released program beside today's: CONTRIBUTING.md says what must go on working.

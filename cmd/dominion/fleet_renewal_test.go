@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/freeport"
-	"dominion/fleettest/program"
-	"dominion/pki"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/pki"
 )
 
 // Certificates are renewed while orders are given. The wall clock alone is set forward: with

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/program"
-	"dominion/fleettest/smalldisk"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/smalldisk"
 )
 
 // invite makes a token for an operator, and returns the login that uses it.

@@ -19,8 +19,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/fleettest/freeport"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/wait"
 )
 
 // hang is when a command that should have ended long ago is killed.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // below makes a site for an overlord that runs below this one. The flags are

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // ledger is a file to which a command adds a line for each time that it runs.

@@ -5,7 +5,7 @@ package main_test
 import (
 	"testing"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // Whole fleets of real processes: what a user types, what comes back, and what

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"dominion/audit"
-	"dominion/fleettest/clock"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/program"
 )
 
 // What happens only after a while, on fleets whose clock the test moves.

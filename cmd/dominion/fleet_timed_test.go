@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 )
 
 // Timed orders outlive restarts, run once and not early, and need no overlord.

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/fleettest"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
 	"dominion/target"
 )
 

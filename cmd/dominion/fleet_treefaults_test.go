@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/fleettest"
-	"dominion/fleettest/night"
-	"dominion/fleettest/program"
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/fleettest/wait"
 )
 
 // TestFleetTreeFaults: what happens to orders when overlords on their way end.

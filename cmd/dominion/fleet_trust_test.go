@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
-	"dominion/pki"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
 )
 
 // login makes an operator on the overlord's host and gives it a home of its

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/freeport"
+	"dominion/internal/fleettest/freeport"
 )
 
 // A machine that listens is dialled by the overlord; when both dial, there is

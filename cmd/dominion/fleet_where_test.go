@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 )
 
 // A condition by the map is judged by the overlord that each machine is below.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/program"
 )
 
 // A clock that was wrong once, for seconds, on fleets whose clocks the test moves. Machines and

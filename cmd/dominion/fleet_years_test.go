@@ -15,9 +15,9 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/fleettest/night"
-	"dominion/fleettest/wait"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/store/pgtest"
 )
 
 const (

@@ -15,8 +15,8 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/minion"
-	"dominion/pki"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 	"dominion/target"
 )
 

@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"dominion/python"
+	"dominion/internal/func/python"
 )
 
 func TestFactQuery(t *testing.T) {

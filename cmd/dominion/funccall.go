@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/funccall"
-	"dominion/funcd/modules"
-	"dominion/python"
+	"dominion/internal/func/funccall"
+	"dominion/internal/func/funcd/modules"
+	"dominion/internal/func/python"
 )
 
 // funcCall is func's command call.

@@ -19,8 +19,8 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/hosturl"
-	"dominion/minion"
-	"dominion/pki"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 )
 
 // maxSkew is how far two clocks may be apart.

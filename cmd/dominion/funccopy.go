@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/client"
-	"dominion/funccall"
-	"dominion/module/copy"
+	"dominion/internal/func/funccall"
+	"dominion/internal/modules/copy"
 )
 
 func (l *funcLine) copyfileCmd() *cobra.Command {

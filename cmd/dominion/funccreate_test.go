@@ -5,8 +5,8 @@ import (
 	"os/exec"
 	"testing"
 
+	"dominion/internal/modules/site"
 	"dominion/module"
-	"dominion/module/site"
 )
 
 // What func-create-module writes is a module as it is, whatever is said of it.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/minion"
+	"dominion/internal/minion"
 )
 
 // funcdName is the name by which this program is the agent of a machine, as Func's

@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 func (l *funcLine) dumpCmd() *cobra.Command {

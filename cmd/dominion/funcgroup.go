@@ -14,7 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/python"
+	"dominion/internal/func/python"
 	"dominion/target"
 )
 

@@ -18,8 +18,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/funccall"
-	"dominion/funcd"
+	"dominion/internal/func/funccall"
+	"dominion/internal/func/funcd"
 	"dominion/module"
 )
 

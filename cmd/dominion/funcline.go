@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/funccall"
+	"dominion/internal/func/funccall"
 	"dominion/target"
 )
 

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/funccall"
+	"dominion/internal/func/funccall"
 )
 
 func (l *funcLine) showCmd() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/funccall"
+	"dominion/internal/func/funccall"
 )
 
 // toolRoot makes a command the whole command line of a program with an old name.

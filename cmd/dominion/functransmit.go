@@ -13,8 +13,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/funccall"
-	"dominion/python"
+	"dominion/internal/func/funccall"
+	"dominion/internal/func/python"
 )
 
 // funcTransmit is the name by which this program reads a call as a document, for

@@ -15,12 +15,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/event"
-	"dominion/hook"
+	"dominion/internal/event"
+	"dominion/internal/hook"
 	"dominion/internal/install"
+	"dominion/internal/modules/run"
 	"dominion/internal/notify"
-	"dominion/module/run"
-	"dominion/overlord"
+	"dominion/internal/overlord"
 )
 
 // hookSettings begins the line of a hook's file that has its settings, as JSON.

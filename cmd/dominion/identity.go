@@ -7,9 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 	"dominion/internal/setup"
-	"dominion/minion"
-	"dominion/pki"
 )
 
 func (a *app) minionResetCmd() *cobra.Command {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"dominion/delegation"
-	"dominion/overlord"
+	"dominion/internal/overlord"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -23,8 +23,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/enrol"
-	"dominion/pki"
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
 	"dominion/target"
 )
 

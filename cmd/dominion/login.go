@@ -10,8 +10,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/enrol"
-	"dominion/pki"
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
 )
 
 func (a *app) loginCmd() *cobra.Command {

@@ -24,12 +24,12 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/fleettest"
-	"dominion/fleettest/wait"
-	"dominion/minion"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/minion"
+	"dominion/internal/overlord"
+	"dominion/internal/store/pgtest"
 	"dominion/module"
-	"dominion/overlord"
-	"dominion/store/pgtest"
 )
 
 func TestMain(m *testing.M) {

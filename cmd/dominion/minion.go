@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/minion"
+	"dominion/internal/minion"
 )
 
 // minionFlags are the flags of dominion minion; they win over the file.

@@ -16,7 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/module/facts"
+	"dominion/internal/modules/facts"
 	"dominion/target"
 )
 

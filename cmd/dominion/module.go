@@ -10,8 +10,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/modules/site"
 	"dominion/module"
-	"dominion/module/site"
 )
 
 // maxModule is the largest program that fits into an order, in bytes.

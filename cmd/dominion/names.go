@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/provisiond"
+	"dominion/internal/provision/provisiond"
 )
 
 // otherName is a name of a program that this one is as well, when it is called by that

@@ -11,8 +11,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"dominion/fleettest"
-	"dominion/overlord"
+	"dominion/internal/fleettest"
+	"dominion/internal/overlord"
 )
 
 // cmdSite runs "site FILE": an overlord that provisions as the YAML in FILE says,

@@ -14,7 +14,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/nodescript"
+	"dominion/internal/provision/nodescript"
 )
 
 func (a *app) nodescriptCmd() *cobra.Command {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/nodescript"
+	"dominion/internal/provision/nodescript"
 )
 
 // findingDoc is one trap that nodescript lint found.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/funcd"
+	"dominion/internal/func/funcd"
 )
 
 // oldACL is an access list as it is to be here.

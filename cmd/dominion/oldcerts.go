@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"dominion/call"
-	"dominion/pki"
+	"dominion/internal/pki"
 	"dominion/target"
 )
 

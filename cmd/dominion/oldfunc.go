@@ -13,7 +13,7 @@ import (
 
 	"dominion/call"
 	"dominion/delegation"
-	"dominion/funcd"
+	"dominion/internal/func/funcd"
 	"dominion/target"
 )
 

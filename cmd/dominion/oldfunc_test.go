@@ -16,8 +16,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"dominion/funcd"
-	"dominion/pki"
+	"dominion/internal/func/funcd"
+	"dominion/internal/pki"
 	"dominion/target"
 )
 

@@ -11,8 +11,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"dominion/fleettest/freeport"
-	"dominion/minion"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/minion"
 )
 
 // oldSiteDir is / of an overlord of Func as certmaster's versions of many years have left

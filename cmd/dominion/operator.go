@@ -10,7 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/policy"
+	"dominion/internal/policy"
 )
 
 func (a *app) operatorCmd() *cobra.Command {

@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/overlord"
-	"dominion/policy"
+	"dominion/internal/overlord"
+	"dominion/internal/policy"
 )
 
 // overlordConfigFile is read when no other is named.

@@ -15,7 +15,7 @@ import (
 	"regexp"
 	"strings"
 
-	"dominion/vnfs"
+	"dominion/internal/provision/vnfs"
 )
 
 func (p *perceus) vnfsVerbs() []perceusVerb {

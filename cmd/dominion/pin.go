@@ -13,7 +13,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 func (a *app) pinCmd() *cobra.Command {

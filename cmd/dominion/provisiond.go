@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/provisiond"
+	"dominion/internal/provision/provisiond"
 )
 
 func (a *app) provisiondCmd() *cobra.Command {

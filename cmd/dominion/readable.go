@@ -14,8 +14,8 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/event"
-	"dominion/minion"
+	"dominion/internal/event"
+	"dominion/internal/minion"
 )
 
 const sizeUnits = "KMGTPE"

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"dominion/blob"
-	"dominion/module/copy"
+	"dominion/internal/modules/copy"
 )
 
 // minResume is the size from which on a file goes on where it broke off.

@@ -16,7 +16,7 @@ import (
 
 	"dominion/blob"
 	"dominion/client"
-	"dominion/module/copy"
+	"dominion/internal/modules/copy"
 )
 
 // framed appends a frame, of a file with what is sent of it and its digest.

@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/pki"
+	"dominion/internal/pki"
 )
 
 // removeCmd completes a command that revokes a name, and then removes the rest of it.

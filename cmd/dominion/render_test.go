@@ -18,7 +18,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/minion"
+	"dominion/internal/minion"
 	"dominion/module"
 )
 

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest"
-	"dominion/fleettest/wait"
-	"dominion/minion"
-	"dominion/overlord"
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/minion"
+	"dominion/internal/overlord"
 )
 
 // The very same command carries on when the overlord is started again.

@@ -13,8 +13,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/install"
-	"dominion/minion/rules"
-	"dominion/pki"
+	"dominion/internal/minion/rules"
+	"dominion/internal/pki"
 )
 
 func (a *app) ruleCmd() *cobra.Command {

@@ -14,7 +14,7 @@ import (
 
 	"dominion/blob"
 	"dominion/client"
-	"dominion/module/command"
+	"dominion/internal/modules/command"
 )
 
 // inlineScript is the largest script that travels inside its order, in bytes.

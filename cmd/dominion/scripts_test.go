@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/funcd/modules"
+	"dominion/internal/func/funcd/modules"
 )
 
 // Each module is called in some script from the command line that it is for.

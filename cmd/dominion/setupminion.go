@@ -9,15 +9,15 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/enrol"
+	"dominion/internal/enrol"
 
 	"dominion/call"
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 	"dominion/internal/setup"
-	"dominion/minion"
-	"dominion/pki"
 )
 
 // minionTokenFile keeps the token where setup cannot start the agent.

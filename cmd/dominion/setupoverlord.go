@@ -19,9 +19,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/enrol"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord"
 	"dominion/internal/setup"
-	"dominion/overlord"
 )
 
 // setupTokenFile keeps the first token in the state directory, so that a second run needs no new one.

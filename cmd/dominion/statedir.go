@@ -12,7 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/overlord"
+	"dominion/internal/overlord"
 )
 
 // statedirFlag names the directory that holds nodescripts/ and vnfs/.

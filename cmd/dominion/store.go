@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/overlord"
-	"dominion/store"
+	"dominion/internal/overlord"
+	"dominion/internal/store"
 )
 
 func (a *app) storeCmd() *cobra.Command {

@@ -15,9 +15,9 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
-	"dominion/fleettest"
-	"dominion/minion"
-	"dominion/overlord"
+	"dominion/internal/fleettest"
+	"dominion/internal/minion"
+	"dominion/internal/overlord"
 	"dominion/target"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"dominion/fleettest"
+	"dominion/internal/fleettest"
 )
 
 // terminal opens a pseudo-terminal, 60 columns wide.

@@ -14,8 +14,8 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/install"
+	"dominion/internal/pki"
 	"dominion/internal/setup"
-	"dominion/pki"
 )
 
 // The defaults of a token in an install line.

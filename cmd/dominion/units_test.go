@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/provisiond"
+	"dominion/internal/provision/provisiond"
 )
 
 // unitSections are the keys that may stand in each section of our units. It is

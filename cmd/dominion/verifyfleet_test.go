@@ -19,9 +19,9 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/minion"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
 	"dominion/module"
-	"dominion/pki"
 )
 
 const testOverlord = "dc1"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/vnfs"
+	"dominion/internal/provision/vnfs"
 )
 
 func (a *app) vnfsCmd() *cobra.Command {

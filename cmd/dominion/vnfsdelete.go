@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/provision/vnfs"
 	"dominion/target"
-	"dominion/vnfs"
 )
 
 func (a *app) vnfsDeleteCmd() *cobra.Command {

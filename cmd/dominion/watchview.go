@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
+	"dominion/internal/modules/metric"
 	"dominion/module"
-	"dominion/module/metric"
 	"dominion/target"
 )
 

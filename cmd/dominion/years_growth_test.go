@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/fleettest/wait"
+	"dominion/internal/fleettest/wait"
 
 	_ "modernc.org/sqlite"
 )

@@ -19,10 +19,10 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/clock"
-	"dominion/fleettest/freeport"
-	"dominion/fleettest/program"
-	"dominion/store/pgtest"
+	"dominion/internal/fleettest/clock"
+	"dominion/internal/fleettest/freeport"
+	"dominion/internal/fleettest/program"
+	"dominion/internal/store/pgtest"
 )
 
 // lasting is a fleet that years pass over: an overlord on one host or two, 20 machines with

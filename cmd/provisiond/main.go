@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"dominion/provisiond"
+	"dominion/internal/provision/provisiond"
 )
 
 func main() {

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/event"
+	"dominion/internal/event"
 )
 
 // mail uses TLS on port 465, and elsewhere STARTTLS if the server offers it and is another host.

@@ -14,7 +14,7 @@ import (
 	"path"
 	"strings"
 
-	"dominion/event"
+	"dominion/internal/event"
 )
 
 // Hook says where events go. It has either To or URL.

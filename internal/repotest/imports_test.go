@@ -100,10 +100,10 @@ func TestImportRuleRefuses(t *testing.T) {
 		file, pkg string
 		want      bool
 	}{
-		{"job/run.go", "dominion/store", true},
-		{"job/run_test.go", "dominion/overlord", true},
-		{"job/run.go", "dominion/call", false},
-		{"session/read.go", "dominion/minion/journal", true},
+		{"internal/job/run.go", "dominion/internal/store", true},
+		{"internal/job/run_test.go", "dominion/internal/overlord", true},
+		{"internal/job/run.go", "dominion/call", false},
+		{"internal/session/read.go", "dominion/internal/minion/journal", true},
 		{"confd/query.go", "dominion/call", true},
 		{"confd/query.go", "golang.org/x/sync/errgroup", true},
 		{"confd/query.go", "net/netip", false},

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/fleettest/program"
+	"dominion/internal/fleettest/program"
 )
 
 // promised matches the lines of apidiff about packages that users' programs may import.

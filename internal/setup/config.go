@@ -14,8 +14,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"dominion/config"
-	"dominion/module/place"
+	"dominion/internal/config"
+	"dominion/internal/modules/place"
 	"dominion/packaging"
 )
 

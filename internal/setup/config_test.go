@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"dominion/config"
+	"dominion/internal/config"
+	"dominion/internal/minion"
+	"dominion/internal/overlord"
 	"dominion/internal/setup"
-	"dominion/minion"
-	"dominion/overlord"
 	"dominion/packaging"
 )
 

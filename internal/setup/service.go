@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"dominion/module/place"
+	"dominion/internal/modules/place"
 	"dominion/packaging"
 )
 

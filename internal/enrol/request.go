@@ -1,0 +1,410 @@
+package enrol
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"crypto/subtle"
+	"crypto/x509"
+	"encoding/hex"
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+// Request is what a machine or a person asks.
+type Request struct {
+	CSR    []byte // PKCS#10, DER, at most 8 KiB
+	Role   string // must be the role of the CSR's URI
+	Token  string // empty: none
+	Source netip.Addr
+	// Overlord is what an overlord asks for beside its certificate: its CSR field is
+	// not read. With the role overlord required, otherwise nil.
+	Overlord *pki.OverlordRequest
+	// Via names the overlords that passed the request on, the one nearest to the
+	// asker first; empty: the asker is here itself. Source is then the last one's.
+	Via []string
+	// From is where the first of Via says that it came from; text from outside.
+	From string
+	// Renew asks for a fresh certificate for a key that has one; overlords only.
+	Renew bool
+}
+
+// State is how a request fares.
+type State int
+
+// The states.
+const (
+	StateWaiting  State = iota + 1 // for an operator; ask again after Decision.Retry
+	StateGranted                   // Decision.Chain is the certificate
+	StateRejected                  // Decision.Detail says why
+)
+
+// Decision answers a Request.
+type Decision struct {
+	State       State
+	Identity    pki.Identity
+	Chain       [][]byte // DER: leaf, issuing CA if any, root
+	Detail      string   // for people
+	Retry       time.Duration
+	Revocations []byte // the signed list; empty: none yet
+	Fingerprint string // of the request's key
+	Issuing     []byte // overlords: the issuing CA, DER
+	LogKey      []byte // overlords: the root's statement about the log key
+	RootHost    string // overlords: who holds the root's key
+}
+
+// asking is one request while it is being decided.
+type asking struct {
+	pki.Request
+	fingerprint string
+	token       string
+	source      netip.Addr
+	certs       []Cert // of the identity, newest first
+	taken       string // why nobody may have the name, whatever he shows; empty: nothing
+	over        *overlordAsk
+	hooks       hearing
+	by          string // whose word granted it; empty: nobody's, or it was granted before
+	refused     string // the key of a refusal that is recorded; empty: none is
+}
+
+// outcome is what one transaction makes of a request.
+type outcome struct {
+	decision Decision
+	revoked  *revoking // by a token that replaces
+	refusal  error     // said to the asker, after the transaction that records it
+}
+
+// Request decides about a request for a certificate. Codes of its errors:
+// Invalid for a malformed request, Denied for a token that does not fit, Busy
+// when too many wait, Unavailable where the root's key is needed and absent.
+func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) {
+	a, err := r.check(req)
+	if err != nil {
+		return Decision{}, err
+	}
+	switch {
+	case r.cfg.Root != nil || a.Identity.Role == pki.Minion:
+	case r.cfg.RootAway != "":
+		return Decision{}, r.noRoot("only it can grant a certificate to an " + string(a.Identity.Role))
+	case a.over != nil:
+		return r.relay(ctx, a, req)
+	case r.cfg.Relay != nil: // below another overlord: a token that makes an operator must not be seen here
+		return Decision{}, call.Errorf(call.Denied, "operators do not log in at a sub-overlord: the root's key is on overlord/%s; log in there, the certificate is good here too", r.rootHost())
+	}
+	defer func() {
+		if a.hooks.leave != nil {
+			a.hooks.leave()
+		}
+	}()
+	o, err := r.settle(ctx, a)
+	if err != nil {
+		return Decision{}, fmt.Errorf("decide about %s: %w", a.Identity, err)
+	}
+	if o.refusal != nil {
+		return Decision{}, o.refusal
+	}
+	r.announce(o.revoked)
+	d := o.decision
+	d.Identity, d.Fingerprint = a.Identity, a.fingerprint
+	if a.over != nil {
+		d.RootHost = r.rootHost()
+	}
+	if d.State == StateGranted && (a.over == nil || len(a.over.via) == 0) {
+		r.tell(a.Identity)
+	}
+	r.follow(ctx, a, d)
+	return d, nil
+}
+
+// once decides about a request in one transaction.
+func (r *Registrar) once(ctx context.Context, a *asking) (o outcome, err error) {
+	done, err := r.turn(ctx)
+	if err != nil {
+		return outcome{}, err
+	}
+	defer done()
+	err = r.update(ctx, func(tx Tx) error {
+		o = outcome{}
+		err := r.known(tx, a)
+		if err != nil {
+			return err
+		}
+		if a.over != nil && a.over.renew {
+			o.decision, err = r.renewOverlord(tx, a)
+		} else {
+			o.decision, o.revoked, o.refusal, err = r.decide(tx, a)
+		}
+		if err != nil {
+			return err
+		}
+		if a.over != nil && o.decision.State == StateGranted {
+			if err := r.complete(tx, a, &o.decision); err != nil {
+				return err
+			}
+		}
+		o.decision.Revocations, err = tx.Revocations()
+		return err
+	})
+	if err == nil {
+		r.recorded(a)
+	}
+	return o, err
+}
+
+// turn waits for one of the places of those who are with the store.
+func (r *Registrar) turn(ctx context.Context) (done func(), err error) {
+	select {
+	case r.storing <- struct{}{}:
+		return func() { <-r.storing }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// known looks up what is known of the name.
+func (r *Registrar) known(tx Tx, a *asking) (err error) {
+	if a.certs, err = tx.Certs(a.Identity); err != nil {
+		return err
+	}
+	a.taken, err = r.taken(tx, a.Identity)
+	return err
+}
+
+// check reads a request before anything is looked up: the cheapest tests first.
+func (r *Registrar) check(req Request) (*asking, error) {
+	switch role := pki.Role(req.Role); {
+	case len(req.CSR) == 0 || len(req.CSR) > pki.MaxRequest:
+		return nil, call.Errorf(call.Invalid, "a certificate request of %d bytes; send 1 to %d", len(req.CSR), pki.MaxRequest)
+	case !role.Valid():
+		return nil, call.Errorf(call.Invalid, "%.40q is not a role; send minion, operator or overlord", req.Role)
+	case (role == pki.Overlord) != (req.Overlord != nil):
+		return nil, call.Errorf(call.Invalid, "an overlord asks for its issuing CA and log key too, and nobody else does")
+	case req.Token != "" && len(req.Token) != tokenLen:
+		return nil, errToken
+	}
+	if req.Overlord != nil {
+		return checkOverlord(req)
+	}
+	csr, err := pki.ParseRequest(req.CSR)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if string(csr.Identity.Role) != req.Role {
+		return nil, call.Errorf(call.Invalid, "the request says %s and its certificate request %s", req.Role, csr.Identity.Role)
+	}
+	return &asking{Request: csr, fingerprint: pki.Fingerprint(csr.PublicKey), token: req.Token, source: req.Source.Unmap().WithZone("")}, nil
+}
+
+// decide is the table in the package's documentation. A refusal is for the
+// asker and lets the transaction stand; an error undoes it.
+func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, refusal, err error) {
+	now := r.cfg.Now()
+	for _, c := range a.certs {
+		if c.Fingerprint != a.fingerprint {
+			continue
+		}
+		if !c.Revoked.IsZero() && c.Reason != pki.Replaced {
+			return Decision{State: StateRejected, Detail: fmt.Sprintf("this key was revoked (%s); ask with a new one", c.Reason)}, nil, nil, nil
+		}
+		if c.Live(now) && !c.Early(now) && r.current(c) {
+			// It may have asked for another one while this one seemed to have ended.
+			return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil, nil, tx.DeletePending(a.Identity, a.fingerprint)
+		}
+	}
+	if r.unusable(a, now) {
+		d, err = r.instead(tx, a)
+		return d, nil, nil, err
+	}
+	conflict := r.conflict(a)
+	if lapsed(a, conflict, now) {
+		d, err = r.granted(tx, a, "renewal")
+		return d, nil, nil, err
+	}
+	if a.token != "" {
+		t, why, err := r.fitting(tx, a)
+		switch {
+		case err != nil:
+			return Decision{}, nil, nil, err
+		case why == nil:
+			return r.byToken(tx, a, t, conflict)
+		case !a.belongs():
+			return Decision{}, nil, why, r.deny(tx, a, "denied", why.Detail)
+		}
+		a.token = "" // it let the machine in once, and is of no more use
+	}
+	p, known, err := tx.Pending(a.Identity, a.fingerprint)
+	if err != nil {
+		return Decision{}, nil, nil, err
+	}
+	if known && p.Rejected && !r.lapsed(p) {
+		d, err = r.waiting(tx, a, p, known)
+		return d, nil, nil, err
+	}
+	if by, ok := r.autosign(a.Identity, a.source); ok && conflict == "" {
+		return r.admit(tx, a, p, known, by, nil)
+	}
+	return r.hold(tx, a, p, known, conflict)
+}
+
+// current says whether a certificate was signed by the authority that signs now.
+func (r *Registrar) current(c Cert) bool {
+	a, err := r.authority(c.Identity.Role)
+	if err != nil {
+		return c.Identity.Role != pki.Minion // the root's key is elsewhere; it is still the root
+	}
+	leaf, err := x509.ParseCertificate(c.DER)
+	return err == nil && leaf.CheckSignatureFrom(a.Cert) == nil
+}
+
+// conflict says why a request must not be signed without somebody's word;
+// empty: it may.
+func (r *Registrar) conflict(a *asking) string {
+	if a.taken != "" {
+		return a.taken
+	}
+	now := r.cfg.Now()
+	if owner := a.owner(); owner != nil && !owner.Live(now) {
+		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
+	}
+	out := len(lasting(a.certs)) == 0 // certificates of one second come in any order
+	for i, c := range a.certs {
+		switch {
+		case c.Fingerprint == a.fingerprint:
+		case c.Live(now):
+			return fmt.Sprintf("%s has a certificate with another key (%s) until %s", a.Identity, c.Fingerprint, c.NotAfter.UTC().Format(time.RFC3339))
+		case (i == 0 || out && c.NotBefore.Equal(a.certs[0].NotBefore)) && !c.Revoked.IsZero() && c.Reason != pki.Replaced:
+			return fmt.Sprintf("the last certificate of %s was revoked: %s", a.Identity, c.Reason)
+		}
+	}
+	return ""
+}
+
+// granted signs the request and forgets that it waited.
+func (r *Registrar) granted(tx Tx, a *asking, by string) (Decision, error) {
+	c, err := r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, by+a.over.passed(), a.Identity.String(), "enrolled")
+	if err != nil {
+		return Decision{}, err
+	}
+	if err := tx.DeletePending(a.Identity, a.fingerprint); err != nil {
+		return Decision{}, err
+	}
+	a.by = by
+	r.cfg.Log.Info("certificate granted", "identity", a.Identity.String(), "by", by, "fingerprint", a.fingerprint)
+	return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil
+}
+
+// errToken does not tell a token that never was from one that is no more.
+var errToken = call.Errorf(call.Denied, "the token is not known; it may have been withdrawn")
+
+// owner gives the certificate of the machine or overlord with another key that has the name,
+// also when it has been away for long; nil: there is none, or the key of the request has it too.
+func (a *asking) owner() *Cert {
+	if a.Identity.Role == pki.Operator || a.belongs() {
+		return nil
+	}
+	if left := lasting(a.certs); len(left) > 0 {
+		return new(lastOf(left))
+	}
+	return nil
+}
+
+// belongs says whether the key is that of a machine or overlord which was let in under this
+// name before, and which nobody has removed since. Its certificate has ended, as after a
+// long time without power.
+func (a *asking) belongs() bool {
+	return a.Identity.Role != pki.Operator && slices.ContainsFunc(lasting(a.certs), func(c Cert) bool { return c.Fingerprint == a.fingerprint })
+}
+
+// fitting gives the token that came with a request, or why it does not let it in.
+func (r *Registrar) fitting(tx Tx, a *asking) (t Token, why *call.Error, err error) {
+	hash := sha256.Sum256([]byte(a.token))
+	t, ok, err := tx.Token(tokenID(hash))
+	if err != nil {
+		return Token{}, nil, err
+	}
+	if !ok || subtle.ConstantTimeCompare(t.Hash[:], hash[:]) != 1 {
+		return Token{}, errToken, nil
+	}
+	if unfit := r.unfit(t, a); unfit != "" {
+		return Token{}, call.Errorf(call.Denied, "token %s: %s", t.ID, unfit), nil
+	}
+	return t, nil, nil
+}
+
+// byToken uses the token that came with a request, and covers it.
+func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decision, revoked *revoking, refusal, err error) {
+	p, known, err := tx.Pending(a.Identity, a.fingerprint)
+	if err != nil {
+		return Decision{}, nil, nil, err
+	}
+	if a.revokedSince(t, r.cfg.Now()) {
+		return r.hold(tx, a, p, known, cmp.Or(conflict, fmt.Sprintf("%s was revoked after token %s was made", a.Identity, t.ID)))
+	}
+	if conflict != "" && a.Identity.Role != pki.Operator && (!t.Replace || a.taken != "") {
+		return r.hold(tx, a, p, known, conflict)
+	}
+	return r.admit(tx, a, p, known, "token/"+t.ID, func() (revoked *revoking, err error) {
+		if t.Replace {
+			if revoked, err = r.replace(tx, a, "token/"+t.ID); err != nil {
+				return nil, err
+			}
+		}
+		t.Used++
+		return revoked, tx.PutToken(t)
+	})
+}
+
+// unfit says why a token that is known does not cover a request.
+func (r *Registrar) unfit(t Token, a *asking) string {
+	match, err := r.cfg.Glob(t.Name)
+	switch why := r.spent(t); {
+	case why != "":
+		return why
+	case t.Role != a.Identity.Role:
+		return fmt.Sprintf("it enrols a %s, not a %s", t.Role, a.Identity.Role)
+	case err != nil || !match(a.Identity.Name):
+		return fmt.Sprintf("it enrols %q, not %q", brief(t.Name), a.Identity.Name)
+	case !within(t.Networks, a.source):
+		return fmt.Sprintf("it may not be used from %s", from(a.source))
+	}
+	return ""
+}
+
+// deny records a refusal: that of one key and name once a day, and as far as the meter
+// lets it.
+func (r *Registrar) deny(tx Tx, a *asking, action, why string) error {
+	key := refusalKey(a, action)
+	if r.refused.has(key, r.cfg.Now()) {
+		return nil
+	}
+	more, ok := r.denials.Take()
+	if !ok {
+		return nil
+	}
+	a.refused = key
+	return r.record(tx, a.Identity.String(), action, a.Identity, nil, fmt.Sprintf("enrolment from %s%s with key %s: %s%s", from(a.source), a.over.told(), a.fingerprint, why, others(more)))
+}
+
+// recorded remembers the refusal that a transaction has recorded, which is durable now.
+func (r *Registrar) recorded(a *asking) {
+	if a.refused != "" {
+		r.refused.add(a.refused, r.cfg.Now())
+	}
+}
+
+func others(n int) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (and %d records of callers without a certificate were left out before)", n)
+}
+
+// TokenID gives the id of a token, which is no secret, by its text.
+func TokenID(text string) string { return tokenID(sha256.Sum256([]byte(text))) }
+
+func tokenID(hash [sha256.Size]byte) string { return hex.EncodeToString(hash[:4]) }

@@ -1,0 +1,234 @@
+package enrol
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+// maxStatementKept is the size of the largest signed list that its record
+// keeps whole, in bytes; of a larger one it keeps the digest.
+const maxStatementKept = 16 << 10
+
+// maxReplaced is the size in bytes of the largest signed list to which
+// replacing still adds. The rest is for certificates that an operator revokes: a
+// token that replaces, in the wrong hands, must not keep him from it.
+const maxReplaced = pki.MaxRevocations * 3 / 4
+
+// maxBelow is likewise the size up to which sub-overlords add certificates of
+// their machines. One of them in the wrong hands signs as many as it likes: it must
+// keep nobody from revoking it.
+const maxBelow = pki.MaxRevocations / 2
+
+// revoking is a revocation that waits to be announced.
+type revoking struct {
+	signed []byte
+	list   *pki.RevocationList
+	ids    []pki.Identity
+
+	unlisted []pki.Revoked // in place of a list, if the root's key is out of reach
+}
+
+// announce tells of a revocation that is durable.
+func (r *Registrar) announce(rev *revoking) {
+	if rev == nil {
+		return
+	}
+	if rev.list == nil {
+		r.cfg.OnUnlisted(rev.unlisted, rev.ids)
+		return
+	}
+	r.cfg.Log.Info("certificates revoked", "number", rev.list.Number(), "identities", len(rev.ids))
+	if r.cfg.OnRevoked != nil {
+		r.cfg.OnRevoked(rev.signed, rev.list, rev.ids)
+	}
+}
+
+// Revoke refuses certificates of an identity from now on: the one with this serial (hex), or all
+// that have not expired when serial is empty, each together with its key. The same transaction
+// closes the identity's ways back in. A machine or overlord whose certificates have all ended is
+// removed from the fleet. Codes: NotFound, Denied by a hook, Unavailable.
+func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, serial, reason string) (Revocation, error) {
+	if err := id.Check(); err != nil {
+		return Revocation{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	if len(reason) > pki.MaxReason || !utf8.ValidString(reason) {
+		return Revocation{}, call.Errorf(call.Invalid, "a reason of %d bytes; give at most %d, in UTF-8", len(reason), pki.MaxReason)
+	}
+	if reason == "" || reason == pki.Replaced {
+		reason = "revoked by " + actor
+	}
+	hooks, err := r.vetRevoke(ctx, actor, id, serial)
+	if err != nil {
+		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
+	}
+	v, err := r.revokeHere(ctx, actor, id, serial, reason)
+	if err != nil {
+		return Revocation{}, fmt.Errorf("revoke %s: %w", id, err)
+	}
+	if v.Unlisted {
+		r.listNow(ctx, actor, &v, reason)
+	}
+	hooks.follow(ctx)
+	return v, nil
+}
+
+// vetRevoke asks the hooks about a machine that has certificates; nil when there are none.
+// A veto is an error.
+func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity, serial string) (*vetting, error) {
+	if !r.hooked(id.Role, hookRemove) {
+		return nil, nil
+	}
+	s := subjectOf{id: id, action: "revoke", by: actor}
+	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
+		certs, err := tx.Certs(id)
+		for _, c := range certs {
+			if s.fingerprint == "" && r.mayCount(c) && (serial == "" || c.Serial == serial) {
+				s.fingerprint = c.Fingerprint
+			}
+		}
+		if left := lasting(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // it is removed
+			s.fingerprint = lastOf(left).Fingerprint
+		}
+		return err
+	})
+	if err != nil || s.fingerprint == "" { // the rest says that there is nothing to revoke
+		return nil, err
+	}
+	return r.vetOrFail(ctx, hookRemove, []subjectOf{s})
+}
+
+// revokeHere is the transaction of Revoke.
+func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identity, serial, reason string) (v Revocation, err error) {
+	var rev *revoking
+	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
+		if v, err = r.planRevoke(tx, id, serial); err != nil {
+			return err
+		}
+		if err := r.withdraw(tx, actor, id, v.Withdrawn); err != nil || len(v.Certs) == 0 {
+			return err
+		}
+		if v.Removed {
+			return r.remove(tx, actor, id, v, reason)
+		}
+		rev, err = r.revoke(tx, actor, id, v.Certs, reason)
+		return err
+	})
+	switch {
+	case err != nil:
+	case v.Removed:
+		r.cfg.Log.Info("removed from the fleet", "identity", id.String())
+		if r.cfg.OnRemoved != nil {
+			r.cfg.OnRemoved(id)
+		}
+	case rev != nil:
+		v.Number, v.Unlisted = rev.list.Number(), rev.list == nil
+		r.announce(rev)
+	}
+	return v, err
+}
+
+func ofSerial(serial string) string {
+	if serial == "" {
+		return ""
+	}
+	return fmt.Sprintf(" with serial %.80q", serial)
+}
+
+// replace revokes what the name has under other keys.
+func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
+	certs := a.certs
+	if a.Identity.Role == pki.Overlord { // with it goes what it has signed
+		issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: a.Identity.Name})
+		if err != nil {
+			return nil, err
+		}
+		certs = slices.Concat(certs, issuing)
+	}
+	var chosen []Cert
+	for _, c := range certs {
+		if r.mayCount(c) && c.Fingerprint != a.fingerprint {
+			chosen = append(chosen, c)
+		}
+	}
+	if len(chosen) == 0 {
+		return nil, nil
+	}
+	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
+}
+
+// revoke marks certificates as revoked. Where the root's key is, it makes, signs and keeps the next list.
+func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, reason string) (*revoking, error) {
+	if r.cfg.Root == nil && r.cfg.RelayRevoke != nil && id.Role == pki.Minion && reason == pki.Replaced {
+		return nil, replaceAbove(actor, certs)
+	}
+	if r.cfg.Root == nil && r.cfg.ListAway == nil && (r.cfg.RelayRevoke == nil || id.Role != pki.Minion) {
+		return nil, r.noRoot("only it can revoke")
+	}
+	now := r.cfg.Now()
+	entries := make([]pki.Revoked, len(certs))
+	for i, c := range certs {
+		leaf, err := x509.ParseCertificate(c.DER)
+		if err != nil {
+			return nil, fmt.Errorf("stored certificate %s: %w", c.Serial, err)
+		}
+		entries[i] = entry(leaf, reason)
+		c.Revoked, c.Reason = now, reason
+		if err := tx.PutCert(c); err != nil {
+			return nil, err
+		}
+	}
+	if r.cfg.Root == nil {
+		detail := fmt.Sprintf("%d certificates: %s; asked of the host of the root's key", len(certs), reason)
+		return &revoking{ids: []pki.Identity{id}, unlisted: entries}, r.record(tx, actor, "cert.revoke", id, nil, detail)
+	}
+	limit := pki.MaxRevocations
+	if reason == pki.Replaced {
+		limit = maxReplaced
+	}
+	rev, err := r.nextList(tx, entries, limit)
+	if err != nil {
+		return nil, err
+	}
+	rev.ids = []pki.Identity{id}
+	sum := sha256.Sum256(rev.signed)
+	rec := &auditpb.Record{
+		TimeMs: now.UnixMilli(), Actor: actor, Action: "revoked", Subject: subject(id), Digest: sum[:],
+		Detail: fmt.Sprintf("%d certificates: %s; list number %d", len(certs), reason, rev.list.Number()),
+	}
+	if len(rev.signed) <= maxStatementKept {
+		rec.Statement = rev.signed
+	}
+	return rev, tx.Audit(rec)
+}
+
+// nextList adds entries to the newest list, whose numbers only grow, as long as it
+// has at most limit bytes then. What has ended goes, unless the clock is in doubt.
+func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking, error) {
+	list, err := r.list(tx)
+	if err != nil {
+		return nil, err
+	}
+	if now, sure := r.cfg.Look(); sure {
+		list = list.Prune(now, entries...)
+	} else {
+		list = list.Add(now, entries...)
+	}
+	signed, err := pki.SignRevocations(r.cfg.Root, list)
+	full := errors.Is(err, pki.ErrFull)
+	switch {
+	case err != nil && !full:
+		return nil, err
+	case full, len(signed) > limit:
+		return nil, call.Errorf(call.Busy, "the revocation list is full (%d entries); entries go a day after the certificates that they name have ended", len(list.Entries()))
+	}
+	return &revoking{signed: signed, list: list}, tx.PutRevocations(list.Number(), signed)
+}

@@ -1,0 +1,86 @@
+package enrol
+
+import (
+	"context"
+	"slices"
+
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+// Revocation says what one revocation ends, and what it leaves.
+type Revocation struct {
+	Certs []Cert
+	Withdrawn
+	Removed  bool   // all certificates had ended, so no list has to name them
+	Number   uint64 // of the list that names the certificates; 0: there is none
+	Unlisted bool   // this overlord refuses them, and the list follows when the root's key is in reach
+
+	OtherKeys []Cert  // stay valid, since a serial number was given
+	Shared    []Token // let the machine in, and still enrol other names
+}
+
+// Serials returns the serial numbers of the certificates, in hex.
+func (v Revocation) Serials() []string {
+	var out []string
+	for _, c := range v.Certs {
+		out = append(out, c.Serial)
+	}
+	return out
+}
+
+// PlanRevoke returns what Revoke would end. It changes nothing and asks no hook.
+func (r *Registrar) PlanRevoke(ctx context.Context, id pki.Identity, serial string) (v Revocation, err error) {
+	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
+		v, err = r.planRevoke(tx, id, serial)
+		return err
+	})
+	return v, err
+}
+
+func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocation, err error) {
+	certs, err := tx.Certs(id)
+	if err != nil {
+		return v, err
+	}
+	member := len(lasting(certs)) > 0
+	if id.Role == pki.Overlord { // with it goes what it has signed
+		issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: id.Name})
+		if err != nil {
+			return v, err
+		}
+		certs = append(certs, issuing...)
+	}
+	valid, _ := split(certs, r.mayCount)
+	v.Certs, _ = split(valid, func(c Cert) bool { return serial == "" || c.Serial == serial })
+	// All of one key go together: the entry of an older one ends before a renewed one does.
+	v.Certs, v.OtherKeys = split(valid, func(c Cert) bool { return v.hasKey(c.Fingerprint) })
+	if v.Removed = len(valid) == 0 && member && serial == "" && id.Role != pki.Operator; v.Removed {
+		v.Certs, _ = split(certs, func(c Cert) bool { return c.Revoked.IsZero() })
+	}
+	if r.cfg.RelayRevoke != nil && id.Role != pki.Minion && !v.Removed {
+		return v, r.noRoot("only it can revoke the certificate of an " + string(id.Role))
+	}
+	if v.Withdrawn, err = r.waysBack(tx, id); err != nil {
+		return v, err
+	}
+	if len(v.Certs) == 0 && (serial != "" || v.empty()) {
+		return v, call.Errorf(call.NotFound, "%s", noneToRevoke(id, serial, certs))
+	}
+	v.Shared, err = r.sharedTokens(tx, certs, v.Tokens)
+	return v, err
+}
+
+func (v Revocation) hasKey(fingerprint string) bool {
+	return slices.ContainsFunc(v.Certs, func(c Cert) bool { return c.Fingerprint == fingerprint })
+}
+
+// sharedTokens returns the tokens that granted one of the certificates and stay usable.
+func (r *Registrar) sharedTokens(tx Tx, certs []Cert, withdrawn []Token) ([]Token, error) {
+	all, err := tx.Tokens()
+	shared, _ := split(all, func(t Token) bool {
+		return r.usable(t) && slices.ContainsFunc(certs, func(c Cert) bool { return c.GrantedBy == "token/"+t.ID }) &&
+			!slices.ContainsFunc(withdrawn, func(w Token) bool { return w.ID == t.ID })
+	})
+	return shared, err
+}

@@ -1,0 +1,74 @@
+package box
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"dominion/internal/fleettest/program"
+)
+
+// Network joins freshly installed machines. It has no way to the host, or beyond.
+type Network struct {
+	t     testing.TB
+	image string
+	boxes []*Box // the first one has the bridge
+}
+
+// NewNetwork prepares machines with a release of Debian, such as bookworm. They have systemd, curl,
+// sudo and the given packages.
+func NewNetwork(t testing.TB, suite string, packages ...string) *Network {
+	t.Helper()
+	if _, err := exec.LookPath("debootstrap"); err != nil || os.Getuid() != 0 {
+		t.Skipf("SKIPPED %s: it needs root and debootstrap", t.Name())
+	}
+	cmd := exec.CommandContext(t.Context(), filepath.Join(program.Source(t), "tools/fresh-root.sh"), append([]string{suite}, packages...)...)
+	cmd.Stderr = t.Output()
+	image, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("make a root with %s: %v", suite, err)
+	}
+	return &Network{t: t, image: strings.TrimSpace(string(image))}
+}
+
+// Add boots a machine. The first one is 192.0.2.1, the second 192.0.2.2, and so on.
+func (n *Network) Add(hostname string) *Box {
+	n.t.Helper()
+	b := prepare(n.t, freshRoot)
+	b.ownNet = "--net"
+	dir := filepath.Dir(b.Run)
+	if err := errors.Join(os.Symlink(n.image, dir+"/image"), os.WriteFile(dir+"/hostname", []byte(hostname+"\n"), 0o644)); err != nil {
+		n.t.Fatal(err)
+	}
+	n.boxes = append(n.boxes, b)
+	n.Boot(b)
+	return b
+}
+
+// Boot starts a machine, and plugs it in. Each one but the first can be started again after its end.
+func (n *Network) Boot(b *Box) {
+	n.t.Helper()
+	b.Boot()
+	if first := n.boxes[0]; b == first {
+		b.ip("link add eth0 address 02:00:00:00:00:01 type bridge")
+	} else {
+		first.ip("link add to%d master eth0 up type veth peer name eth0 netns %[1]d", b.cmd.Process.Pid)
+	}
+	b.ip("address add 192.0.2.%d/24 dev eth0", slices.Index(n.boxes, b)+1)
+	b.ip("link set eth0 up")
+}
+
+// ip runs the host's ip in the machine's network.
+func (b *Box) ip(format string, args ...any) {
+	b.t.Helper()
+	words := append([]string{"-t", strconv.Itoa(b.cmd.Process.Pid), "--net", "ip"}, strings.Fields(fmt.Sprintf(format, args...))...)
+	if out, err := exec.Command("nsenter", words...).CombinedOutput(); err != nil {
+		b.t.Fatalf("nsenter %q: %v\n%s", words, err, out)
+	}
+}

@@ -1,0 +1,72 @@
+// Package program gives tests the builds of dominion. They are in the folder that
+// DOMINION_PROGRAMS names. Without that variable, make builds each one when a test first
+// needs it.
+package program
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Today returns the path of the program that users get.
+func Today(t testing.TB) string { return find(t, "dominion") }
+
+// Provisiond returns the path of the small program for initial file systems.
+func Provisiond(t testing.TB) string { return find(t, "provisiond") }
+
+// Faults returns the path of a program that drops and doubles frames: see internal/session/faults.go.
+func Faults(t testing.TB) string { return find(t, "dominion-faults") }
+
+// Clock returns the path of a program whose clock a test can move: see package clock.
+func Clock(t testing.TB) string { return find(t, "dominion-clock") }
+
+// Released returns the path of the last release's program. In a checkout without that
+// commit it skips the test.
+func Released(t testing.TB) string {
+	t.Helper()
+	path := find(t, "dominion-released")
+	if _, err := os.Stat(path); err != nil {
+		t.Skip("SKIPPED: this checkout lacks the released commit; git fetch --unshallow brings it")
+	}
+	return path
+}
+
+// ReleasedSource returns the folder from which [Released] was built.
+func ReleasedSource(t testing.TB) string {
+	t.Helper()
+	Released(t)
+	return filepath.Join(Source(t), ".test", "released")
+}
+
+// Source returns the top folder of the repository.
+func Source(t testing.TB) string {
+	t.Helper()
+	out, err := exec.Command("go", "env", "GOMOD").Output()
+	if err != nil {
+		t.Fatalf("go env GOMOD: %v", err)
+	}
+	return filepath.Dir(strings.TrimSpace(string(out)))
+}
+
+// builds has a function for each name that runs make once.
+var builds sync.Map
+
+func find(t testing.TB, name string) string {
+	t.Helper()
+	if dir := os.Getenv("DOMINION_PROGRAMS"); dir != "" {
+		return filepath.Join(dir, name)
+	}
+	top := Source(t)
+	build, _ := builds.LoadOrStore(name, sync.OnceValues(func() ([]byte, error) {
+		// The lock keeps the tests of other packages from writing the same file.
+		return exec.Command("flock", filepath.Join(top, "Makefile"), "make", "-C", top, "bin/"+name).CombinedOutput()
+	}))
+	if out, err := build.(func() ([]byte, error))(); err != nil {
+		t.Fatalf("make bin/%s: %v\n%s", name, err, out)
+	}
+	return filepath.Join(top, "bin", name)
+}

@@ -1,0 +1,251 @@
+package funccall
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/func/funcd"
+	"dominion/module"
+)
+
+// Options say how a call is made.
+type Options struct {
+	client.Options // the endpoint is the connection's
+	// Facts is a query as Func has it, ["AND", [["runlevel", "3"]]]: only machines whose
+	// facts match run the method. Nil: all do.
+	Facts any
+}
+
+// Result is what one machine gave.
+type Result struct {
+	Machine string
+	Value   any
+}
+
+// Job is a call on its way. Its results are read once, by one goroutine.
+type Job struct {
+	// Job is the order; its events are not to be read. Nil when there is none, as no
+	// machine has the method, or the facts of none match.
+	*client.Job
+	// Other is told what else than results happens, from the goroutine that reads them:
+	// client.Output, Progress, Reconnecting, Resumed and Closed. Nil: nobody is.
+	Other func(client.Event)
+
+	method  string
+	facts   bool     // values may say whether facts matched
+	results []Result // known before any machine is asked
+}
+
+// Call calls a method, "command.run", on all machines that the target names now, and
+// waits for the value of each. When an error ends it early, the values known until then
+// come with it.
+func Call(ctx context.Context, conn *client.Conn, target string, opt Options, method string, args ...any) (map[string]any, error) {
+	job, err := Start(ctx, conn, target, opt, method, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer job.Close()
+	return job.Values()
+}
+
+// Start is Call without the waiting. Errors are those of client.Client.Call, but that a
+// method that no machine has is no error: it is the value of each.
+func Start(ctx context.Context, conn *client.Conn, target string, opt Options, method string, args ...any) (*Job, error) {
+	schemas, err := conn.Schemas(ctx)
+	if err != nil {
+		return nil, err
+	}
+	order, doc, err := funcd.Ask(schemas, method, opt.Facts, args)
+	if e, ok := errors.AsType[*funcd.Exception](err); ok {
+		return refused(ctx, conn, target, opt, e)
+	}
+	if err != nil {
+		return nil, err
+	}
+	var failed []Result
+	if opt.Facts != nil && !strings.HasPrefix(order, "func.") {
+		if failed, err = match(ctx, conn, target, &opt); err != nil {
+			return nil, err
+		}
+		if len(opt.Among) == 0 {
+			return &Job{results: failed}, nil
+		}
+	}
+	c, err := conn.Target(target, opt.Options)
+	if err != nil {
+		return nil, err
+	}
+	job, err := c.Call(ctx, order, doc)
+	if err != nil {
+		return nil, err
+	}
+	return &Job{Job: job, method: order, facts: opt.Facts != nil, results: failed}, nil
+}
+
+// refused gives every machine of the target the same error, and asks none.
+func refused(ctx context.Context, conn *client.Conn, target string, opt Options, e *funcd.Exception) (*Job, error) {
+	c, err := conn.Target(target, opt.Options)
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.Resolve(ctx)
+	if err != nil {
+		return nil, err
+	}
+	job := &Job{}
+	names := slices.Concat(r.Names, r.Unknown, r.Conflicts)
+	slices.Sort(names)
+	for _, name := range names {
+		job.results = append(job.results, Result{name, funcd.ErrorOf(e, "nothing was sent; see: dominion modules")})
+	}
+	return job, nil
+}
+
+// match leaves in opt the machines whose facts match, for a method that cannot look at
+// them itself, and gives the errors of those that did not say.
+func match(ctx context.Context, conn *client.Conn, target string, opt *Options) ([]Result, error) {
+	first := *opt
+	first.Confirmed, first.Stream = 0, false
+	values, err := Call(ctx, conn, target, first, "test.ping")
+	if err != nil {
+		return nil, fmt.Errorf("ask for facts: %w", err)
+	}
+	var failed []Result
+	opt.Narrow, opt.Among = true, nil
+	for name, v := range values {
+		if IsError(v) {
+			failed = append(failed, Result{name, v})
+		} else {
+			opt.Among = append(opt.Among, name)
+		}
+	}
+	return failed, nil
+}
+
+// Watch shows a call that was made before, whichever it was.
+func Watch(ctx context.Context, conn *client.Conn, id call.JobID, opt client.WatchOptions) (*Job, error) {
+	info, err := conn.Job(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	job, err := conn.Watch(ctx, id, opt)
+	if err != nil {
+		return nil, err
+	}
+	return &Job{Job: job, method: info.Method, facts: true}, nil
+}
+
+// Close lets go of the job without waiting for its end, as client.Job has it.
+func (j *Job) Close() error {
+	if j.Job == nil {
+		return nil
+	}
+	return j.Job.Close()
+}
+
+// Results gives one result for each machine as they come, those whose facts did not
+// match left out. A pair with an error is the last.
+func (j *Job) Results() iter.Seq2[Result, error] {
+	return func(yield func(Result, error) bool) {
+		for _, r := range j.results {
+			if !yield(r, nil) {
+				return
+			}
+		}
+		if j.Job == nil {
+			return
+		}
+		for e, err := range j.Events() {
+			if err != nil {
+				yield(Result{}, err)
+				return
+			}
+			g, ok := e.(*client.Group)
+			if !ok {
+				if j.Other != nil {
+					j.Other(e)
+				}
+				continue
+			}
+			for r := range g.Results() {
+				if v, ok := j.value(r); ok && !yield(Result{r.Machine, v}, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Values waits for the end and gives the value of each machine. When an error ends it
+// early, the values known until then come with it.
+func (j *Job) Values() (map[string]any, error) {
+	out := make(map[string]any)
+	for r, err := range j.Results() {
+		if err != nil {
+			return out, err
+		}
+		out[r.Machine] = r.Value
+	}
+	return out, nil
+}
+
+// value gives what a machine answered as Func would; false: its facts did not match.
+func (j *Job) value(r call.Result) (any, bool) {
+	trace := fmt.Sprintf("see: dominion job results %s", j.ID)
+	if j.ID.IsZero() {
+		trace = "nothing was sent"
+	}
+	switch {
+	case r.Code != call.OK:
+		return funcd.ErrorOf(&call.Error{Code: r.Code, Detail: r.Detail}, trace), true
+	case r.Cut > 0:
+		return funcd.ErrorOf(funcd.Raise("its answer was %d bytes longer than what is kept of one", r.Cut), trace), true
+	case len(r.Output) == 0:
+		return nil, true
+	}
+	v, err := funcd.Answer(j.method, r.Output)
+	if err != nil {
+		return funcd.ErrorOf(err, trace), true
+	}
+	if j.facts {
+		if inner, matched, ok := funcd.Guarded(v); ok {
+			return inner, matched
+		}
+	}
+	return v, true
+}
+
+// IsError says whether a value tells of an error: ["REMOTE_ERROR", TYPE, MESSAGE, TRACE].
+func IsError(v any) bool {
+	list, _ := v.([]any)
+	return len(list) > 0 && list[0] == "REMOTE_ERROR"
+}
+
+// ErrorText gives the type and the message of a value for which IsError holds.
+func ErrorText(v any) (kind, message string) {
+	list, _ := v.([]any)
+	at := func(i int) string {
+		if i >= len(list) {
+			return ""
+		}
+		s, _ := list[i].(string)
+		return s
+	}
+	return at(1), at(2)
+}
+
+// Declared says whether machines have a method, "process.grep", that is its module's own,
+// and not only what every module has.
+func Declared(ctx context.Context, conn *client.Conn, method string) (bool, error) {
+	schemas, err := conn.Schemas(ctx)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(schemas, func(s module.Schema) bool { return s.Name == method || s.Name == funcd.OrderName(method) }), nil
+}

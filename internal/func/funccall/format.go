@@ -1,0 +1,83 @@
+package funccall
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"dominion/internal/func/python"
+	"dominion/internal/func/xmlrpc"
+)
+
+// Format is how values are written.
+type Format string
+
+// Formats.
+const (
+	Pretty Format = "pretty" // a Python literal, laid out as pprint does
+	Raw    Format = "raw"    // a Python literal on one line
+	JSON   Format = "json"   // as Python's json.dumps writes it
+	YAML   Format = "yaml"   // one document of YAML
+	XML    Format = "xmlrpc" // <params> with the value and an empty text, as Func wrote it
+)
+
+// Text writes a value, without a line end behind it. Only XML can give an error: it has
+// limits (package xmlrpc).
+func (f Format) Text(v any) (string, error) {
+	switch f {
+	case Pretty, "":
+		return python.Pretty(v), nil
+	case Raw:
+		return python.Repr(v), nil
+	case JSON:
+		return python.JSON(v), nil
+	case YAML:
+		doc, err := python.YAML(v)
+		return strings.TrimSuffix(doc, "\n"), err
+	case XML:
+		doc, err := xmlrpc.Call{Method: "x", Params: []any{sendable(v), ""}}.Append(nil)
+		if err != nil {
+			return "", err
+		}
+		begin, end := bytes.Index(doc, []byte("<params>")), bytes.LastIndex(doc, []byte("</methodCall>"))
+		return referred(string(bytes.TrimSpace(doc[begin:end]))), nil
+	}
+	return "", fmt.Errorf("format %q: known are pretty, raw, json and xmlrpc", string(f))
+}
+
+// referred writes what a terminal could act on as references to characters.
+func referred(doc string) string {
+	var b strings.Builder
+	for _, r := range doc {
+		if unicode.IsPrint(r) || r == '\n' || r == '\t' {
+			b.WriteRune(r)
+		} else {
+			fmt.Fprintf(&b, "&#%d;", r)
+		}
+	}
+	return b.String()
+}
+
+// sendable brings a value into one that XML can carry.
+func sendable(v any) any {
+	switch v := v.(type) {
+	case string:
+		return xmlrpc.Text(v)
+	case python.Tuple:
+		return sendable([]any(v))
+	case []any:
+		out := make([]any, len(v))
+		for i, e := range v {
+			out[i] = sendable(e)
+		}
+		return out
+	case map[string]any:
+		out := make(map[string]any, len(v))
+		for k, e := range v {
+			out[k] = sendable(e)
+		}
+		return out
+	}
+	return v
+}

@@ -1,0 +1,125 @@
+package funcd
+
+import (
+	"fmt"
+	"math"
+	"strings"
+
+	"dominion/internal/func/xmlrpc"
+)
+
+// Args reads the arguments of a call with Func's shape. Its command line sends only
+// texts, so a text is taken for a number or a boolean where one is wanted. What does
+// not fit is an *Exception, as Python would raise one. A nil counts as left out.
+type Args []any
+
+// Has says whether argument i was given.
+func (a Args) Has(i int) bool { return i < len(a) && a[i] != nil }
+
+// Text gives argument i as str() of Python would; other when it was left out.
+func (a Args) Text(i int, other string) string {
+	if !a.Has(i) {
+		return other
+	}
+	return text(a[i])
+}
+
+// Int gives argument i as a whole number.
+func (a Args) Int(i, other int) (int, error) {
+	if !a.Has(i) {
+		return other, nil
+	}
+	f, err := asFloat(a[i])
+	if err != nil || f != math.Trunc(f) || math.Abs(f) > 1<<53 {
+		return 0, &Exception{"exceptions.ValueError", fmt.Sprintf("invalid literal for int(): %.60q", text(a[i]))}
+	}
+	return int(f), nil
+}
+
+// Float gives argument i as a number.
+func (a Args) Float(i int, other float64) (float64, error) {
+	if !a.Has(i) {
+		return other, nil
+	}
+	return asFloat(a[i])
+}
+
+// Bool gives argument i as a boolean: of texts, "", 0, false, f, no, n, off and none are
+// false, whatever their case, and every other one is true.
+func (a Args) Bool(i int, other bool) bool {
+	if !a.Has(i) {
+		return other
+	}
+	switch v := a[i].(type) {
+	case bool:
+		return v
+	case int:
+		return v != 0
+	case xmlrpc.Long:
+		return v != 0
+	case float64:
+		return v != 0
+	case string:
+		switch strings.ToLower(strings.TrimSpace(v)) {
+		case "", "0", "false", "f", "no", "n", "off", "none":
+			return false
+		}
+	}
+	return true
+}
+
+// Bytes gives argument i as bytes: those of a Binary, or of a text. It is nil only when
+// the argument was left out.
+func (a Args) Bytes(i int) []byte {
+	if !a.Has(i) {
+		return nil
+	}
+	if b, ok := a[i].([]byte); ok && b != nil {
+		return b
+	}
+	return []byte(text(a[i]))
+}
+
+// Texts gives argument i as a list of texts: its elements, or itself when it is none.
+func (a Args) Texts(i int) []string {
+	if !a.Has(i) {
+		return nil
+	}
+	list, ok := a[i].([]any)
+	if !ok {
+		return []string{text(a[i])}
+	}
+	return texts(list)
+}
+
+// Rest gives all arguments from i on as texts, for a method that takes any number.
+func (a Args) Rest(i int) []string {
+	if i >= len(a) {
+		return nil
+	}
+	return texts(a[i:])
+}
+
+func texts(list []any) []string {
+	out := make([]string, len(list))
+	for i, v := range list {
+		out[i] = text(v)
+	}
+	return out
+}
+
+// Map gives argument i as texts by name; nil when it is no struct.
+func (a Args) Map(i int) map[string]string {
+	if !a.Has(i) {
+		return nil
+	}
+	m, ok := a[i].(map[string]any)
+	if !ok {
+		return nil
+	}
+	out := make(map[string]string, len(m))
+	for k, v := range m {
+		out[k] = text(v)
+	}
+	return out
+}

@@ -1,0 +1,98 @@
+package modules
+
+import (
+	"context"
+	"errors"
+	"math"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/func/funcd"
+	"dominion/internal/func/xmlrpc"
+	"dominion/internal/modules/run"
+	"dominion/module"
+)
+
+// instead gives the value that Func's modules have for a failure, and tells the reason
+// to whoever follows the call. One that was ended has no such value.
+func instead(env *funcd.Env, err error, value any) (any, error) {
+	switch call.CodeOf(err) {
+	case call.Timeout, call.Cancelled, call.Internal:
+		return nil, err
+	}
+	env.Tell("%s", reason(err))
+	return value, nil
+}
+
+// reason is what one of the machine's own methods said about its failure.
+func reason(err error) string {
+	if e, ok := errors.AsType[*call.Error](err); ok {
+		return e.Detail
+	}
+	return err.Error()
+}
+
+// number gives an int, or a Long for one that has more than Func's 32 bits.
+func number(n uint64) any {
+	if n > math.MaxInt32 {
+		return xmlrpc.Long(min(n, math.MaxInt64))
+	}
+	return int(n)
+}
+
+// lines are those of a program's output, with an empty one after the last line feed.
+func lines(text string) []any {
+	out := []any{}
+	for line := range strings.SplitSeq(text, "\n") {
+		out = append(out, xmlrpc.Text(line))
+	}
+	return out
+}
+
+// nobody is whom programs run as whose arguments are the caller's, so that he learns and
+// does no more than any user of the machine: as root dig reads him every file, ps shows
+// the environment of every process, and ping floods. nil, which is the agent's user, when
+// that is not root.
+func nobody(group uint32) *syscall.Credential {
+	if os.Geteuid() != 0 {
+		return nil
+	}
+	return &syscall.Credential{Uid: 65534, Gid: group} // so on every Linux, whatever its name
+}
+
+// program runs one that is installed, without a shell, and gives what it wrote and the
+// status with which it ended. as is nil for the agent's user.
+func program(ctx context.Context, env *funcd.Env, as *syscall.Credential, name string, args ...string) (stdout, stderr string, exit int, err error) {
+	file, err := run.Find(name)
+	if err != nil {
+		return "", "", 0, err
+	}
+	return execute(ctx, env, as, file, args...)
+}
+
+func execute(ctx context.Context, env *funcd.Env, as *syscall.Credential, file string, args ...string) (stdout, stderr string, exit int, err error) {
+	c := run.Tool(&module.Env{Job: env.ID}, file, args...)
+	c.Credential = as
+	r, err := run.System.Run(ctx, c)
+	if r == nil || err != nil && !errors.As(err, new(*run.ExitError)) {
+		return "", "", 0, err
+	}
+	if r.Stdout.Cut() > 0 {
+		return "", "", 0, funcd.Raise("%s wrote more than %d bytes", file, run.KeepOutput)
+	}
+	return string(r.Stdout.Bytes()), string(r.Stderr.Bytes()), r.Exit, nil
+}
+
+func pause(ctx context.Context, d time.Duration) error {
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

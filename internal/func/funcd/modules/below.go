@@ -1,0 +1,110 @@
+package modules
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"dominion/delegation"
+	"dominion/internal/func/funcd"
+	"dominion/module"
+)
+
+// Fleet is what a machine that is an overlord, too, knows of those below it.
+type Fleet interface {
+	// Map asks all below; with alive it has only those that answer.
+	Map(ctx context.Context, alive bool) (delegation.Map, error)
+	// Waiting names the machines that ask for a certificate, Enrolled those that have one.
+	Waiting(ctx context.Context) ([]string, error)
+	Enrolled(ctx context.Context) ([]string, error)
+}
+
+// overlord tells what is below the machine. fleet is nil on one that leads nobody.
+func overlord(fleet Fleet) funcd.Module {
+	return funcd.Module{
+		Name: "overlord", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tells which machines are below this one.",
+		Methods: []funcd.Method{{
+			Name: "map_minions", Doc: "Gives the machines below this one by their names, each with those below it.", Effect: module.Read, Timeout: 10 * time.Minute,
+			Args: []funcd.Arg{{Name: "get_only_alive", Type: "boolean", Optional: true, Default: false}},
+			Run: func(ctx context.Context, _ *funcd.Env, args []any) (any, error) {
+				if fleet == nil {
+					return map[string]any{}, nil
+				}
+				m, err := fleet.Map(ctx, funcd.Args(args).Bool(0, false))
+				return nested(m.Self.Below), err
+			},
+		}},
+	}
+}
+
+func nested(nodes []delegation.Node) map[string]any {
+	out := make(map[string]any, len(nodes))
+	for _, n := range nodes {
+		out[n.Name] = nested(n.Below)
+	}
+	return out
+}
+
+// certmastermod shows who asked the machine for a certificate and who has one. Granting
+// is for operators, whose orders say who did it.
+func certmastermod(fleet Fleet) funcd.Module {
+	names := func(of func(Fleet, context.Context) ([]string, error)) func(context.Context, *funcd.Env, []any) (any, error) {
+		return func(ctx context.Context, _ *funcd.Env, _ []any) (any, error) {
+			if fleet == nil {
+				return []any{}, nil
+			}
+			list, err := of(fleet, ctx)
+			return plainList(list), err
+		}
+	}
+	m := funcd.Module{
+		Name: "certmastermod", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the certificates that this machine grants.",
+		Methods: []funcd.Method{
+			{Name: "get_hosts_to_sign", Doc: "Names the machines that ask for a certificate.", Effect: module.Read, Run: names(Fleet.Waiting)},
+			{Name: "get_signed_certs", Doc: "Names the machines that have one.", Effect: module.Read, Run: names(Fleet.Enrolled)},
+			{Name: "peering_enabled", Doc: "Says no: machines need no certificates of each other.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return false, nil }},
+			{Name: "known_peers", Doc: "Lists nothing, likewise.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return []any{}, nil }},
+		},
+	}
+	hosts := []funcd.Arg{{Name: "hosts", Type: "list"}}
+	for _, x := range []struct {
+		name, instead string
+		args          []funcd.Arg
+	}{
+		{"sign_hosts", "an operator grants certificates, on the overlord: dominion cert sign NAME", hosts},
+		{"cleanup_hosts", "an operator takes certificates back, on the overlord: dominion cert revoke NAME; a request that waits: dominion cert reject NAME", hosts},
+		{"remove_peer_certs", "machines have no certificates of each other; to keep one out, on the overlord: dominion cert revoke NAME", hosts},
+		{"copy_peer_cert", "machines need no certificates of each other; to let one in, on the overlord: dominion cert sign NAME", []funcd.Arg{{Name: "host", Type: "string"}, {Name: "cert"}}},
+	} {
+		m.Methods = append(m.Methods, signpost(x.name, x.instead, x.args))
+	}
+	return m
+}
+
+// delegationModule only tells how orders reach machines below others: whoever may call
+// a method that passes on any other could do everything below.
+func delegationModule() funcd.Module {
+	run := signpost("run", "", []funcd.Arg{
+		{Name: "module", Type: "string"},
+		{Name: "method", Type: "string"},
+		{Name: "args", Type: "list"},
+		{Name: "delegation_list", Type: "list"},
+		{Name: "async", Type: "boolean", Optional: true},
+		{Name: "nforks", Type: "int", Optional: true},
+		{Name: "timeout", Type: "float", Optional: true},
+	})
+	run.Run = func(_ context.Context, _ *funcd.Env, args []any) (any, error) {
+		a := funcd.Args(args)
+		name := strings.Trim(a.Text(0, "")+"."+a.Text(1, ""), ".")
+		return nil, funcd.Raise("overlords pass signed orders on by themselves: dominion call --delegate TARGET %.80s", name)
+	}
+	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Says how to call machines below others.", Methods: []funcd.Method{run}}
+}
+
+// signpost is a method that does nothing but name what to use.
+func signpost(name, what string, args []funcd.Arg) funcd.Method {
+	return funcd.Method{
+		Name: name, Doc: "Does nothing, and says what to use.", Effect: module.Read, Args: args,
+		Run: func(context.Context, *funcd.Env, []any) (any, error) { return nil, funcd.Raise("%s", what) },
+	}
+}

@@ -1,0 +1,173 @@
+package modules
+
+import (
+	"context"
+	"crypto/sha1" //nolint:gosec // what Func's programs compare with
+	"encoding/hex"
+	"fmt"
+	"path"
+	"strconv"
+	"strings"
+	"time"
+
+	"dominion/internal/func/funcd"
+	"dominion/module"
+)
+
+func copyfile() funcd.Module {
+	file := funcd.Arg{Name: "path", Type: "string", Doc: "absolute"}
+	data := funcd.Arg{Name: "data", Type: "string", Doc: "the content, as Binary"}
+	dress := func(mode, id any) []funcd.Arg {
+		return []funcd.Arg{
+			{Name: "mode", Type: "int", Optional: true, Default: mode, Doc: "a text is octal: 0644"},
+			{Name: "uid", Type: "int", Optional: true, Default: id},
+			{Name: "gid", Type: "int", Optional: true, Default: id},
+		}
+	}
+	return funcd.Module{
+		Name: "copyfile", Version: "0.0.1", APIVersion: "0.0.2", Doc: "Writes files.",
+		Methods: []funcd.Method{
+			{
+				Name: "checksum", Doc: "Gives the SHA-1 of a file, or of the argument when no file has that name.", Effect: module.Read,
+				Args: []funcd.Arg{{Name: "thing", Type: "string"}}, Run: checksum,
+			},
+			{
+				Name: "open", Doc: "Makes an empty file, and the directories above it; gives its path, or -1.", Effect: module.Change,
+				Args: append([]funcd.Arg{file}, dress(nil, -1)...), Run: openFile,
+			},
+			{
+				Name: "append", Doc: "Adds to a file; gives 1, or -1.", Effect: module.Change, Secret: true,
+				Args: []funcd.Arg{file, data}, Run: appendFile,
+			},
+			{
+				Name: "copyfile", Doc: "Writes a file, and keeps the old one as PATH.DATE@TIME~; gives 1, 0 when it has that content already, or -1.", Effect: module.Change, Secret: true,
+				Args: append(append([]funcd.Arg{file, data}, dress(0o644, 0)...), funcd.Arg{Name: "force", Type: "boolean", Optional: true, Doc: "write it whatever it has"}),
+				Run:  writeFile,
+			},
+		},
+	}
+}
+
+func checksum(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	thing := funcd.Args(args).Bytes(0)
+	if digest, err := fileSum(ctx, env, string(thing)); digest != "" || err != nil {
+		return digest, err
+	}
+	return sum(thing), nil
+}
+
+func sum(b []byte) string {
+	h := sha1.Sum(b) //nolint:gosec // see above
+	return hex.EncodeToString(h[:])
+}
+
+// kindOf says what has a name: file, directory …; nothing when there is none.
+func kindOf(ctx context.Context, env *funcd.Env, name string) string {
+	var is struct {
+		Info struct {
+			Kind string `json:"kind"`
+		} `json:"info"`
+	}
+	if !strings.HasPrefix(name, "/") || env.Call(ctx, "file.stat", map[string]any{"path": name, "follow": true}, &is) != nil {
+		return ""
+	}
+	return is.Info.Kind
+}
+
+// fileSum gives the SHA-1 of a file; empty when there is none.
+func fileSum(ctx context.Context, env *funcd.Env, name string) (string, error) {
+	if kindOf(ctx, env, name) == "" {
+		return "", nil
+	}
+	var out struct {
+		Digest string `json:"digest"`
+	}
+	err := env.Call(ctx, "file.checksum", map[string]any{"path": name, "algorithm": "sha1"}, &out)
+	return out.Digest, err
+}
+
+func openFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	a := funcd.Args(args)
+	fields, err := access(a[1:], "", -1)
+	if err != nil {
+		return nil, err
+	}
+	if err := put(ctx, env, a.Text(0, ""), []byte{}, fields); err != nil {
+		return instead(env, err, -1)
+	}
+	return a.Text(0, ""), nil
+}
+
+func appendFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	a := funcd.Args(args)
+	err := env.Call(ctx, "file.append", map[string]any{"path": a.Text(0, ""), "content": module.Bytes(a.Bytes(1)), "in_place": true}, nil)
+	if err != nil {
+		return instead(env, err, -1)
+	}
+	return 1, nil
+}
+
+func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	a := funcd.Args(args)
+	name, data := a.Text(0, ""), a.Bytes(1)
+	fields, err := access(a[2:], "0644", 0)
+	if err != nil {
+		return nil, err
+	}
+	old, err := fileSum(ctx, env, name)
+	if err != nil {
+		return instead(env, err, -1)
+	}
+	if old == sum(data) && !a.Bool(5, false) {
+		return 0, nil
+	}
+	if old != "" {
+		// The new file takes the place of the old one, which keeps its second name.
+		backup := name + time.Now().Format(".2006-01-02@15:04~")
+		if err := env.Call(ctx, "file.link", map[string]any{"path": backup, "target": name, "hard": true, "replace": true}, nil); err != nil {
+			return instead(env, err, -1)
+		}
+	}
+	if err := put(ctx, env, name, data, fields); err != nil {
+		return instead(env, err, -1)
+	}
+	return 1, nil
+}
+
+// put writes a file, and makes the directories above it. fields has its mode and whose
+// it is.
+func put(ctx context.Context, env *funcd.Env, name string, data []byte, fields map[string]any) error {
+	if dir := path.Dir(name); kindOf(ctx, env, dir) == "" {
+		if err := env.Call(ctx, "file.mkdir", map[string]any{"path": dir, "parents": true}, nil); err != nil {
+			return err
+		}
+	}
+	fields["path"], fields["content"] = name, module.Bytes(data)
+	return env.Call(ctx, "file.write", fields, nil)
+}
+
+// access reads mode, uid and gid, for file.write; -1 leaves an id as it is.
+func access(a funcd.Args, mode string, id int) (map[string]any, error) {
+	out := map[string]any{"mode": mode}
+	if a.Has(0) {
+		out["mode"] = octal(a[0], a.Text(0, ""))
+	}
+	for i, field := range []string{"owner", "group"} {
+		n, err := a.Int(1+i, id)
+		if err != nil {
+			return nil, err
+		}
+		if n >= 0 {
+			out[field] = strconv.Itoa(n)
+		}
+	}
+	return out, nil
+}
+
+// octal gives a mode as people write it. A number has its bits, as os.chmod takes them.
+func octal(v any, text string) string {
+	if bits, ok := v.(int); ok {
+		return fmt.Sprintf("%04o", bits&0o7777)
+	}
+	return strings.TrimPrefix(text, "0o")
+}

@@ -1,0 +1,57 @@
+package modules
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"time"
+
+	"dominion/internal/func/funcd"
+	"dominion/module"
+)
+
+func pullfile() funcd.Module {
+	return funcd.Module{
+		Name: "pullfile", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Fetches files from URLs.",
+		Methods: []funcd.Method{
+			{
+				Name: "get", Doc: "Fetches a file; gives 0.", Effect: module.Change, Timeout: 30 * time.Minute,
+				Args: []funcd.Arg{{Name: "url", Type: "string", Doc: "https or http"}, {Name: "outfile", Type: "string", Doc: "absolute path"}},
+				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+					a := funcd.Args(args)
+					return 0, pull(ctx, env, a.Text(0, ""), a.Text(1, ""))
+				},
+			},
+			{
+				Name: "update", Doc: "Fetches files, one after the other; gives 0.", Effect: module.Change, Timeout: 2 * time.Hour,
+				Args: []funcd.Arg{{Name: "files", Type: "hash", Doc: "the path of each by its URL"}},
+				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+					files := funcd.Args(args).Map(0)
+					if files == nil {
+						return nil, funcd.Raise("update wants a struct, URL: path")
+					}
+					for _, url := range slices.Sorted(maps.Keys(files)) {
+						if err := pull(ctx, env, url, files[url]); err != nil {
+							return nil, err
+						}
+					}
+					return 0, nil
+				},
+			},
+		},
+	}
+}
+
+// pull fetches one file. Func's messages say which side it was; why, stands behind them.
+func pull(ctx context.Context, env *funcd.Env, url, file string) error {
+	if dir := path.Dir(file); kindOf(ctx, env, dir) != "directory" {
+		return fmt.Errorf("%w: there is no directory %s", funcd.Raise("Error opening local file"), dir)
+	}
+	err := env.Call(ctx, "file.download", map[string]any{"url": url, "path": file}, nil)
+	if err != nil && ctx.Err() == nil {
+		return fmt.Errorf("%w: %s", funcd.Raise("Error retrieving file"), reason(err))
+	}
+	return err
+}

@@ -1,0 +1,195 @@
+package modules
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"dominion/internal/func/funcd"
+	"dominion/internal/func/xmlrpc"
+	"dominion/module"
+)
+
+// kind is a way to name users or groups. The table is never written.
+type kind struct {
+	one, many string
+	list      string // the machine's own method that lists them
+	number    string // its field, when the key is a number
+	other     int    // the kind that names the same otherwise
+}
+
+var kinds = [...]kind{
+	{"user", "users", "user.list", "", 1},
+	{"uid", "uids", "user.list", "uid", 0},
+	{"group", "groups", "group.list", "", 3},
+	{"gid", "gids", "group.list", "gid", 2},
+}
+
+// entry is a user or group.
+type entry struct {
+	name string
+	id   any   // a number
+	row  []any // as passwd(5) or group(5) has it; the password is always x
+}
+
+// key is what names it.
+func (k kind) key(e entry) any {
+	if k.number != "" {
+		return e.id
+	}
+	return e.name
+}
+
+// find gives those that a key names, or all when key is empty.
+func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry, error) {
+	if len(key) > 0 && key[0] == nil {
+		return nil, nil
+	}
+	in := map[string]any{}
+	if key.Has(0) && k.number != "" {
+		id, err := key.Int(0, -1)
+		if err != nil || id < 0 || id >= 1<<32-1 {
+			return nil, err
+		}
+		in[k.number] = id
+	}
+	name := key.Text(0, "")
+	if key.Has(0) && k.number == "" {
+		if len(name) > 32 || strings.ContainsAny(name, `*?[\`) {
+			return nil, nil // nobody's name
+		}
+		in["pattern"] = name
+	}
+	var out struct {
+		Users []struct {
+			Name, Comment, Home, Shell string
+			UID, GID                   int64
+		}
+		Groups []struct {
+			Name    string
+			GID     int64
+			Members []string
+		}
+		Cut int
+	}
+	if err := env.Call(ctx, k.list, in, &out); err != nil {
+		return nil, err
+	}
+	if out.Cut > 0 {
+		return nil, funcd.Raise("there are more than fit into one answer; ask for them by name")
+	}
+	var all []entry
+	for _, u := range out.Users {
+		all = append(all, entry{u.Name, id(u.UID), []any{u.Name, "x", id(u.UID), id(u.GID), xmlrpc.Text(u.Comment), xmlrpc.Text(u.Home), xmlrpc.Text(u.Shell)}})
+	}
+	for _, g := range out.Groups {
+		all = append(all, entry{g.Name, id(g.GID), []any{g.Name, "x", id(g.GID), plainList(g.Members)}})
+	}
+	return all, nil
+}
+
+// id is a number that may need more than the 32 bits of Func's integers.
+func id(n int64) any {
+	if n > 1<<31-1 {
+		return xmlrpc.Long(n)
+	}
+	return int(n)
+}
+
+func plainList(texts []string) []any {
+	out := make([]any, len(texts))
+	for i, s := range texts {
+		out[i] = xmlrpc.Text(s)
+	}
+	return out
+}
+
+// withQueries adds the methods that only look.
+func withQueries(m funcd.Module) funcd.Module {
+	for _, k := range kinds {
+		other := kinds[k.other]
+		exist := func(found []entry) any { return len(found) > 0 }
+		info := orFalse(func(e entry) any { return e.row })
+		m.Methods = append(
+			m.Methods,
+			k.single(k.one+"_exists", "Says whether there is one.", exist),
+			k.plural(k.many+"_exist", "Says whether there is each.", exist),
+			k.single(k.one+"_info", "Gives one as its file has it, or false.", info),
+			k.plural(k.many+"_info", "Gives each as its file has it, or false.", info),
+			k.single(k.one+"_to_"+other.one, "Gives the other name of one, or false.", orFalse(other.key)),
+			k.plural(k.many+"_to_"+other.many, "Gives the other name of each, or false.", orFalse(other.key)),
+			k.all(k.one+"_list", "Lists all.", k.key),
+			k.all(k.many+"_list", "Lists all.", k.key),
+		)
+		if k.number == "" {
+			row := func(e entry) any { return e.row }
+			m.Methods = append(m.Methods, k.all(k.one+"_inventory", "Lists all as their file has them.", row), k.all(k.many+"_inventory", "Lists all as their file has them.", row))
+		}
+	}
+	m.Methods = append(m.Methods, funcd.Method{
+		Name: "grep", Doc: "Names of users and groups in which a word is.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+		Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+			lists := map[string][]any{}
+			for _, k := range []kind{kinds[0], kinds[2]} {
+				all, err := k.find(ctx, env, nil)
+				if err != nil {
+					return nil, err
+				}
+				for _, e := range all {
+					lists[k.one+"_list"] = append(lists[k.one+"_list"], e.name)
+				}
+			}
+			return grepped(funcd.Args(args).Text(0, ""), "users", lists), nil
+		},
+	})
+	return m
+}
+
+func orFalse(of func(entry) any) func([]entry) any {
+	return func(found []entry) any {
+		if len(found) == 0 {
+			return false
+		}
+		return of(found[0])
+	}
+}
+
+func (k kind) single(name, doc string, answer func([]entry) any) funcd.Method {
+	return funcd.Method{Name: name, Doc: doc, Effect: module.Read, Args: []funcd.Arg{k.arg(k.one)}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+		found, err := k.find(ctx, env, args)
+		return answer(found), err
+	}}
+}
+
+func (k kind) plural(name, doc string, answer func([]entry) any) funcd.Method {
+	return funcd.Method{Name: name, Doc: doc, Effect: module.Read, Args: []funcd.Arg{{Name: k.many, Type: "list*"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+		out := []any{}
+		for i := range args {
+			found, err := k.find(ctx, env, args[i:i+1])
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, answer(found))
+		}
+		return out, nil
+	}}
+}
+
+func (k kind) all(name, doc string, answer func(entry) any) funcd.Method {
+	return funcd.Method{Name: name, Doc: doc, Effect: module.Read, Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
+		found, err := k.find(ctx, env, nil)
+		found = slices.DeleteFunc(found, func(e entry) bool { n, large := e.id.(xmlrpc.Long); return large && n >= 1<<32-2 })
+		out := make([]any, len(found))
+		for i, e := range found {
+			out[i] = answer(e)
+		}
+		return out, err
+	}}
+}
+
+func (k kind) arg(name string) funcd.Arg {
+	if k.number != "" {
+		return funcd.Arg{Name: name, Type: "int"}
+	}
+	return funcd.Arg{Name: name, Type: "string"}
+}

@@ -1,0 +1,234 @@
+package modules
+
+import (
+	"context"
+	"path"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/func/funcd"
+	"dominion/module"
+)
+
+// yumcmd changes packages on any machine, and answers with the text that yum's
+// programs read.
+func yumcmd() funcd.Module {
+	m := funcd.Module{Name: "yumcmd", Version: "0.0.1", APIVersion: "0.1.0", Doc: "Installs, updates and removes packages."}
+	config := funcd.Arg{Name: "config_dict", Type: "hash", Optional: true, Doc: "nothing comes of it"}
+	for _, x := range []struct {
+		name, doc string
+		effect    module.Effect
+	}{
+		{"update", "Updates packages, or all.", module.Change},
+		{"install", "Installs packages.", module.Change},
+		{"remove", "Removes packages.", module.Destroy},
+	} {
+		m.Methods = append(m.Methods, funcd.Method{
+			Name: x.name, Doc: x.doc, Effect: x.effect, Timeout: -1,
+			Args: []funcd.Arg{{Name: "pkg", Type: "string", Optional: x.name == "update", Doc: "names or globs between blanks, or a list"}, config},
+			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+				return packageWork(ctx, env, x.name, words(args, 0))
+			},
+		})
+	}
+	m.Methods = append(
+		m.Methods,
+		funcd.Method{
+			Name: "multiple", Doc: "Carries out several commands, such as \"install a b\", one after the other.", Effect: module.Destroy, Timeout: -1,
+			Args: []funcd.Arg{{Name: "cmdlist", Type: "list"}}, Run: multiple,
+		},
+		funcd.Method{
+			Name: "check_update", Doc: "Lists packages for which there is an update.", Effect: module.Read, Timeout: -1,
+			Args: []funcd.Arg{{Name: "filter", Type: "list", Optional: true, Doc: "globs of names"}, {Name: "repo", Type: "string", Optional: true, Doc: "only from there"}},
+			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+				return updates(ctx, env, true, words(args, 0), funcd.Args(args).Text(1, ""))
+			},
+		},
+		funcd.Method{
+			Name: "get_package_lists", Doc: "Lists packages by what they are: installed, updates.", Effect: module.Read, Timeout: -1,
+			Args: []funcd.Arg{{Name: "pkgspec", Type: "string", Optional: true, Default: "installed,updates"}}, Run: packageLists,
+		},
+		funcd.Method{
+			Name: "grep", Doc: "Lists updates that the machine knows of, in whose names a word is.", Effect: module.Read, Timeout: -1, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+				all, err := updates(ctx, env, false, nil, "") // a search asks many modules, and should not wait for servers
+				return grepped(funcd.Args(args).Text(0, ""), "yumcmd", map[string][]any{"check_update": all}), err
+			},
+		},
+	)
+	return m
+}
+
+// words gives those of argument i, be it a text or a list.
+func words(args funcd.Args, i int) []string {
+	return strings.Fields(strings.Join(args.Texts(i), " "))
+}
+
+// packageWork installs, updates or removes, and tells of it in lines: the command,
+// what matched nothing, and each package that changed.
+func packageWork(ctx context.Context, env *funcd.Env, action string, patterns []string) (string, error) {
+	if len(patterns) == 0 && action != "update" {
+		return "", funcd.Raise("%s requires at least one pkg", action)
+	}
+	text := "command: " + strings.TrimSpace(action+" "+strings.Join(patterns, " ")) + "\n"
+	names, missed := patterns, []string(nil)
+	var err error
+	if action != "install" {
+		if names, missed, err = matching(ctx, env, patterns); err != nil {
+			return "", err
+		}
+	}
+	changes, err := packageCall(ctx, env, action, names, len(patterns) == 0, false)
+	if code := call.CodeOf(err); action == "install" && err != nil && (code == call.Failed || code == call.Invalid) {
+		// One name that nobody knows ends all: find out which, and do the rest.
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			_, bad := packageCall(ctx, env, action, []string{name}, false, true)
+			if bad != nil {
+				missed = append(missed, name)
+			}
+			return bad != nil
+		})
+		if len(missed) > 0 {
+			changes, err = packageCall(ctx, env, action, names, false, false)
+		}
+	}
+	if err != nil {
+		return "", err
+	}
+	for _, name := range missed {
+		text += "No " + action + " matched for " + name + "\n"
+	}
+	return text + strings.Join(changes, ""), nil
+}
+
+// matching gives the installed packages that patterns match, and the patterns that
+// match none.
+func matching(ctx context.Context, env *funcd.Env, patterns []string) (names, missed []string, err error) {
+	if len(patterns) == 0 {
+		return nil, nil, nil
+	}
+	all, err := findPackages(ctx, env, "*")
+	for _, pattern := range patterns {
+		some := false
+		for _, p := range all {
+			if ok, _ := path.Match(pattern, p.Name); ok {
+				names, some = append(names, p.Name), true
+			}
+		}
+		if !some {
+			missed = append(missed, pattern)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), missed, err
+}
+
+// packageCall gives a line for each package that changed, or would.
+func packageCall(ctx context.Context, env *funcd.Env, action string, names []string, all, dry bool) ([]string, error) {
+	if len(names) == 0 && !all {
+		return nil, nil
+	}
+	in := map[string]any{"names": names, "dry_run": dry}
+	method := "package." + action
+	switch action {
+	case "update":
+		method, in["refresh"] = "package.upgrade", true
+	case "install":
+		in["refresh"] = !dry
+	}
+	var out struct {
+		Changes []struct{ Name, Arch, From, To string }
+	}
+	if err := env.Call(ctx, method, in, &out); err != nil {
+		return nil, err
+	}
+	lines := make([]string, len(out.Changes))
+	for i, c := range out.Changes {
+		version := c.To
+		if version == "" {
+			version = c.From
+		}
+		lines[i] = installed{c.Name, version, c.Arch}.String() + "\n"
+	}
+	return lines, nil
+}
+
+// String is yum's form of a package: [EPOCH:]NAME-VERSION-RELEASE.ARCH.
+func (p installed) String() string {
+	epoch, version, ok := strings.Cut(p.Version, ":")
+	if !ok {
+		return p.Name + "-" + p.Version + "." + p.Arch
+	}
+	return epoch + ":" + p.Name + "-" + version + "." + p.Arch
+}
+
+func multiple(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	var commands [][]string
+	for _, line := range funcd.Args(args).Texts(0) {
+		f := strings.Fields(line)
+		if len(f) == 0 || !slices.Contains([]string{"install", "update", "remove"}, f[0]) {
+			return nil, funcd.Raise("no command %q: it begins with install, update or remove", line)
+		}
+		commands = append(commands, f)
+	}
+	text := ""
+	for _, f := range commands {
+		more, err := packageWork(ctx, env, f[0], f[1:])
+		if err != nil {
+			return nil, err
+		}
+		text += more
+	}
+	return text, nil
+}
+
+// updates lists the packages due for one, whose names some of the globs match; with refresh
+// it fetches the lists of what there is before.
+func updates(ctx context.Context, env *funcd.Env, refresh bool, filter []string, repo string) ([]any, error) {
+	var found struct {
+		Updates []struct{ Name, Arch, To, Origin string }
+		Cut     int
+	}
+	if err := env.Call(ctx, "package.pending", map[string]any{"refresh": refresh}, &found); err != nil {
+		return nil, err
+	}
+	if found.Cut > 0 {
+		return nil, funcd.Raise("there are more updates than fit into one answer")
+	}
+	out := []any{}
+	for _, u := range found.Updates {
+		wanted := len(filter) == 0 || slices.ContainsFunc(filter, func(glob string) bool { ok, _ := path.Match(glob, u.Name); return ok })
+		if wanted && strings.Contains(u.Origin, repo) {
+			out = append(out, installed{u.Name, u.To, u.Arch}.String())
+		}
+	}
+	return out, nil
+}
+
+func packageLists(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+	out := map[string]any{}
+	for kind := range strings.SplitSeq(funcd.Args(args).Text(0, "installed,updates"), ",") {
+		switch strings.TrimSpace(kind) {
+		case "installed":
+			all, err := findPackages(ctx, env, "*")
+			if err != nil {
+				return nil, err
+			}
+			list := make([]any, len(all))
+			for i, p := range all {
+				list[i] = p.String()
+			}
+			out["installed"] = list
+		case "updates":
+			list, err := updates(ctx, env, true, nil, "")
+			if err != nil {
+				return nil, err
+			}
+			out["updates"] = list
+		default:
+			return nil, funcd.Raise("this machine lists packages as installed or updates, and not as %q", kind)
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,100 @@
+package python
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/func/xmlrpc"
+)
+
+// MaxDocument is the most bytes of a document that is read.
+const MaxDocument = 4 << 20
+
+// ErrDocument is wrapped by every error about a document.
+var ErrDocument = errors.New("bad document")
+
+// ReadJSON reads one document of JSON, at most MaxDocument bytes, and gives the value in it.
+func ReadJSON(b []byte) (any, error) {
+	d := json.NewDecoder(bytes.NewReader(b))
+	d.UseNumber()
+	return read(b, d.Decode, func() error {
+		_, err := d.Token()
+		return err
+	})
+}
+
+// ReadYAML is ReadJSON for YAML. Keys that are no texts, and dates, become texts.
+func ReadYAML(b []byte) (any, error) {
+	d := yaml.NewDecoder(bytes.NewReader(b))
+	return read(b, d.Decode, func() error { return d.Decode(new(yaml.Node)) })
+}
+
+// read decodes a document and wants nothing behind it.
+func read(b []byte, decode func(any) error, more func() error) (any, error) {
+	if len(b) > MaxDocument {
+		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrDocument, MaxDocument)
+	}
+	var v any
+	err := decode(&v)
+	switch {
+	case errors.Is(err, io.EOF):
+		return nil, fmt.Errorf("%w: there is none", ErrDocument)
+	case err != nil:
+		return nil, fmt.Errorf("%w: %v", ErrDocument, err)
+	case !errors.Is(more(), io.EOF):
+		return nil, fmt.Errorf("%w: there is something behind it", ErrDocument)
+	}
+	return taken(v), nil
+}
+
+// taken makes of what a decoder gives the values that methods take.
+func taken(v any) any {
+	switch v := v.(type) {
+	case json.Number:
+		if n, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
+			return whole(n)
+		}
+		f, err := v.Float64()
+		if err != nil {
+			return v.String() // too large for any number
+		}
+		return f
+	case int:
+		return whole(int64(v))
+	case uint64:
+		return float64(v) // more than 63 bits
+	case time.Time:
+		return v.Format(time.RFC3339Nano)
+	case []any:
+		for i := range v {
+			v[i] = taken(v[i])
+		}
+	case map[string]any:
+		for k := range v {
+			v[k] = taken(v[k])
+		}
+	case map[any]any:
+		out := make(map[string]any, len(v))
+		for k, e := range v {
+			out[fmt.Sprint(k)] = taken(e)
+		}
+		return out
+	}
+	return v
+}
+
+// whole gives a number as package xmlrpc has it.
+func whole(n int64) any {
+	if n < math.MinInt32 || n > math.MaxInt32 {
+		return xmlrpc.Long(n)
+	}
+	return int(n)
+}

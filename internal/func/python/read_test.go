@@ -1,0 +1,103 @@
+package python
+
+import (
+	"errors"
+	"math"
+	"os/exec"
+	"reflect"
+	"strings"
+	"testing"
+
+	"dominion/internal/func/xmlrpc"
+)
+
+// formats are those that are both read and written.
+var formats = []struct {
+	name  string
+	read  func([]byte) (any, error)
+	write func(any) (string, error)
+}{
+	{"json", ReadJSON, func(v any) (string, error) { return JSON(v), nil }},
+	{"yaml", ReadYAML, YAML},
+}
+
+// Python's own yaml and json read what we write as what it was.
+func TestPythonReads(t *testing.T) {
+	if exec.CommandContext(t.Context(), "python3", "-c", "import yaml").Run() != nil {
+		t.Skip("SKIPPED: there is no python3 with yaml")
+	}
+	v := []any{
+		nil, true, 0, -7, xmlrpc.Long(1 << 40), 1.0, 0.1, 1e16, 1.5e-300, -1e300, math.Inf(1), math.Inf(-1),
+		"", "yes", "No", "1", "1.0", "1e3", "1:20", "~", "null", "0x1f", "2001-01-01", " a ", "a: b", "- x", "#x", "a\nb\n", "\t", "\x1b[0m", "ä\u2028€😀", "'\"", "!!int 3", "=", "<<", "?", "[a", "{", "a,b", "|", "%x", "@x", "`x", "&x", "*x", "! x",
+		map[string]any{"on": []any{}, "1": map[string]any{}, "a b": []any{[]any{1}}},
+	}
+	for _, f := range formats {
+		doc, err := f.write(v)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cmd := exec.CommandContext(t.Context(), "python3", "-c", "import sys, json, yaml; print(ascii({'json': json.load, 'yaml': yaml.safe_load}[sys.argv[1]](sys.stdin)))", f.name)
+		cmd.Stdin = strings.NewReader(doc)
+		theirs, err := cmd.Output()
+		if err != nil {
+			t.Fatalf("%s: %v\n%s", f.name, err, doc)
+		}
+		cmd = exec.CommandContext(t.Context(), "python3", "-c", "import sys; inf = float('inf'); print(ascii(eval(sys.stdin.read())))")
+		cmd.Stdin = strings.NewReader(Repr(v))
+		ours, err := cmd.Output()
+		if err != nil || string(ours) != string(theirs) {
+			t.Errorf("%s: %v\n%s\nPython reads\n%s\nwant\n%s", f.name, err, doc, theirs, ours)
+		}
+	}
+}
+
+func TestRead(t *testing.T) {
+	for _, c := range []struct {
+		read      func([]byte) (any, error)
+		doc, want string // a Python literal, or a part of the error
+	}{
+		{ReadJSON, `{"a": [1, 1.0, 1e3, 99999999999, true, null, "x"]}`, "{'a': [1, 1.0, 1000.0, 99999999999, True, None, 'x']}"},
+		{ReadYAML, "a: [1, 1.0, yes, 'yes', 99999999999, ~]\nb: 2001-01-01\n3: {}", "{'3': {}, 'a': [1, 1.0, 'yes', 'yes', 99999999999, None], 'b': '2001-01-01T00:00:00Z'}"},
+		{ReadJSON, `{} {}`, "something behind it"},
+		{ReadYAML, "a\n---\nb", "something behind it"},
+		{ReadJSON, ``, "there is none"},
+		{ReadYAML, "", "there is none"},
+		{ReadJSON, `{'a': 1}`, "invalid character"},
+		{ReadYAML, "a: b: c", "mapping values are not allowed"},
+		{ReadJSON, strings.Repeat(" ", MaxDocument+1), "more than 4194304 bytes"},
+	} {
+		v, err := c.read([]byte(c.doc))
+		got := Repr(v)
+		if err != nil {
+			got = err.Error()
+		}
+		if err == nil && got != c.want || err != nil && !strings.Contains(got, c.want) {
+			t.Errorf("%.60q is %s; want %s", c.doc, got, c.want)
+		}
+	}
+}
+
+// What is read can be written, and is then the same.
+func FuzzRead(f *testing.F) {
+	f.Add([]byte(`{"clients": "*", "parameters": [1, 2.5, "x", {"a": null}]}`))
+	f.Add([]byte("clients: [a, b]\nparameters: &x {1: 2, b: !!binary aGk=}\n"))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, format := range formats {
+			v, err := format.read(b)
+			if err != nil {
+				if !errors.Is(err, ErrDocument) {
+					t.Fatalf("%s: error %v does not wrap ErrDocument", format.name, err)
+				}
+				continue
+			}
+			doc, err := format.write(v)
+			if err != nil {
+				t.Fatalf("%s: %v", format.name, err)
+			}
+			again, err := format.read([]byte(doc))
+			if err != nil || !reflect.DeepEqual(v, again) && !strings.Contains(doc, ".nan") {
+				t.Fatalf("%s: %#v was written as %q and is read as %#v, %v", format.name, v, doc, again, err)
+			}
+		}
+	})
+}

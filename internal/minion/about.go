@@ -1,0 +1,129 @@
+package minion
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/func/funcd"
+	"dominion/internal/modules/facts"
+	"dominion/internal/modules/site"
+	"dominion/internal/pki"
+	"dominion/module"
+)
+
+// About is what can be told of a machine's agent without asking it.
+type About struct {
+	Name    string // of the machine
+	Listen  string // where overlords and programs written for Func reach it; empty: they don't
+	Key     string // file
+	Root    string // file of the fleet's root certificate
+	Certs   []AboutCert
+	Modules []string // by Func's names, sorted; those of the site, too
+	ACL     []funcd.Entry
+	Facts   []funcd.Fact
+}
+
+// AboutCert is a certificate of the machine, one for each overlord.
+type AboutCert struct {
+	File, Subject string
+	Hash          string // CN-HASH, as access lists name a machine
+}
+
+// Describe tells what an agent with this configuration has and offers. It only reads,
+// so the agent may run meanwhile or not have been started yet; modules of the site are
+// asked to describe themselves.
+func Describe(ctx context.Context, c Config) (About, error) {
+	listen := c.Listen
+	if len(c.Overlords) == 0 && listen == "" {
+		c.Listen = ":0" // one may look before it is said who may give orders
+	}
+	s, err := c.check()
+	if err != nil {
+		return About{}, fmt.Errorf("configuration: %w", err)
+	}
+	a := About{Name: s.name, Listen: listen, Key: filepath.Join(s.state, "minion.key"), Root: filepath.Join(s.state, fileRoot)}
+	if a.Certs, err = certsIn(filepath.Join(s.state, dirCerts)); err != nil {
+		return About{}, err
+	}
+	if s.funcACL != "" {
+		a.ACL = funcd.OpenACL(s.funcACL, slog.New(slog.DiscardHandler)).Rules().Entries()
+	}
+	f, err := facts.Gather(ctx, s.version)
+	if err != nil {
+		return About{}, err
+	}
+	doc, err := json.Marshal(f)
+	if err != nil {
+		return About{}, err
+	}
+	a.Facts = funcFactsOf(doc)
+	a.Modules, err = s.moduleNames(ctx)
+	return a, err
+}
+
+// certsIn reads the machine's certificates; there are none before it has enrolled.
+func certsIn(dir string) ([]AboutCert, error) {
+	list, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var out []AboutCert
+	for _, f := range list {
+		if !strings.HasSuffix(f.Name(), ".crt") {
+			continue
+		}
+		c := AboutCert{File: filepath.Join(dir, f.Name())}
+		b, err := readBounded(c.File, 1<<20)
+		if err != nil {
+			return nil, err
+		}
+		chain, err := pki.ParseCerts(b)
+		if err == nil {
+			c.Subject = chain[0].Subject.String()
+			c.Hash, err = funcd.CertHash(chain[0])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read %s: %w", c.File, err)
+		}
+		out = append(out, c)
+	}
+	return out, nil
+}
+
+// moduleNames asks the table of methods that the agent has for its modules.
+func (s settings) moduleNames(ctx context.Context) ([]string, error) {
+	opt := s.siteOptions()
+	opt.Guest = true
+	own := site.New(opt)
+	own.Load(ctx, false)
+	var table *module.Table
+	all := modules(parts{site: own, table: func() *module.Table { return table }})
+	table, err := module.NewTable(append(all, own.Modules()...))
+	if err != nil {
+		return nil, fmt.Errorf("make table of modules: %w", err)
+	}
+	m, ok := table.Lookup(funcd.OrderName("system.list_modules"))
+	if !ok {
+		return nil, call.Errorf(call.Internal, "the agent cannot list its modules")
+	}
+	answer, err := m.Run(ctx, &module.Env{Machine: s.name, Version: s.version}, nil)
+	if err != nil {
+		return nil, err
+	}
+	var names struct{ Value []string }
+	if err := json.Unmarshal(answer, &names); err != nil {
+		return nil, fmt.Errorf("list modules: %w", err)
+	}
+	return names.Value, nil
+}

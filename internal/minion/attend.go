@@ -1,0 +1,93 @@
+package minion
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"time"
+
+	"dominion/internal/session"
+)
+
+// Times of a session that takes the place of another.
+const (
+	quietLook  = time.Second      // between two looks whether calls are under way
+	quietLimit = 10 * time.Minute // after which it begins all the same
+)
+
+// attend serves a session with the overlord at an address to its end. When there is a fresh
+// certificate it dials once more, at a moment without calls: the overlord knows the new
+// session before the old one ends, so it reaches this machine all the time.
+func (d *daemon) attend(accept, work context.Context, addr, overlord string, renewed <-chan struct{}, conn *tls.Conn) (opened bool, err error) {
+	type end struct {
+		opened bool
+		err    error
+	}
+	over, sessions := make(chan end), 0
+	serve := func(conn *tls.Conn) {
+		sessions++
+		go func() { // received below
+			opened, err := d.agent.serve(work, conn)
+			over <- end{opened, err}
+		}()
+	}
+	serve(conn)
+	var since time.Time // when the fresh certificate came
+	var retry session.Backoff
+	again := time.NewTimer(0)
+	again.Stop()
+	defer again.Stop()
+	for {
+		select {
+		case e := <-over:
+			sessions--
+			opened = opened || e.opened
+			if sessions == 0 {
+				return opened, e.err
+			}
+			if !e.opened {
+				again.Reset(retry.Next())
+			}
+		case <-renewed:
+			renewed = d.renewed(overlord)
+			since = time.Now()
+			retry.Reset()
+			again.Reset(0)
+		case <-again.C:
+			if d.busy(overlord) && time.Since(since) < quietLimit {
+				again.Reset(quietLook)
+				continue
+			}
+			next, err := d.successor(accept, addr, overlord)
+			if err != nil {
+				d.log.Debug("session with the fresh certificate not begun yet", "address", addr, "err", err)
+				again.Reset(retry.Next())
+				continue
+			}
+			serve(next)
+		}
+	}
+}
+
+// busy says whether calls of either side are under way in the session with an overlord.
+func (d *daemon) busy(overlord string) bool {
+	l := d.agent.link(overlord)
+	if l == nil {
+		return false
+	}
+	ours, theirs := l.session.Pending()
+	return ours+theirs > 0
+}
+
+// successor makes the connection of a session that takes the place of another.
+func (d *daemon) successor(ctx context.Context, addr, overlord string) (*tls.Conn, error) {
+	conn, err := session.Dial(ctx, addr, session.ParkTLS(d.shown(overlord), false))
+	if err != nil {
+		return nil, err
+	}
+	if session.Parked(conn) {
+		conn.Close()
+		return nil, errors.New("the overlord stands by")
+	}
+	return conn, nil
+}

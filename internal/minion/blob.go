@@ -1,0 +1,26 @@
+package minion
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"dominion/internal/session"
+)
+
+// blobTime is how long an overlord may take to begin with a file's bytes.
+const blobTime = time.Minute
+
+// blob is module.Env.Blob: it asks on the newest session with the overlord that brought
+// the call.
+func (a *Agent) blob(ctx context.Context, w *work, digest string, offset int64) (io.ReadCloser, error) {
+	args, err := json.Marshal(session.BlobArgs{Digest: digest, Offset: offset, Job: w.verdict.order.Job.String()})
+	if err != nil {
+		return nil, fmt.Errorf("encode the question: %w", err)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, blobTime, fmt.Errorf("the overlord did not begin with the file within %s", blobTime))
+	defer cancel()
+	return a.Pull(ctx, w.overlord, session.MethodBlob, args, session.BlobStream)
+}

@@ -1,0 +1,258 @@
+package minion
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/pki"
+)
+
+// Files of the state directory beside those of Save.
+const (
+	fileRoot      = "root.crt"
+	fileOverlords = "overlords" // JSON: dialled address to overlord
+	dirCerts      = "certs"     // OVERLORD.crt: leaf, issuing CA, root
+)
+
+// meetTime is for the handshake with an overlord that may be known.
+const meetTime = 10 * time.Second
+
+// credential is a certificate that one overlord granted.
+type credential struct {
+	overlord string
+	chain    []*x509.Certificate // leaf, issuing CA, root
+	tls      *tls.Certificate
+}
+
+func (c *credential) leaf() *x509.Certificate { return c.chain[0] }
+
+// loadTrust takes the root from the state directory, or else the pin.
+func (d *daemon) loadTrust() error {
+	b, err := d.dir.ReadFile(fileRoot)
+	if errors.Is(err, fs.ErrNotExist) {
+		if d.cfg.pin == "" {
+			return errors.New("pin: this machine has not enrolled yet; give the root's pin, as `dominion pin` prints it on the overlord")
+		}
+		d.trust, err = pki.TrustPin(d.cfg.pin)
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	certs, err := pki.ParseCerts(b)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", fileRoot, err)
+	}
+	if d.trust, err = pki.NewTrust(certs[0]); err != nil {
+		return fmt.Errorf("read %s: %w", fileRoot, err)
+	}
+	if d.cfg.pin != "" && d.cfg.pin != d.trust.Pin() {
+		return fmt.Errorf("pin: this machine enrolled under the root %s and the configuration says %s; to enrol with another fleet, use another state directory",
+			d.trust.Pin(), d.cfg.pin)
+	}
+	return nil
+}
+
+// loadCredentials reads the certificates of earlier enrolments. One that does
+// not hold is set aside and asked for again.
+func (d *daemon) loadCredentials() error {
+	d.certs, d.overlords = make(map[string]*credential), make(map[string]string)
+	names, err := d.dir.List(dirCerts)
+	if err != nil {
+		return err
+	}
+	for _, file := range names {
+		overlord, ok := strings.CutSuffix(file, ".crt")
+		if !ok {
+			continue
+		}
+		b, err := d.dir.ReadFile(dirCerts + "/" + file)
+		if err != nil {
+			return err
+		}
+		c, err := d.credentialOf(overlord, b)
+		if err != nil {
+			d.log.Error("certificate not usable; asking for another", "file", file, "err", err)
+			continue
+		}
+		d.certs[overlord] = c
+	}
+	b, err := d.dir.ReadFile(fileOverlords)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, &d.overlords); err != nil {
+		return fmt.Errorf("read %s: %w", fileOverlords, err)
+	}
+	return nil
+}
+
+func (d *daemon) credentialOf(overlord string, b []byte) (*credential, error) {
+	certs, err := pki.ParseCerts(b)
+	if err != nil {
+		return nil, err
+	}
+	return d.credential(overlord, certs)
+}
+
+// credential checks that a chain is for our name and key under our root; dates
+// are not looked at.
+func (d *daemon) credential(overlord string, certs []*x509.Certificate) (*credential, error) {
+	v, err := d.trust.Verify(certs, time.Time{})
+	if err != nil {
+		return nil, err
+	}
+	if want := (pki.Identity{Role: pki.Minion, Name: d.cfg.name}); v.Identity != want {
+		return nil, fmt.Errorf("the certificate is of %s and this is %s", v.Identity, want)
+	}
+	if !d.key.PublicKey.Equal(v.Leaf.PublicKey) {
+		return nil, errors.New("the certificate is for another key than minion.key")
+	}
+	c := &credential{overlord: overlord, chain: []*x509.Certificate{v.Leaf, v.Issuer, v.Root}}
+	c.tls = &tls.Certificate{PrivateKey: d.key, Leaf: v.Leaf}
+	for _, x := range c.chain {
+		c.tls.Certificate = append(c.tls.Certificate, x.Raw)
+	}
+	return c, nil
+}
+
+// keepCredential writes a chain to the disk and takes it into use.
+func (d *daemon) keepCredential(c *credential) error {
+	if err := d.dir.WriteFile(dirCerts+"/"+c.overlord+".crt", pki.MarshalCerts(c.chain...)); err != nil {
+		return err
+	}
+	if err := d.keepRoot(); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.certs[c.overlord] = c
+	return nil
+}
+
+// keepRoot writes the newest root that overlords have shown, unless it is there.
+func (d *daemon) keepRoot() error {
+	newest := pki.MarshalCerts(d.trust.Root())
+	if b, err := d.dir.ReadFile(fileRoot); err == nil && bytes.Equal(b, newest) {
+		return nil
+	}
+	return d.dir.WriteFile(fileRoot, newest)
+}
+
+// keepAddress remembers which overlord answers at an address.
+func (d *daemon) keepAddress(addr, overlord string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.overlords[addr] = overlord
+	b, err := json.Marshal(d.overlords)
+	if err != nil {
+		return fmt.Errorf("encode %s: %w", fileOverlords, err)
+	}
+	return d.dir.WriteFile(fileOverlords, b)
+}
+
+// enrolledWith gives the overlords whose certificates are at hand, sorted.
+func (d *daemon) enrolledWith() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	var names []string
+	for n := range d.certs {
+		names = append(names, n)
+	}
+	slices.Sort(names)
+	return names
+}
+
+// at gives the overlord of an address and our certificate from it; nil when
+// the machine must enrol there first.
+func (d *daemon) at(addr string) *credential {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.certs[d.overlords[addr]]
+}
+
+// meet says whether an address where this machine has never been is another host of an
+// overlord that it is enrolled with, and remembers that.
+func (d *daemon) meet(ctx context.Context, addr string) bool {
+	if len(d.enrolledWith()) == 0 {
+		return false
+	}
+	ctx, stop := context.WithTimeout(ctx, meetTime)
+	defer stop()
+	cfg := &tls.Config{
+		MinVersion: tls.VersionTLS13, NextProtos: []string{"http/1.1"}, InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it, stricter
+		VerifyConnection: d.trust.VerifyOverlord(""),
+	}
+	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return false // enrolling tells it
+	}
+	defer conn.Close()
+	id, err := pki.IdentityOf(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
+	d.mu.Lock()
+	known := err == nil && d.certs[id.Name] != nil
+	d.mu.Unlock()
+	if !known {
+		return false
+	}
+	if err := d.keepAddress(addr, id.Name); err != nil {
+		d.log.Warn("address not kept", "address", addr, "err", err)
+	}
+	return true
+}
+
+// anyCertificate is what this machine shows to an overlord that dials. Who
+// dials is not known yet: a machine that is enrolled with several overlords
+// can be dialled by the first by name only.
+func (d *daemon) anyCertificate() (*tls.Certificate, error) {
+	for _, n := range d.enrolledWith() {
+		d.mu.Lock()
+		c := d.certs[n]
+		d.mu.Unlock()
+		return c.tls, nil
+	}
+	return nil, errors.New("this machine has not enrolled yet")
+}
+
+// sleep waits; false when ctx ended first.
+func sleep(ctx context.Context, t time.Duration) bool {
+	timer := time.NewTimer(t)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// readBounded reads a file of at most limit bytes.
+func readBounded(path string, limit int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, limit+1))
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(b)) > limit {
+		return nil, fmt.Errorf("%s has more than %d bytes", path, limit)
+	}
+	return b, nil
+}

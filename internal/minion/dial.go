@@ -1,0 +1,217 @@
+package minion
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"math/rand/v2"
+	"time"
+
+	"dominion/internal/modules/facts"
+	"dominion/internal/session"
+)
+
+// Times of facts.
+const (
+	factsEvery  = 10 * time.Minute // between two gatherings, with up to a tenth of jitter
+	factsGather = 30 * time.Second // for one
+)
+
+// tries are those of one address.
+type tries struct {
+	wait  session.Backoff
+	said  string    // the last reason that was logged
+	asked time.Time // when it was last asked for a certificate in place of one that nobody believes
+	why   string    // it gave none, as logged
+}
+
+// insteadAgain is the least time between two such requests. A machine whose certificate is not
+// valid yet asks at each attempt: the overlord's clock may have been set right just now.
+const insteadAgain = time.Minute
+
+// keep holds a session with the overlord at one address until accept ends, and enrols
+// when there is no certificate.
+func (d *daemon) keep(accept, work context.Context, addr string) {
+	var t tries
+	var told *credential // whose end was logged
+	for accept.Err() == nil {
+		c := d.at(addr)
+		if c == nil && d.meet(accept, addr) {
+			c = d.at(addr)
+		}
+		if c == nil || d.cfg.now().After(c.leaf().NotAfter) {
+			if c != nil && c != told {
+				told = c
+				d.log.Warn("certificate expired; enrolling again", "overlord", c.overlord, "expired", stamp(c.leaf().NotAfter))
+			}
+			if err := d.enrol(accept, addr, 1); err != nil {
+				t.said = d.tell(accept, "not enrolled", addr, err, t.said)
+				_ = t.wait.Wait(accept, 0) // the loop looks at accept
+				continue
+			}
+			if c = d.at(addr); c == nil {
+				continue
+			}
+		}
+		d.hold(accept, work, addr, c.overlord, &t)
+	}
+}
+
+// hold dials an overlord at one of its addresses, serves the session to its end, and
+// waits. While there is a session with another host of it, this one may stand by. The
+// sessions themselves live until work ends.
+func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tries) {
+	if done := d.agent.Done(overlord); done != nil {
+		if d.hosts(overlord) == 1 || !d.park(accept, work, addr, overlord) {
+			select {
+			case <-done:
+			case <-time.After(parkAgain + rand.N(parkAgain)):
+			case <-accept.Done():
+				return
+			}
+		}
+		t.wait.Reset() // it was there until now
+		_ = t.wait.Wait(accept, 0)
+		return
+	}
+	opened, err := d.connect(accept, work, addr, overlord)
+	if opened {
+		t.wait.Reset()
+		t.said = ""
+	} else {
+		t.said = d.tell(accept, "no session", addr, err, t.said)
+		if (d.early(overlord) || session.Alert(err) != nil) && d.instead(accept, addr, t) {
+			return
+		}
+	}
+	var atLeast time.Duration
+	if g, ok := errors.AsType[*session.Goaway](err); ok {
+		atLeast = g.RetryAfter
+	}
+	_ = t.wait.Wait(accept, atLeast)
+}
+
+// instead asks for another certificate where that at hand is not believed: an overlord whose
+// clock was ahead has granted it, or one whose issuing CA is another one now. True: there is
+// another.
+func (d *daemon) instead(ctx context.Context, addr string, t *tries) bool {
+	old := d.at(addr)
+	if d.cert != nil || !t.asked.IsZero() && time.Since(t.asked) < insteadAgain && !d.early(old.overlord) {
+		return false
+	}
+	t.asked = time.Now()
+	if err := d.enrol(ctx, addr, 1); err != nil {
+		t.why = d.tell(ctx, "the overlord refuses this machine's certificate and gives no other", addr, err, t.why)
+		return false
+	}
+	t.why = ""
+	return !d.at(addr).leaf().Equal(old.leaf())
+}
+
+// tell logs a reason once, and again only when it is another.
+func (d *daemon) tell(ctx context.Context, what, addr string, err error, said string) string {
+	if ctx.Err() != nil || err == nil {
+		return said
+	}
+	if err.Error() == said {
+		d.log.Debug("trying again", "what", what, "address", addr, "err", err)
+		return said
+	}
+	d.log.Warn("trying again", "what", what, "address", addr, "err", err)
+	return err.Error()
+}
+
+// connect dials an overlord and serves its sessions until there is none. One that stands
+// by is waited for.
+func (d *daemon) connect(accept, work context.Context, addr, overlord string) (opened bool, err error) {
+	renewed := d.renewed(overlord) // before the certificate is shown
+	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), false))
+	if err != nil {
+		return false, err
+	}
+	if session.Parked(conn) {
+		if err := session.Await(accept, conn); err != nil {
+			return false, err
+		}
+	}
+	return d.attend(accept, work, addr, overlord, renewed, conn)
+}
+
+// shown is what a machine shows to an overlord, and wants to see of it.
+func (d *daemon) shown(overlord string) session.TLSOptions {
+	return session.TLSOptions{
+		Certificate: func() (*tls.Certificate, error) {
+			if d.cert != nil {
+				return d.cert(), nil
+			}
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			return d.certs[overlord].tls, nil
+		},
+		Verify: d.agent.VerifyPeer,
+	}
+}
+
+// parkAgain is how often a host is asked whether it stands by, while there is a session with
+// another one; with up to as much jitter.
+const parkAgain = 10 * time.Second
+
+// park keeps a connection with a host of an overlord that stands by, while there is a session
+// with another one. When it takes over, the session is here, at once. False: it does not
+// stand by, or went away.
+func (d *daemon) park(accept, work context.Context, addr, overlord string) bool {
+	renewed := d.renewed(overlord)
+	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), true))
+	if err != nil {
+		return false
+	}
+	if err := session.Await(accept, conn); err != nil {
+		return false
+	}
+	if _, err := d.attend(accept, work, addr, overlord, renewed, conn); err != nil && accept.Err() == nil {
+		d.log.Debug("session ended", "address", addr, "err", err)
+	}
+	return true
+}
+
+// hosts is at how many addresses an overlord is known to be.
+func (d *daemon) hosts(overlord string) (n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, addr := range d.cfg.overlords {
+		if d.overlords[addr] == overlord {
+			n++
+		}
+	}
+	return n
+}
+
+// gatherFacts gathers facts at the start and from time to time.
+func (d *daemon) gatherFacts(ctx context.Context) {
+	for {
+		d.lacks(ctx)
+		if err := d.gather(ctx); err != nil && ctx.Err() == nil {
+			d.log.Warn("facts not gathered", "err", err)
+		}
+		if !sleep(ctx, factsEvery-factsEvery/20+rand.N(factsEvery/10)) {
+			return
+		}
+	}
+}
+
+func (d *daemon) gather(ctx context.Context) error {
+	gathering, stop := context.WithTimeout(ctx, factsGather)
+	defer stop()
+	f, err := facts.Gather(gathering, d.cfg.version)
+	if err != nil {
+		return err
+	}
+	doc, err := json.Marshal(f)
+	if err != nil {
+		return err
+	}
+	digest := f.Digest()
+	d.agent.SetFacts(ctx, doc, digest[:])
+	return nil
+}

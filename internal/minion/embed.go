@@ -1,0 +1,165 @@
+package minion
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/call"
+	oldmodules "dominion/internal/func/funcd/modules"
+	"dominion/internal/pki"
+)
+
+// Embed says how the agent inside an overlord's process is made. It has the
+// overlord's name, key and certificate, so it neither enrols nor renews.
+type Embed struct {
+	Name string // of the overlord; required
+	// State is the directory of its journal, log and policy, made with mode 0700;
+	// nobody else uses it. Required.
+	State  string
+	Parent string // name of the overlord that it keeps a session with; required
+	// Addresses are where that is dialled, host:port: one for each of its hosts. Required.
+	Addresses []string
+	Trust     *pki.Trust        // with its root; required
+	Key       *ecdsa.PrivateKey // of the certificate; required
+	// Certificate gives the overlord's own; asked at each handshake. Required.
+	Certificate func() *tls.Certificate
+	// OnRevocations is as in Options.
+	OnRevocations func(signed []byte, list *pki.RevocationList)
+	Host          Host             // answers the parent; required
+	Events        Feed             // of the machines below; nil: none are passed up
+	Fleet         oldmodules.Fleet // shown by methods with Func's shapes; nil: there is nobody below
+	Confd         Confd            // as in Config
+	ModulesDir    string           // as in Config, and so the next two
+	ModulesPush   bool
+	ModulesMemory int
+	Version       string // of the agent; empty: "devel"
+	// Reload, when not nil, makes Run read the agent's policy again each time it yields.
+	Reload <-chan os.Signal
+	Log    *slog.Logger // nil: silent
+}
+
+// Embedded is the agent inside an overlord's process.
+type Embedded struct {
+	d      *daemon
+	parent string
+	reload <-chan os.Signal
+}
+
+// NewEmbedded opens the agent's state. It has no session until Run.
+func NewEmbedded(e Embed) (*Embedded, error) {
+	c := Config{
+		Name: e.Name, State: e.State, Overlords: e.Addresses, Confd: e.Confd, Version: e.Version,
+		ModulesDir: e.ModulesDir, ModulesPush: e.ModulesPush, ModulesMemory: e.ModulesMemory,
+	}
+	s, err := c.check()
+	if err != nil {
+		return nil, fmt.Errorf("the overlord's own agent: %w", err)
+	}
+	if e.Log == nil {
+		e.Log = slog.New(slog.DiscardHandler)
+	}
+	d := newDaemon(s, e.Log)
+	d.key, d.trust, d.cert, d.onList, d.host, d.feed, d.fleet = e.Key, e.Trust, e.Certificate, e.OnRevocations, e.Host, e.Events, e.Fleet
+	d.overlords = make(map[string]string)
+	for _, addr := range s.overlords {
+		d.overlords[addr] = e.Parent
+	}
+	m := &Embedded{d: d, parent: e.Parent, reload: e.Reload}
+	if d.dir, err = pki.OpenDir(s.state); err == nil {
+		if err = d.dir.Lock(); err == nil {
+			err = d.openBooks()
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("the overlord's own agent: %w", err), d.close())
+	}
+	d.agent.AddOverlord(e.Parent)
+	return m, nil
+}
+
+// Close closes what NewEmbedded opened, after Run.
+func (m *Embedded) Close() error { return m.d.close() }
+
+// Run keeps a session with the parent until ctx ends. Then it takes no more
+// calls and lets those that run finish for up to grace.
+func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
+	d := m.d
+	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(errStop)
+	g, accept := errgroup.WithContext(ctx)
+	g.Go(func() error { return ended(work, d.clock.Run(work)) })
+	d.startBooks(accept, g)
+	for _, addr := range d.cfg.overlords {
+		g.Go(func() error {
+			var t tries
+			for accept.Err() == nil {
+				d.hold(accept, work, addr, m.parent, &t)
+			}
+			return nil
+		})
+	}
+	g.Go(func() error { d.gatherFacts(accept); return nil })
+	g.Go(func() error { d.replica.Run(accept); return nil })
+	g.Go(func() error { d.reloads(accept, m.reload); return nil })
+	g.Go(func() error {
+		<-accept.Done()
+		last, cancel := context.WithTimeoutCause(work, grace, errStop)
+		defer cancel()
+		d.agent.Drain(last)
+		stop(errStop)
+		return nil
+	})
+	err := g.Wait()
+	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.patience))
+}
+
+// Connected says whether there is a session with the parent, and since when;
+// the time is zero when there is none.
+func (m *Embedded) Connected() (since time.Time, ok bool) {
+	l := m.d.agent.link(m.parent)
+	if l == nil {
+		return time.Time{}, false
+	}
+	return l.session.Since(), true
+}
+
+// Ask calls one of the session's own methods at the parent: see Agent.Ask.
+func (m *Embedded) Ask(ctx context.Context, method string, args, result any) error {
+	return m.d.agent.Ask(ctx, m.parent, method, args, result)
+}
+
+// Pull makes one call at the parent that is answered with a stream: see
+// session.Session.Pull. Without a session the error is call.NoSession.
+func (m *Embedded) Pull(ctx context.Context, method string, args []byte, stream string) (io.ReadCloser, error) {
+	return m.d.agent.Pull(ctx, m.parent, method, args, stream)
+}
+
+// TakeRevocations gives the agent a list that came by another way; one that is
+// older than its own is no error.
+func (m *Embedded) TakeRevocations(signed []byte) error {
+	if _, err := m.d.agent.takeRevocations(signed); err != nil && call.CodeOf(err) != call.Conflict {
+		return err
+	}
+	return nil
+}
+
+// Revocations gives the signed list in the agent's state directory; nil: none.
+func (m *Embedded) Revocations() []byte {
+	b, err := m.d.dir.ReadFile(FileRevocations)
+	if err != nil {
+		return nil // none yet; what cannot be read was an error at the start
+	}
+	return b
+}
+
+// Reconnect has a session with the newest certificate take the place of the one at hand.
+func (m *Embedded) Reconnect(ctx context.Context) { m.d.reconnect(ctx, m.parent) }

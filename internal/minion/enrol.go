@@ -1,0 +1,277 @@
+package minion
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
+)
+
+const maxToken = 4 << 10 // bytes of a token file
+
+// errKnown ends asking at another host of an overlord whose certificate is at hand.
+var errKnown = errors.New("this machine has a certificate of that overlord")
+
+// errToken ends asking with a token, or without one, when there is another.
+var errToken = errors.New("there is another token")
+
+// An asker asks one overlord for a certificate until it has one, or asking is
+// of no more use. enrol.Ask is the real one.
+type asker func(ctx context.Context, o enrol.Options) (*enrol.Granted, error)
+
+// Enrol asks each overlord of a configuration for this machine's certificate, as Run
+// does, and returns when it has them all. One that is there and valid is not
+// asked for again. It ends early with an error that asking again cannot change. While the agent
+// runs, which enrols by itself, the error wraps pki.ErrLocked.
+func Enrol(ctx context.Context, cfg Config, log *slog.Logger) error {
+	return enrolling(cfg, log, func(d *daemon) error { //nolint:contextcheck // as in Run
+		g, ctx := errgroup.WithContext(ctx)
+		for _, addr := range d.cfg.overlords {
+			if !d.validAt(ctx, addr) {
+				g.Go(func() error { return d.enrol(ctx, addr, 0) })
+			}
+		}
+		return g.Wait()
+	})
+}
+
+// ErrWaiting is wrapped by the error of EnrolOnce when an operator has to sign the request.
+var ErrWaiting = errors.New("the request waits for an operator")
+
+// EnrolOnce is Enrol for somebody who watches. It asks one address after the other, ends with the
+// first certificate or refusal, and does not wait for an operator. It asks even with a certificate
+// at hand, which may have been revoked.
+func EnrolOnce(ctx context.Context, cfg Config) error {
+	return enrolling(cfg, nil, func(d *daemon) error { //nolint:contextcheck // as in Run
+		d.ask = askOnce
+		var unreached []error
+		for _, addr := range d.cfg.overlords {
+			err := d.enrol(ctx, addr, 2)
+			if err == nil || errors.Is(err, ErrWaiting) || errors.Is(err, enrol.ErrRejected) || call.CodeOf(err) == call.Denied {
+				return err
+			}
+			unreached = append(unreached, err)
+		}
+		return errors.Join(unreached...)
+	})
+}
+
+func askOnce(ctx context.Context, o enrol.Options) (*enrol.Granted, error) {
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	o.Progress = func(p enrol.Progress) {
+		if p.Err == nil {
+			end(fmt.Errorf("%w (%s); its fingerprint is %s", ErrWaiting, p.Detail, p.Fingerprint))
+		}
+	}
+	for { // an overlord is busy when many machines are installed at once
+		g, err := enrol.Ask(ctx, o)
+		if call.CodeOf(err) != call.Busy || ctx.Err() != nil {
+			return g, cmp.Or(context.Cause(ctx), err)
+		}
+	}
+}
+
+// validAt reports whether this machine has a valid certificate of the overlord at an address.
+func (d *daemon) validAt(ctx context.Context, addr string) bool {
+	c := d.at(addr)
+	if c == nil && d.meet(ctx, addr) {
+		c = d.at(addr)
+	}
+	return c != nil && d.cfg.now().Before(c.leaf().NotAfter) && !d.early(c.overlord)
+}
+
+// enrolling opens the agent's state for as long as ask runs.
+func enrolling(cfg Config, log *slog.Logger, ask func(*daemon) error) error {
+	s, err := cfg.check()
+	if err != nil {
+		return fmt.Errorf("configuration: %w", err)
+	}
+	if log == nil {
+		log = slog.New(slog.DiscardHandler)
+	}
+	d := newDaemon(s, log)
+	if err := d.open(); err != nil {
+		return errors.Join(err, d.close())
+	}
+	if there, err := d.dir.List(dirCerts); err != nil || len(there) > len(d.certs) {
+		other := fmt.Errorf("%s has certificates that are not for this key and the name %s; they would be lost", filepath.Join(s.state, dirCerts), s.name)
+		return errors.Join(cmp.Or(err, other), d.close())
+	}
+	return errors.Join(ask(d), d.close())
+}
+
+// enrol gets a certificate from the overlord at an address and takes it into use. attempts
+// are how often in a row it may fail to be reached; 0: no limit.
+func (d *daemon) enrol(ctx context.Context, addr string, attempts int) error {
+	for {
+		g, err := d.request(ctx, addr, attempts)
+		switch {
+		case errors.Is(err, errToken):
+		case errors.Is(err, errKnown):
+			return nil
+		case err != nil:
+			return err
+		default:
+			return d.take(addr, g)
+		}
+	}
+}
+
+// request asks with the token, if there is one. A machine that was enrolled there before, and
+// was away until its certificate had ended, needs none: without one that counts it waits for an operator.
+func (d *daemon) request(ctx context.Context, addr string, attempts int) (*enrol.Granted, error) {
+	token, err := d.token()
+	if err != nil && !d.enrolledAt(addr) {
+		return nil, err
+	}
+	g, err := d.askWith(ctx, addr, token, token, attempts)
+	if token != "" && call.CodeOf(err) == call.Denied && d.enrolledAt(addr) {
+		d.log.Info("the overlord refuses the token; asking without it", "address", addr, "err", err)
+		return d.askWith(ctx, addr, "", token, attempts)
+	}
+	return g, err
+}
+
+// enrolledAt says whether this machine once had a certificate from the overlord at an address.
+func (d *daemon) enrolledAt(addr string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.overlords[addr] != ""
+}
+
+// askWith asks until there is an answer, a certificate of that overlord, or another token than
+// the one that was read before.
+func (d *daemon) askWith(ctx context.Context, addr, token, read string, attempts int) (*enrol.Granted, error) {
+	var said string
+	asking, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	if _, again := d.asked.LoadOrStore(addr, true); !again {
+		d.log.Info("asking for a certificate", "address", addr, "name", d.cfg.name, "fingerprint", pki.Fingerprint(d.key.Public()), "with_token", token != "")
+	}
+	g, err := d.ask(asking, enrol.Options{
+		Address: addr, Pin: d.trust.Pin(), Identity: pki.Identity{Role: pki.Minion, Name: d.cfg.name},
+		Key: crypto.Signer(d.key), Token: token, Attempts: attempts,
+		Progress: func(p enrol.Progress) {
+			said = d.progress(addr, p, said)
+			if p.Err != nil && d.meet(ctx, addr) && d.cfg.now().Before(d.at(addr).leaf().NotAfter) && !d.early(d.at(addr).overlord) {
+				end(errKnown)
+			}
+			if now, err := d.token(); err == nil && now != "" && now != read {
+				end(errToken)
+			}
+		},
+	})
+	if cause := context.Cause(asking); err != nil && (errors.Is(cause, errKnown) || errors.Is(cause, errToken)) {
+		return nil, cause
+	}
+	return g, err
+}
+
+// take puts what was granted into use.
+func (d *daemon) take(addr string, g *enrol.Granted) error {
+	c, err := d.credential(g.Overlord, g.Chain)
+	if err != nil {
+		return fmt.Errorf("take certificate from %s: %w", addr, err)
+	}
+	if old := d.at(addr); old != nil && slices.EqualFunc(old.chain, c.chain, (*x509.Certificate).Equal) {
+		return nil // this clock, or the overlord's, is behind: it is asked for again and again
+	}
+	d.asked.Delete(addr)
+	if err := d.keepCredential(c); err != nil {
+		return err
+	}
+	if err := d.keepAddress(addr, g.Overlord); err != nil {
+		return err
+	}
+	d.agent.AddOverlord(g.Overlord)
+	if len(g.Revocations) > 0 {
+		if _, err := d.agent.takeRevocations(g.Revocations); err != nil {
+			d.log.Warn("revocation list not taken", "overlord", g.Overlord, "err", err)
+		}
+	}
+	d.log.Info("enrolled", "overlord", g.Overlord, "name", d.cfg.name, "until", stamp(c.leaf().NotAfter))
+	if d.cfg.now().After(c.leaf().NotAfter) {
+		return fmt.Errorf("the certificate that overlord/%s grants ended at %s and this clock shows %s; is this clock right?",
+			g.Overlord, stamp(c.leaf().NotAfter), stamp(d.cfg.now()))
+	}
+	return nil
+}
+
+// progress logs a step of enrolment when it says something new.
+func (d *daemon) progress(addr string, p enrol.Progress, said string) string {
+	if p.Err != nil {
+		if text := p.Err.Error(); text != said {
+			d.log.Warn("overlord not reached; asking again", "address", addr, "err", p.Err)
+			return text
+		}
+		return said
+	}
+	if p.Detail != said {
+		d.log.Info("waiting for an operator to sign", "address", addr, "detail", p.Detail, "fingerprint", p.Fingerprint)
+	}
+	return p.Detail
+}
+
+// token gives the join token; empty when there is none.
+func (d *daemon) token() (string, error) {
+	if d.cfg.token != "" || d.cfg.tokenFile == "" {
+		return d.cfg.token, nil
+	}
+	b, err := readBounded(d.cfg.tokenFile, maxToken)
+	if err != nil {
+		return "", fmt.Errorf("read token: %w", err)
+	}
+	token := strings.TrimSpace(string(b))
+	if token == "" || strings.ContainsAny(token, " \t\r\n") {
+		return "", fmt.Errorf("read token: %w", errors.New("the file does not hold one token on one line"))
+	}
+	return token, nil
+}
+
+// enrolsAgain asks for another certificate when the one has ended that this machine got at
+// an address which it does not dial, or is not believed: the overlord dials it, and cannot
+// any more.
+func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
+	var t tries
+	var seen uint64 // refusals
+	for ctx.Err() == nil {
+		c := d.at(addr)
+		switch {
+		case c == nil || d.cfg.now().Before(c.leaf().NotAfter):
+			if n := d.refused.Load(); c != nil && (n != seen || d.early(c.overlord)) {
+				seen = n
+				d.instead(ctx, addr, &t)
+			}
+			sleep(ctx, renewLook)
+		default:
+			if err := d.enrol(ctx, addr, 1); err != nil {
+				t.said = d.tell(ctx, "not enrolled", addr, err, t.said)
+				_ = t.wait.Wait(ctx, 0) // the loop looks at ctx
+			}
+		}
+	}
+}
+
+// undialled gives the addresses where this machine has enrolled, when it dials none.
+func (d *daemon) undialled() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if len(d.cfg.overlords) > 0 {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(d.overlords))
+}

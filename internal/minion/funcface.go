@@ -1,0 +1,156 @@
+package minion
+
+import (
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+
+	"dominion/api/auditpb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/func/funcd"
+	oldmodules "dominion/internal/func/funcd/modules"
+	"dominion/internal/modules/hardware"
+	"dominion/internal/pki"
+)
+
+// Stages of a record of a call on the Func face, MinionRecord.stage.
+const (
+	stageWhole = 0 // nothing follows
+	stageBegun = 1
+	stageEnded = 2
+)
+
+// maxFuncDetail bounds a detail in such records: they travel to the overlord.
+const maxFuncDetail = 512
+
+// openFace makes the Func face of this machine, if there is to be one.
+func (d *daemon) openFace() error {
+	if d.cfg.funcACL == "" {
+		return nil
+	}
+	d.acl = funcd.OpenACL(d.cfg.funcACL, d.log)
+	opt := funcd.Options{
+		Machine: d.cfg.name, Version: d.cfg.version, Table: d.agent.verifier.table, Modules: oldmodules.All(d.fleet), ACL: d.acl, Admit: d.agent.admitAny,
+		Record: funcRecorder{d.agent}, Facts: d.agent.funcFacts, Running: d.cfg.running, Now: d.cfg.now, Log: d.log,
+	}
+	if d.cfg.funcOverride {
+		opt.Override = d.agent.isOverlord
+	}
+	var err error
+	d.face, err = funcd.New(opt)
+	return err
+}
+
+// newList tells those whom a newer list of revocations concerns.
+func (d *daemon) newList(signed []byte, list *pki.RevocationList) {
+	if d.face != nil {
+		d.face.Recheck()
+	}
+	if d.onList != nil {
+		d.onList(signed, list)
+	}
+}
+
+// admitAny believes any certificate under the root that was not revoked, and whose
+// issuing CA was not.
+func (a *Agent) admitAny(certs []*x509.Certificate) (pki.Verified, error) {
+	v, err := a.trust.Verify(certs, a.now())
+	if err != nil {
+		return pki.Verified{}, err
+	}
+	if reason, revoked := a.verifier.revocations().Revoked(v.Leaf, v.Issuer); revoked {
+		return pki.Verified{}, call.Errorf(call.Revoked, "the certificate of %s was revoked: %s", v.Identity, reason)
+	}
+	return v, nil
+}
+
+// isOverlord says whether an identity is that of an overlord which may have a session
+// with this machine.
+func (a *Agent) isOverlord(id pki.Identity) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return id.Role == pki.Overlord && a.known(id.Name)
+}
+
+// funcFacts gives the facts that calls on the Func face may be guarded by.
+func (a *Agent) funcFacts() []funcd.Fact {
+	doc, _ := a.currentFacts()
+	return funcFactsOf(doc)
+}
+
+// funcFactsOf makes them of the facts that were gathered.
+func funcFactsOf(doc []byte) []funcd.Fact {
+	var m map[string]any
+	if json.Unmarshal(doc, &m) != nil { // none have been gathered yet
+		return nil
+	}
+	cpu, _ := hardware.Processors() // without an answer there is no such fact
+	m["runlevel"], m["cpu_vendor"] = oldmodules.RunLevel(), cpu.Vendor
+	return funcd.FactsOf(m)
+}
+
+// funcRecorder writes calls on the Func face to the machine's own log, and lets the
+// overlords know that there is something to be had.
+type funcRecorder struct{ a *Agent }
+
+// Begin implements funcd's recorder.
+func (k funcRecorder) Begin(r funcd.Record) error {
+	if k.a.own.log == nil {
+		return call.Errorf(call.Unavailable, "this machine keeps no log; nothing was run")
+	}
+	if err := k.a.own.ready(); err != nil {
+		return err
+	}
+	m := k.record(r, stageBegun)
+	if r.Whole {
+		m.Stage = stageWhole
+	}
+	if _, err := k.a.own.log.Append(m); err != nil {
+		if errors.Is(err, audit.ErrRecord) {
+			return err
+		}
+		return call.Errorf(call.Unavailable, "this machine's own audit log cannot be written: %s; nothing was run", why(err))
+	}
+	k.a.tellRecords()
+	return nil
+}
+
+// End implements funcd's recorder. A record that the log does not take is kept, and no
+// call starts before it is written.
+func (k funcRecorder) End(r funcd.Record) {
+	if err := k.a.own.ran(k.record(r, stageEnded)); err != nil {
+		k.a.log.Error("end of a func call not recorded", "call_id", r.ID, "err", err)
+	}
+	k.a.tellRecords()
+}
+
+// Refused implements funcd's recorder, at the rate of all refusals.
+func (k funcRecorder) Refused(r funcd.Record) {
+	before, ok := k.a.own.wants(k.a.now())
+	if !ok || k.a.own.log == nil {
+		return
+	}
+	k.a.log.Info("func call refused", "caller", r.Caller, "address", r.Address, "method", cut(r.Method, call.MaxMethod), "code", r.Code.String(),
+		"detail", cut(r.Detail, maxFuncDetail), "not_told_before", before)
+	if err := k.a.own.refused(k.record(r, stageWhole), before); err != nil {
+		k.a.log.Error("refusal not recorded", "err", err)
+	}
+	k.a.tellRecords()
+}
+
+func (k funcRecorder) record(r funcd.Record, stage uint32) *auditpb.MinionRecord {
+	return &auditpb.MinionRecord{
+		TimeMs: k.a.now().UnixMilli(), Job: r.ID[:], Method: cut(r.Method, call.MaxMethod), ArgsDigest: r.Args, Code: uint32(r.Code),
+		OutputSha256: r.Output, Detail: cut(r.Detail, maxFuncDetail), Caller: r.Caller, Address: r.Address, Stage: stage,
+	}
+}
+
+// forwards gives the log from which records go to the overlords; nil without a Func
+// face.
+func (d *daemon) forwards() forwardLog {
+	if d.cfg.funcACL == "" {
+		return nil
+	}
+	return d.own
+}

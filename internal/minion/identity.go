@@ -1,0 +1,61 @@
+package minion
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+const fileFormer = "former" // the name that ResetIdentity gave up
+
+// ResetIdentity deletes the key, the certificates and the history of a stopped agent, so that a
+// clone or an image enrols anew. The fleet's root, revocations and the machine's policy stay.
+// It returns the name that the machine had; empty: it had none.
+func ResetIdentity(state string) (former string, err error) {
+	if _, err := os.Stat(filepath.Join(state, "minion.key")); errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	dir, err := pki.OpenDir(state)
+	if err != nil {
+		return "", err
+	}
+	defer dir.Close()
+	if err := dir.Lock(); err != nil {
+		return "", err
+	}
+	if former = EnrolledName(state); former != "" {
+		err = dir.WriteFile(fileFormer, []byte(former))
+	}
+	// The key goes last, so that a reset that was cut short can be repeated.
+	for _, name := range []string{dirCerts, fileOverlords, dirTimed, "journal", "log", FileLater, FileEvents, fileRules, "minion.key"} {
+		if err == nil {
+			err = dir.Root().RemoveAll(name)
+		}
+	}
+	return former, err
+}
+
+// EnrolledName returns the name in the certificates of a state directory; empty: there are none.
+func EnrolledName(state string) string {
+	files, _ := os.ReadDir(filepath.Join(state, dirCerts)) // none, before the enrolment
+	for _, f := range files {
+		b, _ := os.ReadFile(filepath.Join(state, dirCerts, f.Name())) // then it does not parse
+		if certs, err := pki.ParseCerts(b); err == nil {
+			if id, err := pki.IdentityOf(certs[0]); err == nil {
+				return id.Name
+			}
+		}
+	}
+	return ""
+}
+
+// formerName is told by the first agent after a reset, so the original gets orders again at once.
+func (d *daemon) formerName() string {
+	b, _ := d.dir.ReadFile(fileFormer) // most machines have none
+	name, _ := call.ParseName(string(b))
+	return name
+}

@@ -1,0 +1,163 @@
+package minion
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/internal/wallclock"
+)
+
+// Times of renewal.
+const (
+	renewLook  = 10 * time.Second // between two looks at the clock, which may have been set
+	renewRetry = 10 * time.Minute // after a renewal that did not succeed, with up to as much jitter
+	renewTime  = time.Minute      // for the overlord to answer
+)
+
+// renewals asks for fresh certificates when they are due, or as soon after it as there is
+// a session.
+func (d *daemon) renewals(ctx context.Context) {
+	later := make(map[string]time.Time) // when to try again with an overlord; its monotonic part counts
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	clock, busy := wallclock.New(wallclock.Of(d.cfg.now), wallclock.Mark{}), make(map[string]time.Time)
+	for {
+		select {
+		case <-timer.C:
+		case <-d.wake:
+			clear(later)
+		case <-ctx.Done():
+			return
+		}
+		clock.Look()
+		if by := clock.Jumped(); by != 0 {
+			d.log.Info("the clock was set; looking at the certificates", "by", by.Round(time.Second).String())
+			clear(later)
+		}
+		for _, overlord := range d.enrolledWith() {
+			if !d.due(overlord) || time.Now().Before(later[overlord]) || d.agent.Done(overlord) == nil {
+				continue // the next session wakes us
+			}
+			if d.interrupts(overlord, busy) {
+				continue
+			}
+			if err := d.renew(ctx, overlord); err != nil && ctx.Err() == nil {
+				d.log.Warn("certificate not renewed; trying again", "overlord", overlord, "err", err)
+				later[overlord] = time.Now().Add(renewRetry + rand.N(renewRetry))
+			}
+		}
+		timer.Reset(renewLook + rand.N(time.Second))
+	}
+}
+
+// interrupts reports whether a renewal has to wait, since it would take the session of a call
+// away: an overlord that dials this machine does so again at once. busy has since when it waits.
+func (d *daemon) interrupts(overlord string, busy map[string]time.Time) bool {
+	if l := d.agent.link(overlord); l != nil && !l.session.Dialled() && d.busy(overlord) {
+		if busy[overlord].IsZero() {
+			busy[overlord] = time.Now()
+		}
+		if time.Since(busy[overlord]) < quietLimit {
+			return true
+		}
+	}
+	delete(busy, overlord)
+	return false
+}
+
+// due reports whether the certificate from an overlord is to be renewed now.
+func (d *daemon) due(overlord string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := d.certs[overlord]
+	return c != nil && dueAt(c.leaf(), d.cfg.now())
+}
+
+// dueAt is pki.Due at a moment that machines do not have in common: those that enrolled
+// together do not renew together.
+func dueAt(leaf *x509.Certificate, now time.Time) bool {
+	return now.Before(leaf.NotBefore) || !now.Before(pki.SpreadAt(leaf))
+}
+
+// early reports whether the certificate from an overlord is not valid yet: it was granted
+// by a clock that was ahead, or this clock is behind.
+func (d *daemon) early(overlord string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := d.certs[overlord]
+	return c != nil && d.cfg.now().Before(c.leaf().NotBefore)
+}
+
+// renew gets and keeps a fresh certificate, and has the next session use it.
+func (d *daemon) renew(ctx context.Context, overlord string) error {
+	ctx, stop := context.WithTimeoutCause(ctx, renewTime, fmt.Errorf("no answer within %s", renewTime))
+	defer stop()
+	csr, err := pki.NewRequest(pki.Identity{Role: pki.Minion, Name: d.cfg.name}, d.key)
+	if err != nil {
+		return err
+	}
+	chain, err := d.agent.Renew(ctx, overlord, csr)
+	if err != nil {
+		return err
+	}
+	certs, err := pki.ParseChain(chain)
+	if err != nil {
+		return fmt.Errorf("renew with overlord/%s: %w", overlord, err)
+	}
+	c, err := d.credential(overlord, certs)
+	if err != nil {
+		return fmt.Errorf("renew with overlord/%s: %w", overlord, err)
+	}
+	// The one at hand may end later than a good one: whose clock was ahead has granted it.
+	if leaf, now := c.leaf(), d.cfg.now(); pki.Due(leaf, now) {
+		return fmt.Errorf("renew with overlord/%s: the certificate that it gives is valid from %s until %s, so it is not fresh by this clock, which shows %s; is a clock wrong?",
+			overlord, stamp(leaf.NotBefore), stamp(leaf.NotAfter), stamp(now))
+	}
+	if err := d.keepCredential(c); err != nil {
+		return err
+	}
+	d.log.Info("certificate renewed", "overlord", overlord, "until", stamp(c.leaf().NotAfter))
+	d.reconnect(ctx, overlord)
+	return nil
+}
+
+// reconnect has a session with the newest certificate take the place of the one at hand.
+// Which side dialled does that again.
+func (d *daemon) reconnect(ctx context.Context, overlord string) {
+	l := d.agent.link(overlord)
+	if l == nil || l.session.Dialled() { // without one, the next may have begun with the old certificate
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		if c := d.fresh[overlord]; c != nil {
+			close(c)
+			delete(d.fresh, overlord)
+		}
+		return
+	}
+	err := d.agent.Ask(ctx, overlord, session.MethodReconnect, struct{}{}, &struct{}{})
+	if err != nil && d.agent.link(overlord) == l { // an older overlord, or it does not get here; it dials when there is no session
+		l.session.Close(call.OK, "certificate renewed; connecting again")
+	}
+}
+
+// renewed gives a channel that is closed when there is a fresher certificate for an
+// overlord than now.
+func (d *daemon) renewed(overlord string) <-chan struct{} {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	c := d.fresh[overlord]
+	if c == nil {
+		if d.fresh == nil {
+			d.fresh = make(map[string]chan struct{})
+		}
+		c = make(chan struct{})
+		d.fresh[overlord] = c
+	}
+	return c
+}

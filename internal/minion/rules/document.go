@@ -1,0 +1,116 @@
+package rules
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"dominion/internal/config"
+	"dominion/internal/pki"
+	"dominion/target"
+)
+
+// Everybody stands for all machines where a document names its group.
+const Everybody = "*"
+
+const (
+	documentPrefix = "dominion-rules-v1" // signed before the body
+	maxDocument    = 32 << 10            // bytes
+)
+
+// Document has the rules that an overlord keeps for one group.
+type Document struct {
+	Overlord string   `json:"overlord"` // that keeps it; each counts its own serial numbers
+	Group    string   `json:"group"`
+	Serial   uint64   `json:"serial"`   // grows with each change, even after the overlord was restored
+	Replaces uint64   `json:"replaces"` // the serial number before
+	Rules    []Shared `json:"rules"`
+}
+
+// Shared is a Rule in a document. It cannot name a plugin, so it runs nothing.
+type Shared struct {
+	Name     string        `json:"name"`
+	When     string        `json:"when,omitempty"`
+	Critical string        `json:"critical,omitempty"`
+	For      time.Duration `json:"for_ns,omitempty"`
+	Every    time.Duration `json:"every_ns,omitempty"`
+	Text     string        `json:"text,omitempty"`
+}
+
+// Compile checks the document's rules.
+func (d Document) Compile() (Set, error) {
+	list := make([]Rule, len(d.Rules))
+	for i, r := range d.Rules {
+		if strings.HasPrefix(r.Name, OwnPrefix) || r.For < 0 {
+			return Set{}, fmt.Errorf("rule %.80q: a name must not begin with %s, and a duration must not be negative", r.Name, OwnPrefix)
+		}
+		list[i] = Rule{
+			Name: config.Text{Value: r.Name}, When: config.Text{Value: r.When}, Critical: config.Text{Value: r.Critical},
+			For: config.Duration(r.For), Every: config.Duration(r.Every), Text: r.Text,
+		}
+	}
+	set, err := Compile(list)
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		err = fmt.Errorf("%s: %w", e.Key, e.Err) // there is no line
+	}
+	return set, err
+}
+
+// Signed is a document with an operator's signature.
+type Signed struct {
+	Body      []byte `json:"body"`      // JSON
+	Signature []byte `json:"signature"` // ECDSA, ASN.1
+	Cert      []byte `json:"cert"`      // DER
+	// Members tells a sub-overlord who is in the group above it, as a target. It is not signed.
+	Members string `json:"members,omitempty"`
+}
+
+func (s Signed) sum() []byte {
+	sum := sha256.Sum256(append([]byte(documentPrefix), s.Body...))
+	return sum[:]
+}
+
+// Sign signs a document with an operator's key.
+func Sign(d Document, key crypto.Signer, cert []byte) (s Signed, err error) {
+	s.Cert = cert
+	if s.Body, err = json.Marshal(d); err == nil {
+		s.Signature, err = key.Sign(rand.Reader, s.sum(), crypto.SHA256)
+	}
+	return s, err
+}
+
+// Opened is a document whose signature holds.
+type Opened struct {
+	Document
+	Signed Signed
+	Signer pki.Verified
+}
+
+// Open verifies that an operator signed the document. Rules outlive the signer's certificate, so
+// its dates do not count; the caller asks about revocation.
+func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
+	if len(s.Body) > maxDocument {
+		return o, fmt.Errorf("the rules have %d bytes; at most %d are allowed", len(s.Body), maxDocument)
+	}
+	if o.Signer, err = trust.VerifyRaw([][]byte{s.Cert}, time.Time{}); err != nil {
+		return o, fmt.Errorf("the signer of the rules: %w", err)
+	}
+	key, ok := o.Signer.Leaf.PublicKey.(*ecdsa.PublicKey)
+	if !ok || o.Signer.Identity.Role != pki.Operator || !ecdsa.VerifyASN1(key, s.sum(), s.Signature) {
+		return o, errors.New("no operator has signed the rules")
+	}
+	if err := json.Unmarshal(s.Body, &o.Document); err != nil {
+		return o, fmt.Errorf("read the rules: %w", err)
+	}
+	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
+		return o, fmt.Errorf("%.80q is no group", o.Group)
+	}
+	o.Signed = s
+	return o, nil
+}

@@ -1,0 +1,171 @@
+package rules
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+
+	"dominion/internal/event"
+)
+
+// maxKept is how many events wait for overlords. What is beyond goes, the oldest first, but
+// the newest of a rule stays: so each overlord learns how things stand.
+const maxKept = 256
+
+// Spool keeps the events of this machine on its disk, for overlords to get. It is one
+// feed, which all of them read at their own pace.
+type Spool struct {
+	save func([]byte) error
+	wake func()
+	log  *slog.Logger
+
+	mu   sync.Mutex
+	book book
+}
+
+// book is what is on the disk.
+type book struct {
+	Feed   string        `json:"feed"`
+	Next   int64         `json:"next"` // index of the next event
+	Events []event.Event `json:"events"`
+}
+
+// OpenSpool reads what save kept earlier; nil: nothing. save returns when it is durable;
+// wake is told of each event, and must not block. What cannot be read is dropped.
+func OpenSpool(saved []byte, save func([]byte) error, wake func(), log *slog.Logger) *Spool {
+	s := &Spool{save: save, wake: wake, log: log}
+	if len(saved) > 0 {
+		err := json.Unmarshal(saved, &s.book)
+		for i := range s.book.Events {
+			if err == nil {
+				err = s.book.Events[i].Check()
+			}
+		}
+		if err != nil {
+			log.Warn("events that were kept are lost", "err", err)
+			s.book = book{}
+		}
+	}
+	if s.book.Feed == "" {
+		s.book.Feed = rand.Text()
+	}
+	return s
+}
+
+// Raise keeps an event for the overlords. When the disk is full it is in memory alone.
+func (s *Spool) Raise(e event.Event) {
+	s.mu.Lock()
+	e.Index = s.book.Next
+	// Overlords have milliseconds, and tell events of one rule by their time.
+	e.Time, e.Since = e.Time.UTC().Truncate(time.Millisecond), e.Since.UTC().Truncate(time.Millisecond)
+	s.book.Next++
+	s.book.Events = trim(append(s.book.Events, e))
+	s.keep()
+	s.mu.Unlock()
+	s.wake()
+}
+
+// keep writes the book; s.mu is held.
+func (s *Spool) keep() {
+	b, err := json.Marshal(s.book)
+	if err == nil {
+		err = s.save(b)
+	}
+	if err != nil {
+		s.log.Warn("events are kept in memory alone", "err", err)
+	}
+}
+
+// trim drops the oldest events that are not how things stand.
+func trim(events []event.Event) []event.Event {
+	for len(events) > maxKept {
+		later := make(map[string]bool, MaxRules)
+		drop := 0
+		for i := len(events) - 1; i >= 0; i-- {
+			if later[events[i].Name] {
+				drop = i
+			}
+			later[events[i].Name] = true
+		}
+		events = append(events[:drop], events[drop+1:]...)
+	}
+	return events
+}
+
+// level gives what counts for a rule.
+func (s *Spool) level(rule string) event.Level {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := len(s.book.Events) - 1; i >= 0; i-- {
+		if s.book.Events[i].Name == rule {
+			return s.book.Events[i].Level
+		}
+	}
+	return event.OK
+}
+
+// retire ends the events of rules that are gone.
+func (s *Spool) retire(rules map[string]bool) {
+	s.mu.Lock()
+	last := make(map[string]event.Level)
+	for _, e := range s.book.Events {
+		last[e.Name] = e.Level
+	}
+	s.mu.Unlock()
+	for name, level := range last {
+		if level != event.OK && !rules[name] && !strings.HasPrefix(name, OwnPrefix) {
+			now := time.Now()
+			s.Raise(event.Event{Name: name, Text: "there is no such rule any more", Time: now, Since: now})
+		}
+	}
+}
+
+// Feed says what the feed is known by, and the index of its next event.
+func (s *Spool) Feed() (id string, next int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.book.Feed, s.book.Next
+}
+
+// Read gives at most n events from an index on.
+func (s *Spool) Read(from int64, n int) ([]event.Event, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var out []event.Event
+	for _, e := range s.book.Events {
+		if e.Index >= from && len(out) < n {
+			out = append(out, e)
+		}
+	}
+	return out, nil
+}
+
+// Renew begins another feed with the same events: an overlord has more of this one than
+// there is, since the machine's state was put back.
+func (s *Spool) Renew() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.book.Feed = rand.Text()
+	b, err := json.Marshal(s.book)
+	if err == nil {
+		err = s.save(b)
+	}
+	if err != nil {
+		return fmt.Errorf("keep events: %w", err)
+	}
+	return nil
+}
+
+// OwnPrefix begins the names of events that the agent raises without a rule.
+const OwnPrefix = "dominion."
+
+// Report raises an event if its level has changed.
+func (s *Spool) Report(name string, level event.Level, text string) {
+	if now := time.Now(); s.level(name) != level {
+		s.Raise(event.Event{Name: name, Level: level, Text: event.Line(text, event.MaxText), Time: now, Since: now})
+	}
+}

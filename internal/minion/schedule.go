@@ -1,0 +1,227 @@
+package minion
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/pki"
+	"dominion/internal/seal"
+	"dominion/module"
+)
+
+const (
+	dirTimed    = "timed" // one sealed file for each order that waits for its time
+	maxTimed    = 256
+	timedLook   = time.Second      // between looks at the clock, which may be set
+	timedSettle = 15 * time.Second // after a start, in which an overlord may cancel an overdue order
+)
+
+// schedule keeps timed orders on disk, and starts them by this machine's clock.
+type schedule struct {
+	agent *Agent
+	dir   *pki.Dir
+	key   seal.Key
+	wake  chan struct{} // of one: an order was added
+
+	mu      sync.Mutex
+	waiting map[call.JobID]*work
+}
+
+// openSchedule makes the agent keep timed orders.
+func (d *daemon) openSchedule() error {
+	secret, err := d.key.Bytes()
+	if err != nil {
+		return err
+	}
+	key, err := seal.NewKey(secret)
+	if err != nil {
+		return err
+	}
+	a := d.agent
+	a.schedule = &schedule{agent: a, dir: d.dir, key: key, wake: make(chan struct{}, 1), waiting: make(map[call.JobID]*work)}
+	a.verifier.keepsTime = true
+	return nil
+}
+
+func timedFile(job call.JobID) string { return dirTimed + "/" + job.String() }
+
+// claim makes the work of a call. Even a method that only reads uses the journal, since its
+// result may wait for an overlord for long.
+func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*work, error) {
+	w := &work{overlord: overlord, timed: true, verdict: d, book: s.agent.books.of(module.Change), args: c.Args, timeout: millis(c.TimeoutMs)}
+	return w, w.book.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
+}
+
+// accept keeps a verified call until its time.
+func (s *schedule) accept(l *link, id uint64, c *fleetpb.Call, d verdict) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !hasPlace(maps.Values(s.waiting), len(s.waiting), maxTimed, d.operator) {
+		return call.Errorf(call.Busy, "%d orders wait for their time on this machine", len(s.waiting))
+	}
+	plain, err := proto.MarshalOptions{}.MarshalAppend([]byte(l.peer+"\n"), c)
+	if err != nil {
+		return err
+	}
+	w, err := s.claim(l.peer, c, d)
+	if err != nil {
+		return err
+	}
+	file := timedFile(d.order.Job)
+	if err := s.dir.WriteFile(file, s.key.Seal([]byte(file), plain)); err != nil {
+		w.book.Withdraw(d.order.Job)
+		return call.Errorf(call.Unavailable, "keep the order until its time: %v", err)
+	}
+	w.link, w.id, w.stream = l, id, c.Stream
+	l.remember(w)
+	s.waiting[d.order.Job] = w
+	notify(s.wake)
+	s.agent.logOrder("order waits", w, "until", stamp(d.order.NotBefore))
+	return nil
+}
+
+// notify signals a channel of one, without waiting.
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// load verifies the orders that an earlier process kept. It needs the site's modules.
+func (s *schedule) load() {
+	names, err := s.dir.List(dirTimed)
+	if err != nil {
+		s.agent.log.Error("timed orders not read", "error", err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range names {
+		if id, err := call.ParseJobID(name); err == nil && s.waiting[id] == nil {
+			w, err := s.read(id)
+			if err != nil {
+				s.agent.log.Warn("timed order dropped", "job", name, "error", errors.Join(err, s.dir.Remove(timedFile(id))))
+				continue
+			}
+			s.waiting[id] = w
+		}
+	}
+}
+
+func (s *schedule) read(id call.JobID) (*work, error) {
+	sealed, err := s.dir.ReadFile(timedFile(id))
+	if err != nil {
+		return nil, err
+	}
+	plain, err := s.key.Open([]byte(timedFile(id)), sealed)
+	if err != nil {
+		return nil, err
+	}
+	overlord, body, _ := bytes.Cut(plain, []byte("\n"))
+	c := new(fleetpb.Call)
+	if err := proto.Unmarshal(body, c); err != nil {
+		return nil, err
+	}
+	o, err := checkEncoding(c)
+	if err != nil {
+		return nil, err
+	}
+	d, err := s.agent.verifier.verify(c, sessionView{}, o.IssuedAt) // after a boot the clock may not be set yet
+	if err != nil {
+		return nil, err
+	}
+	return s.claim(string(overlord), c, d)
+}
+
+// run starts orders when they are due, until ctx ends.
+func (s *schedule) run(ctx context.Context) {
+	started, settled := s.agent.now(), time.Now().Add(timedSettle)
+	for {
+		now, pause := s.agent.now(), timedLook
+		s.mu.Lock()
+		for _, w := range slices.SortedFunc(maps.Values(s.waiting), func(a, b *work) int { return a.verdict.order.NotBefore.Compare(b.verdict.order.NotBefore) }) {
+			switch o := w.verdict.order; {
+			case o.Early(now):
+				pause = min(pause, o.NotBefore.Sub(now))
+			case !o.Early(started) && time.Now().Before(settled):
+			case s.agent.crew.add(ctx, w) == nil:
+				delete(s.waiting, o.Job)
+			}
+		}
+		idle := len(s.waiting) == 0
+		s.mu.Unlock()
+		if idle {
+			select {
+			case <-s.wake:
+			case <-ctx.Done():
+				return
+			}
+		} else if !sleep(ctx, pause) {
+			return
+		}
+	}
+}
+
+// putBack takes an order again that could not start, and tries it a little later.
+func (s *schedule) putBack(w *work) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	again := *w // the crew may still hold w
+	s.waiting[w.verdict.order.Job] = &again
+	time.AfterFunc(timedLook, func() { notify(s.wake) })
+}
+
+// find returns an order that waits, or nil.
+func (s *schedule) find(job call.JobID) *work {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.waiting[job]
+}
+
+// jobs returns the orders of an overlord that wait.
+func (s *schedule) jobs(overlord string) (out []call.JobID) {
+	if s == nil {
+		return nil
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, w := range s.waiting {
+		if w.overlord == overlord {
+			out = append(out, id)
+		}
+	}
+	return out
+}
+
+// withdraw reports whether an order still waited; then it never starts.
+func (s *schedule) withdraw(w *work) bool {
+	if !w.timed {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer delete(s.waiting, w.verdict.order.Job)
+	return s.waiting[w.verdict.order.Job] != nil
+}
+
+// discard removes the file of an order that has started or ended.
+func (s *schedule) discard(w *work) {
+	if !w.timed {
+		return
+	}
+	if err := s.dir.Remove(timedFile(w.verdict.order.Job)); err != nil {
+		s.agent.log.Error("file of a timed order not removed", "error", err)
+	}
+}

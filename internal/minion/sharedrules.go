@@ -1,0 +1,154 @@
+package minion
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"sync"
+
+	"dominion/call"
+	"dominion/internal/minion/rules"
+	"dominion/internal/modules/check"
+)
+
+const (
+	fileRules    = "rules" // JSON: the signed rules that each overlord gave
+	maxDocuments = 256     // from one overlord
+)
+
+// sharedRules are the rules that overlords keep for this machine.
+type sharedRules struct {
+	agent   *Agent
+	changed chan struct{} // of one
+
+	mu    sync.Mutex
+	given map[string][]rules.Signed // by overlord
+}
+
+func (d *daemon) openSharedRules() {
+	s := &sharedRules{agent: d.agent, changed: make(chan struct{}, 1)}
+	b, err := d.dir.ReadFile(fileRules)
+	if err == nil {
+		err = json.Unmarshal(b, &s.given)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		d.log.Warn("rules are lost until the next session", "error", err)
+	}
+	if s.given == nil {
+		s.given = make(map[string][]rules.Signed)
+	}
+	d.agent.shared = s
+}
+
+// review has the rules judged again, after a change of policy or revocations.
+func (s *sharedRules) review() {
+	if s != nil {
+		notify(s.changed)
+	}
+}
+
+// take replaces the documents of an overlord. It keeps one that is newer than its replacement.
+func (s *sharedRules) take(overlord string, args []byte) error {
+	var list []rules.Signed
+	if err := decodeArgs(args, &list); err != nil {
+		return err
+	}
+	if len(list) > maxDocuments {
+		return call.Errorf(call.Invalid, "rules of %d groups; at most %d are allowed", len(list), maxDocuments)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	have := make(map[string]rules.Opened)
+	for _, signed := range s.given[overlord] {
+		if doc, err := s.open(signed); err == nil {
+			have[doc.Overlord+"/"+doc.Group] = doc
+		}
+	}
+	for i, signed := range list {
+		doc, err := signed.Open(s.agent.trust)
+		if err != nil {
+			return call.Errorf(call.Invalid, "%v", err)
+		}
+		if newer := have[doc.Overlord+"/"+doc.Group]; newer.Serial > doc.Serial {
+			list[i] = newer.Signed
+		}
+	}
+	s.given[overlord] = list
+	s.review()
+	b, err := json.Marshal(s.given)
+	if err != nil {
+		return err
+	}
+	return s.agent.save(fileRules, b)
+}
+
+// open verifies a document. Its signer must be allowed to read this machine's figures.
+func (s *sharedRules) open(signed rules.Signed) (rules.Opened, error) {
+	v := &s.agent.verifier
+	doc, err := signed.Open(v.trust)
+	if err != nil {
+		return doc, err
+	}
+	if _, revoked := v.revocations().Revoked(doc.Signer.Leaf); revoked {
+		return doc, fmt.Errorf("%s was revoked", doc.Signer.Identity)
+	}
+	return doc, v.allowed(doc.Signer.Identity.Name, "metric.read")
+}
+
+// inForce returns own with the shared rules that hold, and a text that changes with them. Of two
+// rules with one name, the machine's own wins, and then the first that its overlord gave.
+func (s *sharedRules) inForce(own rules.Set) (all rules.Set, version string, refused error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, overlord := range slices.Sorted(maps.Keys(s.given)) {
+		for _, signed := range s.given[overlord] {
+			doc, err := s.open(signed)
+			var set rules.Set
+			if err == nil {
+				set, err = doc.Compile()
+			}
+			if err != nil {
+				refused = errors.Join(refused, fmt.Errorf("rules of group %s: %w", doc.Group, err))
+				continue
+			}
+			own, version = own.With(set), version+string(signed.Signature)
+		}
+	}
+	return own, version, refused
+}
+
+// watchRules watches this machine by its rules until ctx ends, and begins anew when they change.
+func (d *daemon) watchRules(ctx context.Context) {
+	stop, running := func() {}, "none"
+	defer func() { stop() }()
+	for {
+		set, version, refused := d.agent.shared.inForce(d.cfg.rules)
+		if refused != nil {
+			d.log.Warn("rules not used", "error", refused)
+		}
+		if version != running {
+			stop()
+			stop, running = d.startWatcher(ctx, set), version
+		}
+		select {
+		case <-d.agent.shared.changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (d *daemon) startWatcher(ctx context.Context, set rules.Set) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	w := rules.Watcher{Set: set, Spool: d.spool, Plugins: check.Plugins{Dir: d.cfg.checksDir}, Log: d.log}
+	var wg sync.WaitGroup
+	wg.Go(func() { w.Run(ctx) })
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}

@@ -1,0 +1,150 @@
+// Package check is the module of checks: it runs plugins as Nagios, Icinga and
+// their kin have them, and reads what they answer.
+//
+// A plugin says how things are by its exit status, 0 to 3, and by one line of
+// text, behind which figures may stand after a bar (the plugins' guidelines,
+// monitoring-plugins.org/doc/guidelines.html).
+package check
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"dominion/call"
+	"dominion/internal/modules/run"
+	"dominion/module"
+)
+
+// DefaultDir is where Debian puts plugins.
+const DefaultDir = "/usr/lib/nagios/plugins"
+
+const (
+	maxPlugins = 1000
+	keepOutput = 64 << 10 // bytes of what a plugin writes, as JSON; likewise of its errors
+)
+
+// Plugins are the programs of one directory. The zero value has none.
+type Plugins struct {
+	Dir string // absolute
+}
+
+// Module gives the table of the methods.
+func (p Plugins) Module() module.Module {
+	return module.Module{
+		Name: "check", Missing: p.lacks,
+		Doc: "Checks by plugins of Nagios, Icinga and their kin. Which directory they are in is said in the machine's own configuration, checks_dir.",
+		Methods: []module.Method{
+			// A plugin may write files that its arguments name.
+			module.Func("run", "Runs a plugin, without a shell, as the agent's user. What a plugin finds is no failure of the call.", module.Change, p.run, module.MethodOptions{}),
+			module.Func("list", "Lists the plugins.", module.Read, p.list, module.MethodOptions{}),
+		},
+	}
+}
+
+// NameShape is what the name of a plugin looks like: it is no path.
+var NameShape = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}$`)
+
+type runIn struct {
+	Plugin string   `json:"plugin" doc:"the plugin's name, such as check_load" required:"true" pattern:"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}"`
+	Args   []string `json:"args" doc:"its arguments" max:"1024"`
+}
+
+type listIn struct{}
+
+// List is the answer of list.
+type List struct {
+	Dir     string   `json:"dir" doc:"where they are"`
+	Plugins []string `json:"plugins" doc:"their names; at most 1000"`
+}
+
+func (p Plugins) list(_ context.Context, _ *module.Env, _ listIn) (List, error) {
+	dir, err := os.Open(p.Dir)
+	if err != nil {
+		return List{}, p.missing(err)
+	}
+	defer dir.Close()
+	names, err := dir.Readdirnames(-1)
+	if err != nil {
+		return List{}, fmt.Errorf("read %s: %w", p.Dir, err)
+	}
+	slices.Sort(names)
+	out := List{Dir: p.Dir, Plugins: []string{}}
+	for _, name := range names {
+		if _, err := p.find(name); err == nil && len(out.Plugins) < maxPlugins {
+			out.Plugins = append(out.Plugins, name)
+		}
+	}
+	return out, nil
+}
+
+// missing explains why the directory cannot be read.
+func (p Plugins) missing(err error) error {
+	if why := p.lacks(); why != "" {
+		return call.Errorf(call.Failed, "%s", why)
+	}
+	return err
+}
+
+// lacks is Module.Missing.
+func (p Plugins) lacks() string {
+	if _, err := os.Stat(p.Dir); !errors.Is(err, fs.ErrNotExist) {
+		return ""
+	}
+	return fmt.Sprintf("this machine has no directory %s: install plugins (on Debian monitoring-plugins-basic), or name where they are with checks_dir in its minion.yaml", p.Dir)
+}
+
+// find gives the file of a plugin.
+func (p Plugins) find(name string) (string, error) {
+	if !NameShape.MatchString(name) {
+		return "", call.Errorf(call.Invalid, "%q is not the name of a plugin", name)
+	}
+	file := filepath.Join(p.Dir, name)
+	info, err := os.Stat(file)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if _, err := os.Stat(p.Dir); err != nil {
+			return "", p.missing(err)
+		}
+		return "", call.Errorf(call.Failed, "there is no plugin %s in %s; check.list shows those there are", name, p.Dir)
+	case err != nil:
+		return "", err
+	case !info.Mode().IsRegular() || info.Mode()&0o111 == 0:
+		return "", call.Errorf(call.Failed, "%s is no program", file)
+	}
+	return file, nil
+}
+
+func (p Plugins) run(ctx context.Context, env *module.Env, in runIn) (Answer, error) {
+	return p.Run(ctx, env, in.Plugin, in.Args)
+}
+
+// Run runs a plugin to its end. The error says that there is no answer.
+func (p Plugins) Run(ctx context.Context, env *module.Env, name string, args []string) (Answer, error) {
+	file, err := p.find(name)
+	if err != nil {
+		return Answer{}, err
+	}
+	real, err := filepath.EvalSymlinks(file) // some are links to others, and look at their own name
+	if err == nil {
+		_, err = run.SafeFile(real)
+	}
+	if err != nil {
+		return Answer{}, call.Errorf(call.Failed, "plugin %s is not run: %v", name, err)
+	}
+	c := run.Tool(env, real, args...)
+	c.Args[0] = file
+	c.KeepStdout, c.KeepStderr, c.Whole = keepOutput, keepOutput, true
+	r, err := run.System.Run(ctx, c)
+	if _, ended := errors.AsType[*run.ExitError](err); err != nil && !ended {
+		return Answer{}, fmt.Errorf("%s: %w", name, err)
+	}
+	a := Answer{Exit: r.Exit, Signal: r.Signal, Stdout: r.Stdout.Bytes(), Stderr: r.Stderr.Bytes()}
+	a.read()
+	return a, nil
+}

@@ -1,0 +1,137 @@
+package copy
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/user"
+	"strconv"
+	"syscall"
+	"time"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/modules/names"
+	"dominion/internal/modules/place"
+)
+
+// ModeOfSource is the PutIn.Mode that gives existing files and directories the manifest's modes.
+const ModeOfSource = "source"
+
+// setID are the setuid and setgid bits.
+const setID = 0o6000
+
+// access is the mode and the owner of a file.
+type access struct {
+	mode     uint32 // as in chmod(2)
+	uid, gid int    // -1: the system chooses
+}
+
+func accessOf(info fs.FileInfo) access {
+	st := info.Sys().(*syscall.Stat_t)
+	return access{mode: uint32(st.Mode) & 0o7777, uid: int(st.Uid), gid: int(st.Gid)}
+}
+
+func (a access) fileMode() fs.FileMode {
+	mode := fs.FileMode(a.mode & 0o777)
+	for bit, m := range map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky} {
+		if a.mode&bit != 0 {
+			mode |= m
+		}
+	}
+	return mode
+}
+
+func (a access) sameOwner(b access) bool { return a.uid == b.uid && a.gid == b.gid }
+
+// apply gives an open file or directory the owner, the mode and a time. It sets only the
+// parts that differ from old.
+func (a access) apply(f *os.File, old access, mtime int64) error {
+	if !a.sameOwner(old) {
+		if err := f.Chown(a.uid, a.gid); err != nil {
+			return err
+		}
+	}
+	if a != old {
+		if err := f.Chmod(a.fileMode()); err != nil {
+			return err
+		}
+	}
+	return place.SetTime(f, time.Unix(0, mtime))
+}
+
+// lookUp resolves the mode, owner and group that the order names.
+func (p *putter) lookUp() (err error) {
+	if p.in.Mode != "" && p.in.Mode != ModeOfSource {
+		mode, err := strconv.ParseUint(p.in.Mode, 8, 12)
+		if err != nil {
+			return call.Errorf(call.Invalid, "mode %.10q: wants octal digits, such as 0644", p.in.Mode)
+		}
+		p.ordered.mode = uint32(mode)
+	}
+	if p.in.Owner != "" {
+		p.ordered.uid, err = names.UID(p.ctx, p.env, p.in.Owner)
+	}
+	if p.in.Group != "" && err == nil {
+		p.ordered.gid, err = names.GID(p.ctx, p.env, p.in.Group)
+	}
+	return err
+}
+
+// wanted decides the mode and owner of an entry. old is the existing file or directory, or
+// nil; replaced reports whether a new file takes its place.
+func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
+	a := access{mode: e.Mode &^ setID, uid: -1, gid: -1}
+	if old != nil {
+		a = accessOf(old)
+	}
+	if e.Owner != nil {
+		a.uid, a.gid = ids(e.Owner)
+	}
+	if p.in.Owner != "" {
+		a.uid = p.ordered.uid
+	}
+	if p.in.Group != "" {
+		a.gid = p.ordered.gid
+	}
+	switch {
+	case e.Type == blob.File && p.in.Mode != "" && p.in.Mode != ModeOfSource:
+		a.mode = p.ordered.mode
+	case e.Owner != nil:
+		a.mode = e.Mode
+	case p.in.Mode == ModeOfSource:
+		a.mode = e.Mode &^ setID
+	case e.Type == blob.File && old != nil && (replaced || !a.sameOwner(accessOf(old))):
+		a.mode &^= setID // the kernel drops these bits on a write or a chown, too
+	}
+	return a
+}
+
+// ids returns the numbers that an owner has on this machine.
+func ids(o *blob.Owner) (uid, gid int) {
+	uid, gid = int(o.UID), int(o.GID)
+	if u, err := user.Lookup(o.User); err == nil && o.User != "" {
+		if n, err := strconv.Atoi(u.Uid); err == nil {
+			uid = n
+		}
+	}
+	if g, err := user.LookupGroup(o.Group); err == nil && o.Group != "" {
+		if n, err := strconv.Atoi(g.Gid); err == nil {
+			gid = n
+		}
+	}
+	return uid, gid
+}
+
+// ownerText returns USER:GROUP, without a part that the system chooses.
+func (p *putter) ownerText(a access) string {
+	uid, gid := uint32(max(a.uid, 0)), uint32(max(a.gid, 0))
+	known := names.Learn(p.ctx, p.env, []uint32{uid}, []uint32{gid})
+	switch {
+	case a.gid < 0:
+		return known.User(uid)
+	case a.uid < 0:
+		return ":" + known.Group(gid)
+	}
+	return fmt.Sprintf("%s:%s", known.User(uid), known.Group(gid))
+}

@@ -1,0 +1,325 @@
+package copy
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/modules/place"
+)
+
+// partName is what a file is called while it is written.
+func partName(d blob.Digest) string {
+	return place.DraftPrefix + "copy-" + hex.EncodeToString(d[:8]) + ".part"
+}
+
+func sumOf(b []byte) blob.Digest { return sha256.Sum256(b) }
+
+// limited keeps what is written to it, up to a limit.
+type limited struct {
+	buf bytes.Buffer
+	max int64
+}
+
+// Write implements io.Writer.
+func (l *limited) Write(b []byte) (int, error) {
+	if int64(l.buf.Len()+len(b)) > l.max {
+		return 0, errors.New("more than it was said to be")
+	}
+	return l.buf.Write(b)
+}
+
+// file brings a file about.
+func (p *putter) file(at *place.Place, e *blob.Entry) error {
+	done := p.have + e.Size
+	defer func() { p.have = done; p.tell(false) }()
+	old, err := at.Lstat()
+	if errors.Is(err, fs.ErrNotExist) {
+		return p.replace(at, change{entry: e, content: true})
+	}
+	if err != nil {
+		return err
+	}
+	if err := place.Regular(old); err != nil {
+		return fmt.Errorf("write %s: %w", at.Path(), err)
+	}
+	same, err := p.same(at, old, e)
+	if err != nil {
+		return err
+	}
+	c := change{entry: e, old: old, content: !same}
+	if same {
+		if c.to = p.wanted(e, old, false); c.settled() {
+			return nil
+		}
+		if done, err := p.mend(at, c); done || err != nil {
+			return err
+		}
+	}
+	return p.replace(at, c)
+}
+
+// replace writes a file anew, unless this is a dry run, and records the change.
+func (p *putter) replace(at *place.Place, c change) error {
+	c.to = p.wanted(c.entry, c.old, true)
+	if err := p.compare(at, &c); err != nil {
+		return err
+	}
+	if !p.in.DryRun {
+		if err := p.write(at, c.entry, c.to); err != nil {
+			return err
+		}
+	}
+	p.record(c)
+	p.out.Bytes += c.entry.Size
+	return nil
+}
+
+// same says whether a file has the bytes that it is to have. Without checksum a file of
+// the same size and time is believed to.
+func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
+	if info.Size() != e.Size {
+		return false, nil
+	}
+	if !p.in.Checksum && info.ModTime().UnixNano() == e.Mtime {
+		return true, nil
+	}
+	f, _, err := at.File(os.O_RDONLY)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	if _, err := p.hash(sum, f, e.Size+1); err != nil {
+		return false, err
+	}
+	return blob.Digest(sum.Sum(nil)) == *e.Digest, nil
+}
+
+// hash reads at most n bytes.
+func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
+	var read int64
+	for r := io.LimitReader(f, n); ; {
+		if p.ctx.Err() != nil {
+			return read, context.Cause(p.ctx)
+		}
+		k, err := r.Read(p.buf)
+		sum.Write(p.buf[:k])
+		read += int64(k)
+		if errors.Is(err, io.EOF) {
+			return read, nil
+		}
+		if err != nil {
+			return read, err
+		}
+	}
+}
+
+// mend gives a file that has its bytes the mode, owner and time. One that may have
+// other names, which are somebody else's affair, is written anew: false. So is one that
+// runs with its owner's rights: whoever can write to the directory could have put his own
+// there, of the same size and time, or in the moment since its bytes were read.
+func (p *putter) mend(at *place.Place, c change) (bool, error) {
+	f, info, err := at.File(os.O_RDONLY)
+	if err != nil {
+		return false, err
+	}
+	defer f.Close()
+	grants := c.to.mode&setID != 0 && c.to != accessOf(info)
+	if !at.Trusted && (place.Links(info) != 1 || grants) {
+		return false, nil
+	}
+	if !p.in.DryRun {
+		if err := c.to.apply(f, accessOf(info), c.entry.Mtime); err != nil {
+			return true, fmt.Errorf("change %s: %w", at.Path(), err)
+		}
+	}
+	p.record(c)
+	return true, nil
+}
+
+// write writes a file anew. What came is kept when the rest does not, unless the disk
+// is full.
+func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
+	d, err := p.alone(at, e, to.uid)
+	if err != nil {
+		return err
+	}
+	defer d.Discard()
+	w := &writer{p: p, file: d.File, sparse: e.Sparse, sum: sha256.New(), began: p.have}
+	if err := w.resume(e); err != nil {
+		return fmt.Errorf("write %s: %w", at.Path(), err)
+	}
+	if err := p.pull(*e.Digest, e.Size, w.have, w); err != nil {
+		if _, ours := errors.AsType[*writeError](err); ours {
+			return fmt.Errorf("write %s: %w", at.Path(), err)
+		}
+		if w.have > 0 {
+			err = errors.Join(err, d.Keep())
+		}
+		return &transferError{fmt.Errorf("write %s: %w", at.Path(), err)}
+	}
+	if got := blob.Digest(w.sum.Sum(nil)); got != *e.Digest {
+		return call.Errorf(call.Failed, "write %s: other bytes came than those of %s", at.Path(), e.Digest)
+	}
+	if err := d.File.Truncate(e.Size); err != nil {
+		return fmt.Errorf("write %s: %w", at.Path(), err)
+	}
+	return d.Commit(place.As{Mode: new(to.fileMode()), UID: &to.uid, GID: &to.gid, ModTime: new(time.Unix(0, e.Mtime))})
+}
+
+// How long another copy that writes the same file is waited for: one that the overlord
+// has given up ends soon.
+const (
+	alonePatience = time.Minute
+	aloneEvery    = 50 * time.Millisecond
+	goneTries     = 20
+)
+
+// alone begins, or takes up, the draft of a file when nobody else writes it.
+func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, error) {
+	gone := 0
+	for began := time.Now(); ; {
+		d, err := at.Resume(partName(*e.Digest))
+		waited := time.Since(began)
+		if errors.Is(err, fs.ErrNotExist) { // it was there, and then put in place; or the directory is gone
+			gone++
+		}
+		busy := errors.Is(err, place.ErrKind) && dressing(at, e, uid) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
+		if err != nil && (!busy || waited > alonePatience) {
+			return nil, err
+		}
+		if err == nil {
+			err = unix.Flock(int(d.File.Fd()), unix.LOCK_EX|unix.LOCK_NB)
+			if info, statErr := d.File.Stat(); err == nil && statErr == nil && place.Links(info) == 1 {
+				return d, nil
+			}
+			d.File.Close() // the other one's: it is not to be discarded
+			if err != nil && !errors.Is(err, unix.EWOULDBLOCK) || waited > alonePatience {
+				return nil, call.Errorf(call.Busy, "write %s: another copy writes the same file at this moment", at.Path())
+			}
+		}
+		t := time.NewTimer(aloneEvery)
+		select {
+		case <-t.C:
+		case <-p.ctx.Done():
+			t.Stop()
+			return nil, context.Cause(p.ctx)
+		}
+	}
+}
+
+// dressing says whether another copy has given the draft its mode already, and is about
+// to put it in place.
+func dressing(at *place.Place, e *blob.Entry, uid int) bool {
+	info, err := at.Dir.Lstat(partName(*e.Digest))
+	if errors.Is(err, fs.ErrNotExist) { // it just was; or what is in the place is the trouble
+		info, err = at.Lstat()
+		return err == nil && info.Mode().IsRegular()
+	}
+	if err != nil {
+		return false
+	}
+	st, ok := info.Sys().(*syscall.Stat_t)
+	return ok && info.Mode().IsRegular() && (int(st.Uid) == os.Geteuid() || int(st.Uid) == uid)
+}
+
+// writer appends to a file that is written.
+type writer struct {
+	p      *putter
+	file   *os.File
+	sparse bool
+	sum    hash.Hash
+	have   int64
+	began  int64 // what the putter had before this file
+}
+
+// resume reads what came before, and looks whether there is room for the rest.
+func (w *writer) resume(e *blob.Entry) error {
+	info, err := w.file.Stat()
+	if err != nil {
+		return err
+	}
+	if info.Size() <= e.Size {
+		if w.have, err = w.p.hash(w.sum, w.file, e.Size); err != nil {
+			return err
+		}
+	}
+	if w.have < e.Size || info.Size() > e.Size {
+		if err := w.file.Truncate(w.have); err != nil {
+			return err
+		}
+	}
+	var st unix.Statfs_t
+	if err := unix.Fstatfs(int(w.file.Fd()), &st); err == nil && !w.sparse {
+		if free, need := int64(st.Bavail)*st.Bsize, e.Size-w.have; need > free { //nolint:unconvert // of another type on other machines
+			return call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free", need, free)
+		}
+	}
+	return nil
+}
+
+// Write implements io.Writer.
+func (w *writer) Write(b []byte) (int, error) {
+	var err error
+	if w.sparse {
+		err = blob.WriteSparse(w.file, b, w.have)
+	} else {
+		_, err = w.file.WriteAt(b, w.have)
+	}
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err // whoever tells of it names the file
+	}
+	if err != nil {
+		return 0, err
+	}
+	w.sum.Write(b)
+	w.have += int64(len(b))
+	w.p.have = w.began + w.have
+	w.p.tell(false)
+	return len(b), nil
+}
+
+// link makes a symbolic link, in the place of another one or of a file.
+func (p *putter) link(at *place.Place, e *blob.Entry) error {
+	info, err := at.Lstat()
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return err
+	case info.Mode()&fs.ModeSymlink != 0:
+		if to, err := at.Dir.Readlink(at.Base); err == nil && to == e.Target {
+			return nil
+		}
+	default:
+		if err := place.Regular(info); err != nil {
+			return fmt.Errorf("write %s: %w", at.Path(), err)
+		}
+	}
+	if !p.in.DryRun {
+		draft := place.DraftPrefix + strings.ToLower(rand.Text())
+		if err := at.Dir.Symlink(e.Target, draft); err != nil {
+			return fmt.Errorf("write %s: %w", at.Path(), err)
+		}
+		if err := at.Dir.Rename(draft, at.Base); err != nil {
+			return errors.Join(err, at.Dir.Remove(draft))
+		}
+	}
+	p.record(change{entry: e, content: true})
+	return nil
+}

@@ -1,0 +1,142 @@
+package copy
+
+import (
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/modules/place"
+	"dominion/internal/modules/textdiff"
+)
+
+// Bounds of the report, in bytes.
+const (
+	maxChanges  = 16 << 10 // of PutOut.Changes
+	maxText     = 4 << 20  // of a file that gets a diff
+	maxCompared = 32 << 20 // of all files that one call pulls for diffs
+)
+
+// change describes what happens to one entry.
+type change struct {
+	entry   *blob.Entry
+	old     fs.FileInfo // nil: the entry is new
+	to      access
+	content bool // a file gets other bytes, or a link another target
+
+	diff    string
+	diffCut uint64
+	noDiff  string // why other bytes have no diff
+}
+
+// settled reports whether the existing file has the wanted mode, owner and time.
+func (c change) settled() bool {
+	return c.to == accessOf(c.old) && c.old.ModTime().UnixNano() == c.entry.Mtime
+}
+
+func (p *putter) reports() bool { return p.in.DryRun || p.in.Diff }
+
+// pathOf returns the path of an entry on this machine, for people.
+func (p *putter) pathOf(e *blob.Entry) string { return printable(path.Join(p.top, e.Path)) }
+
+// record adds a change to the answer after it has succeeded. A new time alone does not set
+// Changed: a fresh checkout of the same files must not restart services.
+func (p *putter) record(c change) {
+	p.out.Written++
+	if c.old != nil && !c.content && c.to == accessOf(c.old) {
+		return
+	}
+	p.out.Changed = true
+	if !p.reports() {
+		return
+	}
+	p.out.Diff += c.diff
+	p.out.DiffCut += c.diffCut
+	if p.listed >= maxChanges {
+		p.out.MoreChanges++
+		return
+	}
+	line := p.pathOf(c.entry) + ": " + strings.Join(p.describe(c), ", ")
+	p.out.Changes, p.listed = append(p.out.Changes, line), p.listed+len(line)
+}
+
+func (p *putter) describe(c change) (words []string) {
+	if c.entry.Type == blob.Link {
+		return []string{"link to " + printable(c.entry.Target)}
+	}
+	if c.old == nil {
+		words = append(words, "new", fmt.Sprintf("mode %04o", c.to.mode))
+		if c.to.uid >= 0 || c.to.gid >= 0 {
+			words = append(words, "owner "+p.ownerText(c.to))
+		}
+	} else {
+		from := accessOf(c.old)
+		if c.content {
+			words = append(words, "content")
+		}
+		if from.mode != c.to.mode {
+			words = append(words, fmt.Sprintf("mode %04o -> %04o", from.mode, c.to.mode))
+		} else if from.mode != c.entry.Mode {
+			words = append(words, fmt.Sprintf("mode stays %04o", from.mode))
+		}
+		if !from.sameOwner(c.to) {
+			words = append(words, "owner "+p.ownerText(from)+" -> "+p.ownerText(c.to))
+		}
+	}
+	if c.noDiff != "" {
+		words = append(words, "no diff ("+c.noDiff+")")
+	}
+	return words
+}
+
+// compare adds the diff to the change of a file, if the order asks for it. It uses at only
+// if the file exists.
+func (p *putter) compare(at *place.Place, c *change) (err error) {
+	e := c.entry
+	if !p.reports() || !c.content {
+		return nil
+	}
+	if len(p.out.Diff) >= textdiff.Max || p.compared >= maxCompared {
+		c.noDiff = "too many changes"
+		return nil
+	}
+	var old []byte
+	if c.old != nil && e.Size <= maxText {
+		if old, err = p.head(at); err != nil {
+			return err
+		}
+	}
+	if e.Size > maxText || len(old) > maxText {
+		c.noDiff = "more than 4 MiB"
+		return nil
+	}
+	fresh := &limited{max: e.Size}
+	if err := p.pull(*e.Digest, e.Size, 0, fresh); err != nil {
+		return &transferError{fmt.Errorf("compare %s: %w", p.pathOf(e), err)}
+	}
+	if sumOf(fresh.buf.Bytes()) != *e.Digest {
+		return call.Errorf(call.Failed, "compare %s: other bytes came than those of %s", p.pathOf(e), e.Digest)
+	}
+	p.compared += e.Size
+	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, fresh.buf.Bytes())
+	if c.diff == "" && (len(old) > 0 || e.Size > 0) {
+		c.noDiff = "not UTF-8 text"
+	}
+	return nil
+}
+
+// head reads at most one byte more than maxText.
+func (p *putter) head(at *place.Place) ([]byte, error) {
+	f, _, err := at.File(os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	r := place.Reading(p.ctx, f)
+	defer r.Stop()
+	return io.ReadAll(io.LimitReader(r, maxText+1))
+}

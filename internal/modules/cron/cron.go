@@ -1,0 +1,222 @@
+// Package cron shows what cron runs on a machine, and when: the tables of
+// crontab(5) and the directories of scripts that they run.
+package cron
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"dominion/internal/modules/account"
+	"dominion/internal/modules/names"
+	"dominion/internal/modules/place"
+	"dominion/module"
+)
+
+// Module is the table of the methods.
+var Module = module.Module{
+	Name: "cron",
+	Doc: "What cron runs. Timers of systemd are units: service.list with pattern=*.timer. " +
+		"A table, line or script that cron leaves out is listed as a problem, not as a job. Debian and its kin are judged by the rules of Debian's cron, where one bad line disables its whole table; " +
+		"other machines by those of cronie. The daemon's options, SELinux labels and PAM rules other than an account's expiry are not considered.",
+	Methods: []module.Method{
+		module.Func("list", "Lists the jobs of cron, by file.", module.Read, here.list, module.MethodOptions{}),
+	},
+}
+
+const (
+	maxJobs    = 2000    // in one answer
+	maxCommand = 200     // bytes of a command, so that they fit
+	maxFile    = 1 << 20 // bytes of a table
+	maxFiles   = 10_000  // in one directory
+	problems   = 50      // that are told
+)
+
+// ListIn is the input of list.
+type ListIn struct {
+	User string `json:"user" doc:"only what runs as this user" max:"256"`
+}
+
+// Jobs is the answer of list.
+type Jobs struct {
+	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; 2000 at most"`
+	Cut         int      `json:"cut,omitempty" doc:"jobs that were left out"`
+	Problems    []string `json:"problems,omitempty" doc:"each table, line or script that cron leaves out or that could not be read, with the reason; 50 at most"`
+	ProblemsCut int      `json:"problems_cut,omitempty" doc:"problems that were left out"`
+}
+
+// Job is something that cron runs.
+type Job struct {
+	File     string `json:"file" doc:"the table, or the script"`
+	Line     int    `json:"line,omitempty" doc:"line in the table"`
+	User     string `json:"user" doc:"whom it runs as"`
+	Schedule string `json:"schedule" doc:"minute, hour, day, month and weekday, or a word such as @daily; hourly, daily, weekly or monthly for a script in a directory of that name"`
+	Command  string `json:"command" doc:"what is run, its first 200 bytes"`
+}
+
+// machine is where tables are; tests have one of their own.
+type machine struct {
+	root     string
+	admin    int // the number of root
+	findUser func(ctx context.Context, env *module.Env, name string) (uid int, ok bool)
+}
+
+var here = machine{root: "/", findUser: names.FindUser}
+
+func (m machine) has(file string) bool {
+	_, err := os.Lstat(filepath.Join(m.root, file))
+	return err == nil
+}
+
+func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Jobs, error) {
+	l := &lister{machine: m, env: env, only: in.User, uids: map[string]int{}}
+	l.debian = m.has("/etc/debian_version") && !m.has("/usr/sbin/crond")
+	l.shadow, _ = account.Machine{Root: m.root}.Secrets() // only root can read it
+	if m.has("/etc/crontab") {
+		l.table(ctx, "/etc/crontab", "")
+	}
+	l.dir("/etc/cron.d", func(file, _ string) { l.table(ctx, file, "") })
+	for _, d := range []string{debianSpool, "/var/spool/cron", "/var/spool/cron/tabs"} { // Debian, Fedora, SUSE
+		l.dir(d, func(file, name string) { l.table(ctx, file, name) })
+	}
+	for _, every := range []string{"hourly", "daily", "weekly", "monthly"} {
+		l.dir("/etc/cron."+every, func(file, _ string) {
+			if err := l.checkScript(file); err != nil {
+				l.problem(file, err)
+			} else {
+				l.add(Job{File: file, User: "root", Schedule: every, Command: file})
+			}
+		})
+	}
+	if ctx.Err() != nil {
+		return Jobs{}, context.Cause(ctx)
+	}
+	if len(l.jobs) > 0 && !slices.ContainsFunc(daemons, m.has) {
+		l.problem("cron", errors.New("it is not installed, so none of the jobs runs"))
+	}
+	all := l.jobs
+	slices.SortStableFunc(all, func(a, b Job) int { return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Line, b.Line)) })
+	return Jobs{Jobs: append([]Job{}, all[:min(len(all), maxJobs)]...), Cut: max(0, len(all)-maxJobs), Problems: l.problems, ProblemsCut: l.problemsCut}, nil
+}
+
+// lister gathers jobs.
+type lister struct {
+	machine
+	dialect
+	env         *module.Env
+	only        string         // the user whose jobs are wanted; empty: all
+	uids        map[string]int // of the users that were looked up; -1: there is none
+	shadow      map[string]account.Secret
+	jobs        []Job
+	problems    []string
+	problemsCut int
+}
+
+func (l *lister) add(j Job) {
+	if l.only == "" || j.User == l.only {
+		l.jobs = append(l.jobs, j)
+	}
+}
+
+func (l *lister) problem(file string, err error) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case len(l.problems) == problems:
+		l.problemsCut++
+	default:
+		l.problems = append(l.problems, fmt.Sprintf("%s: %v", file, err))
+	}
+}
+
+// dir calls each with the files of a directory that are not hidden, by name.
+func (l *lister) dir(name string, each func(file, base string)) {
+	p, err := place.Follow(filepath.Join(l.root, name))
+	if err != nil {
+		l.problem(name, err)
+		return
+	}
+	defer p.Close()
+	root, err := p.Directory()
+	if err != nil {
+		l.problem(name, err)
+		return
+	}
+	defer root.Close()
+	d, err := root.Open(".")
+	if err != nil {
+		l.problem(name, err)
+		return
+	}
+	defer d.Close()
+	entries, err := d.ReadDir(maxFiles)
+	if err != nil && !errors.Is(err, io.EOF) {
+		l.problem(name, err)
+	}
+	slices.SortFunc(entries, func(a, b fs.DirEntry) int { return cmp.Compare(a.Name(), b.Name()) })
+	for _, e := range entries {
+		if e.Type().IsDir() || strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		each(filepath.Join(name, e.Name()), e.Name())
+	}
+}
+
+// table reads a table. user is whose it is; empty: each line says so.
+func (l *lister) table(ctx context.Context, file, user string) {
+	if err := l.checkTable(ctx, file, user); err != nil {
+		l.problem(file, fmt.Errorf("%w; cron ignores the table", err))
+		return
+	}
+	text, err := l.read(file)
+	if err != nil {
+		l.problem(file, err)
+		return
+	}
+	before, n := len(l.jobs), 0
+	for line := range strings.Lines(text) {
+		n++
+		j, ok, err := l.parseLine(line, user)
+		if ok {
+			err = l.checkUser(ctx, j.User)
+		}
+		switch {
+		case err == nil && ok:
+			j.File, j.Line = file, n
+			l.add(j)
+		case err == nil:
+		case errors.Is(err, errNever):
+			l.problem(fmt.Sprintf("%s:%d", file, n), err)
+		case l.debian:
+			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the whole table", err))
+			l.jobs = l.jobs[:before]
+			return
+		default:
+			l.problem(fmt.Sprintf("%s:%d", file, n), fmt.Errorf("%w; cron ignores the line", err))
+		}
+	}
+}
+
+func (l *lister) read(file string) (string, error) {
+	p, err := place.Follow(filepath.Join(l.root, file))
+	if err != nil {
+		return "", err
+	}
+	defer p.Close()
+	f, _, err := p.File(os.O_RDONLY)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxFile+1))
+	if err == nil && len(b) > maxFile {
+		err = fmt.Errorf("it has more than %d bytes", maxFile)
+	}
+	return string(b), err
+}

@@ -1,0 +1,143 @@
+package file
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"math"
+	"net/http"
+	"net/url"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/modules/place"
+	"dominion/module"
+)
+
+type downloadIn struct {
+	URL  string `json:"url" doc:"where it is, by https or http; a password in it is seen by everybody who sees the order" required:"true" pattern:"https?://.*" max:"4095"`
+	Path string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
+	Access
+	SHA256 string `json:"sha256" doc:"the digest that it must have, in hexadecimal: whoever answers for the URL can give no other file; nothing is fetched when the file has it already" pattern:"([0-9a-f]{64})?"`
+	Limit  int64  `json:"limit" doc:"most bytes that it may have" default:"1073741824" min:"1"`
+	DryRun bool   `json:"dry_run" doc:"fetch it, and only say what would change"`
+}
+
+// Downloaded is the answer of download.
+type Downloaded struct {
+	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
+	Created bool   `json:"created,omitempty" doc:"there was no such file"`
+	Size    int64  `json:"size" doc:"bytes that the file has now, or would have"`
+	SHA256  string `json:"sha256" doc:"digest of its content then, in hexadecimal"`
+}
+
+// downloadTime is enough for a file of the default limit at 5 Mbit/s.
+var downloadTime = module.MethodOptions{Timeout: 30 * time.Minute}
+
+// web is the way to what is fetched; tests have one of their own.
+type web struct{ *http.Transport }
+
+var internet = web{&http.Transport{
+	Proxy:              http.ProxyFromEnvironment,
+	DisableCompression: true, // a file that is compressed stays so
+	DisableKeepAlives:  true, ForceAttemptHTTP2: true,
+	TLSHandshakeTimeout: 20 * time.Second, ResponseHeaderTimeout: time.Minute,
+}}
+
+func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Downloaded, error) {
+	d, err := in.Access.look(ctx, env)
+	if err != nil {
+		return Downloaded{}, err
+	}
+	e, err := begin(in.Path)
+	if err != nil {
+		return Downloaded{}, err
+	}
+	defer e.close()
+	old, err := e.digest(ctx)
+	if err != nil {
+		return Downloaded{}, err
+	}
+	out := Downloaded{Created: e.old == nil, SHA256: old}
+	if !out.Created && old == in.SHA256 && !d.differs(e.info) {
+		out.Size = e.info.Size()
+		return out, nil
+	}
+	draft, err := e.place.Create()
+	if err != nil {
+		return Downloaded{}, err
+	}
+	defer draft.Discard()
+	if out.Size, out.SHA256, err = w.fetch(ctx, in.URL, in.Limit, draft.File); err != nil {
+		return Downloaded{}, err
+	}
+	if in.SHA256 != "" && out.SHA256 != in.SHA256 {
+		return Downloaded{}, call.Errorf(call.Failed, "what %s gives has the digest %s; want %s", redacted(in.URL), out.SHA256, in.SHA256)
+	}
+	out.Changed = out.Created || out.SHA256 != old || d.differs(e.info)
+	if !out.Changed || in.DryRun {
+		return out, nil
+	}
+	if err := draft.Commit(place.As{Mode: d.mode, UID: d.uid, GID: d.gid}); err != nil {
+		return Downloaded{}, err
+	}
+	return out, nil
+}
+
+// fetch writes what a URL gives.
+func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) (size int64, digest string, err error) {
+	client := &http.Client{Transport: w.Transport, CheckRedirect: stay}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
+	if err != nil {
+		return 0, "", call.Errorf(call.Invalid, "field url: %v", err)
+	}
+	answer, err := client.Do(req)
+	if err != nil {
+		if cause := context.Cause(ctx); cause != nil {
+			return 0, "", cause
+		}
+		return 0, "", call.Errorf(call.Failed, "%v", err) // it names the URL, without its password
+	}
+	defer answer.Body.Close()
+	if answer.StatusCode != http.StatusOK {
+		return 0, "", call.Errorf(call.Failed, "%s answers %s", redacted(from), answer.Status)
+	}
+	large := call.Errorf(call.Failed, "%s gives more than %d bytes; limit=… lets it be larger", redacted(from), limit)
+	if answer.ContentLength > limit {
+		return 0, "", large
+	}
+	h := sha256.New()
+	size, err = io.Copy(io.MultiWriter(to, h), io.LimitReader(answer.Body, min(limit, math.MaxInt64-1)+1))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return 0, "", context.Cause(ctx)
+	case err != nil:
+		return 0, "", call.Errorf(call.Failed, "fetch %s, of which %d bytes came: %v", redacted(from), size, err)
+	case size > limit:
+		return 0, "", large
+	}
+	return size, hex.EncodeToString(h.Sum(nil)), nil
+}
+
+// stay follows no redirection from https to http, where anybody on the way could
+// answer.
+func stay(next *http.Request, before []*http.Request) error {
+	if next.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" {
+		return errors.New("it leads from https to http, which is not followed")
+	}
+	if len(before) >= 10 {
+		return errors.New("it leads on and on")
+	}
+	return nil
+}
+
+// redacted is a URL without its password, for people.
+func redacted(s string) string {
+	u, err := url.Parse(s)
+	if err != nil {
+		return "the URL"
+	}
+	return u.Redacted()
+}

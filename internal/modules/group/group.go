@@ -1,0 +1,286 @@
+// Package group looks after the groups of a machine and their members.
+package group
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"slices"
+	"strconv"
+
+	"dominion/call"
+	"dominion/internal/modules/account"
+	"dominion/internal/modules/names"
+	"dominion/module"
+)
+
+// Module is the table of the methods.
+var Module = module.Module{
+	Name: "group",
+	Doc: "Groups of the machine's own, those of /etc/group, changed with the programs of the shadow suite. Groups of a directory service are not shown. " +
+		"An existing group may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
+	Methods: []module.Method{
+		module.Func("list", "Lists groups, by number.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("add", "Makes a group if it is not there.", module.Change, here.add, module.MethodOptions{}),
+		module.Func("modify", "Changes the name or number of a group; what is left out stays as it is.", module.Change, here.modify, module.MethodOptions{}),
+		module.Func("remove", "Removes a group; not one that is the primary group of a user.", module.Destroy, here.remove, module.MethodOptions{}),
+		module.Func("join", "Makes users members of a group, also users of a directory service.", module.Change, here.join, module.MethodOptions{}),
+		module.Func("leave", "Ends that users are members of a group.", module.Change, here.leave, module.MethodOptions{}),
+	},
+}
+
+const maxGroups = 5000 // in one list
+
+type machine struct{ account.Machine }
+
+var here machine
+
+// ListIn is the input of list.
+type ListIn struct {
+	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
+	GID     int64  `json:"gid" doc:"only groups with this number; -1: with any" default:"-1" min:"-1" max:"4294967294"`
+}
+
+// Groups is the answer of list.
+type Groups struct {
+	Groups []Group `json:"groups" doc:"the groups, by number; 5000 at most"`
+	Cut    int     `json:"cut,omitempty" doc:"groups that were left out"`
+}
+
+// Group is a group.
+type Group struct {
+	Name    string   `json:"name" doc:"its name"`
+	GID     uint32   `json:"gid" doc:"its number"`
+	Members []string `json:"members,omitempty" doc:"users for whom it is not the primary group"`
+	Primary []string `json:"primary,omitempty" doc:"users for whom it is"`
+}
+
+func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Groups, error) {
+	if _, err := path.Match(in.Pattern, ""); err != nil {
+		return Groups{}, call.Errorf(call.Invalid, "pattern %q: %v", in.Pattern, err)
+	}
+	groups, err := m.Machine.Groups()
+	if err != nil {
+		return Groups{}, fmt.Errorf("read groups: %w", err)
+	}
+	users, err := m.Users()
+	if err != nil {
+		return Groups{}, fmt.Errorf("read users: %w", err)
+	}
+	primary := map[uint32][]string{}
+	for _, u := range users {
+		primary[u.GID] = append(primary[u.GID], u.Name)
+	}
+	slices.SortStableFunc(groups, func(a, b account.Group) int { return int(int64(a.GID) - int64(b.GID)) })
+	out := Groups{Groups: []Group{}}
+	for _, g := range groups {
+		if ok, _ := path.Match(in.Pattern, g.Name); !ok || in.GID >= 0 && int64(g.GID) != in.GID {
+			continue
+		}
+		if len(out.Groups) == maxGroups {
+			out.Cut++
+			continue
+		}
+		out.Groups = append(out.Groups, Group{Name: g.Name, GID: g.GID, Members: g.Members, Primary: primary[g.GID]})
+	}
+	return out, nil
+}
+
+// AddIn is the input of add.
+type AddIn struct {
+	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	GID    int64  `json:"gid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
+	Shared bool   `json:"shared" doc:"with gid: another group may have that number, too"`
+	System bool   `json:"system" doc:"take a number from the range of the system's own"`
+	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+}
+
+// Changed is the answer of methods that change a group.
+type Changed struct {
+	Name    string   `json:"name" doc:"the group"`
+	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
+	GID     *uint32  `json:"gid,omitempty" doc:"its number; missing when it is not known yet"`
+	Users   []string `json:"users,omitempty" doc:"users who became members, or are no members any more"`
+}
+
+func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
+	g, ok, err := m.FindGroup(in.Name)
+	if err != nil {
+		return Changed{}, err
+	}
+	if ok {
+		if in.GID >= 0 && int64(g.GID) != in.GID {
+			return Changed{}, call.Errorf(call.Failed, "group %s is there and has number %d", in.Name, g.GID)
+		}
+		return Changed{Name: in.Name, GID: new(g.GID)}, nil
+	}
+	if err := account.CheckNewName(in.Name); err != nil {
+		return Changed{}, err
+	}
+	if err := m.Taken(ctx, env, "group", in.Name); err != nil {
+		return Changed{}, err
+	}
+	var args []string
+	if in.GID >= 0 {
+		if args, err = m.number(in.GID, in.Shared); err != nil {
+			return Changed{}, err
+		}
+	}
+	if in.System {
+		args = append(args, "--system")
+	}
+	if !in.DryRun {
+		if err := m.Tool(ctx, env, "", "groupadd", append(args, "--", in.Name)...); err != nil {
+			return Changed{}, err
+		}
+		if g, ok, err = m.FindGroup(in.Name); err != nil || !ok {
+			return Changed{Name: in.Name, Changed: true}, err
+		}
+		return Changed{Name: in.Name, Changed: true, GID: new(g.GID)}, nil
+	}
+	out := Changed{Name: in.Name, Changed: true}
+	if in.GID >= 0 {
+		out.GID = new(uint32(in.GID))
+	}
+	return out, nil
+}
+
+// number gives the arguments for a new number, unless it is another group's.
+func (m machine) number(gid int64, shared bool) ([]string, error) {
+	args := []string{"--gid", strconv.FormatInt(gid, 10)}
+	if shared {
+		return append(args, "--non-unique"), nil
+	}
+	groups, err := m.Machine.Groups()
+	if err != nil {
+		return nil, fmt.Errorf("read groups: %w", err)
+	}
+	if i := slices.IndexFunc(groups, func(g account.Group) bool { return int64(g.GID) == gid }); i >= 0 {
+		return nil, call.Errorf(call.Failed, "number %d is that of group %s", gid, groups[i].Name)
+	}
+	return args, nil
+}
+
+// ModifyIn is the input of modify.
+type ModifyIn struct {
+	Name    string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	NewName string `json:"new_name" doc:"its new name" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	GID     int64  `json:"gid" doc:"its new number; -1: as it is. Files keep the old one" default:"-1" min:"-1" max:"4294967294"`
+	Shared  bool   `json:"shared" doc:"with gid: another group may have that number, too"`
+	DryRun  bool   `json:"dry_run" doc:"only say what would change"`
+}
+
+func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
+	g, err := m.NeedGroup(in.Name)
+	if err != nil {
+		return Changed{}, err
+	}
+	out := Changed{Name: g.Name, GID: new(g.GID)}
+	var args []string
+	if in.GID >= 0 && int64(g.GID) != in.GID {
+		if args, err = m.number(in.GID, in.Shared); err != nil {
+			return out, err
+		}
+		out.GID = new(uint32(in.GID))
+	}
+	if in.NewName != "" && in.NewName != g.Name {
+		_, ok, err := m.FindGroup(in.NewName)
+		if err == nil && ok {
+			err = call.Errorf(call.Failed, "there is a group %s already", in.NewName)
+		}
+		if err != nil {
+			return out, err
+		}
+		if err := m.Taken(ctx, env, "group", in.NewName); err != nil {
+			return out, err
+		}
+		args = append(args, "--new-name", in.NewName)
+		out.Name = in.NewName
+	}
+	if len(args) > 0 && !in.DryRun {
+		if err := m.Tool(ctx, env, "", "groupmod", append(args, "--", g.Name)...); err != nil {
+			return Changed{Name: g.Name}, err
+		}
+	}
+	out.Changed = len(args) > 0
+	return out, nil
+}
+
+// RemoveIn is the input of remove.
+type RemoveIn struct {
+	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+}
+
+func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
+	g, ok, err := m.FindGroup(in.Name)
+	if err != nil || !ok {
+		return Changed{Name: in.Name}, err
+	}
+	users, err := m.Users()
+	if err != nil {
+		return Changed{}, fmt.Errorf("read users: %w", err)
+	}
+	if i := slices.IndexFunc(users, func(u account.User) bool { return u.GID == g.GID }); i >= 0 {
+		return Changed{}, call.Errorf(call.Failed, "group %s is the primary group of user %s", in.Name, users[i].Name)
+	}
+	if !in.DryRun {
+		if err := m.Tool(ctx, env, "", "groupdel", "--", in.Name); err != nil {
+			return Changed{}, err
+		}
+	}
+	return Changed{Name: in.Name, Changed: true, GID: new(g.GID)}, nil
+}
+
+// MembersIn is the input of join and leave.
+type MembersIn struct {
+	Name   string   `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+}
+
+func (m machine) join(ctx context.Context, env *module.Env, in MembersIn) (Changed, error) {
+	return m.members(ctx, env, in, "--add", false)
+}
+
+func (m machine) leave(ctx context.Context, env *module.Env, in MembersIn) (Changed, error) {
+	return m.members(ctx, env, in, "--delete", true)
+}
+
+// members changes those whose membership is now as given.
+func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, option string, now bool) (Changed, error) {
+	g, err := m.NeedGroup(in.Name)
+	if err != nil {
+		return Changed{}, err
+	}
+	out := Changed{Name: in.Name, GID: new(g.GID)}
+	var todo []string
+	for _, name := range in.Users {
+		if !now {
+			if _, err := m.NeedUser(name); err != nil && !m.inDirectory(ctx, env, name) {
+				return Changed{}, err
+			}
+		}
+		if slices.Contains(g.Members, name) == now && !slices.Contains(todo, name) {
+			todo = append(todo, name)
+		}
+	}
+	for _, name := range todo {
+		if !in.DryRun {
+			if err := m.Tool(ctx, env, "", "gpasswd", option, name, in.Name); err != nil {
+				return out, err
+			}
+		}
+		out.Changed, out.Users = true, append(out.Users, name)
+	}
+	return out, nil
+}
+
+// inDirectory reports whether a directory service has a user.
+func (m machine) inDirectory(ctx context.Context, env *module.Env, name string) bool {
+	if m.Root != "" {
+		return false
+	}
+	_, ok := names.FindUser(ctx, env, name)
+	return ok
+}

@@ -1,0 +1,224 @@
+package metric
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/modules/disk"
+)
+
+const (
+	maxFile    = 4 << 20 // bytes of one file below /proc
+	maxEntries = 200     // file systems, and interfaces
+	maxText    = 256     // bytes of a problem
+)
+
+// A Sampler reads figures. What is a rate, or a share of time, is so since it
+// read before. It is for one goroutine at a time.
+type Sampler struct {
+	proc     string              // the directory; tests have one of their own
+	names    map[string]bool     // "cpu", "disk"
+	only     map[string][]string // of disk and network: those named; none: all
+	now      func() time.Time
+	at       time.Time // when cpu and network were read
+	cpu      ticks
+	network  map[string]counters
+	disks    func(ctx context.Context, points []string) (disk.Usage, error)
+	problems []string // of the sample that is being made
+}
+
+// Names are those of all figures.
+func Names() []string {
+	return []string{"cpu", "load", "memory", "swap", "disk", "network", "processes", "uptime"}
+}
+
+// NewSampler makes one for the named figures, for all when there are none. The
+// names are as NamePattern says.
+func NewSampler(names []string) *Sampler {
+	s := &Sampler{proc: "/proc", names: map[string]bool{}, only: map[string][]string{}, now: time.Now, disks: disk.Measure}
+	if len(names) == 0 {
+		names = Names()
+	}
+	whole := map[string]bool{}
+	for _, n := range names {
+		kind, one, part := strings.Cut(n, ":")
+		s.names[kind] = true
+		if part {
+			s.only[kind] = append(s.only[kind], one)
+		} else {
+			whole[kind] = true
+		}
+	}
+	for kind := range whole {
+		delete(s.only, kind)
+	}
+	return s
+}
+
+// Rates says whether there are figures that need two readings.
+func (s *Sampler) Rates() bool { return s.names["cpu"] || s.names["network"] }
+
+// Begin reads what the next sample is compared with. Without it the first one
+// lacks cpu and network.
+func (s *Sampler) Begin() {
+	s.at = s.now()
+	if s.names["cpu"] {
+		s.cpu = parseStat(s.file("stat")).cpu
+	}
+	if s.names["network"] {
+		s.network = parseNetwork(s.file("self/net/dev"))
+	}
+	s.problems = nil // those who read say so
+}
+
+// Read gives the figures now. The error is that of ctx; what fails is among the
+// problems.
+func (s *Sampler) Read(ctx context.Context) (Sample, error) {
+	s.problems = nil
+	now := s.now()
+	out := Sample{Time: now.UTC()}
+	if s.names["cpu"] || s.names["processes"] {
+		st := parseStat(s.file("stat"))
+		if s.names["cpu"] {
+			out.CPU = st.cpu.since(s.cpu, st.count)
+			s.cpu = st.cpu
+		}
+		if s.names["processes"] {
+			out.Processes = &Processes{Total: s.processes(), Running: st.running, Blocked: st.blocked}
+		}
+	}
+	if s.names["load"] {
+		out.Load = parseLoad(s.file("loadavg"))
+	}
+	if s.names["memory"] || s.names["swap"] {
+		memory, swap := parseMemory(s.file("meminfo"))
+		if s.names["memory"] {
+			out.Memory = memory
+		}
+		if s.names["swap"] {
+			out.Swap = swap
+		}
+	}
+	if s.names["uptime"] {
+		out.Uptime = first(s.file("uptime"))
+	}
+	if s.names["network"] {
+		fresh := parseNetwork(s.file("self/net/dev"))
+		out.Network = s.traffic(fresh, now.Sub(s.at))
+		s.network = fresh
+	}
+	s.at = now
+	if s.names["disk"] {
+		if err := s.fileSystems(ctx, &out); err != nil {
+			return Sample{}, err
+		}
+	}
+	out.Problems = s.problems
+	return out, nil
+}
+
+func (s *Sampler) problem(format string, args ...any) {
+	if len(s.problems) < 20 {
+		s.problems = append(s.problems, clip(fmt.Sprintf(format, args...)))
+	}
+}
+
+func (s *Sampler) file(name string) []byte {
+	f, err := os.Open(s.proc + "/" + name)
+	if err != nil {
+		s.problem("%v", err)
+		return nil
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxFile))
+	if err != nil {
+		s.problem("%v", err)
+		return nil
+	}
+	return b
+}
+
+func (s *Sampler) processes() int {
+	f, err := os.Open(s.proc)
+	if err != nil {
+		s.problem("%v", err)
+		return 0
+	}
+	defer f.Close()
+	names, err := f.Readdirnames(-1)
+	if err != nil {
+		s.problem("%v", err)
+	}
+	n := 0
+	for _, name := range names {
+		if name[0] >= '1' && name[0] <= '9' {
+			n++
+		}
+	}
+	return n
+}
+
+func (s *Sampler) fileSystems(ctx context.Context, out *Sample) error {
+	usage, err := s.disks(ctx, s.only["disk"])
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err != nil {
+		s.problem("%v", err)
+		return nil
+	}
+	for _, p := range usage.Problems {
+		s.problem("%s", p)
+	}
+	out.Disk = map[string]Disk{}
+	for _, f := range usage.Filesystems {
+		image := f.Type == "squashfs" || f.Type == "iso9660" || f.Type == "erofs" || f.Type == "cramfs"
+		if image && !slices.Contains(s.only["disk"], f.Mount) || len(out.Disk) == maxEntries {
+			continue
+		}
+		out.Disk[f.Mount] = Disk{Percent: f.UsedPercent, SizeBytes: f.SizeBytes, FreeBytes: f.AvailableBytes, InodesPercent: f.InodesPercent}
+	}
+	for _, name := range s.only["disk"] {
+		if _, ok := out.Disk[name]; !ok {
+			s.problem("disk:%s: no file system that has a size is mounted there, or it does not answer", name)
+		}
+	}
+	return nil
+}
+
+// traffic compares counters. An interface that is new, or was made again, has
+// no rate yet.
+func (s *Sampler) traffic(fresh map[string]counters, took time.Duration) map[string]Network {
+	if s.network == nil || took <= 0 {
+		return nil
+	}
+	out := map[string]Network{}
+	for name, c := range fresh {
+		old, known := s.network[name]
+		named := len(s.only["network"]) == 0 && name != "lo" || slices.Contains(s.only["network"], name)
+		if !known || !named || len(out) == maxEntries || c.received < old.received || c.sent < old.sent || c.errors < old.errors {
+			continue
+		}
+		rate := func(now, before uint64) float64 { return round(float64(now-before) / took.Seconds()) }
+		out[name] = Network{ReceivedBytes: rate(c.received, old.received), SentBytes: rate(c.sent, old.sent), Errors: rate(c.errors, old.errors)}
+	}
+	for _, name := range s.only["network"] {
+		if _, ok := fresh[name]; !ok {
+			s.problem("network:%s: there is no such interface", name)
+		}
+	}
+	return out
+}
+
+// round keeps one digit behind the point.
+func round(f float64) float64 { return math.Round(f*10) / 10 }
+
+func clip(s string) string {
+	return strings.ToValidUTF8(s[:min(len(s), maxText)], "\ufffd")
+}

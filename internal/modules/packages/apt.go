@@ -1,0 +1,251 @@
+package packages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/modules/run"
+)
+
+type aptManager struct {
+	tools
+	apt, cache, query string // files
+}
+
+func (a *aptManager) name() string { return "apt" }
+
+func (a *aptManager) list(ctx context.Context) ([]Package, error) {
+	out, err := a.output(ctx, a.query, "--show", `--showformat=${db:Status-Abbrev}\t${Package}\t${Version}\t${Architecture}\n`)
+	if err != nil {
+		return nil, err
+	}
+	return parseDpkg(out), nil
+}
+
+// parseDpkg reads what list has dpkg-query write: of each package, whether it
+// is wanted and what it is ("ii ", "rc "; dpkg-query(1)), name, version and
+// architecture.
+func parseDpkg(out string) []Package {
+	var all []Package
+	for line := range strings.Lines(out) {
+		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
+		if len(f) != 4 || len(f[0]) < 2 || f[1] == "" {
+			continue
+		}
+		state, ok := dpkgStates[f[0][1]]
+		if f[0][2:] == "R" && state != halfInstalled {
+			state = reinstRequired
+		}
+		if ok {
+			all = append(all, Package{Name: f[1], Version: f[2], Arch: f[3], State: state, Held: f[0][0] == 'h'})
+		}
+	}
+	return all
+}
+
+func (a *aptManager) refresh(ctx context.Context) error {
+	_, err := a.output(ctx, a.apt, "-qq", "update")
+	return err
+}
+
+// locked knows the words of apt and dpkg, which have no status of their own for it.
+func (a *aptManager) locked(err error) bool {
+	s := err.Error()
+	return strings.Contains(s, "Could not get lock ") || strings.Contains(s, "is another process using it?") || strings.Contains(s, "Unable to lock ") ||
+		strings.Contains(s, "locked by another process")
+}
+
+func (a *aptManager) pending(ctx context.Context) ([]Update, error) {
+	return a.updates(ctx)
+}
+
+func (a *aptManager) heldBack(ctx context.Context, have inventory) ([]Update, error) {
+	held := have.where(Package.held)
+	if len(held) == 0 {
+		return nil, nil
+	}
+	all, err := a.updates(ctx, "--ignore-hold", allowHeld)
+	if err != nil {
+		return nil, fmt.Errorf("look for newer versions of held packages: %w", err)
+	}
+	slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
+	return slices.DeleteFunc(all, func(u Update) bool { return len(held.named(u.Name)) == 0 }), nil
+}
+
+const allowHeld = "--allow-change-held-packages"
+
+// get runs apt-get. It replaces the advice to use an option that a call cannot give.
+func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
+	out, err := a.output(ctx, a.apt, args...)
+	if err != nil && strings.Contains(err.Error(), allowHeld) {
+		err = call.Errorf(call.Failed, "this would change a held package; apt-mark showhold lists the holds, and apt-mark unhold NAME lifts one")
+	}
+	return out, err
+}
+
+func (a *aptManager) configure(ctx context.Context) error {
+	dpkg, err := run.Find("dpkg")
+	if err == nil {
+		_, err = a.output(ctx, dpkg, "--force-confdef", "--force-confold", "--configure", "--pending")
+	}
+	return err
+}
+
+// updates gives the installed packages that dist-upgrade would replace.
+func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, error) {
+	plan, err := a.simulate(ctx, append(options, "dist-upgrade")...)
+	if err != nil {
+		return nil, err
+	}
+	var all []Update
+	for _, s := range plan {
+		if s.verb == "Inst" && s.from != "" {
+			all = append(all, Update{Name: s.name, Arch: s.arch, From: s.from, To: s.to, Origin: s.origin})
+		}
+	}
+	return all, nil
+}
+
+// verb gives the words by which apt-get is told what to do.
+func (a *aptManager) verb(t task) []string {
+	// Without a terminal, the errors of dpkg and its scripts reach standard error.
+	words := []string{"-o", "Dpkg::Use-Pty=0", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}
+	if t.reinstall {
+		words = append(words, "--reinstall")
+	}
+	if t.downgrade {
+		words = append(words, "--allow-downgrades")
+	}
+	switch {
+	case t.verb == "install":
+		words = append(words, "install")
+	case t.verb == "remove" && t.purge:
+		words = append(words, "purge")
+	case t.verb == "remove":
+		words = append(words, "remove")
+	case len(t.names) == 0:
+		return append(words, "--with-new-pkgs", "upgrade") // nothing is removed for it
+	default:
+		words = append(words, "--only-upgrade", "install")
+	}
+	return append(append(words, "--"), t.names...)
+}
+
+func (a *aptManager) plan(ctx context.Context, t task) ([]Change, error) {
+	if err := a.check(ctx, t); err != nil {
+		return nil, err
+	}
+	steps, err := a.simulate(ctx, a.verb(t)...)
+	if err != nil {
+		return nil, err
+	}
+	var all []Change
+	for _, s := range steps {
+		switch s.verb {
+		case "Inst":
+			all = append(all, Change{Name: s.name, Arch: s.arch, From: s.from, To: s.to})
+		case "Remv", "Purg":
+			all = append(all, Change{Name: s.name, From: s.from})
+		}
+	}
+	return all, nil
+}
+
+func (a *aptManager) simulate(ctx context.Context, words ...string) ([]step, error) {
+	out, err := a.get(ctx, append([]string{"-q", "--simulate", "--yes"}, words...)...)
+	if err != nil {
+		return nil, err
+	}
+	return parseSimulation(out), nil
+}
+
+func (a *aptManager) do(ctx context.Context, t task) error {
+	if err := a.check(ctx, t); err != nil {
+		return err
+	}
+	_, err := a.get(ctx, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
+	return err
+}
+
+// check sees to it that every name to install is that of a package: apt-get
+// takes any other for a regular expression, and "x.y" would install "xzy".
+func (a *aptManager) check(ctx context.Context, t task) error {
+	if t.verb != "install" && !slices.ContainsFunc(t.names, func(n string) bool { return strings.Contains(n, ".") }) {
+		return nil // the names are those of installed packages, and none is dnf's NAME.ARCH
+	}
+	var names []string
+	for _, n := range t.names {
+		name, _, _ := strings.Cut(n, "=")
+		names = append(names, name)
+	}
+	out, err := a.output(ctx, a.cache, append([]string{"policy", "--"}, names...)...)
+	if err != nil {
+		return err
+	}
+	known := parsePolicy(out)
+	for _, n := range names {
+		if name, _, _ := strings.Cut(n, ":"); !known[name] {
+			return call.Errorf(call.Failed, "apt knows no package %q; with refresh=true it fetches the lists before", n)
+		}
+	}
+	return nil
+}
+
+// parsePolicy gives the names in what apt-cache policy writes: a line "name:"
+// for each, and indented lines about it.
+func parsePolicy(out string) map[string]bool {
+	known := map[string]bool{}
+	for line := range strings.Lines(out) {
+		if name, ok := strings.CutSuffix(strings.TrimSuffix(line, "\n"), ":"); ok && name != "" && name[0] != ' ' {
+			name, _, _ = strings.Cut(name, ":") // of another architecture
+			known[name] = true
+		}
+	}
+	return known
+}
+
+// step is a line of what apt-get --simulate would do.
+type step struct {
+	verb, name, arch, from, to, origin string
+}
+
+// parseSimulation reads lines such as
+//
+//	Inst base [1.0] (1.1 Debian:12/stable [amd64])
+//	Inst app (2.0 Debian:12/stable, Debian-Security:12/stable-security [all]) [x ]
+//	Remv app [2.0]
+//
+// and leaves out all others.
+func parseSimulation(out string) []step {
+	var all []step
+	for line := range strings.Lines(out) {
+		f := strings.Fields(line)
+		if len(f) < 3 || f[0] != "Inst" && f[0] != "Remv" && f[0] != "Purg" {
+			continue
+		}
+		name, _, _ := strings.Cut(f[1], ":")
+		s := step{verb: f[0], name: name}
+		if v, ok := strings.CutPrefix(f[2], "["); ok {
+			s.from = strings.TrimSuffix(v, "]")
+		}
+		if _, rest, ok := strings.Cut(line, "("); ok && s.verb == "Inst" {
+			rest, _, _ = strings.Cut(rest, ")")
+			g := strings.Fields(rest)
+			if len(g) < 2 {
+				continue
+			}
+			s.to = g[0]
+			if arch := g[len(g)-1]; strings.HasPrefix(arch, "[") {
+				s.arch = strings.Trim(arch, "[]")
+				g = g[:len(g)-1]
+			}
+			s.origin = strings.Join(g[1:], " ")
+		}
+		all = append(all, s)
+	}
+	return all
+}

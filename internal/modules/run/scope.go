@@ -1,0 +1,90 @@
+package run
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/godbus/dbus/v5"
+
+	"dominion/internal/modules/bus"
+)
+
+const (
+	scopeTime  = 10 * time.Second // for systemd to take a command's processes
+	scopeTries = 10               // a process may fork or end while systemd takes it
+
+	systemd = "org.freedesktop.systemd1"
+)
+
+// handOver moves the processes that a finished command left into a scope unit (systemd.scope(5)).
+// In the agent's service they would die at its next stop. They stay there if systemd refuses.
+//
+// KillMode=process would also spare them, but with them the running commands of an agent that crashed.
+func (g *group) handOver(ctx context.Context) {
+	if g == nil {
+		return
+	}
+	service := filepath.Base(filepath.Dir(g.dir))
+	if !strings.HasSuffix(service, ".service") || os.Geteuid() != 0 || g.empty() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), scopeTime)
+	defer cancel()
+	conn, err := bus.Dial(ctx, bus.Socket)
+	if err != nil {
+		if conn, err = bus.Direct(ctx, bus.Systemd); err != nil {
+			return
+		}
+	}
+	defer conn.Close()
+	manager := conn.Object(systemd, "/org/freedesktop/systemd1")
+	if !runsUs(ctx, manager, service) {
+		return
+	}
+	for try := range scopeTries {
+		pids := g.processes()
+		if len(pids) == 0 {
+			return
+		}
+		if startScope(ctx, manager, fmt.Sprintf("%s-%d.scope", filepath.Base(g.dir), try), pids) == nil {
+			g.awaitMoved(ctx, pids)
+		}
+	}
+}
+
+// runsUs reports whether systemd finds this process in a service. From another PID namespace, our
+// numbers would name other processes.
+func runsUs(ctx context.Context, manager dbus.BusObject, service string) bool {
+	var byName, byPID dbus.ObjectPath
+	return manager.CallWithContext(ctx, systemd+".Manager.GetUnit", 0, service).Store(&byName) == nil &&
+		manager.CallWithContext(ctx, systemd+".Manager.GetUnitByPID", 0, uint32(os.Getpid())).Store(&byPID) == nil && byName == byPID
+}
+
+// startScope queues the start of a scope (org.freedesktop.systemd1(5)).
+func startScope(ctx context.Context, manager dbus.BusObject, name string, pids []uint32) error {
+	type property struct {
+		Name  string
+		Value dbus.Variant
+	}
+	type auxiliary struct {
+		Name       string
+		Properties []property
+	}
+	return manager.CallWithContext(ctx, systemd+".Manager.StartTransientUnit", 0, name, "fail", []property{
+		{"Description", dbus.MakeVariant("Background processes of a Dominion job")},
+		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
+		{"PIDs", dbus.MakeVariant(pids)},
+	}, []auxiliary{}).Err
+}
+
+// awaitMoved returns when the processes have left the group, or ctx ends.
+func (g *group) awaitMoved(ctx context.Context, pids []uint32) {
+	for ctx.Err() == nil && slices.ContainsFunc(g.processes(), func(pid uint32) bool { return slices.Contains(pids, pid) }) {
+		time.Sleep(emptyTick)
+	}
+}

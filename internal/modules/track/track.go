@@ -1,0 +1,295 @@
+// Package track watches files for a machine's keepers: which ones, what they are now,
+// and what changed since somebody last said that all is well. It looks when it is asked,
+// and never by itself.
+package track
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/modules/textdiff"
+	"dominion/module"
+)
+
+// Limits of what is watched.
+const (
+	maxWatches = 500
+	maxFiles   = 10_000
+	maxDepth   = 64       // directories within each other
+	maxDigest  = 1 << 30  // bytes of a file whose content is looked at
+	maxKept    = 64 << 10 // bytes of a content that is kept
+	maxAllKept = 4 << 20  // of all of them
+	maxAnswer  = module.MaxOutput / 2
+)
+
+// store keeps what is watched. *pki.Dir is the real one.
+type store interface {
+	ReadFile(name string) ([]byte, error)
+	WriteFile(name string, data []byte) error
+}
+
+// Tracker watches the files of this machine.
+type Tracker struct {
+	dir  store
+	busy chan struct{} // of one: held by who reads or writes the state
+	now  func() time.Time
+}
+
+// New makes a tracker that keeps its state in dir, in the file "track".
+func New(dir store) *Tracker {
+	return &Tracker{dir: dir, busy: make(chan struct{}, 1), now: time.Now}
+}
+
+// Module is the table of the methods; that of a nil Tracker is for its schemas alone.
+func (t *Tracker) Module() module.Module {
+	long := module.MethodOptions{Timeout: 10 * time.Minute}
+	return module.Module{
+		Name: "track",
+		Doc: "Watches files: tells what changed since their state was last accepted. At most 10000 files are watched, and the content of those up to 1 GiB. " +
+			"Symbolic links are not followed; they are watched themselves.",
+		Methods: []module.Method{
+			module.Func("add", "Watches files, and accepts them as they are.", module.Change, t.add, long),
+			module.Func("remove", "Ends that files are watched.", module.Change, t.remove, module.MethodOptions{}),
+			module.Func("list", "Shows what is watched, as it is now.", module.Read, t.list, long),
+			module.Func("check", "Tells what changed since it was accepted.", module.Read, t.check, long),
+			module.Func("accept", "Accepts what is watched as it is now.", module.Change, t.accept, long),
+		},
+	}
+}
+
+// AddIn is the input of add.
+type AddIn struct {
+	Paths     []string `json:"paths" doc:"absolute paths of files and directories; what is not there yet is missed until it comes" required:"true" min:"1" max:"500" pattern:"/.*"`
+	Recursive bool     `json:"recursive" doc:"all that is below a directory, too"`
+	FilesOnly bool     `json:"files_only" doc:"regular files only"`
+	Keep      bool     `json:"keep" doc:"keep contents of up to 64 KiB, so that check can show the lines that changed"`
+	DryRun    bool     `json:"dry_run" doc:"only say what would change"`
+}
+
+// Changed is the answer of methods that change what is watched or accepted.
+type Changed struct {
+	Changed bool `json:"changed" doc:"whether anything was changed, or would be"`
+	Files   int  `json:"files" doc:"files that are watched afterwards, as far as they were there when they were last looked at"`
+}
+
+func (t *Tracker) add(ctx context.Context, _ *module.Env, in AddIn) (Changed, error) {
+	return t.change(ctx, in.DryRun, func(s *state) error {
+		for _, p := range in.Paths {
+			w := watch{Path: path.Clean(p), Recursive: in.Recursive, FilesOnly: in.FilesOnly, Keep: in.Keep}
+			i := slices.IndexFunc(s.Watches, func(o watch) bool { return o.Path == w.Path })
+			if i >= 0 && s.Watches[i] == w {
+				continue
+			}
+			if i < 0 {
+				s.Watches = append(s.Watches, w)
+			} else {
+				s.Watches[i] = w
+			}
+			found := files{}
+			if err := found.scan(ctx, w, true); err != nil {
+				return err
+			}
+			s.take(found, w.covers)
+		}
+		if len(s.Watches) > maxWatches {
+			return call.Errorf(call.Failed, "more than %d paths; watch directories with recursive=true", maxWatches)
+		}
+		return nil
+	})
+}
+
+// RemoveIn is the input of remove.
+type RemoveIn struct {
+	Paths  []string `json:"paths" doc:"what was given to add, or globs for it; in a glob * stops at a slash" required:"true" min:"1" max:"500"`
+	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+}
+
+func (t *Tracker) remove(ctx context.Context, _ *module.Env, in RemoveIn) (Changed, error) {
+	for _, p := range in.Paths {
+		if _, err := path.Match(p, ""); err != nil {
+			return Changed{}, call.Errorf(call.Invalid, "path %.60q: %v", p, err)
+		}
+	}
+	return t.change(ctx, in.DryRun, func(s *state) error {
+		s.Watches = slices.DeleteFunc(s.Watches, func(w watch) bool {
+			return slices.ContainsFunc(in.Paths, func(p string) bool { ok, _ := path.Match(p, w.Path); return ok || path.Clean(p) == w.Path })
+		})
+		return nil
+	})
+}
+
+// ListIn is the input of list.
+type ListIn struct {
+	Digests bool `json:"digests" doc:"read the files for their digests" default:"true"`
+}
+
+// List is the answer of list.
+type List struct {
+	Watches []watch  `json:"watches" doc:"what was given to add"`
+	Files   []Entry  `json:"files" doc:"files that are there now, by path"`
+	Missing []string `json:"missing,omitempty" doc:"paths given to add where there is nothing"`
+	Cut     int      `json:"cut,omitempty" doc:"files that do not fit into the answer"`
+}
+
+// Entry is a file that is watched.
+type Entry struct {
+	Path string `json:"path" doc:"where it is"`
+	File
+}
+
+func (t *Tracker) list(ctx context.Context, _ *module.Env, in ListIn) (List, error) {
+	s, err := t.read(ctx)
+	if err != nil {
+		return List{}, err
+	}
+	out := List{Watches: s.Watches, Files: []Entry{}}
+	if out.Watches == nil {
+		out.Watches = []watch{}
+	}
+	now, err := s.look(ctx, in.Digests)
+	if err != nil {
+		return List{}, err
+	}
+	size := 0
+	for _, w := range s.Watches {
+		size += 2 * len(w.Path)
+		if _, ok := now[w.Path]; !ok && !w.FilesOnly {
+			out.Missing = append(out.Missing, text(w.Path))
+		}
+	}
+	for _, name := range now.names() {
+		if size += len(name) + len(now[name].Target) + 250; size > maxAnswer {
+			out.Cut++
+			continue
+		}
+		out.Files = append(out.Files, Entry{text(name), now[name].File})
+	}
+	return out, nil
+}
+
+type none struct{}
+
+// Checked is the answer of check.
+type Checked struct {
+	Clean    bool       `json:"clean" doc:"whether nothing changed"`
+	Files    int        `json:"files" doc:"files that are watched and there"`
+	Accepted *time.Time `json:"accepted,omitempty" doc:"when anything was last accepted"`
+	Changes  []Change   `json:"changes" doc:"what changed, by path"`
+	Cut      int        `json:"cut,omitempty" doc:"changes that do not fit into the answer"`
+}
+
+// Change is what happened to a file.
+type Change struct {
+	Path   string   `json:"path" doc:"the file"`
+	Change string   `json:"change" doc:"added, removed or changed"`
+	What   []string `json:"what,omitempty" doc:"of one that changed: kind, mode, owner, group, size, content, time, target"`
+	Was    *File    `json:"was,omitempty" doc:"what was accepted"`
+	Now    *File    `json:"now,omitempty" doc:"what it is now"`
+	Diff   string   `json:"diff,omitempty" doc:"lines that changed, where contents are kept"`
+}
+
+func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, error) {
+	s, err := t.read(ctx)
+	if err != nil {
+		return Checked{}, err
+	}
+	now, err := s.look(ctx, true)
+	if err != nil {
+		return Checked{}, err
+	}
+	out := Checked{Files: len(now), Changes: []Change{}}
+	if !s.When.IsZero() {
+		out.Accepted = &s.When
+	}
+	all := files{}
+	for _, m := range []files{s.Accepted, now} {
+		for name, f := range m {
+			all[name] = f
+		}
+	}
+	size := 0
+	for _, name := range all.names() {
+		c, ok := compare(name, s.Accepted[name], now[name])
+		if !ok {
+			continue
+		}
+		if size += len(name) + 2*len(c.Diff) + 600; size > maxAnswer {
+			out.Cut++
+			continue
+		}
+		out.Changes = append(out.Changes, c)
+	}
+	out.Clean = len(out.Changes)+out.Cut == 0
+	return out, nil
+}
+
+// compare says what changed between two states, of which one may be missing.
+func compare(name string, was, now *known) (Change, bool) {
+	c := Change{Path: text(name), Change: "changed"}
+	switch {
+	case was == nil:
+		c.Change, c.Now = "added", &now.File
+		return c, true
+	case now == nil:
+		c.Change, c.Was = "removed", &was.File
+		return c, true
+	}
+	directory := was.Kind == "directory" && now.Kind == "directory" // its size and time tell of what is in it
+	for _, x := range []struct {
+		what    string
+		differs bool
+	}{
+		{"kind", was.Kind != now.Kind},
+		{"mode", was.Mode != now.Mode},
+		{"owner", was.UID != now.UID},
+		{"group", was.GID != now.GID},
+		{"size", was.Size != now.Size && !directory},
+		{"content", was.SHA256 != now.SHA256},
+		{"time", !was.Modified.Equal(now.Modified) && !directory},
+		{"target", was.Target != now.Target},
+	} {
+		if x.differs {
+			c.What = append(c.What, x.what)
+		}
+	}
+	c.Was, c.Now = &was.File, &now.File
+	if was.Content != nil && now.Content != nil {
+		c.Diff, _ = textdiff.Unified(c.Path, was.Content, now.Content)
+	}
+	return c, len(c.What) > 0
+}
+
+// AcceptIn is the input of accept.
+type AcceptIn struct {
+	Paths  []string `json:"paths" doc:"only these files, and what is below them; when left out all" max:"500" pattern:"/.*"`
+	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+}
+
+func (t *Tracker) accept(ctx context.Context, _ *module.Env, in AcceptIn) (Changed, error) {
+	return t.change(ctx, in.DryRun, func(s *state) error {
+		now, err := s.look(ctx, true)
+		if err != nil {
+			return err
+		}
+		s.take(now, func(name string) bool {
+			return len(in.Paths) == 0 || slices.ContainsFunc(in.Paths, func(p string) bool { return below(path.Clean(p), name) })
+		})
+		return nil
+	})
+}
+
+// below says whether a file is, or lies in, a directory.
+func below(dir, name string) bool {
+	return dir == name || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
+}
+
+func missing(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}

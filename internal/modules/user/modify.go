@@ -1,0 +1,143 @@
+package user
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/modules/account"
+	"dominion/module"
+)
+
+// never is the text for a date or time that does not come.
+const never = "never"
+
+// ModifyIn is the input of modify. What is left out stays.
+type ModifyIn struct {
+	Which
+	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep theirs" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	UID       int64  `json:"uid" doc:"its new number; -1: as it is. Its files in its home follow" default:"-1" min:"-1" max:"4294967294"`
+	Shared    bool   `json:"shared" doc:"with uid: another account may have that number, too"`
+	Group     string `json:"group" doc:"its new primary group" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Comment   string `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
+	NoComment bool   `json:"no_comment" doc:"take the comment away"`
+	Home      string `json:"home" doc:"its new home directory" max:"1024" pattern:"/[^:\\n]*"`
+	MoveHome  bool   `json:"move_home" doc:"with home: move what is in the old one"`
+	Shell     string `json:"shell" doc:"its new login shell" max:"1024" pattern:"/[^:\\n]*"`
+	Expires   string `json:"expires" doc:"the day on which the account expires, 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
+	Inactive  string `json:"inactive" doc:"days after the password's own expiry until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
+	DryRun    bool   `json:"dry_run" doc:"only say what would change"`
+}
+
+// modify changes what differs from what is asked for.
+func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
+	u, s, err := m.secret(in.Name)
+	if err != nil {
+		return Changed{}, err
+	}
+	out := Changed{Name: u.Name, UID: new(u.UID)}
+	if err := m.mayModify(ctx, env, u, in); err != nil {
+		return out, err
+	}
+	args, err := m.differing(u, s, in)
+	if err != nil || len(args) == 0 {
+		return out, err
+	}
+	if !in.DryRun {
+		if err := m.Tool(ctx, env, "", "usermod", append(args, "--", u.Name)...); err != nil {
+			return out, err
+		}
+	}
+	out.Changed = true
+	if in.NewName != "" {
+		out.Name = in.NewName
+	}
+	if in.UID >= 0 {
+		out.UID = new(uint32(in.UID))
+	}
+	return out, nil
+}
+
+// differing gives the arguments of usermod(8) for what is not as wanted.
+func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]string, error) {
+	var args []string
+	option := func(name, want, is string) {
+		if want != "" && want != is {
+			args = append(args, name, want)
+		}
+	}
+	option("--login", in.NewName, u.Name)
+	if in.UID >= 0 && uint32(in.UID) != u.UID {
+		args = append(args, "--uid", strconv.FormatInt(in.UID, 10))
+		if in.Shared {
+			args = append(args, "--non-unique")
+		}
+	}
+	if in.Group != "" {
+		g, err := m.NeedGroup(in.Group)
+		if err != nil {
+			return nil, err
+		}
+		option("--gid", strconv.FormatUint(uint64(g.GID), 10), strconv.FormatUint(uint64(u.GID), 10))
+	}
+	option("--comment", in.Comment, u.Comment)
+	if in.NoComment && u.Comment != "" {
+		args = append(args, "--comment", "")
+	}
+	option("--home", in.Home, u.Home)
+	if in.MoveHome && in.Home != "" && in.Home != u.Home {
+		args = append(args, "--move-home")
+	}
+	option("--shell", in.Shell, u.Shell)
+	is := never
+	if !s.Expires.IsZero() {
+		is = s.Expires.Format(time.DateOnly)
+	}
+	if in.Expires == never && is != never {
+		args = append(args, "--expiredate", "")
+	} else {
+		option("--expiredate", in.Expires, is)
+	}
+	is = never
+	if s.Inactive >= 0 {
+		is = strconv.Itoa(s.Inactive)
+	}
+	if in.Inactive == never && is != never {
+		args = append(args, "--inactive", "-1")
+	} else {
+		option("--inactive", in.Inactive, is)
+	}
+	return args, nil
+}
+
+// mayModify names what usermod would refuse, before a dry run promises it.
+func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User, in ModifyIn) error {
+	if in.Comment != "" && in.NoComment {
+		return call.Errorf(call.Invalid, "comment and no_comment exclude each other")
+	}
+	if in.Expires != "" && in.Expires != never {
+		if _, err := time.Parse(time.DateOnly, in.Expires); err != nil {
+			return call.Errorf(call.Invalid, "expires: %q is no day", in.Expires)
+		}
+	}
+	users, err := m.Machine.Users()
+	if err != nil {
+		return fmt.Errorf("read users: %w", err)
+	}
+	if in.NewName != "" && in.NewName != u.Name {
+		if slices.ContainsFunc(users, func(o account.User) bool { return o.Name == in.NewName }) {
+			return call.Errorf(call.Failed, "there is a user %s already", in.NewName)
+		}
+		if err := m.Taken(ctx, env, "passwd", in.NewName); err != nil {
+			return err
+		}
+	}
+	i := slices.IndexFunc(users, func(o account.User) bool { return int64(o.UID) == in.UID && o.Name != u.Name })
+	if i >= 0 && !in.Shared && int64(u.UID) != in.UID {
+		return call.Errorf(call.Failed, "number %d is that of user %s", in.UID, users[i].Name)
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package overlord
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/event"
+	"dominion/internal/job"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+const (
+	awayEvent   = "away"
+	together    = time.Minute      // sessions that end within it have one event: heartbeats are not in step
+	restartTime = 30 * time.Minute // for a restart that no call waits for
+)
+
+// raise stores the events about presence that are due.
+func (p *presence) raise(ctx context.Context) error {
+	now := time.Now()
+	due, told := p.returns(now)
+	due = slices.Concat(due, awayEvents(p.untold(told, now), now, p.after), p.o.fleet.cloneEvents(p.open, now, p.after))
+	if len(due) == 0 {
+		return nil
+	}
+	for i := range due {
+		due[i].Time, due[i].Received = now, now
+		if due[i].Level != int(event.OK) { // the store tells two events of one machine apart by their times
+			due[i].Time = now.Add(time.Millisecond)
+		}
+	}
+	if err := p.o.events.raise(ctx, due); err != nil {
+		return err
+	}
+	p.open = slices.DeleteFunc(p.open, func(e store.Event) bool {
+		return slices.ContainsFunc(due, func(d store.Event) bool { return d.Machine == e.Machine && d.Name == e.Name })
+	})
+	p.open = append(p.open, slices.DeleteFunc(due, func(e store.Event) bool { return e.Level == int(event.OK) })...)
+	return nil
+}
+
+// returns ends the events whose machines are back, and returns the machines of those that stay.
+// If only some come back, the others get a while to follow, and then a new event.
+func (p *presence) returns(now time.Time) (due []store.Event, told map[string]bool) {
+	told = make(map[string]bool)
+	for _, e := range p.open {
+		if e.Name != awayEvent {
+			continue
+		}
+		names, _ := expand(cmp.Or(e.Machines, e.Machine)) // awayEventsOf folded them
+		var back, removed, still []string
+		settled := false
+		for _, name := range names {
+			switch m, ok := p.o.fleet.look(name); {
+			case !ok:
+				removed = append(removed, name)
+			case m.session == nil:
+				still = append(still, name)
+			default:
+				back, settled = append(back, name), settled || now.Sub(m.since) >= min(p.after, 2*together)
+			}
+		}
+		if len(still) > 0 && !settled && len(removed) == 0 {
+			for _, name := range names {
+				told[name] = true
+			}
+			continue
+		}
+		var texts []string
+		for what, list := range map[string][]string{"back: ": back, "removed: ": removed, "still away: ": still} {
+			if len(list) > 0 {
+				texts = append(texts, what+target.Fold(list))
+			}
+		}
+		slices.Sort(texts)
+		e.Level, e.Text, e.Since = int(event.OK), event.Line(strings.Join(texts, "; "), event.MaxText), now
+		due = append(due, e)
+	}
+	return due, told
+}
+
+// absence is a machine that is away.
+type absence struct {
+	name, why string
+	since     time.Time
+	lasted    time.Duration // as far as this overlord was there to be reached
+}
+
+// untold returns the machines that are away without an event and without a planned restart.
+func (p *presence) untold(told map[string]bool, now time.Time) (out []absence) {
+	f := &p.o.fleet
+	if known, up := f.count(); known == up {
+		return nil
+	}
+	restarts := slices.DeleteFunc(p.o.jobs.all(), func(r *running) bool { return !r.run.Plan.Restarts || r.run.Plan.Order.Early(now) })
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for name, m := range f.known {
+		if m.session != nil || m.since.IsZero() || told[name] {
+			continue
+		}
+		if m.since.After(m.restart.Add(-together)) && now.Before(m.restart.Add(restartTime)) ||
+			slices.ContainsFunc(restarts, func(r *running) bool { return r.run.Awaits(name) }) {
+			continue
+		}
+		a := absence{name, m.reason, m.since, min(now.Sub(m.since), now.Sub(p.began))}
+		if m.since.After(now) { // stored by a clock that was ahead
+			a.lasted = now.Sub(p.began)
+		}
+		if m.sub {
+			a.why += "; a sub-overlord: its machines are out of reach"
+		}
+		out = append(out, a)
+	}
+	return out
+}
+
+// awayEvents returns the event about the machines that left first and together, once all of them
+// have been away for long enough.
+func awayEvents(all []absence, now time.Time, after time.Duration) []store.Event {
+	if len(all) == 0 {
+		return nil
+	}
+	longest := slices.MaxFunc(all, func(a, b absence) int { return cmp.Compare(a.lasted, b.lasted) }).lasted
+	all = slices.DeleteFunc(all, func(a absence) bool { return longest-a.lasted > min(together, after) })
+	if slices.ContainsFunc(all, func(a absence) bool { return a.lasted < after }) {
+		return nil
+	}
+	slices.SortFunc(all, func(a, b absence) int { return cmp.Compare(a.name, b.name) })
+	return awayEventsOf(all, now)
+}
+
+// awayEventsOf returns one event, or several if the names are too long for one.
+func awayEventsOf(all []absence, now time.Time) []store.Event {
+	names, whys := make([]string, len(all)), make(map[string]bool)
+	for i, a := range all {
+		names[i], whys[a.why] = a.name, true
+	}
+	folded := target.Fold(names)
+	if half := len(all) / 2; len(folded) > event.MaxMachines {
+		return append(awayEventsOf(all[:half], now), awayEventsOf(all[half:], now)...)
+	}
+	since := slices.MinFunc(all, func(a, b absence) int { return a.since.Compare(b.since) }).since
+	e := store.Event{Machine: names[0], Name: awayEvent, Level: int(event.Critical), Since: since}
+	e.Text = awayText(since, now, event.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), maxRefusal))
+	if len(all) > 1 {
+		e.Machines, e.Text = folded, event.Line(fmt.Sprintf("%d machines are %s: %s", len(all), e.Text, folded), event.MaxText)
+	}
+	return []store.Event{e}
+}
+
+// expectRestart notes machines that have answered reboot.now before their restart.
+func (f *fleet) expectRestart(p *job.Plan, names []string) {
+	if p.Order.Method != "reboot.now" {
+		return
+	}
+	var in struct {
+		Delay  string `json:"delay"`
+		Wait   bool   `json:"wait"`
+		DryRun bool   `json:"dry_run"`
+	}
+	if json.Unmarshal(p.Args, &in) != nil || in.Wait || in.DryRun {
+		return
+	}
+	delay, _ := time.ParseDuration(in.Delay) // none, if it was left out
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		if m := f.known[name]; m != nil {
+			m.restart = time.Now().Add(delay)
+		}
+	}
+}

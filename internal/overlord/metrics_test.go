@@ -1,0 +1,130 @@
+package overlord
+
+import (
+	"crypto/sha256"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"dominion/blob"
+	"dominion/client"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/minion"
+	"dominion/internal/modules/command"
+	"dominion/internal/session"
+	"dominion/internal/store"
+)
+
+// metricValues returns the sum of each of our own metrics over its labels.
+func metricValues(t *testing.T, o *Overlord) map[string]float64 {
+	t.Helper()
+	families, err := o.metrics.registry.Gather()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := make(map[string]float64)
+	for _, f := range families {
+		if name, ours := strings.CutPrefix(f.GetName(), "dominion_"); ours {
+			for _, m := range f.Metric {
+				out[name] += m.GetCounter().GetValue() + m.GetGauge().GetValue()
+			}
+		}
+	}
+	return out
+}
+
+// serving runs an opened overlord until the test ends, and returns its address.
+func serving(t *testing.T, o *Overlord) string {
+	t.Helper()
+	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	sock, sockErr := o.listenSocket()
+	if err := errors.Join(err, sockErr, o.registrar.SetAutosign(autosignRules([]AutosignRule{{Names: "*"}}))); err != nil {
+		t.Fatal(err)
+	}
+	o.addresses.listensOn(ln)
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() { o.run(t.Context(), ln, sock, nil, nil) })
+	wait.Until(t, "it runs", func() bool { return o.ends.Load() != nil })
+	return ln.Addr().String()
+}
+
+// Each metric moves. Those of provisioning are absent here, and have their own test.
+func TestMetrics(t *testing.T) {
+	t.Parallel()
+	o := opened(t)
+	o.cfg.Hooks.Dir, o.cfg.Grace = filepath.Join(t.TempDir(), "missing"), 1 // so that hooks fail
+	o.prepareHooks()
+	address, moved := serving(t, o), make(map[string]bool)
+	moves := func(names string, do func()) {
+		t.Helper()
+		before := metricValues(t, o)
+		do()
+		for name := range strings.FieldsSeq(names) {
+			wait.Until(t, name+" moves", func() bool { return metricValues(t, o)[name] != before[name] })
+			moved[name] = true
+		}
+	}
+	var agent sync.WaitGroup
+	cfg := minion.Config{Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.keys.pin()}
+	t.Cleanup(agent.Wait)
+	moves("minions minions_connected handshakes_total audit_records", func() { agent.Go(func() { minion.Run(t.Context(), cfg, nil) }) })
+
+	conn, err := client.Dial(t.Context(), client.Endpoint{State: o.cfg.State})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	var job *client.Job
+	moves("orders_total jobs_running stream_bytes_total blob_sent_bytes_total", func() {
+		script, file := []byte("echo hello; sleep 600"), filepath.Join(t.TempDir(), "s")
+		os.WriteFile(file, script, 0o600)
+		conn.Send(t.Context(), file, client.SendOptions{})
+		c, _ := conn.Target("m1", client.Options{Stream: true, Timeout: -1})
+		args := map[string]any{"name": "s", "interpreter": []string{"sh"}, "digest": blob.Digest(sha256.Sum256(script)), "size": len(script)}
+		if job, err = c.Call(t.Context(), command.MethodScript, args); err != nil {
+			t.Fatal(err)
+		}
+	})
+	moves("results_total jobs_running", func() { job.Cancel(t.Context()); job.ByMachine() })
+	moves("denied_total", func() { o.auditDenied(t.Context(), caller{}, "a.b", "", "") })
+	moves("events_open event_hooks_failed_total event_hooks_skipped_total", func() {
+		o.events.raise(t.Context(), []store.Event{{Machine: "m1", Name: "new", Level: 1, Received: time.Now()}, {Machine: "m1", Name: "old", Received: time.Now().Add(-2 * hookLate)}})
+	})
+	moves("minions_refusing", func() { o.heard(o.fleet.get("m1"), "no", session.CheckpointResult{}) })
+	moves("certificates_overdue certificate_next_end_timestamp_seconds", func() { o.seeEnds(t.Context(), o.keys.opCert.Load().NotAfter.Add(time.Hour)) })
+	var stranger net.Conn
+	moves("handshakes_pending", func() { stranger, _ = net.Dial("tcp", address); stranger.Write([]byte{22}) })
+	moves("handshakes_refused_total", func() { stranger.Write([]byte("is no TLS")) })
+	stranger.Close()
+	s := o.sess.Stats // package session tests that it counts these
+	for name, n := range map[string]*atomic.Uint64{
+		"handshakes_dropped_total": &s.Dropped, "sessions_dead_total": &s.Dead, "sessions_stalled_total": &s.Stalled,
+		"sessions_protocol_errors_total": &s.Protocol, "late_answers_total": &s.Late,
+	} {
+		moves(name, func() { n.Add(1) })
+	}
+	moves("store_problem", func() { // the checkpoint cannot be written
+		for file := filepath.Join(o.cfg.State, fileCheckpoint); os.Mkdir(file, 0o700) != nil; {
+			os.Remove(file)
+		}
+		o.auditDenied(t.Context(), caller{}, "a.b", "", "")
+	})
+	os.Remove(filepath.Join(o.cfg.State, fileCheckpoint))
+	moves("audit_problem", func() {
+		o.keep.mu.Lock()
+		defer o.keep.mu.Unlock()
+		o.keep.seen["m2"] = nil
+	})
+	for name := range metricValues(t, o) {
+		if !moved[name] {
+			t.Errorf("nothing here moves dominion_%s", name)
+		}
+	}
+}

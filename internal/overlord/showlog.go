@@ -1,0 +1,112 @@
+package overlord
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/event"
+	"dominion/internal/session"
+)
+
+// maxShowing is how many machines are told of a checkpoint at a time.
+const maxShowing = 64
+
+// showCheckpoints tells every machine of today's checkpoint, so that it remembers how
+// far the log has come. It returns when all have answered or were given up.
+func (o *Overlord) showCheckpoints() {
+	var g errgroup.Group
+	g.SetLimit(maxShowing)
+	for _, s := range o.fleet.all() {
+		g.Go(func() error {
+			o.tellCheckpoint(s)
+			return nil
+		})
+	}
+	_ = g.Wait() // they give none
+}
+
+// tellCheckpoint shows one machine today's checkpoint and notes whether it accepts the
+// log, and how its clock goes. heard is false when it did not say. Who asks while that goes on
+// gets the same answer: a proof continues the last question of a session.
+func (o *Overlord) tellCheckpoint(s *session.Session) (heard bool) {
+	v, _, _ := o.showing.Do(fmt.Sprintf("%p", s), func() (any, error) { return o.tellOnce(s), nil })
+	return v.(bool)
+}
+
+func (o *Overlord) tellOnce(s *session.Session) (heard bool) {
+	said, err := o.showCheckpoint(s)
+	switch {
+	case err == nil:
+		o.heard(s, "", said)
+		return true
+	case call.CodeOf(err) == call.AuditRefused:
+		why := err.Error()
+		if e, ok := errors.AsType[*call.Error](err); ok {
+			why = e.Detail
+		}
+		o.heard(s, event.Line(why, maxRefusal), said)
+		return true
+	}
+	o.log.Debug("checkpoint not shown", "machine", s.Peer().Name, "error", err)
+	return false
+}
+
+// showCheckpoint asks a machine what it remembers, and proves that the log continues
+// that. Nobody else's word counts for it: other sessions, and our own HELLO, tell the
+// machine of checkpoints that it takes or refuses. When that happens between question
+// and proof, an agent of an older release refuses the proof, and is asked again. said is
+// what it answered, also when it refuses the proof.
+func (o *Overlord) showCheckpoint(s *session.Session) (said session.CheckpointResult, err error) {
+	ctx, cancel := context.WithTimeout(o.life, minionCall)
+	defer cancel()
+	var refused error
+	var before [][]byte
+	for {
+		now, err := tellHead(ctx, s, nil)
+		if err != nil {
+			return now, err
+		}
+		if refused != nil && slices.EqualFunc(now.Checkpoints, before, bytes.Equal) {
+			return now, refused
+		}
+		head, err := o.keep.head(ctx, s.Peer().Name, now.Checkpoints)
+		if err != nil {
+			return now, err
+		}
+		if _, refused = tellHead(ctx, s, head); call.CodeOf(refused) != call.AuditRefused {
+			return now, refused
+		}
+		before = now.Checkpoints
+	}
+}
+
+// tellHead tells a machine of the log's head, unless that is nil, and gives what the
+// machine remembers then.
+func tellHead(ctx context.Context, s *session.Session, head *fleetpb.LogHead) (out session.CheckpointResult, err error) {
+	var args session.CheckpointArgs
+	if head != nil {
+		if args.Head, err = proto.Marshal(head); err != nil {
+			return out, fmt.Errorf("encode checkpoint: %w", err)
+		}
+	}
+	b, err := json.Marshal(args)
+	if err != nil {
+		return out, fmt.Errorf("encode checkpoint: %w", err)
+	}
+	if b, err = s.Call(ctx, session.MethodCheckpoint, b); err != nil {
+		return out, err
+	}
+	if err := json.Unmarshal(b, &out); err != nil {
+		return out, call.Errorf(call.Invalid, "the answer to %s: %v", session.MethodCheckpoint, err)
+	}
+	return out, nil
+}

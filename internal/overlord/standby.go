@@ -1,0 +1,334 @@
+package overlord
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"dominion/internal/install"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/errgroup"
+
+	"dominion/api/apierr"
+	"dominion/call"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// Several hosts may run one overlord: they have its name, its store and its keys, all but
+// the root's. One of them is active; the others wait for the store (package store, lease.go).
+// To machines, taking over looks like a restart at another address.
+
+const (
+	keysEvery = time.Minute // while standing by: who takes over refuses machines whose issuing CA it does not know
+
+	settleTime = 2 * time.Second // for the sessions of those who waited, before orders are taken
+
+	maxParked = 8 // connections of one machine: those that it lost without a word count for a while
+)
+
+// yieldAfter is how long a host sees no store until another one may have taken over.
+const yieldAfter = 10 * time.Second
+
+// errTakenOver ends a daemon whose store another host has taken over.
+var errTakenOver = errors.New("another host of this overlord has taken over")
+
+// errCutOff ends one that may have been taken over without its knowing.
+var errCutOff = fmt.Errorf("the database has been away for %s, and another host of this overlord may have taken over; this one ends, so that machines and operators go there", yieldAfter)
+
+// giveWay ends a host that another one has replaced, or may have: where the store is not
+// seen, machines and operators would stay that could be served elsewhere.
+func (o *Overlord) giveWay(ctx context.Context) error {
+	look := time.NewTicker(time.Second)
+	defer look.Stop()
+	for {
+		select {
+		case <-o.keep.db.Fenced():
+			return errTakenOver
+		case <-ctx.Done():
+			return nil
+		case <-look.C:
+			if o.keep.db.Away() > yieldAfter && o.hasHosts() {
+				return errCutOff
+			}
+		}
+	}
+}
+
+// hasHosts says whether another host of this overlord stands by, as far as this one knows:
+// one that joined it asks for keys each keysEvery.
+func (o *Overlord) hasHosts() bool {
+	asked := o.askedKeys.Load()
+	return o.joinedTo != nil || asked != nil && time.Since(*asked) < 3*keysEvery
+}
+
+// waitingRoom is what a host serves while another one is active: the API says who is, and
+// machines that come have their handshake done and wait, so that taking over is quick.
+type waitingRoom struct {
+	o    *Overlord
+	port *port
+	keys *keys // they are read anew when the waiting is over
+
+	life context.Context //nolint:containedctx // ends when this host will not be active
+	end  context.CancelFunc
+
+	waiting sync.Map // *tls.Conn of a machine to the *x509.Certificate that it showed
+
+	mu     sync.Mutex
+	parked map[string]int // connections that wait here, by machine
+	text   string         // why it waits
+	stop   func()         // nil: it is closed
+	closed chan struct{}  // by admit, when the store is ours and the fleet is known
+	over   *errgroup.Group
+}
+
+func (o *Overlord) newWaitingRoom(p *port) *waitingRoom {
+	r := &waitingRoom{o: o, port: p, parked: make(map[string]int), closed: make(chan struct{})}
+	r.life, r.end = context.WithCancel(context.Background())
+	return r
+}
+
+// leave sends those away who still wait.
+func (r *waitingRoom) leave() {
+	if r == nil {
+		return
+	}
+	r.end()
+	r.o.background.Wait()
+}
+
+// told gives what the store tells why it is not ours; nil: there is no waiting.
+func (r *waitingRoom) told() func(string) {
+	if r == nil {
+		return nil
+	}
+	return r.standby
+}
+
+func (r *waitingRoom) standby(text string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.text = text; r.stop == nil {
+		r.open()
+		r.o.log.Info("standing by", "name", r.o.cfg.Name, "address", r.port.Addr().String(), "why", text)
+	}
+}
+
+// renew gets newer keys until ctx ends.
+func (r *waitingRoom) renew(ctx context.Context) {
+	for r.keys.await(ctx, keysEvery) {
+		if err := r.o.joinedTo.fetch(ctx, r.o.dir, ""); err != nil {
+			r.o.log.Debug("no newer keys", "error", err)
+		} else if err := r.keys.readShared(); err != nil {
+			r.o.log.Warn("newer keys not read", "error", err)
+		}
+	}
+}
+
+func (r *waitingRoom) open() {
+	ctx, stop := context.WithCancel(context.Background())
+	r.stop, r.over = stop, new(errgroup.Group)
+	keys := r.o.keys
+	r.keys = keys
+	cert := func() (*tls.Certificate, error) { return keys.server.Load(), nil }
+	split := session.NewListener(r.port.view(), session.ListenOptions{
+		Fleet: session.TLSOptions{Certificate: cert, Verify: mayWait(keys)},
+		HTTP:  &session.TLSOptions{Certificate: cert, Verify: boundShown},
+		Serve: func(_ context.Context, conn *tls.Conn) { r.wait(conn) }, Standby: true, Log: r.o.log,
+	})
+	strangers := &door{max: maxStrangers, operator: func(net.Conn, []*x509.Certificate) bool { return false }}
+	api := &http.Server{
+		Handler: http.HandlerFunc(r.answer), ConnState: strangers.state,
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ErrorLog: quietLog(r.o.log),
+	}
+	context.AfterFunc(ctx, func() { api.Close() })
+	r.over.Go(func() error {
+		if r.o.joinedTo != nil {
+			r.renew(ctx)
+		} else {
+			r.renewShared(ctx)
+		}
+		return nil
+	})
+	r.over.Go(func() error { r.sendBack(ctx); return nil })
+	r.o.background.Go(func() { _ = split.Run(ctx) }) // until the last session that began here has ended
+	r.over.Go(func() error { _ = api.Serve(split.HTTP()); return nil })
+	if err := r.o.dir.WriteFile(fileAddress, []byte(r.port.Addr().String()+"\n")); err != nil {
+		r.o.log.Warn("standing by without telling the address", "error", err)
+	}
+	if sock, err := r.o.listenSocket(); err == nil {
+		r.over.Go(func() error { _ = api.Serve(sock); return nil })
+	} else {
+		r.o.log.Warn("standing by without a socket", "error", err)
+	}
+}
+
+// mayWait admits machines with a certificate of ours, and overlords of this fleet. Whether a
+// certificate was revoked, and which overlords are below us, is looked at when they are let
+// in: it is in the store.
+func mayWait(k *keys) func(tls.ConnectionState) error {
+	trust, err := pki.NewTrust(k.newestRoot())
+	return func(cs tls.ConnectionState) error {
+		if err != nil {
+			return err
+		}
+		verify := func(certs []*x509.Certificate) (pki.Verified, error) { return trust.Verify(certs, time.Now()) }
+		leaf := cs.PeerCertificates[0]
+		if id, err := pki.IdentityOf(leaf); err == nil && id.Role == pki.Overlord {
+			_, err := verify([]*x509.Certificate{leaf})
+			return err
+		}
+		return k.verifyMinion(leaf, verify)
+	}
+}
+
+// answer tells an operator's program that another host is the active one, and on this
+// host more about it. The other hosts get what only the root's key can renew.
+func (r *waitingRoom) answer(w http.ResponseWriter, req *http.Request) {
+	if path := req.URL.Path; (path == pathKeys || path == pathRenew) && r.fromHost(req) {
+		if path == pathKeys {
+			r.o.addresses.exchange(w, req)
+			r.keysFor(w)
+		} else {
+			r.renewFor(w, req)
+		}
+		return
+	}
+	if req.URL.Path == install.Path {
+		r.o.giveScript(w, req, r.keys)
+		return
+	}
+	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.o.cfg.Name)
+	if req.TLS == nil { // by the socket; anybody can ask at the port
+		r.mu.Lock()
+		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.o.cfg.Name, r.ready(), r.text)
+		r.mu.Unlock()
+	}
+	if refuse := connect.NewErrorWriter(); refuse.IsSupported(req) {
+		out, _ := apierr.ToPeer(err)
+		_ = refuse.Write(w, req, out)
+		return
+	}
+	http.Error(w, err.Detail, http.StatusServiceUnavailable)
+}
+
+// wait keeps a machine's connection until this host is active, and then serves it.
+func (r *waitingRoom) wait(conn *tls.Conn) {
+	id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0])
+	if err == nil {
+		err = r.park(id.Name, 1)
+	}
+	if err == nil {
+		stay := context.AfterFunc(r.life, func() { conn.Close() })
+		r.waiting.Store(conn, conn.ConnectionState().PeerCertificates[0])
+		err = session.Hold(conn, r.closed)
+		r.waiting.Delete(conn)
+		stay()
+		_ = r.park(id.Name, -1)
+	}
+	if err != nil {
+		r.o.log.Debug("a machine waits no more", "from", conn.RemoteAddr().String(), "error", err)
+		return
+	}
+	if err := r.o.verifyMinion(conn.ConnectionState()); err != nil {
+		r.o.log.Info("connection refused", "from", conn.RemoteAddr().String(), "error", err)
+		return
+	}
+	r.o.serve(conn)
+}
+
+// sendBack closes, until ctx ends, the connections whose certificate is about to end: the
+// machine has another one by then, and comes again with that. With the old one it would be
+// refused when this host takes over.
+func (r *waitingRoom) sendBack(ctx context.Context) {
+	tick := time.NewTicker(renewEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		r.waiting.Range(func(conn, cert any) bool {
+			if time.Until(cert.(*x509.Certificate).NotAfter) < 2*renewEvery {
+				conn.(*tls.Conn).Close()
+			}
+			return true
+		})
+	}
+}
+
+// ready counts the machines that wait with a valid certificate. The others would be refused.
+func (r *waitingRoom) ready() int {
+	names := make(map[pki.Identity]bool)
+	for _, shown := range r.waiting.Range {
+		cert := shown.(*x509.Certificate)
+		if id, err := pki.IdentityOf(cert); err == nil && time.Now().Before(cert.NotAfter) {
+			names[id] = true
+		}
+	}
+	return len(names)
+}
+
+// park counts a connection of a machine, or takes it back.
+func (r *waitingRoom) park(machine string, n int) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.parked[machine]+n > maxParked {
+		return fmt.Errorf("%s has %d connections that wait", machine, maxParked)
+	}
+	if r.parked[machine] += n; r.parked[machine] == 0 {
+		delete(r.parked, machine)
+	}
+	return nil
+}
+
+// admit has the machines that wait here served, and gives their names.
+func (r *waitingRoom) admit() []string {
+	if r == nil {
+		return nil
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	close(r.closed)
+	return slices.Collect(maps.Keys(r.parked))
+}
+
+// settle waits a moment for the sessions of machines that waited for this host: an order
+// that is given at once would miss them.
+func (o *Overlord) settle(ctx context.Context, machines []string) {
+	ctx, stop := context.WithTimeout(ctx, settleTime)
+	defer stop()
+	for _, m := range machines {
+		if here := o.fleet.arrival(m); here != nil { // else it is not enrolled any more
+			select {
+			case <-here:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// close ends the waiting: the port is free for the listener of an active overlord. It
+// says whether there was any.
+func (r *waitingRoom) close() bool {
+	r.mu.Lock()
+	stop := r.stop
+	r.mu.Unlock()
+	if stop == nil {
+		return false
+	}
+	stop()
+	_ = r.over.Wait() // they give none
+	return true
+}

@@ -1,0 +1,35 @@
+package store
+
+import (
+	"errors"
+	"testing"
+
+	"dominion/internal/store/pgtest"
+)
+
+// A server that was started again, or another one, may give the number that our last
+// link had to the link of another overlord: that is left alone.
+func TestPostgresNumberAgain(t *testing.T) {
+	t.Parallel()
+	url := pgtest.New(t).Database()
+	p, err := newPostgres(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	active, err := p.dial(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer active.close()
+	other, err := newPostgres(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	other.pid = p.pid
+	if _, err := other.dial(t.Context()); err == nil || errors.Is(err, errLeaving) {
+		t.Errorf("dial = %v; want that another overlord uses the store", err)
+	}
+	if err := active.word(t.Context()); err != nil {
+		t.Errorf("the link of the active overlord was ended: %v", err)
+	}
+}
