@@ -143,7 +143,7 @@ full:
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years
 years: setup $(BIN)/dominion-clock
-	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags fleet -run TestFleetYears -parallel 2 -timeout 150m ./cmd/dominion/
+	@DOMINION_NIGHT=1 DOMINION_WEEKS=$${DOMINION_WEEKS:-156} $(RUN) -tags fleet -run TestFleetYears -parallel 2 -timeout 150m ./internal/systemtest/
 
 ## shake: unit and fleet tests on a build that sleeps at random
 .PHONY: shake

@@ -56,7 +56,7 @@ func TestGoPrograms(t *testing.T) {
 		" GIT_CONFIG_KEY_1=protocol.allow GIT_CONFIG_VALUE_1=never GIT_CONFIG_KEY_2=protocol.file.allow GIT_CONFIG_VALUE_2=always\n"
 	for block := range 2 {
 		commands := strings.NewReplacer("../dominion", top, "@main", "@"+head).Replace(readme(t, "Go and Python", block))
-		here(t, env+"cd "+t.TempDir()+"; cp "+top+"/cmd/dominion/testdata/outside/main.go .; go mod init example.org/outside\n"+commands+"test -x outside")
+		here(t, env+"cd "+t.TempDir()+"; cp "+top+"/internal/systemtest/testdata/outside/main.go .; go mod init example.org/outside\n"+commands+"test -x outside")
 	}
 	bin := t.TempDir()
 	version := here(t, "cd ..; GOBIN="+bin+" go install -buildvcs=auto -ldflags=-s ./cmd/dominion; "+bin+"/dominion version")

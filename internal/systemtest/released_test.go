@@ -1,0 +1,250 @@
+//go:build fleet
+
+package systemtest_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"dominion/internal/fleettest/program"
+	"dominion/internal/store/pgtest"
+)
+
+// The released program beside today's: CONTRIBUTING.md says what must go on working.
+func TestFleetReleased(t *testing.T) {
+	t.Parallel()
+	released, today := program.Released(t), program.Today(t)
+	for name, test := range map[string]func(t *testing.T){
+		"UpgradeOnSQLite":   func(t *testing.T) { testUpgrade(t, released, today) },
+		"UpgradeOnPostgres": func(t *testing.T) { testUpgrade(t, released, today, "--store", pgtest.New(t).Database()) },
+		"AgentsFirst":       func(t *testing.T) { testAgentsFirst(t, released, today) },
+		"CommandsAndFlags":  func(t *testing.T) { testCommandsAndFlags(t, released, today) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t)
+		})
+	}
+}
+
+// install makes the site start another program from now on.
+func (s *site) install(binary string) { s.binary, s.root.binary = binary, binary }
+
+// A fleet of the release gets today's overlord, and then today's agents and sub-overlord.
+// It keeps all that it knew, and scripts find the same keys and exit statuses.
+func testUpgrade(t *testing.T, released, today string, flags ...string) {
+	s := startSite(t, released, 1, append(flags, "--config", newSite(t, released).write("overlord.yaml", provisioning))...)
+	m02, m03 := s.minion("m02"), s.minion("m03")
+	low := s.sub(s, "low")
+	low.minion("low-1")
+	low.await(1)
+	s.await(4)
+	alice, bob := s.login("alice"), s.login("bob")
+	_, token := s.token("token", "--name", "new")
+	s.minion("waits")
+	s.until("a request waits", func() bool { return s.waiting()["waits"] != "" })
+	for _, line := range []string{"group set web m[01-02]", "map build", "cert revoke bob --role operator", "node add 52:54:00:00:00:01 n0001"} {
+		s.root.run(strings.Fields(line)...).exits(0)
+	}
+	done := alice.run("run", "@web", "-o", "json", "--", "echo", "before").exits(0).account("m01", "m02").Job
+	alice.run("audit", "verify").exits(0) // she remembers the log from now on
+	before := s.outputs(done)
+	m03.stop()
+	s.await(3)
+	l := s.ledger("waiting")
+	open := strings.TrimSpace(alice.run("run", "m01,m03", "--shell", "--wait-for", "1h", "--async", "--", l.command(0)).exits(0).out.String())
+	s.until("m01 has run it", func() bool { return len(l.lines()) == 1 })
+
+	s.overlord.stop()
+	s.install(today)
+	s.up()
+	s.install(released)
+	s.minion("m03")
+	s.await(4)
+	alice.run("job", "watch", open, "-o", "json").exits(0).account("m01", "m03")
+	l.once(2)
+	alice.run("job", "results", done).exits(0).prints("before")
+	bob.run("call", "m01", "test.ping").exits(1).tells("revoked")
+	works := func() {
+		t.Helper()
+		for _, alice.binary = range []string{released, today} {
+			alice.run("run", "--delegate", "@web,low-1", "-o", "json", "--", "true").exits(0).account("low-1", "m01", "m02")
+			alice.run("audit", "verify", "--fleet").exits(0)
+		}
+	}
+	works()
+
+	s.install(today)
+	low.install(today)
+	m02.stop()
+	low.overlord.stop()
+	s.await(2)
+	s.minion("m02")
+	low.up()
+	low.await(1)
+	s.await(4)
+	works()
+	s.root.do("job list m02").prints(done, "digest ")
+	s.root.do("audit list --machine m02").prints(done, "digest ")
+	after := s.outputs(done)
+	for what := range before {
+		if !after[what] {
+			t.Errorf("only with the release: dominion %s", what)
+		}
+	}
+
+	s.install(released)
+	s.minion("new", "--token-file", token)
+	s.root.run("cert", "sign", "waits").exits(0)
+	s.await(6)
+	alice.run("call", "new,waits", "test.ping").exits(0)
+}
+
+// outputs runs commands as a script does, and returns their exit statuses and the paths and
+// types of their JSON values.
+func (s *site) outputs(job string) map[string]bool {
+	s.t.Helper()
+	found := make(map[string]bool)
+	var add func(path string, value any)
+	add = func(path string, value any) {
+		found[path] = true
+		switch v := value.(type) {
+		case map[string]any:
+			for key, inner := range v {
+				add(path+"."+key, inner)
+			}
+		case []any:
+			for _, inner := range v {
+				add(path+"[]", inner)
+			}
+		case nil:
+		default:
+			found[fmt.Sprintf("%s as %T", path, v)] = true
+		}
+	}
+	for line, status := range map[string]int{
+		"status": 0, "version": 0, "pin": 0, "minions": 0, "modules": 0, "group list": 0, "group show web": 0, "map show": 0, "map route low-1": 0,
+		"cert list": 0, "cert pending": 0, "token list": 0, "node list": 0, "node show n0001": 0, "audit list": 0, "audit verify": 0,
+		"audit show " + job: 0, "job list": 0, "job show " + job: 0, "job results " + job: 0, "run m02 true": 0, "call m02 test.ping --dry-run": 0,
+		"call m02 test.add 1": 2, "ping m02,nosuch": 3, "call m02 test.fail broken": 3, "run m02 false": 3, "call nosuch* test.ping": 4,
+	} {
+		c := s.root.run(append([]string{"-o", "json"}, strings.Fields(line)...)...).exits(status)
+		var value any
+		if err := json.Unmarshal(c.out.Bytes(), &value); err != nil && status == 0 {
+			s.t.Errorf("%s: %v", c.line, err)
+		}
+		add(line+" prints ", value)
+	}
+	return found
+}
+
+// Today's agents, sub-overlords and commands work with an overlord of the release.
+func testAgentsFirst(t *testing.T, released, today string) {
+	s := startSite(t, released, 0)
+	m01 := s.minion("m01")
+	s.await(1)
+	s.root.run("run", "m01", "--", "true").exits(0)
+	m01.stop()
+	s.await(0)
+	s.install(today)
+	s.minion("m01")
+	s.minion("m02")
+	low := s.sub(s, "low")
+	low.minion("low-1")
+	low.await(1)
+	s.await(3)
+	alice := s.login("alice")
+	alice.run("map", "build").exits(0)
+	alice.run("run", "--delegate", "*", "-o", "json", "--", "true").exits(0).account("low", "low-1", "m01", "m02")
+	alice.run("status").exits(0)
+	alice.run("audit", "verify", "--fleet").exits(0)
+}
+
+// Today's program takes every command and flag that the release offers, hidden or not, under
+// each of the program's names.
+func testCommandsAndFlags(t *testing.T, released, today string) {
+	old, now := newSite(t, released), newSite(t, today)
+	for _, s := range []*site{old, now} {
+		s.root.run("links", s.root.home).exits(0)
+	}
+	links, err := os.ReadDir(old.root.home)
+	if err != nil {
+		t.Fatal(err)
+	}
+	flags := sameWords(old.root, now.root, helps{})
+	for _, link := range links {
+		old.root.binary, now.root.binary = filepath.Join(old.root.home, link.Name()), filepath.Join(now.root.home, link.Name())
+		flags += sameWords(old.root, now.root, helps{})
+	}
+	if flags < 500 {
+		t.Errorf("only %d flags were found in the release's help", flags)
+	}
+}
+
+// helps are the help texts of one command in both programs.
+type helps struct{ was, is string }
+
+// sameWords tries a command of the release, with those below it, and counts their flags.
+func sameWords(old, now *user, parent helps, words ...string) (flags int) {
+	old.t.Helper()
+	help := func(u *user, more ...string) *command {
+		return u.run(slices.Concat(words, []string{"--help"}, more)...)
+	}
+	was := help(old).out.String()
+	if was == parent.was { // the commands of Perceus share their help
+		return 0
+	}
+	is := help(now).out.String()
+	if is == parent.is || is == "" {
+		now.t.Errorf("%s has no command %q any more", now.binary, words)
+	}
+	heading := ""
+	for line := range strings.Lines(was) {
+		fields := strings.Fields(strings.ReplaceAll(line, ",", " "))
+		switch {
+		case !strings.HasPrefix(line, " "):
+			heading = strings.TrimSpace(line)
+		case strings.HasSuffix(heading, "Flags:"):
+			for ; len(fields) > 0 && strings.HasPrefix(fields[0], "-"); fields = fields[1:] {
+				flags++
+				listed := strings.Contains(is, "  "+fields[0]+", ") || strings.Contains(is, "  "+fields[0]+" ") || strings.Contains(is, ", "+fields[0]+" ")
+				if !listed && strings.Contains(help(now, fields[0]).err.String(), "unknown") {
+					now.t.Errorf("%s %s has no flag %s any more", now.binary, words, fields[0])
+				}
+			}
+		case strings.HasSuffix(heading, "Commands:") || slices.Contains([]string{"Orders:", "The fleet:", "Trust:", "Daemons:"}, heading):
+			flags += sameWords(old, now, helps{was, is}, append(slices.Clone(words), fields[0])...)
+		}
+	}
+	return flags
+}
+
+// A user's module outside the tree compiles with client and confd, and works with a fleet.
+func TestFleetOutsideModule(t *testing.T) {
+	t.Parallel()
+	dir, top := t.TempDir(), program.Source(t)
+	copyFile(t, "testdata/outside/main.go", filepath.Join(dir, "main.go"))
+	copyFile(t, filepath.Join(top, "go.sum"), filepath.Join(dir, "go.sum"))
+	copyFile(t, filepath.Join(top, "go.mod"), filepath.Join(dir, "go.mod")) // the same versions, so that nothing is downloaded
+	for _, args := range [][]string{
+		{"mod", "edit", "-module", "example.org/outside", "-require", "dominion@v0.0.0", "-replace", "dominion=" + top},
+		{"build", "-buildvcs=false", "-ldflags", "-s -w", "-o", "outside"},
+	} {
+		cmd := exec.CommandContext(t.Context(), "go", args...)
+		cmd.Dir = dir
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("go %s: %v\n%s", args[0], err, out)
+		}
+	}
+	q := startQuorum(t, program.Today(t), 2)
+	u := q.user("programmer")
+	u.binary = filepath.Join(dir, "outside")
+	u.run(q.state, q.file, q.addresses(q.names...), strconv.Itoa(q.port)).exits(0).prints("m[01-02]: {\"sum\":5}\n", "the master is m01\n")
+}
