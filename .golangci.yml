@@ -101,6 +101,18 @@ linters:
             - {pkg: dominion/internal/overlord, desc: "imports point inward"}
             - {pkg: dominion/internal/minion, desc: "imports point inward"}
             - {pkg: dominion/client, desc: "imports point inward"}
+        modules:
+          files: ["**/internal/modules/*/*.go", "!$test"]
+          deny:
+            - {pkg: dominion/internal/overlord, desc: "imports point inward"}
+            - {pkg: dominion/internal/minion, desc: "imports point inward"}
+            - {pkg: dominion/internal/store, desc: "imports point inward"}
+            - {pkg: dominion/internal/session, desc: "imports point inward"}
+            - {pkg: dominion/client, desc: "imports point inward"}
+        commands:
+          files: ["$all", "!**/cmd/dominion/*.go", "!**/internal/cli/*.go", "!**/internal/cli/*/*.go"]
+          deny:
+            - {pkg: dominion/internal/cli, desc: "only cmd/dominion imports the command line"}
         adapters:
           files: ["**/internal/store/*.go", "**/internal/session/*.go", "**/internal/enrol/*.go"]
           deny:
@@ -123,7 +135,7 @@ linters:
       - text: (showCheckpoint|sendOutput|announce->poke|find->find\$1->ask|raw->raw|do->do)
         linters: [contextcheck]
       # Man pages are for everybody.
-      - path: ^cmd/dominion/man.go
+      - path: ^internal/cli/man.go
         text: G301
         linters: [gosec]
       - path: ^internal/store/tokens.go

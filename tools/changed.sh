@@ -9,4 +9,5 @@ echo "$files" | while read -r file; do
 		dir=$(dirname "$dir")
 	done
 	[ "$dir" = . ] || echo "./$dir"
+	case $dir in internal/cli*) echo ./cmd/dominion ;; esac # its scripts test the commands
 done | sort -u

@@ -17,6 +17,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/pty"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
@@ -78,7 +79,7 @@ func startShell(t *testing.T, sh shellOf, env []string) *shellSession {
 	if err != nil {
 		t.Skipf("SKIPPED %s is not installed; completion is tried in it: apt-get install %s", sh.name, sh.needs)
 	}
-	ours, theirs := terminal(t)
+	ours, theirs := pty.Open(t)
 	s := &shellSession{t: t, tty: ours}
 	cmd := exec.CommandContext(t.Context(), path, sh.args...)
 	cmd.Env, cmd.Dir = env, t.TempDir()

@@ -12,6 +12,9 @@ import (
 	"path/filepath"
 )
 
+// version is set by the linker (-X main.version=v1.2.3) and by nothing else.
+var version string
+
 func main() {
-	os.Exit(runName(context.Background(), filepath.Base(os.Args[0]), os.Args[1:]))
+	os.Exit(program().Run(context.Background(), filepath.Base(os.Args[0]), os.Args[1:]))
 }

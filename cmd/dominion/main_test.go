@@ -24,6 +24,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/cli"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
@@ -34,8 +35,8 @@ import (
 
 func TestMain(m *testing.M) {
 	programs := map[string]func(){"dominion": main}
-	for _, n := range otherNames() {
-		programs[n.name] = main
+	for _, n := range program().Names {
+		programs[n.Name] = main
 	}
 	testscript.Main(m, programs)
 }
@@ -182,7 +183,7 @@ func cmdJobID(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: jobid VARIABLE")
 	}
-	var row jobRow
+	var row struct{ Job string }
 	ts.Check(json.Unmarshal([]byte(ts.ReadFile("stdout")), &row))
 	ts.Setenv(args[0], row.Job)
 }
@@ -390,7 +391,7 @@ func (f *scriptFleet) minion(name string) *apipb.Minion {
 
 // Every command says what it does, shows an example, and checks its words.
 func TestEveryCommandIsDescribed(t *testing.T) {
-	a := newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv)
+	a := cli.NewApp(program(), os.Stdin, os.Stdout, os.Stderr, os.Getenv)
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Short == "" || c.Example == "" || c.Args == nil {
@@ -403,5 +404,5 @@ func TestEveryCommandIsDescribed(t *testing.T) {
 			walk(k)
 		}
 	}
-	walk(a.root())
+	walk(a.Root())
 }

@@ -162,7 +162,10 @@ func TestTargetsPage(t *testing.T) {
 			if err != nil {
 				t.Fatalf("dominion %s: %v: %s", strings.Join(args, " "), err, errs.String())
 			}
-			var d previewDoc
+			var d struct {
+				Names   []string `json:"machines"`
+				Unknown []string
+			}
 			if err := json.Unmarshal(out, &d); err != nil {
 				t.Fatal(err)
 			}

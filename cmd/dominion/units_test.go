@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/cli"
 	"dominion/internal/provision/provisiond"
 )
 
@@ -109,7 +110,7 @@ func TestUnits(t *testing.T) {
 // checkWords wants a command line of ours that is right, flags and all.
 func checkWords(t *testing.T, name string, words []string) {
 	t.Helper()
-	root := newApp(os.Stdin, os.Stdout, os.Stderr, os.Getenv).root()
+	root := cli.NewApp(program(), os.Stdin, os.Stdout, os.Stderr, os.Getenv).Root()
 	cmd, rest, err := root.Find(words)
 	if err != nil || cmd == root {
 		t.Fatalf("%s runs %q: %v", name, words, err)

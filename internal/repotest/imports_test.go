@@ -15,7 +15,7 @@ import (
 // rule is one of depguard's in .golangci.yml. These tests apply it without the linter, which
 // takes minutes to build.
 type rule struct {
-	Files []string // "**/FOLDER/*.go", or "!$test" and "!**/FILE" to leave files out
+	Files []string // "**/FOLDER/*.go", "$all" or "$test"; a leading "!" leaves files out
 	Allow []string // if there are any, nothing else is allowed
 	Deny  []struct{ Pkg, Desc string }
 }
@@ -39,15 +39,36 @@ func rules(t *testing.T) map[string]rule {
 	return config.Linters.Settings.Depguard.Rules
 }
 
+// matches applies one of rule.Files, without its "!", to a file.
 func matches(pattern, file string) bool {
-	folder := strings.TrimSuffix(strings.TrimPrefix(pattern, "**"), "/*.go")
-	return strings.HasSuffix("/"+path.Dir(file), folder)
+	switch pattern {
+	case "$all":
+		return true
+	case "$test":
+		return strings.HasSuffix(file, "_test.go")
+	}
+	pattern = strings.TrimPrefix(pattern, "**/")
+	parts := strings.Split(file, "/")
+	ok, _ := path.Match(pattern, path.Join(parts[max(0, len(parts)-1-strings.Count(pattern, "/")):]...))
+	return ok
+}
+
+// covers reports whether the rule applies to a file.
+func (r rule) covers(file string) (covered bool) {
+	for _, p := range r.Files {
+		if pattern, out := strings.CutPrefix(p, "!"); matches(pattern, file) {
+			if out {
+				return false
+			}
+			covered = true
+		}
+	}
+	return covered
 }
 
 // forbids returns why a file must not import a package, or "".
 func (r rule) forbids(file, pkg string) string {
-	if !slices.ContainsFunc(r.Files, func(p string) bool { return matches(p, file) }) || slices.Contains(r.Files, "!**/"+file) ||
-		strings.HasSuffix(file, "_test.go") && slices.Contains(r.Files, "!$test") {
+	if !r.covers(file) {
 		return ""
 	}
 	for _, d := range r.Deny {
@@ -81,7 +102,7 @@ func TestImportRuleNamesRealFolders(t *testing.T) {
 	files := slices.Collect(maps.Keys(parse(t, top, parser.PackageClauseOnly)))
 	for name, r := range rules(t) {
 		for _, p := range r.Files {
-			if p[0] != '!' && !slices.ContainsFunc(files, func(file string) bool { return matches(p, file) }) {
+			if !slices.ContainsFunc(files, func(file string) bool { return matches(strings.TrimPrefix(p, "!"), file) }) {
 				t.Errorf("rule %s: no file matches %s", name, p)
 			}
 		}
@@ -104,6 +125,9 @@ func TestImportRuleRefuses(t *testing.T) {
 		{"internal/job/run_test.go", "dominion/internal/overlord", true},
 		{"internal/job/run.go", "dominion/call", false},
 		{"internal/session/read.go", "dominion/internal/minion/journal", true},
+		{"internal/modules/file/edit.go", "dominion/internal/store", true},
+		{"internal/overlord/overlord.go", "dominion/internal/cli/nodes", true},
+		{"internal/cli/nodes/node.go", "dominion/internal/cli", false},
 		{"confd/query.go", "dominion/call", true},
 		{"confd/query.go", "golang.org/x/sync/errgroup", true},
 		{"confd/query.go", "net/netip", false},

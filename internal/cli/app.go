@@ -1,0 +1,150 @@
+package cli
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"dominion/client"
+)
+
+// App is one run of the program: where it reads and writes, and the flags that
+// every command takes.
+type App struct {
+	Program *Program
+	name    string // by which it was called; empty: dominion
+	Stdin   *os.File
+	Stdout  *bufio.Writer // flushed at the end, and by whoever wants to be seen
+	Stderr  io.Writer
+	Getenv  func(string) string
+
+	InTerm  bool       // standard input is a terminal
+	OutTerm bool       // standard output is a terminal
+	ErrTerm bool       // standard error is a terminal
+	width   func() int // columns of the terminal
+	height  func() int // its lines
+
+	Reconnect time.Duration // how long a job's broken connection is tried again; zero: as the client does
+
+	state    string
+	Overlord string
+	Context  string
+	Output   string
+	csv      bool // output is json, and its document is written as CSV
+}
+
+// NewApp returns one run of a program, with its standard streams and its environment.
+func NewApp(p *Program, in, out, errs *os.File, getenv func(string) string) *App {
+	return &App{
+		Program: p, Stdin: in, Stdout: bufio.NewWriterSize(out, 32<<10), Stderr: errs, Getenv: getenv,
+		InTerm: term.IsTerminal(int(in.Fd())), OutTerm: term.IsTerminal(int(out.Fd())), ErrTerm: term.IsTerminal(int(errs.Fd())),
+		height: func() int {
+			_, h, err := term.GetSize(int(out.Fd()))
+			if err != nil || h < 5 {
+				return 24
+			}
+			return h
+		},
+		width: func() int {
+			w, _, err := term.GetSize(int(errs.Fd()))
+			if err != nil || w < 20 {
+				return 80
+			}
+			return w
+		},
+	}
+}
+
+// main runs one command line and gives the exit code.
+func (a *App) main(ctx context.Context, args []string) int {
+	root := a.Root()
+	if n := a.Program.named(a.name); n.Root != nil {
+		if root = n.Root(a); n.Words != nil {
+			args = n.Words(root, args)
+		}
+	}
+	root.SetArgs(args)
+	cmd, err := root.ExecuteContextC(ctx)
+	if ferr := a.Stdout.Flush(); ferr != nil && err == nil {
+		err = Ran(fmt.Errorf("write the answer: %w", ferr))
+	}
+	if err == nil {
+		return exitOK
+	}
+	code, text := Verdict(err)
+	if text != "" {
+		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), EscapeText(text))
+	}
+	return code
+}
+
+// Action makes a command's function: it ends with Ctrl-C or SIGTERM, and what it
+// reports is told apart from wrong words.
+func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := a.checkOutput(); err != nil {
+			return err
+		}
+		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+		defer stop()
+		err := f(ctx, cmd, args)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil && cmd.Context().Err() == nil:
+			return errInterrupted
+		}
+		return Ran(err)
+	}
+}
+
+// RawAction is do for commands that handle signals themselves.
+func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		if err := a.checkOutput(); err != nil {
+			return err
+		}
+		if err := f(cmd.Context(), cmd, args); err != nil {
+			return Ran(err)
+		}
+		return nil
+	}
+}
+
+// Endpoint says where the overlord is, from flags first, then the environment.
+func (a *App) Endpoint() client.Endpoint {
+	e := client.Endpoint{State: a.state, Overlord: a.Overlord, Context: a.Context}
+	if e == (client.Endpoint{}) {
+		e.State = a.Getenv("DOMINION_STATE")
+	}
+	if e == (client.Endpoint{}) {
+		e.Context = a.Getenv("DOMINION_CONTEXT")
+	}
+	return e
+}
+
+// Dial connects to the overlord that the flags name.
+func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
+	conn, err := client.Dial(ctx, a.Endpoint())
+	if err != nil {
+		return nil, err
+	}
+	if w := conn.Warning(); w != "" {
+		a.Note("dominion: %s", w)
+	}
+	return conn, nil
+}
+
+// Note tells the user something beside the answer, on standard error.
+func (a *App) Note(format string, args ...any) {
+	_ = a.Stdout.Flush() // keeps the order on a terminal; an error comes again at the end
+	fmt.Fprintln(a.Stderr, EscapeText(fmt.Sprintf(format, args...)))
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+)
+
+// auditFollower prints records as they come. req.From is the index of the next one.
+type auditFollower struct {
+	follower
+	req    *apipb.AuditListRequest
+	cursor *os.File // nil: there is none
+}
+
+func (a *App) auditFollow(ctx context.Context, req *apipb.AuditListRequest, cursor string) (err error) {
+	if a.Output == outJSON {
+		return Usagef("-o json and csv are one document, which never ends here; use -o jsonl")
+	}
+	f := &auditFollower{follower: follower{a: a, name: "dominion audit list"}, req: req}
+	if cursor != "" {
+		if f.cursor, err = os.OpenFile(cursor, os.O_RDWR|os.O_CREATE, 0o600); err != nil {
+			return err
+		}
+		defer f.cursor.Close()
+		b, err := ReadLimited(f.cursor, cursorSize)
+		if text := strings.TrimSpace(string(b)); err == nil && text != "" {
+			req.From, err = strconv.ParseUint(text, 10, 63)
+		}
+		if err != nil {
+			return Usagef("--cursor %s holds no index of a record; name a new file", cursor)
+		}
+		req.Newest = false
+	}
+	return f.follow(ctx, f.read)
+}
+
+// cursorSize is fixed, so that one write replaces all of the file.
+const cursorSize = 21
+
+func (f *auditFollower) read(ctx context.Context) error {
+	conn, err := f.a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // nothing is asked of it any more
+	if err := conn.Needs(ctx, "--follow"); err != nil {
+		return err
+	}
+	if f.req.Newest && f.req.Limit > 0 { // like tail -f, it begins with the last few
+		f.req.Follow = false
+		var oldest uint64
+		if err := f.stream(ctx, conn, func(d recordDoc) error { oldest = d.Index; return nil }); err != nil {
+			return err
+		}
+		f.req.From = oldest
+	}
+	f.listed, f.req.Follow, f.req.Newest, f.req.Limit = true, true, false, 0
+	f.back()
+	return cmp.Or[error](f.stream(ctx, conn, f.print), call.Errorf(call.Unavailable, "the overlord ended the answer"))
+}
+
+func (f *auditFollower) stream(ctx context.Context, conn *client.Conn, take func(recordDoc) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stream, err := conn.Audit.List(ctx, connect.NewRequest(f.req))
+	if err != nil {
+		return err
+	}
+	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	for stream.Receive() {
+		if err := take(recordDocOf(stream.Msg())); err != nil {
+			cancel()
+			return err
+		}
+	}
+	return stream.Err()
+}
+
+func (f *auditFollower) print(d recordDoc) (err error) {
+	if f.a.Output == OutText {
+		err = f.a.Text("%s\n", recordLine(d))
+	} else {
+		err = f.a.line(d)
+	}
+	if err = cmp.Or(err, f.a.Flush()); err != nil {
+		return err
+	}
+	if f.req.From = d.Index + max(d.Removed, 1); f.cursor != nil {
+		_, err = f.cursor.WriteAt(fmt.Appendf(nil, "%*d\n", cursorSize-1, f.req.From), 0)
+	}
+	return err
+}

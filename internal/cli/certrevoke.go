@@ -1,0 +1,179 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/install"
+)
+
+// takeoverWait is how long cert revoke waits for a standby to take over.
+const takeoverWait = time.Minute
+
+// revocationDoc is what a revocation ends, in json.
+type revocationDoc struct {
+	DryRun       bool     `json:"dry_run"`
+	Revoked      []string `json:"revoked"`  // serial numbers
+	List         uint64   `json:"list"`     // 0: there is no new list
+	Unlisted     bool     `json:"unlisted"` // only this overlord refuses the certificates yet
+	Tokens       []string `json:"tokens"`   // ids
+	Requests     []string `json:"requests"` // fingerprints
+	Nodes        string   `json:"nodes"`    // folded
+	Jobs         []string `json:"jobs"`
+	Streams      uint64   `json:"streams"`
+	Machines     string   `json:"machines"`      // folded; below a sub-overlord
+	OtherSerials []string `json:"other_serials"` // stay valid
+	SharedTokens []string `json:"shared_tokens"` // stay valid for other names
+	Groups       []string `json:"groups"`        // that lose the machine
+	Rules        []string `json:"rules"`         // groups whose rules end
+}
+
+func (a *App) certRevokeCmd() *cobra.Command {
+	req, dry := &apipb.RevokeCertRequest{}, false
+	cmd := &cobra.Command{
+		Use: "revoke NAME", Short: "Lock a machine, an operator or a sub-overlord out",
+		Long: `Revoke ends the certificates of NAME and lists what ends with them: sessions,
+open streams, waiting orders, tokens made for NAME or by NAME, the approval of
+its node, and the machines below a sub-overlord. Commands that already run go
+on; stop them with dominion job cancel.
+
+A machine stays in the fleet until you remove it with this command, even if its
+certificates end while it is off.`,
+		Example: `  dominion cert revoke web1 --reason 'disk sold'
+  dominion cert revoke alice --role operator --dry-run`,
+		Args: Args(1, 1, "a name"),
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if req.Name = words[0]; dry {
+			req.Name, req.DryRunName = "", words[0]
+		}
+		a.awaitActiveHost(ctx, conn)
+		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
+		if dry && words[0] != "" && err != nil && strings.HasPrefix(DetailOf(err), `"" of role`) {
+			return call.Errorf(call.Unavailable, "the overlord's program is too old for --dry-run; nothing was revoked")
+		}
+		if err != nil {
+			return err
+		}
+		return a.showRevocation(words[0], dry, resp.Msg)
+	})
+	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator, overlord")
+	cmd.Flags().StringVar(&req.Serial, "serial", "", "only the certificate with this `SERIAL`, in hex")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` kept in the list and the audit log")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what would end")
+	return cmd
+}
+
+// awaitActiveHost waits while none of an overlord's several hosts is active.
+func (a *App) awaitActiveHost(ctx context.Context, conn *client.Conn) {
+	if conn.Local() || !strings.Contains(conn.Where(), ",") {
+		return
+	}
+	ctx, stop := context.WithTimeout(ctx, takeoverWait)
+	defer stop()
+	for try := 0; ; try++ {
+		if _, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{})); call.CodeOf(err) != call.Unavailable {
+			return
+		}
+		if try == 0 {
+			a.Note("dominion cert revoke: no host of the overlord is active; waiting up to %s for one to take over", takeoverWait)
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(time.Second / 2):
+		}
+	}
+}
+
+func tokenIDs(tokens []*apipb.Token) []string {
+	ids := []string{}
+	for _, t := range tokens {
+		ids = append(ids, t.GetId())
+	}
+	return ids
+}
+
+func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse) error {
+	if m.GetUnlisted() {
+		a.Note("dominion cert revoke: only this overlord refuses %s for now; the others learn of it when the host of the root's key answers", name)
+	}
+	if a.Output != OutText {
+		list := func(s []string) []string { return append([]string{}, s...) }
+		return a.Document(revocationDoc{
+			DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(), Tokens: tokenIDs(m.GetTokens()),
+			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
+			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
+		})
+	}
+	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
+		return err
+	}
+	return a.Write([]byte(revocationTable(dry, m).String()))
+}
+
+func revocationHead(name string, dry bool, m *apipb.RevokeCertResponse) string {
+	certs := Plural(len(m.GetSerials()), "certificate") + " of " + name
+	switch {
+	case len(m.GetSerials()) == 0:
+		return name + " has no valid certificate"
+	case dry && m.GetRemoved():
+		return "would remove " + name + " from the fleet; its certificates have ended"
+	case dry:
+		return "would revoke " + certs
+	case m.GetUnlisted():
+		return "revoked " + certs
+	case m.GetNumber() == 0:
+		return "removed " + name + " from the fleet; its certificates had ended"
+	}
+	return fmt.Sprintf("revoked %s; revocation list %d", certs, m.GetNumber())
+}
+
+func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t Table) {
+	verb := "ended"
+	if dry {
+		verb = "would end"
+		for _, serial := range m.GetSerials() {
+			t = append(t, []string{verb, "certificate " + serial})
+		}
+	}
+	for _, k := range m.GetTokens() {
+		t = append(t, []string{verb, fmt.Sprintf("token %s for %s %.80s, made by %s", k.GetId(), k.GetRole(), k.GetName(), k.GetCreatedBy())})
+	}
+	for _, key := range m.GetRequests() {
+		t = append(t, []string{verb, "request for a certificate with key " + key})
+	}
+	if m.GetNodes() != "" {
+		t = append(t, []string{verb, "approval of node " + m.GetNodes() + "; to let it in again: dominion node approve"})
+	}
+	for _, job := range m.GetJobs() {
+		t = append(t, []string{verb, "waiting calls of job " + job})
+	}
+	if groups := m.GetGroups(); len(groups) > 0 {
+		t = append(t, []string{verb, "membership of @" + strings.Join(groups, ", @")})
+	}
+	for _, group := range m.GetRules() {
+		t = append(t, []string{verb, "rules for " + group + "; to keep them: dominion rule sign " + install.Quote(group)})
+	}
+	if m.GetStreams() > 0 {
+		t = append(t, []string{verb, Plural(int(m.GetStreams()), "open stream")})
+	}
+	if m.GetMachines() != "" {
+		t = append(t, []string{verb, "the way through it to " + m.GetMachines()})
+	}
+	for _, serial := range m.GetOtherSerials() {
+		t = append(t, []string{"STAYS", "certificate " + serial + " with another key; leave --serial out to revoke all"})
+	}
+	for _, k := range m.GetSharedTokens() {
+		t = append(t, []string{"STAYS", fmt.Sprintf("token %s, which the machine knows, for other names; if it was stolen: dominion token revoke %[1]s", k.GetId())})
+	}
+	return t
+}

@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/modules/check"
+	"dominion/module"
+)
+
+// pluginUnknown is the exit status by which a plugin says that it could not check.
+const pluginUnknown = 3
+
+func (a *App) checkCmd() *cobra.Command {
+	var opt client.Options
+	var way DelegateFlags
+	cmd := &cobra.Command{
+		Use:   "check [FLAGS] MACHINE PLUGIN [ARGUMENT]...",
+		Short: "Run a Nagios plugin on a machine, as a plugin",
+		Long: `Check runs a plugin on one machine. Its text and exit status are the plugin's: 0 ok,
+1 warning, 2 critical, 3 unknown. If the plugin gives no answer, it prints UNKNOWN
+and the reason, and ends with 3. So Nagios or Icinga can call it in place of check_nrpe.
+
+All words behind PLUGIN go to the plugin. Give the monitoring server a key for this
+alone: dominion operator add nagios --only check.run`,
+		Example: "  dominion check web1 check_load -w 4 -c 8\n  dominion check --timeout 20s db1 check_disk -w 10% -c 5%",
+
+		Args:              cobra.ArbitraryArgs, // a mistake is UNKNOWN; exit status 2 would mean critical
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	unknown := func(_ *cobra.Command, err error) error {
+		_, text := Verdict(Ran(err))
+		return cmp.Or(a.Text("UNKNOWN: %s\n", strings.ReplaceAll(EscapeLine(text), "|", "/")), QuietExit(pluginUnknown))
+	}
+	cmd.SetFlagErrorFunc(unknown)
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		how, err := way.Set(cmd, &opt)
+		if err != nil {
+			return unknown(cmd, err)
+		}
+		answer, err := a.runPlugin(ctx, opt, how, words)
+		if err != nil {
+			return unknown(cmd, err)
+		}
+		if a.Output != OutText {
+			err = a.Document(answer)
+		} else {
+			err = a.Text("%s\n", strings.TrimSuffix(cmp.Or(string(answer.Stdout), answer.Text), "\n"))
+		}
+		return cmp.Or(err, QuietExit(int(min(uint(answer.Exit), pluginUnknown))))
+	})
+	cmd.Flags().SetInterspersed(false)
+	cmd.Flags().DurationVar(&opt.Timeout, "timeout", 30*time.Second, "how long the plugin may run, a `DURATION`")
+	cmd.Flags().BoolVar(&opt.Private, "private", false, "keep the plugin's arguments out of jobs and logs")
+	way.Register(cmd)
+	return cmd
+}
+
+func (a *App) runPlugin(ctx context.Context, opt client.Options, way Way, words []string) (answer check.Answer, err error) {
+	if at := slices.Index(words, "--"); at == 1 || at == 2 {
+		words = slices.Delete(words, at, at+1)
+	}
+	if len(words) < 2 {
+		return answer, errors.New("give a machine and a plugin; see: dominion check --help")
+	}
+	machine, err := call.ParseName(words[0])
+	if err != nil {
+		return answer, err
+	}
+	a.Reconnect = -1 // the monitoring server asks again
+	v := &JobView{App: a, Name: "dominion check", target: machine, method: "check.run", way: way, Bar: a.Bar()}
+	defer v.hangUp()
+	job, err := v.order(ctx, opt, func(module.Schema) ([]byte, error) {
+		return marshalPlain(map[string]any{"plugin": words[1], "args": words[2:]})
+	})
+	if err != nil {
+		return answer, err
+	}
+	defer job.Close() // its events tell all
+	results, err := job.ByMachine()
+	if err != nil {
+		return answer, err
+	}
+	if r := results[machine]; r.Code != call.OK {
+		return answer, fmt.Errorf("%s: %s", machine, Reason(r.Code, r.Detail))
+	}
+	err = json.Unmarshal(results[machine].Output, &answer)
+	return answer, err
+}

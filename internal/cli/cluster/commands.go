@@ -1,0 +1,17 @@
+// Package cluster has the commands for facts about a cluster: dominion cluster and dominion confd.
+package cluster
+
+import (
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+)
+
+// app adds the commands of this package to a run of the program.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this package.
+func Commands(base *cli.App) []*cobra.Command {
+	a := &app{base}
+	return cli.InGroup(cli.GroupFleet, a.clusterCmd(), a.confdCmd())
+}

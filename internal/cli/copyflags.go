@@ -1,0 +1,109 @@
+package cli
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/modules/copy"
+	"dominion/module"
+)
+
+// copyFlags are the flags that only copy has.
+type copyFlags struct {
+	checksum, diff bool
+	mode, owner    string
+}
+
+func (f *copyFlags) register(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.BoolVar(&f.checksum, "checksum", false, "compare files by their bytes, not by size and time")
+	fl.BoolVar(&f.diff, "diff", false, "show what changes, as --dry-run does")
+	fl.StringVar(&f.mode, "mode", "", "give all files this `MODE`, such as 0644; source: the modes that they have here")
+	fl.StringVar(&f.owner, "owner", "", "with =`USER:GROUP`, =USER or =:GROUP: set the owner; alone: owner, group and mode as here")
+	fl.Lookup("owner").NoOptDefVal = "true"
+}
+
+// set checks the flags and puts them into the copy.
+func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
+	// A dry run shows the diff without the field, which an old agent would refuse.
+	c.in.Checksum, c.in.Diff, c.in.Mode = f.checksum, f.diff && !c.v.dry, f.mode
+	if cmd.Flags().Changed("mode") && f.mode != copy.ModeOfSource {
+		mode, err := strconv.ParseUint(f.mode, 8, 12)
+		if err != nil || len(f.mode) < 3 {
+			return Usagef("--mode %q: give octal digits, such as 0644, or %s", f.mode, copy.ModeOfSource)
+		}
+		c.in.Mode = fmt.Sprintf("%04o", mode)
+	}
+	if asHere, err := strconv.ParseBool(f.owner); err == nil || !cmd.Flags().Changed("owner") {
+		if c.owner = asHere; f.owner == "0" || f.owner == "1" {
+			c.v.App.Note("%s: --owner=%s means --owner=%t; for the user with that number write --owner=%[2]s:", c.v.Name, f.owner, asHere)
+		}
+		return nil
+	}
+	c.in.Owner, c.in.Group, _ = strings.Cut(f.owner, ":")
+	if c.in.Owner+c.in.Group == "" || strings.Contains(c.in.Group, ":") {
+		return Usagef("--owner=%s: give USER:GROUP, USER or :GROUP", f.owner)
+	}
+	return nil
+}
+
+// copyWords checks the number of words. "--owner USER" leaves one too many.
+func copyWords(cmd *cobra.Command, words []string) error {
+	if len(words) == 3 && cmd.Flags().Lookup("owner").Value.String() == "true" {
+		return Usagef("one word too many; --owner takes its value after an equals sign: --owner=USER:GROUP")
+	}
+	return Args(2, 2, "a file or a directory, and TARGET:PATH")(cmd, words)
+}
+
+const escapedNames = "names that are not UTF-8"
+
+// newerFields are the fields of copy.put and copy.get that the first release refuses.
+var newerFields = []struct{ name, feature string }{
+	{"diff", "--diff"}, {"mode", "--mode"}, {"owner", "--owner=USER:GROUP"}, {"group", "--owner=USER:GROUP"}, {"escaped", escapedNames},
+}
+
+// overlordKnows refuses arguments with a field that the overlord's schema lacks.
+func overlordKnows(s module.Schema, arguments []byte) error {
+	var given map[string]json.RawMessage
+	if err := json.Unmarshal(arguments, &given); err != nil {
+		return fmt.Errorf("read our own arguments: %w", err)
+	}
+	for _, f := range newerFields {
+		if _, known := s.Field(f.name); !known && given[f.name] != nil {
+			return fmt.Errorf("the overlord is too old for %s; upgrade it", f.feature)
+		}
+	}
+	return nil
+}
+
+// explainOldAgents adds the cause to the error of a job that old agents have refused.
+func explainOldAgents(err error) error {
+	e, ok := errors.AsType[*ExitError](err)
+	if !ok {
+		return err
+	}
+	for _, f := range newerFields {
+		if strings.Contains(err.Error(), "no field "+strconv.Quote(f.name)) {
+			return ExitWith(e.Code, fmt.Sprintf("%v\nan agent that does not know %q is too old for %s and has done nothing; upgrade it", err, f.name, f.feature))
+		}
+	}
+	if strings.Contains(err.Error(), "malformed manifest: version 2,") {
+		return ExitWith(e.Code, fmt.Sprintf("%v\nthe agent, or an overlord above it, is too old for %s; upgrade it", err, escapedNames))
+	}
+	return err
+}
+
+// dryCopyLines shows the result of a dry run, and points out an agent that lists no changes.
+func dryCopyLines(output []byte) []string {
+	lines := resultLines(output)
+	var out copy.PutOut
+	if json.Unmarshal(output, &out) == nil && out.Changed && len(out.Changes) == 0 {
+		lines = append(lines, "(this agent is too old to show a diff, and it gives existing files the mode of the source)")
+	}
+	return lines
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"cmp"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxCSVColumns bounds the columns that answers of machines can bring about.
+const maxCSVColumns = 1024
+
+// sheet is a table whose columns are the keys of JSON objects, nested ones joined by dots.
+type sheet struct {
+	columns []string
+	rows    []map[string]string
+}
+
+// columnsOf returns the JSON keys of a row's plain fields, so that the head does not depend on the data.
+func columnsOf(t reflect.Type) (columns []string) {
+	if t.Kind() != reflect.Struct {
+		return nil
+	}
+	for _, f := range reflect.VisibleFields(t) {
+		of := f.Type
+		if of.Kind() == reflect.Pointer {
+			of = of.Elem()
+		}
+		nested := of.Kind() == reflect.Map || of == reflect.TypeFor[json.RawMessage]() || of.Kind() == reflect.Struct && of != reflect.TypeFor[time.Time]()
+		if name, _, _ := strings.Cut(f.Tag.Get("json"), ","); name != "" && name != "-" && !nested {
+			columns = append(columns, name)
+		}
+	}
+	return columns
+}
+
+// writeCSV writes a list, the results of a job, or any other document as CSV (RFC 4180).
+func (a *App) writeCSV(doc any, columns []string) error {
+	b, err := marshalPlain(doc)
+	if err != nil {
+		return err
+	}
+	v, err := parseValue(b)
+	if err != nil {
+		return err
+	}
+	if results := v.member("results"); results.list {
+		v = results
+	} else if v.keys != nil && v.items[0].objects() {
+		v = v.items[0]
+	}
+	s := sheet{columns: columns}
+	if v.list {
+		for _, row := range v.items {
+			s.add(row, row.member("result"), "result")
+		}
+	} else {
+		s.add(v, v, "")
+	}
+	if len(s.columns) > maxCSVColumns {
+		return fmt.Errorf("the table has more than %d columns; use -o jsonl", maxCSVColumns)
+	}
+	w, cells := csv.NewWriter(a.Stdout), make([]string, len(s.columns))
+	for i, c := range s.columns {
+		cells[i] = inert(c)
+	}
+	err = w.Write(cells)
+	for _, row := range s.rows {
+		for i, c := range s.columns {
+			cells[i] = row[c]
+		}
+		err = cmp.Or(err, w.Write(cells))
+	}
+	w.Flush()
+	return cmp.Or(err, w.Error())
+}
+
+// add makes a row of an object. If a part of it has a list of objects, each of those gets a row.
+func (s *sheet) add(object, part value, prefix string) {
+	each := []value{{empty: true}}
+	if at := slices.IndexFunc(part.items, value.objects); at >= 0 && !part.list {
+		each, prefix = part.items[at].items, cmp.Or(prefix, part.keys[at])
+		part.items[at] = value{empty: true}
+	}
+	for _, item := range each {
+		row := make(map[string]string)
+		s.fill(row, "", object)
+		s.fill(row, prefix, item)
+		s.rows = append(s.rows, row)
+	}
+}
+
+func (s *sheet) fill(row map[string]string, column string, v value) {
+	switch {
+	case v.empty, !v.text && v.scalar == "null", len(s.columns) > maxCSVColumns:
+		return
+	case v.keys != nil:
+		for i, key := range v.keys {
+			s.fill(row, strings.TrimPrefix(column+"."+key, "."), v.items[i])
+		}
+		return
+	case v.list:
+		row[column] = inert(strings.Join(v.lines(), "\n"))
+	case v.text:
+		row[column] = inert(v.scalar)
+	default:
+		row[column] = v.scalar
+	}
+	if !slices.Contains(s.columns, column) {
+		s.columns = append(s.columns, column)
+	}
+}
+
+// inert keeps a spreadsheet from running a text as a formula, and a terminal from obeying it.
+func inert(text string) string {
+	text = EscapeText(text)
+	if first := strings.TrimSpace(text); first != "" && strings.ContainsRune("=+-@", rune(first[0])) {
+		return "'" + text
+	}
+	return text
+}

@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"strings"
+
+	"github.com/rogpeppe/go-internal/diff"
+)
+
+// unified shows what differs between two texts, as diff -u does, without its head.
+func unified(a, b []string, p painter) []string {
+	text := func(lines []string) []byte {
+		if len(lines) == 0 {
+			return nil
+		}
+		return []byte(strings.Join(lines, "\n") + "\n")
+	}
+	out := strings.Split(strings.TrimSuffix(string(diff.Diff("", text(a), "", text(b))), "\n"), "\n")
+	if len(out) <= 3 { // its head
+		return nil
+	}
+	out = out[3:]
+	for i, line := range out {
+		out[i] = p.paint(diffColour(line), line)
+	}
+	return out
+}
+
+func diffColour(line string) string {
+	switch {
+	case strings.HasPrefix(line, "-"):
+		return red
+	case strings.HasPrefix(line, "+"):
+		return green
+	case strings.HasPrefix(line, "@"):
+		return cyan
+	}
+	return ""
+}
+
+// paintDiff colours the value of the key diff in the lines of a result, in place.
+func paintDiff(lines []string, p painter) []string {
+	inside := false
+	for i, line := range lines {
+		if text, indented := strings.CutPrefix(line, "  "); !indented {
+			inside = line == "diff:"
+		} else if inside {
+			lines[i] = "  " + p.paint(diffColour(text), text)
+		}
+	}
+	return lines
+}

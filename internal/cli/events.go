@@ -1,0 +1,200 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/event"
+)
+
+func (a *App) eventsCmd() *cobra.Command {
+	var (
+		req   apipb.EventsRequest
+		level string
+		since string
+	)
+	cmd := &cobra.Command{
+		Use: "events [TARGET]", Short: "Show what went wrong: machines that are away, rules that are not ok",
+		Long: `Machines watch themselves by rules (dominion rule, or events in minion.yaml) and tell the
+overlord when the state of one has changed: ok, warning, unknown, critical. Events
+shows the newest of these, the oldest of them first, and with --open how things stand
+now: every rule that is not ok.
+
+Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET names any of them.`,
+		Example: `  dominion events --open
+  dominion events 'web*' --since 1h --level critical
+  dominion events --follow -o jsonl`,
+		Args:              Args(0, 1, "at most one target"),
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
+		if len(words) == 1 {
+			req.Target = words[0]
+		}
+		if level != "" {
+			l, err := event.ParseLevel(level)
+			if err != nil {
+				return Usagef("--level: %v", err)
+			}
+			req.Level = uint32(l)
+		}
+		if d, isSpan := parseSpan(since); !isSpan || d > 0 {
+			t, err := parseSince(since, time.Now())
+			if err != nil {
+				return err
+			}
+			req.SinceMs = t.UnixMilli()
+		}
+		if a.Output == outJSON && req.Follow {
+			return Usagef("-o json and csv are one document, which never ends here; use -o jsonl")
+		}
+		return a.events(ctx, &req)
+	})
+	f := cmd.Flags()
+	f.StringVar(&level, "level", "", "only what is at least so bad, a `LEVEL`: warning, unknown, critical")
+	f.StringVar(&since, "since", "0", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05; 0: all that is kept")
+	f.BoolVar(&req.Open, "open", false, "only rules that are not ok now")
+	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with events as they come, until Ctrl-C")
+	f.Uint64Var(&req.Limit, "limit", 100, "the newest `N` events, at most 10000")
+	f.StringVarP(&req.Exclude, "exclude", "x", "", "without the machines of this `TARGET`")
+	if err := cmd.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(event.Levels()[1:], cobra.ShellCompDirectiveNoFileComp)); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+	return cmd
+}
+
+// eventDoc is an event in JSON.
+type eventDoc struct {
+	ID       uint64      `json:"id"`
+	Machine  string      `json:"machine"`
+	Way      string      `json:"way,omitempty"`
+	Name     string      `json:"name"`
+	Level    event.Level `json:"level"`
+	Open     bool        `json:"open"`
+	Text     string      `json:"text"`
+	Value    string      `json:"value,omitempty"`
+	Time     *time.Time  `json:"time"`
+	Since    *time.Time  `json:"since"`
+	Received *time.Time  `json:"received"`
+	Machines string      `json:"machines,omitempty"` // folded; set if it tells of several
+}
+
+func eventDocOf(e *apipb.Event) eventDoc {
+	return eventDoc{
+		ID: e.GetId(), Machine: e.GetMachine(), Way: e.GetWay(), Name: e.GetName(), Level: event.Level(min(e.GetLevel(), uint32(event.Critical))), Open: e.GetOpen(),
+		Text: e.GetText(), Value: e.GetValue(), Time: JSONTime(e.GetTimeMs()), Since: JSONTime(e.GetSinceMs()), Received: JSONTime(e.GetReceivedMs()), Machines: e.GetMachines(),
+	}
+}
+
+// cells are those of a row.
+func (d eventDoc) cells() []string {
+	where := cmp.Or(ShortTarget(d.Machines), d.Machine)
+	if d.Way != "" {
+		where = d.Way + "/" + where
+	}
+	text := d.Text
+	if told := strings.Contains(text, d.Value) || strings.Contains(text, " % full") && strings.HasPrefix(d.Value, "disk["); !told {
+		text += " (" + d.Value + ")"
+	}
+	return []string{stampOf(d.Time), d.Level.String(), where, d.Name, text}
+}
+
+// events shows what there is, and with follow goes on when the overlord was away.
+func (a *App) events(ctx context.Context, req *apipb.EventsRequest) error {
+	v := eventView{follower: follower{a: a, name: "dominion events"}, req: req}
+	if !req.Follow {
+		return v.read(ctx)
+	}
+	return v.follow(ctx, v.read)
+}
+
+// eventView shows events as they come.
+type eventView struct {
+	follower
+	req  *apipb.EventsRequest
+	docs []eventDoc // until all that there was has come
+}
+
+func (v *eventView) read(ctx context.Context) error {
+	conn, err := v.a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close() // nothing is asked of it any more
+	stream, err := conn.Events.Events(ctx, connect.NewRequest(v.req))
+	if err != nil {
+		return err
+	}
+	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	for stream.Receive() {
+		v.back()
+		if err := v.take(stream.Msg()); err != nil {
+			return err
+		}
+	}
+	if err := stream.Err(); err != nil {
+		return fmt.Errorf("list events: %w", err)
+	}
+	if v.req.Follow {
+		return call.Errorf(call.Unavailable, "the overlord ended the answer")
+	}
+	return nil
+}
+
+func (v *eventView) take(m *apipb.EventsResponse) error {
+	for _, e := range m.GetEvents() {
+		v.req.After = max(v.req.After, e.GetId())
+		d := eventDocOf(e)
+		if !v.listed {
+			v.docs = append(v.docs, d)
+			continue
+		}
+		if err := v.show(d); err != nil {
+			return err
+		}
+	}
+	if m.GetUnknown() != "" && !v.listed {
+		v.a.Note("dominion events: nobody knows %s", m.GetUnknown())
+	}
+	if m.GetListed() && !v.listed {
+		v.listed = true
+		v.req.SinceMs, v.req.Open, v.req.Limit = 0, false, 0 // when it is asked again: what came meanwhile
+		docs := v.docs
+		v.docs = nil
+		if !v.req.Follow {
+			if len(docs) == 0 && v.a.Output == OutText {
+				v.a.Note("no events")
+				return nil
+			}
+			return List(v.a, "events", docs, []string{"TIME", "LEVEL", "MACHINE", "RULE", "WHAT"}, eventDoc.cells)
+		}
+		for _, d := range docs {
+			if err := v.show(d); err != nil {
+				return err
+			}
+		}
+	}
+	return v.a.Flush()
+}
+
+// show writes one line.
+func (v *eventView) show(d eventDoc) error {
+	if v.a.Output != OutText {
+		return v.a.line(d)
+	}
+	cells := d.cells()
+	for i := range cells {
+		cells[i] = EscapeLine(cells[i])
+	}
+	how := map[event.Level]string{event.OK: green, event.Warning: yellow, event.Unknown: yellow, event.Critical: red}[d.Level]
+	cells[1] = v.a.painter().paint(how, fmt.Sprintf("%-8s", cells[1]))
+	return v.a.Write([]byte(strings.Join(cells, "  ") + "\n"))
+}

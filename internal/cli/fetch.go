@@ -1,0 +1,208 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/modules/copy"
+	"dominion/module"
+	"dominion/target"
+)
+
+const fetchLong = `Fetch writes a file, or the files of a directory, of every machine that TARGET names
+to DIR/MACHINE/PATH. A file gets its name when its SHA-256 is right. What broke off, of
+files of 1 MiB and more, goes on where it was when the command is given again.
+
+A file that grows arrives as it was when its turn came. A file that is truncated or
+overwritten meanwhile is read again. Files in /proc and /sys are read to their end. A file
+that cannot be read is named at the end, and the other files arrive.
+
+Permissions, times and holes are kept, owners are not. Links and devices are left out,
+and named.`
+
+func (a *App) fetchCmd() *cobra.Command {
+	var (
+		flags jobFlags
+		how   orderFlags
+	)
+	cmd := &cobra.Command{
+		Use:   "fetch TARGET:PATH DIR",
+		Short: "Fetch a file or a directory from machines",
+		Long:  fetchLong,
+		Example: `  dominion fetch '*:/etc/os-release' releases
+  dominion fetch 'db[1-3]:/var/log/postgresql' logs
+  dominion fetch --delegate 'hv*:/etc/libvirt/qemu' backup`,
+		Args: Args(2, 2, "TARGET:PATH and a directory"),
+	}
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		opt, err := flags.options(cmd)
+		if err == nil {
+			err = how.set(cmd, &opt)
+		}
+		if err != nil {
+			return err
+		}
+		if how.async || how.dryRun {
+			return Usagef("files that are fetched need somebody who takes them; leave out --async and --dry-run")
+		}
+		where, from, err := targetPath(words[0])
+		if err != nil {
+			return err
+		}
+		opt.Stream = true
+		if opt.Timeout == 0 {
+			opt.Timeout = -1
+		}
+		f := NewFetching(words[1], path.Clean(from))
+		v := &JobView{App: a, Name: cmd.CommandPath(), target: where, method: copy.MethodGet, body: resultLines, way: how.way, taker: f.Take, answered: f.Answered}
+		f.v = v
+		defer f.Close()
+		err = v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
+			meter := newMeter()
+			v.Bar.more = func() string { return ", " + meter.rate(f.bytes) }
+			return v.order(ctx, opt, func(s module.Schema) ([]byte, error) {
+				b, err := f.Arguments()
+				if err != nil {
+					return nil, err
+				}
+				return b, overlordKnows(s, b)
+			})
+		})
+		return f.verdict(explainOldAgents(err))
+	})
+	flags.register(cmd, "how long a machine may take, a `DURATION` (default: no limit)")
+	how.register(cmd)
+	return cmd
+}
+
+// Fetching is one fetch at work.
+type Fetching struct {
+	v        *JobView
+	dir      string // of ours
+	Path     string // on the machines
+	As       string // below the directory of each machine
+	Machines map[string]*receiver
+	bytes    int64 // that came
+}
+
+// NewFetching makes one by which files get the path that they have on the machine.
+func NewFetching(dir, path string) *Fetching {
+	return &Fetching{dir: dir, Path: path, As: path, Machines: make(map[string]*receiver)}
+}
+
+// maxResume bounds what is told of machines that go on, in bytes.
+const maxResume = 256 << 10
+
+// Arguments says where the machines go on of which a part is here.
+func (f *Fetching) Arguments() ([]byte, error) {
+	var in copy.GetIn
+	in.Path, in.Escaped = blob.EscapeName(f.Path)
+	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+		return nil, err
+	}
+	list, err := os.ReadDir(f.dir)
+	if err != nil {
+		return nil, err
+	}
+	length := 0
+	for _, e := range list {
+		name, err := call.ParseName(e.Name())
+		if err != nil || name != e.Name() || !e.IsDir() {
+			continue
+		}
+		text, ok := resumeOf(filepath.Join(f.dir, name), f.As)
+		if length += len(name) + len(text) + 8; !ok || length > maxResume {
+			continue
+		}
+		if in.Resume == nil {
+			in.Resume = make(map[string]string)
+		}
+		in.Resume[name] = text
+	}
+	b, err := json.Marshal(in)
+	if err != nil {
+		return nil, fmt.Errorf("encode the arguments: %w", err)
+	}
+	return b, nil
+}
+
+// Take takes what a machine sends. What is wrong with it is kept for the end: the other
+// machines go on.
+func (f *Fetching) Take(o *client.Output) error {
+	if o.Stream != "stdout" {
+		return nil
+	}
+	f.bytes += int64(len(o.Data))
+	r := f.Machines[o.Machine]
+	if r == nil {
+		r = newReceiver(f.dir, o.Machine, f.As)
+		f.Machines[o.Machine] = r
+	}
+	if o.Dropped > 0 {
+		r.fail(fmt.Errorf("%d bytes were lost on the way", o.Dropped))
+	}
+	r.take(o.Data)
+	return nil
+}
+
+// Answered notes who says that everything was sent: of these it must have arrived.
+// Nothing at all does when the connection to the overlord broke before it came.
+func (f *Fetching) Answered(names []string) {
+	for _, name := range names {
+		if f.Machines[name] == nil {
+			f.Machines[name] = newReceiver(f.dir, name, f.As)
+		}
+	}
+}
+
+func (f *Fetching) Close() {
+	for _, r := range f.Machines {
+		r.close()
+	}
+}
+
+// verdict adds to the job's outcome what did not arrive whole.
+func (f *Fetching) verdict(err error) error {
+	reasons := make(map[string][]string)
+	for name, r := range f.Machines {
+		if why := r.Problem(); why != "" {
+			reasons[why] = append(reasons[why], name)
+		}
+	}
+	if len(reasons) == 0 {
+		return err
+	}
+	if err != nil { // the job says why; what we have is in addition
+		for _, why := range slices.Sorted(maps.Keys(reasons)) {
+			f.v.tell("%s: %s", target.Fold(reasons[why]), why)
+		}
+		return err
+	}
+	var list []string
+	n := 0
+	for _, why := range slices.Sorted(maps.Keys(reasons)) {
+		list, n = append(list, target.Fold(reasons[why])+": "+why), n+len(reasons[why])
+	}
+	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s did not arrive whole: %s; give the command again to go on", Plural(n, "minion"), strings.Join(list, "; ")))
+}
+
+// rate gives "1.2 GiB, 80.0 MiB/s".
+func (m *meter) rate(n int64) string {
+	text := BytesText(n)
+	if took := timeSince(m.began); took >= 1 {
+		text += fmt.Sprintf(", %s/s", BytesText(int64(float64(n)/took)))
+	}
+	return text
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"slices"
+	"strings"
+
+	"dominion/call"
+	"dominion/module"
+)
+
+const fieldFilesHelp = `For a field of type bytes and for a secret field, name=@FILE reads the value from
+a file here, name=@- from standard input, and name=@@x gives @x.`
+
+// parseWords makes the arguments of the view's method.
+func (v *JobView) parseWords(ctx context.Context, words []string) ([]byte, error) {
+	versions, err := v.conn.Versions(ctx, v.method)
+	if err != nil {
+		return nil, err
+	}
+	return parseWords(v.App.Stdin, versions, words)
+}
+
+// parseWords turns the operator's words into the arguments of a method, and reads the file of
+// each name=@FILE. Package module does not read files, so that no daemon or library can.
+func parseWords(stdin io.Reader, versions []module.Schema, words []string) ([]byte, error) {
+	words = slices.Clone(words)
+	stdinRead := false
+	for i, word := range words {
+		name, value, _ := strings.Cut(word, "=")
+		field, ok := fileField(versions, name)
+		if field.Type == "map[string]string" {
+			_, value, _ = strings.Cut(value, "=")
+		}
+		file, named := strings.CutPrefix(value, "@")
+		if !ok || !named {
+			continue
+		}
+		if file == "-" && stdinRead {
+			return nil, Usagef("field %q: only one field can read standard input", name)
+		}
+		stdinRead = stdinRead || file == "-"
+		content, err := readField(stdin, field, file)
+		if err != nil {
+			return nil, err
+		}
+		words[i] = strings.TrimSuffix(word, value) + content
+	}
+	return module.ParseArgsOf(versions, words)
+}
+
+// fileField finds a field that takes @FILE. All versions that declare it must agree, so that
+// one machine cannot turn a plain value into the name of a file.
+func fileField(versions []module.Schema, name string) (field module.Field, ok bool) {
+	for _, s := range slices.Backward(versions) {
+		if f, declared := s.Field(name); declared {
+			if f.Type != "bytes" && !f.Secret {
+				return f, false
+			}
+			field, ok = f, true
+		}
+	}
+	return field, ok
+}
+
+// readField returns the value that @file stands for.
+func readField(stdin io.Reader, field module.Field, file string) (string, error) {
+	const hint = "write @@ for a value that begins with @"
+	if strings.HasPrefix(file, "@") {
+		return file, nil
+	}
+	if field.Type == "bytes" {
+		b, err := readInput(stdin, file, call.MaxArgs)
+		if _, unreadable := errors.AsType[*fs.PathError](err); unreadable {
+			return "", Usagef("field %q: %v; %s", field.Name, err, hint)
+		} else if err != nil {
+			return "", Usagef("field %q: %s has %v; dominion copy takes files of any size", field.Name, file, err)
+		}
+		return string(b), nil
+	}
+	b, err := ReadText(stdin, file, call.MaxArgs)
+	if e, ok := errors.AsType[*fs.PathError](err); ok {
+		err = e.Err // the name may be a password that begins with @
+	}
+	if err != nil {
+		return "", Usagef("field %q: read the file after @: %v; %s", field.Name, err, hint)
+	}
+	text, ended := strings.CutSuffix(string(b), "\n")
+	if ended {
+		text = strings.TrimSuffix(text, "\r")
+	}
+	return text, nil
+}

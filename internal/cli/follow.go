@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"time"
+
+	"dominion/call"
+	"dominion/client"
+)
+
+const (
+	followAgain  = 2 * time.Second // between tries to reach an overlord again
+	followDenied = 30              // tries in a row that may be denied: a clock may be wrong for a moment
+)
+
+// follower reads a stream without end, across restarts of the overlord.
+type follower struct {
+	a      *App
+	name   string    // of the command
+	listed bool      // the overlord has answered once; an error before that ends the command
+	away   call.Code // why the overlord was last said to be away; OK: something came since
+}
+
+func (f *follower) follow(ctx context.Context, read func(context.Context) error) error {
+	for denied := 0; ; {
+		err := read(ctx)
+		if !f.listed || ctx.Err() != nil || err == nil {
+			return err
+		}
+		if f.away == call.OK {
+			denied = 0
+		}
+		switch code := call.CodeOf(err); {
+		case code == call.Unavailable, code == call.NoSession, code == call.Busy, client.IsBroken(err):
+		case code == call.Denied && f.away != call.OK && denied < followDenied:
+			denied++
+		default:
+			return err
+		}
+		if f.away != call.CodeOf(err) {
+			f.away = call.CodeOf(err)
+			f.a.Note("%s: the overlord is away, trying again: %v", f.name, err)
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(followAgain):
+		}
+	}
+}
+
+// back notes that the overlord answers.
+func (f *follower) back() {
+	if f.away != call.OK {
+		f.away = call.OK
+		f.a.Note("%s: the overlord is back", f.name)
+	}
+}

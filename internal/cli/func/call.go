@@ -1,0 +1,344 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+	"dominion/internal/func/funcd/modules"
+	"dominion/internal/func/python"
+)
+
+// funcCall is func's command call.
+type funcCall struct {
+	*funcLine
+
+	raw, basic, json, xml, pickle bool
+	verbose, sort                 bool
+	forks                         int
+	async, noPoll, status         bool
+	logs, delegate                bool
+	logOne, progress              string
+	filter, filterOr              string
+	forced                        string // file that names methods called as with -a
+
+	format funccall.Format
+	single bool // each answer is printed by itself
+	late   bool // and all at the end
+}
+
+// funcForced is where Func's own command line has the methods that are always called as
+// with -a. A site whose scripts read what that prints has it still.
+const funcForced = "/etc/func/async_methods.conf"
+
+func (l *funcLine) callCmd() *cobra.Command {
+	c := &funcCall{funcLine: l}
+	cmd := &cobra.Command{
+		Use:   "call [options] MODULE METHOD [ARG...]",
+		Short: "Call a method",
+		Long: `Call runs a method on all machines, at the same time, and prints what they gave by
+their names, as a Python literal unless another format is chosen. Every ARG is a text.
+A machine that failed or did not answer gives ['REMOTE_ERROR', TYPE, MESSAGE, TRACE].
+
+With -a each machine's answer is printed as it comes, as ('HOST', ANSWER), but with -a -d
+all of them at the end, as without -a. -a -n prints the job's id alone, and -s ID what is
+known of it, as (CODE, ANSWERS): 1 it is done, 3 some machines have yet to answer, 2 nobody
+knows it. Methods that force_async names in ` + funcForced + ` are called
+as with -a, if that file is there.
+
+--filter runs the method only where facts match: terms apart by commas, of which each is
+NAME=VALUE, also with < > <= >=, or 'TEXT in NAME', and 'TEXT ini NAME' for any case. All
+have to hold; with --filteror one is enough. Other machines are not in the answer.`,
+		Example: `  func '*' call command run 'df -h /'
+  func 'web*' call -j service status nginx
+  func '*' call -a -n command run 'apt-get -y upgrade'
+  func '*' call -s 01939d0e-7bb1-7c7e-a353-6c1e1d1b2c3d
+  func '*' call --filter 'debian ini os' command run uptime`,
+		Args:              cobra.ArbitraryArgs,
+		ValidArgsFunction: l.completeCall,
+	}
+	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error {
+		c.force(words)
+		if err := c.settle(words); err != nil {
+			return err
+		}
+		return c.run(ctx, conn, in, words)
+	})
+	fl := cmd.Flags()
+	fl.BoolVarP(&c.verbose, "verbose", "v", false, "tell more")
+	fl.BoolVarP(&c.xml, "xmlrpc", "x", false, "print XML-RPC")
+	fl.BoolVar(&c.raw, "raw", false, "print a Python literal on one line")
+	fl.BoolVarP(&c.basic, "basic", "b", false, "the same as --raw")
+	fl.BoolVarP(&c.json, "json", "j", false, "print JSON")
+	fl.BoolVarP(&c.pickle, "pickle", "p", false, "refused: who reads a pickle runs what is in it")
+	fl.IntVarP(&c.forks, "forks", "f", 1, "accepted, whatever `N` is; all machines are called at the same time")
+	fl.BoolVarP(&c.async, "async", "a", false, "print each answer as it comes")
+	fl.BoolVarP(&c.noPoll, "nopoll", "n", false, "with -a: print the job's id and leave")
+	fl.BoolVar(&c.sort, "sort", false, "with -a: wait for all, and print them by name")
+	fl.BoolVarP(&c.status, "jobstatus", "s", false, "tell what is known of a job, whose id is the only word")
+	fl.BoolVarP(&c.delegate, "delegate", "d", false, "by the map, to machines below sub-overlords too")
+	fl.BoolVarP(&c.logs, "logpoll", "l", false, "with -a: show what the method writes while it runs, and the answers after that")
+	fl.StringVarP(&c.logOne, "logone", "o", "", "refused: what a method writes on `HOST` is shown while it runs, with -a -l")
+	fl.StringVarP(&c.progress, "progress", "r", "", "wait for `HOST` to end a job, whose id is the only word")
+	fl.StringVar(&c.filter, "filter", "", "only where all facts of `EXPR` match")
+	fl.StringVar(&c.filterOr, "filteror", "", "only where one fact of `EXPR` matches")
+	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
+	if err := fl.MarkHidden("async-methods"); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+	return cmd
+}
+
+// completeCall completes a module, and then its method.
+func (l *funcLine) completeCall(cmd *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
+	if len(words) > 1 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	return l.a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) {
+		schemas, err := conn.Schemas(ctx)
+		if err != nil {
+			return nil, err
+		}
+		var out []string
+		add := func(module, method, doc string) {
+			if len(words) == 0 {
+				out = append(out, module)
+			} else if words[0] == module {
+				out = append(out, method+"\t"+doc)
+			}
+		}
+		for _, m := range modules.All(nil) {
+			for i := range m.Methods {
+				add(m.Name, m.Methods[i].Name, m.Methods[i].Doc)
+			}
+		}
+		for _, s := range schemas {
+			if module, method, _ := strings.Cut(s.Name, "."); module != "func" {
+				add(module, method, s.Doc)
+			}
+		}
+		slices.Sort(out)
+		return slices.CompactFunc(out, func(a, b string) bool {
+			x, _, _ := strings.Cut(a, "\t")
+			y, _, _ := strings.Cut(b, "\t")
+			return x == y
+		}), nil
+	})
+}
+
+// force sets -a for a method that the site's configuration of Func has always called so.
+func (c *funcCall) force(words []string) {
+	b, err := cli.ReadText(c.a.Stdin, c.forced, maxOldFile)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.tell("no method is called as with -a: %v", err)
+	}
+	options, _ := readINI(b) // a line that says nothing forces nothing
+	for _, o := range options {
+		if len(words) > 1 && o.Section == "main" && o.Key == "force_async" {
+			c.async = c.async || slices.Contains(strings.FieldsFunc(o.Value, listed), words[0]+"."+words[1])
+		}
+	}
+}
+
+// listed says that a character stands between the elements of a list in Func's files.
+func listed(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+
+// settle checks the options and the words.
+func (c *funcCall) settle(words []string) error {
+	switch {
+	case c.pickle:
+		return cli.Usagef("there are no pickles any more: who reads one runs what is in it; take --json")
+	case c.logOne != "":
+		return cli.Usagef("-o %s: what a method writes is not kept; it is shown while it runs: call -a -l", c.logOne)
+	case c.filter != "" && c.filterOr != "":
+		return cli.Usagef("--filter and --filteror exclude each other")
+	case (c.status || c.progress != "") && len(words) != 1:
+		return cli.Usagef("give a job's id; see: func --help")
+	case !c.status && c.progress == "" && len(words) < 2:
+		return cli.Usagef("give a module and a method, such as: call command run uptime")
+	case c.noPoll && !c.async, c.logs && !c.async:
+		return cli.Usagef("-n and -l are for -a")
+	}
+	c.single, c.late = c.async && !c.delegate, c.sort || c.logs
+	switch {
+	case c.xml:
+		c.format = funccall.XML
+	case c.json:
+		c.format = funccall.JSON
+	case c.raw, c.basic:
+		c.format = funccall.Raw
+	}
+	return nil
+}
+
+func (c *funcCall) run(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error {
+	switch {
+	case c.status:
+		return c.jobStatus(ctx, conn, words[0])
+	case c.progress != "":
+		return c.awaitHost(ctx, conn, words[0])
+	}
+	opt, err := c.options(ctx, conn, c.delegate)
+	if err != nil {
+		return err
+	}
+	opt.Stream = c.logs
+	facts, err := factQuery(c.filter, c.filterOr)
+	if err != nil {
+		return err
+	}
+	args := make([]any, 0, len(words))
+	for _, w := range words[2:] {
+		args = append(args, w)
+	}
+	job, err := c.follow(ctx, conn, in, funccall.Options{Options: opt, Facts: facts}, words[0]+"."+words[1], args...)
+	if err != nil {
+		return err
+	}
+	defer job.Close() // what it tells was told by its results
+	if job.Job != nil {
+		if c.noPoll {
+			return c.leave(job)
+		}
+		if c.verbose && !job.ID.IsZero() {
+			c.tell("job %s on %s", job.ID, cli.Plural(len(job.Names), "machine"))
+		}
+	}
+	return c.show(job)
+}
+
+// leave prints the job's id as soon as the overlord has the job.
+func (c *funcCall) leave(job *funccall.Job) error {
+	if job.ID.IsZero() {
+		return c.show(job) // nothing was ordered: there is nothing to come back for
+	}
+	if !job.Accepted() {
+		for _, err := range job.Events() {
+			if err != nil {
+				return err
+			}
+			if job.Accepted() {
+				break
+			}
+		}
+	}
+	return c.a.Text("JOB_ID: %s\n", python.Repr(job.ID.String()))
+}
+
+// show prints the answers: each as it comes, or all at the end.
+func (c *funcCall) show(job *funccall.Job) error {
+	host := ""
+	job.Other = func(e client.Event) {
+		switch e := e.(type) {
+		case *client.Output:
+			if e.Machine != host {
+				host = e.Machine
+				_ = c.a.Text("------HOST : %s -------\n", host) // an error comes again at the end
+			}
+			_ = c.a.Text("%s", e.Data)
+			_ = c.a.Flush()
+		case *client.Reconnecting:
+			c.tell("connection to the overlord lost; the job goes on there; trying again …")
+		}
+	}
+	values := make(map[string]any)
+	var failed []string
+	for r, err := range job.Results() {
+		if err != nil {
+			return errors.Join(err, c.end(values))
+		}
+		values[r.Machine] = r.Value
+		if funccall.IsError(r.Value) {
+			failed = append(failed, r.Machine)
+		}
+		if c.single && !c.late {
+			if err := c.print(c.format, python.Tuple{r.Machine, r.Value}); err != nil {
+				return err
+			}
+		}
+	}
+	if err := c.end(values); err != nil {
+		return err
+	}
+	return funcVerdict(failed, len(values))
+}
+
+// end prints what was kept for the end.
+func (c *funcCall) end(values map[string]any) error {
+	switch {
+	case !c.single:
+		return c.print(c.format, values)
+	case !c.late:
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if err := c.print(c.format, python.Tuple{name, values[name]}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// jobStatus prints how far a job is.
+func (c *funcCall) jobStatus(ctx context.Context, conn *client.Conn, word string) error {
+	code, values, err := funccall.Status(ctx, conn, word)
+	if err != nil {
+		return err
+	}
+	if code == funccall.Lost {
+		if err := c.print(c.format, python.Tuple{code, 0}); err != nil {
+			return err
+		}
+		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("nobody knows a job %s; list them with: dominion job list", word))
+	}
+	if err := c.print(c.format, python.Tuple{code, values}); err != nil {
+		return err
+	}
+	if code == funccall.Partial {
+		return cli.ExitWith(cli.ExitIncomplete, "some machines have yet to answer")
+	}
+	return funcVerdict(funcErrors(values), len(values))
+}
+
+// awaitHost waits until a machine's part of a job is over.
+func (c *funcCall) awaitHost(ctx context.Context, conn *client.Conn, word string) error {
+	info, err := conn.FindJob(ctx, word)
+	if err != nil {
+		return err
+	}
+	job, err := funccall.Watch(ctx, conn, info.ID, client.WatchOptions{})
+	if err != nil {
+		return err
+	}
+	defer job.Close() // only read from
+	host := strings.ToLower(c.progress)
+	if !slices.Contains(job.Names, host) {
+		return cli.Usagef("-r %s: the job is not for it, but for %s", c.progress, info.Names)
+	}
+	bar := c.a.Bar()
+	defer bar.Clear()
+	for r, err := range job.Results() {
+		if err != nil {
+			return err
+		}
+		if r.Machine == host {
+			bar.Clear()
+			if err := c.a.Text("JOB FINISHED :  %s\n", info.ID); err != nil || !funccall.IsError(r.Value) {
+				return err
+			}
+			return funcVerdict([]string{host}, 1)
+		}
+		bar.Show(job.Counts(), "")
+	}
+	return c.a.Text("JOB FINISHED :  %s\n", info.ID) // its facts did not match
+}

@@ -1,0 +1,251 @@
+package funccmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funcd"
+	"dominion/internal/pki"
+)
+
+// certmasterCA is the name by which this program has the options of certmaster-ca.
+const certmasterCA = "certmaster-ca"
+
+// certmaster is one command line of certmaster-ca.
+type certmaster struct {
+	a    *app
+	conn *client.Conn
+}
+
+// certmasterRoot is the command line of certmaster-ca.
+func (a *app) certmasterRoot() *cobra.Command {
+	c := &certmaster{a: a}
+	cmd := &cobra.Command{
+		Use:   certmasterCA + " OPTION [HOST...]",
+		Short: "Sign, clean and list certificates",
+		Long: `Do with the options of certmaster's command what dominion cert does. HOST is a
+name or a glob.
+
+Sign grants what a machine asked for. A glob leaves alone a name that another key
+uses or used. Clean revokes the certificates of a machine, which may then ask with a
+new key (remove its state directory for that) and is to be signed by its name. Of a
+machine that has none it rejects the request; it can still be signed by name.
+
+The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
+		Example: `  certmaster-ca --list
+  certmaster-ca --sign web1 'db*'
+  certmaster-ca --list-cert-hash`,
+		Version: a.Program.Version,
+		Args:    cobra.ArbitraryArgs,
+	}
+	a.plainRoot(cmd)
+	a.EndpointFlags(cmd)
+	actions := []struct {
+		name, short, doc string
+		run              func(ctx context.Context, hosts []string) error
+		need             string // said without a host; empty: it needs none
+		on               bool
+	}{
+		{name: "list", short: "l", doc: "list the machines that wait for a signature", run: c.list},
+		{name: "sign", short: "s", doc: "grant what HOST... asked for", run: c.sign, need: "Need hostnames to sign"},
+		{name: "clean", short: "c", doc: "revoke or reject HOST...", run: c.clean, need: "Need hostname(s) to clean up"},
+		{name: "list-signed", doc: "list the machines that have a certificate", run: c.listSigned},
+		{name: "list-cert-hash", doc: "list them as access lists name them", run: c.listHashes},
+	}
+	for i := range actions {
+		cmd.Flags().BoolVarP(&actions[i].on, actions[i].name, actions[i].short, false, actions[i].doc)
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, hosts []string) error {
+		for _, act := range actions {
+			if !act.on {
+				continue
+			}
+			if len(hosts) == 0 && act.need != "" {
+				return a.ends(cli.ExitUsage, "%s", act.need)
+			}
+			var err error
+			if c.conn, err = a.Dial(ctx); err != nil {
+				return err
+			}
+			defer c.conn.Close() // nothing is asked of it any more
+			return act.run(ctx, hosts)
+		}
+		if err := cmd.Help(); err != nil {
+			return err
+		}
+		return cli.QuietExit(cli.ExitUsage)
+	})
+	return cmd
+}
+
+// plainRoot sets what all command lines of other names have.
+func (a *app) plainRoot(cmd *cobra.Command) {
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.CompletionOptions.DisableDefaultCmd = true
+	cmd.SetIn(a.Stdin)
+	cmd.SetOut(a.Stdout)
+	cmd.SetErr(a.Stderr)
+	a.Output = cli.OutText
+}
+
+// ends tells why in certmaster's own words, without this program's name in front.
+func (a *app) ends(code int, format string, args ...any) error {
+	a.Note(format, args...)
+	return cli.QuietExit(code)
+}
+
+func (c *certmaster) list(ctx context.Context, _ []string) error {
+	names, err := c.pending(ctx, "*")
+	if err == nil && len(names) == 0 {
+		return c.a.Text("No certificates to sign\n")
+	}
+	return c.print(names, err)
+}
+
+func (c *certmaster) print(lines []string, err error) error {
+	for _, l := range lines {
+		if err == nil {
+			err = c.a.Text("%s\n", l)
+		}
+	}
+	return err
+}
+
+// sign grants one host after the other, and ends at the first that nobody asks for:
+// what was signed before stays signed.
+func (c *certmaster) sign(ctx context.Context, hosts []string) error {
+	for _, host := range hosts {
+		req := &apipb.SignCertRequest{Name: host}
+		if _, err := call.ParseName(host); err == nil {
+			// The name may be asked for again after a clean: nothing that counts is replaced.
+			live, err := c.signed(ctx, host)
+			if err != nil {
+				return err
+			}
+			req.Replace = len(live) == 0
+		}
+		resp, err := c.conn.Admin.SignCert(ctx, connect.NewRequest(req))
+		if call.CodeOf(err) == call.NotFound {
+			return c.a.ends(cli.ExitNoMatch, "No match for %s to sign", host)
+		}
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(slices.Values(resp.Msg.GetSigned())) {
+			if err := c.a.Text("%s signed - cert located at the overlord\n", name); err != nil {
+				return err
+			}
+		}
+		if held := resp.Msg.GetHeld(); len(held) > 0 {
+			return fmt.Errorf("left alone: %s; sign each by its name; why: dominion cert pending", strings.Join(held, ", "))
+		}
+	}
+	return nil
+}
+
+// clean makes way for a new key of each host.
+func (c *certmaster) clean(ctx context.Context, hosts []string) error {
+	for _, host := range hosts {
+		certs, err := c.signed(ctx, host)
+		if err != nil {
+			return err
+		}
+		waiting, err := c.pending(ctx, host)
+		if err != nil {
+			return err
+		}
+		// A new key that waits beside an old certificate is what cleaning is for.
+		waiting = slices.DeleteFunc(waiting, func(n string) bool { return slices.Contains(certs, n) })
+		for _, name := range certs {
+			if _, err := c.conn.Admin.RevokeCert(ctx, connect.NewRequest(&apipb.RevokeCertRequest{Name: name, Role: string(pki.Minion), Reason: "cleaned"})); err != nil {
+				return err
+			}
+			if err := c.a.Text("Cleaning out the certificate of %s for host matching %s\n", name, host); err != nil {
+				return err
+			}
+		}
+		for _, name := range waiting {
+			if _, err := c.conn.Admin.RejectCert(ctx, connect.NewRequest(&apipb.RejectCertRequest{Name: name})); err != nil {
+				return err
+			}
+			if err := c.a.Text("Cleaning out the request of %s for host matching %s\n", name, host); err != nil {
+				return err
+			}
+		}
+		if len(certs)+len(waiting) == 0 {
+			if err := c.a.Text("No match for %s to clean up\n", host); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (c *certmaster) listSigned(ctx context.Context, hosts []string) error {
+	return c.print(c.signed(ctx, hosts...))
+}
+
+func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
+	names, err := c.signed(ctx, hosts...)
+	var hashes []string
+	for _, n := range names {
+		if h, ok := funcd.HashOf(n); ok {
+			hashes = append(hashes, h)
+		} else {
+			c.a.Note("%s has no hash, its name is too long; in access lists it is minion/%[1]s", n)
+		}
+	}
+	slices.Sort(hashes)
+	return c.print(hashes, err)
+}
+
+// pending gives the minions that wait and match, sorted, each once.
+func (c *certmaster) pending(ctx context.Context, host string) ([]string, error) {
+	resp, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: host}))
+	if err != nil {
+		return nil, err
+	}
+	var out []string
+	for _, p := range resp.Msg.GetPending() {
+		if p.GetRole() == string(pki.Minion) && !p.GetRejected() {
+			out = append(out, p.GetName())
+		}
+	}
+	return sortedOnce(out), nil
+}
+
+// signed gives the minions that have a certificate that counts and match one of hosts, or
+// all; sorted, each once.
+func (c *certmaster) signed(ctx context.Context, hosts ...string) (out []string, err error) {
+	if len(hosts) == 0 {
+		hosts = []string{"*"}
+	}
+	now := time.Now().UnixMilli()
+	for _, host := range hosts {
+		resp, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{Name: host}))
+		if err != nil {
+			return nil, err
+		}
+		for _, x := range resp.Msg.GetCerts() {
+			if x.GetRole() == string(pki.Minion) && x.GetRevokedMs() == 0 && now < x.GetNotAfterMs() {
+				out = append(out, x.GetName())
+			}
+		}
+	}
+	return sortedOnce(out), nil
+}
+
+func sortedOnce(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}

@@ -1,0 +1,72 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
+)
+
+// certmasterRequest is the name by which this program enrols the machine that it is on.
+const certmasterRequest = "certmaster-request"
+
+// requestRoot is the command line of certmaster-request.
+func (a *app) requestRoot() *cobra.Command {
+	var hostname, file string
+	cmd := &cobra.Command{
+		Use:   certmasterRequest,
+		Short: "Ask for this machine's certificate",
+		Long: `Ask for the certificate of this machine's agent as /etc/dominion/minion.yaml says,
+wait until it is signed, and end when it is there; at once when it was there before.
+Before you sign, compare the fingerprint that it shows with that of dominion cert
+pending on the overlord.
+
+The agent, dominion minion, does the same by itself: this is for scripts that enrol a
+machine before its agent runs.`,
+		Example: "  certmaster-request\n  certmaster-request --hostname web1.example.org",
+		Version: a.Program.Version,
+		Args:    cli.Args(0, 0, "flags only"),
+	}
+	a.plainRoot(cmd)
+	cmd.Flags().StringVar(&hostname, "hostname", "", "`NAME` to ask for (default: name in the configuration, or the host name)")
+	cmd.Flags().StringVar(&file, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml)")
+	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+		cfg, _, err := cli.LoadConfig(file, minion.DefaultConfig, minion.LoadConfig)
+		if err == nil {
+			err = a.request(ctx, cfg, hostname)
+		}
+		if err == nil || ctx.Err() != nil {
+			return err
+		}
+		return a.ends(cli.ExitFailed, "error: %v", err)
+	})
+	return cmd
+}
+
+// request enrols this machine, by another name when hostname is not empty.
+func (a *app) request(ctx context.Context, cfg minion.Config, hostname string) error {
+	configured := cfg.Name
+	if err := a.MinionConfig(&cfg, &cli.MinionFlags{Name: hostname}); err != nil {
+		return err
+	}
+	level, err := cfg.Level()
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: level}))
+	err = minion.Enrol(ctx, cfg, log)
+	if errors.Is(err, pki.ErrLocked) {
+		return fmt.Errorf("the agent of this machine runs, and asks by itself; is its request signed? see certmaster-ca --list on the overlord")
+	}
+	if err == nil && hostname != "" && !strings.EqualFold(hostname, configured) {
+		a.Note("the agent has to have this name, too: give name: %s in its configuration", hostname)
+	}
+	return err
+}

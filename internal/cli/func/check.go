@@ -1,0 +1,309 @@
+package funccmd
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/hosturl"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
+)
+
+// maxSkew is how far two clocks may be apart.
+const maxSkew = 5 * time.Minute
+
+// funcCheck is func's command check.
+type funcCheck struct {
+	*funcLine
+	overlord, minion, verbose bool
+	agent                     string // state directory of the agent here
+	found                     int    // problems
+}
+
+func (l *funcLine) checkCmd() *cobra.Command {
+	c := &funcCheck{funcLine: l}
+	cmd := &cobra.Command{
+		Use: "check -c | -m", Short: "Look for what is wrong with an overlord or a machine",
+		Long: `Check prints a line for each thing that is wrong. With -c it asks the overlord how it is,
+and all machines for a sign of life. With -m it looks at the agent of this machine: whether
+it runs, its certificate, the way to its overlords, and their clocks.
+
+The exit code is 1 when something is wrong.`,
+		Example: "  func '*' check -c\n  func '*' check -m -v",
+		Args:    cli.Args(0, 0, "options only"),
+	}
+	cmd.RunE = l.a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+		if err := l.check(); err != nil {
+			return err
+		}
+		return c.run(ctx)
+	})
+	fl := cmd.Flags()
+	fl.BoolVarP(&c.overlord, "certmaster", "c", false, "check the overlord")
+	fl.BoolVarP(&c.minion, "minion", "m", false, "check this machine's agent")
+	fl.BoolVarP(&c.verbose, "verbose", "v", false, "say what is well, too")
+	fl.StringVar(&c.agent, "agent-state", "", "state `DIR` of the agent (default: as /etc/dominion/minion.yaml has it, or "+minion.DefaultState+")")
+	return cmd
+}
+
+func (c *funcCheck) run(ctx context.Context) error {
+	if !c.overlord && !c.minion {
+		_ = c.a.Text("* specify --certmaster, --minion, or both\n") // an error comes again at the end
+		return cli.QuietExit(cli.ExitUsage)
+	}
+	_ = c.a.Text("SCAN RESULTS:\n")
+	if host, err := os.Hostname(); err == nil {
+		_ = c.a.Text("* FQDN is detected as %s, verify that is correct\n", host)
+	}
+	if c.minion {
+		c.checkAgent(ctx)
+	}
+	if c.overlord {
+		c.checkOverlord(ctx)
+	}
+	if err := c.a.Text("End of Report.\n"); err != nil {
+		return err
+	}
+	if c.found > 0 {
+		return cli.QuietExit(cli.ExitFailed)
+	}
+	return nil
+}
+
+// wrong tells of a problem, well of what is none.
+func (c *funcCheck) wrong(format string, words ...any) {
+	c.found++
+	_ = c.a.Text("* "+format+"\n", words...) // an error comes again at the end
+}
+
+func (c *funcCheck) well(format string, words ...any) {
+	if c.verbose {
+		_ = c.a.Text("  "+format+"\n", words...)
+	}
+}
+
+func (c *funcCheck) checkOverlord(ctx context.Context) {
+	conn, err := c.a.Dial(ctx)
+	if err != nil {
+		c.wrong("%s", cli.DetailOf(err))
+		return
+	}
+	defer conn.Close() // nothing is asked of it any more
+	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	if err != nil {
+		c.wrong("%s", cli.DetailOf(err))
+		return
+	}
+	s := resp.Msg
+	c.well("overlord %s answers at %s, version %s", s.GetName(), conn.Where(), s.GetVersion())
+	c.clock("the overlord", time.UnixMilli(s.GetTimeMs()))
+	if p := s.GetStoreProblem(); p != "" {
+		c.wrong("the overlord's store takes no writes: %s", p)
+	}
+	if p := s.GetAuditProblem(); p != "" {
+		c.wrong("the audit log is damaged: %s", p)
+	}
+	if n := s.GetPendingRequests(); n > 0 {
+		c.wrong("%s for certificates; see them with: dominion cert list", cli.Plural(int(n), "request"))
+	}
+	if s.GetMinions() == 0 {
+		c.wrong("no systems have signed certs")
+		return
+	}
+	if err := c.alive(ctx, conn); err != nil {
+		c.wrong("%s", cli.DetailOf(err))
+	}
+}
+
+// alive asks all machines for a sign of life.
+func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
+	t, err := conn.Target(c.target, client.Options{Exclude: c.exclude, Timeout: time.Duration(c.seconds * float64(time.Second))})
+	if err != nil {
+		return err
+	}
+	pings, err := t.Ping(ctx)
+	if err != nil {
+		return err
+	}
+	defer pings.Close() // what it tells was told by its results
+	var silent []string
+	for r, err := range pings.Results() {
+		if err != nil {
+			return err
+		}
+		if r.Status() != call.Answered {
+			silent = append(silent, r.Machine)
+		}
+	}
+	if len(silent) == 0 {
+		c.well("%s answer", cli.Plural(pings.Counts().Targeted, "machine"))
+		return nil
+	}
+	slices.Sort(silent)
+	c.wrong("unable to connect to %d registered minions from overlord: %s", len(silent), cli.FoldedNames(silent))
+	return nil
+}
+
+// clock compares ours with that of somebody else.
+func (c *funcCheck) clock(who string, there time.Time) {
+	skew := time.Since(there).Round(time.Second)
+	if skew.Abs() < maxSkew {
+		c.well("the clock of %s and this one are %s apart", who, skew.Abs())
+		return
+	}
+	way := "behind"
+	if skew < 0 {
+		way = "ahead of"
+	}
+	c.wrong("the clock of %s is %s %s this one: orders are refused from %s on", who, skew.Abs(), way, maxSkew)
+}
+
+// checkAgent looks at the agent of this machine.
+func (c *funcCheck) checkAgent(ctx context.Context) {
+	cfg, err := minion.LoadConfig(minion.DefaultConfig)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.wrong("%v", err)
+	}
+	state := c.agent
+	for _, other := range []string{cfg.State, minion.DefaultState} {
+		if state == "" {
+			state = other
+		}
+	}
+	if _, err := os.ReadDir(state); err != nil {
+		if errors.Is(err, fs.ErrPermission) {
+			c.wrong("root is required to run these setup tests")
+		} else {
+			c.wrong("this machine has no agent: %v; start one with: dominion minion", err)
+		}
+		return
+	}
+	c.running(state)
+	trust := c.certificates(state)
+	if trust == nil {
+		return
+	}
+	overlords := cfg.Overlords
+	if c.a.Overlord != "" {
+		overlords = []string{c.a.Overlord}
+	}
+	if len(overlords) == 0 {
+		c.well("%s names no overlord, so none is tried; name one with --overlord ADDR before the machines", minion.DefaultConfig)
+	}
+	for _, addr := range overlords {
+		c.reach(ctx, addr, trust)
+	}
+}
+
+// running finds out whether an agent has the state directory.
+func (c *funcCheck) running(state string) {
+	d, err := pki.OpenDir(state)
+	if err != nil {
+		c.wrong("%v", err)
+		return
+	}
+	defer d.Close() // only the lock was tried
+	switch err := d.Lock(); {
+	case errors.Is(err, pki.ErrLocked):
+		c.well("the agent runs")
+	case err != nil:
+		c.wrong("%v", err)
+	default:
+		c.wrong("the agent does not run: start it with: dominion minion")
+	}
+}
+
+// certificates looks at those that the agent has, and gives whom it believes; nil: nobody.
+func (c *funcCheck) certificates(state string) *pki.Trust {
+	files, err := filepath.Glob(filepath.Join(state, "certs", "*.crt"))
+	if err != nil || len(files) == 0 {
+		c.wrong("this machine has no certificate yet: sign its request on the overlord with: dominion cert sign NAME")
+		return nil
+	}
+	for _, file := range files {
+		of := strings.TrimSuffix(filepath.Base(file), ".crt")
+		b, err := os.ReadFile(file)
+		if err != nil {
+			c.wrong("%v", err)
+			continue
+		}
+		certs, err := pki.ParseCerts(b)
+		if err != nil {
+			c.wrong("the certificate from overlord %s cannot be read: %v", of, err)
+			continue
+		}
+		switch leaf, now := certs[0], time.Now(); {
+		case now.After(leaf.NotAfter):
+			c.wrong("the certificate of %s from overlord %s expired at %s: the agent has to enrol again", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
+		case now.Before(leaf.NotBefore):
+			c.wrong("the certificate from overlord %s holds from %s on: this clock is behind", of, cli.Stamp(leaf.NotBefore.UnixMilli()))
+		default:
+			c.well("certificate of %s from overlord %s, until %s", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
+		}
+	}
+	trust, err := rootOf(state)
+	if err != nil {
+		c.wrong("the root certificate of the fleet cannot be read: %v", err)
+	}
+	return trust
+}
+
+// rootOf reads whom an agent believes.
+func rootOf(state string) (*pki.Trust, error) {
+	b, err := os.ReadFile(filepath.Join(state, "root.crt"))
+	if err != nil {
+		return nil, err
+	}
+	certs, err := pki.ParseCerts(b)
+	if err != nil {
+		return nil, err
+	}
+	return pki.NewTrust(certs[0])
+}
+
+// reach connects to an overlord, as the agent does, and looks at its clock.
+func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
+	addr, err := client.Address(addr)
+	if err != nil {
+		c.wrong("%s", cli.DetailOf(err))
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, hosturl.HTTPS(addr)+"/", nil)
+	if err != nil {
+		c.wrong("%v", err)
+		return
+	}
+	tr := &http.Transport{TLSClientConfig: &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it, stricter: role, root and signer
+		VerifyConnection:   trust.VerifyOverlord(""),
+	}}
+	defer tr.CloseIdleConnections()
+	resp, err := tr.RoundTrip(req)
+	if err != nil {
+		c.wrong("cannot connect to the overlord at %s: %v", addr, err)
+		return
+	}
+	resp.Body.Close() // of HEAD: there is none
+	c.well("the overlord at %s answers", addr)
+	if t, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
+		c.clock("the overlord at "+addr, t)
+	}
+}

@@ -1,0 +1,174 @@
+package funccmd
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
+
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+	"dominion/internal/modules/copy"
+)
+
+func (l *funcLine) copyfileCmd() *cobra.Command {
+	var (
+		file, remote string
+		force        bool
+	)
+	cmd := &cobra.Command{
+		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
+		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It prints
+nothing, and names machines where that failed on standard error. A file of the same size
+and time is left alone; with --force its bytes are compared.`,
+		Example: "  func 'web*' copyfile -f nginx.conf --remotepath /etc/nginx/nginx.conf",
+		Args:    cli.Args(0, 0, "options only"),
+	}
+	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, _ []string) error {
+		if file == "" || !path.IsAbs(remote) {
+			return cli.Usagef("give -f FILE and --remotepath PATH, which begins with a slash")
+		}
+		opt, err := l.options(ctx, conn, false)
+		if err != nil {
+			return err
+		}
+		info, err := os.Stat(file)
+		if err != nil {
+			return err
+		}
+		if !info.Mode().IsRegular() {
+			return cli.Usagef("%s is no file; dominion copy copies directories", file)
+		}
+		sent, err := conn.Send(ctx, file, client.SendOptions{Owner: true, Reconnect: l.a.Reconnect})
+		if err != nil {
+			return err
+		}
+		job, err := l.follow(ctx, conn, in, funccall.Options{Options: opt}, copy.MethodPut, map[string]any{
+			"path": path.Clean(remote), "manifest": sent.Manifest.String(), "manifest_size": int(sent.ManifestSize), "checksum": force,
+		})
+		if err != nil {
+			return err
+		}
+		defer job.Close() // what it tells was told by its results
+		values, err := job.Values()
+		failed := funcErrors(values)
+		slices.Sort(failed)
+		for _, name := range failed {
+			_, why := funccall.ErrorText(values[name])
+			l.tell("%s: %s", name, why)
+		}
+		if err != nil {
+			return err
+		}
+		return funcVerdict(failed, len(values))
+	})
+	fl := cmd.Flags()
+	fl.StringVarP(&file, "file", "f", "", "the `FILE` to copy")
+	fl.StringVar(&remote, "remotepath", "", "its `PATH` on the machines")
+	fl.BoolVar(&force, "force", false, "compare bytes, too")
+	fl.BoolP("verbose", "v", false, "accepted")
+	l.mayDelegate(cmd)
+	return cmd
+}
+
+func (l *funcLine) getfileCmd() *cobra.Command {
+	var dir, remote string
+	cmd := &cobra.Command{
+		Use: "getfile -l DIR -r PATH", Short: "Fetch a file from machines",
+		Long: `Getfile writes the file PATH of each machine to DIR/MACHINE, under the last part of its
+name. It prints nothing, and names machines whose file did not arrive whole on standard
+error.`,
+		Example: "  func 'web*' getfile -l logs -r /var/log/nginx/error.log",
+		Args:    cli.Args(0, 0, "options only"),
+	}
+	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, _ []string) error {
+		if dir == "" || !path.IsAbs(remote) || path.Clean(remote) == "/" {
+			return cli.Usagef("give -l DIR and -r PATH, which begins with a slash")
+		}
+		if err := writable(dir); err != nil {
+			return err
+		}
+		f := cli.NewFetching(dir, path.Clean(remote))
+		f.As = path.Base(f.Path)
+		defer f.Close()
+		return l.fetch(ctx, conn, in, f)
+	})
+	fl := cmd.Flags()
+	fl.StringVarP(&dir, "localdir", "l", "", "the `DIR` that files go to; it is made")
+	fl.StringVarP(&remote, "remotesource", "r", "", "the file's `PATH` on the machines")
+	fl.BoolP("verbose", "v", false, "accepted")
+	l.mayDelegate(cmd)
+	return cmd
+}
+
+// mayDelegate gives a command the flags --delegate and --map.
+func (l *funcLine) mayDelegate(cmd *cobra.Command) {
+	l.way.Register(cmd)
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
+		l.delegates, err = l.way.Set(cmd, new(client.Options))
+		return err
+	}
+}
+
+// writable makes a directory, and says why nothing can be written to it.
+func writable(dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+		return fmt.Errorf("make the directory for files: %w", err)
+	}
+	if err := unix.Access(dir, unix.W_OK|unix.X_OK); err != nil {
+		return fmt.Errorf("write to %s: %w", dir, err)
+	}
+	return nil
+}
+
+func (l *funcLine) fetch(ctx context.Context, conn *client.Conn, in *cli.Interrupts, f *cli.Fetching) error {
+	opt, err := l.options(ctx, conn, false)
+	if err != nil {
+		return err
+	}
+	opt.Stream = true
+	doc, err := f.Arguments()
+	if err != nil {
+		return err
+	}
+	var fields map[string]any
+	if err := json.Unmarshal(doc, &fields); err != nil {
+		return fmt.Errorf("read our own arguments: %w", err)
+	}
+	job, err := l.follow(ctx, conn, in, funccall.Options{Options: opt}, copy.MethodGet, fields)
+	if err != nil {
+		return err
+	}
+	defer job.Close() // what it tells was told by its results
+	job.Other = func(e client.Event) {
+		if o, ok := e.(*client.Output); ok {
+			_ = f.Take(o) // what is wrong is kept for the end
+		}
+	}
+	values, err := job.Values()
+	if err != nil {
+		return err
+	}
+	var failed []string
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		v, why := values[name], ""
+		if funccall.IsError(v) {
+			_, why = funccall.ErrorText(v)
+		} else {
+			f.Answered([]string{name})
+			why = f.Machines[name].Problem()
+		}
+		if why != "" {
+			failed = append(failed, name)
+			l.tell("%s: %s", name, why)
+		}
+	}
+	return funcVerdict(failed, len(values))
+}

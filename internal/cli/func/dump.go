@@ -1,0 +1,106 @@
+package funccmd
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/pki"
+)
+
+func (l *funcLine) dumpCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "dump_config", Short: "Print what is known of the overlord and of ourselves",
+		Long: `Dump_config prints where the overlord is, with which key and certificate orders are signed,
+the modules that can be called, and the map.`,
+		Example: "  func '*' dump_config",
+		Args:    cli.Args(0, 0, "nothing"),
+		RunE: l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
+			resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+			if err != nil {
+				return err
+			}
+			s := resp.Msg
+			t := cli.Table{
+				{"overlord:", s.GetName()},
+				{"address:", conn.Where()},
+				{"version:", s.GetVersion()},
+				{"minions:", strconv.FormatUint(s.GetMinions(), 10)},
+				{"delegate:", strconv.FormatBool(s.GetDelegate())},
+				{"pin:", s.GetPin()},
+			}
+			own, err := l.credentials(conn)
+			if err != nil {
+				return err
+			}
+			timeout := "as each method has it"
+			if l.seconds > 0 {
+				timeout = strconv.FormatFloat(l.seconds, 'g', -1, 64)
+			}
+			t = append(append(t, own...), []string{"timeout:", timeout}, []string{"forks:", "all machines at the same time"})
+			schemas, err := conn.Schemas(ctx)
+			if err != nil {
+				return err
+			}
+			var modules []string
+			for _, m := range schemas {
+				modules = append(modules, m.Name[:strings.IndexByte(m.Name, '.')])
+			}
+			t = append(t, []string{"modules:", strings.Join(slices.Compact(modules), " ")})
+			m, err := conn.Map(ctx)
+			switch {
+			case call.CodeOf(err) == call.NotFound:
+				t = append(t, []string{"map:", "none; make one with: func-build-map"})
+			case err != nil:
+				return err
+			default:
+				t = append(t, []string{"map:", cli.Plural(len(m.Index().Names()), "machine") + "; see: dominion map show"})
+			}
+			return l.a.Write([]byte(t.String()))
+		}),
+	}
+}
+
+// credentials are the files with which orders are signed.
+func (l *funcLine) credentials(conn *client.Conn) (cli.Table, error) {
+	e := l.a.Endpoint()
+	dir, key, cert, root := e.State, "operator.key", "operator.crt", filepath.Join("ca", "root.crt")
+	if dir == "" {
+		dir = client.DefaultState
+	}
+	if !conn.Local() {
+		contexts, err := client.ContextsDir()
+		if err != nil {
+			return nil, err
+		}
+		oc, err := client.FindContext(contexts, e.Context, e.Overlord)
+		if err != nil {
+			return nil, err
+		}
+		dir, key, cert, root = filepath.Join(contexts, oc.Name), "key.pem", "cert.pem", "root.crt"
+	}
+	t := cli.Table{{"key file:", filepath.Join(dir, key)}, {"cert file:", filepath.Join(dir, cert)}, {"ca file:", filepath.Join(dir, root)}}
+	b, err := os.ReadFile(filepath.Join(dir, cert))
+	if err != nil {
+		return append(t, []string{"cert dn:", "none: " + err.Error()}), nil
+	}
+	certs, err := pki.ParseCerts(b)
+	if err != nil {
+		return nil, err
+	}
+	id, err := pki.IdentityOf(certs[0])
+	if err != nil {
+		return nil, err
+	}
+	return append(t, []string{"cert dn:", certs[0].Subject.String()}, []string{"cert identity:", id.String()}, []string{"cert expires:", cli.Stamp(certs[0].NotAfter.UnixMilli())}), nil
+}

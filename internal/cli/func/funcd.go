@@ -1,0 +1,101 @@
+package funccmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+	"dominion/internal/minion"
+)
+
+// funcdName is the name by which this program is the agent of a machine, as Func's
+// daemon was.
+const funcdName = "funcd"
+
+// funcdRoot is the command line of funcd.
+func (a *app) funcdRoot() *cobra.Command {
+	var (
+		f          cli.MinionFlags
+		list, info bool
+		daemon     bool
+	)
+	cmd := a.toolRoot(&cobra.Command{
+		Use:   funcdName,
+		Short: "Run the agent of this machine",
+		Long: `Run the agent of this machine, as dominion minion does, with the same options and
+/etc/dominion/minion.yaml. Programs written for Func reach it when func: {enabled: true}
+is there.
+
+It stays in the foreground: what starts it at boot is dominion-minion.service.`,
+		Example: "  funcd --list-modules\n  funcd --info",
+		Args: func(cmd *cobra.Command, words []string) error {
+			if len(words) == 1 && words[0] == "daemon" {
+				daemon = true
+				return nil
+			}
+			return cli.Args(0, 0, "flags only")(cmd, words)
+		},
+	})
+	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+		switch {
+		case daemon:
+			return cli.Usagef("it does not go into the background; use: systemctl start dominion-minion")
+		case list || info:
+			return a.aboutMinion(ctx, &f, info)
+		}
+		return a.StartMinion(ctx, &f)
+	})
+	f.Register(a.App, cmd)
+	fl := cmd.Flags()
+	fl.BoolVar(&list, "list-modules", false, "print the names of this machine's modules")
+	fl.BoolVar(&info, "info", false, "print how this machine is configured, and who may call what on it")
+	fl.BoolVar(&daemon, "daemon", false, "")
+	if err := fl.MarkHidden("daemon"); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+	return cmd
+}
+
+// aboutMinion tells what this machine's agent has and offers.
+func (a *app) aboutMinion(ctx context.Context, f *cli.MinionFlags, all bool) error {
+	cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
+	if err != nil {
+		return err
+	}
+	if err := a.MinionConfig(&cfg, f); err != nil {
+		return err
+	}
+	m, err := minion.Describe(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	if !all {
+		return a.Text("loaded modules:\n%s", indented(m.Modules))
+	}
+	var certs strings.Builder
+	for _, c := range m.Certs {
+		fmt.Fprintf(&certs, "cert file: %s\ncert dn: %s\ncertificate hash: %s\n", c.File, c.Subject, c.Hash)
+	}
+	var acls, facts []string
+	for _, e := range m.ACL {
+		acls = append(acls, e.Identity+" : "+strings.Join(e.Methods, ", "))
+	}
+	for _, f := range m.Facts {
+		facts = append(facts, fmt.Sprintf("%s : %v", cmp.Or(f.Tag, f.Name), f.Value))
+	}
+	return a.Text("config: %s\nserver name: %s\nlisten address: %s\nkey file: %s\nca file: %s\n%smodules loaded:\n%sacls:\n%sfacts:\n%s",
+		cmp.Or(path, "none"), m.Name, cmp.Or(m.Listen, "none"), m.Key, m.Root, certs.String(), indented(m.Modules), indented(acls), indented(facts))
+}
+
+// indented puts each text on a line of its own, behind a tab.
+func indented(texts []string) string {
+	var b strings.Builder
+	for _, t := range texts {
+		b.WriteString("\t" + t + "\n")
+	}
+	return b.String()
+}

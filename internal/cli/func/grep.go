@@ -1,0 +1,113 @@
+package funccmd
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+)
+
+func (l *funcLine) grepCmd() *cobra.Command {
+	var (
+		modules []string
+		mapped  bool
+	)
+	cmd := &cobra.Command{
+		Use: "grep [-m MODULE]... WORD", Short: "Find a word in what modules know",
+		Long: `Grep asks modules where WORD is in what they know, whatever its case, and prints a machine's
+name and what a module found there, for each. Without -m it asks all modules that can
+search, and prints only those that found something.`,
+		Example: "  func '*' grep nginx\n  func 'web*' grep -m process -m service nginx",
+		Args:    cli.Args(1, 1, "one word"),
+	}
+	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error {
+		has, err := l.values(ctx, conn, in, mapped, "system.inventory")
+		if err != nil {
+			return err
+		}
+		search := modules
+		if len(search) == 0 {
+			if search, err = searching(ctx, conn, has); err != nil {
+				return err
+			}
+		}
+		found := make(map[string][]any, len(has)) // of each machine, what one module after the other gave
+		failed := funcErrors(has)
+		for _, name := range failed {
+			found[name] = []any{has[name]}
+		}
+		for _, m := range search {
+			values, err := l.values(ctx, conn, in, mapped, m+".grep", words[0])
+			if err != nil {
+				return err
+			}
+			for name, v := range values {
+				inventory, _ := has[name].(map[string]any)
+				if inventory[m] == nil || len(modules) == 0 && isNothing(v) {
+					continue
+				}
+				found[name] = append(found[name], v)
+				if funccall.IsError(v) {
+					failed = append(failed, name)
+				}
+			}
+		}
+		for _, name := range slices.Sorted(maps.Keys(found)) {
+			for _, v := range found[name] {
+				text, err := funccall.Pretty.Text(v)
+				if err != nil {
+					return err
+				}
+				if err := l.a.Text("%s: %s\n", name, text); err != nil {
+					return err
+				}
+			}
+		}
+		return funcVerdict(sortedOnce(failed), len(has))
+	})
+	fl := cmd.Flags()
+	fl.StringArrayVarP(&modules, "modules", "m", nil, "ask `MODULE`; may be given again")
+	fl.BoolP("verbose", "v", false, "accepted")
+	fl.BoolP("async", "a", false, "accepted; all machines are asked at the same time")
+	fl.BoolVarP(&mapped, "delegate", "d", false, "by the map, to machines below sub-overlords too")
+	return cmd
+}
+
+// searching gives the modules of machines that have a grep of their own: that which all
+// others have finds nothing.
+func searching(ctx context.Context, conn *client.Conn, has map[string]any) ([]string, error) {
+	all := make(map[string]bool)
+	for _, v := range has {
+		inventory, _ := v.(map[string]any)
+		for m := range inventory {
+			all[m] = true
+		}
+	}
+	var out []string
+	for _, m := range slices.Sorted(maps.Keys(all)) {
+		own, err := funccall.Declared(ctx, conn, m+".grep")
+		if err != nil {
+			return nil, err
+		}
+		if own {
+			out = append(out, m)
+		}
+	}
+	return out, nil
+}
+
+// isNothing says that a module found nothing.
+func isNothing(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		return len(v) == 0
+	case []any:
+		return len(v) == 0
+	}
+	return false
+}

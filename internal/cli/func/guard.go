@@ -1,0 +1,58 @@
+package funccmd
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+)
+
+// funcUpTo is the variable that says what --up-to says, for scripts that stay as they are.
+const funcUpTo = "DOMINION_FUNC_UP_TO"
+
+const funcGuardHelp = `A method that changes more machines than the overlord's guard allows (100 unless it is
+configured otherwise), or that destroys, wants their number confirmed, as with dominion.
+Machines whose names are all written out, 'web1;web2', are confirmed by that. For others
+a terminal is asked; a script says --yes-count N, or --up-to N, which any number up to N
+satisfies. ` + funcUpTo + `=N in the environment does the same for scripts
+that cannot be changed.`
+
+// funcConfirm says how many machines of an order are confirmed that the guard holds back:
+// those of a target without patterns, at most upTo, or what somebody types.
+func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g client.Guarded) (int, error) {
+	n := len(g.Names)
+	if upTo == 0 {
+		if text := a.Getenv(funcUpTo); text != "" {
+			var err error
+			if upTo, err = strconv.Atoi(text); err != nil || upTo < 0 {
+				return 0, cli.Usagef("%s=%s: give a number of machines", funcUpTo, text)
+			}
+		}
+	}
+	if n <= upTo || writtenOut(target) {
+		return n, nil
+	}
+	if a.InTerm && a.ErrTerm {
+		v := &cli.JobView{App: a.App, Name: name, Bar: a.Bar()}
+		return v.Confirm(ctx, g)
+	}
+	return 0, cli.Usagef("%s (%s) on %s needs their number confirmed: add --yes-count %d, or --up-to N for at most N, before the machines, or set %s=N; nothing was sent",
+		g.Method, g.Effect, cli.Plural(n, "minion"), n, funcUpTo)
+}
+
+// writtenOut says whether a target is names alone.
+func writtenOut(target string) bool {
+	for part := range strings.FieldsFuncSeq(target, func(r rune) bool { return r == ';' || r == ',' }) {
+		if _, err := call.ParseName(strings.TrimSpace(part)); err != nil {
+			return false
+		}
+	}
+	return true
+}
+
+func (l *funcLine) confirm(ctx context.Context, g client.Guarded) (int, error) {
+	return l.a.funcConfirm(ctx, funcName, l.target, l.upTo, g)
+}

@@ -1,0 +1,377 @@
+package funccmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/delegation"
+	"dominion/internal/cli"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord"
+	"dominion/internal/pki"
+	"dominion/target"
+)
+
+func (a *app) importCmd() *cobra.Command {
+	return cli.ParentCommand("import", "Take over what an older program knows",
+		"Import reads the files of an older program, and takes over what can be.",
+		"  dominion import func /mnt/old --dry-run", a.importFuncCmd())
+}
+
+// funcImport is one run of dominion import func.
+type funcImport struct {
+	a    *app
+	from oldPlaces
+
+	dry, replace        bool
+	only, token, aclOut string
+	life                time.Duration
+	networks            []string
+	docs                []importDoc
+
+	conn     *client.Conn
+	enrolled []string        // minions, sorted
+	here     map[string]bool // groups
+}
+
+func (a *app) importFuncCmd() *cobra.Command {
+	f := &funcImport{a: a}
+	cmd := &cobra.Command{
+		Use: "func DIR", Short: "Take over machines, groups and access lists of an overlord of Func",
+		Long: `Func takes over what the overlord of Func whose / was copied to DIR knew. Nothing
+there is changed, and the old fleet goes on.
+
+Machines: the names that certmaster had signed. Their certificates are worth nothing
+here, so each machine enrols anew. --token FILE makes one join token for exactly the
+names that have not enrolled yet, with as many uses, and writes it to FILE; in json the
+names are there as an autosign rule takes them. --only GLOB moves a part of the fleet.
+
+Groups: option host of etc/func/groups; a glob stands for the machines that match it
+now. A group that is here already stays, unless --replace is given.
+
+The map: it becomes this overlord's, unless that has one and --replace is not given.
+
+Access lists: --acl-out DIR writes them for func: {acl_dir: …} in minion.yaml, with the
+CN-HASH that machines have here; read them before you use them.
+
+To move a fleet: try --dry-run; make the token; with Func itself copy program,
+minion.yaml and token to the machines and start the agents; then dominion minions
+shows who has come. docs/func.md tells what old programs find.`,
+		Example: `  dominion import func /mnt/old --dry-run
+  dominion import func /mnt/old --only 'web*' --token /root/join --for 48h
+  dominion import func / --acl-out /root/acls`,
+		Args: cli.Args(1, 1, "the directory that / of the old overlord was copied to"),
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
+		f.from.root = words[0]
+		return f.run(ctx)
+	})
+	cmd.ValidArgsFunction = func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+		return nil, cobra.ShellCompDirectiveFilterDirs
+	}
+	fl := cmd.Flags()
+	fl.BoolVar(&f.dry, "dry-run", false, "only say what would be done; also without an overlord")
+	fl.BoolVar(&f.replace, "replace", false, "replace groups and files that are there")
+	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
+	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
+	fl.DurationVar(&f.life, "for", 7*24*time.Hour, "how long the token is good for, a `DURATION`")
+	fl.StringSliceVar(&f.networks, "network", nil, "the token is good only from this `CIDR`; may be repeated")
+	fl.StringVar(&f.aclOut, "acl-out", "", "write access lists to `DIR`")
+	fl.StringVar(&f.from.certs, "certs", "", "`DIR` of certificates (default: where certmaster.conf says)")
+	fl.StringVar(&f.from.groups, "groups", "", "`FILE` with groups (default DIR/etc/func/groups)")
+	fl.StringVar(&f.from.acls, "acls", "", "`DIR` of access lists (default DIR/etc/func/minion-acl.d)")
+	fl.StringVar(&f.from.delegation, "map", "", "`FILE` with the map (default DIR/var/lib/func/map)")
+	return cmd
+}
+
+func (f *funcImport) run(ctx context.Context) error {
+	for _, n := range f.networks {
+		if _, err := netip.ParsePrefix(n); err != nil {
+			return cli.Usagef("--network: %q is not a network such as 10.0.0.0/8", n)
+		}
+	}
+	old, err := readOldFunc(f.from)
+	if err != nil {
+		return err
+	}
+	if f.conn, err = f.a.Dial(ctx); err == nil {
+		defer f.conn.Close() // nothing is asked of it any more
+		err = f.look(ctx)
+	}
+	if err != nil && !f.dry {
+		return err
+	}
+	if err != nil {
+		f.a.Note("dominion import func: what the overlord has is not looked at: %v", err)
+	}
+	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls, f.takeMap}
+	for _, step := range steps {
+		if err = step(ctx, old); err != nil {
+			break // what was done before is told all the same
+		}
+	}
+	f.docs = append(f.docs, old.left...)
+	return errors.Join(err, cli.List(f.a.App, "import", f.docs, []string{"WHAT", "NAME", "DID", "NOTE"}, func(d importDoc) []string {
+		return []string{d.What, cli.ShortTarget(d.Name), d.Did, d.Note}
+	}))
+}
+
+// look learns what the overlord has.
+func (f *funcImport) look(ctx context.Context) (err error) {
+	c := &certmaster{a: f.a, conn: f.conn}
+	if f.enrolled, err = c.signed(ctx); err != nil {
+		return err
+	}
+	resp, err := f.conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	if err != nil {
+		return err
+	}
+	f.here = make(map[string]bool)
+	for _, g := range resp.Msg.GetGroups() {
+		f.here[g.GetName()] = true
+	}
+	return nil
+}
+
+func (f *funcImport) did(what, name, did, note string, args ...any) {
+	if f.dry && did == didDo {
+		did = didWould
+	}
+	f.docs = append(f.docs, importDoc{what, name, did, fmt.Sprintf(note, args...)})
+}
+
+// machines makes a token for those that have not enrolled.
+func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
+	names, err := f.chosen(old.machines)
+	if err != nil {
+		return err
+	}
+	for _, s := range old.subs {
+		if i := slices.Index(names, s); i >= 0 {
+			names = slices.Delete(names, i, i+1)
+			f.did("machines", s, didLeave, "it is an overlord itself: dominion token create --role overlord --name %s, and import there what it knows", s)
+		}
+	}
+	var came []string
+	names = slices.DeleteFunc(names, func(n string) bool {
+		_, is := slices.BinarySearch(f.enrolled, n)
+		if is {
+			came = append(came, n)
+		}
+		return is
+	})
+	if len(came) > 0 {
+		f.did("machines", target.Fold(came), didSkip, "%s; enrolled already", cli.Plural(len(came), "machine"))
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	folded := target.Fold(names)
+	if f.token == "" {
+		f.did("machines", folded, didFind, "%s; --token FILE makes a token for them", cli.Plural(len(names), "machine"))
+		return nil
+	}
+	until, err := f.hasToken(ctx, names)
+	if err != nil {
+		return err
+	}
+	if until != "" {
+		f.did("machines", folded, didSkip, "%s; the token in %s is good for them until %s", cli.Plural(len(names), "machine"), f.token, until)
+		return nil
+	}
+	if !f.dry {
+		if err := f.makeToken(ctx, folded, len(names)); err != nil {
+			return err
+		}
+	}
+	f.did("machines", folded, didDo, "%s; token in %s", cli.Plural(len(names), "machine"), f.token)
+	return nil
+}
+
+// hasToken says until when the token that an earlier run wrote to the file lets all of the
+// machines in; empty: there is none that does.
+func (f *funcImport) hasToken(ctx context.Context, names []string) (until string, err error) {
+	if f.replace || f.here == nil {
+		return "", nil
+	}
+	s, err := oldPlaces{}.spot(f.token, "")
+	if err != nil {
+		return "", nil //nolint:nilerr // making one tells what is wrong with the file
+	}
+	defer s.tree.Close()
+	text, err := s.read("")
+	if err != nil {
+		return "", nil //nolint:nilerr // as above
+	}
+	resp, err := f.conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	if err != nil {
+		return "", err
+	}
+	id := enrol.TokenID(strings.TrimSpace(string(text)))
+	for _, t := range resp.Msg.GetTokens() {
+		p, err := target.Glob(t.GetName())
+		if err != nil || t.GetId() != id || t.GetRole() != string(pki.Minion) || t.GetUses()-t.GetUsed() < uint64(len(names)) || !slices.Equal(t.GetNetworks(), f.networks) {
+			continue
+		}
+		if !slices.ContainsFunc(names, func(n string) bool { return !p.Match(n) }) {
+			return cli.Stamp(t.GetExpiresMs()), nil
+		}
+	}
+	return "", nil
+}
+
+// chosen gives the machines that --only leaves.
+func (f *funcImport) chosen(machines []string) ([]string, error) {
+	if f.only == "" {
+		return slices.Clone(machines), nil
+	}
+	p, err := target.Glob(f.only)
+	if err != nil {
+		return nil, cli.Usagef("--only: %v", err)
+	}
+	var out []string
+	for _, m := range machines {
+		if p.Match(m) {
+			out = append(out, m)
+		}
+	}
+	return out, nil
+}
+
+// makeToken writes a new token to the file. Its draft is made first, so that there is no
+// token without a file, and a file that was there goes only when there is another token.
+func (f *funcImport) makeToken(ctx context.Context, names string, uses int) error {
+	ms, err := cli.LifeMs(f.life)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Lstat(f.token); err == nil && !f.replace {
+		return fmt.Errorf("%s is there already, and holds no token for these machines; remove it, or name another file", f.token)
+	}
+	draft, err := os.CreateTemp(filepath.Dir(f.token), ".token-*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(draft.Name()) //nolint:errcheck // it has its name by then, or nobody wants it
+	defer draft.Close()
+	resp, err := f.conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: names, Uses: uint64(uses), LifeMs: ms, Networks: f.networks}))
+	if call.CodeOf(err) == call.Invalid {
+		return fmt.Errorf("%w; for a part of the machines at a time: --only", err)
+	}
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(draft, resp.Msg.GetToken())
+	if err = errors.Join(err, draft.Sync()); err == nil {
+		err = os.Rename(draft.Name(), f.token)
+	}
+	if err != nil {
+		return fmt.Errorf("write the token %s, which nobody has now: %w", resp.Msg.GetInfo().GetId(), err)
+	}
+	return nil
+}
+
+func (f *funcImport) groups(ctx context.Context, old *oldFunc) error {
+	for _, g := range old.groups {
+		switch {
+		case f.here[g.name] && !f.replace:
+			f.did("group", g.name, didSkip, "there is a group of this name; --replace takes the old overlord's")
+			continue
+		case len(g.members) == 0:
+			f.did("group", g.name, didLeave, "it has no members")
+			continue
+		case !f.dry:
+			_, err := f.conn.Fleet.SetGroup(ctx, connect.NewRequest(&apipb.SetGroupRequest{
+				Name: g.name, Members: target.Fold(g.members), Mode: apipb.SetGroupRequest_REPLACE,
+			}))
+			if err != nil {
+				return fmt.Errorf("group %s: %w", g.name, err)
+			}
+		}
+		f.did("group", g.name, didDo, "%s: %s", cli.Plural(len(g.members), "machine"), cli.ShortTarget(target.Fold(g.members)))
+	}
+	return nil
+}
+
+func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
+	if f.aclOut == "" || len(old.acls) == 0 {
+		for _, l := range old.acls {
+			f.did("acl", l.name, didFind, "%s; --acl-out DIR writes them for here", cli.Plural(l.lines, "line"))
+		}
+		return nil
+	}
+	if !f.dry {
+		if err := os.MkdirAll(f.aclOut, 0o755); err != nil { //nolint:gosec // as /etc: the agent's rules are no secret
+			return err
+		}
+	}
+	out, err := os.OpenRoot(f.aclOut)
+	if f.dry && errors.Is(err, fs.ErrNotExist) {
+		out, err = nil, nil
+	}
+	if err != nil {
+		return err
+	}
+	if out != nil {
+		defer out.Close()
+	}
+	for _, l := range old.acls {
+		if out != nil && !f.replace {
+			there, err := spot{tree: out}.read(l.name)
+			switch {
+			case err == nil && bytes.Equal(there, l.text):
+				f.did("acl", l.name, didSkip, "it is in %s already", f.aclOut)
+				continue
+			case !errors.Is(err, fs.ErrNotExist):
+				f.did("acl", l.name, didSkip, "%s has another file of this name; --replace writes the old overlord's", f.aclOut)
+				continue
+			}
+		}
+		if !f.dry {
+			if err := cli.ReplaceFile(filepath.Join(f.aclOut, l.name), l.text); err != nil {
+				return err
+			}
+		}
+		f.did("acl", l.name, didDo, "%s", cli.Plural(l.lines, "line"))
+	}
+	return nil
+}
+
+// takeMap puts the old map into the overlord's state directory. Delegated orders then report the
+// machines that have not moved yet as unreachable.
+func (f *funcImport) takeMap(_ context.Context, old *oldFunc) error {
+	n := old.tree.Count().Machines
+	file := filepath.Join(cmp.Or(f.a.Endpoint().State, overlord.DefaultState), "map")
+	switch _, err := os.Stat(file); {
+	case n == 0:
+		return nil
+	case f.conn != nil && !f.conn.Local():
+		f.did("map", "map", didLeave, "it can only be imported on the overlord's host; dominion map build makes a new one")
+		return nil
+	case err == nil && !f.replace:
+		f.did("map", "map", didSkip, "this overlord has a map; --replace takes the old overlord's")
+		return nil
+	case !f.dry:
+		if err := delegation.Save(file, old.tree); err != nil {
+			return err
+		}
+	}
+	f.did("map", "map", didDo, "%s", cli.Plural(n, "machine"))
+	return nil
+}

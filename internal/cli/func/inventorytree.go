@@ -1,0 +1,113 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/cli"
+)
+
+// inventoryMark is a file in the directory of an inventory: in any other one nothing is
+// written, and above all nothing removed.
+const inventoryMark = ".func-inventory"
+
+// inventoryCommit begins the subject of each commit, here and by Func's own program.
+const inventoryCommit = "Func-inventory update: "
+
+// open opens the directory, and makes what is missing of it and of its history.
+func (v *inventory) open(ctx context.Context) error {
+	if !v.noGit {
+		if _, err := exec.LookPath("git"); err != nil {
+			v.a.Note("git-core is not installed, so no change tracking is available.")
+			v.a.Note("use --no-git or, better, just install it.")
+			return cli.QuietExit(cli.ExitFailed)
+		}
+	}
+	tree, err := filepath.Abs(v.tree)
+	if err == nil {
+		err = os.MkdirAll(tree, 0o700)
+	}
+	if err != nil {
+		return fmt.Errorf("make the directory of the inventory: %w", err)
+	}
+	v.tree = tree
+	if v.root, err = os.OpenRoot(tree); err != nil {
+		return fmt.Errorf("open the inventory: %w", err)
+	}
+	if err := v.claim(ctx); err != nil {
+		return errors.Join(err, v.root.Close())
+	}
+	if v.noGit {
+		return nil
+	}
+	if _, err = v.root.Lstat(".git"); err == nil {
+		err = v.step("- git already initialized: %s", tree)
+	} else if err = v.step("- initializing git repo: %s", tree); err == nil {
+		_, err = v.git(ctx, "init", "--quiet")
+	}
+	if err != nil {
+		return errors.Join(err, v.root.Close())
+	}
+	return nil
+}
+
+// claim makes sure that the directory is for an inventory alone.
+func (v *inventory) claim(ctx context.Context) error {
+	_, err := v.root.Lstat(inventoryMark)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	list, err := fs.ReadDir(v.root.FS(), ".")
+	if err != nil {
+		return err
+	}
+	if len(list) > 0 {
+		last, err := v.git(ctx, "log", "-1", "--format=%s")
+		if err != nil || !strings.HasPrefix(last, inventoryCommit) {
+			return cli.Usagef("%s has files and is no inventory: give a directory that is empty; if it is one, make the file %s there", v.tree, inventoryMark)
+		}
+	}
+	return v.root.WriteFile(inventoryMark, []byte("func-inventory removes what is not its own from this directory.\n"), 0o600)
+}
+
+// commit keeps what changed in the history.
+func (v *inventory) commit(ctx context.Context) error {
+	if _, err := v.git(ctx, "add", "--all", "--", "."); err != nil {
+		return err
+	}
+	changed, err := v.git(ctx, "status", "--porcelain")
+	if err != nil || changed == "" {
+		return err
+	}
+	words := []string{"commit", "--quiet", "-m", inventoryCommit + time.Now().Format(time.ANSIC)}
+	if _, err := v.git(ctx, "config", "user.email"); err != nil { // nobody said who commits here
+		words = slices.Concat([]string{"-c", "user.name=" + funcInventory, "-c", "user.email=" + funcInventory + "@localhost"}, words)
+	}
+	_, err = v.git(ctx, words...)
+	return err
+}
+
+// git runs git in the directory and gives what it printed.
+func (v *inventory) git(ctx context.Context, words ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, "git", words...) //nolint:gosec // no shell, and options of ours alone
+	cmd.Dir = v.tree
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(s string) bool {
+		return strings.HasPrefix(s, "GIT_DIR=") || strings.HasPrefix(s, "GIT_WORK_TREE=") || strings.HasPrefix(s, "GIT_INDEX_FILE=")
+	})
+	cmd.Env = append(cmd.Env, "LC_ALL=C", "GIT_TERMINAL_PROMPT=0", "GIT_CEILING_DIRECTORIES="+filepath.Dir(v.tree))
+	var errs strings.Builder
+	cmd.Stderr = &errs
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("git %s: %w: %s", words[0], err, strings.TrimSpace(errs.String()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}

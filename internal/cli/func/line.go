@@ -1,0 +1,261 @@
+package funccmd
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+	"dominion/target"
+)
+
+// funcName is the name by which this program has the commands of Func.
+const funcName = "func"
+
+// funcLine is one command line of Func: func [options] TARGET COMMAND [options] [words].
+type funcLine struct {
+	a *app
+
+	target   string
+	exclude  string
+	seconds  float64 // how long a call may take; 0: as the method has it
+	conf     string  // overlord.conf, which is not read
+	yesCount int
+	upTo     int
+
+	way       cli.DelegateFlags // of copyfile and getfile
+	delegates cli.Way
+}
+
+// funcLineRoot is the whole command line when the program is called func.
+func (a *app) funcLineRoot() *cobra.Command {
+	l := &funcLine{a: a}
+	cmd := a.toolRoot(&cobra.Command{
+		Use:   funcName + " [options] TARGET COMMAND",
+		Short: "The commands of Func",
+		Long: `Func does what the command of that name did, with its words, options and output, for
+the machines of an overlord. Options stand before the words that they belong to.
+
+TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'.
+
+The exit codes are those of dominion: 0 done, 1 failed, 2 usage, 3 incomplete (some or
+all machines failed or did not answer), 4 no machine matched, 130 interrupted.
+
+` + funcGuardHelp,
+		Example: `  func '*' ping
+  func 'web*' call command run uptime
+  func -e web3 '@web' call -j service status nginx`,
+		Args:             cobra.ArbitraryArgs,
+		TraverseChildren: true, // commands have options with the letters of ours
+		RunE: func(cmd *cobra.Command, words []string) error {
+			switch {
+			case l.target == "" && len(words) == 0:
+				return cli.Usagef("give machines and a command, such as: func '*' ping; see: func --help")
+			case len(words) == 0:
+				return cli.Usagef("say what to do with %s; see: func --help", l.target)
+			}
+			return cli.Usagef("unknown command %q; see: func --help", words[0])
+		},
+	})
+	cmd.DisableFlagsInUseLine = true
+	a.EndpointFlags(cmd)
+	l.register(cmd)
+	for _, c := range []*cobra.Command{
+		l.callCmd(), l.pingCmd(), l.listCmd(), l.showCmd(), l.copyfileCmd(), l.getfileCmd(), l.grepCmd(), a.funcGroupCmd("group"), l.checkCmd(), l.dumpCmd(),
+	} {
+		c.Flags().SetInterspersed(false)
+		c.DisableFlagsInUseLine = true
+		cmd.AddCommand(c)
+	}
+	return cmd
+}
+
+// register makes the options that stand before the machines.
+func (l *funcLine) register(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.SetInterspersed(false)
+	fl.StringVar(&l.target, "target", "", "the machines")
+	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "how many `SECONDS` a machine may take (default: as the method has it)")
+	fl.StringVarP(&l.exclude, "exclude", "e", "", "leave out the machines of `TARGET`")
+	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read: --state and --context say where the overlord is")
+	fl.Bool("version", false, "print the version") // without a letter, which cobra would give it
+	fl.IntVar(&l.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
+	fl.IntVar(&l.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
+	if err := fl.MarkHidden("target"); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+	for _, flag := range []string{"target", "exclude"} {
+		if err := cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+			return l.a.CompleteTarget(cmd, nil, word)
+		}); err != nil {
+			panic(err) // the flag does not exist: a bug here
+		}
+	}
+}
+
+// funcWords puts the machines, which are the first word, where the command line of root
+// has them: behind an option.
+func funcWords(root *cobra.Command, words []string) []string {
+	if len(words) > 1 && strings.HasPrefix(words[0], cobra.ShellCompRequestCmd) {
+		return funcComplete(root, words)
+	}
+	before, rest := funcSplit(root, words)
+	if len(rest) == 0 || rest[0] == "help" || len(rest) == 1 && slices.ContainsFunc(root.Commands(), func(c *cobra.Command) bool { return c.Name() == rest[0] }) {
+		return words
+	}
+	return slices.Concat(before, []string{"--target=" + rest[0]}, rest[1:])
+}
+
+// funcSplit divides words where the options before the machines end. rest is empty when
+// something is wrong with these, which is told when they are read again.
+func funcSplit(root *cobra.Command, words []string) (before, rest []string) {
+	root.InitDefaultHelpFlag()
+	root.InitDefaultVersionFlag()
+	if err := root.ParseFlags(words); err != nil {
+		return words, nil
+	}
+	rest = root.Flags().Args()
+	before = words[:len(words)-len(rest)]
+	if n := len(before); n > 0 && before[n-1] == "--" {
+		before = before[:n-1]
+	}
+	return before, rest
+}
+
+// funcComplete is funcWords for a shell that asks how the last word goes on.
+func funcComplete(root *cobra.Command, words []string) []string {
+	given, word := words[1:len(words)-1], words[len(words)-1]
+	before, rest := funcSplit(root, given)
+	switch {
+	case len(rest) > 0:
+		return slices.Concat(words[:1], before, []string{"--target=" + rest[0]}, rest[1:], []string{word})
+	case root.ParseFlags(given) != nil || strings.HasPrefix(word, "-"):
+		return words // an option, or what belongs to one
+	}
+	return slices.Concat(words[:1], given, []string{"--target=" + word})
+}
+
+// do makes a command's function, with a connection. Ctrl-C ends it.
+func (l *funcLine) do(f func(ctx context.Context, conn *client.Conn, words []string) error) func(*cobra.Command, []string) error {
+	return l.a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if err := l.check(); err != nil {
+			return err
+		}
+		return f(ctx, conn, words)
+	})
+}
+
+// order is do for commands that give an order: Ctrl-C cancels what has not started, and
+// twice leaves.
+func (l *funcLine) order(f func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error) func(*cobra.Command, []string) error {
+	return l.a.RawAction(func(ctx context.Context, _ *cobra.Command, words []string) error {
+		if err := l.check(); err != nil {
+			return err
+		}
+		conn, err := l.a.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Close() // nothing is asked of it any more
+		ctx, in := cli.WatchInterrupts(ctx, l.a.Teller(funcName, l.a.Bar()))
+		defer in.Stop()
+		return in.Verdict(cli.InterruptedOr(ctx, f(ctx, conn, in, words)), false)
+	})
+}
+
+// follow starts a call, and lets Ctrl-C be about it.
+func (l *funcLine) follow(ctx context.Context, conn *client.Conn, in *cli.Interrupts, opt funccall.Options, method string, args ...any) (*funccall.Job, error) {
+	job, err := funccall.Start(ctx, conn, l.target, opt, method, args...)
+	if err != nil {
+		return nil, err
+	}
+	if job.Job != nil {
+		in.Follow(job.Job)
+	}
+	return job, nil
+}
+
+// values calls a method and waits for the value of each machine.
+func (l *funcLine) values(ctx context.Context, conn *client.Conn, in *cli.Interrupts, mapped bool, method string, args ...any) (map[string]any, error) {
+	opt, err := l.options(ctx, conn, mapped)
+	if err != nil {
+		return nil, err
+	}
+	job, err := l.follow(ctx, conn, in, funccall.Options{Options: opt}, method, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer job.Close() // what it tells was told by its results
+	return job.Values()
+}
+
+// check checks the options before the machines.
+func (l *funcLine) check() error {
+	switch {
+	case l.target == "":
+		return cli.Usagef("machines come before the command, such as: func '*' ping")
+	case l.seconds < 0 || l.seconds > 1e8:
+		return cli.Usagef("-t %g: give a number of seconds", l.seconds)
+	case l.yesCount < 0 || l.upTo < 0:
+		return cli.Usagef("--yes-count and --up-to: give a number of machines")
+	}
+	return nil
+}
+
+// options are those of the order that a command gives; mapped says that it was told to
+// go by the map.
+func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
+	o := client.Options{
+		Exclude: l.exclude, Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
+		Delegate: mapped || l.delegates == cli.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
+		OnResolve: func(r client.Resolved) {
+			if len(r.Silent) > 0 {
+				l.tell("%s did not say who is in the groups there: machines may be missing", target.Fold(r.Silent))
+			}
+		},
+	}
+	if mapped {
+		return o, nil
+	}
+	return o, l.delegates.Decide(ctx, conn, &o)
+}
+
+func (l *funcLine) tell(format string, words ...any) { l.a.Note(funcName+": "+format, words...) }
+
+// print writes a value.
+func (l *funcLine) print(f funccall.Format, v any) error {
+	text, err := f.Text(v)
+	if err != nil {
+		return err
+	}
+	if err := l.a.Write([]byte(text + "\n")); err != nil {
+		return err
+	}
+	return l.a.Flush()
+}
+
+// funcErrors gives the machines of values that are errors.
+func funcErrors(values map[string]any) []string {
+	var failed []string
+	for name, v := range values {
+		if funccall.IsError(v) {
+			failed = append(failed, name)
+		}
+	}
+	return failed
+}
+
+// funcVerdict is the error of a command that some of all machines answered with an error,
+// which was shown.
+func funcVerdict(failed []string, all int) error {
+	if len(failed) == 0 {
+		return nil
+	}
+	return cli.ExitWith(cli.ExitIncomplete, fmt.Sprintf("%d of %s gave an error: %s", len(failed), cli.Plural(all, "machine"), target.Fold(failed)))
+}

@@ -1,0 +1,81 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/delegation"
+	"dominion/internal/cli"
+)
+
+// funcBuildMap is the name by which this program builds the map as Func's
+// command of that name does.
+const funcBuildMap = "func-build-map"
+
+// funcMapFile is where Func keeps its map.
+const funcMapFile = "/var/lib/func/map"
+
+// funcRoot is the command line of func-build-map.
+func (a *app) funcRoot() *cobra.Command {
+	var (
+		f    cli.MapBuildFlags
+		copy string
+	)
+	cmd := a.toolRoot(&cobra.Command{
+		Use:   funcBuildMap,
+		Short: "Build the delegation map",
+		Long: `Ask all sub-overlords below this overlord for their machines and write the map,
+as dominion map build does, and a copy of it where Func keeps its own. With
+--append that copy keeps the machines that only it knows.`,
+		Example: `  func-build-map --append --verbose`,
+		Args:    cli.Args(0, 0, "flags only"),
+	})
+	f.On(cmd)
+	cmd.Flags().StringVar(&copy, "copy", funcMapFile, "write the copy to `FILE`")
+	if err := cmd.Flags().MarkHidden("copy"); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		m, err := a.BuildMap(ctx, conn, funcBuildMap, &f, false)
+		if err != nil {
+			return err
+		}
+		if err := a.saveFuncMap(copy, m, f.Append); err != nil {
+			a.Note("%s: no copy for Func: %v", funcBuildMap, err)
+			return nil
+		}
+		if f.Verbose {
+			return a.Text("%s\n", fmt.Sprintf("wrote a copy to %s", copy))
+		}
+		return nil
+	})
+	return cmd
+}
+
+// saveFuncMap writes the file that Func's clients read. With merge it keeps what the file has.
+func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
+	if merge {
+		switch old, err := delegation.Load(file); {
+		case err == nil:
+			m.Map = delegation.Merge(old, m.Map)
+			for _, c := range old.Cuts {
+				a.Note("%s: %s: %s", funcBuildMap, file, c)
+			}
+		case !errors.Is(err, fs.ErrNotExist):
+			a.Note("%s: the old map could not be read, and the fresh one replaces it: %v", funcBuildMap, err)
+		}
+	}
+	if file == funcMapFile {
+		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil { //nolint:gosec // scripts of all users read it
+			return err
+		}
+	}
+	return delegation.Save(file, m.Unambiguous())
+}

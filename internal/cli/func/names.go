@@ -1,0 +1,43 @@
+// Package funccmd has the programs of Func and certmaster, and dominion import.
+package funccmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+)
+
+// Names returns the programs of Func and certmaster.
+func Names() []cli.Name {
+	return []cli.Name{
+		{Name: funcName, Root: wrapRoot((*app).funcLineRoot), Words: funcWords},
+		{Name: funcdName, Root: wrapRoot((*app).funcdRoot)},
+		{Name: funcBuildMap, Root: wrapRoot((*app).funcRoot)},
+		{Name: funcTransmit, Root: wrapRoot((*app).transmitRoot)},
+		{Name: funcInventory, Root: wrapRoot((*app).inventoryRoot)},
+		{Name: funcCreateModule, Root: wrapRoot((*app).funcCreateRoot)},
+		{Name: funcGrep, Root: wrapRoot((*app).funcGrepRoot)},
+		{Name: funcGroupName, Root: wrapRoot((*app).funcGroupRoot)},
+		{Name: funcDownHosts, Root: wrapRoot((*app).downHostsRoot)},
+		{Name: funcFindUser, Root: wrapRoot((*app).findUserRoot)},
+		{Name: funcPsCompare, Root: wrapRoot((*app).psCompareRoot)},
+		{Name: funcListVMs, Root: wrapRoot((*app).listVMsRoot)},
+		{Name: funcMyName, Root: wrapRoot((*app).myNameRoot)},
+		{Name: funcCommand, Root: wrapRoot((*app).funcCommandRoot)},
+		{Name: certmasterCA, Root: wrapRoot((*app).certmasterRoot)},
+		{Name: certmasterRequest, Root: wrapRoot((*app).requestRoot)},
+	}
+}
+
+// app adds the commands of this package to a run of the program.
+type app struct{ *cli.App }
+
+// wrapRoot adapts a method of app to cli.Name.Root.
+func wrapRoot(root func(*app) *cobra.Command) func(*cli.App) *cobra.Command {
+	return func(a *cli.App) *cobra.Command { return root(&app{a}) }
+}
+
+// Commands returns dominion import.
+func Commands(a *cli.App) []*cobra.Command {
+	return cli.InGroup(cli.GroupTrust, (&app{a}).importCmd())
+}

@@ -1,0 +1,243 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+)
+
+// toolRoot makes a command the whole command line of a program with an old name.
+func (a *app) toolRoot(cmd *cobra.Command) *cobra.Command {
+	cmd.Version = a.Program.Version
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.CompletionOptions.DisableDefaultCmd = true
+	cmd.SetIn(a.Stdin)
+	cmd.SetOut(a.Stdout)
+	cmd.SetErr(a.Stderr)
+	a.Output = cli.OutText
+	return cmd
+}
+
+// funcTool is one run of a small program that came with Func: it asks machines by the
+// names that methods had there, and prints lines that scripts of sites read.
+type funcTool struct {
+	a    *app
+	name string // of the program
+	conn *client.Conn
+
+	hosts        []string
+	hostsFrom    string
+	timeout      int // seconds; 0: none; ownTimeout: as the method has it
+	forks        int
+	delegate, no bool
+	yesCount     int // of machines, for what changes many
+	upTo         int
+	exclude      string // a target
+	mapFile      string
+	facts        any // a query, as funccall.Options has it
+
+	reads  bool // whatever it calls, it changes nothing
+	failed bool // some machine gave an error in place of an answer
+}
+
+const ownTimeout = -1
+
+// toolHelp is said of every such program.
+const toolHelp = `
+
+Machines that give no answer are named on standard error, and make the exit code 3.`
+
+// funcToolRoot makes the command line of such a program. It has the options that all of
+// them had, and those that say where the overlord is. timeout is what it waits for a
+// method unless told otherwise, in seconds.
+func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context.Context, t *funcTool, words []string) error) (*cobra.Command, *funcTool) {
+	t := &funcTool{a: a, name: cmd.Name()}
+	a.toolRoot(cmd)
+	a.EndpointFlags(cmd)
+	fl := cmd.Flags()
+	fl.StringArrayVar(&t.hosts, "host", nil, "ask the machines of `TARGET`; may be repeated (default: all)")
+	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask those that `FILE` names, or - for standard input: one TARGET on a line")
+	fl.IntVar(&t.timeout, "timeout", timeout, "how long it may take, in `SECONDS`; 0: no limit")
+	fl.IntVar(&t.forks, "forks", 40, "taken as ever; machines are always asked at the same time")
+	fl.String("outputpath", "", "taken as ever; nothing is written to `DIR`")
+	fl.BoolVarP(&t.delegate, "delegate", "d", false, "by the map, to machines below sub-overlords too (default: what the overlord's configuration says)")
+	fl.BoolVar(&t.no, "no-delegate", false, "only machines directly below the overlord")
+	cmd.MarkFlagsMutuallyExclusive("delegate", "no-delegate")
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		if t.timeout < 0 {
+			return cli.Usagef("--timeout %d: give a number of seconds", t.timeout)
+		}
+		var err error
+		if t.conn, err = a.Dial(ctx); err != nil {
+			return err
+		}
+		defer t.conn.Close() // nothing is asked of it any more
+		if err := run(ctx, t, words); err != nil {
+			return err
+		}
+		if t.failed {
+			return cli.QuietExit(cli.ExitIncomplete)
+		}
+		return nil
+	})
+	return cmd, t
+}
+
+// confirms gives the program the flags for what changes many machines.
+func (t *funcTool) confirms(cmd *cobra.Command) {
+	cmd.Flags().IntVar(&t.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
+	cmd.Flags().IntVar(&t.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
+}
+
+// target joins what says which machines are meant.
+func (t *funcTool) target() (string, error) {
+	hosts := slices.Clone(t.hosts)
+	if t.hostsFrom != "" {
+		b, err := cli.ReadText(t.a.Stdin, t.hostsFrom, cli.MaxHosts)
+		if err != nil {
+			return "", cli.Usagef("--hosts-from-file %s: %v", t.hostsFrom, err)
+		}
+		for line := range strings.Lines(string(b)) {
+			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+				hosts = append(hosts, line)
+			}
+		}
+		if len(hosts) == 0 {
+			return "", cli.Usagef("--hosts-from-file %s: it names no machine", t.hostsFrom)
+		}
+	}
+	if len(hosts) == 0 {
+		return "*", nil
+	}
+	return strings.Join(hosts, ";"), nil
+}
+
+// options are those of a call to the machines of a target.
+func (t *funcTool) options(ctx context.Context, target string) (funccall.Options, error) {
+	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate, Exclude: t.exclude, MapFile: t.mapFile}, Facts: t.facts}
+	switch t.timeout {
+	case 0:
+		o.Timeout = -1
+	case ownTimeout:
+	default:
+		o.Timeout = time.Duration(t.timeout) * time.Second
+	}
+	o.Confirm = func(ctx context.Context, g client.Guarded) (int, error) {
+		if t.reads { // the guard only knows that a command is run
+			return len(g.Names), nil
+		}
+		return t.a.funcConfirm(ctx, t.name, target, t.upTo, g)
+	}
+	if t.delegate || t.no {
+		return o, nil
+	}
+	return o, cli.WayUndecided.Decide(ctx, t.conn, &o.Options)
+}
+
+// call calls a method on the machines that the options name, and gives the answers by
+// machine. Errors of machines are told.
+func (t *funcTool) call(ctx context.Context, method string, args ...any) (map[string]any, error) {
+	target, err := t.target()
+	if err != nil {
+		return nil, err
+	}
+	values, err := t.ask(ctx, target, method, args...)
+	if err != nil {
+		return nil, err
+	}
+	t.dropErrors(values)
+	return values, nil
+}
+
+// dropErrors tells of the machines that gave an error, and leaves the answers of others.
+func (t *funcTool) dropErrors(values map[string]any) {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		if v := values[name]; funccall.IsError(v) {
+			kind, message := funccall.ErrorText(v)
+			t.wrong(name, kind, message)
+			delete(values, name)
+		}
+	}
+}
+
+// ask is call for one target, with errors of machines among the values. When the user
+// interrupts it, what has not started is withdrawn.
+func (t *funcTool) ask(ctx context.Context, target, method string, args ...any) (map[string]any, error) {
+	opt, err := t.options(ctx, target)
+	if err != nil {
+		return nil, err
+	}
+	return t.await(ctx, target, opt, method, args...)
+}
+
+// await is ask with options of the caller's.
+func (t *funcTool) await(ctx context.Context, target string, opt funccall.Options, method string, args ...any) (map[string]any, error) {
+	job, err := funccall.Start(ctx, t.conn, target, opt, method, args...)
+	if err != nil {
+		return nil, err
+	}
+	defer job.Close() // what it tells was told by its events
+	values, err := job.Values()
+	if ctx.Err() != nil && job.Job != nil && !job.ID.IsZero() {
+		last, stop := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
+		defer stop()
+		if _, cerr := t.conn.CancelJob(last, job.ID); cerr != nil {
+			err = errors.Join(err, fmt.Errorf("job %s goes on: %w", job.ID, cerr))
+		}
+	}
+	return values, err
+}
+
+// withdrawTime is how long the overlord may take to withdraw a job.
+const withdrawTime = 5 * time.Second
+
+// wrong tells of a machine that gave no answer, in the words of Func's programs.
+func (t *funcTool) wrong(machine, kind, message string) {
+	t.failed = true
+	text := strings.TrimSpace(kind + " " + strings.TrimSpace(message))
+	t.a.Note("Error: %s:  %s", machine, strings.ReplaceAll(text, "\n", "; "))
+}
+
+// line prints one line about a machine, whatever is in it.
+func (t *funcTool) line(format string, args ...any) error {
+	return t.a.Write([]byte(cli.EscapeLine(fmt.Sprintf(format, args...)) + "\n"))
+}
+
+// textOf gives a value of an answer as text.
+func textOf(v any) string {
+	switch v := v.(type) {
+	case string:
+		return v
+	case []byte:
+		return string(v)
+	case nil:
+		return ""
+	}
+	return fmt.Sprint(v)
+}
+
+// commandResult is what command.run answers.
+type commandResult struct {
+	code        int
+	out, errors string
+}
+
+func commandOf(v any) commandResult {
+	list, _ := v.([]any)
+	list = append(slices.Clone(list), nil, nil, nil)
+	code, ok := list[0].(int)
+	if !ok {
+		code = -1
+	}
+	return commandResult{code, textOf(list[1]), textOf(list[2])}
+}

@@ -1,0 +1,368 @@
+package funccmd
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+)
+
+// The small programs of Func that have a name and little more.
+const (
+	funcDownHosts = "func-down-hosts"
+	funcGrep      = "func-grep"
+	funcFindUser  = "func-find-user"
+	funcPsCompare = "func-ps-compare"
+	funcListVMs   = "func-list-vms-per-host"
+	funcMyName    = "func-whatsmyname"
+)
+
+func (a *app) downHostsRoot() *cobra.Command {
+	cmd, _ := a.funcToolRoot(&cobra.Command{
+		Use:   funcDownHosts,
+		Short: "List machines that do not answer",
+		Long: `Call test.ping and print the names of machines that do not answer it, one on a line.
+The exit code is 0 also when there are some.`,
+		Example: "  func-down-hosts\n  func-down-hosts --host 'web*' --timeout 3",
+		Args:    cli.Args(0, 0, "options only"),
+	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
+		target, err := t.target()
+		if err != nil {
+			return err
+		}
+		values, err := t.ask(ctx, target, "test.ping")
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			if values[name] == any(1) {
+				continue
+			}
+			if err := t.line("%s", name); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return cmd
+}
+
+func (a *app) funcGrepRoot() *cobra.Command {
+	var options string
+	cmd, t := a.funcToolRoot(&cobra.Command{
+		Use:   funcGrep + " PATTERN PATH...",
+		Short: "Search in files of machines",
+		Long: `Run /bin/grep on machines and print each line that it gives behind the machine's name.
+A PATH may have *, ? and [a-z], which the machine expands; nothing else in it, in the
+PATTERN or in the options means anything to a shell.` + toolHelp,
+		Example: "  func-grep root /etc/passwd\n  func-grep --grep-options '-i -l' 'permit root' '/etc/ssh/*.conf'",
+		Args:    cli.Args(2, -1, "a pattern and a path"),
+	}, 300, func(ctx context.Context, t *funcTool, words []string) error {
+		command := grepCommand(options, words[0], words[1:])
+		if err := t.line("%s", command); err != nil {
+			return err
+		}
+		values, err := t.call(ctx, "command.run", command)
+		if err != nil {
+			return err
+		}
+		return t.grepped(values)
+	})
+	t.reads = true
+	cmd.Flags().StringVar(&options, "grep-options", "-n", "`OPTIONS` of grep, apart by blanks")
+	return cmd
+}
+
+// grepped prints what grep found.
+func (t *funcTool) grepped(values map[string]any) error {
+	for _, name := range slices.Sorted(maps.Keys(values)) {
+		r := commandOf(values[name])
+		for line := range strings.Lines(r.out) {
+			if err := t.line("%s:%s", name, strings.TrimSuffix(line, "\n")); err != nil {
+				return err
+			}
+		}
+		if r.code > 1 || r.code < 0 { // 1: nothing was found
+			t.wrong(name, "grep", r.errors)
+		}
+	}
+	return nil
+}
+
+// grepCommand is for a shell, to which only what expands paths means anything.
+func grepCommand(options, pattern string, paths []string) string {
+	words := []string{"/bin/grep"}
+	for _, o := range strings.Fields(options) {
+		words = append(words, quoted(o, ""))
+	}
+	if strings.HasPrefix(pattern, "-") {
+		words = append(words, "-e")
+	}
+	words = append(words, quoted(pattern, ""))
+	for _, p := range paths {
+		if strings.HasPrefix(p, "-") {
+			p = "./" + p
+		}
+		words = append(words, quoted(p, "*?[]!^"))
+	}
+	return strings.Join(words, " ")
+}
+
+// quoted writes a word so that a shell takes it as it is, but for the ASCII characters
+// in plain.
+func quoted(word, plain string) string {
+	if word == "" {
+		return "''"
+	}
+	var b strings.Builder
+	for word != "" {
+		n := strings.IndexAny(word, plain)
+		if n == 0 {
+			b.WriteByte(word[0])
+			word = word[1:]
+			continue
+		}
+		if n < 0 {
+			n = len(word)
+		}
+		part := word[:n]
+		if strings.ContainsFunc(part, special) {
+			part = "'" + strings.ReplaceAll(part, "'", `'\''`) + "'"
+		}
+		b.WriteString(part)
+		word = word[n:]
+	}
+	return b.String()
+}
+
+// special says that a character may mean something to a shell.
+func special(r rune) bool {
+	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("_-./:,+@%", r)
+}
+
+func (a *app) findUserRoot() *cobra.Command {
+	cmd, _ := a.funcToolRoot(&cobra.Command{
+		Use:     funcFindUser + " NAME",
+		Short:   "Find processes of a user",
+		Long:    `Print what process.grep finds for a name, each line behind the machine's name, but none with "func" in it.` + toolHelp,
+		Example: "  func-find-user alice --host 'login*'",
+		Args:    cli.Args(1, 1, "a user's name"),
+	}, 300, func(ctx context.Context, t *funcTool, words []string) error {
+		values, err := t.call(ctx, "process.grep", words[0])
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			for _, line := range linesIn(values[name]) {
+				if strings.Contains(line, "func") {
+					continue
+				}
+				if err := t.line("%s:%s", name, line); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	return cmd
+}
+
+// linesIn gives what a module's method grep has found, which it tells by method, as
+// lines.
+func linesIn(v any) []string {
+	var out []string
+	found, _ := v.(map[string]any)
+	for _, method := range slices.Sorted(maps.Keys(found)) {
+		list, _ := found[method].([]any)
+		for _, item := range list {
+			out = append(out, strings.Join(wordsIn(item), " "))
+		}
+	}
+	return out
+}
+
+// wordsIn gives the values of a list as texts, or the one that a value is.
+func wordsIn(v any) []string {
+	list, ok := v.([]any)
+	if !ok {
+		list = []any{v}
+	}
+	out := make([]string, len(list))
+	for i, e := range list {
+		out[i] = textOf(e)
+	}
+	return out
+}
+
+func (a *app) psCompareRoot() *cobra.Command {
+	cmd, _ := a.funcToolRoot(&cobra.Command{
+		Use:     funcPsCompare + " HOST1 HOST2",
+		Short:   "Compare the processes of two machines",
+		Long:    `Print the commands of processes that run on one of two machines and not on the other.` + toolHelp,
+		Example: "  func-ps-compare web1 web2",
+		Args: func(_ *cobra.Command, words []string) error {
+			if len(words) != 2 {
+				return cli.Usagef("Must specify exactly two hosts to compare")
+			}
+			return nil
+		},
+	}, 10, func(ctx context.Context, t *funcTool, words []string) error {
+		values, err := t.ask(ctx, strings.Join(words, ";"), "process.info", "axw")
+		if err != nil {
+			return err
+		}
+		if len(values) != 2 {
+			return cli.Usagef("Must specify exactly two hosts to compare")
+		}
+		if t.dropErrors(values); t.failed {
+			return nil // what is wrong was told
+		}
+		names := slices.Sorted(maps.Keys(values))
+		if !strings.EqualFold(names[0], words[0]) {
+			slices.Reverse(names)
+		}
+		first, second := commandsIn(values[names[0]]), commandsIn(values[names[1]])
+		if err := t.onlyOn(names[0], names[1], first, second); err != nil {
+			return err
+		}
+		return t.onlyOn(names[1], names[0], second, first)
+	})
+	return cmd
+}
+
+// commandsIn gives the commands in the lines of ps axw: what is behind process id,
+// terminal, state and time.
+func commandsIn(v any) map[string]bool {
+	out := make(map[string]bool)
+	list, _ := v.([]any)
+	for _, line := range list {
+		if words := wordsIn(line); len(words) > 4 && words[0] != "PID" {
+			out[strings.Join(words[4:], " ")] = true
+		}
+	}
+	return out
+}
+
+func (t *funcTool) onlyOn(one, other string, here, there map[string]bool) error {
+	if err := t.line("Processes running on %s not on %s", one, other); err != nil {
+		return err
+	}
+	for _, command := range slices.Sorted(maps.Keys(here)) {
+		if there[command] {
+			continue
+		}
+		if err := t.line("%s", command); err != nil {
+			return err
+		}
+	}
+	return t.a.Text("\n")
+}
+
+func (a *app) listVMsRoot() *cobra.Command {
+	cmd, _ := a.funcToolRoot(&cobra.Command{
+		Use:   funcListVMs,
+		Short: "List virtual machines",
+		Long: `Print HOST:VM:STATE:AUTOSTART for the virtual machines of all machines that have the
+module virt, which is among the examples for modules of a site's own.` + toolHelp,
+		Example: "  func-list-vms-per-host --host 'kvm*'",
+		Args:    cli.Args(0, 0, "options only"),
+	}, 30, func(ctx context.Context, t *funcTool, _ []string) error {
+		modules, err := t.call(ctx, "system.list_modules")
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(modules, func(_ string, v any) bool {
+			list, _ := v.([]any)
+			return !slices.Contains(list, any("virt"))
+		})
+		if len(modules) == 0 {
+			return nil
+		}
+		t.hosts, t.hostsFrom = slices.Sorted(maps.Keys(modules)), ""
+		values, err := t.call(ctx, "virt.list_vms")
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			answer, _ := values[name].(map[string]any)
+			vms, _ := answer["vms"].([]any)
+			for _, vm := range vms {
+				info, _ := vm.(map[string]any)
+				if info["name"] == "Domain-0" { // Xen's word for the machine itself
+					continue
+				}
+				if err := t.line("%s:%s:%s:%s", name, known(info["name"]), vmState(info["state"]), vmStarts(info["autostart"])); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	return cmd
+}
+
+// vmState gives the word that Func had for a state of libvirt's.
+func vmState(v any) string {
+	switch s := textOf(v); s {
+	case "no state", "idle":
+		return "running"
+	case "in shutdown", "shut off":
+		return "shutdown"
+	default:
+		return known(s)
+	}
+}
+
+// vmStarts says as a number whether a virtual machine starts with its host.
+func vmStarts(v any) string {
+	switch v {
+	case true:
+		return "1"
+	case false:
+		return "0"
+	}
+	return known(v)
+}
+
+// known gives a value as text, and a question mark for none.
+func known(v any) string {
+	if s := textOf(v); s != "" {
+		return s
+	}
+	return "?"
+}
+
+func (a *app) myNameRoot() *cobra.Command {
+	cmd, t := a.funcToolRoot(&cobra.Command{
+		Use:   funcMyName,
+		Short: "Find machines that have another name than their certificate",
+		Long: `Ask machines for their full host name and print those whose certificate has another.` +
+			toolHelp,
+		Example: "  func-whatsmyname",
+		Args:    cli.Args(0, 0, "options only"),
+	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
+		values, err := t.call(ctx, "command.run", "/bin/hostname -f")
+		if err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(values)) {
+			r := commandOf(values[name])
+			host := strings.TrimSpace(r.out)
+			switch {
+			case r.code != 0:
+				t.wrong(name, "hostname", r.errors)
+			case !strings.EqualFold(host, name):
+				if err := t.line("mismatch puppetname:%s does not match host known name: %s", name, host); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+	t.reads = true
+	return cmd
+}

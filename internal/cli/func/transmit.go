@@ -1,0 +1,294 @@
+package funccmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/func/funccall"
+	"dominion/internal/func/python"
+)
+
+// funcTransmit is the name by which this program reads a call as a document, for
+// programs in any language.
+const funcTransmit = "func-transmit"
+
+// transmission is what such a document says.
+type transmission struct {
+	clients string // a target
+	module  string // empty: the method is one of Func's client
+	method  string
+	args    []any
+	async   bool
+}
+
+func (a *app) transmitRoot() *cobra.Command {
+	var (
+		json, yaml bool
+		t          = &funcTool{a: a, name: funcTransmit, timeout: ownTimeout}
+	)
+	cmd := a.toolRoot(&cobra.Command{
+		Use:   funcTransmit,
+		Short: "Call a method as a document says",
+		Long: `Read one document of JSON or YAML from standard input, call the method that it names,
+and write one document, with the answer of each machine by its name. The keys:
+
+    clients     machines: a TARGET, or a list of them (default: all)
+    module      the method's module
+    method      its name
+    parameters  its arguments, a list; a single one may stand alone
+    async       true: do not wait; the answer is the job's id
+
+Without a module the method is one of Func's client: job_status, with a job's id, gives
+[CODE, ANSWERS] (1: it is done, 3: some machines have yet to answer, 2: nobody knows it),
+open_job_ids the codes of all jobs of the last hour, and list_minions names.
+
+What keeps the method from being called is told by a document, too:
+{"error": 1, "name": …, "message": …, "info": {}}. The exit codes are those of dominion;
+3 says that some machines gave an error, which is in the answer.
+
+` + funcGuardHelp,
+		Example: `  echo '{"clients": "web*", "module": "command", "method": "run", "parameters": ["uptime"]}' | func-transmit
+  echo '{method: job_status, parameters: 0c52a1}' | func-transmit --yaml`,
+		Args: cli.Args(0, 0, "options only"),
+	})
+	a.EndpointFlags(cmd)
+	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+		format, read := funccall.JSON, python.ReadJSON
+		if yaml {
+			format, read = funccall.YAML, python.ReadYAML
+		}
+		value, err := t.transmit(ctx, read)
+		if err != nil && ctx.Err() == nil {
+			return t.refuse(format, err)
+		}
+		if err != nil {
+			return err
+		}
+		if err := t.document(format, value); err != nil {
+			return err
+		}
+		if t.failed {
+			return cli.QuietExit(cli.ExitIncomplete)
+		}
+		return nil
+	})
+	cmd.Flags().BoolVarP(&json, "json", "j", false, "JSON, the default")
+	cmd.Flags().BoolVarP(&yaml, "yaml", "y", false, "YAML")
+	t.confirms(cmd)
+	t.narrows(cmd)
+	return cmd
+}
+
+// narrows adds the flags that Func's Python client has as arguments. They are no keys of the
+// document, since an older program would pass over those and call too many machines.
+func (t *funcTool) narrows(cmd *cobra.Command) {
+	var way cli.DelegateFlags
+	way.Register(cmd)
+	fl := cmd.Flags()
+	fl.StringVar(&t.exclude, "exclude", "", "leave out the machines of `TARGET`")
+	fl.Func("timeout", "how many `SECONDS` a machine may take (default: as the method has it)", func(text string) error {
+		var s cli.Seconds
+		err := s.Set(text)
+		t.timeout = int(math.Ceil(time.Duration(s).Seconds()))
+		return err
+	})
+	fl.Func("facts", `only where facts match a query in JSON, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
+		t.facts, err = python.ReadJSON([]byte(text))
+		return err
+	})
+	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
+		d, err := way.Set(cmd, new(client.Options))
+		t.delegate, t.no, t.mapFile = d == cli.WayByMap, d == cli.WayDirect, way.File
+		return err
+	}
+}
+
+// document writes the answer.
+func (t *funcTool) document(f funccall.Format, v any) error {
+	text, err := f.Text(v)
+	if err != nil {
+		return err
+	}
+	return t.a.Write([]byte(text + "\n"))
+}
+
+// refuse tells why nothing was called.
+func (t *funcTool) refuse(f funccall.Format, err error) error {
+	code, text := cli.Verdict(cli.Ran(err))
+	if werr := t.document(f, map[string]any{"error": 1, "name": "Func Client Exception", "message": text, "info": map[string]any{}}); werr != nil {
+		return werr
+	}
+	return cli.QuietExit(code)
+}
+
+// transmit reads the document and gives the answer.
+func (t *funcTool) transmit(ctx context.Context, read func([]byte) (any, error)) (any, error) {
+	b, err := cli.ReadText(t.a.Stdin, "-", python.MaxDocument)
+	if err != nil {
+		return nil, cli.Usagef("standard input: %v", err)
+	}
+	doc, err := read(b)
+	if err != nil {
+		return nil, cli.Usagef("standard input: %v", err)
+	}
+	r, err := transmissionOf(doc)
+	if err != nil {
+		return nil, err
+	}
+	if t.conn, err = t.a.Dial(ctx); err != nil {
+		return nil, err
+	}
+	defer t.conn.Close() // nothing is asked of it any more
+	value, err := t.answer(ctx, r)
+	if err != nil && call.CodeOf(err) == call.NoMatch {
+		return nil, cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("Can't find any minions matching \"%s\".", r.clients))
+	}
+	return value, err
+}
+
+func (t *funcTool) answer(ctx context.Context, r transmission) (any, error) {
+	switch {
+	case r.module == "" || r.module == "local":
+		return t.local(ctx, r)
+	case r.async:
+		return t.begin(ctx, r)
+	}
+	values, err := t.ask(ctx, r.clients, r.module+"."+r.method, r.args...)
+	for _, v := range values {
+		t.failed = t.failed || funccall.IsError(v)
+	}
+	return values, err
+}
+
+// transmissionOf reads the keys that count.
+func transmissionOf(doc any) (transmission, error) {
+	r := transmission{clients: "*", method: "unknown"}
+	keys, ok := doc.(map[string]any)
+	if !ok {
+		return r, cli.Usagef("standard input: wants one object, with the keys clients, module, method, parameters, async")
+	}
+	if v := keys["clients"]; v != nil {
+		r.clients = strings.Join(wordsIn(v), ";")
+	}
+	if strings.TrimSpace(r.clients) == "" {
+		return r, cli.Usagef("clients: it names no machine")
+	}
+	if v := keys["module"]; v != nil {
+		r.module = textOf(v)
+	}
+	if v := keys["method"]; v != nil {
+		r.method = textOf(v)
+	}
+	switch v := keys["parameters"].(type) {
+	case nil:
+	case []any:
+		r.args = v
+	default:
+		r.args = []any{v}
+	}
+	switch v := keys["async"].(type) {
+	case bool:
+		r.async = v
+	default:
+		r.async = !slices.Contains([]string{"", "0", "f", "false", "n"}, strings.ToLower(textOf(v)))
+	}
+	return r, nil
+}
+
+// begin orders the call and gives the job's id.
+func (t *funcTool) begin(ctx context.Context, r transmission) (any, error) {
+	opt, err := t.options(ctx, r.clients)
+	if err != nil {
+		return nil, err
+	}
+	job, err := funccall.Start(ctx, t.conn, r.clients, opt, r.module+"."+r.method, r.args...)
+	if err != nil {
+		return nil, err
+	}
+	defer job.Close() // it goes on
+	if job.Job == nil || job.ID.IsZero() {
+		return nil, errors.New("no machine can be asked")
+	}
+	if !job.Accepted() {
+		for _, err := range job.Events() {
+			if err != nil {
+				return nil, err
+			}
+			if job.Accepted() {
+				break
+			}
+		}
+	}
+	return job.ID.String(), nil
+}
+
+// local answers for a method of Func's client.
+func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
+	name := r.method
+	if r.module != "" {
+		name = r.module + "." + name
+	}
+	switch name {
+	case "job_status":
+		if len(r.args) == 0 {
+			return nil, cli.Usagef("parameters: job_status wants a job's id")
+		}
+		code, values, err := funccall.Status(ctx, t.conn, textOf(r.args[0]))
+		if code == funccall.Lost {
+			return []any{code, 0}, err
+		}
+		return []any{code, values}, err
+	case "open_job_ids":
+		return t.openJobs(ctx)
+	case "list_minions", "local.utils.list_minions":
+		opt, err := t.options(ctx, r.clients)
+		if err != nil {
+			return nil, err
+		}
+		c, err := t.conn.Target(r.clients, opt.Options)
+		if err != nil {
+			return nil, err
+		}
+		found, err := c.Resolve(ctx)
+		if err != nil {
+			return nil, err
+		}
+		names := make([]any, len(found.Names))
+		for i, n := range found.Names {
+			if names[i] = n; r.module != "" {
+				names[i] = "https://" + n + ":51234"
+			}
+		}
+		return names, nil
+	}
+	return nil, cli.Usagef("No such local method: %s", name)
+}
+
+// openJobs gives the codes of jobs by their ids: those of the last hour, and what has
+// not ended.
+func (t *funcTool) openJobs(ctx context.Context) (any, error) {
+	jobs, err := t.conn.Jobs(ctx, client.JobFilter{Limit: 1000})
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string]any)
+	for _, j := range jobs {
+		switch {
+		case j.Open():
+			out[j.ID.String()] = funccall.Partial
+		case time.Since(j.Created) < time.Hour:
+			out[j.ID.String()] = funccall.Finished
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,203 @@
+package cli
+
+import (
+	"context"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/target"
+)
+
+// groupDoc is one group in json.
+type groupDoc struct {
+	Name    string `json:"name"`
+	Members string `json:"members"` // folded
+	Count   uint64 `json:"count"`
+	Live    string `json:"live,omitempty"` // the expression that names its members at each use
+	Where   string `json:"where,omitempty"`
+}
+
+func groupDocOf(g *apipb.Group) groupDoc {
+	return groupDoc{Name: g.GetName(), Members: g.GetMembers(), Count: g.GetCount(), Live: g.GetLive(), Where: g.GetWhere()}
+}
+
+func (a *App) groupCmd() *cobra.Command {
+	return ParentCommand("group", "Name sets of machines",
+		`Groups are sets of machines with a name, kept by the overlord; a target names
+the members of one as @NAME, or those that match a pattern as @NAME:PATTERN.
+Members are minions and nodes alike, and may be neither yet. A node's primary group,
+which chooses its node scripts, is one of those that it is a member of: it is set
+with dominion node set TARGET group=NAME. A program on the overlord's host may know
+more groups: dominion group list --sources.`,
+		`  dominion group set web 'web[01-20]'
+  dominion group add web web21,web22
+  dominion group set db 'db*' --live
+  dominion ping @web`,
+		a.groupListCmd(), a.groupShowCmd(),
+		a.groupChangeCmd("set", "Make a group of exactly these machines", apipb.SetGroupRequest_REPLACE),
+		a.groupChangeCmd("add", "Add machines to a group", apipb.SetGroupRequest_ADD),
+		a.groupChangeCmd("remove", "Take machines out of a group", apipb.SetGroupRequest_REMOVE),
+		a.groupDeleteCmd())
+}
+
+// WithConn is a command's function that needs the overlord and its words.
+func (a *App) WithConn(f func(ctx context.Context, conn *client.Conn, words []string) error) func(*cobra.Command, []string) error {
+	return a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
+		conn, err := a.Dial(ctx)
+		if err != nil {
+			return err
+		}
+		defer conn.Close() // nothing is asked of it any more
+		return f(ctx, conn, words)
+	})
+}
+
+func (a *App) groupListCmd() *cobra.Command {
+	var sources bool
+	cmd := &cobra.Command{
+		Use: "list", Short: "List the groups",
+		Long: `List shows the groups that the overlord keeps. With --sources it shows the programs
+in /etc/dominion/groups.d on the overlord's host instead, which know who is in groups
+of theirs, named @SOURCE/GROUP in a target; and why one cannot be used.`,
+		Example: "  dominion group list -o json\n  dominion group list --sources",
+		Args:    Args(0, 0, "nothing"),
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		if sources {
+			return a.showSources(ctx, conn)
+		}
+		return a.showGroups(ctx, conn, "")
+	})
+	cmd.Flags().BoolVar(&sources, "sources", false, "show the programs that know groups, and theirs")
+	return cmd
+}
+
+// sourceDoc is in json a program that knows groups.
+type sourceDoc struct {
+	Name    string   `json:"name"`
+	File    string   `json:"file"`
+	Groups  []string `json:"groups"` // as a target names them, behind the @
+	Problem string   `json:"problem,omitempty"`
+}
+
+func (a *App) showSources(ctx context.Context, conn *client.Conn) error {
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Sources: true}))
+	if err != nil {
+		return err
+	}
+	var docs []sourceDoc
+	for _, s := range resp.Msg.GetSources() {
+		d := sourceDoc{Name: s.GetName(), File: s.GetFile(), Groups: []string{}, Problem: s.GetProblem()}
+		for _, g := range s.GetGroups() {
+			d.Groups = append(d.Groups, s.GetName()+"/"+g)
+		}
+		docs = append(docs, d)
+	}
+	return List(a, "sources", docs, []string{"SOURCE", "FILE", "GROUPS", "PROBLEM"}, func(d sourceDoc) []string {
+		return []string{d.Name, d.File, ShortTarget(strings.Join(d.Groups, " ")), d.Problem}
+	})
+}
+
+func (a *App) groupShowCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "show NAME", Short: "Show one group", Example: "  dominion group show web\n  dominion group show batch/idle",
+		Args: Args(1, 1, "a group's name"), ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			return a.showGroups(ctx, conn, GroupName(words[0]))
+		}),
+	}
+}
+
+// GroupName takes the name as people write it in a target, too.
+func GroupName(s string) string { return strings.TrimPrefix(s, "@") }
+
+func (a *App) showGroups(ctx context.Context, conn *client.Conn, name string) error {
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{Name: name}))
+	if err != nil {
+		return err
+	}
+	var docs []groupDoc
+	for _, g := range resp.Msg.GetGroups() {
+		docs = append(docs, groupDocOf(g))
+	}
+	return a.listGroups(docs)
+}
+
+func (a *App) listGroups(docs []groupDoc) error {
+	return List(a, "groups", docs, []string{"NAME", "MACHINES", "MEMBERS", "LIVE"}, func(g groupDoc) []string {
+		return []string{g.Name, strconv.FormatUint(g.Count, 10), g.Members, strings.TrimSuffix(g.Live+" where "+g.Where, " where ")}
+	})
+}
+
+func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode) *cobra.Command {
+	req := &apipb.SetGroupRequest{Mode: mode}
+	cmd := &cobra.Command{
+		Use:     use + " NAME MEMBERS",
+		Short:   short,
+		Long:    short + ". MEMBERS is an expression of names, ranges and globs, such as web[01-20],db*.",
+		Example: "  dominion group " + use + " web 'web[01-20],web30'",
+		Args:    Args(2, 2, "a group's name and its members"),
+
+		ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			if req.Name, req.Members = GroupName(words[0]), words[1]; req.Live || req.Where != "" {
+				if err := conn.Needs(ctx, "--live"); err != nil {
+					return err
+				}
+			}
+			resp, err := conn.Fleet.SetGroup(ctx, connect.NewRequest(req))
+			if err != nil {
+				return err
+			}
+			g, adds := resp.Msg.GetGroup(), mode != apipb.SetGroupRequest_REMOVE
+			if unknown := resp.Msg.GetUnknown(); adds && unknown != "" {
+				a.Note("dominion group %s: not enrolled: %s", use, unknown)
+			}
+			if adds && !req.Live && strings.ContainsAny(req.Members, "*?") {
+				a.Note("dominion group %s: %s, fixed; those that enrol later are not in it: group set --live", use, Plural(int(g.GetCount()), "machine"))
+			}
+			if req.Where != "" {
+				a.Note("dominion group set: machines report their own facts, so a line of the policy that names @%s allows nothing", g.GetName())
+			}
+			return a.listGroups([]groupDoc{groupDocOf(g)})
+		}),
+	}
+	if mode == apipb.SetGroupRequest_REPLACE {
+		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
+		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts fit this `CONDITION`")
+	}
+	return cmd
+}
+
+func (a *App) groupDeleteCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NAME", Short: "Forget a group", Long: "Delete forgets a group. Its machines stay what they are.",
+		Example: "  dominion group delete web",
+		Args:    Args(1, 1, "a group's name"), ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			name := GroupName(words[0])
+			if _, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})); err != nil || a.Output == OutText {
+				return err
+			}
+			return a.Document(map[string]string{"deleted": name})
+		}),
+	}
+}
+
+// GroupMembers expands the folded members of a group.
+func GroupMembers(g *apipb.Group) ([]string, error) {
+	if g.GetMembers() == "" {
+		return nil, nil
+	}
+	names, err := target.Expand(g.GetMembers())
+	if err != nil {
+		return nil, call.Errorf(call.Internal, "the members of group %q cannot be read: %v", g.GetName(), err)
+	}
+	return names, nil
+}

@@ -1,0 +1,406 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// jobFlags are the flags of every command that asks something of machines.
+type jobFlags struct {
+	targetFlags
+	timeout time.Duration
+}
+
+func (f *jobFlags) register(cmd *cobra.Command, timeout string) {
+	f.targetFlags.register(cmd)
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 0, timeout)
+}
+
+// options checks the flags. none is what a time-out of 0, written out, means.
+func (f *jobFlags) options(cmd *cobra.Command) (client.Options, error) {
+	o := client.Options{Timeout: f.timeout}
+	switch {
+	case f.timeout < 0:
+		return o, Usagef("--timeout %s: give a duration such as 30s, or 0 for none", f.timeout)
+	case f.timeout == 0 && cmd.Flags().Changed("timeout"):
+		o.Timeout = -1
+	}
+	return o, f.set(cmd, &o)
+}
+
+// JobView shows one job as it goes on.
+type JobView struct {
+	App    *App
+	Name   string // of the command, "dominion run"
+	target string
+	method string
+	body   func([]byte) []string // shows a result in text
+	live   *liveWriter           // nil: results are folded at the end
+	aside  *liveWriter           // shows live output beside the results; nil: it is not asked for
+	seen   liveBytes             // by aside
+	view   viewFlags
+	// tabular says that answers may be lists of objects, to be shown as tables.
+	tabular bool
+	raw     bool                       // live output as it is, without names
+	taker   func(*client.Output) error // of live output in place of showing it; nil: none
+	// answered is told of the machines that have answered; nil: nobody is.
+	answered func(names []string)
+	async    bool // only the job's id is wanted
+	dry      bool // nothing is to be changed
+	way      Way  // whether the order goes by the map
+	mapped   bool // it does
+	// watching says that the job is another command's: leaving it is all that
+	// this one can do.
+	watching bool
+	rolling  *rollout.Progress // the newest that was told; nil: there are no stages
+	question func()            // takes back what was asked; nil: nothing is
+
+	conn    *client.Conn // nil until the order is made
+	Bar     *Progress
+	folder  client.Folder
+	results []resultDoc
+	problem string
+	isOpen  bool                     // the job was not closed when its results were asked for
+	late    map[string]*client.Group // results that came after their machines were given up
+	at      time.Time                // when the order starts; zero: at once
+}
+
+func (a *App) Bar() *Progress {
+	p := &Progress{width: a.width}
+	if a.ErrTerm && a.Output == OutText {
+		p.w = a.Stderr
+	}
+	return p
+}
+
+// follow orders a job with start and shows it until it is closed. When start
+// gives no job there is nothing to show.
+func (v *JobView) follow(ctx context.Context, start func(context.Context) (*client.Job, error)) error {
+	v.Bar = v.App.Bar()
+	ctx, in := WatchInterrupts(ctx, v.App.Teller(v.Name, v.Bar))
+	defer in.Stop()
+	defer v.Bar.Clear()
+	defer v.hangUp()
+	job, err := start(ctx)
+	if err != nil {
+		return InterruptedOr(ctx, err)
+	}
+	if job == nil {
+		return nil
+	}
+	defer job.Close() // what it tells was told by its events
+	in.quiet.Store(v.live != nil || v.aside != nil || v.raw)
+	in.Follow(job)
+	v.tellStart(ctx, job)
+	if job.UsesGroups && v.App.Output == OutText {
+		v.tell("%q names %s", v.target, Plural(job.Targeted(), "minion"))
+	}
+	if v.async && !job.ID.IsZero() {
+		return v.detach(ctx, job)
+	}
+	err = v.read(ctx, job)
+	other := func(g *client.Group) bool {
+		return g.Code != call.OK && (g.Code != call.Cancelled || g.Status != call.DidFail)
+	}
+	return in.Verdict(err, !slices.ContainsFunc(v.folder.Groups(), other))
+}
+
+// hangUp ends the connection, if there is one.
+func (v *JobView) hangUp() {
+	if v.conn != nil {
+		_ = v.conn.Close() // nothing is asked of it any more
+	}
+}
+
+// detach prints the job's id as soon as the overlord has the job.
+func (v *JobView) detach(ctx context.Context, job *client.Job) error {
+	if !job.Accepted() {
+		for e, err := range job.Events() {
+			if err == nil {
+				err = v.event(job, e)
+			}
+			if err != nil {
+				return v.lost(ctx, job, err)
+			}
+			if job.Accepted() {
+				break
+			}
+		}
+	}
+	if v.App.Output == OutText {
+		return v.App.Text("%s\n", job.ID)
+	}
+	return v.App.Document(map[string]string{"job": job.ID.String()})
+}
+
+// read shows a job until its events end.
+func (v *JobView) read(ctx context.Context, job *client.Job) error {
+	v.Bar.Show(job.Counts(), target.Fold(job.Awaited()))
+	defer func() {
+		if v.question != nil {
+			v.question()
+		}
+	}()
+	for e, err := range job.Events() {
+		if err == nil {
+			err = v.event(job, e)
+		}
+		if p, ok := e.(*client.Progress); ok && err == nil {
+			v.stage(ctx, job, p.Rolling)
+		}
+		if err != nil {
+			_ = v.end(job, "") // shows what is known; the error before it says more
+			return v.lost(ctx, job, err)
+		}
+		if c, ok := e.(*client.Closed); ok {
+			return v.end(job, c.Reason)
+		}
+	}
+	return v.open(job) // only what is known now was asked for
+}
+
+// lost explains the error that ended a job's events: the user left, or sight of
+// the job was lost.
+func (v *JobView) lost(ctx context.Context, job *client.Job, err error) error {
+	switch je, ok := errors.AsType[*client.JobError](err); {
+	case ctx.Err() != nil && v.watching:
+		return ExitWith(exitInterrupted, fmt.Sprintf("left; the job goes on; cancel it with: dominion job cancel %s", job.ID))
+	case ctx.Err() != nil && !job.Accepted():
+		return InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
+	case ctx.Err() != nil:
+		return ExitWith(exitInterrupted, fmt.Sprintf("interrupted; the job may go on; see it again with: dominion job watch %s", job.ID))
+	case ok && je.Lost:
+		return fmt.Errorf("%w; see it again with: dominion job watch %s", err, je.ID)
+	}
+	return err
+}
+
+// InterruptedOr gives the error of a command that the user left. An order that
+// was on its way may have been taken: then its job goes on.
+func InterruptedOr(ctx context.Context, err error) error {
+	if err == nil || ctx.Err() == nil {
+		return err
+	}
+	if e, ok := errors.AsType[*client.JobError](err); ok && e.What == client.Ordering {
+		return ExitWith(exitInterrupted, fmt.Sprintf("interrupted while job %s was being ordered; if the overlord has it, it goes on there: dominion job watch %s", e.ID, e.ID))
+	}
+	return errInterrupted
+}
+
+func (v *JobView) tell(format string, args ...any) {
+	v.Bar.Clear()
+	v.App.Note(v.Name+": "+format, args...)
+}
+
+func (v *JobView) event(job *client.Job, e client.Event) error {
+	switch e := e.(type) {
+	case *client.Output:
+		return v.output(e)
+	case *client.Group:
+		if v.answered != nil && e.Status == call.Answered {
+			v.answered(e.Names)
+		}
+		if err := v.group(e); err != nil {
+			return err
+		}
+		v.Bar.Show(job.Counts(), "")
+	case *client.Progress:
+		if e.Problem != v.problem && e.Problem != "" {
+			v.tell("the results are not on the overlord's disk yet: %s", e.Problem)
+		}
+		v.problem = e.Problem
+		if v.question == nil {
+			v.Bar.Show(e.Counts, e.Waiting)
+		}
+	case *client.Reconnecting:
+		return v.reconnecting(job, e)
+	}
+	return nil
+}
+
+// reconnecting says that the connection broke, and keeps the line of progress.
+func (v *JobView) reconnecting(job *client.Job, e *client.Reconnecting) error {
+	switch {
+	case v.raw && e.OutputLost:
+		// What follows would not be what the machine wrote.
+		return &client.JobError{ID: job.ID, What: "the connection to the overlord broke and output is lost; it goes on", Lost: true, Err: e.Err}
+	case !job.Accepted():
+		v.tell("connection to the overlord lost before it took the order; trying again …")
+	case e.OutputLost && (v.live != nil || v.aside != nil):
+		v.tell("connection to the overlord lost; the job goes on there, and what machines write from now on is not shown; trying again …")
+	default:
+		v.tell("connection to the overlord lost; the job goes on there; trying again …")
+	}
+	v.Bar.Show(job.Counts(), target.Fold(job.Awaited()))
+	return nil
+}
+
+func (v *JobView) output(o *client.Output) error {
+	if v.taker != nil {
+		return v.taker(o)
+	}
+	v.Bar.Clear()
+	if v.raw && o.Dropped > 0 {
+		// What follows would not be what the machine wrote.
+		return fmt.Errorf("%s: %d bytes of its output were lost on the way; the job goes on", o.Machine, o.Dropped)
+	}
+	switch {
+	case v.raw && o.Stream == "stderr":
+		if _, err := v.App.Stderr.Write(o.Data); err != nil {
+			return fmt.Errorf("write output of %s: %w", o.Machine, err)
+		}
+		return nil
+	case v.raw:
+		if err := v.App.Write(o.Data); err != nil {
+			return err
+		}
+		return v.App.Flush()
+	case v.live != nil:
+		if err := v.live.write(o.Machine, o.Stream, o.Data, o.Dropped); err != nil {
+			return err
+		}
+		return v.App.Flush()
+	case v.aside != nil:
+		v.seen[o.Machine] += uint64(len(o.Data))
+		return v.aside.write(o.Machine, o.Stream, o.Data, o.Dropped)
+	}
+	return nil
+}
+
+func (v *JobView) group(g *client.Group) error {
+	if v.method == "agent.log" {
+		g.Output = withEntries(g.Output, v.App.Output == OutText || v.App.csv)
+	}
+	switch {
+	case v.live != nil:
+		g.Output = nil // is shown as it comes
+		fallthrough
+	case v.App.Output == OutText:
+		v.seen.trim(v.method, g)
+		v.folder.Add(g)
+		return v.App.Flush()
+	}
+	for r := range g.Results() {
+		doc := resultDocOf(r, g.Status)
+		if late := v.late[r.Machine]; late != nil {
+			doc.Late = new(resultDocOf(slices.Collect(late.Results())[0], late.Status))
+		}
+		if v.App.Output == outJSON || v.view.byName() {
+			v.results = append(v.results, doc)
+			continue
+		}
+		if err := v.App.line(doc); err != nil {
+			return err
+		}
+	}
+	if g.Status != call.Answered {
+		g.Output = nil // the message at the end needs the names and reasons alone
+		v.folder.Add(g)
+	}
+	return v.App.Flush()
+}
+
+// end shows what was kept for the end, and is the error of a job that not
+// every machine answered.
+func (v *JobView) end(job *client.Job, why string) error {
+	v.Bar.Clear()
+	if v.aside != nil {
+		if err := v.aside.end(); err != nil {
+			return err
+		}
+	}
+	groups := v.folder.Groups()
+	switch v.App.Output {
+	case outJSON:
+		slices.SortFunc(v.results, func(x, y resultDoc) int { return cmp.Compare(x.Machine, y.Machine) })
+		doc := jobDoc{Method: v.method, Counts: countsDocOf(job.Counts()), Reason: why, Open: v.isOpen, Results: v.results}
+		if doc.Results == nil {
+			doc.Results = []resultDoc{}
+		}
+		if !job.ID.IsZero() {
+			doc.Job = job.ID.String()
+		}
+		if err := v.App.Document(doc); err != nil {
+			return err
+		}
+	case outJSONL:
+		slices.SortFunc(v.results, func(x, y resultDoc) int { return cmp.Compare(x.Machine, y.Machine) })
+		if v.view.sort == "-name" {
+			slices.Reverse(v.results)
+		}
+		for _, doc := range v.results {
+			if err := v.App.line(doc); err != nil {
+				return err
+			}
+		}
+		v.tell("%s", countsLine(job.Counts()))
+	default:
+		if err := v.show(groups); err != nil {
+			return err
+		}
+	}
+	if why != "" {
+		v.tell("%s", why)
+	}
+	if err := v.App.Flush(); err != nil {
+		return err
+	}
+	return incomplete(job.Counts(), groups)
+}
+
+func (v *JobView) show(groups []*client.Group) error {
+	switch {
+	case v.live != nil:
+		return v.live.end()
+	case v.raw:
+		return nil
+	}
+	if err := v.folded(groups); err != nil || len(v.late) == 0 {
+		return err
+	}
+	var late client.Folder
+	for _, g := range v.late {
+		late.Add(g)
+	}
+	text := "late, after the job had given them up:\n"
+	for _, g := range late.Groups() {
+		text += renderGroup(g, v.body, v.App.painter())
+	}
+	return v.App.Write([]byte(text))
+}
+
+// open ends the view of a job that is not closed yet.
+func (v *JobView) open(job *client.Job) error {
+	v.isOpen = true
+	awaited := job.Awaited()
+	for _, n := range awaited {
+		doc := resultDoc{Machine: n, Status: "awaited", Reason: "the job is open", Result: rawJSON(nil)}
+		switch v.App.Output {
+		case outJSON:
+			v.results = append(v.results, doc)
+		case outJSONL:
+			if err := v.App.line(doc); err != nil {
+				return err
+			}
+		}
+	}
+	if err := v.end(job, ""); err != nil {
+		if _, ok := errors.AsType[*ExitError](err); !ok {
+			return err
+		}
+		v.tell("%v", err)
+	}
+	return ExitWith(ExitIncomplete, fmt.Sprintf("the job is open, %d of %s awaited: %s; follow it with: dominion job watch %s",
+		len(awaited), Plural(job.Targeted(), "minion"), target.Fold(awaited), job.ID))
+}

@@ -1,0 +1,72 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/target"
+)
+
+// stateFlag is --state of dominion minions. Everywhere else that flag names the overlord's state
+// directory, so here it takes both, and may be given twice.
+type stateFlag struct {
+	a *App
+	v *minionsView
+}
+
+// String implements pflag.Value.
+func (stateFlag) String() string { return "" }
+
+// Type implements pflag.Value.
+func (stateFlag) Type() string { return "string" }
+
+// Set implements pflag.Value.
+func (f stateFlag) Set(text string) error {
+	_, err := os.Stat(filepath.Join(text, "overlord.sock"))
+	switch word := strings.ToLower(text); {
+	case err != nil && word == "away":
+		f.v.away = true
+	case err != nil && slices.Contains([]string{"connected", "lost", "cloned"}, word):
+		f.v.state = word
+	default:
+		if _, err := os.Stat(text); err != nil && !strings.Contains(text, "/") {
+			return errors.New("give connected, away, lost or cloned, or the overlord's state directory")
+		}
+		f.a.state = text
+	}
+	return nil
+}
+
+func (v *minionsView) hides(d minionDoc) bool {
+	return v.away && d.Connected || v.state != "" && d.state() != v.state
+}
+
+// addGroups fills in the groups of machines, if a field asks for them.
+func (v *minionsView) addGroups(ctx context.Context, conn *client.Conn, docs []minionDoc) error {
+	if !slices.Contains(v.fields, "groups") && strings.TrimPrefix(v.sort, "-") != "groups" {
+		return nil
+	}
+	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
+	if err != nil {
+		return err
+	}
+	of := make(map[string][]any)
+	for _, g := range resp.Msg.GetGroups() {
+		members, _ := target.Expand(g.GetMembers()) // an empty group has none
+		for _, name := range members {
+			of[name] = append(of[name], g.GetName())
+		}
+	}
+	for i := range docs {
+		docs[i].groups = of[docs[i].Name]
+	}
+	return nil
+}

@@ -1,0 +1,187 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/module"
+)
+
+func (a *App) modulesCmd() *cobra.Command {
+	var disabled bool
+	cmd := &cobra.Command{
+		Use:   "modules [MODULE | MODULE.METHOD]",
+		Short: "Show what can be called",
+		Long: `Modules lists the methods that minions offer; with MODULE.METHOD it shows what
+the method takes and gives. -o json and jsonl carry the whole schemas.
+
+Machines may have modules of their site beside those that come with the agent,
+and in different versions. The list shows the version that most machines have;
+MODULE.METHOD shows which machines have which. Modules that are disabled on some
+machine are listed at the end, with the reason.`,
+		Example: `  dominion modules
+  dominion modules test
+  dominion modules command.run
+  dominion modules --disabled`,
+		Args:              Args(0, 1, "at most one module or method"),
+		ValidArgsFunction: a.completeModule,
+		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
+			name := ""
+			if len(words) == 1 {
+				name = words[0]
+			}
+			conn, err := a.Dial(ctx)
+			if err != nil {
+				return err
+			}
+			defer conn.Close() // nothing is asked of it any more
+			cat, err := conn.Catalogue(ctx, name)
+			if err != nil {
+				return err
+			}
+			if disabled {
+				return List(a, "disabled", cat.Disabled, disabledHead, disabledCells)
+			}
+			return a.showModules(cat, name)
+		}),
+	}
+	cmd.Flags().BoolVar(&disabled, "disabled", false, "list only modules of sites that are disabled, and why")
+	return cmd
+}
+
+var disabledHead = []string{"DISABLED", "MACHINES", "WHY"}
+
+func disabledCells(d client.DisabledModule) []string { return []string{d.Name, d.Names, d.Reason} }
+
+// modulesDoc is in json what can be called.
+type modulesDoc struct {
+	Methods  []module.Schema         `json:"methods"`
+	Disabled []client.DisabledModule `json:"disabled,omitempty"`
+}
+
+func (a *App) showModules(cat client.Catalogue, name string) error {
+	if len(cat.Schemas)+len(cat.Disabled) == 0 && name != "" {
+		return call.Errorf(call.NotFound, "there is no module or method %q; list them with: dominion modules", name)
+	}
+	switch {
+	case a.Output == outJSON:
+		return a.Document(modulesDoc{slices.Concat([]module.Schema{}, cat.Schemas), cat.Disabled})
+	case a.Output == OutText && strings.Contains(name, ".") && len(cat.Schemas) > 0:
+		return a.Write([]byte(renderSchema(cat.Schemas[0]) + renderVersions(cat.Offered)))
+	}
+	old := 0 // methods with Func's names, which only its command line calls
+	if name == "" && a.Output == OutText {
+		all := len(cat.Schemas)
+		cat.Schemas = slices.DeleteFunc(cat.Schemas, func(s module.Schema) bool { return strings.HasPrefix(s.Name, "func.") })
+		old = all - len(cat.Schemas)
+	}
+	if len(cat.Schemas) > 0 || a.Output != OutText {
+		err := List(a, "methods", cat.Schemas, []string{"METHOD", "EFFECT", "WHAT IT DOES"}, func(s module.Schema) []string {
+			return []string{s.Name, string(s.Effect), s.Doc}
+		})
+		if err == nil && old > 0 {
+			err = a.Text("\nand %d with Func's names: dominion modules func\n", old)
+		}
+		if err != nil || a.Output != OutText || len(cat.Disabled) == 0 {
+			return err
+		}
+		if err := a.Text("\n"); err != nil {
+			return err
+		}
+	}
+	if a.Output != OutText {
+		return nil
+	}
+	return List(a, "disabled", cat.Disabled, disabledHead, disabledCells)
+}
+
+// renderVersions shows which machines have a method, and how versions that fewer have
+// differ from the first. The text is escaped.
+func renderVersions(versions []client.OfferedMethod) string {
+	var b strings.Builder
+	for i, v := range versions {
+		title := "machines"
+		if i > 0 {
+			title = "another version"
+		}
+		where := v.Names
+		if where == "" {
+			where = "behind sub-overlords"
+		}
+		b.WriteString("\n" + title + "\n  " + EscapeLine(fmt.Sprintf("%d: %s", v.Machines, where)) + "\n")
+		if i > 0 {
+			for l := range strings.Lines(renderSchema(v.Schema)) {
+				b.WriteString("  " + strings.TrimSuffix(l, "\n") + "\n")
+			}
+		}
+	}
+	return b.String()
+}
+
+// renderSchema shows what one method takes and gives. The text is escaped.
+func renderSchema(s module.Schema) string {
+	var b strings.Builder
+	b.WriteString(EscapeLine(s.Name) + "  " + EscapeLine(s.Doc) + "\n\n")
+	rows := Table{{"effect", string(s.Effect)}, {"time-out", s.Timeout}}
+	if s.Timeout == "0s" {
+		rows[1][1] = "none"
+	}
+	b.WriteString(rows.String())
+	for _, part := range []struct {
+		title  string
+		fields []module.Field
+	}{{"takes", s.Fields}, {"gives", s.Output}} {
+		if len(part.fields) == 0 {
+			continue
+		}
+		b.WriteString("\n" + part.title + "\n")
+		for l := range strings.Lines(fieldTable(part.fields, "").String()) {
+			b.WriteString("  " + l)
+		}
+	}
+	return b.String()
+}
+
+func fieldTable(fields []module.Field, prefix string) Table {
+	var t Table
+	for _, f := range fields {
+		t = append(t, []string{prefix + f.Name, f.Type, f.Doc + bounds(f)})
+		t = append(t, fieldTable(f.Fields, prefix+f.Name+".")...)
+	}
+	return t
+}
+
+// bounds gives what a field demands: " (required; 1 to 10; one of: a, b)".
+func bounds(f module.Field) string {
+	var words []string
+	if f.Required {
+		words = append(words, "required")
+	}
+	if f.Default != "" {
+		words = append(words, "default "+f.Default)
+	}
+	switch {
+	case f.Min != "" && f.Max != "":
+		words = append(words, f.Min+" to "+f.Max)
+	case f.Min != "":
+		words = append(words, "at least "+f.Min)
+	case f.Max != "":
+		words = append(words, "at most "+f.Max)
+	}
+	if len(f.Enum) > 0 {
+		words = append(words, "one of: "+strings.Join(f.Enum, ", "))
+	}
+	if f.Pattern != "" {
+		words = append(words, fmt.Sprintf("matches %s", f.Pattern))
+	}
+	if len(words) == 0 {
+		return ""
+	}
+	return " (" + strings.Join(words, "; ") + ")"
+}

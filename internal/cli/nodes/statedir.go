@@ -1,0 +1,60 @@
+package nodes
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/cli"
+	"dominion/internal/overlord"
+)
+
+// StatedirFlag names the directory that holds nodescripts/ and vnfs/.
+type StatedirFlag struct{ dir string }
+
+func (f *StatedirFlag) on(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.dir, "statedir", "", "`DIR` that holds nodescripts/ and vnfs/ (default: as the overlord of this host has it)")
+}
+
+// Find gives the directory: the flag's; that of the overlord on this host, which says
+// it while it runs and has it in its configuration otherwise; else perceus/ in the overlord's state.
+func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
+	if f.dir != "" {
+		return f.dir, nil
+	}
+	if p := provisioning(ctx, a); p != nil {
+		return p.GetProvision().GetStatedir(), nil
+	}
+	state := a.StateDir()
+	c, err := overlord.LoadConfig(cli.OverlordConfigFile)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
+	case err != nil:
+		return "", err
+	case filepath.Clean(cmp.Or(c.State, overlord.DefaultState)) == filepath.Clean(state) && c.Provision.Statedir != "":
+		return c.Provision.Statedir, nil
+	}
+	return filepath.Join(state, "perceus"), nil
+}
+
+// provisioning asks the overlord of this host, if it runs and provisions, for its
+// nodes and where it has their files; nil otherwise.
+func provisioning(ctx context.Context, a *cli.App) *apipb.NodesResponse {
+	conn, err := client.Dial(ctx, client.Endpoint{State: a.StateDir()})
+	if err != nil {
+		return nil
+	}
+	defer conn.Close() // nothing is asked of it any more
+	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
+	if err != nil {
+		return nil
+	}
+	return resp.Msg
+}

@@ -1,0 +1,166 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// The values of --output.
+const (
+	OutText  = "text"
+	outJSON  = "json"  // one document
+	outJSONL = "jsonl" // one line per machine, record or row
+	outCSV   = "csv"   // the document of json as a table
+)
+
+func (a *App) checkOutput() error {
+	switch a.Output {
+	case outCSV:
+		a.Output, a.csv = outJSON, true
+		return nil
+	case OutText, outJSON, outJSONL:
+		return nil
+	}
+	return Usagef("--output %q: use text, json, jsonl or csv", a.Output)
+}
+
+// Document writes v as one JSON document: indented for json, one line for jsonl.
+func (a *App) Document(v any) error {
+	if a.csv {
+		return a.writeCSV(v, nil)
+	}
+	b, err := Marshal(v, a.Output == outJSON)
+	if err != nil {
+		return err
+	}
+	return a.Write(b)
+}
+
+// line writes v as one line of JSON.
+func (a *App) line(v any) error {
+	b, err := Marshal(v, false)
+	if err != nil {
+		return err
+	}
+	return a.Write(b)
+}
+
+func (a *App) Write(b []byte) error {
+	if _, err := a.Stdout.Write(b); err != nil {
+		return fmt.Errorf("write the answer: %w", err)
+	}
+	return nil
+}
+
+// Flush shows what was written so far.
+func (a *App) Flush() error {
+	if err := a.Stdout.Flush(); err != nil {
+		return fmt.Errorf("write the answer: %w", err)
+	}
+	return nil
+}
+
+func (a *App) Text(format string, args ...any) error {
+	return a.Write([]byte(EscapeText(fmt.Sprintf(format, args...))))
+}
+
+// Marshal gives JSON with a line end, safe for terminals.
+func Marshal(v any, indent bool) ([]byte, error) {
+	var b bytes.Buffer
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	if indent {
+		enc.SetIndent("", "  ")
+	}
+	if err := enc.Encode(v); err != nil {
+		return nil, fmt.Errorf("write JSON: %w", err)
+	}
+	return escapeJSON(b.Bytes()), nil
+}
+
+// List writes rows: one table of text, one document {"NAME": […]}, or one
+// line of JSON each.
+func List[T any](a *App, name string, rows []T, head []string, cells func(T) []string) error {
+	switch a.Output {
+	case outJSON:
+		if rows == nil {
+			rows = []T{}
+		}
+		if a.csv {
+			return a.writeCSV(rows, columnsOf(reflect.TypeFor[T]()))
+		}
+		return a.Document(map[string][]T{name: rows})
+	case outJSONL:
+		for _, r := range rows {
+			if err := a.line(r); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	t := Table{head}
+	for _, r := range rows {
+		t = append(t, cells(r))
+	}
+	return a.Write([]byte(t.String()))
+}
+
+// Table is rows of cells; the first row is the head.
+type Table [][]string
+
+// String gives the table aligned, two spaces between columns, every cell
+// escaped, no spaces at line ends.
+func (t Table) String() string {
+	var widths []int
+	rows := make([][]string, len(t))
+	for i, row := range t {
+		for j, c := range row {
+			c = EscapeLine(c)
+			rows[i] = append(rows[i], c)
+			if j == len(widths) {
+				widths = append(widths, 0)
+			}
+			widths[j] = max(widths[j], utf8.RuneCountInString(c))
+		}
+	}
+	var b strings.Builder
+	for _, row := range rows {
+		var l strings.Builder
+		for j, c := range row {
+			l.WriteString(c)
+			l.WriteString(strings.Repeat(" ", widths[j]-utf8.RuneCountInString(c)+2))
+		}
+		b.WriteString(strings.TrimRight(l.String(), " "))
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
+
+// Stamp shows a time of the overlord in UTC; nothing for none.
+func Stamp(ms int64) string {
+	if ms == 0 {
+		return ""
+	}
+	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z")
+}
+
+// JSONTime is a time in JSON: RFC 3339 in UTC, left out when there is none.
+func JSONTime(ms int64) *time.Time {
+	if ms == 0 {
+		return nil
+	}
+	return new(time.UnixMilli(ms).UTC())
+}
+
+// Plural gives "1 minion", "2 minions".
+func Plural(n int, what string) string {
+	if n == 1 {
+		return "1 " + what
+	}
+	return fmt.Sprintf("%d %ss", n, what)
+}

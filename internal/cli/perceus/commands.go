@@ -1,0 +1,19 @@
+// Package perceus has the commands of Perceus, with its options and columns.
+package perceus
+
+import (
+	"github.com/spf13/cobra"
+
+	"dominion/internal/cli"
+)
+
+// app adds the commands of this package to a run of the program.
+type app struct{ *cli.App }
+
+// Commands returns dominion perceus.
+func Commands(a *cli.App) []*cobra.Command { return []*cobra.Command{(&app{a}).perceusCmd()} }
+
+// Names returns the program perceus.
+func Names() []cli.Name {
+	return []cli.Name{{Name: perceusName, Root: func(a *cli.App) *cobra.Command { return (&app{a}).perceusRoot() }}}
+}

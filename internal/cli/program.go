@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"context"
+	"os"
+
+	"github.com/spf13/cobra"
+)
+
+// Program lists what the program has beside the commands of this package.
+type Program struct {
+	Version string
+	Names   []Name // called by any other name, the program is dominion
+	Parts   []Part
+}
+
+// Part returns further commands of dominion. See [InGroup].
+type Part func(*App) []*cobra.Command
+
+// Name is an older program that this one replaces when it is called by that name.
+type Name struct {
+	Name string
+	// Root builds its command line. If it is nil, Main runs the program.
+	Root func(*App) *cobra.Command
+	// Main runs a program that has its own options and exit statuses.
+	Main func(ctx context.Context, name string, words []string) int
+	// Words puts the words of its command line into the order that cobra wants. It may be nil.
+	Words func(root *cobra.Command, words []string) []string
+	// Inner marks a program that no administrator calls, so dominion links leaves it out.
+	Inner bool
+}
+
+// named returns the entry of a name, or the zero value.
+func (p *Program) named(name string) Name {
+	for _, n := range p.Names {
+		if n.Name == name {
+			return n
+		}
+	}
+	return Name{}
+}
+
+// Run runs the program under one of its names and returns the exit status.
+func (p *Program) Run(ctx context.Context, name string, words []string) int {
+	if n := p.named(name); n.Main != nil {
+		return n.Main(ctx, name, words)
+	}
+	a := NewApp(p, os.Stdin, os.Stdout, os.Stderr, os.Getenv)
+	a.name = name
+	return a.main(ctx, words)
+}

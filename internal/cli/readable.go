@@ -1,0 +1,161 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"math"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"dominion/audit"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/event"
+	"dominion/internal/minion"
+)
+
+const sizeUnits = "KMGTPE"
+
+// shortSize writes bytes as df -h does: 512, 9.5M, 252G.
+func shortSize(n uint64) string {
+	if n < 1024 {
+		return strconv.FormatUint(n, 10)
+	}
+	size, unit := float64(n)/1024, 0
+	for ; size >= 1023.5; size /= 1024 {
+		unit++
+	}
+	if size < 9.95 {
+		return fmt.Sprintf("%.1f%c", size, sizeUnits[unit])
+	}
+	return fmt.Sprintf("%.0f%c", size, sizeUnits[unit])
+}
+
+// cellNumber reads a number, or what shortSize wrote.
+func cellNumber(cell string) (float64, error) {
+	digits := strings.TrimRight(cell, sizeUnits)
+	n, err := strconv.ParseFloat(digits, 64)
+	if len(digits) < len(cell) {
+		n = math.Ldexp(n, 10+10*strings.IndexByte(sizeUnits, cell[len(digits)]))
+	}
+	return n, err
+}
+
+var sizeMember = regexp.MustCompile(`([{,])"(\w+_bytes|bytes|size)":(\d+)\b([.eE]?)`)
+
+// withShortSizes rewrites the sizes in a JSON document for people.
+func withShortSizes(doc []byte) []byte {
+	return sizeMember.ReplaceAllFunc(doc, func(member []byte) []byte {
+		m := sizeMember.FindSubmatch(member)
+		n, err := strconv.ParseUint(string(m[3]), 10, 64)
+		if err != nil || len(m[4]) > 0 {
+			return member
+		}
+		return fmt.Appendf(nil, `%s"%s":"%s"`, m[1], bytes.TrimSuffix(m[2], []byte("_bytes")), shortSize(n))
+	})
+}
+
+// briefUsage cuts an answer of disk.usage down to four columns. Inodes get a fifth where they run out first.
+func briefUsage(output []byte) []byte {
+	var usage struct {
+		Filesystems []struct {
+			Mount     string `json:"mount"`
+			Size      uint64 `json:"size_bytes"`
+			Available uint64 `json:"available_bytes"`
+			Used      int    `json:"used_percent"`
+			Inodes    int    `json:"inodes_percent,omitempty"`
+		} `json:"filesystems"`
+		Problems []string `json:"problems,omitempty"`
+	}
+	if json.Unmarshal(output, &usage) != nil {
+		return output
+	}
+	for i, f := range usage.Filesystems {
+		if f.Inodes <= max(f.Used, 50) {
+			usage.Filesystems[i].Inodes = 0
+		}
+	}
+	brief, _ := marshalPlain(usage) // it was JSON
+	return brief
+}
+
+// forPeople rewrites answers for reading. Sizes are short only on a terminal, since scripts may cut columns.
+func (v *JobView) forPeople(groups []*client.Group) []*client.Group {
+	var folder client.Folder
+	column, _ := v.view.column()
+	for _, original := range groups {
+		g := *original
+		if v.method == "disk.usage" {
+			if string(g.Output) == `{"filesystems":[]}` {
+				continue
+			}
+			if brief := briefUsage(g.Output); v.App.OutTerm && bytes.Contains(brief, []byte(strings.ToLower(column))) {
+				g.Output = brief
+			}
+		}
+		if v.App.OutTerm && v.tabular && !v.view.diff {
+			g.Output = withShortSizes(g.Output)
+		}
+		folder.Add(&g)
+	}
+	return folder.Groups()
+}
+
+// logEntry is one record of a machine's own log.
+type logEntry struct {
+	Index    int64      `json:"index"`
+	Time     *time.Time `json:"time"`
+	Operator string     `json:"operator"`
+	Job      string     `json:"job"`
+	Result   string     `json:"result"`
+	Line     string     `json:"line"`
+	Comment  string     `json:"comment,omitempty"`
+}
+
+// withEntries decodes the records in an answer of agent.log. JSON keeps the signed bytes beside them.
+func withEntries(output []byte, alone bool) []byte {
+	var doc struct {
+		*minion.LogOut
+		Entries []logEntry `json:"entries"`
+	}
+	out, err := minion.ParseLogOut(output)
+	page, pageErr := out.Page()
+	if err != nil || pageErr != nil {
+		return output
+	}
+	if doc.Entries = []logEntry{}; !alone {
+		doc.LogOut = &out
+	}
+	for i, leaf := range page.Leaves {
+		r, err := audit.DecodeMinion(leaf)
+		if err != nil {
+			return output
+		}
+		line, comment, detail := audit.SplitMinionDetail(r.Detail)
+		doc.Entries = append(doc.Entries, logEntry{
+			page.From + int64(i), JSONTime(r.TimeMs / 1000 * 1000), cmp.Or(r.Operator, r.Caller), jobText(r.Job),
+			cmp.Or(event.Line(Reason(call.Code(r.Code), detail), event.MaxValue), "ok"), cmp.Or(line, r.Method), comment,
+		})
+	}
+	if decoded, err := marshalPlain(doc); err == nil {
+		return decoded
+	}
+	return output
+}
+
+// BytesText writes a number of bytes for people.
+func BytesText(n int64) string {
+	for _, unit := range []struct {
+		size int64
+		name string
+	}{{1 << 40, "TiB"}, {1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}} {
+		if n >= unit.size {
+			return fmt.Sprintf("%.1f %s", float64(n)/float64(unit.size), unit.name)
+		}
+	}
+	return fmt.Sprintf("%d B", n)
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"strings"
+	"testing"
+
+	"dominion/call"
+	"dominion/client"
+)
+
+func TestSizesOnATerminal(t *testing.T) {
+	const usage = `{"filesystems":[{"mount":"/","device":"/dev/a","size_bytes":270553174016,"available_bytes":1048000,"used_percent":99},` +
+		`{"mount":"/boot","device":"/dev/b","size_bytes":999292928,"available_bytes":9961472,"used_percent":91}]}`
+	var out bytes.Buffer
+	a := &App{Stdout: bufio.NewWriter(&out), OutTerm: true, Getenv: func(string) string { return "dumb" }}
+	v := &JobView{App: a, view: viewFlags{sort: "size_bytes"}}
+	v.of("disk.usage")
+	err := cmp.Or(v.folded([]*client.Group{
+		{Names: []string{"a"}, Status: call.Answered, Output: []byte(usage)},
+		{Names: []string{"b"}, Status: call.Answered, Output: []byte(`{"filesystems":[]}`)},
+	}), a.Flush())
+	const want = "MACHINE MOUNT SIZE AVAILABLE USED_PERCENT a /boot 953M 9.5M 91 a / 252G 1023K 99"
+	if got := strings.Join(strings.Fields(out.String()), " "); err != nil || got != want {
+		t.Errorf("got %s, %v; want %s", got, err, want)
+	}
+	const others = `{"text":"{\"bytes\":4096}","rx_bytes":4096.5,"count":4096}`
+	if got := withShortSizes([]byte(others)); string(got) != others {
+		t.Errorf("%s became %s", others, got)
+	}
+}
+
+func TestCSV(t *testing.T) {
+	var out bytes.Buffer
+	a := &App{Stdout: bufio.NewWriter(&out), csv: true}
+	err := cmp.Or(a.Document(jobDoc{Results: []resultDoc{
+		{Machine: "a", Status: "answered", Result: []byte(`{"files":[{"name":"=1+1","n":-1},{"name":"x,\"y\"\n\u001b"}]}`)},
+		{Machine: "b", Status: "failed", Reason: "no", Result: []byte("null")},
+	}}), a.Flush())
+	const want = "machine,status,reason,result.name,result.n\na,answered,,'=1+1,-1\na,answered,,\"x,\"\"y\"\"\n\\x1b\",\nb,failed,no,,\n"
+	if err != nil || out.String() != want {
+		t.Errorf("got %q, %v; want %q", &out, err, want)
+	}
+}

@@ -1,0 +1,374 @@
+package cli
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"dominion/blob"
+	"dominion/internal/modules/copy"
+)
+
+// minResume is the size from which on a file goes on where it broke off.
+const minResume = 1 << 20
+
+// receiver writes what one machine sends below a directory of its own, and never
+// outside of it, whatever it sends.
+type receiver struct {
+	dir  string
+	path string // of what was asked for, below dir
+
+	root *os.Root
+	err  error // why nothing more is taken
+	done bool  // the end came
+
+	unwritten      int // files and directories that could not be written here
+	firstUnwritten error
+
+	head  []byte // a frame that has not come whole, or a digest
+	frame *copy.Frame
+	file  *os.File // of frame; nil: its bytes are dropped
+	part  string
+	noted bool  // the next fetch can resume the part
+	left  int64 // bytes that are to come of it
+	at    int64
+	sum   hash.Hash
+}
+
+func newReceiver(dir, machine, asked string) *receiver {
+	return &receiver{dir: filepath.Join(dir, machine), path: asked}
+}
+
+func (r *receiver) fail(err error) {
+	if r.err == nil && !r.done {
+		r.err = err
+	}
+}
+
+// Problem says what did not arrive; empty: everything did.
+func (r *receiver) Problem() string {
+	switch {
+	case r.err != nil:
+		return r.err.Error()
+	case r.unwritten == 1:
+		return r.firstUnwritten.Error()
+	case r.unwritten > 1:
+		return fmt.Sprintf("%v, and %d more could not be written", r.firstUnwritten, r.unwritten-1)
+	case !r.done:
+		return "the end is missing"
+	}
+	return ""
+}
+
+// skip gives up one file or directory if err is not nil. The other files go on.
+func (r *receiver) skip(name string, err error) {
+	if err == nil {
+		return
+	}
+	if r.unwritten++; r.unwritten == 1 {
+		r.firstUnwritten = fmt.Errorf("write %s: %w", r.name(name), err)
+	}
+	r.discard()
+}
+
+// discard removes the part that is being written, if there is one.
+func (r *receiver) discard() {
+	if r.file != nil {
+		r.file.Close()
+		r.file = nil
+		_ = r.root.Remove(r.part) // the next fetch replaces a part that stays
+	}
+}
+
+func (r *receiver) close() {
+	if !r.noted {
+		r.discard()
+	}
+	if r.file != nil {
+		r.file.Close()
+		r.file = nil
+	}
+	if r.root != nil {
+		r.root.Close()
+		r.root = nil
+	}
+}
+
+// take takes the next bytes that the machine sent.
+func (r *receiver) take(b []byte) {
+	for len(b) > 0 && r.err == nil {
+		if r.done {
+			r.err = errors.New("it sent something after the end")
+			return
+		}
+		n, err := r.some(b)
+		if err != nil {
+			r.err = err
+			r.close()
+			return
+		}
+		b = b[n:]
+	}
+}
+
+// some takes at least one byte.
+func (r *receiver) some(b []byte) (int, error) {
+	switch {
+	case r.frame == nil:
+		return r.header(b)
+	case r.left > 0:
+		n := int(min(int64(len(b)), r.left))
+		if r.left -= int64(n); r.file != nil {
+			r.skip(r.frame.Path, r.write(b[:n]))
+		}
+		return n, nil
+	}
+	n := min(sha256.Size-len(r.head), len(b))
+	if r.head = append(r.head, b[:n]...); len(r.head) < sha256.Size {
+		return n, nil
+	}
+	err := r.finish(blob.Digest(r.head))
+	r.head, r.frame = nil, nil
+	return n, err
+}
+
+// header takes bytes of a frame's head.
+func (r *receiver) header(b []byte) (int, error) {
+	before := len(r.head)
+	r.head = append(r.head, b[:min(len(b), copy.MaxFrame+binary.MaxVarintLen64)]...)
+	length, n := binary.Uvarint(r.head)
+	if n < 0 || length > copy.MaxFrame || n == 0 && len(r.head) >= binary.MaxVarintLen64 {
+		return 0, errFrame
+	}
+	if n == 0 || uint64(len(r.head)-n) < length {
+		return len(r.head) - before, nil
+	}
+	end := n + int(length)
+	f := new(copy.Frame)
+	if err := json.Unmarshal(r.head[n:end], f); err != nil {
+		return 0, errFrame
+	}
+	r.head = nil
+	return end - before, r.begin(f)
+}
+
+var errFrame = errors.New("it sent something that cannot be read")
+
+// begin begins with what a frame describes.
+func (r *receiver) begin(f *copy.Frame) (err error) {
+	if f.End {
+		r.done = true
+		r.forget("")
+		r.close()
+		return nil
+	}
+	if f.Path, err = blob.UnescapeName(f.Path, f.Escaped); err != nil {
+		return errFrame
+	}
+	if err := blob.CheckPath(f.Path); err != nil || f.Size < 0 || f.Offset < 0 || f.Offset > f.Size || f.Mode > 0o777 || f.Type != blob.File && f.Type != blob.Dir {
+		return errFrame
+	}
+	if r.root == nil {
+		if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+			return err
+		}
+		root, err := os.OpenRoot(r.dir)
+		if err != nil {
+			return err
+		}
+		r.root = root
+	}
+	name := r.name(f.Path)
+	if f.Type == blob.Dir {
+		r.skip(f.Path, r.makeDir(name, modeOf(f)))
+		return nil
+	}
+	r.frame, r.at, r.left, r.sum = f, f.Offset, f.Size-f.Offset, sha256.New()
+	r.skip(f.Path, r.open(name))
+	return nil
+}
+
+// name is where something goes, below the machine's directory.
+func (r *receiver) name(p string) string {
+	return path.Join(strings.TrimPrefix(r.path, "/"), p)
+}
+
+func (r *receiver) makeDir(name string, mode fs.FileMode) error {
+	if name == "." || name == "" {
+		return nil
+	}
+	if err := r.root.MkdirAll(name, 0o755); err != nil {
+		return err
+	}
+	return r.root.Chmod(name, mode|0o700)
+}
+
+// modeOf returns the mode of what a machine sends, within the user's umask. A directory that others
+// may write is sticky, also if the agent is too old to say so.
+func modeOf(f *copy.Frame) fs.FileMode {
+	mode := fs.FileMode(f.Mode) &^ umask
+	if f.Type == blob.Dir && (f.Sticky || mode&0o002 != 0) {
+		mode |= fs.ModeSticky
+	}
+	return mode
+}
+
+// umask is read before anything else runs, since reading it means setting it.
+var umask = func() fs.FileMode {
+	mask := syscall.Umask(0o077)
+	syscall.Umask(mask)
+	return fs.FileMode(mask)
+}()
+
+// partOf is what a file is called until it is whole.
+func partOf(name string) string {
+	sum := sha256.Sum256([]byte(name))
+	return path.Join(path.Dir(name), ".dominion-"+hex.EncodeToString(sum[:8])+".part")
+}
+
+// open opens the file that is written, at the offset where it goes on.
+func (r *receiver) open(name string) error {
+	if up := path.Dir(name); up != "." {
+		if err := r.root.MkdirAll(up, 0o755); err != nil {
+			return err
+		}
+	}
+	r.part, r.noted = partOf(name), false
+	flag := os.O_RDWR | os.O_CREATE
+	if r.at == 0 {
+		if err := r.root.Remove(r.part); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		flag |= os.O_EXCL
+	}
+	f, err := r.root.OpenFile(r.part, flag, 0o600)
+	if err != nil {
+		return err
+	}
+	r.file = f
+	if n, err := io.Copy(r.sum, io.LimitReader(f, r.at)); err != nil || n != r.at {
+		return fmt.Errorf("it goes on at %d of %s, of which %d bytes are here: %v", r.at, r.frame.Path, n, err)
+	}
+	if err := f.Truncate(r.at); err != nil {
+		return err
+	}
+	return r.note()
+}
+
+func (r *receiver) write(b []byte) error {
+	var err error
+	if r.frame.Sparse {
+		err = blob.WriteSparse(r.file, b, r.at)
+	} else {
+		_, err = r.file.WriteAt(b, r.at)
+	}
+	if err != nil {
+		return err
+	}
+	r.sum.Write(b)
+	r.at += int64(len(b))
+	return nil
+}
+
+// finish gives a file its name, if it has the digest.
+func (r *receiver) finish(d blob.Digest) error {
+	if r.file == nil || d == (blob.Digest{}) { // the machine sends a withdrawn file again, or names it
+		r.discard()
+		return nil
+	}
+	if blob.Digest(r.sum.Sum(nil)) != d {
+		r.discard()
+		return fmt.Errorf("%s arrived with other bytes", r.frame.Path)
+	}
+	r.skip(r.frame.Path, r.commit())
+	return nil
+}
+
+func (r *receiver) commit() error {
+	t := time.Unix(0, r.frame.Mtime)
+	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), r.file.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
+		return err
+	}
+	if err := r.root.Rename(r.part, r.name(r.frame.Path)); err != nil {
+		return err
+	}
+	r.file.Close()
+	r.file = nil
+	return nil
+}
+
+// notePath is where it is noted of which file a part is here.
+func notePath(asked string) string {
+	sum := sha256.Sum256([]byte(asked))
+	return ".dominion-fetch-" + hex.EncodeToString(sum[:8])
+}
+
+// note notes what is written, if it is worth to go on with it. The note never moves past a
+// missing file, because a resumed fetch leaves out all files before the noted one.
+func (r *receiver) note() error {
+	if r.frame.Size < minResume || r.frame.Gap || r.unwritten > 0 {
+		return nil
+	}
+	r.forget(r.frame.Path)
+	r.noted = true
+	text := copy.Resume{Size: r.frame.Size, Mtime: r.frame.Mtime, Path: r.frame.Path}.String()
+	return r.root.WriteFile(notePath(r.path), []byte(text), 0o600)
+}
+
+// forget removes the note. It removes the noted part too, unless that belongs to the file
+// keep: the machine may have lost the file since the last fetch broke off.
+func (r *receiver) forget(keep string) {
+	if r.root == nil {
+		return
+	}
+	if n, ok := readNote(r.root, r.path); ok && n.Path != keep {
+		_ = r.root.Remove(partOf(r.name(n.Path))) // a file that arrived has no part
+	}
+	_ = r.root.Remove(notePath(r.path)) // small files leave no note
+}
+
+func readNote(root *os.Root, asked string) (n copy.Resume, ok bool) {
+	b, err := root.ReadFile(notePath(asked))
+	if err == nil {
+		n, err = copy.ParseResume(string(b))
+	}
+	return n, err == nil && blob.CheckPath(n.Path) == nil
+}
+
+// resumeOf says where a machine is to go on.
+func resumeOf(dir, asked string) (text string, ok bool) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return "", false
+	}
+	defer root.Close()
+	n, ok := readNote(root, asked)
+	if !ok {
+		return "", false
+	}
+	name := path.Join(strings.TrimPrefix(asked, "/"), n.Path)
+	if st, err := root.Lstat(partOf(name)); err == nil && st.Mode().IsRegular() && st.Size() <= n.Size {
+		n.Offset = st.Size()
+		return n.String(), true
+	}
+	if _, err := root.Lstat(name); err == nil { // it is whole: what follows is missing
+		n.Offset = 0
+		return n.String(), true
+	}
+	return "", false
+}
+
+// timeSince gives seconds.
+func timeSince(t time.Time) float64 { return time.Since(t).Seconds() }

@@ -1,0 +1,98 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/pki"
+)
+
+// removeCmd completes a command that revokes a name, and then removes the rest of it.
+func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Context, *client.Conn, string, *apipb.RevokeCertResponse) error) *cobra.Command {
+	req, dry := &apipb.RevokeCertRequest{Role: string(role), Forget: true}, false
+	cmd.Use, cmd.Args = "remove NAME", Args(1, 1, "one name")
+	cmd.Flags().StringVar(&req.Reason, "reason", "removed", "`TEXT` for the revocation list and the audit log")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what the revocation would end")
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		name, err := call.ParseName(words[0])
+		if err != nil {
+			return Usagef("%v", err)
+		}
+		a.awaitActiveHost(ctx, conn)
+		if err := conn.Needs(ctx, "remove, but not for dominion cert revoke"); err != nil {
+			return err
+		}
+		if role == pki.Minion {
+			known, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Target: name}))
+			if err != nil {
+				return err
+			}
+			if slices.ContainsFunc(known.Msg.GetMinions(), (*apipb.Minion).GetOverlord) {
+				req.Role = string(pki.Overlord)
+			}
+		}
+		if req.Name = name; dry {
+			req.Name, req.DryRunName = "", name
+		}
+		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
+		if err != nil {
+			return err
+		}
+		if err := a.showRevocation(name, dry, resp.Msg); err != nil || dry {
+			return err
+		}
+		return rest(ctx, conn, name, resp.Msg)
+	})
+	return cmd
+}
+
+func (a *App) minionsRemoveCmd() *cobra.Command {
+	return a.removeCmd(&cobra.Command{
+		Short: "Remove a machine for good",
+		Long: `Remove revokes the machine's certificates and tokens, takes it out of its groups, ends
+its events, and deletes its facts and its node. Its jobs and audit records stay.
+
+To give its name and groups to a new machine, use this instead:
+dominion token create --name NAME --replace --install`,
+		Example: "  dominion minions remove db1 --reason 'sold'",
+
+		ValidArgsFunction: a.CompleteTarget,
+	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
+		what := "its facts"
+		if nodes, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name})); err == nil && len(nodes.Msg.GetNodes()) > 0 {
+			if _, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: name})); err != nil {
+				return fmt.Errorf("delete its node: %w", err)
+			}
+			what += " and its node"
+		}
+		a.Note("removed %s with %s; its history stays: dominion job list %[1]s", name, what)
+		return nil
+	})
+}
+
+func (a *App) operatorRemoveCmd() *cobra.Command {
+	return a.removeCmd(&cobra.Command{
+		Short: "Remove an operator for good",
+		Long: `Remove revokes all keys and tokens of the operator, cancels the operator's open jobs,
+and ends the rules that the operator signed. It does not edit the policy file.`,
+		Example: "  dominion operator remove alice --dry-run\n  dominion operator remove alice",
+	}, pki.Operator, func(ctx context.Context, conn *client.Conn, name string, ended *apipb.RevokeCertResponse) (failed error) {
+		for _, job := range ended.GetJobs() {
+			if _, err := conn.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: job})); err == nil {
+				a.Note("cancelled job %s", job)
+			} else if call.CodeOf(err) != call.NotFound {
+				failed = errors.Join(failed, err)
+			}
+		}
+		a.Note("removed operator %s; delete the policy's lines for that name before somebody else gets it", name)
+		return failed
+	})
+}

@@ -1,0 +1,26 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+)
+
+// ReplaceFile puts a file that everybody may read in the place of another, whole.
+func ReplaceFile(name string, content []byte) (err error) {
+	t, err := os.CreateTemp(filepath.Dir(name), ".new-*")
+	if err != nil {
+		return fmt.Errorf("write %s: %w", name, err)
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(fmt.Errorf("write %s: %w", name, err), os.Remove(t.Name()))
+		}
+	}()
+	_, err = t.Write(content)
+	if err = errors.Join(err, t.Chmod(0o644), t.Sync(), t.Close()); err != nil {
+		return err
+	}
+	return os.Rename(t.Name(), name)
+}

@@ -1,0 +1,294 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/rollout"
+)
+
+// rolloutHelp are the rules of stages, for the help of commands that have them.
+const rolloutHelp = `With --canary 1,10%,100%, which says where stages end, or --batch 5, which says how large
+they are, a stage begins when every machine of the one before has its result. A failure is
+a machine that failed or was not reached; with --ignore-unreachable, one that failed.
+--max-failures N tolerates N of all machines (2%: rounded down; default 0). With one more
+nothing else is started, what runs goes on, and the machines left out count as skipped.`
+
+// rolloutFlags are the flags of orders that may go over their machines in stages.
+type rolloutFlags struct {
+	rules                        rollout.Rules
+	canary, batch, most, orderBy string
+}
+
+func (f *rolloutFlags) register(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.canary, "canary", "", "go in stages that end at these `SHARES` of all machines: 1,10%,100%")
+	fl.StringVar(&f.batch, "batch", "", "go in stages of `N` machines, or of 10% of them")
+	fl.StringVar(&f.most, "max-failures", "", "stages: go on until more than `N` machines, or 5% of them, have failed (default 0)")
+	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "stages: a machine that is not reached is no failure")
+	fl.DurationVar(&f.rules.Pause, "pause", 0, "stages: wait for a `DURATION` between two of them")
+	fl.BoolVar(&f.rules.Confirm, "confirm", false, "stages: ask before each but the first, or wait for dominion job resume")
+	fl.StringVar(&f.orderBy, "order-by", "", "stages: one `KEY` after the other, in no stage two: group, group=rack*, or facts.os")
+	for flag, words := range map[string][]string{
+		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts."},
+	} {
+		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)); err != nil {
+			panic(err) // the flag does not exist: a bug here
+		}
+	}
+}
+
+// set checks the flags and puts them into the options of an order.
+func (f *rolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
+	given, any := cmd.Flags().Changed, false
+	for _, flag := range []struct {
+		name string
+		set  func() error
+	}{
+		{"canary", func() error { f.rules.Canary, err = rollout.ParseStages(f.canary); return err }},
+		{"batch", func() error { f.rules.Batch, err = rollout.ParseBatch(f.batch); return err }},
+		{"max-failures", func() error { f.rules.MaxFailures, err = rollout.ParseFailures(f.most); return err }},
+		{"order-by", func() error { f.rules.OrderBy = f.orderBy; return nil }},
+		{"ignore-unreachable", nil},
+		{"pause", nil},
+		{"confirm", nil},
+	} {
+		if !given(flag.name) {
+			continue
+		}
+		if any = true; flag.set == nil {
+			continue
+		}
+		if err := flag.set(); err != nil {
+			return Usagef("%s", DetailOf(err))
+		}
+	}
+	if !any {
+		return nil
+	}
+	if err := f.rules.Check(); err != nil {
+		return Usagef("%s", DetailOf(err))
+	}
+	if given("wait-for") {
+		return Usagef("--wait-for and stages exclude each other: the next stage would wait for machines that are away")
+	}
+	o.Rollout = f.rules
+	return nil
+}
+
+const maxStagesTold = 20 // of more, those that begin are not told one by one
+
+// stage tells how a roll-out goes on, and on a terminal asks for the next stage.
+func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progress) {
+	if now == nil || v.rolling != nil && *v.rolling == *now {
+		return
+	}
+	if v.question != nil {
+		v.question() // somebody else answered it
+		v.question = nil
+	}
+	old := v.rolling
+	v.rolling = now
+	if now.Step == rollout.Await && old != nil && old.Step == now.Step && old.Stage == now.Stage {
+		return // another failure; the end tells them
+	}
+	if now.Step == rollout.Begin || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
+		return
+	}
+	v.tell("%s", stageText(now))
+	if now.Step == rollout.Ask && !v.watching {
+		v.ask(ctx, job, now)
+	}
+}
+
+// stageText says what a roll-out does: "stage 1 of 3 is over; the next, of 2 minions, begins at 12:00:30".
+func stageText(now *rollout.Progress) string {
+	over := fmt.Sprintf("stage %d of %d is over", now.Stage, now.Stages)
+	if now.Stage == 0 {
+		over = "no stage has begun"
+	}
+	if now.Failures > 0 {
+		over += ", " + failuresText(now)
+	}
+	next := "; the next has " + Plural(now.Coming, "minion")
+	switch now.Step {
+	case rollout.Begin:
+		return over + next
+	case rollout.Await:
+		return fmt.Sprintf("stage %d of %d", now.Stage, now.Stages)
+	case rollout.Rest:
+		return over + next + " and begins at " + now.Until.Local().Format(time.TimeOnly)
+	case rollout.Ask:
+		return over + next + " and waits for a word"
+	case rollout.Paused:
+		return over + next + " and is paused by " + now.PausedBy
+	case rollout.Stopped:
+		return fmt.Sprintf("stopped in stage %d of %d: %s", now.Stage, now.Stages, failuresText(now))
+	case rollout.Done:
+		return fmt.Sprintf("all %d stages are over", now.Stages)
+	}
+	return over
+}
+
+func failuresText(now *rollout.Progress) string {
+	return fmt.Sprintf("%d failed, %d tolerated", now.Failures, now.Tolerated)
+}
+
+// ask asks for the next stage where somebody can answer, and says elsewhere how to let it begin.
+func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progress) {
+	if !v.App.InTerm || !v.App.ErrTerm {
+		v.tell("go on with: dominion job resume %s", job.ID)
+		return
+	}
+	ctx, v.question = context.WithCancel(ctx)
+	fmt.Fprintf(v.App.Stderr, "Type yes to begin stage %d, no to cancel the job: ", now.Stage+1)
+	go func() { // ends with ctx, and when it was answered
+		err := v.answer(ctx, job, now.Stage+1)
+		if err != nil && ctx.Err() == nil {
+			fmt.Fprintf(v.App.Stderr, "%s: %s\n", v.Name, EscapeText(err.Error()))
+		}
+	}()
+}
+
+func (v *JobView) answer(ctx context.Context, job *client.Job, stage int) error {
+	for {
+		line, err := readTerminal(ctx, int(v.App.Stdin.Fd()))
+		if err != nil {
+			return err
+		}
+		switch strings.ToLower(strings.TrimSpace(line)) {
+		case "yes":
+			_, err := v.conn.ResumeJob(ctx, job.ID, stage)
+			return err
+		case "no":
+			_, err := job.Cancel(ctx)
+			return err
+		}
+		fmt.Fprint(v.App.Stderr, "Type yes or no: ")
+	}
+}
+
+func (a *App) jobPauseCmd() *cobra.Command {
+	return a.steerCmd(&cobra.Command{
+		Use: "pause ID", Short: "Keep the next stage of a job from beginning",
+		Long: `Pause holds up a job that goes over its machines in stages (--canary, --batch): the
+stage that runs goes on, and the next one waits for dominion job resume, until the order
+expires a day after it was given. A job without stages can only be cancelled.`,
+		Example: "  dominion job pause 0c52a1",
+	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
+		return conn.PauseJob(ctx, job.ID)
+	})
+}
+
+func (a *App) jobResumeCmd() *cobra.Command {
+	stage := 0
+	cmd := a.steerCmd(&cobra.Command{
+		Use: "resume ID", Short: "Let a paused job go on, or confirm its next stage",
+		Long: `Resume lets a job go on that was paused, or that waits for a word before its next
+stage (--confirm). With --stage N it does so only if N is the stage that waits.`,
+		Example: "  dominion job resume 0c52a1\n  dominion job resume 0c52a1 --stage 2",
+	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
+		if stage < 0 {
+			return rollout.Progress{}, Usagef("--stage %d: give the number of a stage", stage)
+		}
+		return conn.ResumeJob(ctx, job.ID, stage)
+	})
+	cmd.Flags().IntVar(&stage, "stage", 0, "only if stage `N` is the one that waits")
+	return cmd
+}
+
+// steerCmd completes a command that steers a job with stages.
+func (a *App) steerCmd(cmd *cobra.Command, steer func(context.Context, *client.Conn, *client.JobInfo) (rollout.Progress, error)) *cobra.Command {
+	cmd.Args, cmd.ValidArgsFunction = Args(1, 1, "a job's id"), a.completeJob
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		info, err := conn.FindJob(ctx, words[0])
+		if err != nil {
+			return err
+		}
+		now, err := steer(ctx, conn, &info)
+		if err != nil {
+			return err
+		}
+		if a.Output != OutText {
+			return a.Document(rollingDocOf(&now))
+		}
+		return a.Text("job %s: %s\n", info.ID, stageText(&now))
+	})
+	return cmd
+}
+
+// rollingDoc is in json how far a roll-out is.
+type rollingDoc struct {
+	State     string     `json:"state"`
+	Until     *time.Time `json:"until,omitempty"` // when a pause between two stages is over
+	Stage     int        `json:"stage"`           // the newest that has begun; 0: none has
+	Stages    int        `json:"stages"`
+	Next      int        `json:"next_machines"`
+	Failures  int        `json:"failures"`
+	Tolerated int        `json:"tolerated"`
+	PausedBy  string     `json:"paused_by,omitempty"`
+}
+
+func rollingDocOf(p *rollout.Progress) rollingDoc {
+	return rollingDoc{p.Step.String(), timeDoc(p.Until), p.Stage, p.Stages, p.Coming, p.Failures, p.Tolerated, p.PausedBy}
+}
+
+// rolloutDoc is in json how a job goes over its machines. Lists are folded.
+type rolloutDoc struct {
+	Rules  string     `json:"rules"`
+	Now    rollingDoc `json:"now"`
+	Stages []stageDoc `json:"stages"`
+}
+
+type stageDoc struct {
+	Stage       int    `json:"stage"`
+	Key         string `json:"key,omitempty"` // the rack, or group, that it is of
+	Machines    string `json:"machines"`
+	Count       int    `json:"count"`
+	Answered    int    `json:"answered"`
+	Failed      string `json:"failed,omitempty"`
+	Unreachable string `json:"unreachable,omitempty"`
+	Skipped     string `json:"skipped,omitempty"`
+}
+
+func rolloutDocOf(r *client.Rollout) *rolloutDoc {
+	if r == nil {
+		return nil
+	}
+	d := &rolloutDoc{Rules: r.Rules, Now: rollingDocOf(&r.Now), Stages: make([]stageDoc, len(r.Stages))}
+	for i, s := range r.Stages {
+		d.Stages[i] = stageDoc{i + 1, s.Key, s.Names, s.Machines, s.Answered, s.Failed, s.Unreachable, s.Skipped}
+	}
+	return d
+}
+
+const maxStagesShown = 50
+
+// stageRows gives a row for each stage of a job, for people.
+func stageRows(r *client.Rollout) (rows [][]string) {
+	rows = append(rows, []string{"stages", r.Rules + ": " + stageText(&r.Now)})
+	for i, s := range r.Stages {
+		if i == maxStagesShown {
+			return append(rows, []string{"", fmt.Sprintf("and %d more; -o json has them all", len(r.Stages)-i)})
+		}
+		text := folded(s.Names)
+		if s.Key != "" {
+			text = s.Key + ": " + text
+		}
+		if i < r.Now.Stage {
+			text += fmt.Sprintf(", %d answered", s.Answered)
+		}
+		for _, k := range []struct{ names, what string }{{s.Failed, "failed"}, {s.Unreachable, "unreachable"}, {s.Skipped, "skipped"}} {
+			if k.names != "" {
+				text += ", " + k.what + ": " + k.names
+			}
+		}
+		rows = append(rows, []string{fmt.Sprintf("stage %d", i+1), text})
+	}
+	return rows
+}

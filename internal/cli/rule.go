@@ -1,0 +1,215 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/install"
+	"dominion/internal/minion/rules"
+	"dominion/internal/pki"
+)
+
+func (a *App) ruleCmd() *cobra.Command {
+	return ParentCommand("rule", "Raise an event when a disk fills up, or another figure is wrong", `The overlord keeps rules for a group, or for '*', and gives them to its machines at
+once. A machine raises an event when the state of a rule changes. A machine that is
+away raises one without any rule. To be told of events: dominion hook add.
+
+You sign all rules of a group with each change. They end if you are revoked.`,
+		`  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
+  dominion rule list`,
+		a.ruleSetCmd(), a.ruleListCmd(), a.ruleRemoveCmd(), a.ruleSignCmd())
+}
+
+// groupRules is a document that the overlord keeps.
+type groupRules struct {
+	rules.Opened
+	revoked bool
+}
+
+// readRules verifies the documents, so that an overlord cannot slip in a rule for us to sign.
+func readRules(ctx context.Context, conn *client.Conn) (docs []groupRules, err error) {
+	if err := conn.Needs(ctx, "rules"); err != nil {
+		return nil, err
+	}
+	root, err := conn.Root()
+	if err != nil {
+		return nil, err
+	}
+	trust, err := pki.NewTrust(root)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := conn.Rules.Rules(ctx, connect.NewRequest(&apipb.RulesRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	for _, d := range resp.Msg.GetDocuments() {
+		doc, err := rules.Signed{Body: d.GetBody(), Signature: d.GetSignature(), Cert: d.GetOperatorCert()}.Open(trust)
+		if err != nil {
+			return nil, err
+		}
+		docs = append(docs, groupRules{doc, d.GetRevoked()})
+	}
+	return docs, nil
+}
+
+// changeRules signs and stores the next document of a group, and lists it.
+func (a *App) changeRules(ctx context.Context, conn *client.Conn, group string, change func(*groupRules) error) error {
+	docs, err := readRules(ctx, conn)
+	if err != nil {
+		return err
+	}
+	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	if err != nil {
+		return err
+	}
+	var doc groupRules
+	doc.Group = strings.ToLower(GroupName(group))
+	if at := slices.IndexFunc(docs, func(d groupRules) bool { return d.Group == doc.Group }); at >= 0 {
+		doc = docs[at]
+	}
+	if err := change(&doc); err != nil {
+		return err
+	}
+	if doc.revoked {
+		return fmt.Errorf("these rules ended with their signer; read them with dominion rule list, then: dominion rule sign %s", install.Quote(doc.Group))
+	}
+	doc.Overlord, doc.Replaces, doc.Serial = status.Msg.GetName(), doc.Serial, max(doc.Serial+1, uint64(time.Now().Unix()))
+	key, cert, err := conn.Signer()
+	if err != nil {
+		return err
+	}
+	signed, err := rules.Sign(doc.Document, key, cert)
+	if err != nil {
+		return err
+	}
+	resp, err := conn.Rules.SetRules(ctx, connect.NewRequest(&apipb.SignedRules{Body: signed.Body, Signature: signed.Signature, OperatorCert: cert}))
+	if err != nil {
+		return err
+	}
+	if old := resp.Msg.GetTooOld(); old != "" {
+		a.Note("dominion rule: the agents of %s are too old to take rules; upgrade them", old)
+	}
+	return a.listRules(ctx, conn, []string{doc.Group})
+}
+
+func (a *App) ruleSetCmd() *cobra.Command {
+	var r rules.Shared
+	cmd := &cobra.Command{
+		Use:   "set GROUP NAME --when CONDITION",
+		Short: "Add a rule, or replace the one of that name",
+		Long: `A CONDITION is written in CEL over the figures that dominion call MACHINE metric.read
+shows. Of two rules with one name, the one in a machine's minion.yaml wins, and then
+that of a group over that of '*'.`,
+		Example: `  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
+  dominion rule set @db memory --when 'memory.percent > 90' --critical 'memory.percent > 97' --for 5m`,
+		Args: Args(2, 2, "a group or '*', and the rule's name"),
+
+		ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			if r.Name = words[1]; r.When+r.Critical == "" {
+				return Usagef("give a condition with --when or --critical")
+			}
+			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
+				d.Rules = append(slices.DeleteFunc(d.Rules, func(x rules.Shared) bool { return x.Name == r.Name }), r)
+				return nil
+			})
+		}),
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&r.When, "when", "", "`CONDITION` of a warning")
+	fl.StringVar(&r.Critical, "critical", "", "`CONDITION` of a critical event")
+	fl.DurationVar(&r.For, "for", 0, "how long it must hold before there is an event, a `DURATION`")
+	fl.DurationVar(&r.Every, "every", 30*time.Second, "`DURATION` between two looks")
+	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
+	return cmd
+}
+
+func (a *App) ruleRemoveCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:     "remove GROUP NAME",
+		Short:   "Remove a rule, and end its events",
+		Example: "  dominion rule remove @db memory",
+		Args:    Args(2, 2, "a group or '*', and the rule's name"),
+
+		ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error {
+				before := len(d.Rules)
+				if d.Rules = slices.DeleteFunc(d.Rules, func(x rules.Shared) bool { return x.Name == words[1] }); len(d.Rules) == before {
+					return fmt.Errorf("%s has no rule %q; see: dominion rule list", d.Group, words[1])
+				}
+				return nil
+			})
+		}),
+	}
+}
+
+func (a *App) ruleSignCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:     "sign GROUP",
+		Short:   "Take over the rules that another operator signed",
+		Example: "  dominion rule sign @db",
+		Args:    Args(1, 1, "a group or '*'"),
+
+		ValidArgsFunction: a.completeGroup,
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			return a.changeRules(ctx, conn, words[0], func(d *groupRules) error { d.revoked = false; return nil })
+		}),
+	}
+}
+
+func (a *App) ruleListCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:     "list [GROUP]",
+		Short:   "List the rules that the overlord keeps",
+		Example: "  dominion rule list",
+		Args:    Args(0, 1, "at most one group"),
+		RunE:    a.WithConn(a.listRules),
+
+		ValidArgsFunction: a.completeGroup,
+	}
+}
+
+// ruleDoc is one rule in json.
+type ruleDoc struct {
+	Group    string `json:"group"`
+	Name     string `json:"name"`
+	When     string `json:"when"`
+	Critical string `json:"critical"`
+	For      string `json:"for"`
+	Every    string `json:"every"`
+	Text     string `json:"text"`
+	Serial   uint64 `json:"serial"`
+	Signer   string `json:"signer"`
+	Revoked  bool   `json:"revoked"` // the rule has ended with its signer
+}
+
+func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) error {
+	docs, err := readRules(ctx, conn)
+	if err != nil {
+		return err
+	}
+	var rows []ruleDoc
+	for _, d := range docs {
+		for _, r := range d.Rules {
+			if len(group) == 0 || strings.EqualFold(GroupName(group[0]), d.Group) {
+				rows = append(rows, ruleDoc{d.Group, r.Name, r.When, r.Critical, r.For.String(), r.Every.String(), r.Text, d.Serial, d.Signer.Identity.Name, d.revoked})
+			}
+		}
+	}
+	return List(a, "rules", rows, []string{"GROUP", "RULE", "SIGNER", "FOR", "WHEN", "CRITICAL"}, func(r ruleDoc) []string {
+		if r.Revoked {
+			r.Signer += " (revoked: not in force)"
+		}
+		return []string{r.Group, r.Name, r.Signer, r.For, r.When, r.Critical}
+	})
+}

@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+)
+
+// searchFlags choose jobs or audit records.
+type searchFlags struct {
+	machines                      []string
+	method, operator, since, grep string
+}
+
+func (f *searchFlags) register(a *App, cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringArrayVar(&f.machines, "machine", nil, "only what concerns a machine of `TARGET`, such as web7 or 'web*'; may be repeated")
+	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
+	fl.StringVar(&f.since, "since", "", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05")
+	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
+	if err := cmd.RegisterFlagCompletionFunc("machine", a.CompleteTarget); err != nil {
+		panic(err) // the flag does not exist: a bug here
+	}
+}
+
+// search returns nil if no flag is set.
+func (f *searchFlags) search() (*apipb.Search, error) {
+	if slices.ContainsFunc(f.machines, func(m string) bool { return strings.TrimSpace(m) == "" }) {
+		return nil, Usagef("the name of the machine is empty")
+	}
+	if len(f.machines) > 1 && strings.ContainsAny(strings.Join(f.machines[1:], ""), "!&") {
+		return nil, Usagef("with ! or & give one target, such as 'web*,db*!db1'")
+	}
+	if len(f.machines) == 0 && f.method+f.operator+f.since+f.grep == "" {
+		return nil, nil
+	}
+	s := &apipb.Search{Machine: strings.Join(f.machines, ","), Method: f.method, Operator: f.operator, Text: f.grep}
+	if f.since != "" {
+		since, err := parseSince(f.since, time.Now())
+		if err != nil {
+			return nil, err
+		}
+		s.SinceMs = since.UnixMilli()
+	}
+	return s, nil
+}
+
+// commented puts a comment behind a text.
+func commented(text, comment string) string {
+	if comment == "" {
+		return text
+	}
+	return strings.TrimSpace(text + "  # " + comment)
+}

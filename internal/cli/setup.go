@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"dominion/internal/setup"
+)
+
+func (a *App) setupCmd() *cobra.Command {
+	return ParentCommand("setup", "Set up the server or the agent as a service",
+		`Setup writes the configuration, installs a systemd service and starts it. It keeps
+what is already there, so you can run it again.
+
+Begin with the overlord (server). It prints the line that sets up the minion (agent)
+on each machine.`,
+		`  sudo dominion setup overlord
+  sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token`,
+		a.setupOverlordCmd(), a.setupMinionCmd())
+}
+
+// setupDoc is the outcome of setup in json.
+type setupDoc struct {
+	Name    string   `json:"name"`
+	Changes []string `json:"changes"`
+	Install string   `json:"install,omitempty"` // the line that adds a machine
+}
+
+// settingUp is one run of setup.
+type settingUp struct {
+	a       *App
+	service setup.Service
+	doc     setupDoc
+}
+
+// beginSetup prepares the setup of a daemon: overlord or minion.
+func (a *App) beginSetup(daemon string) (*settingUp, error) {
+	if a.Overlord != "" || a.Context != "" {
+		return nil, Usagef("setup works on this machine; leave out --overlord and --context")
+	}
+	if os.Geteuid() != 0 {
+		return nil, fmt.Errorf("it installs a service, which needs root: sudo dominion setup %s", daemon)
+	}
+	s := &settingUp{a: a, doc: setupDoc{Changes: []string{}}}
+	s.service = setup.Service{Unit: "dominion-" + daemon + ".service", Did: s.did}
+	return s, nil
+}
+
+func (s *settingUp) did(format string, args ...any) {
+	s.doc.Changes = append(s.doc.Changes, fmt.Sprintf(format, args...))
+	s.a.Note(format, args...)
+}
+
+// end prints the outcome.
+func (s *settingUp) end(format string, args ...any) error {
+	if s.a.Output != OutText {
+		return s.a.Document(s.doc)
+	}
+	if len(s.doc.Changes) == 0 {
+		s.a.Note("nothing changed")
+	}
+	return s.a.Text(format, args...)
+}
+
+// errNoSystemd explains the manual way.
+func errNoSystemd(daemon, then string) error {
+	program, err := ownPath()
+	if err != nil {
+		return err
+	}
+	return fmt.Errorf("systemd does not run here, so no service was started. The configuration is ready. "+
+		"Have your init system run this as root, and again when it ends:\n\n  %s %s\n\n%s", program, daemon, then)
+}
+
+// absolute returns a path that means the same to a service; empty stays empty.
+func absolute(path string) string {
+	if abs, err := filepath.Abs(path); err == nil && path != "" {
+		return abs
+	}
+	return path
+}

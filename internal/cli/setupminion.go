@@ -1,0 +1,148 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
+	"dominion/internal/setup"
+)
+
+// minionTokenFile keeps the token where setup cannot start the agent.
+const minionTokenFile = "/etc/dominion/minion.token" //nolint:gosec // a path
+
+func (a *App) setupMinionCmd() *cobra.Command {
+	var f MinionFlags
+	cmd := &cobra.Command{
+		Use: "minion --overlord ADDR --pin PIN", Short: "Enrol this machine, and set up its agent",
+		Long: `Setup minion enrols this machine, writes /etc/dominion/minion.yaml, starts
+dominion-minion.service, and waits until the agent is connected. The install line
+runs it for you. Run again, it changes nothing.
+
+Without a token, or if the name is taken, the agent waits for dominion cert sign on
+the overlord, and the exit status is 3.`,
+		Example: "  sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token",
+		Args:    Args(0, 0, "flags only"),
+		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+			s, err := a.beginSetup("minion")
+			if err != nil {
+				return err
+			}
+			return s.minion(ctx, &f)
+		}),
+	}
+	fl := cmd.Flags()
+	fl.StringArrayVar(&f.overlords, "overlord", nil, "`ADDR` of the overlord; repeat it for each of its hosts")
+	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root; dominion pin prints it on the overlord")
+	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
+	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
+	fl.BoolVar(&f.newIdentity, "new-identity", false, "on a clone: delete the key and history, and enrol under --name")
+	fl.StringVar(&a.state, "state", "", "state `DIR` (default /var/lib/dominion/minion)")
+	return cmd
+}
+
+// minionFile returns the configuration that the flags ask for.
+func (s *settingUp) minionFile(f *MinionFlags, token string) (*setup.Config[minion.Config], error) {
+	keys := []setup.Key{{Name: "pin", Value: f.pin}, {Name: "state", Value: absolute(s.a.state)}}
+	if len(f.overlords) > 0 {
+		keys = append(keys, setup.Key{Name: "overlords", Value: f.overlords, Yield: true})
+	}
+	// With the name in the file, the certificate outlives a new host name. Without systemd this may
+	// be an image that is being built, whose machines have other names.
+	host := ""
+	if setup.HasSystemd() {
+		host, _ = os.Hostname() // without one, Check asks for a name
+	} else if token != "" {
+		keys = append(keys, setup.Key{Name: "token_file", Value: minionTokenFile})
+	}
+	file, err := setup.Configure[minion.Config](minion.DefaultConfig, append(keys, setup.Key{Name: "name", Value: cmp.Or(f.Name, host), Yield: f.Name == "", Replace: f.newIdentity})...)
+	if err != nil {
+		return nil, badConfig(err)
+	}
+	if has := file.Value.Overlords; slices.ContainsFunc(f.overlords, func(a string) bool { return !slices.Contains(has, a) }) {
+		s.a.Note("%s keeps its overlords (%s); to use %s, change them there", minion.DefaultConfig, strings.Join(has, ", "), strings.Join(f.overlords, ", "))
+	}
+	const otherName = "; give another with --name, in the install line as: | sudo sh -s -- --name web1"
+	s.doc.Name = strings.ToLower(file.Value.Name)
+	if first, _, _ := strings.Cut(s.doc.Name, "."); first == "localhost" && f.Name == "" {
+		return nil, Usagef("the host name %s tells no machines apart%s", s.doc.Name, otherName)
+	}
+	if _, err := call.ParseName(s.doc.Name); err != nil && s.doc.Name != "" {
+		return nil, Usagef("%v%s", err, otherName)
+	}
+	return file, badConfig(file.Value.Check())
+}
+
+func (s *settingUp) minion(ctx context.Context, f *MinionFlags) error {
+	token, err := s.a.readToken(f.tokenFile)
+	if err != nil {
+		return err
+	}
+	file, err := s.minionFile(f, token)
+	if err != nil {
+		return err
+	}
+	if f.newIdentity {
+		if err := s.resetIdentity(ctx, f, file); err != nil {
+			return err
+		}
+	}
+	if !setup.HasSystemd() {
+		if token != "" {
+			err = setup.WriteSecret(minionTokenFile, token)
+		}
+		return cmp.Or(err, file.Save(s.did), errNoSystemd("minion", "The agent enrols at its first start."))
+	}
+	connected := func() bool { // an older unit does not tell
+		return strings.HasPrefix(s.service.Property(ctx, "StatusText"), minion.StatusConnected) || s.service.Property(ctx, "NotifyAccess") == "none"
+	}
+	var waiting error
+	if file.Changed || !s.service.Running(ctx) || !connected() { // enrolling holds a new pin or name against the state
+		if waiting = s.enrol(ctx, file.Value, token); waiting != nil && !errors.Is(waiting, minion.ErrWaiting) {
+			return waiting
+		}
+	}
+	if err := file.Save(s.did); err != nil {
+		return err
+	}
+	if err := s.service.Start(ctx, file.Changed); err != nil {
+		return err
+	}
+	if waiting != nil {
+		return ExitWith(ExitIncomplete, fmt.Sprintf("%v. The agent runs, and connects once you sign it; on the overlord see: dominion cert pending", waiting))
+	}
+	if err := s.service.Await(ctx, connected); err != nil {
+		return err
+	}
+	return s.end("%s has joined the fleet. On the overlord try: sudo dominion ping %[1]s\n", s.doc.Name)
+}
+
+// enrol gets the certificate in this process, so that the token is in no file and a refusal is seen.
+func (s *settingUp) enrol(ctx context.Context, cfg minion.Config, token string) (err error) {
+	if s.service.Running(ctx) { // it holds the state directory
+		if err := s.service.Systemctl(ctx, "stop"); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, s.service.Start(context.WithoutCancel(ctx), false)) }()
+	}
+	s.a.Note("enrolling as %s", s.doc.Name)
+	cfg.Token = token
+	if err = minion.EnrolOnce(ctx, cfg); errors.Is(err, pki.ErrLocked) {
+		return errors.New("an agent that was started by hand runs here; stop it, then run this again")
+	}
+	if errors.Is(err, enrol.ErrRejected) {
+		return fmt.Errorf("%w; for a new key, stop dominion-minion and move %s away, then paste the line from: dominion token create --install --replace --name %s",
+			err, cmp.Or(cfg.State, minion.DefaultState), s.doc.Name)
+	}
+	return err
+}

@@ -1,0 +1,201 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord"
+	"dominion/internal/setup"
+)
+
+// setupTokenFile keeps the first token in the state directory, so that a second run needs no new one.
+const setupTokenFile = "setup.token"
+
+const setupOverlordEnd = `
+The overlord %s runs.
+
+%s
+
+Next:
+  sudo dominion ping '*'                 see who answers
+  sudo dominion run '*' -- uptime        run a command everywhere
+  sudo dominion token create --install   get another line
+  sudo dominion operator add NAME        give orders from your own computer
+Back up %s: it has the keys. The manual begins at: man dominion
+`
+
+func (a *App) setupOverlordCmd() *cobra.Command {
+	var want overlord.Config
+	cmd := &cobra.Command{
+		Use: "overlord", Short: "Set up the server, and print the line that adds machines",
+		Long: `Setup overlord writes /etc/dominion/overlord.yaml, starts dominion-overlord.service,
+and prints the line that adds machines. Run again, it changes nothing.
+
+Each flag becomes a key of the file. Setup never replaces a key that the file has.`,
+		Example: `  sudo dominion setup overlord
+  sudo dominion setup overlord --address dc1.example.org
+  sudo dominion setup overlord --parent top.example.org --pin sha256:… --token-file token`,
+		Args: Args(0, 0, "flags only"),
+		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+			s, err := a.beginSetup("overlord")
+			if err != nil {
+				return err
+			}
+			return s.overlord(ctx, want)
+		}),
+	}
+	fl := cmd.Flags()
+	fl.StringVar(&want.Address, "address", "", "`HOST` by which machines reach this host (default: its full name if that resolves, else its IP address)")
+	fl.StringVar(&want.Name, "name", "", "`NAME` of the overlord (default: the host name)")
+	fl.StringVar(&want.Listen, "listen", "", "listen on `ADDR` (default :51235)")
+	fl.StringVar(&want.Store, "store", "", "`URL` of a PostgreSQL database (default: an SQLite file)")
+	fl.StringVar(&want.Parent, "parent", "", "be a sub-overlord below the overlord at `ADDR`")
+	fl.StringVar(&want.Join, "join", "", "be a standby host of the overlord at `ADDR`; needs --store")
+	fl.StringVar(&want.Pin, "pin", "", "`PIN` of the fleet's root; with --parent and --join")
+	fl.StringVar(&want.TokenFile, "token-file", "", "`FILE` with a token of role overlord; with --parent and --join")
+	return cmd
+}
+
+func (s *settingUp) overlord(ctx context.Context, want overlord.Config) error {
+	if _, err := os.Stat(OverlordConfigFile); errors.Is(err, fs.ErrNotExist) && want.Address == "" && want.Listen == "" {
+		want.Address = resolvingName(ctx)
+	}
+	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
+		return Usagef("--token-file: the service needs a file: %v", err)
+	}
+	file, err := setup.Configure[overlord.Config](OverlordConfigFile, []setup.Key{
+		{Name: "name", Value: want.Name},
+		{Name: "address", Value: want.Address},
+		{Name: "listen", Value: want.Listen},
+		{Name: "state", Value: absolute(s.a.state)},
+		{Name: "store", Value: want.Store},
+		{Name: "parent", Value: want.Parent},
+		{Name: "join", Value: want.Join},
+		{Name: "pin", Value: want.Pin},
+		{Name: "token_file", Value: absolute(want.TokenFile)},
+	}...)
+	if err != nil {
+		return badConfig(err)
+	}
+	if err := file.Value.Check(); err != nil {
+		return Usagef("%v", err)
+	}
+	state := cmp.Or(file.Value.State, overlord.DefaultState)
+	switch running, err := overlordAt(ctx, state); {
+	case err != nil:
+	case setup.HasSystemd() && !s.service.Running(ctx):
+		return errors.New("an overlord that was started by hand uses " + state + "; stop it, then run this again")
+	case want.Name != "" && !strings.EqualFold(want.Name, running.GetName()),
+		file.Changed && cmp.Or(want.Store, want.Parent, want.Join) != "":
+		return Usagef("the overlord %s runs already, and its first start has fixed its name, store and parent; to move the store: dominion store copy", running.GetName())
+	}
+	if err := file.Save(s.did); err != nil {
+		return err
+	}
+	if !setup.HasSystemd() {
+		return errNoSystemd("overlord", "Then get the line that adds machines with: dominion token create --install")
+	}
+	if err := s.service.Start(ctx, file.Changed); err != nil {
+		return err
+	}
+	return s.awaitOverlord(ctx, state)
+}
+
+// resolvingName returns the full host name if other machines are likely to find this host by it.
+func resolvingName(ctx context.Context) string {
+	name, _ := os.Hostname()
+	if !strings.Contains(name, ".") {
+		return ""
+	}
+	ctx, stop := context.WithTimeout(ctx, 3*time.Second)
+	defer stop()
+	if ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", name); !slices.ContainsFunc(ips, netip.Addr.IsGlobalUnicast) {
+		return ""
+	}
+	return name
+}
+
+// overlordAt asks the overlord of a state directory how it is.
+func overlordAt(ctx context.Context, state string) (*apipb.StatusResponse, error) {
+	conn, err := client.Dial(ctx, client.Endpoint{State: state})
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	return resp.Msg, nil
+}
+
+func (s *settingUp) awaitOverlord(ctx context.Context, state string) error {
+	standsBy := false
+	err := s.service.Await(ctx, func() bool {
+		status, err := overlordAt(ctx, state)
+		s.doc.Name, standsBy = status.GetName(), err != nil && strings.Contains(err.Error(), "stands by")
+		return err == nil || standsBy
+	})
+	if err != nil {
+		return err
+	}
+	if standsBy {
+		return s.end("This host stands by. For a line that names all hosts, run on the active one: dominion token create --install\n")
+	}
+	conn, err := client.Dial(ctx, client.Endpoint{State: state})
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	text, err := s.firstLine(ctx, conn, filepath.Join(state, setupTokenFile))
+	if err != nil {
+		return err
+	}
+	return s.end(setupOverlordEnd, s.doc.Name, text, state)
+}
+
+// firstLine returns the paragraph with the install line. Only the first run makes a token.
+func (s *settingUp) firstLine(ctx context.Context, conn *client.Conn, file string) (string, error) {
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		made, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: "*", Uses: installUses, LifeMs: uint64(installLife.Milliseconds())}))
+		if err != nil {
+			return "", err
+		}
+		if err := setup.WriteSecret(file, made.Msg.GetToken()); err != nil {
+			return "", err
+		}
+		s.did("made the join token %s", made.Msg.GetInfo().GetId())
+	}
+	secret, err := s.a.readToken(file)
+	if err != nil {
+		return "", err
+	}
+	all, err := installTokens(ctx, conn)
+	if err != nil {
+		return "", err
+	}
+	for _, t := range all.GetTokens() {
+		if t.GetId() == enrol.TokenID(secret) && t.GetUsed() < t.GetUses() {
+			invitation, err := invite(secret, all.GetInstall())
+			s.doc.Install = invitation.Line()
+			return fmt.Sprintf("Paste this line on each machine:\n\n  %s\n\n%s", s.doc.Install, lineTerms(t, all.GetInstall())), err
+		}
+	}
+	return "Its first install line is no longer valid.", nil
+}

@@ -1,0 +1,212 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+)
+
+// statusDoc is the overlord's state in json.
+type statusDoc struct {
+	Name         string     `json:"name"`
+	Version      string     `json:"version"`
+	Started      *time.Time `json:"started,omitempty"`
+	Time         *time.Time `json:"time,omitempty"` // the overlord's clock
+	Minions      uint64     `json:"minions"`
+	Connected    uint64     `json:"connected"`
+	Pending      uint64     `json:"pending_requests"`
+	RunningJobs  uint64     `json:"running_jobs"`
+	LogID        string     `json:"log_id"`
+	LogSize      uint64     `json:"log_size"`
+	AuditProblem string     `json:"audit_problem"` // empty: none known
+	StoreProblem string     `json:"store_problem"` // empty: the store takes writes
+	StoreWarning string     `json:"store_warning"` // what works now and may not for long: the store, renewals; empty: nothing is known of that
+	Revocations  uint64     `json:"revocation_number"`
+	RootKeyHere  bool       `json:"root_key_here"`
+	Pin          string     `json:"pin"`
+	RootHost     string     `json:"root_host,omitempty"`       // the overlord that holds the root's key; empty: this one
+	Parent       *parentDoc `json:"parent,omitempty"`          // of a sub-overlord
+	Nodes        *nodesDoc  `json:"nodes,omitempty"`           // left out: this overlord does not provision
+	Delegate     bool       `json:"delegate,omitempty"`        // orders go by the map unless the command says otherwise
+	NextEnd      *endDoc    `json:"next_end,omitempty"`        // the certificate that ends first
+	Ending       []endDoc   `json:"ending,omitempty"`          // certificates whose renewal is overdue
+	Policy       []string   `json:"policy_warnings,omitempty"` // lines that give away the host of an overlord
+	Away         uint64     `json:"away"`
+	AwayNames    string     `json:"away_names,omitempty"`   // folded; at most 10
+	Cloned       string     `json:"cloned_names,omitempty"` // folded
+	refusingDoc
+}
+
+// endDoc is when a certificate ends, in json.
+type endDoc struct {
+	Kind    string     `json:"kind"`
+	Subject string     `json:"subject"`
+	Names   string     `json:"names,omitempty"` // folded; left out: it is the overlord's own
+	Count   uint64     `json:"count,omitempty"` // of names
+	Away    uint64     `json:"away,omitempty"`  // of them, machines that are not connected
+	Ends    *time.Time `json:"ends"`
+	Text    string     `json:"text"`
+}
+
+func endOf(e *apipb.CertificateEnd) endDoc {
+	return endDoc{e.GetKind(), e.GetSubject(), e.GetNames(), e.GetCount(), e.GetAway(), JSONTime(e.GetEndsMs()), e.GetText()}
+}
+
+// nodesDoc is how many nodes there are, in json.
+type nodesDoc struct {
+	All     uint64 `json:"all"`
+	Held    uint64 `json:"held"`    // nobody approved them
+	Claimed uint64 `json:"claimed"` // somebody else wanted to boot as one of these
+}
+
+func (d nodesDoc) String() string {
+	text := strconv.FormatUint(d.All, 10)
+	if d.Held > 0 {
+		text += fmt.Sprintf(", %d held", d.Held)
+	}
+	if d.Claimed > 0 {
+		text += fmt.Sprintf(", %d claimed by somebody else", d.Claimed)
+	}
+	if d.Held+d.Claimed > 0 {
+		text += ": dominion node status"
+	}
+	return text
+}
+
+// parentDoc is the overlord above in json.
+type parentDoc struct {
+	Name      string     `json:"name"`
+	Address   string     `json:"address"`
+	Connected bool       `json:"connected"`
+	Since     *time.Time `json:"since,omitempty"` // of the session
+}
+
+func (a *App) statusCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Say how the overlord is",
+		Long: `Status shows the overlord's counts and its problems. Its exit status is 3 if the
+store takes no writes, the audit log is damaged, or half of the connected machines
+refuse every order (dominion minions says why). ENDING lists certificates that
+should have been renewed. If the overlord provisions, status also shows how many
+nodes wait for approval, and how many boots somebody else claimed.`,
+		Example: "  dominion status\n  dominion status -o json",
+		Args:    Args(0, 0, "nothing"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+			resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+			if err != nil {
+				return err
+			}
+			s := resp.Msg
+			d := statusDoc{
+				Name: s.GetName(), Version: s.GetVersion(), Started: JSONTime(s.GetStartedAtMs()), Time: JSONTime(s.GetTimeMs()),
+				Minions: s.GetMinions(), Connected: s.GetConnected(), Pending: s.GetPendingRequests(), RunningJobs: s.GetRunningJobs(),
+				LogID: s.GetLogId(), LogSize: s.GetLogSize(), AuditProblem: s.GetAuditProblem(), StoreProblem: s.GetStoreProblem(), StoreWarning: s.GetStoreWarning(),
+				Revocations: s.GetRevocationNumber(), RootKeyHere: s.GetRootKeyHere(), Pin: s.GetPin(), RootHost: s.GetRootHost(),
+				Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(),
+				Away: s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
+			}
+			if p := s.GetParent(); p != nil {
+				d.Parent = &parentDoc{Name: p.GetName(), Address: p.GetAddress(), Connected: p.GetConnected(), Since: JSONTime(p.GetSinceMs())}
+			}
+			if n := s.GetNodes(); n != nil {
+				d.Nodes = &nodesDoc{n.GetAll(), n.GetHeld(), n.GetClaimed()}
+			}
+			if e := s.GetNextEnd(); e != nil {
+				d.NextEnd = new(endOf(e))
+			}
+			for _, e := range s.GetEnding() {
+				d.Ending = append(d.Ending, endOf(e))
+			}
+			if a.Output != OutText {
+				err = a.Document(d)
+			} else {
+				err = a.Write([]byte(statusTable(d).String()))
+			}
+			if err == nil && (d.AuditProblem+d.StoreProblem != "" || d.Refusing > 0 && 2*d.Refusing >= d.Connected) {
+				return QuietExit(ExitIncomplete)
+			}
+			return err
+		}),
+	}
+}
+
+func statusTable(d statusDoc) Table {
+	n := func(v uint64) string { return strconv.FormatUint(v, 10) }
+	t := Table{
+		{"overlord", d.Name},
+		{"version", d.Version},
+		{"minions", n(d.Connected) + " connected of " + n(d.Minions)},
+		{"pending", n(d.Pending) + " requests for certificates"},
+		{"jobs", n(d.RunningJobs) + " running"},
+		{"audit log", d.LogID + ", " + n(d.LogSize) + " records"},
+		{"revocations", "list " + n(d.Revocations)},
+		{"pin", d.Pin},
+	}
+	if d.Started != nil {
+		t = append(t, []string{"started", Stamp(d.Started.UnixMilli())})
+	}
+	if d.Nodes != nil {
+		t = append(t, []string{"nodes", d.Nodes.String()})
+	}
+	if d.Delegate {
+		t = append(t, []string{"orders", "by the map, to machines below sub-overlords too; --delegate=false: not so"})
+	}
+	if p := d.Parent; p != nil {
+		state := "not connected"
+		if p.Connected {
+			state = "connected"
+		}
+		t = append(t, []string{"parent", p.Name + " at " + p.Address + ", " + state})
+	}
+	if !d.RootKeyHere {
+		host := d.RootHost
+		if host == "" {
+			host = "elsewhere"
+		}
+		t = append(t, []string{"root key", "on " + host + ": operators, revocation lists and renewal of overlords need it"})
+	}
+	if e := d.NextEnd; e != nil && e.Ends != nil {
+		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
+	}
+	return append(t, statusProblems(d)...)
+}
+
+func statusProblems(d statusDoc) (t Table) {
+	if d.AwayNames != "" {
+		more := ""
+		if d.Away > 10 {
+			more = fmt.Sprintf(" and %d more", d.Away-10)
+		}
+		t = append(t, []string{"AWAY", d.AwayNames + more + "; since when: dominion minions --away"})
+	}
+	if d.Cloned != "" {
+		t = append(t, []string{"CLONED", d.Cloned + ": two machines use one certificate; see: dominion minions --state cloned"})
+	}
+	for _, e := range d.Ending {
+		t = append(t, []string{"ENDING", e.Text})
+	}
+	if d.AuditProblem != "" {
+		t = append(t, []string{"AUDIT", d.AuditProblem})
+	}
+	if d.StoreProblem != "" {
+		t = append(t, []string{"STORE", d.StoreProblem})
+	}
+	if d.Refusing > 0 {
+		t = append(t, []string{"REFUSING", d.refusingDoc.String()})
+	}
+	for _, w := range d.Policy {
+		t = append(t, []string{"POLICY", w})
+	}
+	if d.StoreWarning != "" {
+		t = append(t, []string{"WARNING", d.StoreWarning})
+	}
+	return t
+}

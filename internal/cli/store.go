@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/overlord"
+	"dominion/internal/store"
+)
+
+func (a *App) storeCmd() *cobra.Command {
+	return ParentCommand("store", "Move the overlord's store to another database",
+		"Store is about the database that the overlord keeps its state in: a file in its state\ndirectory, or a database of a PostgreSQL server.",
+		"  dominion store copy --to postgres://dominion@db1/dominion", a.storeCopyCmd())
+}
+
+// copiedDoc is what was copied, in json.
+type copiedDoc struct {
+	Tables  int   `json:"tables"`
+	Rows    int64 `json:"rows"`
+	Records int64 `json:"records"` // of the audit log, verified
+}
+
+func (a *App) storeCopyCmd() *cobra.Command {
+	var from, to string
+	cmd := &cobra.Command{
+		Use: "copy", Short: "Copy the store to another database, while the overlord is stopped",
+		Long: `Copy copies all that an overlord has stored, from its state directory to the database
+--to, which has to be empty; or back, from the database --from to the state directory.
+The overlord must not run. The audit log is verified in the new place. Copy can be
+broken off and begun again: there is all of it in the end, or nothing. The old store
+stays as it is.
+
+Afterwards start the overlord with store: URL in its configuration (or --store URL),
+or without it when the store is in the state directory again.`,
+		Example: `  dominion store copy --to postgres://dominion@db1/dominion
+  dominion store copy --from postgres://dominion@db1/dominion
+  dominion store copy --from postgres://db1/dominion --to postgres://db2/dominion`,
+		Args: Args(0, 0, "flags only"),
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+		if from == "" && to == "" {
+			return Usagef("say where to copy it with --to URL, or with --from URL from where")
+		}
+		for flag, url := range map[string]string{"--from": from, "--to": to} {
+			if url == "" {
+				continue
+			}
+			if err := store.CheckURL(url); err != nil {
+				return Usagef("%s: %v", flag, err)
+			}
+		}
+		return a.storeCopy(ctx, from, to)
+	})
+	cmd.Flags().StringVar(&from, "from", "", "`URL` of the database to copy from (default: the file in the state directory)")
+	cmd.Flags().StringVar(&to, "to", "", "`URL` of an empty database to copy to (default: the file in the state directory)")
+	return cmd
+}
+
+func (a *App) storeCopy(ctx context.Context, from, to string) error {
+	bar := a.Bar()
+	did, err := overlord.CopyStore(ctx, a.StateDir(), from, to, func(done, total int64, what string) {
+		bar.text(fmt.Sprintf("%d/%d %s", done, total, what))
+	})
+	bar.Clear()
+	if err != nil {
+		return err
+	}
+	if a.Output != OutText {
+		return a.Document(copiedDoc{did.Tables, did.Rows, did.Log.Size})
+	}
+	next := "start the overlord with store: " + to + " in its configuration, or --store"
+	if to == "" {
+		next = "start the overlord without store: in its configuration, and without --store"
+	}
+	return a.Text("%d rows of %d tables copied, %d records of the audit log hold; now %s\n", did.Rows, did.Tables, did.Log.Size, next)
+}
+
+// StateDir is the overlord's state directory on this host.
+func (a *App) StateDir() string {
+	for _, state := range []string{a.state, a.Getenv("DOMINION_STATE")} {
+		if state != "" {
+			return state
+		}
+	}
+	return client.DefaultState
+}

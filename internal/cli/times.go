@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"dominion/client"
+	"dominion/target"
+)
+
+var daysAndWeeks = regexp.MustCompile(`^(\d{1,4})([dw])`)
+
+// parseSpan reads 90, 90s, 5min, 1h30m, 2d or 1w.
+func parseSpan(text string) (time.Duration, bool) {
+	var days time.Duration
+	if m := daysAndWeeks.FindStringSubmatch(text); m != nil {
+		n, _ := strconv.Atoi(m[1]) // four digits
+		if days, text = time.Duration(n)*24*time.Hour, cmp.Or(text[len(m[0]):], "0"); m[2] == "w" {
+			days *= 7
+		}
+	}
+	if _, err := strconv.Atoi(text); err == nil {
+		text += "s"
+	}
+	d, err := time.ParseDuration(strings.Replace(text, "min", "m", 1))
+	return days + d, err == nil && d >= 0 && days+d >= 0
+}
+
+var (
+	namedDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
+	isoT      = regexp.MustCompile(`(\d)T(\d)`)
+	halfDay   = regexp.MustCompile(`(?i)(\d) ?([ap]m)$`)
+)
+
+// cutZone takes a time zone off the end of a text: UTC, or a name such as Europe/Berlin. It also
+// takes the abbreviations of the operator's own zone, since dominion prints them; others are ambiguous.
+func cutZone(text string, now time.Time) (rest string, zone *time.Location) {
+	at := strings.LastIndexByte(text, ' ')
+	rest, word := text[:max(at, 0)], text[at+1:]
+	if strings.EqualFold(word, "UTC") {
+		return rest, time.UTC
+	}
+	for month := range 12 {
+		if name, offset := now.AddDate(0, month, 0).Zone(); strings.EqualFold(word, name) {
+			return rest, time.FixedZone(name, offset)
+		}
+	}
+	if zone, err := time.LoadLocation(word); err == nil && strings.Contains(word, "/") {
+		return rest, zone
+	}
+	return text, now.Location()
+}
+
+// parseMoment reads a date, a time of day, or both, in the time zone of now unless the text names
+// another. A time of day is the next such time if step is 1, and the last if it is -1.
+func parseMoment(text string, now time.Time, step int) (time.Time, error) {
+	text = isoT.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 $2")
+	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00"} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t.In(now.Location()), nil
+		}
+	}
+	text, zone := cutZone(text, now)
+	now, text = now.In(zone), strings.ToLower(halfDay.ReplaceAllString(text, "$1$2"))
+	first, _, _ := strings.Cut(text, " ")
+	if days, ok := namedDays[first]; ok {
+		text = now.AddDate(0, 0, days).Format(time.DateOnly) + text[len(first):]
+	}
+	for _, layout := range []string{
+		"15:04", time.TimeOnly, "3pm", "3:04pm",
+		time.DateOnly, "2006-01-02 15:04", time.DateTime, "2006-01-02 3pm", "2006-01-02 3:04pm",
+	} {
+		read, err := time.Parse(layout, text)
+		if err != nil {
+			continue
+		}
+		on := func(day time.Time, later int) time.Time {
+			return time.Date(day.Year(), day.Month(), day.Day()+later, read.Hour(), read.Minute(), read.Second(), 0, zone)
+		}
+		t := on(read, 0)
+		if !strings.Contains(layout, "-") {
+			if t = on(now, 0); t.Compare(now) != step {
+				t = on(now, step)
+			}
+		}
+		if t.Format(time.TimeOnly) != read.Format(time.TimeOnly) {
+			return t, errors.New("clocks skip that time when summer time begins")
+		}
+		return t, nil
+	}
+	return time.Time{}, errors.New("write a time such as 23:00, 'tomorrow 04:00' or '2027-01-05 04:00 UTC'")
+}
+
+// parseAt reads the value of --at.
+func parseAt(text string, now time.Time) (t time.Time, err error) {
+	if d, ok := parseSpan(strings.TrimPrefix(text, "+")); ok && strings.HasPrefix(text, "+") {
+		t = now.Add(d)
+	} else if t, err = parseMoment(text, now, 1); err != nil {
+		return t, fmt.Errorf("%w; or count from now, as in +2h", err)
+	}
+	if !t.After(now) {
+		return t, fmt.Errorf("that time is over; it is %s", localStamp(now))
+	}
+	return t, nil
+}
+
+// parseSince reads the value of --since.
+func parseSince(text string, now time.Time) (time.Time, error) {
+	if d, ok := parseSpan(text); ok {
+		return now.Add(-d), nil
+	}
+	t, err := parseMoment(text, now, -1)
+	if err != nil {
+		return t, Usagef("--since %s: %v; or a duration such as 2d", text, err)
+	}
+	return t, nil
+}
+
+// localStamp shows a time in the operator's time zone.
+func localStamp(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
+
+// tellStart says when a timed order starts, and for whom that needs the overlord.
+func (v *JobView) tellStart(ctx context.Context, job *client.Job) {
+	if v.at.IsZero() || !job.Accepted() {
+		return
+	}
+	v.tell("starts at %s on %s; cancel it with: dominion job cancel %s", localStamp(v.at), Plural(len(job.Names), "minion"), job.ID)
+	if len(job.Unknown) > 0 {
+		v.tell("nobody knows %s", target.Fold(job.Unknown))
+	}
+	if info, err := v.conn.Job(ctx, job.ID); err == nil && info.Held != "" {
+		v.tell("the overlord holds the order for %s and must run then; stages, live output and old agents need that", info.Held)
+	}
+}

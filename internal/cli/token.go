@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+)
+
+const maxToken = 4096 // bytes of a token file
+
+// tokenDoc is one join token in json; the secret is only in the answer that
+// creates it.
+type tokenDoc struct {
+	Token     string     `json:"token,omitempty"`
+	ID        string     `json:"id"`
+	Name      string     `json:"name"`
+	Role      string     `json:"role"`
+	Uses      uint64     `json:"uses"`
+	Used      uint64     `json:"used"`
+	Expires   *time.Time `json:"expires,omitempty"`
+	Replace   bool       `json:"replace"`
+	Networks  []string   `json:"networks,omitempty"`
+	CreatedBy string     `json:"created_by,omitempty"`
+	Install   string     `json:"install,omitempty"`
+	CloudInit string     `json:"cloud_init,omitempty"`
+}
+
+func tokenDocOf(secret string, t *apipb.Token) tokenDoc {
+	return tokenDoc{
+		Token: secret, ID: t.GetId(), Name: t.GetName(), Role: t.GetRole(), Uses: t.GetUses(), Used: t.GetUsed(),
+		Expires: JSONTime(t.GetExpiresMs()), Replace: t.GetReplace(), Networks: t.GetNetworks(), CreatedBy: t.GetCreatedBy(),
+	}
+}
+
+func (a *App) tokenCmd() *cobra.Command {
+	return ParentCommand("token", "Make tokens with which machines enrol",
+		`A join token lets machines enrol without a signature by hand: give it to them in
+a file, with dominion minion --token-file.`,
+		`  dominion token create --name 'web*' --uses 10 --for 1h --to token
+  dominion token create --install
+  dominion token list
+  dominion token revoke 1a2b3c4d`,
+		a.tokenCreateCmd(), a.tokenListCmd(), a.tokenRevokeCmd())
+}
+
+func LifeMs(d time.Duration) (uint64, error) {
+	if d < time.Millisecond {
+		return 0, Usagef("--for %s: give a duration such as 1h", d)
+	}
+	return uint64(d.Milliseconds()), nil
+}
+
+// newToken prints a token alone on standard output.
+func (a *App) newToken(secret string, info *apipb.Token) error {
+	if a.Output != OutText {
+		return a.Document(tokenDocOf(secret, info))
+	}
+	return a.Text("%s\n", secret)
+}
+
+func (a *App) tokenListCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the tokens", Example: "  dominion token list -o json",
+		Args: Args(0, 0, "nothing"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+			resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+			if err != nil {
+				return err
+			}
+			var docs []tokenDoc
+			for _, t := range resp.Msg.GetTokens() {
+				docs = append(docs, tokenDocOf("", t))
+			}
+			return List(a, "tokens", docs, []string{"ID", "NAME", "ROLE", "USED", "EXPIRES", "BY", "NOTE"}, tokenRow)
+		}),
+	}
+}
+
+func tokenRow(t tokenDoc) []string {
+	expires := ""
+	if t.Expires != nil {
+		expires = Stamp(t.Expires.UnixMilli())
+	}
+	var notes []string
+	if t.Replace {
+		notes = append(notes, "replaces")
+	}
+	if len(t.Networks) > 0 {
+		notes = append(notes, "from "+strings.Join(t.Networks, ", "))
+	}
+	return []string{t.ID, ShortTarget(t.Name), t.Role, fmt.Sprintf("%d of %d", t.Used, t.Uses), expires, t.CreatedBy, strings.Join(notes, "; ")}
+}
+
+func (a *App) tokenRevokeCmd() *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke ID", Short: "Take a token back", Long: "Revoke ends a token. What was enrolled with it stays enrolled.",
+		Example: "  dominion token revoke 1a2b3c4d",
+		Args:    Args(1, 1, "the id that token list shows"),
+		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+			_, err := conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: words[0]}))
+			return err
+		}),
+	}
+}
+
+// readToken gives the token of --token-file or of DOMINION_TOKEN; empty:
+// neither was given. A token is never an argument, which others could see.
+func (a *App) readToken(file string) (string, error) {
+	if file == "" {
+		return strings.TrimSpace(a.Getenv("DOMINION_TOKEN")), nil
+	}
+	b, err := ReadText(a.Stdin, file, maxToken)
+	if err != nil {
+		return "", Usagef("--token-file %s: %v", file, err)
+	}
+	token := strings.TrimSpace(string(b))
+	if token == "" {
+		return "", Usagef("--token-file %s: it is empty", file)
+	}
+	return token, nil
+}

@@ -1,0 +1,159 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/install"
+	"dominion/internal/pki"
+	"dominion/internal/setup"
+)
+
+// The defaults of a token in an install line.
+const (
+	installUses = 100
+	installLife = 24 * time.Hour
+)
+
+// tokenCreate is one command line of token create.
+type tokenCreate struct {
+	a               *App
+	req             apipb.CreateTokenRequest
+	life            time.Duration
+	line, cloudInit bool
+	to              string
+}
+
+func (a *App) tokenCreateCmd() *cobra.Command {
+	c := &tokenCreate{a: a}
+	cmd := &cobra.Command{
+		Use: "create --name NAME | --install", Short: "Make a join token, or the line that adds machines",
+		Long: `Create prints the token alone on standard output; it is kept nowhere and shown
+only once. It enrols minions whose names match --name; with --role overlord one
+overlord of exactly that name, on the overlord that holds the root's key.
+
+--install prints a line with the token instead. Pasted on a machine, it installs and
+enrols the agent. --cloud-init prints user data that does the same. Both default to
+any name, 100 machines and 24 hours.`,
+		Example: `  dominion token create --install
+  dominion token create --cloud-init --name 'web*' --to user-data
+  dominion token create --name 'web*' --uses 10 --for 1h --to token
+  dominion token create --name web1 --replace --network 10.0.0.0/8
+  dominion token create --role overlord --name dc1 --to token`,
+		Args: Args(0, 0, "flags only"),
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		if err := c.settle(cmd.Flags().Changed); err != nil {
+			return err
+		}
+		return c.run(ctx, conn)
+	})
+	f := cmd.Flags()
+	f.StringVar(&c.req.Name, "name", "", "`NAME` or glob of the machines it may enrol")
+	f.Uint64Var(&c.req.Uses, "uses", 1, "how `MANY` machines it enrols")
+	f.DurationVar(&c.life, "for", time.Hour, "how long it is good for, a `DURATION`")
+	f.StringVar(&c.req.Role, "role", "minion", "`ROLE` it grants: minion or overlord")
+	f.BoolVar(&c.req.Replace, "replace", false, "revoke the certificate that the name has now")
+	f.StringSliceVar(&c.req.Networks, "network", nil, "only from this `CIDR`; may be repeated")
+	f.BoolVar(&c.line, "install", false, "print the line that installs and enrols a machine")
+	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that does the same")
+	f.StringVar(&c.to, "to", "", "write it to `FILE`, which only you can read")
+	return cmd
+}
+
+// settle checks the flags and fills in the defaults.
+func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
+	c.line = c.line || c.cloudInit
+	if c.line && !c.req.Replace { // a token that takes names over gets no wide defaults
+		if !given("name") {
+			c.req.Name = "*"
+		}
+		if !given("uses") {
+			c.req.Uses = installUses
+		}
+		if !given("for") {
+			c.life = installLife
+		}
+	}
+	switch {
+	case c.line && c.req.Role != string(pki.Minion):
+		return Usagef("the install line is for minions; for another overlord see: dominion setup overlord --help")
+	case c.req.Name == "":
+		return Usagef("give the names that the token is for with --name, such as --name 'web*'")
+	case c.req.Uses == 0:
+		return Usagef("--uses 0: a token needs at least one use")
+	}
+	c.req.LifeMs, err = LifeMs(c.life)
+	return err
+}
+
+func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
+	var where *apipb.Install
+	if c.line {
+		all, err := installTokens(ctx, conn)
+		if err != nil {
+			return err
+		}
+		where = all.GetInstall()
+	}
+	resp, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&c.req))
+	if err != nil {
+		return err
+	}
+	doc := tokenDocOf(resp.Msg.GetToken(), resp.Msg.GetInfo())
+	if c.line {
+		invitation, err := invite(doc.Token, where)
+		if err != nil {
+			return err
+		}
+		if doc.Install = invitation.Line(); c.cloudInit {
+			doc.CloudInit = invitation.CloudInit()
+		}
+		c.a.Note("%s", lineTerms(resp.Msg.GetInfo(), where))
+	}
+	text := cmp.Or(doc.CloudInit, doc.Install, doc.Token)
+	if c.to != "" {
+		if err := setup.WriteSecret(c.to, text); err != nil {
+			return fmt.Errorf("write the token %s, which nobody has now: %w", doc.ID, err)
+		}
+		doc = tokenDocOf("", resp.Msg.GetInfo())
+	}
+	switch {
+	case c.a.Output != OutText:
+		return c.a.Document(doc)
+	case c.to != "":
+		return nil
+	}
+	return c.a.Text("%s\n", text)
+}
+
+// installTokens lists the tokens of an overlord that serves the install script.
+func installTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensResponse, error) {
+	resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
+	if err != nil {
+		return nil, err
+	}
+	if resp.Msg.GetInstall() == nil {
+		return nil, errors.New("the running overlord is too old for an install line; upgrade and restart it")
+	}
+	return resp.Msg, nil
+}
+
+func invite(secret string, where *apipb.Install) (install.Invitation, error) {
+	return install.NewInvitation(secret, where.GetKeyPin(), where.GetHosts())
+}
+
+// lineTerms says for whom an install line is good.
+func lineTerms(t *apipb.Token, where *apipb.Install) string {
+	return fmt.Sprintf("Keep it secret: it adds %s named '%s' until %s.\nThey have to reach %s by TCP.",
+		Plural(int(t.GetUses()-t.GetUsed()), "machine"), ShortTarget(t.GetName()), Stamp(t.GetExpiresMs()), strings.Join(where.GetHosts(), " and "))
+}

@@ -1,0 +1,294 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/module"
+)
+
+// watchLife is how long machines go on when nobody tells them to end: who watches longer
+// orders it again.
+const watchLife = time.Hour
+
+const cancelLimit = 5 * time.Second // for withdrawing the job at the end
+
+// watchFlags say what is watched, and how it is shown.
+type watchFlags struct {
+	targetFlags
+	interval time.Duration
+	count    int
+	sort     string
+	warn     float64
+	critical float64
+	delegate DelegateFlags
+}
+
+func (a *App) watchCmd() *cobra.Command {
+	var f watchFlags
+	cmd := &cobra.Command{
+		Use: "watch TARGET [FIGURE]...", Short: "Show live how busy machines are, and how full",
+		Long: `Watch shows figures of machines as they change: on a terminal one row for each
+machine, drawn anew in its place; elsewhere, and with -o jsonl or csv, a line for each
+machine and time. Ctrl-C ends it, on the machines too.
+
+A FIGURE is cpu, load, memory, swap, disk, network, processes or uptime, with a file
+system or an interface behind a colon, and a part behind a point: cpu.iowait, disk:/srv,
+disk:/.free_bytes, network:eth0.sent_bytes. Without one it is the part that matters
+most; disk and network alone are the highest of all. dominion modules metric.read
+lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
+		Example: `  dominion watch 'web*'
+  dominion watch '@db' cpu.iowait load disk:/srv --sort disk:/srv
+  dominion watch '*' memory --count 1 -o jsonl`,
+		Args:              Args(1, -1, "a target, and figures"),
+		ValidArgsFunction: a.completeWatch,
+	}
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		v, err := a.newWatchView(cmd, &f, words)
+		if err != nil {
+			return err
+		}
+		return v.run(ctx)
+	})
+	f.targetFlags.register(cmd)
+	f.delegate.Register(cmd)
+	fl := cmd.Flags()
+	fl.DurationVar(&f.interval, "interval", 2*time.Second, "`DURATION` between two looks")
+	fl.IntVar(&f.count, "count", 0, "end after `N` looks")
+	fl.StringVar(&f.sort, "sort", "", "sort by `FIGURE`, the highest first, or the other way by -FIGURE (default: by name)")
+	fl.Float64Var(&f.warn, "warn", 80, "from how many `PERCENT` on a figure is yellow")
+	fl.Float64Var(&f.critical, "critical", 90, "from how many `PERCENT` on a figure is red")
+	return cmd
+}
+
+// newWatchView checks what was asked for.
+func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*watchView, error) {
+	switch {
+	case a.Output == outJSON && !a.csv:
+		return nil, Usagef("-o json is one document, and this has no end; use -o jsonl or -o csv")
+	case f.interval < 200*time.Millisecond || f.interval > time.Hour:
+		return nil, Usagef("--interval %s: give 200ms to 1h", f.interval)
+	case f.count < 0 || f.count == 0 && cmd.Flags().Changed("count"):
+		return nil, Usagef("--count %d: give a number of looks", f.count)
+	}
+	figures := words[1:]
+	if len(figures) == 0 {
+		figures = []string{"cpu", "memory", "load", "disk"}
+	}
+	v := &watchView{watchFlags: f, a: a, name: cmd.CommandPath(), target: words[0], rows: make(map[string]*watchRow)}
+	for _, w := range figures {
+		c, err := readFigure(w)
+		if err != nil {
+			return nil, err
+		}
+		v.columns = append(v.columns, c)
+	}
+	if by := strings.TrimPrefix(f.sort, "-"); by != "" && by != "name" {
+		c, err := readFigure(by)
+		if err != nil {
+			return nil, Usagef("--sort: %v", err)
+		}
+		v.by = &c
+	}
+	opt := client.Options{Timeout: -1, Stream: true}
+	err := f.set(cmd, &opt)
+	if err == nil {
+		v.way, err = f.delegate.Set(cmd, &opt)
+	}
+	v.opt = opt
+	return v, err
+}
+
+// run orders the figures and shows them, until the user leaves or all looks are done.
+func (v *watchView) run(ctx context.Context) error {
+	left, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	v.job = &JobView{App: v.a, Name: v.name, target: v.target, method: "metric.watch", way: v.way, Bar: &Progress{}}
+	defer v.job.hangUp()
+	for done := 0; ; {
+		looks := max(int(watchLife/v.interval), 1)
+		if v.count > 0 {
+			looks = min(looks, v.count-done)
+		}
+		if err := v.look(ctx, left, looks); err != nil {
+			return err
+		}
+		if done += looks; v.count > 0 && done >= v.count {
+			return v.verdict()
+		}
+	}
+}
+
+// arguments are those of metric.watch.
+func (v *watchView) arguments(looks int) ([]byte, error) {
+	var names []string
+	for _, c := range v.columns {
+		names = append(names, c.asked)
+	}
+	if v.by != nil {
+		names = append(names, v.by.asked)
+	}
+	return marshalPlain(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
+}
+
+// watchNews is what the reader of a job's events tells the one who draws.
+type watchNews struct {
+	machine string
+	sample  json.RawMessage // nil: it has answered
+	failed  string          // why it shows nothing any more; empty: it is done
+	err     error           // of the job: the last news
+}
+
+// look gives one order, and shows its job until it ends, or until the user has left.
+func (v *watchView) look(ctx, left context.Context, looks int) error {
+	ctx, leave := context.WithCancel(ctx)
+	defer leave()
+	ordered := context.AfterFunc(left, leave)
+	job, err := v.job.order(ctx, v.opt, func(module.Schema) ([]byte, error) { return v.arguments(looks) })
+	ordered()
+	if e, ok := errors.AsType[*client.JobError](err); ok && e.What == client.Ordering && left.Err() != nil {
+		return v.withdraw(ctx, func(last context.Context) (client.Cancelled, error) { return v.recall(last, e.ID) })
+	}
+	if err != nil {
+		return InterruptedOr(left, err)
+	}
+	defer job.Close()                // what it tells was told by its events
+	news := make(chan watchNews, 64) // some, so that reading goes on while it is drawn
+	go func() {
+		defer close(news)
+		v.read(ctx, job, news)
+	}()
+	defer func() {
+		leave() // which ends the events
+		for range news {
+		}
+	}()
+	tick := time.NewTicker(max(v.interval/2, 200*time.Millisecond))
+	defer tick.Stop()
+	for {
+		select {
+		case n, open := <-news:
+			if !open {
+				return v.draw(true)
+			}
+			if n.err != nil {
+				return n.err
+			}
+			if err := v.take(n); err != nil {
+				return err
+			}
+		case <-tick.C:
+			if err := v.draw(false); err != nil {
+				return err
+			}
+		case <-left.Done():
+			return v.withdraw(ctx, job.Cancel)
+		}
+	}
+}
+
+// withdraw ends the looks on the machines, when the user has left.
+func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (client.Cancelled, error)) error {
+	last, done := context.WithTimeout(context.WithoutCancel(ctx), cancelLimit)
+	defer done()
+	if _, err := cancel(last); err != nil && call.CodeOf(err) != call.NotFound {
+		v.a.Note("%s: the machines go on for up to %s: %v", v.name, watchLife, err)
+	}
+	return errInterrupted
+}
+
+// recall cancels a job whose order was on its way when the user left: the overlord may
+// have it, or be about to.
+func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled, error) {
+	for tries := 1; ; tries++ {
+		c, err := v.job.conn.CancelJob(ctx, id)
+		if call.CodeOf(err) != call.NotFound || tries == 4 {
+			return c, err
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return c, err
+		}
+	}
+}
+
+// read turns the events of a job into news.
+func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watchNews) {
+	tell := func(n watchNews) bool {
+		select {
+		case news <- n:
+			return true
+		case <-ctx.Done():
+			return false
+		}
+	}
+	partial := make(map[string][]byte)
+	for e, err := range job.Events() {
+		if err != nil {
+			tell(watchNews{err: err})
+			return
+		}
+		switch e := e.(type) {
+		case *client.Output:
+			if e.Stream != "stdout" {
+				continue
+			}
+			if e.Dropped > 0 {
+				partial[e.Machine] = nil // what follows is the rest of a line, which is no JSON
+			}
+			text := append(partial[e.Machine], e.Data...)
+			for {
+				line, rest, whole := bytes.Cut(text, []byte("\n"))
+				if !whole {
+					break
+				}
+				if json.Valid(line) && !tell(watchNews{machine: e.Machine, sample: bytes.Clone(line)}) {
+					return
+				}
+				text = rest
+			}
+			partial[e.Machine] = bytes.Clone(text[:min(len(text), maxSample)])
+		case *client.Group:
+			why := ""
+			if e.Status != call.Answered {
+				why = e.Code.String()
+				if e.Detail != "" {
+					why = e.Detail
+				}
+			}
+			for _, m := range e.Names {
+				if !tell(watchNews{machine: m, failed: why}) {
+					return
+				}
+			}
+		}
+	}
+}
+
+const maxSample = 256 << 10 // bytes of a line that has not ended
+
+// verdict is the error of a watch that did not show every machine.
+func (v *watchView) verdict() error {
+	var silent int
+	for _, r := range v.rows {
+		if r.failed != "" {
+			silent++
+		}
+	}
+	if silent == 0 {
+		return nil
+	}
+	return ExitWith(ExitIncomplete, fmt.Sprintf("%d of %s showed nothing, or not to the end", silent, Plural(len(v.rows), "minion")))
+}
