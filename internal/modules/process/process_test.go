@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"slices"
 	"strings"
 	"sync"
@@ -49,6 +50,8 @@ const roleVar = "DOMINION_TEST_ROLE"
 func TestMain(m *testing.M) {
 	switch role := os.Getenv(roleVar); role {
 	case "":
+		// Children inherit the SIGHUP that nohup ignores, but not a handler.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 		os.Exit(m.Run())
 	case "deaf", "plain", "parent":
 		if role == "deaf" {

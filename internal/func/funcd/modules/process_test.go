@@ -52,9 +52,9 @@ func TestProcess(t *testing.T) {
 
 	m.gives(t, `0`, "process.kill", pid, "0")
 	m.gives(t, `1`, "process.kill", pid, "NOSUCH")
-	m.gives(t, `0`, "process.kill", pid, "-HUP")
-	if err := cmd.Wait(); err == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGHUP {
-		t.Errorf("it ended with %v; want a SIGHUP", err)
+	m.gives(t, `0`, "process.kill", pid, "-USR1")
+	if err := cmd.Wait(); err == nil || cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGUSR1 {
+		t.Errorf("it ended with %v; want a SIGUSR1", err)
 	}
 	m.gives(t, `1`, "process.kill", pid)
 	m.gives(t, `1`, "process.kill", "x")
