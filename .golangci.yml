@@ -59,6 +59,7 @@ linters:
     sloglint:
       static-msg: true
       key-naming-case: snake
+      forbidden-keys: [err] # the key is "error"
     # The import rule. make test applies it without the linter: see internal/repotest.
     depguard:
       rules:

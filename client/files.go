@@ -25,6 +25,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // pathFiles is where an overlord takes files: see docs/files.md.
@@ -265,7 +266,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		if !IsBroken(err) && call.CodeOf(err) != call.Conflict && call.CodeOf(err) != call.Busy || time.Since(last) > s.opt.Reconnect {
 			return d, err
 		}
-		if err := pause(ctx, wait); err != nil {
+		if err := await.Sleep(ctx, wait); err != nil {
 			return d, err
 		}
 		wait = min(2*wait, s.c.patience.most)
@@ -296,7 +297,7 @@ func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int6
 	var err error
 	for try := range 5 {
 		if try > 0 {
-			if err := pause(ctx, s.c.patience.most); err != nil {
+			if err := await.Sleep(ctx, s.c.patience.most); err != nil {
 				return err
 			}
 		}

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -362,7 +363,7 @@ func (j *Job) Cancel(ctx context.Context) (Cancelled, error) {
 		case err == nil || !IsBroken(err) || j.line.limit < 0 || time.Since(begun) > j.line.limit:
 			return c, err
 		}
-		if err := pause(ctx, wait); err != nil {
+		if err := await.Sleep(ctx, wait); err != nil {
 			return Cancelled{}, &JobError{ID: j.ID, What: "cancel", Err: err}
 		}
 	}

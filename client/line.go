@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // DefaultReconnect is how long a job's broken connection is tried again.
@@ -52,21 +53,9 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 		watch: func(seen uint64) (eventStream, error) {
 			return c.Fleet.Watch(ctx, connect.NewRequest(&apipb.WatchRequest{Job: id.String(), Seen: seen, Now: now}))
 		},
-		pause:  func(d time.Duration) error { return pause(ctx, d) },
+		pause:  func(d time.Duration) error { return await.Sleep(ctx, d) },
 		cancel: func() (Cancelled, error) { return c.CancelJob(ctx, id) },
 		limit:  limit, first: c.patience.first, most: c.patience.most, wait: c.patience.first,
-	}
-}
-
-// pause waits for d; the error is the cause of ctx's end.
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // A RawFunc carries out a method that is no Go function. args is a JSON object
@@ -67,7 +68,7 @@ func (m Method) runDeclared(ctx context.Context, env *Env, c *compiled, values [
 	}
 	out, err := c.schema.Answer(answer)
 	if err != nil {
-		return nil, call.Errorf(call.Failed, "%s", clip(fmt.Sprintf("%s: %v", m.name, err), MaxDetail))
+		return nil, call.Errorf(call.Failed, "%s", truncate.Marked(fmt.Sprintf("%s: %v", m.name, err), MaxDetail))
 	}
 	return out, nil
 }

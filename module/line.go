@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // MaxLine bounds the readable line of an order, in bytes.
@@ -143,12 +144,12 @@ func shellWord(word string) string {
 		word = urlPassword.ReplaceAllString(word, "${1}"+masked+"@")
 	}
 	if strings.Contains(word, "=") {
-		word = namedSecret.ReplaceAllString(cutAt(word, 16*MaxLine), "${1}"+masked)
+		word = namedSecret.ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
 	}
 	if strings.Contains(word, " --") {
-		word = optionSecret.ReplaceAllString(cutAt(word, 16*MaxLine), "${1}"+masked)
+		word = optionSecret.ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
 	}
-	word = cutAt(word, MaxLine+utf8.UTFMax)
+	word = truncate.Bytes(word, MaxLine+utf8.UTFMax)
 	special := func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("_@%+=:./-", r)
 	}
@@ -164,7 +165,6 @@ func shellWord(word string) string {
 
 // shorten cuts the longest parts until all fit into a line, so that one long value hides no other.
 func shorten(parts []string) {
-	const mark = "…"
 	room := MaxLine - len(parts) - len("()")
 	most := sort.Search(room+1, func(n int) bool {
 		sum := 0
@@ -174,23 +174,6 @@ func shorten(parts []string) {
 		return sum > room
 	}) - 1
 	for i, p := range parts {
-		switch {
-		case len(p) <= most:
-		case most < len(mark):
-			parts[i] = ""
-		default:
-			parts[i] = cutAt(p, most-len(mark)) + mark
-		}
+		parts[i] = truncate.Marked(p, most)
 	}
-}
-
-// cutAt returns at most n bytes, and splits no character.
-func cutAt(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
 }

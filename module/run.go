@@ -8,10 +8,9 @@ import (
 	"fmt"
 	"reflect"
 	"runtime/debug"
-	"strings"
-	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Run validates args, runs the method and gives its answer as JSON, at most
@@ -33,7 +32,7 @@ func (m Method) Run(ctx context.Context, env *Env, args []byte) (output []byte, 
 	}
 	if m.missing != nil {
 		if why := m.missing(); why != "" {
-			return nil, call.Errorf(call.Failed, "%s is not there: %s", m.name, clip(why, MaxReason))
+			return nil, call.Errorf(call.Failed, "%s is not there: %s", m.name, truncate.Marked(why, MaxReason))
 		}
 	}
 	if env == nil {
@@ -119,22 +118,8 @@ func classify(ctx context.Context, err error) *call.Error {
 	if e.Code == call.OK {
 		e.Code = call.Internal // an error must not look like success
 	}
-	e.Detail = clip(e.Detail, MaxDetail)
+	e.Detail = truncate.Marked(e.Detail, MaxDetail)
 	return e
-}
-
-// clip makes s valid UTF-8 of at most n bytes.
-func clip(s string, n int) string {
-	s = strings.ToValidUTF8(s, "\ufffd")
-	if len(s) <= n {
-		return s
-	}
-	const mark = "…"
-	n -= len(mark)
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n] + mark
 }
 
 // encode writes JSON without the escapes that only HTML needs. The same value

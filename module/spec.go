@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Bytes is text or binary data: in JSON a string when it is UTF-8, otherwise
@@ -231,7 +232,7 @@ func (s *spec) refuse(f *fieldSpec, given string) error {
 }
 
 func (s *spec) invalid(format string, args ...any) error {
-	return call.Errorf(call.Invalid, "%s: %s", s.method, clip(fmt.Sprintf(format, args...), MaxDetail-call.MaxMethod-2))
+	return call.Errorf(call.Invalid, "%s: %s", s.method, truncate.Marked(fmt.Sprintf(format, args...), MaxDetail-call.MaxMethod-2))
 }
 
 // known lists the fields for an error's next step.
@@ -247,7 +248,7 @@ func (s *spec) known() string {
 }
 
 // quote shows what was given, at most about 60 bytes of it.
-func quote(s string) string { return strconv.Quote(clip(s, 60)) }
+func quote(s string) string { return strconv.Quote(truncate.Marked(s, 60)) }
 
 // bytesValue reads either form of Bytes.
 func bytesValue(raw []byte) (any, bool) {

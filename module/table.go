@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Table holds the methods that a minion offers. It does not change after
@@ -92,7 +93,7 @@ func (t *Table) Missing() []Disabled {
 	var out []Disabled
 	for _, mod := range t.partial {
 		if why := mod.Missing(); why != "" {
-			out = append(out, Disabled{Name: mod.Name, Reason: clip(why, MaxReason-len("…"))})
+			out = append(out, Disabled{Name: mod.Name, Reason: truncate.Marked(why, MaxReason-len("…"))})
 		}
 	}
 	return out

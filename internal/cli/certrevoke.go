@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/await"
 	"dominion/internal/install"
 )
 
@@ -86,10 +87,8 @@ func (a *App) awaitActiveHost(ctx context.Context, conn *client.Conn) {
 		if try == 0 {
 			a.Note("dominion cert revoke: no host of the overlord is active; waiting up to %s for one to take over", takeoverWait)
 		}
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, time.Second/2) != nil {
 			return
-		case <-time.After(time.Second / 2):
 		}
 	}
 }

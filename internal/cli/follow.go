@@ -6,6 +6,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/await"
 )
 
 const (
@@ -41,10 +42,8 @@ func (f *follower) follow(ctx context.Context, read func(context.Context) error)
 			f.away = call.CodeOf(err)
 			f.a.Note("%s: the overlord is away, trying again: %v", f.name, err)
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(followAgain):
+		if err := await.Sleep(ctx, followAgain); err != nil {
+			return err
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/client"
+	"dominion/internal/await"
 	"dominion/target"
 )
 
@@ -65,10 +66,8 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	in.wait.Go(func() {
 		defer close(speak)
 		if in.quiet.Load() {
-			select {
-			case <-ctx.Done():
+			if await.Sleep(ctx, patience) != nil {
 				return
-			case <-time.After(patience):
 			}
 		}
 		in.tell("interrupted: cancelling what has not started; press Ctrl-C again to leave at once")

@@ -119,7 +119,7 @@ func (a *App) runMinion(ctx context.Context, cfg minion.Config, path string) err
 			l, err = again.Level()
 		}
 		if err != nil {
-			log.Error("configuration could not be read again", "err", err)
+			log.Error("configuration could not be read again", "error", err)
 			return
 		}
 		level.Set(l)

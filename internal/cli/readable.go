@@ -16,6 +16,7 @@ import (
 	"dominion/client"
 	"dominion/internal/event"
 	"dominion/internal/minion"
+	"dominion/internal/truncate"
 )
 
 const sizeUnits = "KMGTPE"
@@ -138,7 +139,7 @@ func withEntries(output []byte, alone bool) []byte {
 		line, comment, detail := audit.SplitMinionDetail(r.Detail)
 		doc.Entries = append(doc.Entries, logEntry{
 			page.From + int64(i), JSONTime(r.TimeMs / 1000 * 1000), cmp.Or(r.Operator, r.Caller), jobText(r.Job),
-			cmp.Or(event.Line(Reason(call.Code(r.Code), detail), event.MaxValue), "ok"), cmp.Or(line, r.Method), comment,
+			cmp.Or(truncate.Line(Reason(call.Code(r.Code), detail), event.MaxValue), "ok"), cmp.Or(line, r.Method), comment,
 		})
 	}
 	if decoded, err := marshalPlain(doc); err == nil {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dominion/internal/await"
 )
 
 // startTime is how long an agent may take to start: what it reads of its program and
@@ -21,10 +23,8 @@ const startTime = 3 * time.Second
 // the pages of the program's file. The program is the overlord's, too, and a start touches
 // all of its parts; a page that is needed again is mapped again. It returns at once with ctx.
 func shrink(ctx context.Context) {
-	select {
-	case <-ctx.Done():
+	if await.Sleep(ctx, startTime) != nil {
 		return
-	case <-time.After(startTime):
 	}
 	debug.FreeOSMemory()
 	if !fixed() {

@@ -15,6 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/await"
 	"dominion/module"
 )
 
@@ -216,9 +217,7 @@ func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled
 		if call.CodeOf(err) != call.NotFound || tries == 4 {
 			return c, err
 		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if await.Sleep(ctx, 100*time.Millisecond) != nil {
 			return c, err
 		}
 	}

@@ -20,8 +20,10 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 // Limits of the asking side.
@@ -144,13 +146,13 @@ func (a *asker) run(ctx context.Context) (*Granted, error) {
 			}
 		} else {
 			failures = 0
-			p.Detail = clip(resp.Detail)
+			p.Detail = truncate.Marked(resp.Detail, maxDetail)
 			p.Retry = retry(resp.RetryAfterMs)
 		}
 		if a.Progress != nil {
 			a.Progress(p)
 		}
-		if err := sleep(ctx, p.Retry+rand.N(p.Retry/10)); err != nil {
+		if err := await.Sleep(ctx, p.Retry+rand.N(p.Retry/10)); err != nil {
 			return nil, err
 		}
 	}
@@ -188,17 +190,6 @@ func retry(ms uint64) time.Duration {
 	return min(max(time.Duration(min(ms, 1<<31))*time.Millisecond, minRetry), maxRetry)
 }
 
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-t.C:
-		return nil
-	}
-}
-
 // final says whether asking again is of no use.
 func final(err error) bool {
 	if errors.Is(err, pki.ErrUntrusted) {
@@ -215,7 +206,7 @@ func fromPeer(ctx context.Context, err error) error {
 		return err
 	}
 	if e := apierr.FromPeer(err); e != nil {
-		e.Detail = clip(e.Detail)
+		e.Detail = truncate.Marked(e.Detail, maxDetail)
 		return e
 	}
 	if ctx.Err() != nil {
@@ -224,18 +215,11 @@ func fromPeer(ctx context.Context, err error) error {
 	return err
 }
 
-func clip(s string) string {
-	if len(s) > maxDetail {
-		return s[:maxDetail] + "…"
-	}
-	return s
-}
-
 // finish checks what was granted.
 func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 	switch resp.State {
 	case apipb.EnrolResponse_REJECTED:
-		return nil, fmt.Errorf("%w: %s", ErrRejected, clip(resp.Detail))
+		return nil, fmt.Errorf("%w: %s", ErrRejected, truncate.Marked(resp.Detail, maxDetail))
 	case apipb.EnrolResponse_GRANTED:
 	default:
 		return nil, fmt.Errorf("the overlord answered with state %d, which this version does not know", resp.State)

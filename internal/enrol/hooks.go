@@ -10,6 +10,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 // hooks run a site's programs before and after something is done; package hook has the
@@ -83,7 +84,7 @@ func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string
 	if err == nil {
 		return ""
 	}
-	return strings.ToValidUTF8(clip(strings.Join(strings.Fields(err.Error()), " ")), "")
+	return truncate.Marked(strings.Join(strings.Fields(err.Error()), " "), maxDetail)
 }
 
 // after runs what follows. It has happened, so a failure is only logged.

@@ -20,10 +20,9 @@ import (
 	"regexp"
 	"strings"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Limits of one event.
@@ -120,13 +119,13 @@ func (e *Event) Check() error {
 		return fmt.Errorf("index %d", e.Index)
 	case e.Level > Critical:
 		return fmt.Errorf("%w: %d", ErrLevel, uint8(e.Level))
-	case len(e.Text) > MaxText || Line(e.Text, MaxText) != e.Text:
+	case len(e.Text) > MaxText || truncate.Line(e.Text, MaxText) != e.Text:
 		return fmt.Errorf("a text of %d bytes that is no line, or too long", len(e.Text))
-	case len(e.Value) > MaxValue || Line(e.Value, MaxValue) != e.Value:
+	case len(e.Value) > MaxValue || truncate.Line(e.Value, MaxValue) != e.Value:
 		return fmt.Errorf("a value of %d bytes that is no line, or too long", len(e.Value))
 	case !sane(e.Time) || !sane(e.Since):
 		return fmt.Errorf("times %v and %v", e.Time, e.Since)
-	case len(e.Machines) > MaxMachines || Line(e.Machines, MaxMachines) != e.Machines || e.Machine == "" && e.Machines != "":
+	case len(e.Machines) > MaxMachines || truncate.Line(e.Machines, MaxMachines) != e.Machines || e.Machine == "" && e.Machines != "":
 		return fmt.Errorf("a list of machines of %d bytes that is no line, too long, or has no first", len(e.Machines))
 	case (e.Machine == "") && e.Way != "":
 		return errors.New("a way without a machine")
@@ -152,23 +151,3 @@ func (e *Event) Check() error {
 // sane says whether a time can be kept in milliseconds and written as RFC 3339 has it.
 // It is kept without its zone, in which the year may be another.
 func sane(t time.Time) bool { return t.UTC().Year() >= 1970 && t.UTC().Year() < 9999 }
-
-// Line makes one line of at most limit bytes of a text, without control characters.
-func Line(s string, limit int) string {
-	s = strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) || r == '\u2028' || r == '\u2029' {
-			return ' '
-		}
-		return r
-	}, strings.ToValidUTF8(s, "\ufffd"))
-	s = strings.TrimSpace(s)
-	if len(s) <= limit {
-		return s
-	}
-	const mark = "…"
-	s = s[:limit-len(mark)]
-	for !utf8.ValidString(s) { // at most three times
-		s = s[:len(s)-1]
-	}
-	return strings.TrimSpace(s) + mark
-}

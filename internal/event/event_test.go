@@ -66,9 +66,6 @@ func FuzzEvent(f *testing.F) {
 	f.Add([]byte(`{"name":"a","level":"ok","machine":"m","way":"a/b","time":"2026-01-01T00:00:00Z","since":"2026-01-01T00:00:00Z"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var e, again Event
-		if line := Line(string(b), 100); len(line) > 100 || Line(line, 100) != line {
-			t.Fatalf("Line(%q) = %q", b, line)
-		}
 		if json.Unmarshal(b, &e) != nil || e.Check() != nil {
 			return
 		}

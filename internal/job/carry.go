@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // A carrier passes the order on to sub-overlords.
@@ -386,7 +387,7 @@ func (b *batch) again(ctx context.Context, rest []int32, code call.Code, why str
 			b.late(rest)
 			return false
 		case nobody:
-			if b.sent && !isClosed(b.w.Arrival(b.name)) { // whatever it said before it went
+			if b.sent && !await.Closed(b.w.Arrival(b.name)) { // whatever it said before it went
 				code, why = call.SessionLost, detailLost
 			}
 			b.end(rest, code, behind(b.name, why))

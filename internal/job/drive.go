@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 const (
@@ -198,7 +199,7 @@ func (d *driver) elsewhere(i int) bool {
 	if r.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {
 		return false
 	}
-	h, ok := r.another(int32(i), direct, false, func(hop string) bool { return isClosed(d.w.Arrival(hop)) })
+	h, ok := r.another(int32(i), direct, false, func(hop string) bool { return await.Closed(d.w.Arrival(hop)) })
 	if !ok || h == direct {
 		return false
 	}
@@ -208,15 +209,6 @@ func (d *driver) elsewhere(i int) bool {
 	}
 	d.moved[h] = append(d.moved[h], int32(i))
 	return true
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }
 
 // resume asks every machine whose result is not known, and sends the call to those that
@@ -241,7 +233,7 @@ func (d *driver) resume() {
 func (d *driver) sendFirst(i int) {
 	p, name := d.r.Plan, d.r.name(i)
 	switch {
-	case isClosed(d.r.stop):
+	case await.Closed(d.r.stop):
 		d.r.finish(i, call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent})
 	case time.Now().Before(d.r.expiry):
 		d.send(i, name, false)

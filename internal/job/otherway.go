@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // reroute sends those machines another way that have one whose sub-overlord has a
@@ -90,7 +91,7 @@ func (r *Run) mayHaveBegun(i int32) {
 // sub-overlord has been away for some time, those that were are tried again.
 func (b *batch) another(i int32, lost bool) (int16, bool) {
 	again := lost && b.r.Plan.Wait && time.Since(b.made) >= retryEvery
-	return b.r.another(i, b.hop, again, func(hop string) bool { return isClosed(b.w.Arrival(hop)) })
+	return b.r.another(i, b.hop, again, func(hop string) bool { return await.Closed(b.w.Arrival(hop)) })
 }
 
 // another gives the next way to a machine whose sub-overlord is up, and counts it as

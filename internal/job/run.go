@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/rollout"
 )
 
@@ -343,7 +344,7 @@ func (r *Run) Watch(from int) Snapshot {
 }
 
 // Cancelled says whether the order was withdrawn.
-func (r *Run) Cancelled() bool { return isClosed(r.stop) }
+func (r *Run) Cancelled() bool { return await.Closed(r.stop) }
 
 // Closed gives a channel that is closed when the run is over: the job is closed,
 // or goes on at the next start.

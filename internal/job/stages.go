@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -90,7 +91,7 @@ func (r *Run) judgeLocked(at []int32, code call.Code, status call.Status) {
 		return
 	}
 	ro.failed = append(ro.failed, at...)
-	if len(ro.failed) > rules.Tolerated(len(r.Plan.Machines())) && !isClosed(ro.exceeded) {
+	if len(ro.failed) > rules.Tolerated(len(r.Plan.Machines())) && !await.Closed(ro.exceeded) {
 		close(ro.exceeded)
 	}
 }
@@ -163,7 +164,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		r.mu.Unlock()
 		expiry := r.expiry
 		switch {
-		case now.Step == rollout.Stopped || isClosed(r.rolling.exceeded):
+		case now.Step == rollout.Stopped || await.Closed(r.rolling.exceeded):
 			r.leaveOut(r.leftOut())
 			if running { // since before the overlord was restarted
 				r.stage(ctx, w)
@@ -173,7 +174,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 			r.stage(ctx, w)
 		case now.Step == rollout.Done:
 			return
-		case isClosed(r.stop):
+		case await.Closed(r.stop):
 			r.leaveOut(call.Result{Code: call.Cancelled, Detail: detailNeverSent})
 			return
 		case !time.Now().Before(expiry):

@@ -60,7 +60,7 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 			}
 			next, err := d.successor(accept, addr, overlord)
 			if err != nil {
-				d.log.Debug("session with the fresh certificate not begun yet", "address", addr, "err", err)
+				d.log.Debug("session with the fresh certificate not begun yet", "address", addr, "error", err)
 				again.Reset(retry.Next())
 				continue
 			}

@@ -83,7 +83,7 @@ func (d *daemon) loadCredentials() error {
 		}
 		c, err := d.credentialOf(overlord, b)
 		if err != nil {
-			d.log.Error("certificate not usable; asking for another", "file", file, "err", err)
+			d.log.Error("certificate not usable; asking for another", "file", file, "error", err)
 			continue
 		}
 		d.certs[overlord] = c
@@ -210,7 +210,7 @@ func (d *daemon) meet(ctx context.Context, addr string) bool {
 		return false
 	}
 	if err := d.keepAddress(addr, id.Name); err != nil {
-		d.log.Warn("address not kept", "address", addr, "err", err)
+		d.log.Warn("address not kept", "address", addr, "error", err)
 	}
 	return true
 }
@@ -226,18 +226,6 @@ func (d *daemon) anyCertificate() (*tls.Certificate, error) {
 		return c.tls, nil
 	}
 	return nil, errors.New("this machine has not enrolled yet")
-}
-
-// sleep waits; false when ctx ended first.
-func sleep(ctx context.Context, t time.Duration) bool {
-	timer := time.NewTimer(t)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // readBounded reads a file of at most limit bytes.

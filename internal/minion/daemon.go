@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/audit"
+	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/func/funcd"
 	oldmodules "dominion/internal/func/funcd/modules"
@@ -97,7 +98,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 		return errors.Join(err, d.close())
 	}
 	if _, err := run.Cgroup(); err != nil {
-		log.Debug("commands get no cgroup of their own", "err", err)
+		log.Debug("commands get no cgroup of their own", "error", err)
 	}
 	d.agent.status = cfg.Status
 	err = d.run(ctx, cfg.Reload, cfg.Ready)
@@ -208,7 +209,7 @@ func (d *daemon) close() error {
 	var errs []error
 	if d.agent != nil {
 		if err := d.agent.own.ready(); err != nil {
-			d.log.Error("records of calls that ran are lost", "err", err)
+			d.log.Error("records of calls that ran are lost", "error", err)
 		}
 	}
 	if d.jobs != nil {
@@ -304,7 +305,7 @@ func (d *daemon) listen() (net.Listener, error) {
 
 func (d *daemon) serve(ctx context.Context, conn *tls.Conn) {
 	if _, err := d.agent.serve(ctx, conn); err != nil && ctx.Err() == nil {
-		d.log.Debug("session ended", "err", err)
+		d.log.Debug("session ended", "error", err)
 	}
 }
 
@@ -341,7 +342,7 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 			err = fmt.Errorf("%s is gone; without it everything would be allowed, which takes a restart", d.cfg.policy)
 		}
 		if err != nil {
-			d.log.Error("policy not read again; the older one stays in use", "err", err)
+			d.log.Error("policy not read again; the older one stays in use", "error", err)
 			continue
 		}
 		d.agent.SetPolicy(p)
@@ -356,7 +357,7 @@ func (d *daemon) startBooks(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { d.agent.schedule.run(ctx); return nil })
 	d.reserveRoom()
 	g.Go(func() error {
-		for sleep(ctx, roomEvery) {
+		for await.Sleep(ctx, roomEvery) == nil {
 			d.reserveRoom()
 		}
 		return nil

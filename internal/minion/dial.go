@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/modules/facts"
 	"dominion/internal/session"
 )
@@ -115,10 +116,10 @@ func (d *daemon) tell(ctx context.Context, what, addr string, err error, said st
 		return said
 	}
 	if err.Error() == said {
-		d.log.Debug("trying again", "what", what, "address", addr, "err", err)
+		d.log.Debug("trying again", "what", what, "address", addr, "error", err)
 		return said
 	}
-	d.log.Warn("trying again", "what", what, "address", addr, "err", err)
+	d.log.Warn("trying again", "what", what, "address", addr, "error", err)
 	return err.Error()
 }
 
@@ -170,7 +171,7 @@ func (d *daemon) park(accept, work context.Context, addr, overlord string) bool 
 		return false
 	}
 	if _, err := d.attend(accept, work, addr, overlord, renewed, conn); err != nil && accept.Err() == nil {
-		d.log.Debug("session ended", "address", addr, "err", err)
+		d.log.Debug("session ended", "address", addr, "error", err)
 	}
 	return true
 }
@@ -192,9 +193,9 @@ func (d *daemon) gatherFacts(ctx context.Context) {
 	for {
 		d.lacks(ctx)
 		if err := d.gather(ctx); err != nil && ctx.Err() == nil {
-			d.log.Warn("facts not gathered", "err", err)
+			d.log.Warn("facts not gathered", "error", err)
 		}
-		if !sleep(ctx, factsEvery-factsEvery/20+rand.N(factsEvery/10)) {
+		if await.Sleep(ctx, factsEvery-factsEvery/20+rand.N(factsEvery/10)) != nil {
 			return
 		}
 	}

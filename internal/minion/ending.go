@@ -30,7 +30,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		return
 	}
 	if err := a.own.ran(record(a.now(), w.verdict, w.overlord, r)); err != nil {
-		a.log.Error("call not recorded", "job", w.verdict.order.Job, "err", err)
+		a.log.Error("call not recorded", "job", w.verdict.order.Job, "error", err)
 	}
 	a.finish(w, r)
 }
@@ -78,7 +78,7 @@ func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	o := w.verdict.order
 	a.schedule.discard(w)
 	if err := w.book.Finish(o.Job, r); err != nil {
-		a.log.Error("result not kept on disk", "job", o.Job, "err", err)
+		a.log.Error("result not kept on disk", "job", o.Job, "error", err)
 	}
 	w.link.forget(w.id)
 	a.log.Debug("call done", "job", o.Job, "method", o.Method, "code", codeText(r), "took_us", r.TookUs)
@@ -89,7 +89,7 @@ func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	if err == nil {
 		return
 	}
-	a.log.Info("result not delivered", "job", o.Job, "overlord", w.overlord, "err", err)
+	a.log.Info("result not delivered", "job", o.Job, "overlord", w.overlord, "error", err)
 	if l := a.link(w.overlord); l != nil && l != w.link {
 		l.announce([]call.JobID{o.Job})
 	}

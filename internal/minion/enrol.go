@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 )
@@ -140,7 +141,7 @@ func (d *daemon) request(ctx context.Context, addr string, attempts int) (*enrol
 	}
 	g, err := d.askWith(ctx, addr, token, token, attempts)
 	if token != "" && call.CodeOf(err) == call.Denied && d.enrolledAt(addr) {
-		d.log.Info("the overlord refuses the token; asking without it", "address", addr, "err", err)
+		d.log.Info("the overlord refuses the token; asking without it", "address", addr, "error", err)
 		return d.askWith(ctx, addr, "", token, attempts)
 	}
 	return g, err
@@ -200,7 +201,7 @@ func (d *daemon) take(addr string, g *enrol.Granted) error {
 	d.agent.AddOverlord(g.Overlord)
 	if len(g.Revocations) > 0 {
 		if _, err := d.agent.takeRevocations(g.Revocations); err != nil {
-			d.log.Warn("revocation list not taken", "overlord", g.Overlord, "err", err)
+			d.log.Warn("revocation list not taken", "overlord", g.Overlord, "error", err)
 		}
 	}
 	d.log.Info("enrolled", "overlord", g.Overlord, "name", d.cfg.name, "until", stamp(c.leaf().NotAfter))
@@ -215,7 +216,7 @@ func (d *daemon) take(addr string, g *enrol.Granted) error {
 func (d *daemon) progress(addr string, p enrol.Progress, said string) string {
 	if p.Err != nil {
 		if text := p.Err.Error(); text != said {
-			d.log.Warn("overlord not reached; asking again", "address", addr, "err", p.Err)
+			d.log.Warn("overlord not reached; asking again", "address", addr, "error", p.Err)
 			return text
 		}
 		return said
@@ -256,7 +257,7 @@ func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 				seen = n
 				d.instead(ctx, addr, &t)
 			}
-			sleep(ctx, renewLook)
+			_ = await.Sleep(ctx, renewLook) // the loop looks at ctx
 		default:
 			if err := d.enrol(ctx, addr, 1); err != nil {
 				t.said = d.tell(ctx, "not enrolled", addr, err, t.said)

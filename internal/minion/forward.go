@@ -9,6 +9,7 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/session"
 )
 
@@ -84,7 +85,7 @@ func (l *link) forward(what string, news <-chan struct{}, step func(context.Cont
 			l.agent.log.Info("the overlord does not take what this machine forwards", "what", what, "overlord", l.peer)
 			return
 		case err != nil && ctx.Err() == nil:
-			l.agent.log.Warn("not forwarded; trying again", "what", what, "overlord", l.peer, "err", err)
+			l.agent.log.Warn("not forwarded; trying again", "what", what, "overlord", l.peer, "error", err)
 			wait = forwardRetry
 		}
 		if wait == waitForNews {
@@ -95,7 +96,7 @@ func (l *link) forward(what string, news <-chan struct{}, step func(context.Cont
 			}
 			wait = forwardGather
 		}
-		if wait > 0 && !sleep(ctx, wait) || ctx.Err() != nil {
+		if wait > 0 && await.Sleep(ctx, wait) != nil || ctx.Err() != nil {
 			return
 		}
 	}

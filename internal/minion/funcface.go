@@ -12,6 +12,7 @@ import (
 	oldmodules "dominion/internal/func/funcd/modules"
 	"dominion/internal/modules/hardware"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 // Stages of a record of a call on the Func face, MinionRecord.stage.
@@ -120,7 +121,7 @@ func (k funcRecorder) Begin(r funcd.Record) error {
 // call starts before it is written.
 func (k funcRecorder) End(r funcd.Record) {
 	if err := k.a.own.ran(k.record(r, stageEnded)); err != nil {
-		k.a.log.Error("end of a func call not recorded", "call_id", r.ID, "err", err)
+		k.a.log.Error("end of a func call not recorded", "call_id", r.ID, "error", err)
 	}
 	k.a.tellRecords()
 }
@@ -131,18 +132,18 @@ func (k funcRecorder) Refused(r funcd.Record) {
 	if !ok || k.a.own.log == nil {
 		return
 	}
-	k.a.log.Info("func call refused", "caller", r.Caller, "address", r.Address, "method", cut(r.Method, call.MaxMethod), "code", r.Code.String(),
-		"detail", cut(r.Detail, maxFuncDetail), "not_told_before", before)
+	k.a.log.Info("func call refused", "caller", r.Caller, "address", r.Address, "method", truncate.Marked(r.Method, call.MaxMethod), "code", r.Code.String(),
+		"detail", truncate.Marked(r.Detail, maxFuncDetail), "not_told_before", before)
 	if err := k.a.own.refused(k.record(r, stageWhole), before); err != nil {
-		k.a.log.Error("refusal not recorded", "err", err)
+		k.a.log.Error("refusal not recorded", "error", err)
 	}
 	k.a.tellRecords()
 }
 
 func (k funcRecorder) record(r funcd.Record, stage uint32) *auditpb.MinionRecord {
 	return &auditpb.MinionRecord{
-		TimeMs: k.a.now().UnixMilli(), Job: r.ID[:], Method: cut(r.Method, call.MaxMethod), ArgsDigest: r.Args, Code: uint32(r.Code),
-		OutputSha256: r.Output, Detail: cut(r.Detail, maxFuncDetail), Caller: r.Caller, Address: r.Address, Stage: stage,
+		TimeMs: k.a.now().UnixMilli(), Job: r.ID[:], Method: truncate.Marked(r.Method, call.MaxMethod), ArgsDigest: r.Args, Code: uint32(r.Code),
+		OutputSha256: r.Output, Detail: truncate.Marked(r.Detail, maxFuncDetail), Caller: r.Caller, Address: r.Address, Stage: stage,
 	}
 }
 

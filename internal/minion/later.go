@@ -144,7 +144,7 @@ func (a *Agent) dropNote(job call.JobID) {
 	}
 	delete(l.notes, job.String())
 	if err := a.saveNotes(); err != nil {
-		a.log.Error("the note of a call that ended is not removed", "err", err)
+		a.log.Error("the note of a call that ended is not removed", "error", err)
 	}
 }
 
@@ -163,6 +163,6 @@ func (a *Agent) forgetNotes() {
 		return
 	}
 	if err := a.saveNotes(); err != nil {
-		a.log.Error("notes of calls that ended are not removed", "err", err)
+		a.log.Error("notes of calls that ended are not removed", "error", err)
 	}
 }

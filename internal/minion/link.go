@@ -14,6 +14,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // link is one session with an overlord: the agent's part of it. It implements
@@ -89,7 +90,7 @@ func (l *link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 	}
 	if len(peer.Revocations) > 0 {
 		if _, err := l.agent.takeRevocations(peer.Revocations); err != nil {
-			l.agent.log.Error("revocation list refused", "overlord", l.peer, "err", err)
+			l.agent.log.Error("revocation list refused", "overlord", l.peer, "error", err)
 		} else if err := l.agent.admit(s.Peer(), s.PeerCert()); err != nil {
 			return nil, err
 		}
@@ -162,7 +163,7 @@ func (l *link) takeHead(head *fleetpb.LogHead) error {
 	l.mu.Unlock()
 	switch {
 	case err != nil:
-		l.agent.log.Error("audit log of the overlord refused: no order of it runs here", "overlord", l.peer, "err", err)
+		l.agent.log.Error("audit log of the overlord refused: no order of it runs here", "overlord", l.peer, "error", err)
 	case before != nil:
 		l.agent.log.Info("audit log of the overlord accepted again", "overlord", l.peer)
 	}
@@ -185,7 +186,7 @@ func (l *link) tellRefused() {
 		return
 	}
 	if _, err := l.session.Call(l.ctx, session.MethodRefused, nil); err != nil && l.ctx.Err() == nil {
-		l.agent.log.Debug("the overlord does not know that its orders are refused", "overlord", l.peer, "err", err)
+		l.agent.log.Debug("the overlord does not know that its orders are refused", "overlord", l.peer, "error", err)
 	}
 }
 
@@ -268,7 +269,7 @@ func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 	}
 	l.wg.Go(func() { // the record waits for the disk; the reader must not
 		if err := a.own.refused(record(now, d, l.peer, r), before); err != nil {
-			a.log.Error("refusal not recorded", "err", err)
+			a.log.Error("refusal not recorded", "error", err)
 		}
 		_ = s.Reply(id, r)
 	})
@@ -457,7 +458,7 @@ func (l *link) answer(c *fleetpb.Call) (any, error) {
 		defer cancel()
 		return a.host.Answer(ctx, c.Method, c.Args)
 	}
-	return nil, call.Errorf(call.NotFound, "a minion has no method %q", cut(c.Method, call.MaxMethod))
+	return nil, call.Errorf(call.NotFound, "a minion has no method %q", truncate.Marked(c.Method, call.MaxMethod))
 }
 
 func decodeArgs(b []byte, to any) error {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/modules/site"
 	"dominion/internal/session"
 	"dominion/module"
@@ -64,7 +65,7 @@ func (l *link) tellOffer(ctx context.Context) {
 		if string(digest) == l.offered {
 			return
 		}
-		if try > 0 && !sleep(ctx, offerAgain) {
+		if try > 0 && await.Sleep(ctx, offerAgain) != nil {
 			return
 		}
 		if err = l.sendOffer(ctx, digest); err == nil {
@@ -76,7 +77,7 @@ func (l *link) tellOffer(ctx context.Context) {
 		}
 	}
 	if err != nil {
-		l.agent.log.Warn("modules of the site are not known to the overlord", "overlord", l.peer, "err", err)
+		l.agent.log.Warn("modules of the site are not known to the overlord", "overlord", l.peer, "error", err)
 	}
 }
 
@@ -141,7 +142,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 	table, err := module.NewTable(append(d.modules(), d.site.Modules()...))
 	if err != nil { // each was tried by itself
 		d.offering.Unlock()
-		d.log.Error("modules of the site are not taken into use", "err", err)
+		d.log.Error("modules of the site are not taken into use", "error", err)
 		return
 	}
 	o := d.site.Offer()
@@ -154,7 +155,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 		b, err = o.Encode()
 	}
 	if err != nil {
-		d.log.Error("modules of the site are not offered", "err", err)
+		d.log.Error("modules of the site are not offered", "error", err)
 	}
 	d.agent.SetTable(table)
 	d.agent.setOffer(b)

@@ -10,10 +10,13 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"golang.org/x/time/rate"
+
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Refused calls are logged and recorded at most this often, so that nobody
@@ -41,8 +44,7 @@ type recorder struct {
 	retry sync.Mutex // one goroutine writes what was kept
 
 	mu        sync.Mutex
-	tokens    float64
-	filled    time.Time
+	refusals  *rate.Limiter           // nil: there was none yet
 	dropped   uint64                  // refusals since the last recorded one
 	unwritten []*auditpb.MinionRecord // one for each call that ran then, and at most one refusal
 }
@@ -69,7 +71,7 @@ func (a *Agent) label(w *work) {
 	}
 	d := w.verdict
 	if err := a.books.disk.Label(d.order.Job, d.operator+"\n"+audit.MinionDetail(d.line, d.comment, "")); err != nil {
-		a.log.Warn("the order's line will not survive a crash", "job", d.order.Job, "err", err)
+		a.log.Warn("the order's line will not survive a crash", "job", d.order.Job, "error", err)
 	}
 }
 
@@ -98,7 +100,7 @@ func (a *Agent) recordLost() {
 			}
 		}
 		if err := a.books.disk.Conclude(lost.Job, r); err != nil {
-			a.log.Error("end of a lost job not kept on disk", "job", lost.Job, "err", err)
+			a.log.Error("end of a lost job not kept on disk", "job", lost.Job, "error", err)
 		}
 	}
 }
@@ -172,7 +174,7 @@ func (k *recorder) keep(m *auditpb.MinionRecord, must bool, cause error) (kept b
 	}
 	k.mu.Unlock()
 	if first {
-		k.tell.Error("own audit log cannot be written: calls are refused until it can", "err", cause)
+		k.tell.Error("own audit log cannot be written: calls are refused until it can", "error", cause)
 	}
 	return kept
 }
@@ -184,22 +186,17 @@ func (k *recorder) skip(n uint64) {
 	k.dropped += n
 }
 
-// wants says whether a refusal at now is to be told and recorded, and how many
-// before it were not.
+// wants reports whether to record a refusal now, and how many were skipped since the last one.
 func (k *recorder) wants(now time.Time) (before uint64, ok bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.filled.IsZero() {
-		k.tokens = refusalBurst
-	} else if d := now.Sub(k.filled).Seconds(); d > 0 {
-		k.tokens = min(k.tokens+d*refusalRate, refusalBurst)
+	if k.refusals == nil {
+		k.refusals = rate.NewLimiter(refusalRate, refusalBurst)
 	}
-	k.filled = now
-	if k.tokens < 1 {
+	if !k.refusals.AllowN(now, 1) {
 		k.dropped++
 		return 0, false
 	}
-	k.tokens--
 	before, k.dropped = k.dropped, 0
 	return before, true
 }
@@ -209,7 +206,7 @@ func (k *recorder) wants(now time.Time) (before uint64, ok bool) {
 // from starting. An error is about a record that no log would take.
 func (k *recorder) refused(m *auditpb.MinionRecord, before uint64) error {
 	if before > 0 {
-		m.Detail = cut(fmt.Sprintf("%s (%d refusals before it are not recorded)", m.Detail, before), maxDetail)
+		m.Detail = truncate.Marked(fmt.Sprintf("%s (%d refusals before it are not recorded)", m.Detail, before), maxDetail)
 	}
 	_, err := k.log.Append(m)
 	switch {

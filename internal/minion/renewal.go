@@ -48,7 +48,7 @@ func (d *daemon) renewals(ctx context.Context) {
 				continue
 			}
 			if err := d.renew(ctx, overlord); err != nil && ctx.Err() == nil {
-				d.log.Warn("certificate not renewed; trying again", "overlord", overlord, "err", err)
+				d.log.Warn("certificate not renewed; trying again", "overlord", overlord, "error", err)
 				later[overlord] = time.Now().Add(renewRetry + rand.N(renewRetry))
 			}
 		}

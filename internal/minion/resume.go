@@ -44,7 +44,7 @@ func (l *link) takeBirth() {
 		return
 	}
 	if err := a.books.setBirth(l.birth); err != nil {
-		a.log.Error("birth of the journal not kept yet", "err", err)
+		a.log.Error("birth of the journal not kept yet", "error", err)
 		return
 	}
 	a.log.Info("journal begun", "birth", stamp(l.birth), "overlord", l.peer)

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/private"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -286,21 +286,7 @@ func failure(err error) *fleetpb.Result {
 	if !ok {
 		e = call.Errorf(call.Internal, "%v", err)
 	}
-	return &fleetpb.Result{Code: uint32(e.Code), Detail: cut(e.Detail, maxDetail)}
-}
-
-// cut shortens text to at most n bytes of valid UTF-8.
-func cut(s string, n int) string {
-	s = validUTF8(s)
-	if len(s) <= n {
-		return s
-	}
-	const mark = " …"
-	s = s[:n-len(mark)]
-	for !utf8.ValidString(s) { // at most three times: it was valid before it was cut
-		s = s[:len(s)-1]
-	}
-	return s + mark
+	return &fleetpb.Result{Code: uint32(e.Code), Detail: truncate.Marked(e.Detail, maxDetail)}
 }
 
 // live sends output to the overlord while the method runs. The stream is

@@ -471,21 +471,3 @@ func TestRefusalsAreRecordedAtABoundedRate(t *testing.T) {
 		t.Errorf("%d records after the clock was set back", n-before)
 	}
 }
-
-func TestCutKeepsTextWhole(t *testing.T) {
-	t.Parallel()
-	for _, tt := range []struct {
-		in   string
-		n    int
-		want string
-	}{
-		{"short", 10, "short"},
-		{"0123456789abcdef", 10, "012345 …"},
-		{"ééééééééé", 10, "ééé …"},
-		{"a\xffb", 10, "a\ufffdb"},
-	} {
-		if got := cut(tt.in, tt.n); got != tt.want || len(got) > tt.n {
-			t.Errorf("cut(%q, %d) = %q; want %q", tt.in, tt.n, got, tt.want)
-		}
-	}
-}

@@ -13,6 +13,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/pki"
 	"dominion/internal/seal"
 	"dominion/module"
@@ -165,7 +166,7 @@ func (s *schedule) run(ctx context.Context) {
 			case <-ctx.Done():
 				return
 			}
-		} else if !sleep(ctx, pause) {
+		} else if await.Sleep(ctx, pause) != nil {
 			return
 		}
 	}

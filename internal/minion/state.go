@@ -80,7 +80,7 @@ func (a *Agent) keep(name string, content []byte) {
 		return
 	}
 	if err := a.save(name, content); err != nil {
-		a.log.Error("state not saved; after a restart the older one counts", "file", name, "err", err)
+		a.log.Error("state not saved; after a restart the older one counts", "file", name, "error", err)
 	}
 }
 
@@ -225,7 +225,7 @@ func (a *Agent) takeSharers(by string, named []*fleetpb.OverlordName) {
 	a.mu.Unlock()
 	b, err := json.Marshal(next)
 	if err != nil {
-		a.log.Error("encode sharers", "err", err)
+		a.log.Error("encode sharers", "error", err)
 		return
 	}
 	a.keep(FileSharers, b)
@@ -268,7 +268,7 @@ func (l *link) sendFacts(ctx context.Context) {
 	ctx, stop := context.WithTimeoutCause(ctx, factsTimeout, fmt.Errorf("no answer within %s", factsTimeout))
 	defer stop()
 	if _, err := l.session.Call(ctx, session.MethodFacts, doc); err != nil {
-		a.log.Warn("facts not taken", "overlord", l.peer, "err", err)
+		a.log.Warn("facts not taken", "overlord", l.peer, "error", err)
 		return
 	}
 	a.mu.Lock()

@@ -9,10 +9,10 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/event"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/private"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -101,7 +101,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	d.salt = c.Salt
 	m, known := v.table().Lookup(o.Method)
 	if known {
-		d.line, d.comment = m.Line(c.Salt, c.Args), event.Line(string(c.Comment), call.MaxComment)
+		d.line, d.comment = m.Line(c.Salt, c.Args), truncate.Line(string(c.Comment), call.MaxComment)
 	}
 	times := *o
 	if v.keepsTime && o.Timed() {

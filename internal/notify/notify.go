@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"dominion/internal/event"
+	"dominion/internal/truncate"
 )
 
 // Hook says where events go. It has either To or URL.
@@ -70,7 +71,7 @@ func (h Hook) Send(ctx context.Context, raw []byte) error {
 }
 
 func summary(e event.Event) string {
-	return fmt.Sprintf("%s: %s: %s", e.Level, event.Line(path.Join(e.Way, cmp.Or(e.Machines, e.Machine)), 100), e.Name)
+	return fmt.Sprintf("%s: %s: %s", e.Level, truncate.Line(path.Join(e.Way, cmp.Or(e.Machines, e.Machine)), 100), e.Name)
 }
 
 // post sends the event with a key "text", which chat services show. They read <…> as a mention

@@ -7,17 +7,17 @@ import (
 	"net/http"
 	"strings"
 
-	"dominion/internal/install"
-
 	"connectrpc.com/connect"
 	"golang.org/x/sys/unix"
 
 	"dominion/api/apierr"
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
+	"dominion/internal/install"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/provision"
+	"dominion/internal/truncate"
 )
 
 // caller is who asks, as the channel proves it.
@@ -109,7 +109,7 @@ func (o *Overlord) guard(h http.Handler) http.Handler {
 		if err != nil {
 			o.metrics.denied.Inc()
 			if more, ok := o.refusals.Take(); ok { // anybody can be refused, as often as he likes
-				o.log.Info("request refused", "from", r.RemoteAddr, "path", cutText(r.URL.Path, 200), "error", err, "not_told_before", more)
+				o.log.Info("request refused", "from", r.RemoteAddr, "path", truncate.Bytes(r.URL.Path, 200), "error", err, "not_told_before", more)
 			}
 			refuseRequest(w, r, err)
 			return

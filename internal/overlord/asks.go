@@ -12,6 +12,7 @@ import (
 	"dominion/internal/job"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -201,7 +202,7 @@ func (a *asking) answer(doc []byte, err error) job.Answer {
 	case err == nil && p.State == session.JobFinished:
 		out.State = job.Finished
 		out.Result = call.Result{
-			Code: call.Code(p.Code), Detail: cutText(p.Detail, session.MaxDetail), Output: p.Output, Took: job.Micros(p.TookUs),
+			Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Took: job.Micros(p.TookUs),
 		}
 	default:
 		out.Err, out.State = nil, job.Finished

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/job"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -80,7 +81,7 @@ func (p *presence) returns(now time.Time) (due []store.Event, told map[string]bo
 			}
 		}
 		slices.Sort(texts)
-		e.Level, e.Text, e.Since = int(event.OK), event.Line(strings.Join(texts, "; "), event.MaxText), now
+		e.Level, e.Text, e.Since = int(event.OK), truncate.Line(strings.Join(texts, "; "), event.MaxText), now
 		due = append(due, e)
 	}
 	return due, told
@@ -149,9 +150,9 @@ func awayEventsOf(all []absence, now time.Time) []store.Event {
 	}
 	since := slices.MinFunc(all, func(a, b absence) int { return a.since.Compare(b.since) }).since
 	e := store.Event{Machine: names[0], Name: awayEvent, Level: int(event.Critical), Since: since}
-	e.Text = awayText(since, now, event.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), maxRefusal))
+	e.Text = awayText(since, now, truncate.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), maxRefusal))
 	if len(all) > 1 {
-		e.Machines, e.Text = folded, event.Line(fmt.Sprintf("%d machines are %s: %s", len(all), e.Text, folded), event.MaxText)
+		e.Machines, e.Text = folded, truncate.Line(fmt.Sprintf("%d machines are %s: %s", len(all), e.Text, folded), event.MaxText)
 	}
 	return []store.Event{e}
 }

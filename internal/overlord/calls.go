@@ -14,10 +14,10 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
-	"dominion/internal/event"
 	"dominion/internal/job"
 	"dominion/internal/private"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 	"dominion/module"
 	"dominion/rollout"
 	"dominion/target"
@@ -248,7 +248,7 @@ func (o *Overlord) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		Rollout: stages, Whom: whom, Scope: scope, Clashing: o.clashing(req, unknown), Signed: call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert}, Salt: req.Salt, Args: req.Args,
 		Unknown: unknown, Timeout: time.Duration(req.TimeoutMs) * time.Millisecond, Stream: req.Stream,
 		Target: req.Target, Operator: c.Name, Wait: req.Wait,
-		Comment: event.Line(req.Comment, call.MaxComment),
+		Comment: truncate.Line(req.Comment, call.MaxComment),
 	})
 	if err != nil {
 		return nil, err

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"dominion/api/fleetpb"
 	"dominion/call"
 	"dominion/internal/session"
@@ -19,24 +21,17 @@ const (
 	pieceEvery = 10 * time.Second
 )
 
-// pieceMeter counts what a machine has pulled of a version, in copies of the data.
+// pieceMeter limits the bytes that a machine pulls of one version.
 type pieceMeter struct {
 	version *clusterVersion
-	copies  float64
-	at      time.Time
+	bytes   *rate.Limiter
 }
 
-func (m *pieceMeter) allow(v *clusterVersion, part float64, now time.Time) bool {
+func (m *pieceMeter) allow(v *clusterVersion, n int, now time.Time) bool {
 	if m.version != v {
-		*m = pieceMeter{version: v}
+		*m = pieceMeter{v, rate.NewLimiter(rate.Every(pieceEvery)*rate.Limit(len(v.data)), pieceBurst*len(v.data))}
 	}
-	m.copies = max(0, m.copies-float64(now.Sub(m.at))/float64(pieceEvery))
-	m.at = now
-	if m.copies+part > pieceBurst+0.01 { // the parts of a copy do not add up to 1 exactly
-		return false
-	}
-	m.copies += part
-	return true
+	return m.bytes.AllowN(now, n)
 }
 
 // piece answers session.MethodClusterData: candidates get the data of the version in
@@ -64,7 +59,7 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 	}
 	b := v.data[in.Offset:min(in.Offset+session.MaxClusterPiece, size)]
 	h := c.holders[name]
-	if h == nil || !h.pieces.allow(v, float64(len(b))/float64(size), time.Now()) {
+	if h == nil || !h.pieces.allow(v, len(b), time.Now()) {
 		return nil, call.Errorf(call.Busy, "the data were pulled %d times in a short time", pieceBurst)
 	}
 	return &session.ClusterDataResult{Data: b}, nil

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/cluster"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // Limits and times of announcing cluster data.
@@ -249,7 +250,7 @@ func (c *candidates) tell(v *clusterVersion, s *session.Session, name string, h 
 	if outdated && reason != "" {
 		reason = was
 	}
-	h.heard, h.serving, h.listen, h.reason = time.Now(), r.Serving, cutText(r.Listen, 300), reason
+	h.heard, h.serving, h.listen, h.reason = time.Now(), r.Serving, truncate.Bytes(r.Listen, 300), reason
 	h.serial, h.made = 0, time.Time{}
 	if seen != nil {
 		h.serial, h.made = seen.Serial, seen.Made
@@ -274,7 +275,7 @@ func (c *candidates) unheard(s *session.Session, name string, h *holder, err err
 		return true
 	default:
 	}
-	reason := cutText(err.Error(), 1000)
+	reason := truncate.Bytes(err.Error(), 1000)
 	if done = call.CodeOf(err) == call.NotFound; done {
 		reason = "its agent keeps no cluster data: a newer one is needed"
 	}
@@ -290,17 +291,17 @@ func (c *candidates) unheard(s *session.Session, name string, h *holder, err err
 // there is here, or another version of the same, was signed before this store was
 // restored from a back-up: a version above it is made.
 func (c *candidates) judge(v *clusterVersion, r *session.ClusterResult, name string) (seen *cluster.Signed, reason string) {
-	reason = cutText(r.Error, 1000)
+	reason = truncate.Bytes(r.Error, 1000)
 	if len(r.Header) == 0 {
 		return nil, reason
 	}
 	seen, err := cluster.Verify(c.o.trust, r.Header, time.Time{})
 	if err != nil {
-		return nil, cutText("it shows a header that does not hold: "+err.Error(), 1000)
+		return nil, truncate.Bytes("it shows a header that does not hold: "+err.Error(), 1000)
 	}
 	mine, err := cluster.Verify(c.o.trust, v.header, time.Time{})
 	if err != nil {
-		return seen, cutText("our own header does not hold: "+err.Error(), 1000)
+		return seen, truncate.Bytes("our own header does not hold: "+err.Error(), 1000)
 	}
 	switch {
 	case !v.mine(seen, mine.Signer):
@@ -333,7 +334,7 @@ func (c *candidates) raise(name string, seen *cluster.Signed, how string) string
 	defer cancel()
 	if err := c.o.clusterRaise(ctx, seen.Serial, fmt.Sprintf("%s holds it %ssigned by %s", name, how, pki.Identity{Role: pki.Overlord, Name: seen.Signer})); err != nil {
 		c.o.log.Error("no version of the cluster data above that of a candidate", "machine", name, "serial", seen.Serial, "error", err)
-		return cutText(fmt.Sprintf("it holds serial %d, and no version above it could be made: %v", seen.Serial, err), 1000)
+		return truncate.Bytes(fmt.Sprintf("it holds serial %d, and no version above it could be made: %v", seen.Serial, err), 1000)
 	}
 	return "" // the new version is announced
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/event"
 	"dominion/internal/pki"
 	"dominion/internal/session"
@@ -38,7 +39,7 @@ func (o *Overlord) retire(old, newer *session.Session) {
 	ctx, stop := context.WithTimeout(o.life, cloneProbe)
 	defer stop()
 	key := pki.FingerprintOf(newer.PeerCert())
-	if key != pki.FingerprintOf(old.PeerCert()) || !o.answers(ctx, newer) || !sleep(ctx, time.Second/2) || !o.answers(ctx, old) || !o.answers(ctx, newer) {
+	if key != pki.FingerprintOf(old.PeerCert()) || !o.answers(ctx, newer) || await.Sleep(ctx, time.Second/2) != nil || !o.answers(ctx, old) || !o.answers(ctx, newer) {
 		return
 	}
 	name := newer.Peer().Name

@@ -16,6 +16,7 @@ import (
 	"dominion/call"
 	"dominion/internal/cluster"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 )
 
 // clusterVersion is one version of the cluster data. It is never changed.
@@ -245,7 +246,7 @@ func (k *clusterKeeper) store(ctx context.Context, v, next *clusterVersion, c cl
 	h := cluster.Header{}
 	h.SetData(next.doc.Bytes(), next.data)
 	return k.o.keep.db.Update(ctx, func(tx *store.Tx) error {
-		record, err := tx.Audit(&auditpb.Record{Actor: c.actor, Action: c.action, Subject: cutText(c.subject, 1000), Detail: cutText(detail, 4000), Digest: h.Digest[:]})
+		record, err := tx.Audit(&auditpb.Record{Actor: c.actor, Action: c.action, Subject: truncate.Bytes(c.subject, 1000), Detail: truncate.Bytes(detail, 4000), Digest: h.Digest[:]})
 		if err != nil {
 			return err
 		}

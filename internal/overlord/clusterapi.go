@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/internal/cluster"
 	"dominion/internal/policy"
+	"dominion/internal/truncate"
 )
 
 // clusterAPI serves dominion.v1.ClusterService.
@@ -49,7 +50,7 @@ func (a clusterAPI) Show(context.Context, *connect.Request[apipb.ClusterShowRequ
 func (a clusterAPI) candidate(name string, states map[string]candidateState) *apipb.ClusterCandidate {
 	pb := &apipb.ClusterCandidate{Name: name, State: "away"}
 	if s, ok := states[name]; ok {
-		pb.State, pb.Serial, pb.MadeMs, pb.HeardMs, pb.Reason, pb.Listen = s.state, s.serial, ms(s.made), ms(s.heard), cutText(s.reason, 1000), s.listen
+		pb.State, pb.Serial, pb.MadeMs, pb.HeardMs, pb.Reason, pb.Listen = s.state, s.serial, ms(s.made), ms(s.heard), truncate.Bytes(s.reason, 1000), s.listen
 	}
 	if pb.Reason == "" && pb.State == "away" {
 		switch m, ok := a.o.fleet.look(name); {
@@ -127,7 +128,7 @@ func (a clusterAPI) SetNode(ctx context.Context, r *connect.Request[apipb.Cluste
 		value *string
 	}{{"primary", c.Primary}, {"secondary", c.Secondary}, {"role", r.Msg.Role}} {
 		if f.value != nil {
-			detail += fmt.Sprintf(", %s %q", f.name, cutText(*f.value, 100))
+			detail += fmt.Sprintf(", %s %q", f.name, truncate.Bytes(*f.value, 100))
 		}
 	}
 	if r.Msg.Role != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/internal/cluster"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -178,7 +179,7 @@ func nodesChanged(before, after *cluster.Document) string {
 		names []string
 	}{{"new", came}, {"other address", moved}, {"gone", gone}} {
 		if len(c.names) > 0 {
-			fmt.Fprintf(&b, "; %s: %s", c.what, cutText(target.Fold(c.names), 1000))
+			fmt.Fprintf(&b, "; %s: %s", c.what, truncate.Bytes(target.Fold(c.names), 1000))
 		}
 	}
 	return b.String()

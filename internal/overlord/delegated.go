@@ -14,12 +14,12 @@ import (
 	"dominion/api/auditpb"
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/event"
 	"dominion/internal/job"
 	"dominion/internal/minion"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -135,8 +135,8 @@ func (o *Overlord) planDelegated(ctx context.Context, parent string, req *fleetp
 	}
 	p, err := job.NewPlan(job.Request{
 		Signed: signed, Salt: req.Salt, Args: req.Args, Whom: whom, Scope: scope, Timeout: millis(req.TimeoutMs), Nominal: millis(req.NominalMs), Stream: req.Stream,
-		Wait: req.Wait, Target: cutText(req.Target, 64<<10),
-		Comment: event.Line(req.Comment, call.MaxComment),
+		Wait: req.Wait, Target: truncate.Bytes(req.Target, 64<<10),
+		Comment: truncate.Line(req.Comment, call.MaxComment),
 	})
 	if err != nil {
 		return nil, err
@@ -146,7 +146,7 @@ func (o *Overlord) planDelegated(ctx context.Context, parent string, req *fleetp
 		m.describe(p)
 	}
 	if denied := o.currentPolicy().AllowAll(who.Name, p.Order.Method, p.Machines()); len(denied) > 0 {
-		why := "the policy of overlord/" + o.cfg.Name + " does not let " + who.String() + " call " + p.Order.Method + " on " + cutText(target.Fold(denied), 300)
+		why := "the policy of overlord/" + o.cfg.Name + " does not let " + who.String() + " call " + p.Order.Method + " on " + truncate.Bytes(target.Fold(denied), 300)
 		o.auditDenied(ctx, above, session.MethodDelegate, p.Order.Job.String(), why)
 		return nil, call.Errorf(call.Denied, "%s", why)
 	}
@@ -205,7 +205,7 @@ func (o *Overlord) takeDelegated(ctx context.Context, parent string, p *job.Plan
 			live = make(chan *apipb.Output)
 		}
 		r, err = o.start(ctx, p, live, &auditpb.Record{
-			Actor: "overlord/" + parent, Action: "delegation", Subject: p.ID.String(), Detail: cutText("by "+pki.Identity{Role: pki.Operator, Name: p.Operator}.String(), 300),
+			Actor: "overlord/" + parent, Action: "delegation", Subject: p.ID.String(), Detail: truncate.Bytes("by "+pki.Identity{Role: pki.Operator, Name: p.Operator}.String(), 300),
 			Order: &auditpb.Order{
 				Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert, Names: p.Folded(), Reach: folded,
 			},

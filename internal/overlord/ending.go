@@ -12,6 +12,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/pki"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -203,9 +204,9 @@ func (e *ending) subject() string {
 	case n == 1:
 		return one + " " + e.names[0] + " (away)"
 	case e.away == 0:
-		return fmt.Sprintf("%d %ss (%s)", n, one, event.Line(target.Fold(e.names), event.MaxText/2))
+		return fmt.Sprintf("%d %ss (%s)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2))
 	default:
-		return fmt.Sprintf("%d %ss (%s; %d away)", n, one, event.Line(target.Fold(e.names), event.MaxText/2), e.away)
+		return fmt.Sprintf("%d %ss (%s; %d away)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2), e.away)
 	}
 }
 
@@ -260,7 +261,7 @@ func (o *Overlord) tellEnds(ctx context.Context, late []ending, now time.Time) e
 	}
 	var news []store.Event
 	for _, e := range late {
-		next := store.Event{Name: eventOfEnd + e.kind, Level: int(e.level(now)), Text: event.Line(e.text(now), event.MaxText), Since: now}
+		next := store.Event{Name: eventOfEnd + e.kind, Level: int(e.level(now)), Text: truncate.Line(e.text(now), event.MaxText), Since: now}
 		old, there := open[next.Name]
 		delete(open, next.Name)
 		if there {

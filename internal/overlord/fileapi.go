@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/copy"
+	"dominion/internal/truncate"
 )
 
 // pathFiles is where files come from operators, on the API: see docs/files.md.
@@ -66,7 +67,7 @@ func (a fileAPI) answer(w http.ResponseWriter, r *http.Request, out any, err err
 	if err != nil {
 		e, internal := apierr.ToPeer(err)
 		if internal {
-			a.o.log.Error("file not taken", "path", cutText(r.URL.Path, 100), "error", err)
+			a.o.log.Error("file not taken", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
 		}
 		status, out = http.StatusConflict, fileError{Code: uint32(call.CodeOf(err)), Detail: e.Message()}
 	}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"dominion/call"
 	"dominion/internal/pki"
 	"dominion/internal/session"
@@ -31,8 +33,7 @@ type minionState struct {
 	ends    time.Time        // when its certificate does; zero: not known, as of one that was just granted
 	dial    string           // address we dial; empty: it dials us
 	sub     bool             // the agent of a sub-overlord
-	asked   float64          // requests of its own that count at the time of asking
-	asking  time.Time        // when it asked last
+	asks    *rate.Limiter    // of its own requests; nil: it has made none
 	arrive  chan struct{}    // closed when it has a session; nil: nobody waits
 	refusal refusal          // why it runs no order
 
@@ -46,6 +47,8 @@ const (
 	askEvery = 3 * time.Second // and then one in that time
 )
 
+func newAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(askEvery), askBurst) }
+
 // mayAsk says whether a minion may ask for something now, and counts it.
 func (f *fleet) mayAsk(name string, now time.Time) bool {
 	f.mu.Lock()
@@ -54,13 +57,10 @@ func (f *fleet) mayAsk(name string, now time.Time) bool {
 	if m == nil {
 		return false
 	}
-	m.asked = max(0, m.asked-float64(now.Sub(m.asking))/float64(askEvery))
-	m.asking = now
-	if m.asked > askBurst-1 {
-		return false
+	if m.asks == nil {
+		m.asks = newAskLimiter()
 	}
-	m.asked++
-	return true
+	return m.asks.AllowN(now, 1)
 }
 
 // load makes the minions of the store known.

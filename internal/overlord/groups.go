@@ -10,6 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -100,7 +101,7 @@ func (k *keep) setGroup(ctx context.Context, c caller, name string, named []stri
 		if err := tx.DropPrimary(ctx, name, func(n string) bool { _, is := slices.BinarySearch(members, n); return is }); err != nil {
 			return err
 		}
-		_, err = tx.Audit(&auditpb.Record{Actor: c.actor(), Action: "groups.set", Subject: name, Detail: cutText(target.Fold(members), 4000)})
+		_, err = tx.Audit(&auditpb.Record{Actor: c.actor(), Action: "groups.set", Subject: name, Detail: truncate.Bytes(target.Fold(members), 4000)})
 		return err
 	})
 	if err != nil {

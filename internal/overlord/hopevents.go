@@ -14,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/internal/job"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // telling reads groups of results, and bounds the names that they tell of.
@@ -155,7 +156,7 @@ func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.Told, error) {
 	if names == 0 || len(p.Output) > maxResult || p.Cut > maxCut {
 		return job.Told{}, fmt.Errorf("%w: %d machines with %d bytes of output, and %d that were not kept", errEvent, names, len(p.Output), p.Cut)
 	}
-	g := job.Told{At: at, Others: others, Code: call.Code(p.Code), Detail: cutText(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
+	g := job.Told{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
 	if len(p.TookUs) == len(at) && len(others) == 0 {
 		g.Took = p.TookUs
 	}

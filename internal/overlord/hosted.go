@@ -15,6 +15,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 	"dominion/module"
 	"dominion/target"
 )
@@ -171,7 +172,7 @@ func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string)
 				}
 				told[g.Line] = true
 				out = append(out, fmt.Sprintf("policy line %d lets %s %s on the host of an overlord (%s%s) and take its keys, for example by %s; if that is not meant, take the host out of the line's targets",
-					g.Line, g.Operators, power, where, cutText(target.Fold(g.Machines), 200), strings.Join(g.Methods[:min(3, len(g.Methods))], ", ")))
+					g.Line, g.Operators, power, where, truncate.Bytes(target.Fold(g.Machines), 200), strings.Join(g.Methods[:min(3, len(g.Methods))], ", ")))
 			}
 		}
 	}

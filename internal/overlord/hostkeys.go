@@ -16,8 +16,10 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 const (
@@ -197,10 +199,8 @@ func (j joined) first(ctx context.Context, o *Overlord) error {
 			said = err.Error()
 			o.log.Warn("the other host is not reached; asking again", "address", j.Address, "error", err)
 		}
-		select {
-		case <-time.After(joinPatience):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if err := await.Sleep(ctx, joinPatience); err != nil {
+			return err
 		}
 	}
 }
@@ -247,11 +247,11 @@ func (j joined) ask(ctx context.Context, dir *pki.Dir, path, token string, body 
 		j.book.learn(resp.Header)
 		return b, nil
 	case http.StatusForbidden:
-		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(cutText(string(b), 1000)))
+		return nil, call.Errorf(call.Denied, "%s", strings.TrimSpace(truncate.Bytes(string(b), 1000)))
 	case http.StatusServiceUnavailable:
-		return nil, fmt.Errorf("it answers %q; if its program is older than this one's, install this one there, or stop this host so that it takes over", strings.TrimSpace(cutText(string(b), 200)))
+		return nil, fmt.Errorf("it answers %q; if its program is older than this one's, install this one there, or stop this host so that it takes over", strings.TrimSpace(truncate.Bytes(string(b), 200)))
 	}
-	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(cutText(string(b), 200)))
+	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
 }
 
 // tls shows the certificate that this host has, if it is to, and wants to see one of the

@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/job"
 	"dominion/internal/policy"
 	"dominion/internal/store"
@@ -244,10 +245,8 @@ func (a fleetAPI) find(ctx context.Context, text string) (*running, store.Job, e
 		case attempt == 20:
 			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, defaulted(a.o.keep.auditProblem(), "for the overlord to begin with it"))
 		}
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, j, ctx.Err()
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }

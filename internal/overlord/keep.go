@@ -1,7 +1,6 @@
 package overlord
 
 import (
-	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -25,6 +24,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -324,20 +324,13 @@ func (k *keep) end(ctx context.Context, id call.JobID, c call.Counts, reason str
 func (k *keep) arrived(ctx context.Context, s *session.Session) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		name, now := s.Peer().Name, time.Now()
-		version, address := cutText(s.PeerHello().AgentVersion, 64), s.RemoteAddr().String()
+		version, address := truncate.Bytes(s.PeerHello().AgentVersion, 64), s.RemoteAddr().String()
 		err := tx.SeeMinion(ctx, name, now, version, address)
 		if !errors.Is(err, store.ErrNotFound) {
 			return err
 		}
 		return tx.PutMinion(ctx, store.Minion{Name: name, FirstSeen: now, LastSeen: now, AgentVersion: version, Address: address})
 	})
-}
-
-func cutText(s string, n int) string {
-	if len(s) > n {
-		s = s[:n]
-	}
-	return string(bytes.ToValidUTF8([]byte(s), []byte("?")))
 }
 
 // facts keeps a minion's facts.

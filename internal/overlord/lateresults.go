@@ -13,9 +13,11 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/job"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -67,7 +69,7 @@ func (o *Overlord) collectLate(s *session.Session, id, order call.JobID) {
 		told := session.JobResult{State: session.JobRunning}
 		j, err := o.keep.db.Job(ctx, id)
 		args := session.JobArgs{Job: order.String(), Cancel: !j.Cancelled.IsZero()}
-		for pause := time.Duration(0); err == nil && told.State == session.JobRunning && sleep(ctx, pause); pause = min(pause+time.Second, job.AskEvery) {
+		for pause := time.Duration(0); err == nil && told.State == session.JobRunning && await.Sleep(ctx, pause) == nil; pause = min(pause+time.Second, job.AskEvery) {
 			err = askPeer(ctx, s, session.MethodJob, args, &told)
 		}
 		if err == nil && told.State == session.JobFinished {
@@ -94,7 +96,7 @@ func askPeer(ctx context.Context, s *session.Session, method string, args, resul
 }
 
 func (o *Overlord) keepLate(ctx context.Context, id call.JobID, machine string, told session.JobResult) error {
-	r := call.Result{Machine: machine, Code: call.Code(told.Code), Detail: cutText(told.Detail, session.MaxDetail), Output: told.Output, Took: job.Micros(told.TookUs)}
+	r := call.Result{Machine: machine, Code: call.Code(told.Code), Detail: truncate.Bytes(told.Detail, session.MaxDetail), Output: told.Output, Took: job.Micros(told.TookUs)}
 	if n := len(r.Output); n > maxResult || 2*int64(n) > o.spareForOutputs() {
 		r.Output, r.Cut = nil, uint64(n)
 	}

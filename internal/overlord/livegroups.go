@@ -9,6 +9,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -82,7 +83,7 @@ func (o *Overlord) setLiveGroup(ctx context.Context, c caller, g *liveGroup) ([]
 		if node != "" {
 			return call.Errorf(call.Conflict, "%s is the primary group of node %s, so it cannot be live", g.Name, node)
 		}
-		_, err := tx.Audit(&auditpb.Record{Actor: c.actor(), Action: "groups.set", Subject: g.Name, Detail: cutText(strings.TrimSpace("live: "+g.Live+" "+g.Where), 4000)})
+		_, err := tx.Audit(&auditpb.Record{Actor: c.actor(), Action: "groups.set", Subject: g.Name, Detail: truncate.Bytes(strings.TrimSpace("live: "+g.Live+" "+g.Where), 4000)})
 		return errors.Join(err, tx.PutGroup(ctx, g.Group))
 	})
 	if err != nil {

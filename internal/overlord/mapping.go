@@ -11,6 +11,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 const (
@@ -89,7 +90,7 @@ func (o *Overlord) describe(ctx context.Context, names []string) ([]session.MapM
 		if m.Alive {
 			m.Fingerprint = pki.FingerprintOf(st.session.PeerCert())
 		} else {
-			m.Problem, away = cutText(st.reason, maxWhy), true
+			m.Problem, away = truncate.Bytes(st.reason, maxWhy), true
 		}
 		out = append(out, m)
 	}
@@ -118,7 +119,7 @@ func (o *Overlord) mapFrom(ctx context.Context, in session.MapArgs) (session.Map
 		return session.MapResult{}, call.Errorf(call.NotFound, "%s is no sub-overlord of overlord/%s", hop, o.cfg.Name)
 	}
 	if o.fleet.get(hop) == nil {
-		return session.MapResult{}, call.Errorf(call.NoSession, "%s has no session with overlord/%s: %s", hop, o.cfg.Name, cutText(o.fleet.why(hop), maxWhy))
+		return session.MapResult{}, call.Errorf(call.NoSession, "%s has no session with overlord/%s: %s", hop, o.cfg.Name, truncate.Bytes(o.fleet.why(hop), maxWhy))
 	}
 	args, err := json.Marshal(session.MapArgs{Path: in.Path[1:], After: in.After})
 	if err != nil {

@@ -11,8 +11,6 @@ import (
 	"os"
 	"time"
 
-	"dominion/internal/install"
-
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
@@ -20,7 +18,9 @@ import (
 	"dominion/api/apipb/apipbconnect"
 	"dominion/call"
 	"dominion/delegation"
+	"dominion/internal/await"
 	"dominion/internal/enrol"
+	"dominion/internal/install"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 )
@@ -263,7 +263,7 @@ func autosignRules(rules []AutosignRule) []enrol.Rule {
 func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
 	every := func(period time.Duration, what string, do func(context.Context) error) {
 		g.Go(func() error {
-			for failed := false; sleep(ctx, period); {
+			for failed := false; await.Sleep(ctx, period) == nil; {
 				err := do(ctx)
 				if err != nil && !failed && ctx.Err() == nil {
 					o.log.Warn("background work failed, and is tried again", "what", what, "error", err)
@@ -277,14 +277,4 @@ func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
 	every(time.Second, "raise events about presence", o.presence.raise)
 	every(time.Second, "send rules", o.rules.distribute)
 	every(lookEvery, "index the audit log", o.keep.db.IndexLog)
-}
-
-// sleep reports whether d passed before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

@@ -9,6 +9,7 @@ import (
 	"dominion/call"
 	"dominion/internal/policy"
 	"dominion/internal/provision"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -111,7 +112,7 @@ func (a nodeAPI) Nodes(ctx context.Context, r *connect.Request[apipb.NodesReques
 
 // AddNode implements NodeServiceHandler.
 func (a nodeAPI) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
-	s, c, err := a.admit(ctx, policy.NodeAdd, cutText(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
+	s, c, err := a.admit(ctx, policy.NodeAdd, truncate.Bytes(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
 	if err != nil {
 		return nil, err
 	}

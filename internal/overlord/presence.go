@@ -13,9 +13,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/event"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -52,10 +52,10 @@ func whyAway(err error) string {
 		if g.Code == call.Unavailable {
 			return "agent stopped"
 		}
-		return "agent left: " + event.Line(g.Reason, maxRefusal)
+		return "agent left: " + truncate.Line(g.Reason, maxRefusal)
 	}
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Code != call.SessionLost {
-		return event.Line(e.Detail, maxRefusal)
+		return truncate.Line(e.Detail, maxRefusal)
 	}
 	return "connection lost"
 }

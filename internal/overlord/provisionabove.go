@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+	"golang.org/x/time/rate"
 
 	"dominion/api/fleetpb"
 	"dominion/blob"
@@ -39,7 +40,7 @@ const (
 type above struct {
 	o         *Overlord
 	width     *semaphore.Weighted
-	strangers pace
+	strangers *rate.Limiter
 
 	mu    sync.Mutex // covers known
 	known map[string]*aboveReply
@@ -56,7 +57,7 @@ type aboveReply struct {
 func newAbove(o *Overlord) *above {
 	return &above{
 		o: o, width: semaphore.NewWeighted(aboveWidth), known: make(map[string]*aboveReply),
-		strangers: pace{burst: strangerBurst, every: strangerEvery},
+		strangers: rate.NewLimiter(rate.Every(strangerEvery), strangerBurst),
 	}
 }
 
@@ -89,7 +90,7 @@ func (a *above) find(name string, hops int, stranger bool) (*aboveReply, error) 
 	// What was there may be asked for again: strangers who ask for names that they made
 	// up must not keep others from booting.
 	there := old != nil && old.err == nil
-	if stranger && !there && !a.strangers.take(now) {
+	if stranger && !there && !a.strangers.AllowN(now, 1) {
 		return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
 	}
 	if len(a.known) >= maxAbove {
@@ -299,24 +300,4 @@ func notHere(err error) error {
 		return call.Errorf(call.Denied, "no node may have that")
 	}
 	return call.Errorf(call.Unavailable, "%s", f.Detail)
-}
-
-// pace bounds how often something may be done: burst times at once, and then once in
-// every.
-type pace struct {
-	burst float64
-	every time.Duration
-	used  float64
-	last  time.Time
-}
-
-// take says whether it may be done now, and counts it; the caller holds a mutex.
-func (p *pace) take(now time.Time) bool {
-	p.used = max(0, p.used-float64(now.Sub(p.last))/float64(p.every))
-	p.last = now
-	if p.used > p.burst-1 {
-		return false
-	}
-	p.used++
-	return true
 }

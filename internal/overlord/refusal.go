@@ -13,6 +13,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -97,7 +98,7 @@ func (f *fleet) hears(s *session.Session, audit string, said session.CheckpointR
 		return before, after
 	}
 	before = m.refusal
-	m.refusal.audit, m.refusal.own = audit, event.Line(said.Refuses, maxRefusal)
+	m.refusal.audit, m.refusal.own = audit, truncate.Line(said.Refuses, maxRefusal)
 	if said.TimeMs != 0 { // released agents do not tell it
 		m.refusal.ahead, m.refusal.tells = aheadOf(said.TimeMs, now), true
 	}
@@ -247,7 +248,7 @@ func (r *refusal) event(machine string, now time.Time) (store.Event, bool) {
 	e := store.Event{Source: ownSource, Machine: machine, Name: refusalEvent, Time: now, Since: now, Received: now}
 	switch {
 	case !r.told && !r.since.IsZero() && now.Sub(r.since) >= refusalAfter:
-		e.Level, e.Text, e.Since = int(event.Critical), event.Line(r.why(now), event.MaxText), r.since
+		e.Level, e.Text, e.Since = int(event.Critical), truncate.Line(r.why(now), event.MaxText), r.since
 		return e, true
 	case r.told && r.since.IsZero():
 		e.Level, e.Text = int(event.OK), "takes orders again"

@@ -7,6 +7,7 @@ import (
 
 	"dominion/internal/event"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 )
 
 // When most machines refuse orders, it is the overlord that something is wrong with, such as its
@@ -32,7 +33,7 @@ func (o *Overlord) refusedByMost(now time.Time) string {
 	if refuse < leastMost || 2*refuse <= f.up {
 		return ""
 	}
-	return event.Line(fmt.Sprintf("%d of %d connected machines refuse orders; look at this overlord, and at its clock first: %s", refuse, f.up, why), event.MaxText)
+	return truncate.Line(fmt.Sprintf("%d of %d connected machines refuse orders; look at this overlord, and at its clock first: %s", refuse, f.up, why), event.MaxText)
 }
 
 // tellMost has an event of this overlord open while most machines refuse orders.

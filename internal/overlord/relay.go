@@ -10,12 +10,15 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 )
 
 // How many of what the parent takes of us (askBurst at once, and then one every
@@ -31,8 +34,7 @@ const (
 // passing counts what the parent is asked, as the parent does. The zero value is ready.
 type passing struct {
 	mu   sync.Mutex
-	used float64 // that count at the time of last
-	last time.Time
+	asks *rate.Limiter // nil: nothing was asked yet
 }
 
 // take says whether one more may be asked now, of at most so many that count, and
@@ -40,12 +42,13 @@ type passing struct {
 func (p *passing) take(now time.Time, most float64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.used = max(0, p.used-float64(now.Sub(p.last))/float64(askEvery))
-	p.last = now
-	if p.used > most-1 {
+	if p.asks == nil {
+		p.asks = newAskLimiter()
+	}
+	if used := askBurst - p.asks.TokensAt(now); used > most-1 {
 		return false
 	}
-	p.used++
+	p.asks.ReserveN(now, 1) // counts it, also beyond the burst
 	return true
 }
 
@@ -139,7 +142,7 @@ func (o *Overlord) passedUp(ctx context.Context, s *session.Session, args []byte
 		source = ap.Addr()
 	}
 	d, err := o.registrar.Request(ctx, enrol.Request{
-		CSR: in.CSR, Role: string(pki.Overlord), Token: in.Token, Source: source, Via: via, From: cutText(in.From, 100), Renew: in.Renew,
+		CSR: in.CSR, Role: string(pki.Overlord), Token: in.Token, Source: source, Via: via, From: truncate.Bytes(in.From, 100), Renew: in.Renew,
 		Overlord: &pki.OverlordRequest{IssuingCSR: in.IssuingCSR, LogKey: in.LogKey, LogID: in.LogID, Signature: in.Signature},
 	})
 	if err != nil {
@@ -178,7 +181,7 @@ func (o *Overlord) renewSub(ctx context.Context) error {
 		return err
 	}
 	if d.State != enrol.StateGranted {
-		return fmt.Errorf("the root's host does not renew: %s", cutText(d.Detail, 300))
+		return fmt.Errorf("the root's host does not renew: %s", truncate.Bytes(d.Detail, 300))
 	}
 	g, err := req.VerifyGrant(o.trust, d.Chain, d.Issuing, d.LogKey, time.Now())
 	if err != nil {

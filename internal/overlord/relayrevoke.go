@@ -8,6 +8,7 @@ import (
 	"dominion/call"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // relayRevokeOr gives what asks for the revocation of our machines' certificates;
@@ -22,7 +23,7 @@ func (o *Overlord) relayRevokeOr() func(context.Context, pki.RevokeRequest) (uin
 // relayRevoke signs a request to revoke and passes it to the parent. The list that
 // comes back is in force here when it returns.
 func (o *Overlord) relayRevoke(ctx context.Context, req pki.RevokeRequest) (uint64, error) {
-	req.Actor = cutText(req.Actor, pki.MaxReason)
+	req.Actor = truncate.Bytes(req.Actor, pki.MaxReason)
 	if err := req.Sign(o.keys.sub.tls); err != nil {
 		return 0, err
 	}

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/job"
 	"dominion/internal/policy"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -117,9 +118,9 @@ func factAt(doc []byte, path []string) string {
 	}
 	switch v := v.(type) {
 	case string:
-		return strings.Join(strings.Fields(cutText(v, maxKey)), " ")
+		return strings.Join(strings.Fields(truncate.Bytes(v, maxKey)), " ")
 	case bool, float64:
-		return cutText(string(doc), maxKey)
+		return truncate.Bytes(string(doc), maxKey)
 	}
 	return ""
 }

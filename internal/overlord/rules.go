@@ -24,6 +24,7 @@ import (
 	"dominion/internal/policy"
 	"dominion/internal/session"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -185,7 +186,7 @@ func (k *ruleKeeper) saveLocked(ctx context.Context, d groupRules, actor string)
 	if d.revoked {
 		rule = []string{"ended, since " + d.Signer.Identity.String() + " was revoked"}
 	}
-	detail := cutText(fmt.Sprintf("serial %d; %s", d.Serial, strings.Join(rule, "; ")), 4000)
+	detail := truncate.Bytes(fmt.Sprintf("serial %d; %s", d.Serial, strings.Join(rule, "; ")), 4000)
 	err = k.o.keep.db.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Actor: actor, Action: policy.RulesSet.Name, Subject: d.Group, Detail: detail, Statement: text})
 		return errors.Join(err, tx.SetMeta(ctx, metaRules+d.Group, string(text)))

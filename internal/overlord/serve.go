@@ -16,6 +16,7 @@ import (
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // Limits of what minions ask for over their sessions.
@@ -353,7 +354,7 @@ func notTaken(body []byte) string {
 	case err != nil:
 		return "its answer cannot be read"
 	case r.Code != 0:
-		return cutText(call.Code(r.Code).String()+": "+r.Detail, 300)
+		return truncate.Bytes(call.Code(r.Code).String()+": "+r.Detail, 300)
 	}
 	return ""
 }

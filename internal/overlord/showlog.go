@@ -13,8 +13,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
-	"dominion/internal/event"
 	"dominion/internal/session"
+	"dominion/internal/truncate"
 )
 
 // maxShowing is how many machines are told of a checkpoint at a time.
@@ -53,7 +53,7 @@ func (o *Overlord) tellOnce(s *session.Session) (heard bool) {
 		if e, ok := errors.AsType[*call.Error](err); ok {
 			why = e.Detail
 		}
-		o.heard(s, event.Line(why, maxRefusal), said)
+		o.heard(s, truncate.Line(why, maxRefusal), said)
 		return true
 	}
 	o.log.Debug("checkpoint not shown", "machine", s.Peer().Name, "error", err)

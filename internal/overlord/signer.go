@@ -12,6 +12,7 @@ import (
 	"dominion/internal/job"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/truncate"
 )
 
 // verifySigner checks that the caller himself signed the order, with a
@@ -62,7 +63,7 @@ const (
 // refusal stands all the same. Each caller's refusals are bounded in number, so that he
 // cannot fill the disk, but his first of each action in a minute is always recorded.
 func (o *Overlord) auditDenied(ctx context.Context, c caller, action, subject, why string) {
-	subject, why = cutText(subject, deniedSubject), cutText(why, deniedWhy)
+	subject, why = truncate.Bytes(subject, deniedSubject), truncate.Bytes(why, deniedWhy)
 	o.metrics.denied.Inc()
 	o.log.Warn("denied", "actor", c.actor(), "action", action, "subject", subject, "why", why)
 	now := time.Now()

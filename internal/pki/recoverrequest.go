@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/canonical"
 	"dominion/api/fleetpb"
+	"dominion/internal/truncate"
 )
 
 // RecoverPrefix keeps the signature of a RecoverRequest from being taken for another.
@@ -36,7 +37,7 @@ func NewRecoverRequest(overlord string, r *fleetpb.Recovery, actor, token string
 	if err != nil {
 		return RecoverRequest{}, fmt.Errorf("ask for a recovery: %w", err)
 	}
-	req := RecoverRequest{Overlord: overlord, Recovery: body, Actor: cut(actor, MaxReason), Token: token}
+	req := RecoverRequest{Overlord: overlord, Recovery: body, Actor: truncate.Bytes(actor, MaxReason), Token: token}
 	return req, req.Sign(key)
 }
 

@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/api/canonical"
 	"dominion/api/fleetpb"
+	"dominion/internal/truncate"
 )
 
 // Limits of a revocation list. A full one fits, in base64, into the arguments
@@ -53,7 +53,7 @@ type Revoked struct {
 func Revoke(cert *x509.Certificate, reason string) Revoked {
 	r := RevokeSerial(cert)
 	r.Key = sha256.Sum256(cert.RawSubjectPublicKeyInfo)
-	r.Reason = cut(reason, MaxReason)
+	r.Reason = truncate.Bytes(reason, MaxReason)
 	if id, err := IdentityOf(cert); err == nil {
 		r.Identity = id.String()
 	}
@@ -274,12 +274,4 @@ func parseList(body []byte) (*RevocationList, error) {
 	}
 	l.index()
 	return l, nil
-}
-
-// cut shortens s to at most n bytes of valid UTF-8.
-func cut(s string, n int) string {
-	if len(s) > n {
-		s = s[:n]
-	}
-	return strings.ToValidUTF8(s, "")
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/truncate"
 )
 
 // FileInfo describes a file that nodes may have.
@@ -61,7 +62,7 @@ func (s *Service) Open(ctx context.Context, name string) (FileInfo, Body, error)
 
 // Handed notes on the audit log that an overlord below gets a file: once an hour.
 func (s *Service) Handed(ctx context.Context, overlord, name string, info FileInfo) error {
-	return s.noteFile(ctx, "overlord/"+overlord, overlord, seenKey{node: "overlord/" + overlord, path: name, sum: info.Sum}, fmt.Sprintf("%s, %d bytes", cut(name, 1000), info.Size))
+	return s.noteFile(ctx, "overlord/"+overlord, overlord, seenKey{node: "overlord/" + overlord, path: name, sum: info.Sum}, fmt.Sprintf("%s, %d bytes", truncate.Bytes(name, 1000), info.Size))
 }
 
 // anyFile asks for a file of the directory of files.
@@ -127,7 +128,7 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, body Body) {
 	defer context.AfterFunc(r.Context(), func() { body.Close() })()
 	http.ServeContent(w, r, "", time.Time{}, body)
 	if b, ok := body.(interface{ Err() error }); ok && b.Err() != nil {
-		s.cfg.Log.Warn("a file from above did not arrive whole", "path", cut(r.URL.Path, 300), "from", r.RemoteAddr, "error", b.Err())
+		s.cfg.Log.Warn("a file from above did not arrive whole", "path", truncate.Bytes(r.URL.Path, 300), "from", r.RemoteAddr, "error", b.Err())
 		panic(http.ErrAbortHandler)
 	}
 }

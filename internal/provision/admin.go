@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -191,7 +192,7 @@ func (s *Service) of(ctx context.Context, actor, action, detail string, names []
 			return err
 		}
 		return tx.Audit(&auditpb.Record{
-			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: action, Subject: cut(target.Fold(changed), 1000), Detail: cut(detail, 3000),
+			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: action, Subject: truncate.Bytes(target.Fold(changed), 1000), Detail: truncate.Bytes(detail, 3000),
 		})
 	})
 	return out, err
@@ -340,7 +341,7 @@ func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, 
 			return err
 		}
 		return tx.Audit(&auditpb.Record{
-			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: "node.replace", Subject: name, Detail: fmt.Sprintf("%s by %s (%s)", old, hw, cut(by, 260)),
+			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: "node.replace", Subject: name, Detail: fmt.Sprintf("%s by %s (%s)", old, hw, truncate.Bytes(by, 260)),
 		})
 	})
 	return n, err

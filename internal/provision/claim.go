@@ -73,7 +73,7 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 	if err != nil || what == stepNone {
 		return out, err
 	}
-	if what == stepMeet && !s.meets.take(s.cfg.Now()) {
+	if what == stepMeet && !s.meets.AllowN(s.cfg.Now(), 1) {
 		s.cfg.Log.Warn("too many new nodes at once; it is told to ask again", "hwaddr", hwaddr, "from", from.String())
 		return out, nil
 	}

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"dominion/internal/truncate"
 )
 
 // file is GET and HEAD files/PATH.
@@ -29,7 +31,7 @@ func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
 	n, session, err := s.mayRead(r, from)
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok {
-			f.why = cut(name, 200) + ": " + f.why
+			f.why = truncate.Bytes(name, 200) + ": " + f.why
 		}
 		return err
 	}
@@ -108,9 +110,9 @@ func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error
 	clean := path.Clean("/" + name)[1:]
 	switch {
 	case !fs.ValidPath(name) || clean != name || clean == "." || strings.ContainsAny(name, "\x00\\"):
-		return nil, nil, denied(node, "not a path of a file: "+cut(name, 200))
+		return nil, nil, denied(node, "not a path of a file: "+truncate.Bytes(name, 200))
 	case clean == scriptsFolder || strings.HasPrefix(clean, scriptsFolder+"/"):
-		return nil, nil, denied(node, "node scripts are not for nodes: "+cut(name, 200))
+		return nil, nil, denied(node, "node scripts are not for nodes: "+truncate.Bytes(name, 200))
 	}
 	// What is no file, such as a pipe, must not be waited for.
 	f, err := a.root.OpenFile(a.below, os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -118,7 +120,7 @@ func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.ENAMETOOLONG):
 		return nil, nil, noFile(node, name)
 	case err != nil: // it leads out, is no file, or may not be read
-		return nil, nil, denied(node, fmt.Sprintf("%s: %v", cut(name, 200), err))
+		return nil, nil, denied(node, fmt.Sprintf("%s: %v", truncate.Bytes(name, 200), err))
 	}
 	st, err := f.Stat()
 	if err == nil && !st.Mode().IsRegular() {
@@ -143,7 +145,7 @@ func (s *Service) handFile(r *http.Request, n Node, a fileAsk, info FileInfo) er
 		return nil
 	}
 	key := seenKey{node: n.Name, session: a.session, path: a.name, sum: info.Sum, from: a.from}
-	return s.noteFile(r.Context(), "node/"+n.Name, n.Name, key, fmt.Sprintf("%s to %s, %d bytes%s", cut(a.name, 1000), a.from, info.Size, a.how))
+	return s.noteFile(r.Context(), "node/"+n.Name, n.Name, key, fmt.Sprintf("%s to %s, %d bytes%s", truncate.Bytes(a.name, 1000), a.from, info.Size, a.how))
 }
 
 // sums keeps the digests of files, as long as they look unchanged.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/truncate"
 )
 
 // Joining is the answer to POST join.
@@ -126,13 +127,13 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 		}
 		now := s.cfg.Now()
 		n.Addr, n.Contact = from, now
-		n.Ended = Run{State: req.State, At: now, Exit: req.Exit, Took: time.Duration(req.TookMS) * time.Millisecond, Detail: cut(req.Detail, 1000)}
+		n.Ended = Run{State: req.State, At: now, Exit: req.Exit, Took: time.Duration(req.TookMS) * time.Millisecond, Detail: truncate.Bytes(req.Detail, 1000)}
 		if err := tx.PutNode(n); err != nil {
 			return err
 		}
 		return tx.Audit(&auditpb.Record{
 			TimeMs: now.UnixMilli(), Actor: "node/" + n.Name, Action: "node.result", Subject: n.Name,
-			Detail: fmt.Sprintf("%s from %s: exit %d after %d ms, script %s; %s", req.State, from, req.Exit, req.TookMS, cut(req.Digest, maxDigest), cut(req.Detail, 1000)),
+			Detail: fmt.Sprintf("%s from %s: exit %d after %d ms, script %s; %s", req.State, from, req.Exit, req.TookMS, truncate.Bytes(req.Digest, maxDigest), truncate.Bytes(req.Detail, 1000)),
 		})
 	})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/truncate"
 )
 
 // Legacy says how nodes are served that speak the old protocol.
@@ -128,7 +129,7 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 	if verr != nil || what == stepNone {
 		return a, n, errors.Join(verr, err)
 	}
-	if what == stepMeet && !s.meets.take(s.cfg.Now()) {
+	if what == stepMeet && !s.meets.AllowN(s.cfg.Now(), 1) {
 		return a, n, busy(a.hwaddr, "too many new nodes at once")
 	}
 	uerr := s.cfg.Store.Update(ctx, func(tx Tx) error {
@@ -184,7 +185,7 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 				return err
 			}
 		}
-		n.Addr, n.State, n.Contact, n.Script, n.Failure = a.from, a.State, now, made.SHA256[:], cut(made.Failure, 1000)
+		n.Addr, n.State, n.Contact, n.Script, n.Failure = a.from, a.State, now, made.SHA256[:], truncate.Bytes(made.Failure, 1000)
 		if err := tx.PutNode(n); err != nil {
 			return err
 		}

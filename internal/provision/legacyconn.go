@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/truncate"
 )
 
 // legacyAction is what refusals of the old protocol are called on the audit log.
@@ -91,7 +92,7 @@ func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyReq
 		return
 	}
 	if more, ok := s.messages.Take(); ok {
-		s.cfg.Log.Info("a node says", "node", n.Name, "from", c.from.String(), "text", cut(strings.Join(req.Words, " "), 1000), "left_out", more)
+		s.cfg.Log.Info("a node says", "node", n.Name, "from", c.from.String(), "text", truncate.Bytes(strings.Join(req.Words, " "), 1000), "left_out", more)
 	}
 	c.finish()
 }

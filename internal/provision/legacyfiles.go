@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"dominion/internal/truncate"
 )
 
 // LegacyPath is where files of capsules are served over plain HTTP, to the
@@ -40,7 +42,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	n, err := s.nodeAt(r, from)
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok && !f.quiet {
-			f.why = LegacyPath + cut(name, 200) + ": " + f.why
+			f.why = LegacyPath + truncate.Bytes(name, 200) + ": " + f.why
 			f.quiet = s.old.has(from.String(), s.cfg.Now())
 		}
 		return err
@@ -52,7 +54,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	defer leave()
 	below, ok := strings.CutPrefix(name, legacyFolder+"/")
 	if !ok {
-		return denied(n.Name, "not a file of a capsule: "+LegacyPath+cut(name, 200))
+		return denied(n.Name, "not a file of a capsule: "+LegacyPath+truncate.Bytes(name, 200))
 	}
 	root, err := s.root.OpenRoot(legacyFolder)
 	switch {
@@ -77,7 +79,7 @@ func (s *Service) nodeAt(r *http.Request, from netip.Addr) (n Node, err error) {
 				return err
 			}
 		}
-		if !s.looks.take(s.cfg.Now()) {
+		if !s.looks.AllowN(s.cfg.Now(), 1) {
 			return busy("", "too many addresses to look up")
 		}
 		if n, ok, err = v.NodeAt(from); err == nil && !ok {

@@ -4,11 +4,10 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
-	"time"
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/truncate"
 	"dominion/target"
 )
 
@@ -87,7 +86,7 @@ func (s *Service) forget(tx Tx, stale []string) error {
 	}
 	slices.Sort(stale)
 	return tx.Audit(&auditpb.Record{
-		TimeMs: s.cfg.Now().UnixMilli(), Actor: "overlord", Action: "node.delete", Subject: cut(target.Fold(stale), 1000),
+		TimeMs: s.cfg.Now().UnixMilli(), Actor: "overlord", Action: "node.delete", Subject: truncate.Bytes(target.Fold(stale), 1000),
 		Detail: fmt.Sprintf("held, and not heard of for %s", HeldFor),
 	})
 }
@@ -127,33 +126,4 @@ func (s *Service) room(tx Tx, n Node) error {
 		return call.Errorf(call.Busy, "%d nodes from %s wait for approval already", ofSource, n.Source)
 	}
 	return nil
-}
-
-// pace bounds how often something may be done: burst times at once, and then
-// once in every.
-type pace struct {
-	burst int
-	every time.Duration
-
-	mu    sync.Mutex
-	saved time.Duration // of the time since at
-	at    time.Time
-}
-
-// take says whether it may be done now.
-func (p *pace) take(now time.Time) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	most := time.Duration(p.burst) * p.every
-	if p.at.IsZero() {
-		p.saved = most
-	} else {
-		p.saved = min(p.saved+max(now.Sub(p.at), 0), most)
-	}
-	p.at = now
-	if p.saved < p.every {
-		return false
-	}
-	p.saved -= p.every
-	return true
 }

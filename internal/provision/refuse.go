@@ -11,6 +11,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // Refusal is the answer to who gets nothing.
@@ -58,13 +59,13 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 	if why == "" {
 		why = f.Detail
 	}
-	s.cfg.Log.Warn("node refused", "from", from, "action", action, "node", f.node, "why", cut(why, 500))
+	s.cfg.Log.Warn("node refused", "from", from, "action", action, "node", f.node, "why", truncate.Bytes(why, 500))
 	meter := s.meter
 	if f.Status == http.StatusNotFound { // of a node, so that it does not hide what strangers do
 		meter = s.asked
 	}
 	s.record(ctx, meter, &auditpb.Record{
-		Actor: "address/" + host(from), Action: "denied", Subject: cut(f.node, 260), Detail: action + ": " + cut(why, 500),
+		Actor: "address/" + host(from), Action: "denied", Subject: truncate.Bytes(f.node, 260), Detail: action + ": " + truncate.Bytes(why, 500),
 	})
 	return f
 }

@@ -17,6 +17,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/truncate"
 )
 
 // body reads a request. Afterwards the connection has no deadline for reading:
@@ -125,7 +126,7 @@ func (s *Service) hand(ctx context.Context, r *http.Request, req Request, p proo
 		if err != nil {
 			return err
 		}
-		n.Addr, n.State, n.Contact, n.Script, n.Failure = p.source, req.State, s.cfg.Now(), made.SHA256[:], cut(made.Failure, 1000)
+		n.Addr, n.State, n.Contact, n.Script, n.Failure = p.source, req.State, s.cfg.Now(), made.SHA256[:], truncate.Bytes(made.Failure, 1000)
 		if err := tx.PutNode(n); err != nil {
 			return err
 		}
@@ -145,16 +146,16 @@ func scriptDetail(state, to string, made *nodescript.Script) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s to %s, %d bytes", state, to, len(made.Text))
 	if made.Failure != "" {
-		fmt.Fprintf(&b, "; a report of the failure: %s", cut(made.Failure, 300))
+		fmt.Fprintf(&b, "; a report of the failure: %s", truncate.Bytes(made.Failure, 300))
 	}
 	for i, ran := range made.Ran {
 		if b.Len() > maxList-300 {
 			fmt.Fprintf(&b, "; and %d scripts more", len(made.Ran)-i)
 			break
 		}
-		fmt.Fprintf(&b, "; %s %s", cut(ran.Path, 250), hex.EncodeToString(ran.SHA256[:8]))
+		fmt.Fprintf(&b, "; %s %s", truncate.Bytes(ran.Path, 250), hex.EncodeToString(ran.SHA256[:8]))
 	}
-	return cut(b.String(), maxList)
+	return truncate.Bytes(b.String(), maxList)
 }
 
 // firstContact makes a node known that asks for init without having booted by
@@ -176,7 +177,7 @@ func (s *Service) firstContact(r *http.Request, req Request, from netip.Addr, wh
 		n, ok, err := known(v)
 		idle = ok && (!n.held() || n.Addr == from && s.cfg.Now().Sub(n.Contact).Abs() < contactEvery)
 		if !ok && err == nil {
-			idle = !s.meets.take(s.cfg.Now())
+			idle = !s.meets.AllowN(s.cfg.Now(), 1)
 		}
 		return err
 	})

@@ -16,9 +16,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/limit"
+	"golang.org/x/time/rate"
 
 	"dominion/audit"
+	"dominion/internal/limit"
 	"dominion/internal/provision/nodescript"
 )
 
@@ -99,18 +100,18 @@ type Service struct {
 	records limit.PerMinute // by node
 	root    *os.Root
 	sums    sums
-	seen    seen         // files of which the audit log says already that a node got them
-	meets   *pace        // of machines that are not known yet
-	lacks   *pace        // of what is asked for and is not there, on the log
-	meter   *audit.Meter // of refusals and claims on the audit log
-	asked   *audit.Meter // of what nodes asked for that is not there
+	seen    seen          // files of which the audit log says already that a node got them
+	meets   *rate.Limiter // of machines that are not known yet
+	lacks   *rate.Limiter // of what is asked for and is not there, on the log
+	meter   *audit.Meter  // of refusals and claims on the audit log
+	asked   *audit.Meter  // of what nodes asked for that is not there
 
 	approve  atomic.Pointer[approval]
 	times    legacyTimes
 	old      legacySeen
 	at       addresses
-	looks    *pace        // of the nodes of addresses
-	messages *audit.Meter // of what nodes say for the log
+	looks    *rate.Limiter // of the nodes of addresses
+	messages *audit.Meter  // of what nodes say for the log
 
 	mu     sync.Mutex
 	all    int            // requests that are worked on
@@ -145,8 +146,8 @@ func New(cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("open the directory of node scripts and files: %w", err)
 	}
 	s := &Service{
-		cfg: cfg, root: root, meets: &pace{burst: meetBurst, every: meetEvery}, looks: &pace{burst: lookBurst, every: lookEvery},
-		lacks: &pace{burst: 4, every: time.Minute}, meter: audit.NewMeter(cfg.Now), asked: audit.NewMeter(cfg.Now),
+		cfg: cfg, root: root, meets: rate.NewLimiter(rate.Every(meetEvery), meetBurst), looks: rate.NewLimiter(rate.Every(lookEvery), lookBurst),
+		lacks: rate.NewLimiter(rate.Every(time.Minute), 4), meter: audit.NewMeter(cfg.Now), asked: audit.NewMeter(cfg.Now),
 		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(), ofNode: make(map[string]int),
 	}
 	s.approve.Store(&approval{cfg.Approve})

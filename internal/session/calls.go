@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 const (
@@ -85,7 +86,7 @@ func (s *Session) Forget(id uint64) bool {
 
 // Cancel asks the peer to stop call id. The call is still answered.
 func (s *Session) Cancel(id uint64, reason string) error {
-	return s.write(TypeCancel, id, encode(&fleetpb.Cancel{Reason: cut(reason, MaxReason)}))
+	return s.write(TypeCancel, id, encode(&fleetpb.Cancel{Reason: truncate.Bytes(reason, MaxReason)}))
 }
 
 // Ack tells the caller of id that its call was received or started, or, with any
@@ -113,12 +114,12 @@ func (s *Session) Reply(id uint64, r *fleetpb.Result) error {
 	case !ok:
 		return call.Errorf(call.NotFound, "no call %d waits for an answer", id)
 	}
-	out := &fleetpb.Result{Code: r.Code, Detail: cut(r.Detail, MaxDetail), Output: r.Output, TookUs: r.TookUs}
+	out := &fleetpb.Result{Code: r.Code, Detail: truncate.Bytes(r.Detail, MaxDetail), Output: r.Output, TookUs: r.TookUs}
 	if len(r.Output) > MaxOutput {
 		stream, err := s.sendOutput(id, r.Output)
 		out.Output, out.OutputStream = nil, stream
 		if err != nil && r.Code == 0 {
-			out.Code, out.Detail = uint32(call.Failed), cut("the method succeeded, but its output was not taken: "+err.Error(), MaxDetail)
+			out.Code, out.Detail = uint32(call.Failed), truncate.Bytes("the method succeeded, but its output was not taken: "+err.Error(), MaxDetail)
 		}
 	}
 	s.mu.Lock()

@@ -143,7 +143,7 @@ func (l *Listener) accept(ctx context.Context) error {
 			return err
 		default: // out of descriptors, or a connection that was reset in the queue
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
-			l.opt.Log.Warn("accept", "err", err, "pause", pause)
+			l.opt.Log.Warn("accept", "error", err, "pause", pause)
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
@@ -235,7 +235,7 @@ func (l *Listener) handshake(ctx context.Context, h *handshake) {
 	}
 	if err != nil {
 		l.opt.Stats.Refused.Add(1)
-		l.opt.Log.Debug("handshake refused", "remote", h.conn.RemoteAddr(), "err", err)
+		l.opt.Log.Debug("handshake refused", "remote", h.conn.RemoteAddr(), "error", err)
 		_ = h.conn.Close()
 		if l.opt.Refused != nil && Alert(err) != nil {
 			l.opt.Refused()

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // next reads one frame. The body is in pooled, if that is not nil.
@@ -188,7 +187,7 @@ func (s *Session) onGoaway(body []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.leaving = true
-	s.gone = &Goaway{Code: call.Code(m.Code), Reason: cut(m.Reason, MaxReason), RetryAfter: retry}
+	s.gone = &Goaway{Code: call.Code(m.Code), Reason: truncate.Bytes(m.Reason, MaxReason), RetryAfter: retry}
 	return s.gone
 }
 
@@ -212,16 +211,4 @@ func DecodeResult(body []byte) (*fleetpb.Result, error) {
 		return nil, fmt.Errorf("%w: RESULT with %d bytes of output and %d of detail", ErrProtocol, len(r.Output), len(r.Detail))
 	}
 	return r, nil
-}
-
-// cut shortens text for a frame to at most n bytes of valid UTF-8.
-func cut(s string, n int) string {
-	s = strings.ToValidUTF8(s, "\uFFFD")
-	if len(s) <= n {
-		return s
-	}
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n]
 }

@@ -18,6 +18,7 @@ import (
 	"dominion/call"
 	"dominion/internal/pki"
 	"dominion/internal/shake"
+	"dominion/internal/truncate"
 )
 
 // Handler is what a peer's frames arrive at. Its methods run on the goroutine
@@ -290,7 +291,7 @@ func (s *Session) fail(err error) {
 }
 
 func goawayBody(code call.Code, reason string, retryAfter time.Duration) []byte {
-	return encode(&fleetpb.Goaway{Code: uint32(code), Reason: cut(reason, MaxReason), RetryAfterMs: uint64(max(0, retryAfter.Milliseconds()))})
+	return encode(&fleetpb.Goaway{Code: uint32(code), Reason: truncate.Bytes(reason, MaxReason), RetryAfterMs: uint64(max(0, retryAfter.Milliseconds()))})
 }
 
 // usable says whether new work can be sent; s.mu is held.
@@ -367,7 +368,7 @@ func (s *Session) teardown(err error) error {
 	if ready {
 		s.opt.Handler.Closed(s, err)
 	}
-	s.log("session over", "err", err)
+	s.log("session over", "error", err)
 	return err
 }
 

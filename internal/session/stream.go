@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/truncate"
 )
 
 // dataChunk is what a sender puts into one DATA frame: with the header just
@@ -92,7 +93,7 @@ func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream
 	s.addStream(st)
 	s.streamsOut.Add(1)
 	// Under the mutex, so that ids reach the peer in their order.
-	err := s.send(TypeOpen, st.id, encode(&fleetpb.Open{CallId: callID, Name: cut(name, MaxName)}))
+	err := s.send(TypeOpen, st.id, encode(&fleetpb.Open{CallId: callID, Name: truncate.Bytes(name, MaxName)}))
 	s.mu.Unlock()
 	if err != nil {
 		s.fail(err)
@@ -443,7 +444,7 @@ func (st *Stream) end(err error, reason string) {
 // gone tells the peer that this side ended the stream.
 func (st *Stream) gone(reason string) {
 	if _, ok := st.s.takeStream(st.id); ok {
-		_ = st.s.write(TypeClose, st.id, encode(&fleetpb.Close{Reason: cut(reason, MaxReason)}))
+		_ = st.s.write(TypeClose, st.id, encode(&fleetpb.Close{Reason: truncate.Bytes(reason, MaxReason)}))
 	}
 }
 
@@ -487,7 +488,7 @@ func (s *Session) onClose(id uint64, body []byte) error {
 	case !ok:
 		return s.late(TypeClose, id)
 	case m.Reason != "":
-		st.fail(&StreamError{Reason: cut(m.Reason, MaxReason)})
+		st.fail(&StreamError{Reason: truncate.Bytes(m.Reason, MaxReason)})
 	case st.sender:
 		st.fail(&StreamError{Reason: "it wants no more"})
 	default:

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/modules/place"
 	"dominion/packaging"
 )
@@ -124,10 +125,8 @@ func (s Service) Await(ctx context.Context, ready func() bool) error {
 			log, _ := run(ctx, "journalctl", "-u", s.Unit, "-n", "6", "-o", "cat")
 			return fmt.Errorf("%s is not ready; mend the cause and run this again. The end of journalctl -u %[1]s:\n%s", s.Unit, log)
 		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-time.After(100 * time.Millisecond):
+		if err := await.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"dominion/internal/await"
 )
 
 // awayRetry is the time between two looks for a database that is away.
@@ -105,9 +107,7 @@ func lookFor(ctx context.Context, e returner, out chan<- arrival) {
 		if end {
 			return
 		}
-		select {
-		case <-time.After(awayRetry):
-		case <-ctx.Done():
+		if await.Sleep(ctx, awayRetry) != nil {
 			return
 		}
 	}

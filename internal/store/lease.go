@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+
+	"dominion/internal/await"
 )
 
 // Several overlords may have the same store, and one of them writes: the one whose
@@ -92,9 +94,7 @@ func (p *postgres) take(ctx context.Context) (*postgresLink, error) {
 		if !errors.Is(err, errLeaving) && (!held || p.standby != nil) || time.Now().After(late) {
 			return l, err
 		}
-		select {
-		case <-time.After(leaving / 30):
-		case <-ctx.Done():
+		if await.Sleep(ctx, leaving/30) != nil {
 			return nil, err
 		}
 	}
@@ -122,9 +122,7 @@ func (p *postgres) link(ctx context.Context) (link, error) {
 		} else { // the server went away, or the other overlord did just now
 			p.standby(err.Error())
 		}
-		select {
-		case <-time.After(lookEvery):
-		case <-ctx.Done():
+		if await.Sleep(ctx, lookEvery) != nil {
 			return nil, context.Cause(ctx)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // Retention says what a store keeps; zero values keep everything. Records are kept
@@ -97,10 +98,8 @@ func (p *Pruner) steps(ctx context.Context, step func(tx *Tx) (did int64, more b
 		if total += did; !more {
 			return total, nil
 		}
-		select {
-		case <-ctx.Done():
+		if await.Sleep(ctx, min(time.Since(began), pruneRest)) != nil {
 			return total, context.Cause(ctx)
-		case <-time.After(min(time.Since(began), pruneRest)):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/shake"
 )
 
@@ -379,7 +380,7 @@ func (w *writer) failed(ctx context.Context, err error) error {
 	if f == faultFsync || f == faultFenced {
 		w.db.report(func(p *problems) { p.forGood = text })
 	}
-	if f == faultFenced && !isClosed(w.db.fenced) {
+	if f == faultFenced && !await.Closed(w.db.fenced) {
 		close(w.db.fenced)
 	}
 	return unavailable(text)
@@ -467,13 +468,4 @@ func (tx *Tx) execCount(ctx context.Context, query string, args ...any) (int64, 
 		return 0, fmt.Errorf("write to the store: %w", err)
 	}
 	return n, nil
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
 }

@@ -116,7 +116,7 @@ func (a *ACL) say(err error) {
 		text = err.Error()
 	}
 	if text != "" && text != a.said {
-		a.log.Error("access lists of the Func face: what is wrong grants nothing", "err", text)
+		a.log.Error("access lists of the Func face: what is wrong grants nothing", "error", text)
 	}
 	a.said = text
 }

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/func/xmlrpc"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/truncate"
 )
 
 // Record is what a call leaves on the machine's own log.
@@ -114,7 +115,7 @@ func (c *running) allowed() error {
 	if (!limited || c.peer.Identity.Role != pki.Operator) && (c.s.opt.Override != nil && c.s.opt.Override(c.peer.Identity) || c.s.opt.ACL.Rules().Allow(c.peer, c.name)) {
 		return nil
 	}
-	return call.Errorf(call.Denied, "no access list lets %s call %s", c.peer, cut(c.name, call.MaxMethod))
+	return call.Errorf(call.Denied, "no access list lets %s call %s", c.peer, truncate.Bytes(c.name, call.MaxMethod))
 }
 
 // refuse answers a call that does not run. A denial is a fault, as with Func;
@@ -145,7 +146,7 @@ func (c *running) run() outcome {
 		}
 	}
 	if err := c.s.opt.Record.Begin(c.record); err != nil {
-		c.s.log.Error("func call not run: it cannot be recorded", "call_id", c.record.ID, "method", c.name, "err", err)
+		c.s.log.Error("func call not run: it cannot be recorded", "call_id", c.record.ID, "method", c.name, "error", err)
 		return seal(c.s.remoteError(c.record.ID, err))
 	}
 	begun := time.Now()
@@ -264,7 +265,7 @@ func seal(v any) outcome {
 // remoteError is Func's form of an error: four texts.
 func (s *Server) remoteError(id call.JobID, err error) []any {
 	kind, message := typeFor(err)
-	trace := fmt.Sprintf("minion %s, call %s: %s", s.opt.Machine, id, cut(err.Error(), maxTrace))
+	trace := fmt.Sprintf("minion %s, call %s: %s", s.opt.Machine, id, truncate.Bytes(err.Error(), maxTrace))
 	return []any{"REMOTE_ERROR", kind, xmlrpc.Text(message), xmlrpc.Text(trace)}
 }
 
@@ -316,14 +317,6 @@ func digest(id call.JobID, name string, args []any) []byte {
 	}
 	sum := sha256.Sum256(doc)
 	return sum[:]
-}
-
-// cut shortens what a peer sent.
-func cut(s string, n int) string {
-	if len(s) > n {
-		return s[:n]
-	}
-	return s
 }
 
 // enter waits for a place to run in.

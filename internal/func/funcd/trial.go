@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/func/xmlrpc"
 	"dominion/module"
 )
@@ -109,21 +110,10 @@ func sleep(ctx context.Context, env *Env, args []any) (any, error) {
 	if t = math.Trunc(t); !(t >= 0 && t <= 3600) {
 		return nil, call.Errorf(call.Invalid, "sleep() takes 0 to 3600 seconds")
 	}
-	if err := sleepFor(ctx, time.Duration(t)*time.Second); err != nil {
+	if err := await.Sleep(ctx, time.Duration(t)*time.Second); err != nil {
 		return nil, err
 	}
 	return float64(time.Now().UnixMicro()) / 1e6, nil
-}
-
-func sleepFor(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }
 
 func echoModule() Module {
@@ -163,11 +153,11 @@ func echoModule() Module {
 func slowly(ctx context.Context, env *Env, args []any) (any, error) {
 	const steps = 50
 	env.Log.Info("it begins")
-	if err := sleepFor(ctx, 10*time.Second); err != nil {
+	if err := await.Sleep(ctx, 10*time.Second); err != nil {
 		return nil, err
 	}
 	for i := range steps {
-		if err := sleepFor(ctx, time.Second); err != nil {
+		if err := await.Sleep(ctx, time.Second); err != nil {
 			return nil, err
 		}
 		env.Log.Progress(i+1, steps)

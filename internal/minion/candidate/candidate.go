@@ -138,7 +138,7 @@ func (c *Candidate) tell(err error) {
 		c.said = err.Error()
 	}
 	if err != nil && c.said != said {
-		c.log.Error("cluster data not taken", "err", err)
+		c.log.Error("cluster data not taken", "error", err)
 	}
 }
 
@@ -293,7 +293,7 @@ func (c *Candidate) drop(header []byte, came *cluster.Signed) error {
 		c.log.Info("no candidate any more: cluster data and key dropped", "serial", came.Serial, "overlord", came.Signer)
 	}
 	if err := c.clean(); err != nil {
-		c.log.Error("cluster data and key not removed from the disk; the next start tries again", "err", err)
+		c.log.Error("cluster data and key not removed from the disk; the next start tries again", "error", err)
 	}
 	return nil
 }

@@ -71,7 +71,7 @@ func (c *Candidate) keep(header []byte, s *cluster.Signed, packed, key []byte) e
 		return err
 	}
 	if err := c.clean(dataName(&s.Header), keyName(&s.Header)); err != nil {
-		c.log.Warn("older cluster data not removed from the disk", "err", err)
+		c.log.Warn("older cluster data not removed from the disk", "error", err)
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func (c *Candidate) load() {
 	header, err := c.opt.Dir.ReadFile(fileHeader)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := c.clean(); err != nil { // of one that was never whole
-			c.log.Warn("cluster data not cleaned up", "err", err)
+			c.log.Warn("cluster data not cleaned up", "error", err)
 		}
 		return
 	}
@@ -125,7 +125,7 @@ func (c *Candidate) load() {
 	c.header, c.signed = header, s
 	if !s.Candidate(c.opt.Name) || c.opt.Listen == Off {
 		if err := c.clean(); err != nil {
-			c.log.Warn("cluster data not removed from the disk", "err", err)
+			c.log.Warn("cluster data not removed from the disk", "error", err)
 		}
 		return
 	}
@@ -154,7 +154,7 @@ func (c *Candidate) load() {
 // with an error that says so; without one nobody would believe the answer.
 func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.broken = fmt.Sprintf("the cluster data on the disk of this machine cannot be used (%s): %v", what, err)
-	c.log.Error("cluster data on the disk cannot be used; the overlord is to bring them anew", "what", what, "err", err)
+	c.log.Error("cluster data on the disk cannot be used; the overlord is to bring them anew", "what", what, "error", err)
 	if key == nil || c.opt.Listen == Off {
 		return
 	}

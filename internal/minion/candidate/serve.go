@@ -45,7 +45,7 @@ func (c *Candidate) Run(ctx context.Context) {
 		if why := err.Error(); why != said && wait > listenSoon {
 			said = why
 			c.note(func() { c.deaf = why })
-			c.log.Error("confd queries are not answered; trying again", "address", c.opt.Listen, "err", err)
+			c.log.Error("confd queries are not answered; trying again", "address", c.opt.Listen, "error", err)
 		}
 		timer := time.NewTimer(wait)
 		select {
@@ -80,7 +80,7 @@ func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, er
 			}
 			stop()
 			if err := <-done; err != nil { // nobody is answered any more, whatever it was
-				c.log.Debug("confd queries are answered by another server", "err", err)
+				c.log.Debug("confd queries are answered by another server", "error", err)
 			}
 			c.note(func() { c.bound = nil })
 			return true, nil

@@ -70,7 +70,7 @@ func (j *Journal) write(r record) error {
 		j.unwritten = append(j.unwritten, r)
 		j.mu.Unlock()
 		if first {
-			j.opt.Log.Error("journal cannot be written: calls are refused until it can", "err", err)
+			j.opt.Log.Error("journal cannot be written: calls are refused until it can", "error", err)
 		}
 	}
 	return err
@@ -201,7 +201,7 @@ func (j *Journal) synced(f *os.File) error {
 
 func (j *Journal) breakDown(cause error) error {
 	err := call.Errorf(call.Unavailable, "the disk under this machine's journal lost data (%v); restart the agent once the disk is in order", cause)
-	j.opt.Log.Error("journal stopped", "err", cause)
+	j.opt.Log.Error("journal stopped", "error", cause)
 	j.mu.Lock()
 	j.broken = err
 	j.mu.Unlock()

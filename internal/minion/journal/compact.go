@@ -25,7 +25,7 @@ func (j *Journal) compact() {
 	j.patient = 0
 	if err := j.rewrite(); err != nil {
 		j.patient = size + smallFile // not at once again
-		j.opt.Log.Warn("journal not written anew; the old file stays in use", "err", err)
+		j.opt.Log.Warn("journal not written anew; the old file stays in use", "error", err)
 	}
 }
 

@@ -262,7 +262,7 @@ func (j *Journal) setAside(damage *damageError) error {
 	if err := j.dir.Rename(fileName, name); err != nil {
 		return err
 	}
-	j.opt.Log.Error("journal damaged and set aside: what ran here before is not known", "err", damage, "file", name)
+	j.opt.Log.Error("journal damaged and set aside: what ran here before is not known", "error", damage, "file", name)
 	j.notes = append(j.notes, fmt.Sprintf("%v; it is kept as %s and a new journal begun", damage, name))
 	return j.begin()
 }

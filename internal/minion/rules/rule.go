@@ -20,6 +20,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/metric"
+	"dominion/internal/truncate"
 	"dominion/internal/where"
 	"dominion/module"
 )
@@ -125,7 +126,7 @@ func wrong(line int, key string, err error) error {
 }
 
 func (r *Rule) compile(figures *where.Figures) (*rule, error) {
-	out := &rule{name: r.Name.Value, level: event.Warning, hold: time.Duration(r.For), every: time.Duration(r.Every), text: event.Line(r.Text, event.MaxText)}
+	out := &rule{name: r.Name.Value, level: event.Warning, hold: time.Duration(r.For), every: time.Duration(r.Every), text: truncate.Line(r.Text, event.MaxText)}
 	if err := event.CheckName(out.name); err != nil {
 		return nil, wrong(max(r.Name.Line, r.When.Line, r.Check.Line), "name", err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/internal/event"
+	"dominion/internal/truncate"
 )
 
 // maxKept is how many events wait for overlords. What is beyond goes, the oldest first, but
@@ -46,7 +47,7 @@ func OpenSpool(saved []byte, save func([]byte) error, wake func(), log *slog.Log
 			}
 		}
 		if err != nil {
-			log.Warn("events that were kept are lost", "err", err)
+			log.Warn("events that were kept are lost", "error", err)
 			s.book = book{}
 		}
 	}
@@ -76,7 +77,7 @@ func (s *Spool) keep() {
 		err = s.save(b)
 	}
 	if err != nil {
-		s.log.Warn("events are kept in memory alone", "err", err)
+		s.log.Warn("events are kept in memory alone", "error", err)
 	}
 }
 
@@ -166,6 +167,6 @@ const OwnPrefix = "dominion."
 // Report raises an event if its level has changed.
 func (s *Spool) Report(name string, level event.Level, text string) {
 	if now := time.Now(); s.level(name) != level {
-		s.Raise(event.Event{Name: name, Level: level, Text: event.Line(text, event.MaxText), Time: now, Since: now})
+		s.Raise(event.Event{Name: name, Level: level, Text: truncate.Line(text, event.MaxText), Time: now, Since: now})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"dominion/internal/event"
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/metric"
+	"dominion/internal/truncate"
 	"dominion/internal/where"
 )
 
@@ -143,7 +144,7 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 	default:
 		text = "no longer: " + text
 	}
-	out.text, out.value = event.Line(text, event.MaxText), event.Line(out.value, event.MaxValue)
+	out.text, out.value = truncate.Line(text, event.MaxText), truncate.Line(out.value, event.MaxValue)
 	return out, nil
 }
 
@@ -166,7 +167,7 @@ func (w *Watcher) run(ctx context.Context, r *rule, slots chan struct{}) (findin
 		if e, ok := errors.AsType[*call.Error](err); ok {
 			text = e.Detail
 		}
-		return finding{level: event.Unknown, text: event.Line(text, event.MaxText)}, nil
+		return finding{level: event.Unknown, text: truncate.Line(text, event.MaxText)}, nil
 	}
 	level, err := event.ParseLevel(a.State)
 	if err != nil {
@@ -183,7 +184,7 @@ func (w *Watcher) run(ctx context.Context, r *rule, slots chan struct{}) (findin
 	if r.text != "" {
 		text = r.text + ": " + text
 	}
-	return finding{level: level, text: event.Line(text, event.MaxText), value: event.Line(value.String(), event.MaxValue)}, nil
+	return finding{level: level, text: truncate.Line(text, event.MaxText), value: truncate.Line(value.String(), event.MaxValue)}, nil
 }
 
 // causeText names the disks and interfaces that make a condition hold.

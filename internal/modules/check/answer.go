@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -66,8 +67,7 @@ func (a *Answer) read() {
 }
 
 func short(s string) string {
-	s = strings.TrimSpace(strings.ToValidUTF8(s, "\ufffd"))
-	return strings.ToValidUTF8(s[:min(len(s), maxText)], "")
+	return truncate.Bytes(strings.TrimSpace(s), maxText)
 }
 
 // parseFigures reads figures with blanks between them. What is none is left out.

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"dominion/internal/truncate"
 )
 
 const debianCommand = 998 // bytes of the longest command that Debian's cron takes
@@ -62,7 +64,7 @@ func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 		return Job{}, false, err
 	}
 	line = strings.TrimRight(line, " \t")
-	return Job{User: user, Schedule: strings.Join(times, " "), Command: strings.ToValidUTF8(line[:min(len(line), maxCommand)], "?")}, true, nil
+	return Job{User: user, Schedule: strings.Join(times, " "), Command: truncate.Bytes(line, maxCommand)}, true, nil
 }
 
 // word takes the first word off a line.

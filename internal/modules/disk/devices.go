@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"dominion/internal/modules/mountinfo"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -58,8 +59,8 @@ func devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) 
 func scan(ctx context.Context, sys *os.Root, all bool, mounts []mountinfo.Mount) (Devices, error) {
 	where := map[string][]string{}
 	for _, m := range mounts {
-		if list := where[m.Device]; len(list) < 20 && !slices.Contains(list, clip(m.Point)) {
-			where[m.Device] = append(list, clip(m.Point))
+		if list := where[m.Device]; len(list) < 20 && !slices.Contains(list, truncate.Bytes(m.Point, maxText)) {
+			where[m.Device] = append(list, truncate.Bytes(m.Point, maxText))
 		}
 	}
 	out := Devices{Devices: []Device{}}
@@ -125,7 +126,7 @@ func (s source) text(name string) string {
 	if err != nil {
 		return ""
 	}
-	return clip(strings.TrimSpace(string(b)))
+	return truncate.Bytes(strings.TrimSpace(string(b)), maxText)
 }
 
 func (s source) first(files ...string) string {
@@ -147,7 +148,7 @@ func (s source) number(name string) uint64 {
 
 func (s source) device(name string, where map[string][]string) Device {
 	d := Device{
-		Name: clip(name), Type: kind(name), SizeBytes: s.number("size") * 512, // in units of 512 bytes whatever the sector
+		Name: truncate.Bytes(name, maxText), Type: kind(name), SizeBytes: s.number("size") * 512, // in units of 512 bytes whatever the sector
 		Sector: s.number("queue/logical_block_size"), ReadOnly: s.number("ro") == 1, Removable: s.number("removable") == 1,
 		Rotational: s.number("queue/rotational") == 1, Mounts: where[s.text("dev")],
 	}

@@ -15,6 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/place"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -146,7 +147,7 @@ func measure(ctx context.Context, in usageIn, mounts []mountinfo.Mount, stat sta
 		}
 		if err != nil {
 			if len(out.Problems) < 20 && !errors.Is(err, unix.EACCES) {
-				out.Problems = append(out.Problems, clip(fmt.Sprintf("%s: %v", m.Point, err)))
+				out.Problems = append(out.Problems, truncate.Bytes(fmt.Sprintf("%s: %v", m.Point, err), maxText))
 			}
 			continue
 		}
@@ -218,7 +219,7 @@ func filesystem(m mountinfo.Mount, s unix.Statfs_t) Filesystem {
 	}
 	used := s.Blocks - min(s.Bfree, s.Blocks)
 	f := Filesystem{
-		Mount: clip(m.Point), Device: clip(m.Source), Type: clip(m.Type), ReadOnly: s.Flags&unix.ST_RDONLY != 0,
+		Mount: truncate.Bytes(m.Point, maxText), Device: truncate.Bytes(m.Source, maxText), Type: truncate.Bytes(m.Type, maxText), ReadOnly: s.Flags&unix.ST_RDONLY != 0,
 		SizeBytes: s.Blocks * unit, UsedBytes: used * unit, AvailableBytes: s.Bavail * unit,
 		UsedPercent: percent(used, used+s.Bavail),
 		Inodes:      s.Files, UsedInodes: s.Files - min(s.Ffree, s.Files),
@@ -238,12 +239,4 @@ func percent(part, whole uint64) int {
 		n++
 	}
 	return min(n, 100)
-}
-
-func clip(s string) string {
-	s = strings.ToValidUTF8(s, "\ufffd")
-	if len(s) > maxText {
-		s = strings.ToValidUTF8(s[:maxText], "")
-	}
-	return s
 }

@@ -19,6 +19,8 @@ import (
 	"github.com/shirou/gopsutil/v4/host"
 	"github.com/shirou/gopsutil/v4/mem"
 	"golang.org/x/sys/unix"
+
+	"dominion/internal/truncate"
 )
 
 const (
@@ -41,7 +43,7 @@ func Gather(ctx context.Context, version string) (Facts, error) {
 	f := Facts{AgentVersion: version}
 	part := func(what string, err error) {
 		if err != nil {
-			f.Problems = append(f.Problems, clip(fmt.Sprintf("%s: %v", what, err)))
+			f.Problems = append(f.Problems, truncate.Bytes(fmt.Sprintf("%s: %v", what, err), maxText))
 		}
 	}
 	part("kernel", f.kernel())
@@ -65,9 +67,9 @@ func (f *Facts) kernel() error {
 	if err := unix.Uname(&u); err != nil {
 		return err
 	}
-	f.Hostname = clip(unix.ByteSliceToString(u.Nodename[:]))
-	f.Kernel = clip(unix.ByteSliceToString(u.Release[:]))
-	f.Architecture = clip(unix.ByteSliceToString(u.Machine[:]))
+	f.Hostname = truncate.Bytes(unix.ByteSliceToString(u.Nodename[:]), maxText)
+	f.Kernel = truncate.Bytes(unix.ByteSliceToString(u.Release[:]), maxText)
+	f.Architecture = truncate.Bytes(unix.ByteSliceToString(u.Machine[:]), maxText)
 	return nil
 }
 
@@ -99,9 +101,9 @@ func parseRelease(b []byte) (id, version string) {
 		}
 		switch key {
 		case "ID":
-			id = clip(strings.ToLower(value))
+			id = truncate.Bytes(strings.ToLower(value), maxText)
 		case "VERSION_ID":
-			version = clip(value)
+			version = truncate.Bytes(value, maxText)
 		}
 	}
 	return id, version
@@ -114,7 +116,7 @@ func (f *Facts) cpu(ctx context.Context) error {
 		return err
 	}
 	if len(list) > 0 {
-		f.CPU = CPU{Model: clip(list[0].ModelName), Count: len(list)}
+		f.CPU = CPU{Model: truncate.Bytes(list[0].ModelName, maxText), Count: len(list)}
 	}
 	return nil
 }
@@ -135,7 +137,7 @@ func (f *Facts) virtualisation(ctx context.Context) error {
 		return err
 	}
 	if role == "guest" && system != "" {
-		f.Virtualisation = clip(system)
+		f.Virtualisation = truncate.Bytes(system, maxText)
 	}
 	return nil
 }
@@ -159,7 +161,7 @@ func (f *Facts) network() error {
 		if err != nil {
 			return fmt.Errorf("interface %s: %w", i.Name, err)
 		}
-		iface := Interface{Name: clip(i.Name), MAC: i.HardwareAddr.String()}
+		iface := Interface{Name: truncate.Bytes(i.Name, maxText), MAC: i.HardwareAddr.String()}
 		for _, a := range addresses {
 			n, ok := a.(*net.IPNet)
 			if !ok || !n.IP.IsGlobalUnicast() || len(iface.Addresses) == maxAddresses {
@@ -207,7 +209,7 @@ func local(mounts []disk.PartitionStat) []Disk {
 		if !own && m.Mountpoint != "/" {
 			continue
 		}
-		d := Disk{Mount: clip(m.Mountpoint), Device: clip(m.Device), Filesystem: clip(m.Fstype)}
+		d := Disk{Mount: truncate.Bytes(m.Mountpoint, maxText), Device: truncate.Bytes(m.Device, maxText), Filesystem: truncate.Bytes(m.Fstype, maxText)}
 		if old, ok := best[d.Device]; !ok || len(d.Mount) < len(old.Mount) {
 			best[d.Device] = d
 		}
@@ -255,9 +257,4 @@ func bounded(ctx context.Context, limit time.Duration, fn func() (uint64, error)
 	case <-ctx.Done():
 		return 0, context.Cause(ctx)
 	}
-}
-
-// clip makes a text from the machine short and valid.
-func clip(s string) string {
-	return strings.ToValidUTF8(s[:min(len(s), maxText)], "\ufffd")
 }

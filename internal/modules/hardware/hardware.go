@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -215,6 +216,5 @@ func (s source) names(dir string) []string {
 // clip makes a text of the machine short and valid. Device trees end theirs with a
 // zero.
 func clip(s string) string {
-	s = strings.Trim(s, " \t\n\x00")
-	return strings.ToValidUTF8(s[:min(len(s), maxText)], "\ufffd")
+	return truncate.Bytes(strings.Trim(s, " \t\n\x00"), maxText)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/module"
 )
 
@@ -107,9 +108,7 @@ func readNow(ctx context.Context, _ *module.Env, in readIn) (Sample, error) {
 	s := NewSampler(in.Names)
 	if s.Rates() {
 		s.Begin()
-		select {
-		case <-time.After(in.Over):
-		case <-ctx.Done():
+		if await.Sleep(ctx, in.Over) != nil {
 			return Sample{}, context.Cause(ctx)
 		}
 	}

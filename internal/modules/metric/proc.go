@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"strconv"
 	"strings"
+
+	"dominion/internal/truncate"
 )
 
 // ticks is the line "cpu" of /proc/stat: the time that went into each kind.
@@ -111,7 +113,7 @@ func parseNetwork(b []byte) map[string]counters {
 			continue
 		}
 		if f := numbers(line[at+1:]); len(f) >= 12 {
-			out[clip(string(bytes.TrimSpace(line[:at])))] = counters{received: f[0], sent: f[8], errors: f[2] + f[3] + f[10] + f[11]}
+			out[truncate.Bytes(string(bytes.TrimSpace(line[:at])), maxText)] = counters{received: f[0], sent: f[8], errors: f[2] + f[3] + f[10] + f[11]}
 		}
 	}
 	return out

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/internal/modules/disk"
+	"dominion/internal/truncate"
 )
 
 const (
@@ -125,7 +126,7 @@ func (s *Sampler) Read(ctx context.Context) (Sample, error) {
 
 func (s *Sampler) problem(format string, args ...any) {
 	if len(s.problems) < 20 {
-		s.problems = append(s.problems, clip(fmt.Sprintf(format, args...)))
+		s.problems = append(s.problems, truncate.Bytes(fmt.Sprintf(format, args...), maxText))
 	}
 }
 
@@ -218,7 +219,3 @@ func (s *Sampler) traffic(fresh map[string]counters, took time.Duration) map[str
 
 // round keeps one digit behind the point.
 func round(f float64) float64 { return math.Round(f*10) / 10 }
-
-func clip(s string) string {
-	return strings.ToValidUTF8(s[:min(len(s), maxText)], "\ufffd")
-}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"dominion/internal/modules/names"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -154,7 +155,7 @@ func one(proc *os.Root, pid int, boot time.Time) (process, error) {
 		return process{}, err
 	}
 	p.args = strings.ToValidUTF8(string(bytes.ReplaceAll(bytes.TrimRight(args, "\x00"), []byte{0}, []byte{' '})), "\ufffd")
-	p.Command = clip(p.args, maxCommand)
+	p.Command = truncate.Bytes(p.args, maxCommand)
 	p.Started = boot.Add(time.Duration(p.Start) * tick).Truncate(time.Second)
 	return p, nil
 }
@@ -166,13 +167,6 @@ func readFile(dir *os.Root, name string) ([]byte, error) {
 	}
 	defer f.Close()
 	return io.ReadAll(io.LimitReader(f, maxFile))
-}
-
-func clip(s string, n int) string {
-	if len(s) <= n {
-		return s
-	}
-	return strings.ToValidUTF8(s[:n], "")
 }
 
 var errStat = errors.New("malformed /proc/PID/stat or status")

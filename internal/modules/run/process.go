@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/module"
 )
 
@@ -150,7 +151,7 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 	buf := make([]byte, chunk)
 	left, patient := pipeSize, true
 	for left > 0 {
-		draining := closed(p.drain)
+		draining := await.Closed(p.drain)
 		n, err := r.Read(buf)
 		_, _ = keep.Write(buf[:n])
 		if live != nil && n > 0 {
@@ -169,18 +170,9 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 		default:
 			return
 		}
-		if closed(p.drain) {
+		if await.Closed(p.drain) {
 			_ = r.SetReadDeadline(time.Now().Add(p.Idle))
 		}
-	}
-}
-
-func closed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
 	}
 }
 
@@ -191,7 +183,7 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 	select {
 	case <-p.exited:
 	case <-ctx.Done():
-		if stopped = !closed(p.exited); stopped {
+		if stopped = !await.Closed(p.exited); stopped {
 			p.stop(context.Cause(ctx))
 			<-p.exited
 		}

@@ -15,9 +15,9 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"unicode/utf8"
 
 	"dominion/internal/modules/run"
+	"dominion/internal/truncate"
 	"dominion/module"
 )
 
@@ -252,14 +252,5 @@ func plain(err error) error {
 
 // short makes a reason that fits into an offer, on one line.
 func short(s string) string {
-	s = strings.Join(strings.Fields(strings.ToValidUTF8(s, "\ufffd")), " ")
-	if len(s) <= module.MaxReason {
-		return s
-	}
-	const mark = "…"
-	n := module.MaxReason - len(mark)
-	for n > 0 && !utf8.RuneStart(s[n]) {
-		n--
-	}
-	return s[:n] + mark
+	return truncate.Line(strings.Join(strings.Fields(s), " "), module.MaxReason)
 }

@@ -246,7 +246,7 @@ func (s *Set) tidy() {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(s.dir, f.Name())); err != nil {
-			s.log.Warn("what an installation left is not removed", "dir", f.Name(), "err", err)
+			s.log.Warn("what an installation left is not removed", "dir", f.Name(), "error", err)
 		}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"dominion/internal/await"
 )
 
 const (
@@ -38,7 +40,7 @@ func (s *Set) Run(ctx context.Context, reload <-chan struct{}) {
 		case <-reload:
 			again = true
 		case <-events:
-			if !pause(ctx, settle) {
+			if await.Sleep(ctx, settle) != nil {
 				return
 			}
 		}
@@ -58,17 +60,6 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-t.C:
-		return true
-	}
-}
-
 // watch signals changes of the directory until ctx ends. Where the kernel does not
 // tell of them it signals now and then.
 func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
@@ -78,8 +69,8 @@ func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
 			return
 		}
 		if err != nil {
-			s.log.Debug("changes of modules are looked for", "dir", s.dir, "every", lookOver.String(), "err", err)
-			if !pause(ctx, lookOver) {
+			s.log.Debug("changes of modules are looked for", "dir", s.dir, "every", lookOver.String(), "error", err)
+			if await.Sleep(ctx, lookOver) != nil {
 				return
 			}
 		}

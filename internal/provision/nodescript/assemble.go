@@ -273,7 +273,7 @@ func (w *work) tell(ran Ran) {
 		w.Log.Info("node script wrote to standard error", "script", ran.Path, "node", w.node.Name, "text", string(ran.Stderr), "cut", ran.Cut)
 	}
 	if ran.Problem != "" {
-		w.Log.Warn("node script failed", "script", ran.Path, "node", w.node.Name, "err", ran.Problem)
+		w.Log.Warn("node script failed", "script", ran.Path, "node", w.node.Name, "error", ran.Problem)
 	}
 }
 

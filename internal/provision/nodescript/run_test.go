@@ -130,7 +130,7 @@ func TestLog(t *testing.T) {
 	for _, want := range []string{
 		`level=INFO msg="node script wrote to standard error" script=ready/all/10-a node=n1 text="warn one\nand \x1btwo" cut=0`,
 		`script=ready/all/20-b node=n1 text=` + strings.Repeat("e", 16<<10) + ` cut=3616`,
-		`level=WARN msg="node script failed" script=ready/all/20-b node=n1 err="it ended with status 2"`,
+		`level=WARN msg="node script failed" script=ready/all/20-b node=n1 error="it ended with status 2"`,
 	} {
 		if !strings.Contains(log.String(), want) {
 			t.Errorf("the log is %.3000s; want %.200s in it", log.String(), want)

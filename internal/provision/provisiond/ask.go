@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 // script is one that arrived whole.
@@ -103,7 +104,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 	if digest(sha256.Sum256(text)) != want {
 		return nil, fmt.Errorf("%w: its digest is another", errNotWhole)
 	}
-	return &script{text: text, digest: want, node: printable(resp.Header.Get("Dominion-Node"))}, nil
+	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get("Dominion-Node"), maxDetail)}, nil
 }
 
 // askJoin asks for the join token, and gives the file DOMINION_JOIN.
@@ -170,7 +171,7 @@ func (l *link) result(ctx context.Context, s *script, r ran) error {
 	defer cancel()
 	resp, err := l.post(ctx, s.server, "/provision/v1/result", resultRequest{
 		HWAddr: l.HWAddr, State: l.State, Nonce: l.Nonce, Digest: s.digest.String(),
-		Exit: r.exit, TookMS: r.took.Milliseconds(), Detail: printable(r.detail),
+		Exit: r.exit, TookMS: r.took.Milliseconds(), Detail: truncate.Line(r.detail, maxDetail),
 	}, http.StatusNoContent)
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
+	"dominion/internal/truncate"
 )
 
 // Times and sizes of the exchange.
@@ -200,22 +201,9 @@ func parseRefusal(b []byte) (code, detail string) {
 		return "", ""
 	}
 	if msg.Code != nil {
-		code = printable(fmt.Sprint(msg.Code))
+		code = truncate.Line(fmt.Sprint(msg.Code), maxDetail)
 	}
-	return code, printable(msg.Detail)
-}
-
-func printable(s string) string {
-	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0 {
-			return '?'
-		}
-		return r
-	}, strings.ToValidUTF8(s, "?"))
-	if len(s) > maxDetail {
-		s = strings.ToValidUTF8(s[:maxDetail], "") + "…"
-	}
-	return s
+	return code, truncate.Line(msg.Detail, maxDetail)
 }
 
 // minionCertificate reads the certificate that this machine's minion has from an

@@ -7,7 +7,6 @@ import (
 	"os"
 	"strings"
 	"syscall"
-	"time"
 
 	"dominion/call"
 	"dominion/internal/func/funcd"
@@ -84,15 +83,4 @@ func execute(ctx context.Context, env *funcd.Env, as *syscall.Credential, file s
 		return "", "", 0, funcd.Raise("%s wrote more than %d bytes", file, run.KeepOutput)
 	}
 	return string(r.Stdout.Bytes()), string(r.Stderr.Bytes()), r.Exit, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

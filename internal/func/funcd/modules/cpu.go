@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/func/funcd"
 	"dominion/module"
 )
@@ -85,7 +86,7 @@ func load(ctx context.Context, _ *funcd.Env, args []any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := pause(ctx, time.Duration(max(seconds, 0.1)*float64(time.Second))); err != nil {
+	if err := await.Sleep(ctx, time.Duration(max(seconds, 0.1)*float64(time.Second))); err != nil {
 		return nil, err
 	}
 	after, err := jiffies()
