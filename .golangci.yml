@@ -139,9 +139,6 @@ linters:
       - path: ^internal/cli/man.go
         text: G301
         linters: [gosec]
-      - path: ^internal/store/tokens.go
-        text: G101
-        linters: [gosec]
       - path: ^internal/session/tls.go
         text: G402
         linters: [gosec]

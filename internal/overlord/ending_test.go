@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
+	"dominion/internal/enrol"
 	"dominion/internal/event"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/pki"
@@ -53,8 +54,8 @@ func TestEndsAreTold(t *testing.T) {
 	put := func(role pki.Role, name string, at time.Time, life time.Duration) {
 		t.Helper()
 		err := o.keep.db.Update(t.Context(), func(tx *store.Tx) error {
-			return tx.PutCert(t.Context(), store.Cert{
-				Serial: fmt.Sprint(role, name, at.Unix()), Role: string(role), Name: name, NotBefore: at.Add(-pki.Backdate), NotAfter: at.Add(life), Granted: at,
+			return tx.PutCert(t.Context(), enrol.Cert{
+				Serial: fmt.Sprint(role, name, at.Unix()), Identity: pki.Identity{Role: role, Name: name}, NotBefore: at.Add(-pki.Backdate), NotAfter: at.Add(life),
 			})
 		})
 		if err != nil {

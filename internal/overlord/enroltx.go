@@ -6,8 +6,6 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"net/netip"
 	"slices"
 	"time"
 
@@ -35,41 +33,18 @@ type enrolTx struct {
 
 // Certs implements enrol.CertTx.
 func (t enrolTx) Certs(id pki.Identity) ([]enrol.Cert, error) {
-	rows, err := t.tx.CertsOf(t.ctx, string(id.Role), id.Name)
-	if err != nil {
-		return nil, err
-	}
-	return fromCerts(rows), nil
+	return t.tx.CertsOf(t.ctx, string(id.Role), id.Name)
 }
 
 // RevokedCerts implements enrol.CertTx.
 func (t enrolTx) RevokedCerts(after time.Time) ([]enrol.Cert, error) {
-	rows, err := t.tx.RevokedCerts(t.ctx, after)
-	return fromCerts(rows), err
+	return t.tx.RevokedCerts(t.ctx, after)
 }
 
 // PutCert implements enrol.CertTx.
 func (t enrolTx) PutCert(c enrol.Cert) error {
 	*t.names = append(*t.names, c.Identity.Name)
-	return t.tx.PutCert(t.ctx, store.Cert{
-		Serial: c.Serial, Role: string(c.Identity.Role), Name: c.Identity.Name, Fingerprint: c.Fingerprint, DER: c.DER,
-		NotBefore: c.NotBefore, NotAfter: c.NotAfter, GrantedBy: c.GrantedBy, Granted: c.NotBefore.Add(pki.Backdate), Revoked: c.Revoked, Reason: c.Reason,
-	})
-}
-
-func fromCerts(rows []store.Cert) []enrol.Cert {
-	out := make([]enrol.Cert, len(rows))
-	for i, r := range rows {
-		out[i] = fromCert(r)
-	}
-	return out
-}
-
-func fromCert(r store.Cert) enrol.Cert {
-	return enrol.Cert{
-		Identity: pki.Identity{Role: pki.Role(r.Role), Name: r.Name}, Serial: r.Serial, Fingerprint: r.Fingerprint, DER: r.DER,
-		NotBefore: r.NotBefore, NotAfter: r.NotAfter, GrantedBy: r.GrantedBy, Revoked: r.Revoked, Reason: r.Reason,
-	}
+	return t.tx.PutCert(t.ctx, c)
 }
 
 // certs gives the certificates of a role, empty: of every role, that were granted to names
@@ -80,8 +55,8 @@ func (k *keep) certs(ctx context.Context, role pki.Role, match func(name string)
 		if err != nil {
 			return nil, err
 		}
-		if match(row.Name) {
-			out = append(out, fromCert(row))
+		if match(row.Identity.Name) {
+			out = append(out, row)
 		}
 	}
 	slices.SortFunc(out, func(a, b enrol.Cert) int {
@@ -92,63 +67,20 @@ func (k *keep) certs(ctx context.Context, role pki.Role, match func(name string)
 
 // Token implements enrol.TokenTx.
 func (t enrolTx) Token(id string) (enrol.Token, bool, error) {
-	row, err := t.tx.Token(t.ctx, id)
-	if errors.Is(err, store.ErrNotFound) {
-		return enrol.Token{}, false, nil
-	}
-	if err != nil {
-		return enrol.Token{}, false, err
-	}
-	tok, err := fromToken(row)
-	return tok, err == nil, err
+	return found(t.tx.Token(t.ctx, id))
 }
 
 // Tokens implements enrol.TokenTx.
 func (t enrolTx) Tokens() ([]enrol.Token, error) {
-	rows, err := t.tx.Tokens(t.ctx)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]enrol.Token, len(rows))
-	for i, r := range rows {
-		if out[i], err = fromToken(r); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}
-
-func fromToken(r store.Token) (enrol.Token, error) {
-	t := enrol.Token{
-		ID: r.ID, Name: r.Pattern, Role: pki.Role(r.Role), Uses: uint64(r.Uses), Used: uint64(r.Used), Created: r.Created,
-		CreatedBy: r.CreatedBy, Expires: r.Expires, Replace: r.Replace,
-	}
-	if copy(t.Hash[:], r.Hash) != len(t.Hash) {
-		return t, fmt.Errorf("token %s has a hash of %d bytes", r.ID, len(r.Hash))
-	}
-	for _, n := range r.Networks {
-		p, err := netip.ParsePrefix(n)
-		if err != nil {
-			return t, fmt.Errorf("token %s: %w", r.ID, err)
-		}
-		t.Networks = append(t.Networks, p)
-	}
-	return t, nil
+	return t.tx.Tokens(t.ctx)
 }
 
 // PutToken implements enrol.TokenTx.
 func (t enrolTx) PutToken(tok enrol.Token) error {
-	row := store.Token{
-		ID: tok.ID, Hash: tok.Hash[:], Pattern: tok.Name, Role: string(tok.Role), Uses: int(tok.Uses), Used: int(tok.Used),
-		Expires: tok.Expires, Replace: tok.Replace, CreatedBy: tok.CreatedBy, Created: tok.Created,
-	}
-	for _, n := range tok.Networks {
-		row.Networks = append(row.Networks, n.String())
-	}
-	if err := t.tx.PutToken(t.ctx, row); err != nil || row.Used == 0 {
+	if err := t.tx.PutToken(t.ctx, tok); err != nil || tok.Used == 0 {
 		return err
 	}
-	return t.tx.UseNonce(t.ctx, row.ID, time.Now()) // a token's use ends the boot that it was given to
+	return t.tx.UseNonce(t.ctx, tok.ID, time.Now()) // a token's use ends the boot that it was given to
 }
 
 // DeleteToken implements enrol.TokenTx.
@@ -156,40 +88,17 @@ func (t enrolTx) DeleteToken(id string) error { return t.tx.DeleteToken(t.ctx, i
 
 // Pending implements enrol.PendingTx.
 func (t enrolTx) Pending(id pki.Identity, fingerprint string) (enrol.Pending, bool, error) {
-	row, err := t.tx.PendingOf(t.ctx, string(id.Role), id.Name, fingerprint)
-	if errors.Is(err, store.ErrNotFound) {
-		return enrol.Pending{}, false, nil
-	}
-	return fromPending(row), err == nil, err
+	return found(t.tx.PendingOf(t.ctx, string(id.Role), id.Name, fingerprint))
 }
 
 // PendingAll implements enrol.PendingTx.
 func (t enrolTx) PendingAll() ([]enrol.Pending, error) {
-	rows, err := t.tx.Pendings(t.ctx)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]enrol.Pending, len(rows))
-	for i, r := range rows {
-		out[i] = fromPending(r)
-	}
-	return out, nil
-}
-
-func fromPending(r store.Pending) enrol.Pending {
-	source, _ := netip.ParseAddr(r.Source) // an address that was not known is kept as ""
-	return enrol.Pending{
-		Identity: pki.Identity{Role: pki.Role(r.Role), Name: r.Name}, Fingerprint: r.Fingerprint, CSR: r.CSR, Source: source,
-		First: r.First, Last: r.Last, Conflict: r.Conflict, Rejected: r.Rejected,
-	}
+	return t.tx.Pendings(t.ctx)
 }
 
 // PutPending implements enrol.PendingTx.
 func (t enrolTx) PutPending(p enrol.Pending) error {
-	return t.tx.PutPending(t.ctx, store.Pending{
-		Role: string(p.Identity.Role), Name: p.Identity.Name, Fingerprint: p.Fingerprint, CSR: p.CSR, Source: addrText(p.Source),
-		First: p.First, Last: p.Last, Conflict: p.Conflict, Rejected: p.Rejected,
-	})
+	return t.tx.PutPending(t.ctx, p)
 }
 
 // DeletePending implements enrol.PendingTx.

@@ -78,11 +78,10 @@ func (k *keep) readMembers(ctx context.Context) (map[string]enrol.Cert, error) {
 		return nil, err
 	}
 	found := make(map[pki.Identity]*enrol.Membership)
-	for row, err := range k.db.EachCert(ctx, "") {
+	for c, err := range k.db.EachCert(ctx, "") {
 		if err != nil {
 			return nil, err
 		}
-		c := fromCert(row)
 		if c.Identity.Role != pki.Minion && (c.Identity.Role != pki.Overlord || !subs[c.Identity.Name]) {
 			continue
 		}
@@ -126,7 +125,7 @@ func (k *keep) readChanged(ctx context.Context, all map[string]enrol.Cert, chang
 			var m enrol.Membership
 			for _, row := range rows {
 				row.DER = nil
-				m.Add(fromCert(row))
+				m.Add(row)
 			}
 			addMember(next, &m)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/enrol"
 	"dominion/internal/pki"
 	"dominion/internal/store"
 )
@@ -108,7 +109,7 @@ func TestNodeNamesAreNobodysElse(t *testing.T) {
 		}
 	})
 	err = o.keep.db.Update(t.Context(), func(tx *store.Tx) error {
-		return tx.PutCert(t.Context(), store.Cert{Serial: "1", Role: "minion", Name: "n0000"})
+		return tx.PutCert(t.Context(), enrol.Cert{Serial: "1", Identity: pki.Identity{Role: "minion", Name: "n0000"}})
 	})
 	if err != nil {
 		t.Fatal(err)

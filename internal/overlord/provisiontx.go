@@ -44,13 +44,13 @@ func (s provStore) View(ctx context.Context, fn func(provision.View) error) erro
 
 // nodeReader is what reads in the store: its readers, or a transaction.
 type nodeReader interface {
-	Node(ctx context.Context, name string) (store.Node, error)
-	NodeOf(ctx context.Context, hwaddr string) (store.Node, error)
-	NodeAt(ctx context.Context, address string) (store.Node, error)
-	Nodes(ctx context.Context) ([]store.Node, error)
-	Nonce(ctx context.Context, hash []byte) (store.Nonce, error)
-	NonceOf(ctx context.Context, node string) (store.Nonce, error)
-	Nonces(ctx context.Context) ([]store.Nonce, error)
+	Node(ctx context.Context, name string) (provision.Node, error)
+	NodeOf(ctx context.Context, hwaddr string) (provision.Node, error)
+	NodeAt(ctx context.Context, address string) (provision.Node, error)
+	Nodes(ctx context.Context) ([]provision.Node, error)
+	Nonce(ctx context.Context, hash []byte) (provision.Nonce, error)
+	NonceOf(ctx context.Context, node string) (provision.Nonce, error)
+	Nonces(ctx context.Context) ([]provision.Nonce, error)
 }
 
 // provView lives as long as the function that got it, so it may hold the
@@ -60,88 +60,47 @@ type provView struct {
 	r   nodeReader
 }
 
-// found makes of a missing row what is not ok.
-func found[T, R any](row R, err error, from func(R) T) (T, bool, error) {
-	var none T
+// found turns the error about a missing row into "not ok".
+func found[T any](row T, err error) (T, bool, error) {
 	if errors.Is(err, store.ErrNotFound) {
-		return none, false, nil
+		return row, false, nil
 	}
-	if err != nil {
-		return none, false, err
-	}
-	return from(row), true, nil
+	return row, err == nil, err
 }
 
 // Node implements provision.NodeView.
 func (v provView) Node(name string) (provision.Node, bool, error) {
-	row, err := v.r.Node(v.ctx, name)
-	return found(row, err, fromNode)
+	return found(v.r.Node(v.ctx, name))
 }
 
 // NodeOf implements provision.NodeView.
 func (v provView) NodeOf(hwaddr string) (provision.Node, bool, error) {
-	row, err := v.r.NodeOf(v.ctx, hwaddr)
-	return found(row, err, fromNode)
+	return found(v.r.NodeOf(v.ctx, hwaddr))
 }
 
 // NodeAt implements provision.NodeView.
 func (v provView) NodeAt(addr netip.Addr) (provision.Node, bool, error) {
-	row, err := v.r.NodeAt(v.ctx, addr.String())
-	return found(row, err, fromNode)
+	return found(v.r.NodeAt(v.ctx, addr.String()))
 }
 
 // Nodes implements provision.NodeView.
 func (v provView) Nodes() ([]provision.Node, error) {
-	rows, err := v.r.Nodes(v.ctx)
-	out := make([]provision.Node, len(rows))
-	for i, r := range rows {
-		out[i] = fromNode(r)
-	}
-	return out, err
+	return v.r.Nodes(v.ctx)
 }
 
 // Nonce implements provision.NonceView.
 func (v provView) Nonce(hash [32]byte) (provision.Nonce, bool, error) {
-	row, err := v.r.Nonce(v.ctx, hash[:])
-	return found(row, err, fromNonce)
+	return found(v.r.Nonce(v.ctx, hash[:]))
 }
 
 // NonceOf implements provision.NonceView.
 func (v provView) NonceOf(node string) (provision.Nonce, bool, error) {
-	row, err := v.r.NonceOf(v.ctx, node)
-	return found(row, err, fromNonce)
+	return found(v.r.NonceOf(v.ctx, node))
 }
 
 // Nonces implements provision.NonceView.
 func (v provView) Nonces() ([]provision.Nonce, error) {
-	rows, err := v.r.Nonces(v.ctx)
-	out := make([]provision.Nonce, len(rows))
-	for i, r := range rows {
-		out[i] = fromNonce(r)
-	}
-	return out, err
-}
-
-func parseAddr(s string) netip.Addr {
-	a, _ := netip.ParseAddr(s) // what was not known is kept as ""
-	return a
-}
-
-func fromNode(r store.Node) provision.Node {
-	return provision.Node{
-		Name: r.Name, HWAddr: r.HWAddr, Group: r.Group, VNFS: r.VNFS, Enabled: r.Enabled, Debug: r.Debug, Boot: provision.Boot(r.Boot),
-		Description: r.Description, Created: r.Created, Source: parseAddr(r.Source), Approved: r.Approved, ApprovedBy: r.ApprovedBy,
-		Addr: parseAddr(r.Address), State: r.State, Contact: r.Contact, Script: r.Script, Failure: r.Failure,
-		Claim: parseAddr(r.Claim), ClaimAt: r.ClaimAt, Ended: provision.Run(r.Ended),
-	}
-}
-
-func fromNonce(r store.Nonce) provision.Nonce {
-	n := provision.Nonce{
-		Node: r.Node, Source: parseAddr(r.Source), Created: r.Created, Expires: r.Expires, Claimed: r.Claimed, Token: r.Token, Used: r.Used,
-	}
-	copy(n.Hash[:], r.Hash)
-	return n
+	return v.r.Nonces(v.ctx)
 }
 
 // provTx is one transaction.
@@ -154,12 +113,7 @@ type provTx struct {
 
 // PutNode implements provision.NodeTx.
 func (t provTx) PutNode(n provision.Node) error {
-	return t.tx.SaveNode(t.ctx, store.Node{
-		Name: n.Name, HWAddr: n.HWAddr, Group: n.Group, VNFS: n.VNFS, Enabled: n.Enabled, Debug: n.Debug, Boot: string(n.Boot),
-		Description: n.Description, Created: n.Created, Source: addrText(n.Source), Approved: n.Approved, ApprovedBy: n.ApprovedBy,
-		Address: addrText(n.Addr), State: n.State, Contact: n.Contact, Script: n.Script, Failure: n.Failure,
-		Claim: addrText(n.Claim), ClaimAt: n.ClaimAt, Ended: store.NodeRun(n.Ended),
-	})
+	return t.tx.SaveNode(t.ctx, n)
 }
 
 // DeleteNode implements provision.NodeTx.
@@ -172,9 +126,7 @@ func (t provTx) DeleteNode(name string) error {
 
 // PutNonce implements provision.NonceTx.
 func (t provTx) PutNonce(n provision.Nonce) error {
-	return t.tx.PutNonce(t.ctx, store.Nonce{
-		Node: n.Node, Hash: n.Hash[:], Source: addrText(n.Source), Created: n.Created, Expires: n.Expires, Claimed: n.Claimed, Token: n.Token, Used: n.Used,
-	})
+	return t.tx.PutNonce(t.ctx, n)
 }
 
 // DeleteNonce implements provision.NonceTx.
@@ -245,7 +197,7 @@ func (o *Overlord) certLife(tx enrol.Tx, machine string) (time.Duration, error) 
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case provision.Boot(n.Boot) == provision.BootProvision:
+	case n.Boot == provision.BootProvision:
 		return pki.ShortLife, nil
 	}
 	return 0, nil

@@ -259,7 +259,7 @@ func (o *Overlord) storeList(ctx context.Context, root *x509.Certificate, signed
 		if err := o.withdrawListed(t, from, before, list); err != nil {
 			return err
 		}
-		for _, c := range fromCerts(certs) {
+		for _, c := range certs {
 			leaf, err := x509.ParseCertificate(c.DER)
 			if err != nil {
 				return fmt.Errorf("stored certificate %s: %w", c.Serial, err)

@@ -99,7 +99,7 @@ func (o *Overlord) cutLapsed(ctx context.Context, now time.Time) {
 		}
 		key := pki.FingerprintOf(r.cert)
 		rows, err := o.keep.db.CertsOf(ctx, string(pki.Operator), r.operator)
-		if err == nil && !slices.ContainsFunc(rows, func(c store.Cert) bool { return c.Fingerprint == key && c.Revoked.IsZero() && now.Before(c.NotAfter) }) {
+		if err == nil && !slices.ContainsFunc(rows, func(c enrol.Cert) bool { return c.Fingerprint == key && c.Revoked.IsZero() && now.Before(c.NotAfter) }) {
 			r.hangUp()
 		}
 	}
@@ -116,7 +116,7 @@ func (c caller) stillIn(ctx context.Context, tx *store.Tx) error {
 		return err
 	}
 	key := pki.FingerprintOf(c.cert)
-	revoked := slices.ContainsFunc(rows, func(r store.Cert) bool {
+	revoked := slices.ContainsFunc(rows, func(r enrol.Cert) bool {
 		return r.Fingerprint == key && !r.Revoked.IsZero() && r.Reason != pki.Replaced
 	})
 	if len(rows) == 0 { // a sub-overlord has only the list

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"dominion/internal/pki"
 )
 
 // CertEnd is how long somebody's certificates last: from when the newest is valid, and
@@ -32,7 +34,7 @@ func (r *reader) CertEnds(ctx context.Context, q EndsQuery) ([]CertEnd, error) {
 			WHERE revoked_ms = 0 AND not_before_ms <= $1 AND not_after_ms > $2 AND not_after_ms - not_before_ms > $3
 			GROUP BY role, name)
 		SELECT role, name, begins, ends FROM newest WHERE NOT EXISTS (SELECT 1 FROM certs c WHERE c.role = newest.role AND c.name = newest.name
-			AND c.revoked_ms > 0 AND c.reason <> '`+replaced+`' AND c.not_before_ms > newest.begins) AND ($1 - begins) * 30 > (ends - begins) * 23
+			AND c.revoked_ms > 0 AND c.reason <> '`+pki.Replaced+`' AND c.not_before_ms > newest.begins) AND ($1 - begins) * 30 > (ends - begins) * 23
 		UNION SELECT role, name, begins, ends FROM (SELECT * FROM newest WHERE ends > $1 ORDER BY ends, role, name LIMIT 1) AS first
 		ORDER BY ends, role, name`, ms(q.Now), ms(q.Now.Add(-q.Kept)), q.Life.Milliseconds())
 }

@@ -2,36 +2,28 @@ package store
 
 import (
 	"context"
-	"time"
+
+	"dominion/internal/enrol"
 )
 
-// Pending is a request for a certificate that waits for an operator.
-type Pending struct {
-	Role        string
-	Name        string
-	Fingerprint string // sha256:… of its key; with role and name it is the key of the row
-	CSR         []byte // DER
-	Source      string // address it came from
-	First       time.Time
-	Last        time.Time
-	Conflict    string // set when the name is in use by another key
-	Rejected    bool
-}
-
-const pendingColumns = "role, name, fingerprint, csr, source, first_ms, last_ms, conflict, rejected"
-
-func scanPending(s scanner) (Pending, error) {
-	var p Pending
-	err := s.Scan(&p.Role, &p.Name, &p.Fingerprint, &p.CSR, &p.Source, at{&p.First}, at{&p.Last}, &p.Conflict, flag{&p.Rejected})
-	return p, err
-}
+// pendingColumns joins the columns of their table to the fields of enrol.Pending.
+var pendingColumns = columnsOf[enrol.Pending](func(p *enrol.Pending) []column {
+	return []column{
+		{"role", (*string)(&p.Identity.Role)},
+		{"name", &p.Identity.Name},
+		{"fingerprint", &p.Fingerprint},
+		{"csr", &p.CSR},
+		{"source", addressField{&p.Source}},
+		{"first_ms", at{&p.First}},
+		{"last_ms", at{&p.Last}},
+		{"conflict", &p.Conflict},
+		{"rejected", flag{&p.Rejected}},
+	}
+})
 
 // PutPending stores a request, whether it was there or not.
-func (tx *Tx) PutPending(ctx context.Context, p Pending) error {
-	return tx.exec(ctx, "INSERT INTO pending ("+pendingColumns+") VALUES ("+params(9)+`) ON CONFLICT (role, name, fingerprint) DO UPDATE SET
-		csr = excluded.csr, source = excluded.source, first_ms = excluded.first_ms, last_ms = excluded.last_ms,
-		conflict = excluded.conflict, rejected = excluded.rejected`,
-		p.Role, p.Name, p.Fingerprint, bytesOrEmpty(p.CSR), p.Source, ms(p.First), ms(p.Last), p.Conflict, bit(p.Rejected))
+func (tx *Tx) PutPending(ctx context.Context, p enrol.Pending) error {
+	return tx.upsert(ctx, "pending", "role, name, fingerprint", pendingColumns(&p))
 }
 
 // DeletePending removes a request; one that is not there is no error.
@@ -40,11 +32,11 @@ func (tx *Tx) DeletePending(ctx context.Context, role, name, fingerprint string)
 }
 
 // PendingOf gives one request.
-func (r *reader) PendingOf(ctx context.Context, role, name, fingerprint string) (Pending, error) {
-	return one(ctx, r.q, scanPending, "request for "+role+"/"+name, "SELECT "+pendingColumns+" FROM pending WHERE role = $1 AND name = $2 AND fingerprint = $3", role, name, fingerprint)
+func (r *reader) PendingOf(ctx context.Context, role, name, fingerprint string) (enrol.Pending, error) {
+	return one(ctx, r.q, pendingColumns.scan, "request for "+role+"/"+name, pendingColumns.selection()+" FROM pending WHERE role = $1 AND name = $2 AND fingerprint = $3", role, name, fingerprint)
 }
 
 // Pendings gives every request, the oldest first.
-func (r *reader) Pendings(ctx context.Context) ([]Pending, error) {
-	return all(ctx, r.q, scanPending, "SELECT "+pendingColumns+" FROM pending ORDER BY first_ms, role, name, fingerprint")
+func (r *reader) Pendings(ctx context.Context) ([]enrol.Pending, error) {
+	return all(ctx, r.q, pendingColumns.scan, pendingColumns.selection()+" FROM pending ORDER BY first_ms, role, name, fingerprint")
 }

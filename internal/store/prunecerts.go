@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"dominion/internal/pki"
 )
 
 // CertsKept is how long a certificate stays after its end. For longer stay
@@ -17,9 +19,9 @@ const CertsKept = 90 * 24 * time.Hour
 const oldCerts = `SELECT serial FROM certs c WHERE not_after_ms < $1 AND (
 	revoked_ms = 0 AND EXISTS (SELECT 1 FROM certs n WHERE n.role = c.role AND n.name = c.name AND n.revoked_ms = 0
 		AND (n.not_after_ms > c.not_after_ms OR n.not_after_ms = c.not_after_ms AND n.serial > c.serial))
-	OR revoked_ms > 0 AND reason = '` + replaced + `'
+	OR revoked_ms > 0 AND reason = '` + pki.Replaced + `'
 	OR revoked_ms > 0 AND EXISTS (SELECT 1 FROM certs n WHERE n.role = c.role AND n.name = c.name AND n.fingerprint = c.fingerprint
-		AND n.reason <> '` + replaced + `' AND (n.revoked_ms > c.revoked_ms OR n.revoked_ms = c.revoked_ms AND n.serial > c.serial))
+		AND n.reason <> '` + pki.Replaced + `' AND (n.revoked_ms > c.revoked_ms OR n.revoked_ms = c.revoked_ms AND n.serial > c.serial))
 ) LIMIT $2`
 
 const pruneCerts = 100_000 // at one look; the next one goes on

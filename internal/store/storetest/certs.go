@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
 	"dominion/internal/store"
 )
 
@@ -16,7 +18,7 @@ func testPruneCerts(t *testing.T, p Place) {
 	s := newSite(t, p)
 	put := func(serial, name, key string, ended, revoked time.Duration, reason string) {
 		t.Helper()
-		c := store.Cert{Serial: serial, Role: "minion", Name: name, Fingerprint: key, NotBefore: s.now.Add(-ended - 90*day), NotAfter: s.now.Add(-ended), Reason: reason}
+		c := enrol.Cert{Serial: serial, Identity: pki.Identity{Role: "minion", Name: name}, Fingerprint: key, NotBefore: s.now.Add(-ended - 90*day), NotAfter: s.now.Add(-ended), Reason: reason}
 		if reason != "" {
 			c.Revoked = s.now.Add(-revoked)
 		}

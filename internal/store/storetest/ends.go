@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
 	"dominion/internal/store"
 )
 
@@ -14,8 +16,8 @@ import (
 func testCertEnds(t *testing.T, p Place) {
 	db, ctx, now := open(t, p, Options(t, new(Keeper))), t.Context(), time.UnixMilli(1_800_000_000_000)
 	const day = 24 * time.Hour
-	put := func(name string, from, until int, revoked bool) store.Cert {
-		c := store.Cert{Serial: fmt.Sprint(name, from), Role: "minion", Name: name, NotBefore: now.Add(time.Duration(from) * day), NotAfter: now.Add(time.Duration(until) * day), Granted: now}
+	put := func(name string, from, until int, revoked bool) enrol.Cert {
+		c := enrol.Cert{Serial: fmt.Sprint(name, from), Identity: pki.Identity{Role: "minion", Name: name}, NotBefore: now.Add(time.Duration(from) * day), NotAfter: now.Add(time.Duration(until) * day)}
 		if revoked {
 			c.Revoked = now
 		}

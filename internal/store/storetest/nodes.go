@@ -2,17 +2,25 @@ package storetest
 
 import (
 	"errors"
+	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
+	"dominion/internal/provision"
 	"dominion/internal/store"
 )
 
+// addresses lets cmp compare IP addresses, whose fields are not exported.
+var addresses = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
+
 // testNodesAt covers finding nodes by their address, and counting them.
-func testNodesAt(t *testing.T, db *store.DB, full, bare store.Node) {
+func testNodesAt(t *testing.T, db *store.DB, full, bare provision.Node) {
 	t.Helper()
 	ctx := t.Context()
 	if got, err := db.NodeCounts(ctx); err != nil || got != (store.NodeCounts{All: 2, Held: 1, Claimed: 1}) {
@@ -21,17 +29,17 @@ func testNodesAt(t *testing.T, db *store.DB, full, bare store.Node) {
 	later, older := full, full
 	later.Name, later.HWAddr, later.Contact = "n8", "52:54:00:00:00:08", full.Contact.Add(time.Second)
 	older.Name, older.HWAddr, older.Contact = "n9", "52:54:00:00:00:09", full.Contact.Add(-time.Second)
-	bare.Address, bare.Contact = full.Address, full.Contact.Add(time.Hour)
+	bare.Addr, bare.Contact = full.Addr, full.Contact.Add(time.Hour)
 	Update(t, db, func(tx *store.Tx) error {
 		return errors.Join(tx.SaveNode(ctx, later), tx.SaveNode(ctx, older), tx.SaveNode(ctx, bare))
 	})
-	if got, err := db.NodeAt(ctx, full.Address); err != nil || !cmp.Equal(got, later) {
-		t.Errorf("NodeAt(%s): %v\n%s", full.Address, err, cmp.Diff(later, got))
+	if got, err := db.NodeAt(ctx, full.Addr.String()); err != nil || !cmp.Equal(got, later, addresses) {
+		t.Errorf("NodeAt(%s): %v\n%s", full.Addr, err, cmp.Diff(later, got, addresses))
 	}
-	if _, err := db.NodeAt(ctx, full.Source); !errors.Is(err, store.ErrNotFound) {
+	if _, err := db.NodeAt(ctx, full.Source.String()); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("NodeAt() of an address that nobody has: %v", err)
 	}
-	bare.Address, bare.Contact = "", full.Created
+	bare.Addr, bare.Contact = netip.Addr{}, full.Created
 	Update(t, db, func(tx *store.Tx) error {
 		return errors.Join(tx.DeleteNode(ctx, "n8"), tx.DeleteNode(ctx, "n9"), tx.SaveNode(ctx, bare))
 	})
@@ -41,17 +49,17 @@ func testNodesAt(t *testing.T, db *store.DB, full, bare store.Node) {
 func testNodes(t *testing.T, p Place) {
 	db := open(t, p, Options(t, new(Keeper)))
 	ctx, at := t.Context(), time.UnixMilli(1_800_000_000_123)
-	full := store.Node{
+	full := provision.Node{
 		Name: "n1", HWAddr: "52:54:00:00:00:01", Group: "web", VNFS: "debian", Enabled: true, Debug: 3, Boot: "provision", Description: "dé",
-		Created: at, Source: "192.0.2.1", Approved: at.Add(1e9), ApprovedBy: "operator/alice", Address: "192.0.2.2", State: "ready", Contact: at.Add(2e9),
-		Script: []byte{1, 2}, Failure: "why", Claim: "192.0.2.3", ClaimAt: at.Add(3e9),
-		Ended: store.NodeRun{State: "init", At: at.Add(4e9), Exit: 7, Took: 1500 * time.Millisecond, Detail: "so"},
+		Created: at, Source: netip.MustParseAddr("192.0.2.1"), Approved: at.Add(1e9), ApprovedBy: "operator/alice", Addr: netip.MustParseAddr("192.0.2.2"), State: "ready", Contact: at.Add(2e9),
+		Script: []byte{1, 2}, Failure: "why", Claim: netip.MustParseAddr("192.0.2.3"), ClaimAt: at.Add(3e9),
+		Ended: provision.Run{State: "init", At: at.Add(4e9), Exit: 7, Took: 1500 * time.Millisecond, Detail: "so"},
 	}
-	bare := store.Node{Name: "n2", HWAddr: "52:54:00:00:00:02", Boot: "hold", Group: "web", Source: "192.0.2.1", Contact: at}
+	bare := provision.Node{Name: "n2", HWAddr: "52:54:00:00:00:02", Boot: "hold", Group: "web", Source: netip.MustParseAddr("192.0.2.1"), Contact: at}
 	Update(t, db, func(tx *store.Tx) error { return errors.Join(tx.SaveNode(ctx, full), tx.SaveNode(ctx, bare)) })
-	for _, want := range []store.Node{full, bare} {
-		if got, err := db.Node(ctx, want.Name); err != nil || !cmp.Equal(got, want) {
-			t.Errorf("Node(%s): %v\n%s", want.Name, err, cmp.Diff(want, got))
+	for _, want := range []provision.Node{full, bare} {
+		if got, err := db.Node(ctx, want.Name); err != nil || !cmp.Equal(got, want, addresses) {
+			t.Errorf("Node(%s): %v\n%s", want.Name, err, cmp.Diff(want, got, addresses))
 		}
 		if got, err := db.NodeOf(ctx, want.HWAddr); err != nil || got.Name != want.Name {
 			t.Errorf("NodeOf(%s) = %s, %v", want.HWAddr, got.Name, err)
@@ -67,7 +75,7 @@ func testNodes(t *testing.T, p Place) {
 		t.Errorf("NodeNames() = %q, %v", got, err)
 	}
 	if err := db.Update(ctx, func(tx *store.Tx) error {
-		return tx.SaveNode(ctx, store.Node{Name: "n3", HWAddr: full.HWAddr})
+		return tx.SaveNode(ctx, provision.Node{Name: "n3", HWAddr: full.HWAddr})
 	}); err == nil {
 		t.Error("two nodes have one hardware address")
 	}
@@ -96,17 +104,17 @@ func testNodes(t *testing.T, p Place) {
 
 func testNonces(t *testing.T, db *store.DB) {
 	ctx, at := t.Context(), time.UnixMilli(1_800_000_000_123)
-	first := store.Nonce{Node: "n1", Hash: []byte("one"), Source: "192.0.2.1", Created: at, Expires: at.Add(time.Hour)}
+	first := provision.Nonce{Node: "n1", Hash: [32]byte{1}, Source: netip.MustParseAddr("192.0.2.1"), Created: at, Expires: at.Add(time.Hour)}
 	second := first
-	second.Hash, second.Claimed, second.Token = []byte("two"), at.Add(1e9), "0123abcd"
+	second.Hash, second.Claimed, second.Token = [32]byte{2}, at.Add(1e9), "0123abcd"
 	Update(t, db, func(tx *store.Tx) error { return errors.Join(tx.PutNonce(ctx, first), tx.PutNonce(ctx, second)) })
-	if _, err := db.Nonce(ctx, first.Hash); !errors.Is(err, store.ErrNotFound) {
+	if _, err := db.Nonce(ctx, first.Hash[:]); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("a newer nonce leaves the older: %v", err)
 	}
-	if got, err := db.Nonce(ctx, second.Hash); err != nil || !cmp.Equal(got, second) {
-		t.Errorf("Nonce: %v\n%s", err, cmp.Diff(second, got))
+	if got, err := db.Nonce(ctx, second.Hash[:]); err != nil || !cmp.Equal(got, second, addresses) {
+		t.Errorf("Nonce: %v\n%s", err, cmp.Diff(second, got, addresses))
 	}
-	if got, err := db.Nonces(ctx); err != nil || !cmp.Equal(got, []store.Nonce{second}) {
+	if got, err := db.Nonces(ctx); err != nil || !cmp.Equal(got, []provision.Nonce{second}, addresses) {
 		t.Errorf("Nonces() = %v, %v", got, err)
 	}
 	Update(t, db, func(tx *store.Tx) error {
@@ -122,8 +130,10 @@ func testNonces(t *testing.T, db *store.DB) {
 	if taken, err := db.NameTaken(ctx, "n1"); err != nil || taken {
 		t.Errorf("NameTaken = %t, %v", taken, err)
 	}
-	for _, role := range []string{"operator", "minion"} { // in this order
-		Update(t, db, func(tx *store.Tx) error { return tx.PutCert(ctx, store.Cert{Serial: role, Role: role, Name: "n1"}) })
+	for _, role := range []pki.Role{pki.Operator, pki.Minion} { // in this order
+		Update(t, db, func(tx *store.Tx) error {
+			return tx.PutCert(ctx, enrol.Cert{Serial: string(role), Identity: pki.Identity{Role: role, Name: "n1"}})
+		})
 		if taken, err := db.NameTaken(ctx, "n1"); err != nil || taken != (role == "minion") {
 			t.Errorf("NameTaken with a certificate of role %s = %t, %v", role, taken, err)
 		}

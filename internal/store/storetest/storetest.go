@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -19,6 +20,8 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
 	"dominion/internal/store"
 )
 
@@ -167,7 +170,7 @@ func diff(t *testing.T, what string, got, want any) {
 	if reflect.DeepEqual(want, got) { // cmp takes a minute for a megabyte under the race detector
 		return
 	}
-	if d := cmp.Diff(want, got); d != "" {
+	if d := cmp.Diff(want, got, addresses); d != "" {
 		t.Errorf("%s (-want +got):\n%s", what, d)
 	}
 }
@@ -352,17 +355,16 @@ func testTables(t *testing.T, p Place) {
 	db := open(t, p, Options(t, new(Keeper)))
 	ctx := t.Context()
 	m := store.Minion{Name: "web1", Fingerprint: "sha256:aa", FirstSeen: stamp(), LastSeen: stamp(), AgentVersion: "1", Address: "10.0.0.1:1", FactsDigest: []byte{}}
-	c := store.Cert{Serial: "0a", Role: "minion", Name: "web1", Fingerprint: "sha256:aa", DER: []byte("der"), NotBefore: stamp(), NotAfter: stamp().Add(time.Hour), GrantedBy: "token/1", Granted: stamp()}
-	r := store.Pending{Role: "minion", Name: "web2", Fingerprint: "sha256:bb", CSR: []byte("csr"), Source: "10.0.0.2", First: stamp(), Last: stamp(), Conflict: "taken"}
-	k := store.Token{ID: "1", Hash: []byte("hash"), Pattern: "web*", Role: "minion", Uses: 2, Expires: stamp(), Replace: true, Networks: []string{"10.0.0.0/8", "fd00::/8"}, CreatedBy: "operator/alice", Created: stamp()}
-	u := store.TokenUse{Token: "1", Name: "web1", Fingerprint: "sha256:aa", Serial: "0a", At: stamp()}
+	c := enrol.Cert{Serial: "0a", Identity: pki.Identity{Role: "minion", Name: "web1"}, Fingerprint: "sha256:aa", DER: []byte("der"), NotBefore: stamp(), NotAfter: stamp().Add(time.Hour), GrantedBy: "token/1"}
+	r := enrol.Pending{Identity: pki.Identity{Role: "minion", Name: "web2"}, Fingerprint: "sha256:bb", CSR: []byte("csr"), Source: netip.MustParseAddr("10.0.0.2"), First: stamp(), Last: stamp(), Conflict: "taken"}
+	k := enrol.Token{ID: "1", Hash: [32]byte{1}, Name: "web*", Role: "minion", Uses: 2, Expires: stamp(), Replace: true, Networks: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("fd00::/8")}, CreatedBy: "operator/alice", Created: stamp()}
 	g := store.Group{Name: "web", Members: "web[01-02]"}
 	l := store.Revocations{Number: 3, Signed: []byte("list"), Issued: stamp()}
 	put := func(tx *store.Tx) error {
-		return errors.Join(tx.PutMinion(ctx, m), tx.PutCert(ctx, c), tx.PutPending(ctx, r), tx.PutToken(ctx, k), tx.PutTokenUse(ctx, u), tx.PutGroup(ctx, g), tx.SetMeta(ctx, "x", "y"))
+		return errors.Join(tx.PutMinion(ctx, m), tx.PutCert(ctx, c), tx.PutPending(ctx, r), tx.PutToken(ctx, k), tx.PutGroup(ctx, g), tx.SetMeta(ctx, "x", "y"))
 	}
 	Update(t, db, put)
-	m.Address, c.Reason, c.Revoked, r.Rejected, k.Used, u.Serial, g.Members = "10.0.0.9:1", "lost", stamp(), true, 1, "0b", "web1"
+	m.Address, c.Reason, c.Revoked, r.Rejected, k.Used, g.Members = "10.0.0.9:1", "lost", stamp(), true, 1, "web1"
 	Update(t, db, put) // changes what is there
 	Update(t, db, func(tx *store.Tx) error {
 		return errors.Join(tx.PutRevocations(ctx, store.Revocations{Number: 2, Signed: []byte("old")}), tx.PutRevocations(ctx, l))
@@ -382,29 +384,28 @@ func testTables(t *testing.T, p Place) {
 	check(t, "Minions", []store.Minion{m})(db.Minions(ctx, true))
 	check(t, "Minions without facts", []store.Minion{short})(db.Minions(ctx, false))
 	check(t, "Cert", c)(db.Cert(ctx, "0a"))
-	check(t, "CertsOf", []store.Cert{c})(db.CertsOf(ctx, "minion", "web1"))
-	check(t, "CertsAt of one that was revoked", []store.Cert(nil))(db.CertsAt(ctx, stamp()))
+	check(t, "CertsOf", []enrol.Cert{c})(db.CertsOf(ctx, "minion", "web1"))
+	check(t, "CertsAt of one that was revoked", []enrol.Cert(nil))(db.CertsAt(ctx, stamp()))
 	brief := c
 	brief.DER = nil
 	for _, role := range []string{"", "minion", "operator"} {
-		var got []store.Cert
+		var got []enrol.Cert
 		for x, err := range db.EachCert(ctx, role) {
 			if err != nil {
 				t.Fatal(err)
 			}
 			got = append(got, x)
 		}
-		want := []store.Cert{brief}
+		want := []enrol.Cert{brief}
 		if role == "operator" {
 			want = nil
 		}
 		diff(t, "EachCert of role "+role, got, want)
 	}
 	check(t, "PendingOf", r)(db.PendingOf(ctx, "minion", "web2", "sha256:bb"))
-	check(t, "Pendings", []store.Pending{r})(db.Pendings(ctx))
+	check(t, "Pendings", []enrol.Pending{r})(db.Pendings(ctx))
 	check(t, "Token", k)(db.Token(ctx, "1"))
-	check(t, "Tokens", []store.Token{k})(db.Tokens(ctx))
-	check(t, "TokenUse", u)(db.TokenUse(ctx, "1", "web1", "sha256:aa"))
+	check(t, "Tokens", []enrol.Token{k})(db.Tokens(ctx))
 	check(t, "Group", g)(db.Group(ctx, "web"))
 	check(t, "Groups", []store.Group{g})(db.Groups(ctx))
 	check(t, "Revocations", l)(db.Revocations(ctx))
@@ -438,7 +439,6 @@ func testAbsent(t *testing.T, p Place) {
 		"Cert":           read(db.Cert(ctx, "x")),
 		"PendingOf":      read(db.PendingOf(ctx, "x", "x", "x")),
 		"Token":          read(db.Token(ctx, "x")),
-		"TokenUse":       read(db.TokenUse(ctx, "x", "x", "x")),
 		"Group":          read(db.Group(ctx, "x")),
 		"Revocations":    read(db.Revocations(ctx)),
 		"Meta":           read(db.Meta(ctx, "x")),

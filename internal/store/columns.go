@@ -1,0 +1,131 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"strings"
+	"time"
+)
+
+// A column joins a column of a table to a field. One list of them serves reading and writing.
+type column struct {
+	name  string
+	field any // a pointer to the field, or a converter
+}
+
+// A converter stores a field that is no text, number or []byte.
+type converter interface {
+	Scan(src any) error
+	stored() any
+}
+
+// columnsOf returns the columns of a row.
+type columnsOf[T any] func(row *T) []column
+
+func (t columnsOf[T]) names() []string {
+	var names []string
+	for _, c := range t(new(T)) {
+		names = append(names, c.name)
+	}
+	return names
+}
+
+// selection returns "SELECT a, b".
+func (t columnsOf[T]) selection() string { return "SELECT " + strings.Join(t.names(), ", ") }
+
+func (t columnsOf[T]) scan(s scanner) (row T, err error) {
+	columns := t(&row)
+	fields := make([]any, len(columns))
+	for i, c := range columns {
+		fields[i] = c.field
+	}
+	err = s.Scan(fields...)
+	return row, err
+}
+
+// upsert stores a row, or replaces the one that has the same values in the columns of key.
+func (tx *Tx) upsert(ctx context.Context, table, key string, columns []column) error {
+	var names, changes []string
+	var values []any
+	for _, c := range columns {
+		names = append(names, c.name)
+		if !strings.Contains(", "+key+",", ", "+c.name+",") {
+			changes = append(changes, c.name+" = excluded."+c.name)
+		}
+		switch f := c.field.(type) {
+		case converter:
+			values = append(values, f.stored())
+		case *[]byte:
+			values = append(values, bytesOrEmpty(*f))
+		case *uint64:
+			values = append(values, int64(*f))
+		default:
+			values = append(values, reflect.ValueOf(f).Elem().Interface())
+		}
+	}
+	return tx.exec(ctx, fmt.Sprintf("INSERT INTO %s (%s) VALUES (%s) ON CONFLICT (%s) DO UPDATE SET %s",
+		table, strings.Join(names, ", "), params(len(names)), key, strings.Join(changes, ", ")), values...)
+}
+
+func (a at) stored() any   { return ms(*a.t) }
+func (f flag) stored() any { return bit(*f.b) }
+
+// durationField is a duration in a column of durationFieldeconds.
+type durationField struct{ d *time.Duration }
+
+func (m durationField) stored() any { return m.d.Milliseconds() }
+
+// Scan implements sql.Scanner.
+func (m durationField) Scan(src any) error {
+	n, ok := src.(int64)
+	if !ok {
+		return fmt.Errorf("a duration is stored as %T", src)
+	}
+	*m.d = time.Duration(n) * time.Millisecond
+	return nil
+}
+
+// addressField is an IP address in a column of text. An invalid one is stored as "".
+type addressField struct{ a *netip.Addr }
+
+func (a addressField) stored() any {
+	text, _ := a.a.MarshalText() // never fails
+	return string(text)
+}
+
+// Scan implements sql.Scanner.
+func (a addressField) Scan(src any) error { return a.a.UnmarshalText(fmt.Appendf(nil, "%s", src)) }
+
+// networksField holds prefixes in a column of text, separated by blanks.
+type networksField struct{ list *[]netip.Prefix }
+
+func (n networksField) stored() any { return strings.Trim(fmt.Sprint(*n.list), "[]") }
+
+// Scan implements sql.Scanner.
+func (n networksField) Scan(src any) error {
+	for word := range strings.FieldsSeq(fmt.Sprintf("%s", src)) {
+		p, err := netip.ParsePrefix(word)
+		if err != nil {
+			return err
+		}
+		*n.list = append(*n.list, p)
+	}
+	return nil
+}
+
+// hashField is a SHA-256 in a column of bytes.
+type hashField struct{ s *[32]byte }
+
+func (s hashField) stored() any { return s.s[:] }
+
+// Scan implements sql.Scanner.
+func (s hashField) Scan(src any) error {
+	b, _ := src.([]byte)
+	if len(b) != len(s.s) {
+		return fmt.Errorf("a hash has %d bytes", len(b))
+	}
+	*s.s = [32]byte(b)
+	return nil
+}
