@@ -16,7 +16,7 @@ import (
 	"dominion/internal/install"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
@@ -101,7 +101,7 @@ func (o *Overlord) guard(h http.Handler) http.Handler {
 		case r.URL.Path == pathKeys:
 			o.giveKeys(w, r)
 			return
-		case strings.HasPrefix(r.URL.Path, provision.Path):
+		case strings.HasPrefix(r.URL.Path, wire.Path):
 			node.ServeHTTP(w, r)
 			return
 		}

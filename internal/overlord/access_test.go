@@ -25,7 +25,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/pki"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 // policed starts an overlord that provisions, approves all new nodes, and has a policy.
@@ -93,8 +93,8 @@ func (s *site) enrols(role pki.Role, name, token string) bool {
 func (m *metal) joinToken() string {
 	m.s.T.Helper()
 	m.s.Until("the node gets a nonce", func() bool { return strings.Contains(m.boot(), "nonce") })
-	var j provision.Joining
-	if a := m.post("join", provision.Request{}); json.Unmarshal(a.body, &j) != nil || j.Token == "" {
+	var j wire.Joining
+	if a := m.post("join", wire.Request{}); json.Unmarshal(a.body, &j) != nil || j.Token == "" {
 		m.s.T.Fatalf("join: %v", a)
 	}
 	return j.Token

@@ -27,7 +27,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
 	"dominion/internal/pki"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 // site is an overlord that provisions.
@@ -152,7 +152,7 @@ func (m *metal) do(req *http.Request) answer {
 }
 
 // post sends a request with this machine's hardware address and nonce.
-func (m *metal) post(what string, r provision.Request) answer {
+func (m *metal) post(what string, r wire.Request) answer {
 	m.s.T.Helper()
 	if r.HWAddr == nil {
 		r.HWAddr = []string{m.hwaddr}
@@ -164,7 +164,7 @@ func (m *metal) post(what string, r provision.Request) answer {
 	if err != nil {
 		m.s.T.Fatal(err)
 	}
-	req, err := http.NewRequestWithContext(m.s.T.Context(), http.MethodPost, "https://"+m.s.Address+provision.Path+what, bytes.NewReader(b))
+	req, err := http.NewRequestWithContext(m.s.T.Context(), http.MethodPost, "https://"+m.s.Address+wire.Path+what, bytes.NewReader(b))
 	if err != nil {
 		m.s.T.Fatal(err)
 	}
@@ -173,12 +173,12 @@ func (m *metal) post(what string, r provision.Request) answer {
 }
 
 // script asks for the script of init.
-func (m *metal) script() answer { return m.post("script", provision.Request{State: "init"}) }
+func (m *metal) script() answer { return m.post("script", wire.Request{State: "init"}) }
 
 // file asks for a file; the header is for ranges.
 func (m *metal) file(method, path string, header http.Header) answer {
 	m.s.T.Helper()
-	req, err := http.NewRequestWithContext(m.s.T.Context(), method, "https://"+m.s.Address+provision.Path+"files/"+path, nil)
+	req, err := http.NewRequestWithContext(m.s.T.Context(), method, "https://"+m.s.Address+wire.Path+"files/"+path, nil)
 	if err != nil {
 		m.s.T.Fatal(err)
 	}
@@ -192,7 +192,7 @@ func (m *metal) file(method, path string, header http.Header) answer {
 }
 
 // authorization is the header of a request for files.
-func (m *metal) authorization() string { return provision.Authorization(m.hwaddr, m.nonce) }
+func (m *metal) authorization() string { return wire.Authorization(m.hwaddr, m.nonce) }
 
 func sumOf(text string) [32]byte { return sha256.Sum256([]byte(text)) }
 
@@ -271,7 +271,7 @@ func TestProvisionFromBareMetalToMinion(t *testing.T) {
 	if text := m.boot(); m.nonce == "" || !strings.Contains(text, "dominion.pin="+s.Pin) || !strings.Contains(text, "dominion.server="+s.Address) {
 		t.Fatalf("an approved node boots with %q", text)
 	}
-	script := m.post("script", provision.Request{State: "init"})
+	script := m.post("script", wire.Request{State: "init"})
 	const want = "echo hello n0000 52:54:00:00:00:01 127.0.0.1 1 127.0.0.1\n"
 	if script.status != http.StatusOK || string(script.body) != want || script.header.Get("Digest") != digestOf(script.body) ||
 		script.header.Get("Dominion-Node") != "n0000" || script.header.Get("Content-Type") != "text/x-shellscript" || script.header.Get("Content-Length") != fmt.Sprint(len(want)) {
@@ -279,12 +279,12 @@ func TestProvisionFromBareMetalToMinion(t *testing.T) {
 	}
 	s.Down() // the boot goes on where it was
 	s.Up()
-	joined := m.post("join", provision.Request{})
-	var j provision.Joining
+	joined := m.post("join", wire.Request{})
+	var j wire.Joining
 	if err := json.Unmarshal(joined.body, &j); err != nil || j.Name != "n0000" || j.Pin != s.Pin || !slices.Equal(j.Overlords, []string{s.Address}) {
 		t.Fatalf("join is %v: %v", joined, err)
 	}
-	if again := m.post("join", provision.Request{}); again.status != http.StatusConflict {
+	if again := m.post("join", wire.Request{}); again.status != http.StatusConflict {
 		t.Errorf("a second token of one boot: %v", again)
 	}
 	token := filepath.Join(t.TempDir(), "token")
@@ -296,10 +296,10 @@ func TestProvisionFromBareMetalToMinion(t *testing.T) {
 	if left := s.life("n0000"); left > 48*time.Hour || left < 47*time.Hour {
 		t.Errorf("the certificate of a node that gets another one at each boot lives %s", left)
 	}
-	if late := m.post("script", provision.Request{State: "init"}); late.status != http.StatusForbidden {
+	if late := m.post("script", wire.Request{State: "init"}); late.status != http.StatusForbidden {
 		t.Errorf("a nonce whose token was used gives %v", late)
 	}
-	if r := m.post("result", provision.Request{State: "init", Digest: script.header.Get("Digest"), Exit: 3, TookMS: 1500, Detail: "so so"}); r.status != http.StatusNoContent {
+	if r := m.post("result", wire.Request{State: "init", Digest: script.header.Get("Digest"), Exit: 3, TookMS: 1500, Detail: "so so"}); r.status != http.StatusNoContent {
 		t.Errorf("result: %v", r)
 	}
 	n = s.node("n0000")

@@ -23,7 +23,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/overlord"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 	"dominion/internal/session"
 )
 
@@ -232,7 +232,7 @@ func TestProvisionLyingAbove(t *testing.T) {
 // tryFile asks for a file; the answer may break off.
 func (m *metal) tryFile(path string) (status int, body []byte, err error) {
 	m.s.T.Helper()
-	req, err := http.NewRequestWithContext(m.s.T.Context(), http.MethodGet, "https://"+m.s.Address+provision.Path+"files/"+path, nil)
+	req, err := http.NewRequestWithContext(m.s.T.Context(), http.MethodGet, "https://"+m.s.Address+wire.Path+"files/"+path, nil)
 	if err != nil {
 		return 0, nil, err
 	}

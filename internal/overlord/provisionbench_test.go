@@ -22,7 +22,7 @@ import (
 	"time"
 
 	"dominion/internal/overlord"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 // TestBudgetsCapsule prints how fast 20 nodes get a capsule of 1 GB, beside a
@@ -48,11 +48,11 @@ func TestBudgetsCapsule(t *testing.T) {
 	machines[0].file(http.MethodHead, "vnfs/v/vnfs.img", nil)
 	fmt.Printf("provision: digest of a capsule of %d MB, read for the first time: %v\n", size>>20, time.Since(first).Round(time.Millisecond))
 	ours := all(t, machines, size, func(m *metal) (*http.Client, *http.Request) {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+s.Address+provision.Path+"files/vnfs/v/vnfs.img", nil)
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "https://"+s.Address+wire.Path+"files/vnfs/v/vnfs.img", nil)
 		if err != nil {
 			t.Error(err)
 		}
-		req.Header.Set("Authorization", provision.Authorization(m.hwaddr, m.nonce))
+		req.Header.Set("Authorization", wire.Authorization(m.hwaddr, m.nonce))
 		return m.secure, req
 	})
 	withTLS := all(t, machines, size, fileServer(t, filepath.Dir(path), true))

@@ -11,7 +11,7 @@ import (
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/overlord"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 // A rack that is switched on: 200 nodes (30 by day) boot at once, each from its address, and
@@ -42,7 +42,7 @@ func TestProvisionRackAtOnce(t *testing.T) {
 			<-begin
 			at := time.Now()
 			m.boot()
-			a := m.post("script", provision.Request{State: "init"})
+			a := m.post("script", wire.Request{State: "init"})
 			d := time.Since(at)
 			mu.Lock()
 			defer mu.Unlock()

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
 	"dominion/internal/pki"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 // ready gives a node that is approved and boots: it has its nonce.
@@ -81,9 +81,9 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 	one, two := s.booted(mac1, "127.0.0.2"), s.booted(mac2, "127.0.0.3")
 	ask := func(what, why string, m *metal) {
 		t.Helper()
-		m.want(what+": script", 403, m.post("script", provision.Request{State: "init"}))
-		m.want(what+": join", 403, m.post("join", provision.Request{}))
-		m.want(what+": result", 403, m.post("result", provision.Request{State: "init"}))
+		m.want(what+": script", 403, m.post("script", wire.Request{State: "init"}))
+		m.want(what+": join", 403, m.post("join", wire.Request{}))
+		m.want(what+": result", 403, m.post("result", wire.Request{State: "init"}))
 		m.want(what+": file", 403, m.file(http.MethodGet, "vnfs/v/image", nil))
 		head := m.file(http.MethodHead, "vnfs/v/image", nil)
 		m.want(what+": head", 403, answer{head.status, head.header, []byte(`{"code":"x","detail":"y"}`)})
@@ -107,7 +107,7 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 	withdrawn.nonce = old
 	ask("with a withdrawn nonce", "the nonce is unknown, or was withdrawn", withdrawn)
 
-	if a := one.post("script", provision.Request{State: "init"}); a.status != 200 || string(a.body) != "secret\n" {
+	if a := one.post("script", wire.Request{State: "init"}); a.status != 200 || string(a.body) != "secret\n" {
 		t.Errorf("the node itself gets %v", a)
 	}
 	set := func(change *apipb.SetNodesRequest) {
@@ -133,7 +133,7 @@ func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
 	s := newSite(t, nil)
 	m := s.booted(mac1, "")
 	post := func(what, body string) answer {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+s.Address+provision.Path+what, strings.NewReader(body))
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+s.Address+wire.Path+what, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
 		method, path string
 		want         int
 	}{{"GET", "script", 405}, {"POST", "files/x", 405}, {"POST", "nosuch", 404}, {"PUT", "files/x", 405}, {"DELETE", "files/x", 405}} {
-		req, err := http.NewRequestWithContext(t.Context(), x.method, "https://"+s.Address+provision.Path+x.path, nil)
+		req, err := http.NewRequestWithContext(t.Context(), x.method, "https://"+s.Address+wire.Path+x.path, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -189,13 +189,13 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 		t.Fatal("no nonce")
 	}
 	m := s.metal(mac1, "", s.leaf(enrolled))
-	if a := m.post("script", provision.Request{State: "ready"}); a.status != 200 || string(a.body) != "ready m01\n" || a.header.Get("Dominion-Node") != "m01" {
+	if a := m.post("script", wire.Request{State: "ready"}); a.status != 200 || string(a.body) != "ready m01\n" || a.header.Get("Dominion-Node") != "m01" {
 		t.Fatalf("the node gets %v", a)
 	}
 	if a := m.file(http.MethodGet, "vnfs/v/image", nil); a.status != 200 || string(a.body) != "secret" {
 		t.Errorf("the node gets the file as %v", a)
 	}
-	if a := m.post("result", provision.Request{State: "ready", Exit: 7}); a.status != 204 {
+	if a := m.post("result", wire.Request{State: "ready", Exit: 7}); a.status != 204 {
 		t.Errorf("result: %v", a)
 	}
 	if n := s.node("m01"); n.State != "ready" || n.EndedExit != 7 {
@@ -203,18 +203,18 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	}
 	s.wantAudited("node.script", "node/m01 m01 ready to 127.0.0.1, 10 bytes; ready/all/10-x ")
 
-	nobody.want("nobody in ready", 403, nobody.post("script", provision.Request{State: "ready"}))
+	nobody.want("nobody in ready", 403, nobody.post("script", wire.Request{State: "ready"}))
 	s.wantAudited("denied", "node.script: without a certificate")
-	booting.want("a nonce in ready", 403, booting.post("script", provision.Request{State: "ready"}))
-	booting.want("a nonce for a result in ready", 403, booting.post("result", provision.Request{State: "ready"}))
-	m.want("a certificate in init", 403, m.post("script", provision.Request{State: "init"}))
-	m.want("a certificate for a token", 403, m.post("join", provision.Request{}))
-	m.want("a state outside the list", 404, m.post("script", provision.Request{State: "other"}))
+	booting.want("a nonce in ready", 403, booting.post("script", wire.Request{State: "ready"}))
+	booting.want("a nonce for a result in ready", 403, booting.post("result", wire.Request{State: "ready"}))
+	m.want("a certificate in init", 403, m.post("script", wire.Request{State: "init"}))
+	m.want("a certificate for a token", 403, m.post("join", wire.Request{}))
+	m.want("a state outside the list", 404, m.post("script", wire.Request{State: "other"}))
 	s.wantAudited("denied", `node.script: there is no state "other" here; there are init, ready, halt`)
-	nobody.want("a state outside the list for nobody", 403, nobody.post("script", provision.Request{State: "other"}))
-	booting.want("a state outside the list with a nonce", 403, booting.post("script", provision.Request{State: "other"}))
+	nobody.want("a state outside the list for nobody", 403, nobody.post("script", wire.Request{State: "other"}))
+	booting.want("a state outside the list with a nonce", 403, booting.post("script", wire.Request{State: "other"}))
 	x := s.metal(mac1, "", s.leaf(foreign))
-	x.want("another machine's certificate", 403, x.post("script", provision.Request{State: "ready"}))
+	x.want("another machine's certificate", 403, x.post("script", wire.Request{State: "ready"}))
 	x.want("another machine's certificate", 403, x.file(http.MethodGet, "vnfs/v/image", nil))
 	s.wantAudited("denied", "m02 node.script: no node has this name")
 
@@ -222,16 +222,16 @@ func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	for role, ca := range map[string]*pki.Authority{"operator": root, "overlord": root} {
 		c := mint(t, ca, root, "dominion://"+role+"/m01")
 		y := s.metal(mac1, "", &c)
-		y.want("the name as "+role, 403, y.post("script", provision.Request{State: "ready"}))
+		y.want("the name as "+role, 403, y.post("script", wire.Request{State: "ready"}))
 	}
 	c := mint(t, issuing, root, "dominion://minion/m01", -1)
 	y := s.metal(mac1, "", &c)
-	y.want("a certificate that has ended", 403, y.post("script", provision.Request{State: "ready"}))
+	y.want("a certificate that has ended", 403, y.post("script", wire.Request{State: "ready"}))
 
 	if _, err := s.Conn.Admin.RevokeCert(t.Context(), connect.NewRequest(&apipb.RevokeCertRequest{Name: "m01", Reason: "stolen"})); err != nil {
 		t.Fatal(err)
 	}
-	m.want("revoked", 403, m.post("script", provision.Request{State: "ready"}))
+	m.want("revoked", 403, m.post("script", wire.Request{State: "ready"}))
 	s.wantAudited("denied", "the certificate of minion/m01 was revoked: stolen")
 }
 
@@ -252,7 +252,7 @@ func TestProvisionClientRefusesAMinionAsServer(t *testing.T) {
 	go func() { done <- srv.Serve(ln) }()
 	t.Cleanup(func() { srv.Close(); <-done })
 	m := s.metal(mac1, "", nil)
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+ln.Addr().String()+provision.Path+"script", nil)
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+ln.Addr().String()+wire.Path+"script", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -273,7 +273,7 @@ func TestProvisionNotOverTheSocket(t *testing.T) {
 		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(s.State, "overlord.sock"))
 	}}
 	defer tr.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: tr}).Post("http://x"+provision.Path+"script", "application/json", strings.NewReader(`{"hwaddr":["52:54:00:00:00:01"],"state":"ready"}`))
+	resp, err := (&http.Client{Transport: tr}).Post("http://x"+wire.Path+"script", "application/json", strings.NewReader(`{"hwaddr":["52:54:00:00:00:01"],"state":"ready"}`))
 	if err != nil {
 		t.Fatal(err)
 	}

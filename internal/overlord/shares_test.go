@@ -15,7 +15,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
-	"dominion/internal/provision"
+	"dominion/internal/provision/wire"
 )
 
 func TestRefusalsHaveShares(t *testing.T) {
@@ -122,9 +122,9 @@ func TestNodeRecordsHaveShares(t *testing.T) {
 	other.boot()
 	refused := false
 	for range wait.Rounds(t, 1, "a result that is refused", func() bool { return refused }) {
-		refused = loops.post("result", provision.Request{State: "init"}).status == http.StatusTooManyRequests
+		refused = loops.post("result", wire.Request{State: "init"}).status == http.StatusTooManyRequests
 	}
-	if a := other.post("result", provision.Request{State: "init"}); a.status != http.StatusNoContent {
+	if a := other.post("result", wire.Request{State: "init"}); a.status != http.StatusNoContent {
 		t.Errorf("another node's result: %v", a)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
@@ -27,7 +28,7 @@ func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	name := strings.TrimPrefix(r.URL.Path, Path+filesPath)
+	name := strings.TrimPrefix(r.URL.Path, wire.Path+filesPath)
 	n, session, err := s.mayRead(r, from)
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok {
@@ -72,7 +73,7 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 	h.Set("Content-Type", "application/octet-stream")
 	h.Set("Etag", `"sha256:`+hex.EncodeToString(info.Sum[:])+`"`)
 	h.Set("Digest", digestHeader(info.Sum[:]))
-	h.Set("Dominion-Node", n.Name)
+	h.Set(wire.HeaderNode, n.Name)
 	h.Set("Cache-Control", "no-store")
 	s.serve(w, r, f)
 	return nil

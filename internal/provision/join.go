@@ -10,16 +10,9 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
-
-// Joining is the answer to POST join.
-type Joining struct {
-	Token     string   `json:"token"` // enrols the minion of the node, once
-	Pin       string   `json:"pin"`   // of the fleet's root
-	Overlords []string `json:"overlords"`
-	Name      string   `json:"name"` // that the minion is to enrol with
-}
 
 // join is POST join. A nonce gives one token; its use ends the nonce.
 func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
@@ -55,7 +48,7 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	server, _ := s.cfg.At(reached(r))
-	b, err := json.Marshal(Joining{Token: token, Pin: s.cfg.Pin, Overlords: []string{server}, Name: name})
+	b, err := json.Marshal(wire.Joining{Token: token, Pin: s.cfg.Pin, Overlords: []string{server}, Name: name})
 	if err != nil {
 		return err
 	}
@@ -144,7 +137,7 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 }
 
 // ran gives the node that reports a result.
-func (s *Service) ran(v View, r *http.Request, req Request, p proof) (Node, error) {
+func (s *Service) ran(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State != StateInit {
 		return s.asks(v, r, req, p)
 	}

@@ -11,6 +11,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
@@ -109,7 +110,7 @@ func (f *Refusal) write(w http.ResponseWriter) {
 		b = []byte("{}")
 	}
 	h := w.Header()
-	for _, k := range []string{"Etag", "Digest", "Dominion-Node", "Accept-Ranges"} {
+	for _, k := range []string{"Etag", "Digest", wire.HeaderNode, "Accept-Ranges"} {
 		h.Del(k)
 	}
 	h.Set("Content-Type", "application/json")

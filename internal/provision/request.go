@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/provision/wire"
 )
 
 // Bounds of what nodes send.
@@ -30,41 +31,28 @@ var ErrRequest = errors.New("malformed request")
 // nonceLen is the length of a nonce's text: 256 random bits in hex.
 const nonceLen = 64
 
-// Request is the body of every request of provision/1; each uses its part.
-type Request struct {
-	HWAddr []string `json:"hwaddr"` // of the node's interfaces, the one it booted from first
-	State  string   `json:"state,omitempty"`
-	Args   []string `json:"args,omitempty"` // the words after the state; nothing reads them
-	Nonce  string   `json:"nonce,omitempty"`
-
-	Digest string `json:"digest,omitempty"`  // of the script that ran, as its header said
-	Exit   int    `json:"exit,omitempty"`    // 0 to 255
-	TookMS int64  `json:"took_ms,omitempty"` // how long it ran
-	Detail string `json:"detail,omitempty"`  // text for people
-}
-
 // ParseRequest reads a body. Fields that are not known are left alone, so that
 // a newer client may add some. Hardware addresses come out as ParseHWAddr
 // gives them. Every error wraps ErrRequest.
-func ParseRequest(body []byte) (Request, error) {
-	var r Request
+func ParseRequest(body []byte) (wire.Request, error) {
+	var r wire.Request
 	if len(body) > MaxBody {
-		return Request{}, fmt.Errorf("%w: more than %d bytes", ErrRequest, MaxBody)
+		return wire.Request{}, fmt.Errorf("%w: more than %d bytes", ErrRequest, MaxBody)
 	}
 	if !utf8.Valid(body) {
-		return Request{}, fmt.Errorf("%w: not UTF-8", ErrRequest)
+		return wire.Request{}, fmt.Errorf("%w: not UTF-8", ErrRequest)
 	}
 	dec := json.NewDecoder(bytes.NewReader(body))
 	if err := dec.Decode(&r); err != nil {
-		return Request{}, fmt.Errorf("%w: %v", ErrRequest, err)
+		return wire.Request{}, fmt.Errorf("%w: %v", ErrRequest, err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return Request{}, fmt.Errorf("%w: something follows it", ErrRequest)
+		return wire.Request{}, fmt.Errorf("%w: something follows it", ErrRequest)
 	}
-	return r, r.check()
+	return r, checkRequest(&r)
 }
 
-func (r *Request) check() error {
+func checkRequest(r *wire.Request) error {
 	if len(r.HWAddr) > MaxAddrs || len(r.Args) > MaxArgs {
 		return fmt.Errorf("%w: more than %d hardware addresses, or %d words", ErrRequest, MaxAddrs, MaxArgs)
 	}
@@ -102,17 +90,9 @@ func isNonce(s string) bool {
 // credential is what shows that a request is of a node that boots.
 type credential struct{ hwaddr, nonce string }
 
-// nonceScheme begins the Authorization header of a file's request in init.
-const nonceScheme = "Dominion-Nonce "
-
-// Authorization gives the header for requests of files in state init.
-func Authorization(hwaddr, nonce string) string {
-	return nonceScheme + base64.StdEncoding.EncodeToString([]byte(hwaddr+"\x00"+nonce))
-}
-
 // parseAuthorization reads it. Every error wraps ErrRequest.
 func parseAuthorization(s string) (credential, error) {
-	b64, ok := strings.CutPrefix(s, nonceScheme)
+	b64, ok := strings.CutPrefix(s, wire.NonceScheme)
 	if !ok || len(b64) > 256 {
 		return credential{}, fmt.Errorf("%w: not the authorization of a node", ErrRequest)
 	}

@@ -17,19 +17,20 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
 // body reads a request. Afterwards the connection has no deadline for reading:
 // what follows may take longer than a body may.
-func body(w http.ResponseWriter, r *http.Request) (Request, error) {
+func body(w http.ResponseWriter, r *http.Request) (wire.Request, error) {
 	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxBody))
 	if err != nil {
-		return Request{}, invalid(fmt.Errorf("%w: %v", ErrRequest, err))
+		return wire.Request{}, invalid(fmt.Errorf("%w: %v", ErrRequest, err))
 	}
 	req, err := ParseRequest(b)
 	if err != nil {
-		return Request{}, invalid(err)
+		return wire.Request{}, invalid(err)
 	}
 	patient(w)
 	return req, nil
@@ -46,7 +47,7 @@ func digestHeader(sum []byte) string { return "sha-256=" + base64.StdEncoding.En
 
 // asks says which node a request of a state comes from: by the nonce of its
 // boot in init, by its minion's certificate in every other.
-func (s *Service) asks(v View, r *http.Request, req Request, p proof) (Node, error) {
+func (s *Service) asks(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State == StateInit {
 		n, _, err := s.bootingNow(v, p)
 		return n, err
@@ -112,7 +113,7 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	h.Set("Content-Type", "text/x-shellscript")
 	h.Set("Content-Length", strconv.Itoa(len(made.Text)))
 	h.Set("Digest", digestHeader(made.SHA256[:]))
-	h.Set("Dominion-Node", n.Name)
+	h.Set(wire.HeaderNode, n.Name)
 	h.Set("Cache-Control", "no-store")
 	_, _ = w.Write(made.Text) // who left runs none of it
 	return nil
@@ -120,7 +121,7 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 
 // hand notes that a node gets a script, before it does. What opened the state
 // may have been withdrawn while the script was assembled.
-func (s *Service) hand(ctx context.Context, r *http.Request, req Request, p proof, made *nodescript.Script) error {
+func (s *Service) hand(ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script) error {
 	return s.cfg.Store.Update(ctx, func(tx Tx) error {
 		n, err := s.asks(tx, r, req, p)
 		if err != nil {
@@ -160,7 +161,7 @@ func scriptDetail(state, to string, made *nodescript.Script) string {
 
 // firstContact makes a node known that asks for init without having booted by
 // us. It gets nothing all the same.
-func (s *Service) firstContact(r *http.Request, req Request, from netip.Addr, why error) error {
+func (s *Service) firstContact(r *http.Request, req wire.Request, from netip.Addr, why error) error {
 	if req.State != StateInit || req.Nonce != "" {
 		return why
 	}

@@ -13,16 +13,17 @@ import (
 
 	"dominion/call"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/provision/wire"
 )
 
 // post gives the answer to a request from an address.
-func (b *bench) post(what, from string, r Request) *httptest.ResponseRecorder {
+func (b *bench) post(what, from string, r wire.Request) *httptest.ResponseRecorder {
 	b.t.Helper()
 	text, err := json.Marshal(r)
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	req := httptest.NewRequestWithContext(b.t.Context(), http.MethodPost, Path+what, bytes.NewReader(text))
+	req := httptest.NewRequestWithContext(b.t.Context(), http.MethodPost, wire.Path+what, bytes.NewReader(text))
 	req.RemoteAddr = from + ":1234"
 	w := httptest.NewRecorder()
 	b.Handler().ServeHTTP(w, req)
@@ -41,7 +42,7 @@ func TestScriptNeedsItsRecord(t *testing.T) {
 			return &nodescript.Script{Text: []byte("secret")}, nil
 		})
 	})
-	r := Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	if w := b.post("script", "192.0.2.1", r); w.Code != 503 || strings.Contains(w.Body.String(), "secret") || w.Header().Get("Retry-After") == "" {
 		t.Errorf("without a record: %d %s", w.Code, w.Body)
 	}
@@ -59,7 +60,7 @@ func TestScriptOfABootThatEndsMeanwhile(t *testing.T) {
 			return &nodescript.Script{Text: []byte("secret")}, nil
 		})
 	})
-	r := Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	if w := b.post("script", "192.0.2.1", r); w.Code != 403 || strings.Contains(w.Body.String(), "secret") {
 		t.Errorf("the boot ended: %d %s", w.Code, w.Body)
 	}
@@ -81,7 +82,7 @@ func TestScriptThatFails(t *testing.T) {
 			return s, nil
 		})
 	})
-	r := Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	if w := b.post("script", "192.0.2.1", r); w.Code != 200 || w.Body.String() != "exit 1\n" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -103,7 +104,7 @@ func TestScriptsFolderUnreadable(t *testing.T) {
 			return nil, errors.New("open /secret/place: input/output error")
 		})
 	})
-	r := Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, State: "init", Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	if w := b.post("script", "192.0.2.1", r); w.Code != 500 || strings.Contains(w.Body.String(), "secret") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -114,11 +115,11 @@ func TestScriptsFolderUnreadable(t *testing.T) {
 func TestFirstContactWithoutABoot(t *testing.T) {
 	b := newBench(t, nil)
 	for range 2 {
-		if w := b.post("script", "192.0.2.1", Request{HWAddr: []string{macA, macB}, State: "init"}); w.Code != 403 {
+		if w := b.post("script", "192.0.2.1", wire.Request{HWAddr: []string{macA, macB}, State: "init"}); w.Code != 403 {
 			t.Errorf("%d %s", w.Code, w.Body)
 		}
 	}
-	if w := b.post("script", "192.0.2.1", Request{HWAddr: []string{macB}, State: "ready"}); w.Code != 403 {
+	if w := b.post("script", "192.0.2.1", wire.Request{HWAddr: []string{macB}, State: "ready"}); w.Code != 403 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 	if len(b.m.nodes) != 1 || b.node("n0000").HWAddr != macA || b.logged("node.create") != 1 {
@@ -139,7 +140,7 @@ func TestJoinAgainWhenThereWasNoToken(t *testing.T) {
 			return "token", "id", nil
 		}
 	})
-	r := Request{HWAddr: []string{macA}, Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	if w := b.post("join", "192.0.2.1", r); w.Code != 503 || strings.Contains(w.Body.String(), "10000") {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -155,7 +156,7 @@ func TestJoinAgainWhenThereWasNoToken(t *testing.T) {
 // Of many that ask for the token of one boot at the same time one gets it.
 func TestJoinAtTheSameTime(t *testing.T) {
 	b := newBench(t, func(c *Config) { c.Approve = []Rule{{MAC: "*"}} })
-	r := Request{HWAddr: []string{macA}, Nonce: b.claim(macA, "192.0.2.1").Nonce}
+	r := wire.Request{HWAddr: []string{macA}, Nonce: b.claim(macA, "192.0.2.1").Nonce}
 	codes := make(chan int, 10)
 	for range cap(codes) {
 		go func() { codes <- b.post("join", "192.0.2.1", r).Code }()
@@ -202,7 +203,7 @@ func FuzzParseRequest(f *testing.F) {
 }
 
 func FuzzParseAuthorization(f *testing.F) {
-	f.Add(Authorization("52:54:00:00:00:01", strings.Repeat("0f", 32)))
+	f.Add(wire.Authorization("52:54:00:00:00:01", strings.Repeat("0f", 32)))
 	f.Add("Dominion-Nonce AAAA")
 	f.Fuzz(func(t *testing.T, s string) {
 		c, err := parseAuthorization(s)
@@ -212,7 +213,7 @@ func FuzzParseAuthorization(f *testing.F) {
 			}
 			return
 		}
-		if again, err := parseAuthorization(Authorization(c.hwaddr, c.nonce)); err != nil || again != c {
+		if again, err := parseAuthorization(wire.Authorization(c.hwaddr, c.nonce)); err != nil || again != c {
 			t.Fatalf("%q became %+v, then %+v, %v", s, c, again, err)
 		}
 	})

@@ -21,6 +21,7 @@ import (
 	"dominion/audit"
 	"dominion/internal/limit"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/provision/wire"
 )
 
 // Bounds of what nodes cost.
@@ -186,7 +187,7 @@ func (s *Service) Handler() http.Handler {
 	script, join, result := s.handle("node.script", s.script), s.handle("node.join", s.join), s.handle("node.result", s.result)
 	file := s.handle("node.file", s.file)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		what := strings.TrimPrefix(r.URL.Path, Path)
+		what := strings.TrimPrefix(r.URL.Path, wire.Path)
 		get := r.Method == http.MethodGet || r.Method == http.MethodHead
 		isFile := strings.HasPrefix(what, filesPath)
 		switch post := r.Method == http.MethodPost; {
@@ -208,9 +209,6 @@ func (s *Service) Handler() http.Handler {
 
 // filesPath is where files begin below Path.
 const filesPath = "files/"
-
-// Path is where provision/1 begins on the overlord's port.
-const Path = "/provision/v1/"
 
 // handle answers with what a part of the protocol refuses, if it does.
 func (s *Service) handle(action string, h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {

@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/pki"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
@@ -26,45 +27,13 @@ type script struct {
 	join   []byte // content of the file DOMINION_JOIN; state init
 }
 
-type scriptRequest struct {
-	HWAddr []string `json:"hwaddr"`
-	State  string   `json:"state"`
-	Args   []string `json:"args"`
-	Nonce  string   `json:"nonce,omitempty"`
-}
-
-type joinRequest struct {
-	HWAddr []string `json:"hwaddr"`
-	Nonce  string   `json:"nonce"`
-}
-
-type joinAnswer struct {
-	Token     string   `json:"token"`
-	Pin       string   `json:"pin"`
-	Overlords []string `json:"overlords"`
-	Name      string   `json:"name"`
-}
-
-type resultRequest struct {
-	HWAddr []string `json:"hwaddr"`
-	State  string   `json:"state"`
-	Nonce  string   `json:"nonce,omitempty"`
-	Digest string   `json:"digest"` // of the script, as in its header
-	Exit   int      `json:"exit"`
-	TookMS int64    `json:"took_ms"`
-	Detail string   `json:"detail,omitempty"`
-}
-
 // fetch asks one server for the script, and in init for what the minion needs to
 // enrol.
 func (l *link) fetch(ctx context.Context, server string, args []string) (*script, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no script within %s", askTime))
 	defer cancel()
-	if args == nil {
-		args = []string{}
-	}
-	resp, err := l.post(ctx, server, "/provision/v1/script",
-		scriptRequest{HWAddr: l.HWAddr, State: l.State, Args: args, Nonce: l.Nonce}, http.StatusOK)
+	resp, err := l.post(ctx, server, wire.Path+"script",
+		wire.Request{HWAddr: l.HWAddr, State: l.State, Args: args, Nonce: l.Nonce}, http.StatusOK)
 	if err != nil {
 		return nil, err
 	}
@@ -104,12 +73,12 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 	if digest(sha256.Sum256(text)) != want {
 		return nil, fmt.Errorf("%w: its digest is another", errNotWhole)
 	}
-	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get("Dominion-Node"), maxDetail)}, nil
+	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get(wire.HeaderNode), maxDetail)}, nil
 }
 
 // askJoin asks for the join token, and gives the file DOMINION_JOIN.
 func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
-	resp, err := l.post(ctx, server, "/provision/v1/join", joinRequest{HWAddr: l.HWAddr, Nonce: l.Nonce}, http.StatusOK)
+	resp, err := l.post(ctx, server, wire.Path+"join", wire.Request{HWAddr: l.HWAddr, Nonce: l.Nonce}, http.StatusOK)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +93,7 @@ func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return j.file(), nil
+	return joinFile(j), nil
 }
 
 // errJoin is wrapped by every error about the answer with the join token.
@@ -132,8 +101,8 @@ var errJoin = errors.New("bad join answer")
 
 // parseJoin reads and checks the answer with the join token. None of its texts
 // needs quotes in a shell.
-func parseJoin(b []byte) (joinAnswer, error) {
-	var j joinAnswer
+func parseJoin(b []byte) (wire.Joining, error) {
+	var j wire.Joining
 	if len(b) > maxAnswer {
 		return j, fmt.Errorf("%w: more than %d bytes", errJoin, maxAnswer)
 	}
@@ -160,7 +129,7 @@ func parseJoin(b []byte) (joinAnswer, error) {
 	return j, nil
 }
 
-func (j joinAnswer) file() []byte {
+func joinFile(j wire.Joining) []byte {
 	return fmt.Appendf(nil, "DOMINION_NAME=%s\nDOMINION_PIN=%s\nDOMINION_OVERLORDS=%s\nDOMINION_TOKEN=%s\n",
 		j.Name, j.Pin, strings.Join(j.Overlords, ","), j.Token)
 }
@@ -169,7 +138,7 @@ func (j joinAnswer) file() []byte {
 func (l *link) result(ctx context.Context, s *script, r ran) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("no answer within 30 s"))
 	defer cancel()
-	resp, err := l.post(ctx, s.server, "/provision/v1/result", resultRequest{
+	resp, err := l.post(ctx, s.server, wire.Path+"result", wire.Request{
 		HWAddr: l.HWAddr, State: l.State, Nonce: l.Nonce, Digest: s.digest.String(),
 		Exit: r.exit, TookMS: r.took.Milliseconds(), Detail: truncate.Line(r.detail, maxDetail),
 	}, http.StatusNoContent)

@@ -53,11 +53,11 @@ func FuzzParseJoin(f *testing.F) {
 			}
 			return
 		}
-		if file := string(j.file()); strings.Count(file, "\n") != 4 || strings.ContainsAny(file, " ;'\"`$\\&|<>()\t\r\x00") {
+		if file := string(joinFile(j)); strings.Count(file, "\n") != 4 || strings.ContainsAny(file, " ;'\"`$\\&|<>()\t\r\x00") {
 			t.Fatalf("the file is %q", file)
 		}
 		b, _ = json.Marshal(j)
-		if again, err := parseJoin(b); err != nil || string(again.file()) != string(j.file()) {
+		if again, err := parseJoin(b); err != nil || string(joinFile(again)) != string(joinFile(j)) {
 			t.Fatalf("accepted %+v but not again: %v", j, err)
 		}
 	})

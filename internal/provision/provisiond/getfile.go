@@ -3,7 +3,6 @@ package provisiond
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
@@ -19,6 +18,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"dominion/internal/provision/wire"
 )
 
 // session is what getfile knows: the file DOMINION_SESSION.
@@ -257,7 +258,7 @@ func remoteOf(resp *http.Response) (remote, error) {
 
 // request asks for the file at the first server of the list.
 func (f *fetcher) request(ctx context.Context, method string, header http.Header) (*http.Response, error) {
-	u := url.URL{Scheme: "https", Host: f.servers[0], Path: "/provision/v1/files/" + strings.TrimLeft(f.path, "/")}
+	u := url.URL{Scheme: "https", Host: f.servers[0], Path: wire.Path + "files/" + strings.TrimLeft(f.path, "/")}
 	req, err := http.NewRequestWithContext(ctx, method, u.String(), nil)
 	if err != nil {
 		return nil, err
@@ -266,7 +267,7 @@ func (f *fetcher) request(ctx context.Context, method string, header http.Header
 		req.Header = header
 	}
 	if f.State == stateInit {
-		req.Header.Set("Authorization", "Dominion-Nonce "+base64.StdEncoding.EncodeToString([]byte(f.HWAddr[0]+"\x00"+f.Nonce)))
+		req.Header.Set("Authorization", wire.Authorization(f.HWAddr[0], f.Nonce))
 	}
 	resp, err := f.client.Do(req)
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"dominion/internal/pki"
+	"dominion/internal/provision/wire"
 )
 
 // The program is getfile when a script of these tests calls it so.
@@ -216,7 +217,7 @@ func refuses(status int, code, detail string) http.HandlerFunc {
 }
 
 func (w *world) grants(rw http.ResponseWriter, _ *http.Request) {
-	_ = json.NewEncoder(rw).Encode(joinAnswer{Token: testToken, Pin: pki.Pin(w.root.Cert), Overlords: []string{w.addr}, Name: "n0001"})
+	_ = json.NewEncoder(rw).Encode(wire.Joining{Token: testToken, Pin: pki.Pin(w.root.Cert), Overlords: []string{w.addr}, Name: "n0001"})
 }
 
 // outcome is what a run of the program left.

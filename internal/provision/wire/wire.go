@@ -1,0 +1,40 @@
+// Package wire has the messages of provision/1 for both sides, the overlord and provisiond.
+// docs/protocol/provision.md describes the exchange.
+package wire
+
+import "encoding/base64"
+
+// Path is where provision/1 begins on the overlord's port.
+const Path = "/provision/v1/"
+
+// HeaderNode is the HTTP header with the name that the overlord has for a node.
+const HeaderNode = "Dominion-Node"
+
+// Request is the body of every request of provision/1; each uses its part.
+type Request struct {
+	HWAddr []string `json:"hwaddr"` // of the node's interfaces, the one it booted from first
+	State  string   `json:"state,omitempty"`
+	Args   []string `json:"args,omitempty"` // the words after the state; nothing reads them
+	Nonce  string   `json:"nonce,omitempty"`
+
+	Digest string `json:"digest,omitempty"`  // of the script that ran, as its header said
+	Exit   int    `json:"exit,omitempty"`    // 0 to 255
+	TookMS int64  `json:"took_ms,omitempty"` // how long it ran
+	Detail string `json:"detail,omitempty"`  // text for people
+}
+
+// Joining is the answer to POST join.
+type Joining struct {
+	Token     string   `json:"token"` // enrols the minion of the node, once
+	Pin       string   `json:"pin"`   // of the fleet's root
+	Overlords []string `json:"overlords"`
+	Name      string   `json:"name"` // that the minion is to enrol with
+}
+
+// NonceScheme begins the Authorization header of a file's request in init.
+const NonceScheme = "Dominion-Nonce "
+
+// Authorization gives the header for requests of files in state init.
+func Authorization(hwaddr, nonce string) string {
+	return NonceScheme + base64.StdEncoding.EncodeToString([]byte(hwaddr+"\x00"+nonce))
+}
