@@ -287,7 +287,6 @@ func (v *JobView) group(g *client.Group) error {
 		g.Output = nil // is shown as it comes
 		fallthrough
 	case v.App.Output == OutText:
-		v.seen.trim(v.method, g)
 		v.folder.Add(g)
 		return v.App.Flush()
 	}
@@ -366,7 +365,7 @@ func (v *JobView) show(groups []*client.Group) error {
 	case v.raw:
 		return nil
 	}
-	if err := v.folded(groups); err != nil || len(v.late) == 0 {
+	if err := v.folded(v.seen.trim(v.method, groups)); err != nil || len(v.late) == 0 {
 		return err
 	}
 	var late client.Folder

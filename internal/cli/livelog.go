@@ -3,6 +3,7 @@ package cli
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"dominion/client"
 	"dominion/module"
@@ -11,20 +12,25 @@ import (
 // liveBytes counts the live output that was shown, by machine.
 type liveBytes map[string]uint64
 
-// trim takes the text out of a log method's answer if each machine's lines were all shown live.
-func (shown liveBytes) trim(method string, g *client.Group) {
-	var answer struct {
-		Lines int
-		Text  module.Bytes
-		Cut   uint64
+// trim takes the text out of the answers of a log method whose lines were all shown live. Call it
+// when the job is closed: a result may arrive before the last live output of its machine.
+func (shown liveBytes) trim(method string, groups []*client.Group) []*client.Group {
+	if shown == nil || method != "log.journal" && method != "log.tail" {
+		return groups
 	}
-	if shown == nil || method != "log.journal" && method != "log.tail" || json.Unmarshal(g.Output, &answer) != nil {
-		return
-	}
-	for r := range g.Results() {
-		if shown[r.Machine] < uint64(len(answer.Text))+answer.Cut {
-			return
+	var folder client.Folder
+	for _, original := range groups {
+		var answer struct {
+			Lines int
+			Text  module.Bytes
+			Cut   uint64
 		}
+		missed := func(machine string) bool { return shown[machine] < uint64(len(answer.Text))+answer.Cut }
+		g := *original
+		if json.Unmarshal(g.Output, &answer) == nil && !slices.ContainsFunc(g.Names, missed) {
+			g.Output = fmt.Appendf(nil, `{"lines":%d}`, answer.Lines)
+		}
+		folder.Add(&g)
 	}
-	g.Output = fmt.Appendf(nil, `{"lines":%d}`, answer.Lines)
+	return folder.Groups()
 }
