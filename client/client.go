@@ -203,12 +203,12 @@ func (c *Client) Resolve(ctx context.Context) (Resolved, error) {
 	if err != nil {
 		return Resolved{}, err
 	}
-	resp, err := c.conn.Fleet.Resolve(ctx, connect.NewRequest(&apipb.ResolveRequest{
-		Target: c.target, Exclude: c.opt.Exclude, Limit: c.askLimit(), Delegate: c.opt.Delegate, Map: p.text,
-		Where: c.opt.Where, Narrow: n.on, Among: n.folded,
-	}))
-	if err != nil {
-		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
+	req := c.resolveRequest(p, n)
+	resp := c.conn.takePrefetched(req)
+	if resp == nil {
+		if resp, err = c.conn.Fleet.Resolve(ctx, connect.NewRequest(req)); err != nil {
+			return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
+		}
 	}
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
 	for _, list := range []struct {
@@ -247,6 +247,13 @@ func (c *Client) Resolve(ctx context.Context) (Resolved, error) {
 		c.opt.OnResolve(r)
 	}
 	return r, nil
+}
+
+func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
+	return &apipb.ResolveRequest{
+		Target: c.target, Exclude: c.opt.Exclude, Limit: c.askLimit(), Delegate: c.opt.Delegate, Map: p.text,
+		Where: c.opt.Where, Narrow: n.on, Among: n.folded,
+	}
 }
 
 // check holds the overlord's answer against the expression: no machine is

@@ -79,11 +79,12 @@ type Conn struct {
 
 	patience *patience // not changed once the connection is used
 
-	mu       sync.Mutex
-	warning  string
-	learnt   map[string]bool            // modules whose schemas were asked for
-	schemas  map[string]module.Schema   // by method
-	versions map[string][]module.Schema // of the methods of sites, those that most machines have first
+	mu         sync.Mutex
+	warning    string
+	prefetched *prefetched                // nil: there is none
+	learnt     map[string]bool            // modules and methods whose schemas were asked for
+	schemas    map[string]module.Schema   // by method
+	versions   map[string][]module.Schema // of the methods of sites, those that most machines have first
 }
 
 // Dial finds the overlord and prepares to speak to it. Over a context it

@@ -110,6 +110,12 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 // Delegates says whether the overlord's configuration makes delegation the default
 // of the commands that give orders. Options are not changed by it.
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
+	c.mu.Lock()
+	p := c.prefetched
+	c.mu.Unlock()
+	if p != nil && p.resp.Msg.Modules != nil {
+		return p.resp.Msg.Delegate, nil
+	}
 	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		return false, fmt.Errorf("ask how the overlord is: %w", err)

@@ -50,19 +50,22 @@ func (c *Conn) Catalogue(ctx context.Context, name string) (Catalogue, error) {
 	if err != nil {
 		return Catalogue{}, fmt.Errorf("ask for the modules: %w", err)
 	}
-	var out Catalogue
-	if out.Schemas, err = module.ParseSchemas(resp.Msg.GetModules()); err != nil {
+	return catalogueOf(resp.Msg)
+}
+
+func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {
+	if out.Schemas, err = module.ParseSchemas(m.GetModules()); err != nil {
 		return Catalogue{}, call.Errorf(call.Internal, "the overlord's list of modules cannot be read: %v", err)
 	}
 	slices.SortFunc(out.Schemas, func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) })
-	for _, o := range resp.Msg.GetOffered() {
+	for _, o := range m.GetOffered() {
 		one, err := module.ParseSchemas(slices.Concat([]byte("["), o.GetSchema(), []byte("]")))
 		if err != nil || len(one) != 1 {
 			return Catalogue{}, call.Errorf(call.Internal, "a method in the overlord's list cannot be read: %v", err)
 		}
 		out.Offered = append(out.Offered, OfferedMethod{Schema: one[0], Names: o.GetNames(), Machines: int(min(o.GetCount(), 1<<31))})
 	}
-	for _, d := range resp.Msg.GetDisabled() {
+	for _, d := range m.GetDisabled() {
 		out.Disabled = append(out.Disabled, DisabledModule{Name: d.GetName(), Reason: d.GetReason(), Names: d.GetNames(), Machines: int(min(d.GetCount(), 1<<31))})
 	}
 	return out, nil
@@ -83,8 +86,10 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.learn(ctx, method[:strings.IndexByte(method, '.')]); err != nil {
-		return module.Schema{}, err
+	if !c.learnt[method] {
+		if err := c.learn(ctx, method[:strings.IndexByte(method, '.')]); err != nil {
+			return module.Schema{}, err
+		}
 	}
 	s, ok := c.schemas[method]
 	if !ok {
@@ -114,6 +119,12 @@ func (c *Conn) learn(ctx context.Context, name string) error {
 	if err != nil && (name == "" || call.CodeOf(err) != call.NotFound) {
 		return err
 	}
+	c.remember(name, all)
+	return nil
+}
+
+// remember keeps the schemas of a module or a method. The caller holds c.mu.
+func (c *Conn) remember(name string, all Catalogue) {
 	if c.learnt == nil {
 		c.learnt, c.schemas, c.versions = make(map[string]bool), make(map[string]module.Schema), make(map[string][]module.Schema)
 	}
@@ -125,7 +136,6 @@ func (c *Conn) learn(ctx context.Context, name string) error {
 	for _, o := range all.Offered {
 		c.versions[o.Schema.Name] = append(c.versions[o.Schema.Name], o.Schema)
 	}
-	return nil
 }
 
 // Versions gives every version of a method that machines have, the one that most

@@ -10,12 +10,11 @@
 package apipb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -847,6 +846,7 @@ type ResolveRequest struct {
 	Where         string                 `protobuf:"bytes,6,opt,name=where,proto3" json:"where,omitempty"`        // a condition in CEL over facts, groups and name, at most 4 KiB; empty: none
 	Narrow        bool                   `protobuf:"varint,7,opt,name=narrow,proto3" json:"narrow,omitempty"`     // only machines of among count
 	Among         string                 `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`        // folded, with narrow; of these names, too, the target decides
+	Method        string                 `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`      // that is about to be ordered: the answer brings its schema; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -937,6 +937,13 @@ func (x *ResolveRequest) GetAmong() string {
 	return ""
 }
 
+func (x *ResolveRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
 type ResolveResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         string                 `protobuf:"bytes,1,opt,name=names,proto3" json:"names,omitempty"` // folded, machines that are known
@@ -950,7 +957,9 @@ type ResolveResponse struct {
 	Silent        string                 `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`       // folded; with delegate: sub-overlords that did not say who is in their groups, or whom the condition fits
 	Unjudged      string                 `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`  // folded; with where: machines that the target names and that could not be judged, mostly for want of facts
 	UnjudgedCount uint64                 `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
-	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"` // for people: what unknown names may mean, and what the target leaves out
+	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`        // for people: what unknown names may mean, and what the target leaves out
+	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`    // for ResolveRequest.method; missing if there is no such method
+	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"` // with modules: as StatusResponse.delegate
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1067,6 +1076,20 @@ func (x *ResolveResponse) GetHints() []string {
 		return x.Hints
 	}
 	return nil
+}
+
+func (x *ResolveResponse) GetModules() *ModulesResponse {
+	if x != nil {
+		return x.Modules
+	}
+	return nil
+}
+
+func (x *ResolveResponse) GetDelegate() bool {
+	if x != nil {
+		return x.Delegate
+	}
+	return false
 }
 
 type MinionsRequest struct {
@@ -7754,7 +7777,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1c\n" +
 	"\tconnected\x18\x03 \x01(\bR\tconnected\x12\x19\n" +
-	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\xca\x01\n" +
+	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\"\xe2\x01\n" +
 	"\x0eResolveRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -7763,7 +7786,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x03map\x18\x05 \x01(\fR\x03map\x12\x14\n" +
 	"\x05where\x18\x06 \x01(\tR\x05where\x12\x16\n" +
 	"\x06narrow\x18\a \x01(\bR\x06narrow\x12\x14\n" +
-	"\x05among\x18\b \x01(\tR\x05among\"\xdb\x02\n" +
+	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
+	"\x06method\x18\t \x01(\tR\x06method\"\xaf\x03\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -7778,7 +7802,9 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\bunjudged\x18\n" +
 	" \x01(\tR\bunjudged\x12%\n" +
 	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\x12\x14\n" +
-	"\x05hints\x18\f \x03(\tR\x05hints\"\xb2\x01\n" +
+	"\x05hints\x18\f \x03(\tR\x05hints\x126\n" +
+	"\amodules\x18\r \x01(\v2\x1c.dominion.v1.ModulesResponseR\amodules\x12\x1a\n" +
+	"\bdelegate\x18\x0e \x01(\bR\bdelegate\"\xb2\x01\n" +
 	"\x0eMinionsRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -8362,129 +8388,126 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 	return file_apipb_api_proto_rawDescData
 }
 
-var (
-	file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_apipb_api_proto_msgTypes  = make([]protoimpl.MessageInfo, 109)
-	file_apipb_api_proto_goTypes   = []any{
-		EnrolResponse_State(0),               // 0: dominion.v1.EnrolResponse.State
-		SetGroupRequest_Mode(0),              // 1: dominion.v1.SetGroupRequest.Mode
-		(*EnrolRequest)(nil),                 // 2: dominion.v1.EnrolRequest
-		(*OverlordRequest)(nil),              // 3: dominion.v1.OverlordRequest
-		(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
-		(*StatusRequest)(nil),                // 5: dominion.v1.StatusRequest
-		(*StatusResponse)(nil),               // 6: dominion.v1.StatusResponse
-		(*CertificateEnd)(nil),               // 7: dominion.v1.CertificateEnd
-		(*Parent)(nil),                       // 8: dominion.v1.Parent
-		(*ResolveRequest)(nil),               // 9: dominion.v1.ResolveRequest
-		(*ResolveResponse)(nil),              // 10: dominion.v1.ResolveResponse
-		(*MinionsRequest)(nil),               // 11: dominion.v1.MinionsRequest
-		(*MinionsResponse)(nil),              // 12: dominion.v1.MinionsResponse
-		(*Minion)(nil),                       // 13: dominion.v1.Minion
-		(*SetMinionRequest)(nil),             // 14: dominion.v1.SetMinionRequest
-		(*SetMinionResponse)(nil),            // 15: dominion.v1.SetMinionResponse
-		(*ModulesRequest)(nil),               // 16: dominion.v1.ModulesRequest
-		(*ModulesResponse)(nil),              // 17: dominion.v1.ModulesResponse
-		(*OfferedMethod)(nil),                // 18: dominion.v1.OfferedMethod
-		(*DisabledModule)(nil),               // 19: dominion.v1.DisabledModule
-		(*PingRequest)(nil),                  // 20: dominion.v1.PingRequest
-		(*PingEvent)(nil),                    // 21: dominion.v1.PingEvent
-		(*Pong)(nil),                         // 22: dominion.v1.Pong
-		(*Counts)(nil),                       // 23: dominion.v1.Counts
-		(*CallRequest)(nil),                  // 24: dominion.v1.CallRequest
-		(*RollOutRequest)(nil),               // 25: dominion.v1.RollOutRequest
-		(*WatchRequest)(nil),                 // 26: dominion.v1.WatchRequest
-		(*JobsRequest)(nil),                  // 27: dominion.v1.JobsRequest
-		(*JobsResponse)(nil),                 // 28: dominion.v1.JobsResponse
-		(*Job)(nil),                          // 29: dominion.v1.Job
-		(*CallEvent)(nil),                    // 30: dominion.v1.CallEvent
-		(*Accepted)(nil),                     // 31: dominion.v1.Accepted
-		(*Output)(nil),                       // 32: dominion.v1.Output
-		(*ResultGroup)(nil),                  // 33: dominion.v1.ResultGroup
-		(*Progress)(nil),                     // 34: dominion.v1.Progress
-		(*Closed)(nil),                       // 35: dominion.v1.Closed
-		(*CancelRequest)(nil),                // 36: dominion.v1.CancelRequest
-		(*CancelResponse)(nil),               // 37: dominion.v1.CancelResponse
-		(*GroupsRequest)(nil),                // 38: dominion.v1.GroupsRequest
-		(*Group)(nil),                        // 39: dominion.v1.Group
-		(*GroupsResponse)(nil),               // 40: dominion.v1.GroupsResponse
-		(*GroupSource)(nil),                  // 41: dominion.v1.GroupSource
-		(*SetGroupRequest)(nil),              // 42: dominion.v1.SetGroupRequest
-		(*SetGroupResponse)(nil),             // 43: dominion.v1.SetGroupResponse
-		(*DeleteGroupRequest)(nil),           // 44: dominion.v1.DeleteGroupRequest
-		(*DeleteGroupResponse)(nil),          // 45: dominion.v1.DeleteGroupResponse
-		(*BuildMapRequest)(nil),              // 46: dominion.v1.BuildMapRequest
-		(*BuildMapEvent)(nil),                // 47: dominion.v1.BuildMapEvent
-		(*MapRequest)(nil),                   // 48: dominion.v1.MapRequest
-		(*MapResponse)(nil),                  // 49: dominion.v1.MapResponse
-		(*FleetMap)(nil),                     // 50: dominion.v1.FleetMap
-		(*MapNode)(nil),                      // 51: dominion.v1.MapNode
-		(*MapConflict)(nil),                  // 52: dominion.v1.MapConflict
-		(*ClusterChanged)(nil),               // 53: dominion.v1.ClusterChanged
-		(*ClusterShowRequest)(nil),           // 54: dominion.v1.ClusterShowRequest
-		(*ClusterShowResponse)(nil),          // 55: dominion.v1.ClusterShowResponse
-		(*ClusterNode)(nil),                  // 56: dominion.v1.ClusterNode
-		(*ClusterCandidate)(nil),             // 57: dominion.v1.ClusterCandidate
-		(*ClusterSetMasterRequest)(nil),      // 58: dominion.v1.ClusterSetMasterRequest
-		(*ClusterSetCandidatesRequest)(nil),  // 59: dominion.v1.ClusterSetCandidatesRequest
-		(*ClusterSetNodeRequest)(nil),        // 60: dominion.v1.ClusterSetNodeRequest
-		(*ClusterRemoveNodeRequest)(nil),     // 61: dominion.v1.ClusterRemoveNodeRequest
-		(*ClusterInstancesRequest)(nil),      // 62: dominion.v1.ClusterInstancesRequest
-		(*ClusterInstancesResponse)(nil),     // 63: dominion.v1.ClusterInstancesResponse
-		(*ClusterInstance)(nil),              // 64: dominion.v1.ClusterInstance
-		(*ClusterNIC)(nil),                   // 65: dominion.v1.ClusterNIC
-		(*ClusterInstanceRequest)(nil),       // 66: dominion.v1.ClusterInstanceRequest
-		(*ClusterRemoveInstanceRequest)(nil), // 67: dominion.v1.ClusterRemoveInstanceRequest
-		(*ClusterImportRequest)(nil),         // 68: dominion.v1.ClusterImportRequest
-		(*ClusterExportRequest)(nil),         // 69: dominion.v1.ClusterExportRequest
-		(*ClusterExportResponse)(nil),        // 70: dominion.v1.ClusterExportResponse
-		(*ClusterShowKeyRequest)(nil),        // 71: dominion.v1.ClusterShowKeyRequest
-		(*ClusterKeyResponse)(nil),           // 72: dominion.v1.ClusterKeyResponse
-		(*ClusterRotateKeyRequest)(nil),      // 73: dominion.v1.ClusterRotateKeyRequest
-		(*CertsRequest)(nil),                 // 74: dominion.v1.CertsRequest
-		(*CertsResponse)(nil),                // 75: dominion.v1.CertsResponse
-		(*PendingRequest)(nil),               // 76: dominion.v1.PendingRequest
-		(*Cert)(nil),                         // 77: dominion.v1.Cert
-		(*SignCertRequest)(nil),              // 78: dominion.v1.SignCertRequest
-		(*SignCertResponse)(nil),             // 79: dominion.v1.SignCertResponse
-		(*RejectCertRequest)(nil),            // 80: dominion.v1.RejectCertRequest
-		(*RejectCertResponse)(nil),           // 81: dominion.v1.RejectCertResponse
-		(*RevokeCertRequest)(nil),            // 82: dominion.v1.RevokeCertRequest
-		(*RevokeCertResponse)(nil),           // 83: dominion.v1.RevokeCertResponse
-		(*CreateTokenRequest)(nil),           // 84: dominion.v1.CreateTokenRequest
-		(*CreateTokenResponse)(nil),          // 85: dominion.v1.CreateTokenResponse
-		(*Token)(nil),                        // 86: dominion.v1.Token
-		(*TokensRequest)(nil),                // 87: dominion.v1.TokensRequest
-		(*TokensResponse)(nil),               // 88: dominion.v1.TokensResponse
-		(*Install)(nil),                      // 89: dominion.v1.Install
-		(*RevokeTokenRequest)(nil),           // 90: dominion.v1.RevokeTokenRequest
-		(*RevokeTokenResponse)(nil),          // 91: dominion.v1.RevokeTokenResponse
-		(*AddOperatorRequest)(nil),           // 92: dominion.v1.AddOperatorRequest
-		(*AddOperatorResponse)(nil),          // 93: dominion.v1.AddOperatorResponse
-		(*OperatorsRequest)(nil),             // 94: dominion.v1.OperatorsRequest
-		(*OperatorsResponse)(nil),            // 95: dominion.v1.OperatorsResponse
-		(*RenewOperatorRequest)(nil),         // 96: dominion.v1.RenewOperatorRequest
-		(*RenewOperatorResponse)(nil),        // 97: dominion.v1.RenewOperatorResponse
-		(*AuditListRequest)(nil),             // 98: dominion.v1.AuditListRequest
-		(*AuditRecord)(nil),                  // 99: dominion.v1.AuditRecord
-		(*AuditVerifyRequest)(nil),           // 100: dominion.v1.AuditVerifyRequest
-		(*AuditVerifyEvent)(nil),             // 101: dominion.v1.AuditVerifyEvent
-		(*AuditHeadRequest)(nil),             // 102: dominion.v1.AuditHeadRequest
-		(*AuditHeadResponse)(nil),            // 103: dominion.v1.AuditHeadResponse
-		(*AuditRecoverRequest)(nil),          // 104: dominion.v1.AuditRecoverRequest
-		(*AuditRecoverResponse)(nil),         // 105: dominion.v1.AuditRecoverResponse
-		(*Search)(nil),                       // 106: dominion.v1.Search
-		(*LateResultsRequest)(nil),           // 107: dominion.v1.LateResultsRequest
-		(*RedactRequest)(nil),                // 108: dominion.v1.RedactRequest
-		(*RedactResponse)(nil),               // 109: dominion.v1.RedactResponse
-		(*AuditVerifyEvent_Problem)(nil),     // 110: dominion.v1.AuditVerifyEvent.Problem
-		(*NodeCounts)(nil),                   // 111: dominion.v1.NodeCounts
-		(*Rollout)(nil),                      // 112: dominion.v1.Rollout
-		(*Rolling)(nil),                      // 113: dominion.v1.Rolling
-		(*SteerRequest)(nil),                 // 114: dominion.v1.SteerRequest
-		(*SteerResponse)(nil),                // 115: dominion.v1.SteerResponse
-	}
-)
-
+var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 109)
+var file_apipb_api_proto_goTypes = []any{
+	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
+	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
+	(*EnrolRequest)(nil),                 // 2: dominion.v1.EnrolRequest
+	(*OverlordRequest)(nil),              // 3: dominion.v1.OverlordRequest
+	(*EnrolResponse)(nil),                // 4: dominion.v1.EnrolResponse
+	(*StatusRequest)(nil),                // 5: dominion.v1.StatusRequest
+	(*StatusResponse)(nil),               // 6: dominion.v1.StatusResponse
+	(*CertificateEnd)(nil),               // 7: dominion.v1.CertificateEnd
+	(*Parent)(nil),                       // 8: dominion.v1.Parent
+	(*ResolveRequest)(nil),               // 9: dominion.v1.ResolveRequest
+	(*ResolveResponse)(nil),              // 10: dominion.v1.ResolveResponse
+	(*MinionsRequest)(nil),               // 11: dominion.v1.MinionsRequest
+	(*MinionsResponse)(nil),              // 12: dominion.v1.MinionsResponse
+	(*Minion)(nil),                       // 13: dominion.v1.Minion
+	(*SetMinionRequest)(nil),             // 14: dominion.v1.SetMinionRequest
+	(*SetMinionResponse)(nil),            // 15: dominion.v1.SetMinionResponse
+	(*ModulesRequest)(nil),               // 16: dominion.v1.ModulesRequest
+	(*ModulesResponse)(nil),              // 17: dominion.v1.ModulesResponse
+	(*OfferedMethod)(nil),                // 18: dominion.v1.OfferedMethod
+	(*DisabledModule)(nil),               // 19: dominion.v1.DisabledModule
+	(*PingRequest)(nil),                  // 20: dominion.v1.PingRequest
+	(*PingEvent)(nil),                    // 21: dominion.v1.PingEvent
+	(*Pong)(nil),                         // 22: dominion.v1.Pong
+	(*Counts)(nil),                       // 23: dominion.v1.Counts
+	(*CallRequest)(nil),                  // 24: dominion.v1.CallRequest
+	(*RollOutRequest)(nil),               // 25: dominion.v1.RollOutRequest
+	(*WatchRequest)(nil),                 // 26: dominion.v1.WatchRequest
+	(*JobsRequest)(nil),                  // 27: dominion.v1.JobsRequest
+	(*JobsResponse)(nil),                 // 28: dominion.v1.JobsResponse
+	(*Job)(nil),                          // 29: dominion.v1.Job
+	(*CallEvent)(nil),                    // 30: dominion.v1.CallEvent
+	(*Accepted)(nil),                     // 31: dominion.v1.Accepted
+	(*Output)(nil),                       // 32: dominion.v1.Output
+	(*ResultGroup)(nil),                  // 33: dominion.v1.ResultGroup
+	(*Progress)(nil),                     // 34: dominion.v1.Progress
+	(*Closed)(nil),                       // 35: dominion.v1.Closed
+	(*CancelRequest)(nil),                // 36: dominion.v1.CancelRequest
+	(*CancelResponse)(nil),               // 37: dominion.v1.CancelResponse
+	(*GroupsRequest)(nil),                // 38: dominion.v1.GroupsRequest
+	(*Group)(nil),                        // 39: dominion.v1.Group
+	(*GroupsResponse)(nil),               // 40: dominion.v1.GroupsResponse
+	(*GroupSource)(nil),                  // 41: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 42: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 43: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 44: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 45: dominion.v1.DeleteGroupResponse
+	(*BuildMapRequest)(nil),              // 46: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 47: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 48: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 49: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 50: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 51: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 52: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 53: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 54: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 55: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 56: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 57: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 58: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 59: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 60: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 61: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 62: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 63: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 64: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 65: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 66: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 67: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 68: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 69: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 70: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 71: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 72: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 73: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 74: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 75: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 76: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 77: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 78: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 79: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 80: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 81: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 82: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 83: dominion.v1.RevokeCertResponse
+	(*CreateTokenRequest)(nil),           // 84: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 85: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 86: dominion.v1.Token
+	(*TokensRequest)(nil),                // 87: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 88: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 89: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 90: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 91: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 92: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 93: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 94: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 95: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 96: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 97: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 98: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 99: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 100: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 101: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 102: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 103: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 104: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 105: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 106: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 107: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 108: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 109: dominion.v1.RedactResponse
+	(*AuditVerifyEvent_Problem)(nil),     // 110: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 111: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 112: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 113: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 114: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 115: dominion.v1.SteerResponse
+}
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
@@ -8492,149 +8515,150 @@ var file_apipb_api_proto_depIdxs = []int32{
 	111, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	7,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	7,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
-	13,  // 6: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	18,  // 7: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
-	19,  // 8: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
-	22,  // 9: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
-	23,  // 10: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
-	24,  // 11: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	106, // 12: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
-	29,  // 13: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
-	23,  // 14: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	112, // 15: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	31,  // 16: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	32,  // 17: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	33,  // 18: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	34,  // 19: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	35,  // 20: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	23,  // 21: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	23,  // 22: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	113, // 23: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	23,  // 24: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	39,  // 25: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	41,  // 26: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 27: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	39,  // 28: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	50,  // 29: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	50,  // 30: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	51,  // 31: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	52,  // 32: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	51,  // 33: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	56,  // 34: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	57,  // 35: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	64,  // 36: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	65,  // 37: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	65,  // 38: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	76,  // 39: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	77,  // 40: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	86,  // 41: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	86,  // 42: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	86,  // 43: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	86,  // 44: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	89,  // 45: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	86,  // 46: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	77,  // 47: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	106, // 48: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	110, // 49: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 50: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 51: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	9,   // 52: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	11,  // 53: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	14,  // 54: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	16,  // 55: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	20,  // 56: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	24,  // 57: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	25,  // 58: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	114, // 59: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	26,  // 60: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	27,  // 61: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	36,  // 62: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	38,  // 63: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	42,  // 64: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	44,  // 65: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	46,  // 66: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	48,  // 67: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	54,  // 68: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	62,  // 69: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	58,  // 70: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	59,  // 71: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	60,  // 72: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	61,  // 73: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	66,  // 74: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	66,  // 75: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	67,  // 76: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	68,  // 77: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	69,  // 78: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	71,  // 79: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	73,  // 80: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	74,  // 81: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	78,  // 82: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	80,  // 83: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	82,  // 84: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	84,  // 85: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	87,  // 86: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	90,  // 87: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	92,  // 88: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	94,  // 89: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	96,  // 90: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	98,  // 91: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	100, // 92: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	102, // 93: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	104, // 94: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	107, // 95: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	108, // 96: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 97: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 98: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	10,  // 99: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	12,  // 100: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	15,  // 101: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	17,  // 102: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	21,  // 103: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	30,  // 104: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	30,  // 105: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	115, // 106: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	30,  // 107: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	28,  // 108: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	37,  // 109: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	40,  // 110: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	43,  // 111: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	45,  // 112: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	47,  // 113: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	49,  // 114: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	55,  // 115: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	63,  // 116: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	53,  // 117: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	53,  // 118: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	53,  // 119: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 120: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	53,  // 121: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 122: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 123: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	53,  // 124: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	70,  // 125: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	72,  // 126: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	53,  // 127: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	75,  // 128: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	79,  // 129: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	81,  // 130: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	83,  // 131: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	85,  // 132: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	88,  // 133: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	91,  // 134: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	93,  // 135: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	95,  // 136: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	97,  // 137: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	99,  // 138: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	101, // 139: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	103, // 140: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	105, // 141: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	33,  // 142: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	109, // 143: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	97,  // [97:144] is the sub-list for method output_type
-	50,  // [50:97] is the sub-list for method input_type
-	50,  // [50:50] is the sub-list for extension type_name
-	50,  // [50:50] is the sub-list for extension extendee
-	0,   // [0:50] is the sub-list for field type_name
+	17,  // 6: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
+	13,  // 7: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
+	18,  // 8: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
+	19,  // 9: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
+	22,  // 10: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
+	23,  // 11: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
+	24,  // 12: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
+	106, // 13: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	29,  // 14: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
+	23,  // 15: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
+	112, // 16: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	31,  // 17: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	32,  // 18: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	33,  // 19: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	34,  // 20: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	35,  // 21: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	23,  // 22: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	23,  // 23: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	113, // 24: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	23,  // 25: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	39,  // 26: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	41,  // 27: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 28: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	39,  // 29: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	50,  // 30: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	50,  // 31: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	51,  // 32: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	52,  // 33: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	51,  // 34: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	56,  // 35: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	57,  // 36: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	64,  // 37: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	65,  // 38: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	65,  // 39: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	76,  // 40: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	77,  // 41: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	86,  // 42: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	86,  // 43: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	86,  // 44: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	86,  // 45: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	89,  // 46: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	86,  // 47: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	77,  // 48: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	106, // 49: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	110, // 50: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 51: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 52: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	9,   // 53: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	11,  // 54: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	14,  // 55: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	16,  // 56: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	20,  // 57: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	24,  // 58: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	25,  // 59: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	114, // 60: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	26,  // 61: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	27,  // 62: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	36,  // 63: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	38,  // 64: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	42,  // 65: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	44,  // 66: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	46,  // 67: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	48,  // 68: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	54,  // 69: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	62,  // 70: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	58,  // 71: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	59,  // 72: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	60,  // 73: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	61,  // 74: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	66,  // 75: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	66,  // 76: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	67,  // 77: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	68,  // 78: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	69,  // 79: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	71,  // 80: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	73,  // 81: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	74,  // 82: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	78,  // 83: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	80,  // 84: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	82,  // 85: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	84,  // 86: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	87,  // 87: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	90,  // 88: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	92,  // 89: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	94,  // 90: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	96,  // 91: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	98,  // 92: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	100, // 93: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	102, // 94: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	104, // 95: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	107, // 96: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	108, // 97: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 98: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 99: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	10,  // 100: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	12,  // 101: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	15,  // 102: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	17,  // 103: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	21,  // 104: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	30,  // 105: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	30,  // 106: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	115, // 107: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	30,  // 108: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	28,  // 109: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	37,  // 110: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	40,  // 111: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	43,  // 112: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	45,  // 113: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	47,  // 114: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	49,  // 115: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	55,  // 116: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	63,  // 117: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	53,  // 118: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	53,  // 119: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	53,  // 120: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 121: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	53,  // 122: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 123: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 124: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	53,  // 125: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	70,  // 126: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	72,  // 127: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	53,  // 128: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	75,  // 129: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	79,  // 130: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	81,  // 131: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	83,  // 132: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	85,  // 133: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	88,  // 134: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	91,  // 135: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	93,  // 136: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	95,  // 137: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	97,  // 138: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	99,  // 139: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	101, // 140: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	103, // 141: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	105, // 142: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	33,  // 143: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	109, // 144: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	98,  // [98:145] is the sub-list for method output_type
+	51,  // [51:98] is the sub-list for method input_type
+	51,  // [51:51] is the sub-list for extension type_name
+	51,  // [51:51] is the sub-list for extension extendee
+	0,   // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }

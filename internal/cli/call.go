@@ -126,6 +126,13 @@ func (v *JobView) order(ctx context.Context, opt client.Options, arguments func(
 		}
 		v.conn = conn
 	}
+	c, err := v.conn.Target(v.target, opt)
+	if err == nil {
+		err = c.Prefetch(ctx, v.method)
+	}
+	if err != nil {
+		return nil, err
+	}
 	if err := v.way.Decide(ctx, v.conn, &opt); err != nil {
 		return nil, err
 	}
@@ -135,8 +142,7 @@ func (v *JobView) order(ctx context.Context, opt client.Options, arguments func(
 		v.resolved(r)
 		tellResolved(v.tell, &opt, r)
 	}
-	c, err := v.conn.Target(v.target, opt)
-	if err != nil {
+	if c, err = v.conn.Target(v.target, opt); err != nil {
 		return nil, err
 	}
 	schema, err := v.conn.Schema(ctx, v.method)

@@ -84,25 +84,35 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 
 // Resolve implements FleetServiceHandler.
 func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
+	resolve := a.o.resolveHere
 	if r.Msg.Delegate {
-		out, err := a.o.resolveBelow(ctx, r.Msg)
-		if err != nil {
-			return nil, err
-		}
-		return connect.NewResponse(out), nil
+		resolve = a.o.resolveBelow
 	}
-	q := queryOf(r.Msg)
-	q.where = r.Msg.Where
-	res, err := a.o.resolve(ctx, q, r.Msg.Limit)
+	out, err := resolve(ctx, r.Msg)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&apipb.ResolveResponse{
+	if call.CheckMethod(r.Msg.Method) == nil {
+		out.Modules, _ = a.o.modules(r.Msg.Method) // without it the client asks Modules, and gets the error
+		out.Delegate = a.o.cfg.Delegate
+	}
+	return connect.NewResponse(out), nil
+}
+
+// resolveHere resolves a target among the machines that are directly below this overlord.
+func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	q := queryOf(m)
+	q.where = m.Where
+	res, err := o.resolve(ctx, q, m.Limit)
+	if err != nil {
+		return nil, err
+	}
+	return &apipb.ResolveResponse{
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
-		UsesGroups: res.UsedGroups, TimeMs: ms(time.Now()), Guard: uint64(a.o.cfg.Guard),
+		UsesGroups: res.UsedGroups, TimeMs: ms(time.Now()), Guard: uint64(o.cfg.Guard),
 		Unjudged: target.Fold(res.unjudged), UnjudgedCount: uint64(len(res.unjudged)),
-		Hints: a.o.hints(q.target, res.Unknown),
-	}), nil
+		Hints: o.hints(q.target, res.Unknown),
+	}, nil
 }
 
 // Minions implements FleetServiceHandler.

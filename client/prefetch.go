@@ -1,0 +1,67 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/call"
+)
+
+// prefetchLife bounds the age of the names that an order is signed for. Reading a secret from a
+// terminal, or sending a file, may come between Prefetch and Call.
+const prefetchLife = 2 * time.Second
+
+// prefetched is an answer to Resolve that nobody has used yet.
+type prefetched struct {
+	req  *apipb.ResolveRequest
+	resp *connect.Response[apipb.ResolveResponse]
+	at   time.Time
+}
+
+// Prefetch asks in one request for all that an order of a method needs: the machines, the method's
+// schema, and whether the overlord delegates by default. The next Resolve or Call with the same
+// target and options, Conn.Schema and Conn.Delegates then ask nothing. It only saves time: it
+// returns an error if the overlord cannot be asked, and leaves other errors to those functions.
+func (c *Client) Prefetch(ctx context.Context, method string) error {
+	if c.opt.MapFile != "" || c.opt.Rerun != "" || c.opt.Narrow { // these requests are costly to make twice
+		return nil
+	}
+	req := c.resolveRequest(plan{}, narrowing{})
+	req.Method = method
+	resp, err := c.conn.Fleet.Resolve(ctx, connect.NewRequest(req))
+	switch call.CodeOf(err) {
+	case call.OK:
+	case call.Invalid, call.NotFound, call.NoMatch, call.TooMany, call.Failed:
+		return nil
+	default:
+		return fmt.Errorf("resolve %q: %w", c.target, err)
+	}
+	req.Method = ""
+	c.conn.mu.Lock()
+	defer c.conn.mu.Unlock()
+	c.conn.prefetched = &prefetched{req, resp, time.Now()}
+	if resp.Msg.Modules == nil { // the first release sends none
+		return nil
+	}
+	cat, err := catalogueOf(resp.Msg.Modules)
+	if err == nil {
+		c.conn.remember(method, cat)
+	}
+	return err
+}
+
+// takePrefetched returns the prefetched answer to a request, once; nil if there is none.
+func (c *Conn) takePrefetched(req *apipb.ResolveRequest) *connect.Response[apipb.ResolveResponse] {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.prefetched
+	if c.prefetched = nil; p == nil || time.Since(p.at) > prefetchLife || !proto.Equal(p.req, req) {
+		return nil
+	}
+	return p.resp
+}
