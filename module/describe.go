@@ -56,7 +56,7 @@ func parseDescription(b []byte) (d Description, err error) {
 		return d, err
 	}
 	switch {
-	case !nameShape.MatchString(d.Name):
+	case !nameShape().MatchString(d.Name):
 		return d, fmt.Errorf("name %s: wants lower-case letters, digits and underscores", quote(d.Name))
 	case !docText(d.Doc):
 		return d, fmt.Errorf("doc: wants one line of at most %d bytes", maxDocText)
@@ -168,7 +168,7 @@ func checkOutput(fields []Field, depth int) error {
 		base, nested := elementOf(f.Type)
 		plain := Field{Name: f.Name, Type: f.Type, Doc: f.Doc, Fields: f.Fields}
 		switch {
-		case !nameShape.MatchString(f.Name) || seen[f.Name]:
+		case !nameShape().MatchString(f.Name) || seen[f.Name]:
 			return fmt.Errorf("output: field name %s is there twice or malformed", quote(f.Name))
 		case !slices.Contains(outputTypes, base) || nested > maxNesting:
 			return fmt.Errorf("output: field %s: type %s; wants one of %s, or [] or map[string] of one", f.Name, quote(f.Type), strings.Join(outputTypes, ", "))

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/truncate"
 )
 
@@ -121,9 +122,9 @@ func valueText(v any, separator string) string {
 // that the mask hides none.
 var (
 	urlPassword  = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
-	namedSecret  = regexp.MustCompile(`(?i)((?:` + secretNames + `|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
-	optionSecret = regexp.MustCompile(`(?i)( ` + secretOptions + ` +)[\w.%+~!=@*^:/][\w.%+~!=@$*^:/-]*`)
-	secretOption = regexp.MustCompile(`(?i)^` + secretOptions + `$`)
+	namedSecret  = lazyregexp.New(`(?i)((?:` + secretNames + `|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
+	optionSecret = lazyregexp.New(`(?i)( ` + secretOptions + ` +)[\w.%+~!=@*^:/][\w.%+~!=@$*^:/-]*`)
+	secretOption = lazyregexp.New(`(?i)^` + secretOptions + `$`)
 )
 
 const (
@@ -135,7 +136,7 @@ const (
 func isSecretValue(option, value any) bool {
 	name, _ := option.(string)
 	word, _ := value.(string)
-	return strings.HasPrefix(name, "--") && !strings.HasPrefix(word, "-") && secretOption.MatchString(name)
+	return strings.HasPrefix(name, "--") && !strings.HasPrefix(word, "-") && secretOption().MatchString(name)
 }
 
 // shellWord writes a word as bash reads it, with all that is not printable as escapes.
@@ -144,10 +145,10 @@ func shellWord(word string) string {
 		word = urlPassword.ReplaceAllString(word, "${1}"+masked+"@")
 	}
 	if strings.Contains(word, "=") {
-		word = namedSecret.ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
+		word = namedSecret().ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
 	}
 	if strings.Contains(word, " --") {
-		word = optionSecret.ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
+		word = optionSecret().ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)
 	}
 	word = truncate.Bytes(word, MaxLine+utf8.UTFMax)
 	special := func(r rune) bool {

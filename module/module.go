@@ -6,10 +6,10 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
-	"regexp"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 )
 
 // Limits of what a method says.
@@ -159,7 +159,7 @@ type compiled struct {
 	paths  [][]int // of each input field in the In struct; nil for a declared method
 }
 
-var nameShape = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+var nameShape = lazyregexp.New(`^[a-z][a-z0-9_]{0,62}$`)
 
 func (m Method) compile(moduleDoc string) (*compiled, error) {
 	if m.compiled != nil {

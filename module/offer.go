@@ -102,7 +102,7 @@ func (o Offer) check() error {
 // checkOffered holds a schema to its name, and to what can be used of it.
 func checkOffered(s *Schema) error {
 	mod, method, ok := strings.Cut(s.Name, ".")
-	if !ok || !nameShape.MatchString(mod) || !nameShape.MatchString(method) {
+	if !ok || !nameShape().MatchString(mod) || !nameShape().MatchString(method) {
 		return fmt.Errorf("method name %s", quote(s.Name))
 	}
 	switch s.Effect {

@@ -54,7 +54,7 @@ func describe(sf reflect.StructField) (Field, error) {
 		return Field{}, fmt.Errorf("field %s: only a struct without a json name can be embedded", sf.Name)
 	case !sf.IsExported():
 		return Field{}, fmt.Errorf("field %s is not exported", sf.Name)
-	case !nameShape.MatchString(name):
+	case !nameShape().MatchString(name):
 		return Field{}, fmt.Errorf("field %s: json name %q: wants lower-case letters, digits and underscores", sf.Name, name)
 	case options != "" && options != "omitempty" && options != "omitzero":
 		return Field{}, fmt.Errorf("field %s: json option %q is not allowed", name, options)

@@ -28,7 +28,7 @@ func NewTable(modules []Module) (*Table, error) {
 	seen := map[string]bool{}
 	for _, mod := range modules {
 		switch {
-		case !nameShape.MatchString(mod.Name) || slices.Contains(reserved, mod.Name):
+		case !nameShape().MatchString(mod.Name) || slices.Contains(reserved, mod.Name):
 			return nil, fmt.Errorf("module name %q: wants lower-case letters, digits and underscores, and none of %s",
 				mod.Name, strings.Join(reserved, ", "))
 		case seen[mod.Name]:
@@ -51,7 +51,7 @@ func NewTable(modules []Module) (*Table, error) {
 }
 
 func (t *Table) add(mod Module, m Method) error {
-	if !nameShape.MatchString(m.name) {
+	if !nameShape().MatchString(m.name) {
 		return fmt.Errorf("module %s: method name %q: wants lower-case letters, digits and underscores", mod.Name, m.name)
 	}
 	m.name = mod.Name + "." + m.name

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/client"
+	"dominion/internal/lazyregexp"
 	"dominion/target"
 )
 
@@ -35,7 +36,7 @@ func parseSpan(text string) (time.Duration, bool) {
 var (
 	namedDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
 	isoT      = regexp.MustCompile(`(\d)T(\d)`)
-	halfDay   = regexp.MustCompile(`(?i)(\d) ?([ap]m)$`)
+	halfDay   = lazyregexp.New(`(?i)(\d) ?([ap]m)$`)
 )
 
 // cutZone takes a time zone off the end of a text: UTC, or a name such as Europe/Berlin. It also
@@ -67,7 +68,7 @@ func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 		}
 	}
 	text, zone := cutZone(text, now)
-	now, text = now.In(zone), strings.ToLower(halfDay.ReplaceAllString(text, "$1$2"))
+	now, text = now.In(zone), strings.ToLower(halfDay().ReplaceAllString(text, "$1$2"))
 	first, _, _ := strings.Cut(text, " ")
 	if days, ok := namedDays[first]; ok {
 		text = now.AddDate(0, 0, days).Format(time.DateOnly) + text[len(first):]

@@ -17,11 +17,11 @@ package event
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 	"time"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/truncate"
 )
 
@@ -98,12 +98,12 @@ type Event struct {
 	Machines string `json:"machines,omitempty"`
 }
 
-var nameShape = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
+var nameShape = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
 // CheckName says whether a rule may have a name: at most 63 letters, digits, dots,
 // underscores and hyphens.
 func CheckName(name string) error {
-	if !nameShape.MatchString(name) {
+	if !nameShape().MatchString(name) {
 		return fmt.Errorf("%.80q is no name of a rule: at most 63 letters, digits, dots, underscores and hyphens", name)
 	}
 	return nil

@@ -14,6 +14,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"dominion/internal/lazyregexp"
 )
 
 // Path is where an overlord serves the script. The programs are below it.
@@ -26,9 +28,9 @@ const ProgramPrefix = "dominion-linux-"
 var script string
 
 var (
-	hostName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
-	token    = regexp.MustCompile(`^[0-9a-f]{64}$`)
-	keyPin   = regexp.MustCompile(`^sha256//[A-Za-z0-9+/]{43}=$`)
+	hostName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
+	token    = lazyregexp.New(`^[0-9a-f]{64}$`)
+	keyPin   = lazyregexp.New(`^sha256//[A-Za-z0-9+/]{43}=$`)
 )
 
 // ParseAddress returns HOST:PORT for a host with or without a port. The result is safe in a URL.
@@ -38,7 +40,7 @@ func ParseAddress(text, defaultPort string) (string, error) {
 		host, port = strings.Trim(text, "[]"), defaultPort
 	}
 	ip, err := netip.ParseAddr(host)
-	usable := err == nil && ip.Zone() == "" && !ip.IsUnspecified() || err != nil && hostName.MatchString(host)
+	usable := err == nil && ip.Zone() == "" && !ip.IsUnspecified() || err != nil && hostName().MatchString(host)
 	if n, err := strconv.ParseUint(port, 10, 16); !usable || err != nil || n == 0 {
 		return "", fmt.Errorf("%.80q is not HOST or HOST:PORT, such as dc1.example.org", text)
 	}
@@ -59,7 +61,7 @@ type Invitation struct {
 
 // NewInvitation checks the parts, which end up in a root shell. Hosts are HOST:PORT.
 func NewInvitation(secret, pin string, hosts []string) (Invitation, error) {
-	if !token.MatchString(secret) || !keyPin.MatchString(pin) || len(hosts) == 0 {
+	if !token().MatchString(secret) || !keyPin().MatchString(pin) || len(hosts) == 0 {
 		return Invitation{}, errors.New("the token, the pin or the address is malformed")
 	}
 	for _, h := range hosts {

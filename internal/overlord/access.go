@@ -95,7 +95,7 @@ func (o *Overlord) guard(h http.Handler) http.Handler {
 	node := hurried(o.prov.handler(), strangerBody)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"), r.URL.Path == install.Path, programPath.MatchString(r.URL.Path):
+		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"), r.URL.Path == install.Path, programPath().MatchString(r.URL.Path):
 			stranger.ServeHTTP(w, r)
 			return
 		case r.URL.Path == pathKeys:

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"time"
@@ -15,11 +14,12 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/install"
+	"dominion/internal/lazyregexp"
 )
 
 const anotherLine = "; get a new line on the overlord with: dominion token create --install"
 
-var programPath = regexp.MustCompile(`^` + install.Path + `/` + install.ProgramPrefix + `([a-z0-9_]{1,16})$`)
+var programPath = lazyregexp.New(`^` + install.Path + `/` + install.ProgramPrefix + `([a-z0-9_]{1,16})$`)
 
 // installPB returns what the install line needs beside a token.
 func (o *Overlord) installPB() *apipb.Install {
@@ -87,7 +87,7 @@ func writeScript(w http.ResponseWriter, script string) {
 
 // giveProgram answers with the running program, or with one for another architecture from the same package.
 func giveProgram(w http.ResponseWriter, r *http.Request) {
-	match := programPath.FindStringSubmatch(r.URL.Path)
+	match := programPath().FindStringSubmatch(r.URL.Path)
 	if match == nil {
 		http.NotFound(w, r)
 		return

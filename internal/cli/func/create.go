@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
+	"dominion/internal/lazyregexp"
 	"dominion/module"
 )
 
@@ -119,13 +120,13 @@ func moduleName(s string) string {
 }
 
 var (
-	moduleShape = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+	moduleShape = lazyregexp.New(`^[a-z][a-z0-9_]{0,62}$`)
 	emailShape  = regexp.MustCompile(`^[^\s@<>]+@[^\s@<>]+$`)
 )
 
 // wrongName says what is wrong with the name of a module or method; empty: nothing.
 func wrongName(s string) string {
-	if !moduleShape.MatchString(moduleName(s)) {
+	if !moduleShape().MatchString(moduleName(s)) {
 		return "Please enter a name of letters, digits and underscores!"
 	}
 	return ""

@@ -134,7 +134,7 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	switch {
 	case conditions == (len(r.Check.Words) > 0):
 		return nil, wrong(r.Name.Line, "name", fmt.Errorf("rule %s wants either conditions, when or critical, or a check", out.name))
-	case len(r.Check.Words) > 0 && !check.NameShape.MatchString(r.Check.Words[0]):
+	case len(r.Check.Words) > 0 && !check.NameShape().MatchString(r.Check.Words[0]):
 		return nil, wrong(r.Check.Line, "check", fmt.Errorf("%q is not the name of a plugin; its directory is checks_dir", r.Check.Words[0]))
 	}
 	out.check = r.Check.Words

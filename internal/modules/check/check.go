@@ -13,10 +13,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/modules/run"
 	"dominion/module"
 )
@@ -48,7 +48,7 @@ func (p Plugins) Module() module.Module {
 }
 
 // NameShape is what the name of a plugin looks like: it is no path.
-var NameShape = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}$`)
+var NameShape = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}$`)
 
 type runIn struct {
 	Plugin string   `json:"plugin" doc:"the plugin's name, such as check_load" required:"true" pattern:"[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}"`
@@ -101,7 +101,7 @@ func (p Plugins) lacks() string {
 
 // find gives the file of a plugin.
 func (p Plugins) find(name string) (string, error) {
-	if !NameShape.MatchString(name) {
+	if !NameShape().MatchString(name) {
 		return "", call.Errorf(call.Invalid, "%q is not the name of a plugin", name)
 	}
 	file := filepath.Join(p.Dir, name)

@@ -10,18 +10,18 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
 	"syscall"
 
+	"dominion/internal/lazyregexp"
 	"dominion/internal/modules/run"
 	"dominion/internal/truncate"
 	"dominion/module"
 )
 
-var nameShape = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
+var nameShape = lazyregexp.New(`^[a-z][a-z0-9_]{0,62}$`)
 
 // identity tells one state of a file from another without reading it.
 type identity struct {
@@ -171,7 +171,7 @@ const changing = "it changed while it described itself"
 
 // read fills an entry with what its program says.
 func (s *Set) read(ctx context.Context, e *entry) (err error) {
-	if !nameShape.MatchString(e.name) {
+	if !nameShape().MatchString(e.name) {
 		return fmt.Errorf("its name is no module's: lower-case letters, digits and underscores, without an ending such as .sh or .py")
 	}
 	if why := s.nameTaken(e.name); why != "" {
