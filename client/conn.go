@@ -77,7 +77,7 @@ type Conn struct {
 	client     *http.Client // for what is no service
 	base       string       // of its requests
 
-	patience *patience // not changed once the connection is used
+	timeouts *timeouts // not changed once the connection is used
 
 	mu         sync.Mutex
 	warning    string
@@ -230,9 +230,9 @@ func readAlert(ctx context.Context, addr string, cfg *tls.Config) error {
 }
 
 func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn)) *Conn {
-	c := &Conn{where: mapper.where, transports: &transports{newest: tr}, patience: defaultPatience()}
+	c := &Conn{where: mapper.where, transports: &transports{newest: tr}, timeouts: defaultTimeouts()}
 	c.renewal.clock = time.Now
-	mapper.patience = c.patience
+	mapper.timeouts = c.timeouts
 	set(c)
 	hc := &http.Client{
 		Transport: c.transports, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -22,8 +22,8 @@ type errorMapper struct {
 	// refuses our certificate is lost when we were writing already. Nil: nobody
 	// is asked.
 	alert func(context.Context) error
-	// patience is the connection's, so that a test can shorten it. Required.
-	patience *patience
+	// timeouts are the connection's, so that a test can shorten it. Required.
+	timeouts *timeouts
 }
 
 var _ connect.Interceptor = errorMapper{}
@@ -32,7 +32,7 @@ var _ connect.Interceptor = errorMapper{}
 func (m errorMapper) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		if _, limited := ctx.Deadline(); !limited {
-			limit := m.patience.unary(req.Spec().Procedure)
+			limit := m.timeouts.unary(req.Spec().Procedure)
 			var stop context.CancelFunc
 			ctx, stop = context.WithTimeoutCause(ctx, limit, &brokenError{m.silent(limit)})
 			defer stop()

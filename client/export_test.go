@@ -9,7 +9,7 @@ import (
 // Patience sets how long a connection waits for a silent overlord; it is for
 // connections that were not used yet.
 func (c *Conn) Patience(stream, ping, answer time.Duration) {
-	*c.patience = patience{stream: stream, ping: ping, answer: answer, whole: answer, first: time.Millisecond, most: 50 * time.Millisecond}
+	*c.timeouts = timeouts{stream: stream, ping: ping, answer: answer, whole: answer, first: time.Millisecond, most: 50 * time.Millisecond}
 }
 
 // PingEvery sets when a silent TLS connection is given up.

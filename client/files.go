@@ -248,7 +248,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 	var number [16]byte
 	rand.Read(number[:])
 	at := "uploads/" + hex.EncodeToString(number[:])
-	have, wait, last := int64(0), s.c.patience.first, time.Now()
+	have, wait, last := int64(0), s.c.timeouts.first, time.Now()
 	for {
 		err := s.rest(ctx, at, src, have)
 		if err == nil {
@@ -259,7 +259,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		case ctx.Err() != nil:
 			return d, context.Cause(ctx)
 		case askErr == nil && now.Have > have:
-			have, wait, last = now.Have, s.c.patience.first, time.Now()
+			have, wait, last = now.Have, s.c.timeouts.first, time.Now()
 		case askErr == nil:
 			have = now.Have
 		}
@@ -269,7 +269,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		if err := await.Sleep(ctx, wait); err != nil {
 			return d, err
 		}
-		wait = min(2*wait, s.c.patience.most)
+		wait = min(2*wait, s.c.timeouts.most)
 	}
 	d = blob.Digest(src.sum.Sum(nil))
 	s.done += src.size
@@ -297,7 +297,7 @@ func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int6
 	var err error
 	for try := range 5 {
 		if try > 0 {
-			if err := await.Sleep(ctx, s.c.patience.most); err != nil {
+			if err := await.Sleep(ctx, s.c.timeouts.most); err != nil {
 				return err
 			}
 		}

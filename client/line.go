@@ -55,7 +55,7 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 		},
 		pause:  func(d time.Duration) error { return await.Sleep(ctx, d) },
 		cancel: func() (Cancelled, error) { return c.CancelJob(ctx, id) },
-		limit:  limit, first: c.patience.first, most: c.patience.most, wait: c.patience.first,
+		limit:  limit, first: c.timeouts.first, most: c.timeouts.most, wait: c.timeouts.first,
 	}
 }
 

@@ -13,9 +13,9 @@ import (
 	"dominion/call"
 )
 
-// patience is how long we wait for an overlord that says nothing: its process
+// timeouts say how long we wait for an overlord that says nothing: its process
 // may be stopped, or its host gone, while the connection stays.
-type patience struct {
+type timeouts struct {
 	stream time.Duration // for the next message of a stream; job, list and verification send one at least every few seconds
 	ping   time.Duration // for a ping's end after its own time-out
 	answer time.Duration // for an answer, when the caller's context has no deadline
@@ -24,15 +24,15 @@ type patience struct {
 	most   time.Duration // of that
 }
 
-func defaultPatience() *patience {
-	return &patience{
+func defaultTimeouts() *timeouts {
+	return &timeouts{
 		stream: 45 * time.Second, ping: 10 * time.Second, answer: 30 * time.Second, whole: 30 * time.Minute,
 		first: 200 * time.Millisecond, most: 5 * time.Second,
 	}
 }
 
 // unary is the limit of a question with one answer.
-func (p *patience) unary(procedure string) time.Duration {
+func (p *timeouts) unary(procedure string) time.Duration {
 	if procedure == apipbconnect.AuditServiceRecoverProcedure {
 		return p.whole
 	}
@@ -68,7 +68,7 @@ func (c *mappedConn) Send(m any) error {
 		if wait == 0 {
 			wait = DefaultPing
 		}
-		c.pingEnd = time.Now().Add(wait + c.mapper.patience.ping)
+		c.pingEnd = time.Now().Add(wait + c.mapper.timeouts.ping)
 	}
 	return c.watch(func() error { return c.StreamingClientConn.Send(m) })
 }
@@ -113,7 +113,7 @@ func (c *mappedConn) watch(do func() error) error {
 
 func (c *mappedConn) limit() time.Duration {
 	if c.pingEnd.IsZero() {
-		return c.mapper.patience.stream
+		return c.mapper.timeouts.stream
 	}
-	return max(time.Until(c.pingEnd), c.mapper.patience.ping)
+	return max(time.Until(c.pingEnd), c.mapper.timeouts.ping)
 }

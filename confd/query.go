@@ -258,8 +258,8 @@ func (p *poll) end() {
 	}
 }
 
-// camp is the peers of one answer.
-type camp struct {
+// voters are the peers that gave one answer.
+type voters struct {
 	size  int
 	reply Reply // the one with the highest serial
 }
@@ -270,7 +270,7 @@ func (p *poll) result() (Result, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	res := Result{Needed: p.needed}
-	camps := make(map[string]*camp)
+	byAnswer := make(map[string]*voters)
 	silent := len(p.waiting)
 	for addr, a := range p.asked {
 		pr := PeerReply{Peer: addr, Replied: a.reply != nil}
@@ -278,10 +278,10 @@ func (p *poll) result() (Result, bool) {
 			silent++
 		} else {
 			pr.Reply = *a.reply
-			g := camps[a.key]
+			g := byAnswer[a.key]
 			if g == nil {
-				g = &camp{reply: *a.reply}
-				camps[a.key] = g
+				g = &voters{reply: *a.reply}
+				byAnswer[a.key] = g
 			}
 			if g.size++; a.reply.Serial > g.reply.Serial {
 				g.reply = *a.reply
@@ -290,14 +290,14 @@ func (p *poll) result() (Result, bool) {
 		res.Peers = append(res.Peers, pr)
 	}
 	slices.SortFunc(res.Peers, func(a, b PeerReply) int { return a.Peer.Compare(b.Peer) })
-	best := p.best(camps)
+	best := p.best(byAnswer)
 	if best == nil {
 		return res, silent == 0
 	}
 	res.Reply, res.Agreed = best.reply, best.size
-	// A camp that is ahead of the best and not full may still become it.
+	// An answer that is ahead of the best one may still reach the quorum.
 	hope := false
-	for _, g := range camps {
+	for _, g := range byAnswer {
 		if g != best && g.size < p.needed && g.size+silent >= p.needed && (best.size < p.needed || better(g, best)) {
 			hope = true
 		}
@@ -310,10 +310,10 @@ func (p *poll) result() (Result, bool) {
 
 // best gives the answer of those that have a quorum, or, if none has, of all,
 // that counts most.
-func (p *poll) best(camps map[string]*camp) *camp {
-	var best *camp
-	for _, key := range slices.Sorted(maps.Keys(camps)) {
-		g := camps[key]
+func (p *poll) best(byAnswer map[string]*voters) *voters {
+	var best *voters
+	for _, key := range slices.Sorted(maps.Keys(byAnswer)) {
+		g := byAnswer[key]
 		full, bestFull := g.size >= p.needed, best != nil && best.size >= p.needed
 		if best == nil || full && !bestFull || full == bestFull && better(g, best) {
 			best = g
@@ -324,7 +324,7 @@ func (p *poll) best(camps map[string]*camp) *camp {
 
 // better says whether an answer counts more: a good one more than an error, then
 // by serial, then by the number of peers.
-func better(a, b *camp) bool {
+func better(a, b *voters) bool {
 	if ok := a.reply.Status == StatusOK; ok != (b.reply.Status == StatusOK) {
 		return ok
 	}

@@ -45,7 +45,7 @@ type driver struct {
 	sent      time.Time // when all had been sent
 	patrol    time.Time // when to look for answers that got lost; zero: no call is in the air
 	next      time.Time // when late has something due; zero: nothing
-	late      map[int]*late
+	retries   map[int]*retryState
 	asks      uint64
 	moved     map[int16][]int32 // machines that another way leads to, by sub-overlord
 	part      []byte
@@ -54,7 +54,7 @@ type driver struct {
 }
 
 func (r *Run) newDriver(w wire, of []int32, begun time.Time) *driver {
-	d := &driver{r: r, w: w, of: of, begun: begun, start: time.Now(), late: make(map[int]*late), part: make([]byte, 0, 1024)}
+	d := &driver{r: r, w: w, of: of, begun: begun, start: time.Now(), retries: make(map[int]*retryState), part: make([]byte, 0, 1024)}
 	d.limits()
 	return d
 }
@@ -222,7 +222,7 @@ func (d *driver) resume() {
 			d.sendFirst(i)
 			continue
 		}
-		l := d.lateOf(i)
+		l := d.retryOf(i)
 		l.orphan = true
 		d.ask(i, l)
 	}
@@ -278,7 +278,7 @@ func (d *driver) send(i int, name string, again bool) {
 		r.finish(i, call.Result{Machine: name, Code: code, Detail: detail})
 		return
 	}
-	l := d.lateOf(i)
+	l := d.retryOf(i)
 	l.why, l.orphan, l.away = detail, false, code == call.NoSession
 	if errors.Is(err, ErrHeld) {
 		d.retry(l, d.r.Plan.NextLook())
@@ -314,12 +314,12 @@ func (d *driver) at(t time.Time) {
 	}
 }
 
-func (d *driver) retry(l *late, t time.Time) {
+func (d *driver) retry(l *retryState, t time.Time) {
 	l.retry = t
 	d.at(t)
 }
 
-func (d *driver) endAt(l *late, t time.Time) {
+func (d *driver) endAt(l *retryState, t time.Time) {
 	l.end = t
 	if !t.IsZero() {
 		d.at(t)
@@ -327,7 +327,7 @@ func (d *driver) endAt(l *late, t time.Time) {
 }
 
 // resend sends a call that is planned, again or late.
-func (d *driver) resend(i int, l *late) {
+func (d *driver) resend(i int, l *retryState) {
 	l.heard, l.orphan, l.retry, l.end = time.Now(), false, time.Time{}, time.Time{}
 	d.watchOver()
 	d.send(i, d.r.name(i), !l.sent.IsZero())
@@ -342,7 +342,7 @@ func (d *driver) cancel() {
 		if d.r.at(i) >= call.Finished || d.r.carried(i) {
 			continue
 		}
-		switch l := d.late[i]; {
+		switch l := d.retries[i]; {
 		case l == nil || l.mute || !l.orphan && !l.away && l.retry.IsZero():
 			d.w.Cancel(name)
 		case l.away:
@@ -391,12 +391,12 @@ func (d *driver) search(now time.Time) {
 		if at := d.r.at(i); at == call.Planned || at >= call.Finished || d.r.carried(i) {
 			continue
 		}
-		l := d.late[i]
+		l := d.retries[i]
 		if l != nil && (l.away || l.mute) {
 			continue
 		}
 		flying = true
-		if l = d.lateOf(i); now.Sub(l.heard) >= AskEvery && l.retry.IsZero() {
+		if l = d.retryOf(i); now.Sub(l.heard) >= AskEvery && l.retry.IsZero() {
 			d.ask(i, l)
 		}
 	}
@@ -411,7 +411,7 @@ func (d *driver) expire() {
 		if d.r.at(i) != call.Planned || d.r.carried(i) {
 			continue
 		}
-		l := d.lateOf(i)
+		l := d.retryOf(i)
 		res := call.Result{Machine: name, Code: call.Expired, Detail: d.expired(l)}
 		if l.away {
 			res.Code, res.Detail = call.NoSession, l.why
@@ -427,7 +427,7 @@ func (d *driver) unconfirmed() {
 		if d.r.at(i) >= call.Finished || d.r.carried(i) {
 			continue
 		}
-		if l := d.lateOf(i); l.end.IsZero() {
+		if l := d.retryOf(i); l.end.IsZero() {
 			d.end(i, l)
 		}
 	}
@@ -446,7 +446,7 @@ func (d *driver) giveUp(detail string) {
 			continue
 		}
 		res := call.Result{Machine: name, Code: call.NoAnswer, Detail: detail}
-		if l := d.late[i]; l != nil && l.away {
+		if l := d.retries[i]; l != nil && l.away {
 			res.Code, res.Detail = call.SessionLost, detailLost
 		}
 		if d.r.finish(i, res) {

@@ -99,7 +99,7 @@ type Agent struct {
 	opt          session.Options   // without what belongs to one session
 	trust        *pki.Trust
 	save         func(name string, content []byte) error
-	patience     time.Duration // of Drain with calls that were cancelled
+	drainLimit   time.Duration // of Drain with calls that were cancelled
 	opened       func()        // called when a session has begun; may be nil
 	onList       func(signed []byte, list *pki.RevocationList)
 	host         Host
@@ -116,8 +116,8 @@ type Agent struct {
 	former    string // its name before ResetIdentity
 
 	verifier verifier
-	books    books
-	crew     crew
+	states   jobStates
+	workers  workerPool
 	own      recorder
 	heads    heads
 	later    later
@@ -155,13 +155,13 @@ func New(opt Options) (*Agent, error) {
 		forward:      opt.Forward,
 		feed:         opt.Events,
 		forwardEvery: forwardEvery,
-		patience:     cancelTime,
+		drainLimit:   cancelTime,
 	}
-	if a.books.disk = opt.Journal; opt.Journal != nil {
-		a.books.id = opt.Journal.ID()
+	if a.states.disk = opt.Journal; opt.Journal != nil {
+		a.states.id = opt.Journal.ID()
 	} else {
-		a.books.id = make([]byte, 16)
-		rand.Read(a.books.id) // never fails (crypto/rand since Go 1.24)
+		a.states.id = make([]byte, 16)
+		rand.Read(a.states.id) // never fails (crypto/rand since Go 1.24)
 	}
 	if a.version == "" {
 		a.version = "devel"
@@ -173,14 +173,14 @@ func New(opt Options) (*Agent, error) {
 		a.log = slog.New(slog.DiscardHandler)
 	}
 	a.own.tell = a.log
-	a.crew = crew{running: opt.MaxRunning, queued: opt.MaxQueued, do: a.work}
-	if a.crew.running == 0 {
-		a.crew.running = defaultRunning
+	a.workers = workerPool{running: opt.MaxRunning, queued: opt.MaxQueued, do: a.work}
+	if a.workers.running == 0 {
+		a.workers.running = defaultRunning
 	}
-	if a.crew.queued == 0 {
-		a.crew.queued = defaultQueued
+	if a.workers.queued == 0 {
+		a.workers.queued = defaultQueued
 	}
-	a.verifier.name, a.verifier.trust, a.verifier.methods, a.verifier.jobs = name, opt.Trust, opt.Table, &a.books
+	a.verifier.name, a.verifier.trust, a.verifier.methods, a.verifier.jobs = name, opt.Trust, opt.Table, &a.states
 	a.verifier.policy = opt.Policy
 	for _, o := range opt.Overlords {
 		a.AddOverlord(o)
@@ -353,21 +353,21 @@ func (a *Agent) detach(l *link) {
 // taken. The sessions stay for their callers to end; after that Wait says when
 // the last call has ended.
 func (a *Agent) Drain(ctx context.Context) {
-	a.crew.stop(call.Errorf(call.Unavailable, "this machine's agent shuts down"))
+	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent shuts down"))
 	a.mu.Lock()
 	a.leaving = true
 	a.mu.Unlock()
 	for _, l := range a.allLinks() {
 		_ = l.session.Goaway(call.Unavailable, "this machine's agent shuts down", 0) // an error: it is over already
 	}
-	if a.crew.wait(ctx) == nil {
+	if a.workers.wait(ctx) == nil {
 		return
 	}
 	gone := call.Errorf(call.Cancelled, "this machine's agent shuts down")
-	for _, w := range a.crew.cancelAll(gone) {
+	for _, w := range a.workers.cancelAll(gone) {
 		a.turnAway(w, call.Errorf(call.Unavailable, "this machine's agent shuts down"))
 	}
-	_ = a.Wait(context.WithoutCancel(ctx), a.patience) // an overlord that takes no results does not keep us
+	_ = a.Wait(context.WithoutCancel(ctx), a.drainLimit) // an overlord that takes no results does not keep us
 }
 
 // Wait returns when no call runs any more, or with the cause when that takes
@@ -375,5 +375,5 @@ func (a *Agent) Drain(ctx context.Context) {
 func (a *Agent) Wait(ctx context.Context, limit time.Duration) error {
 	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("calls still run after %s", limit))
 	defer stop()
-	return a.crew.wait(ctx)
+	return a.workers.wait(ctx)
 }

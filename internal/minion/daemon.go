@@ -235,7 +235,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)
 	g.Go(func() error { return ended(work, d.clock.Run(work)) })
-	d.startBooks(accept, g)
+	d.startStates(accept, g)
 	if ln != nil {
 		opt := session.ListenOptions{
 			Fleet: session.TLSOptions{Certificate: d.anyCertificate, Verify: d.agent.VerifyPeer},
@@ -280,7 +280,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	}
 	err = g.Wait()
 	// Without sessions nothing holds up what was cancelled.
-	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.patience))
+	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.drainLimit))
 }
 
 // ended gives no error for a part that ended because it was told to.
@@ -350,8 +350,8 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 	}
 }
 
-// startBooks starts what must be there before the first session.
-func (d *daemon) startBooks(ctx context.Context, g *errgroup.Group) {
+// startStates starts what must be there before the first session.
+func (d *daemon) startStates(ctx context.Context, g *errgroup.Group) {
 	g.Go(d.siteModules(ctx))
 	d.agent.schedule.load()
 	g.Go(func() error { d.agent.schedule.run(ctx); return nil })

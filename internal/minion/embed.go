@@ -97,7 +97,7 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)
 	g.Go(func() error { return ended(work, d.clock.Run(work)) })
-	d.startBooks(accept, g)
+	d.startStates(accept, g)
 	for _, addr := range d.cfg.overlords {
 		g.Go(func() error {
 			var t tries
@@ -119,7 +119,7 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 		return nil
 	})
 	err := g.Wait()
-	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.patience))
+	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.drainLimit))
 }
 
 // Connected says whether there is a session with the parent, and since when;

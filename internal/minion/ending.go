@@ -8,7 +8,7 @@ import (
 	"dominion/call"
 )
 
-// work runs one call of the crew to its end. What cannot be recorded is not run.
+// work runs one call of the worker pool to its end. What cannot be recorded is not run.
 func (a *Agent) work(ctx context.Context, w *work) {
 	err := a.begin(ctx, w)
 	if c := call.CodeOf(err); c == call.Unavailable || c == call.Busy {
@@ -47,7 +47,7 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 	if err := a.verifier.still(w.verdict); err != nil {
 		return err
 	}
-	if err := w.book.Start(o.Job); err != nil {
+	if err := w.states.Start(o.Job); err != nil {
 		return err
 	}
 	a.schedule.discard(w)
@@ -64,7 +64,7 @@ func (a *Agent) turnAway(w *work, why error) {
 		a.schedule.putBack(w)
 		return
 	}
-	w.book.Withdraw(w.verdict.order.Job)
+	w.states.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
 	r := failure(why)
 	a.log.Info("call turned away", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)
@@ -77,7 +77,7 @@ func (a *Agent) turnAway(w *work, why error) {
 func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	o := w.verdict.order
 	a.schedule.discard(w)
-	if err := w.book.Finish(o.Job, r); err != nil {
+	if err := w.states.Finish(o.Job, r); err != nil {
 		a.log.Error("result not kept on disk", "job", o.Job, "error", err)
 	}
 	w.link.forget(w.id)

@@ -315,13 +315,13 @@ func TestCancelByAsking(t *testing.T) {
 	m := newMachine(t)
 	m.ledger.hold = make(chan struct{})
 	defer close(m.ledger.hold)
-	m.agent.crew.running = 1
+	m.agent.workers.running = 1
 	runs, c := m.order()
 	answer := m.peer.start(c)
 	<-m.ledger.begun
 	waits, c := m.order()
 	m.peer.start(c)
-	wait.Until(t, "the second call waits", func() bool { return m.agent.crew.find(waits) != nil })
+	wait.Until(t, "the second call waits", func() bool { return m.agent.workers.find(waits) != nil })
 	m.connect() // the machine was away
 	if r := m.ask(waits, true); r.State != session.JobFinished || call.Code(r.Code) != call.Cancelled {
 		t.Errorf("what waits: %+v; want finished, cancelled", r)

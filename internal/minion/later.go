@@ -52,7 +52,7 @@ func (l *later) restore(b []byte) error {
 // keeper gives a call what module.Env.Keep is; nil when the call cannot outlive
 // this process.
 func (a *Agent) keeper(w *work) func([]byte) error {
-	if a.save == nil || w.book != book(a.books.disk) || !w.verdict.method.Resumes() {
+	if a.save == nil || w.states != callStates(a.states.disk) || !w.verdict.method.Resumes() {
 		return nil
 	}
 	return func(b []byte) error {

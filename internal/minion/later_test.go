@@ -91,7 +91,7 @@ func (x *phoenix) burn(m *machine) call.JobID {
 	c := m.f.call(m.t, draft{method: "phoenix.burn", args: `{"note":"ashes"}`})
 	job := must[*call.Order](m.t)(call.ParseOrder(c.Order)).Job
 	m.peer.start(c)
-	wait.Until(m.t, "the note is kept and nothing runs", func() bool { return x.count() == 1 && m.agent.crew.find(job) == nil })
+	wait.Until(m.t, "the note is kept and nothing runs", func() bool { return x.count() == 1 && m.agent.workers.find(job) == nil })
 	m.wantAsk(job, session.JobRunning, 0)
 	return job
 }

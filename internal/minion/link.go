@@ -122,7 +122,7 @@ func (l *link) ready(s *session.Session) {
 	l.agent.log.Info("session opened", "overlord", l.peer, "address", s.RemoteAddr().String(), "dialled", s.Dialled())
 	l.wg.Go(func() {
 		// Orders that wait are named too: one may have been cancelled while this machine was away.
-		l.announce(append(l.agent.schedule.jobs(l.peer), l.agent.books.finished(l.peer, maxAnnounced)...))
+		l.announce(append(l.agent.schedule.jobs(l.peer), l.agent.states.finished(l.peer, maxAnnounced)...))
 	})
 	l.wg.Go(func() { l.sendFacts(l.ctx) })
 	if l.agent.forward != nil {
@@ -182,7 +182,7 @@ func (l *link) tellMemories() audit.Memories {
 // tellRefused lets the overlord know that it refuses its orders, if it does. The overlord
 // shows its log again, and perhaps in a better way, and asks why.
 func (l *link) tellRefused() {
-	if l.view(l.agent.now()).audit == nil && l.agent.books.trouble() == nil {
+	if l.view(l.agent.now()).audit == nil && l.agent.states.trouble() == nil {
 		return
 	}
 	if _, err := l.session.Call(l.ctx, session.MethodRefused, nil); err != nil && l.ctx.Err() == nil {
@@ -215,7 +215,7 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	a := l.agent
 	now := a.now()
-	if a.books.Birth().IsZero() {
+	if a.states.Birth().IsZero() {
 		l.takeBirth()
 	}
 	d, err := a.verifier.verify(c, l.view(now), now)
@@ -224,29 +224,29 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	if err != nil {
 		if call.CodeOf(err) == call.Repeated {
-			a.books.came(d.order.Job, l.peer)
+			a.states.came(d.order.Job, l.peer)
 		}
 		l.refuse(s, id, d, err, now)
 	}
 }
 
-// accept claims the job and hands it to the crew.
+// accept claims the job and hands it to the worker pool.
 func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) error {
 	a := l.agent
 	if a.schedule != nil && d.order.Early(now) {
 		return a.schedule.accept(l, id, c, d)
 	}
 	// Asked first, so that a busy machine does not use up the job's only try.
-	if err := a.crew.room(d.operator); err != nil {
+	if err := a.workers.room(d.operator); err != nil {
 		return err
 	}
-	b := a.books.of(d.method.Effect())
+	b := a.states.of(d.method.Effect())
 	if err := b.Receive(d.order.Job, d.order.Expiry, l.peer, d.order.Method, now); err != nil {
 		return err
 	}
-	w := &work{link: l, overlord: l.peer, id: id, verdict: d, book: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
+	w := &work{link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
 	l.remember(w)
-	if err := a.crew.add(l.ctx, w); err != nil { // only when several sessions raced for the last place
+	if err := a.workers.add(l.ctx, w); err != nil { // only when several sessions raced for the last place
 		l.forget(id)
 		b.Withdraw(d.order.Job)
 		return err
@@ -352,7 +352,7 @@ func (l *link) checkpoint(b []byte) (any, error) {
 		}
 	}
 	out := session.CheckpointResult{Checkpoints: l.tellMemories().Notes(), TimeMs: l.agent.now().UnixMilli()}
-	if err := l.agent.books.trouble(); err != nil {
+	if err := l.agent.states.trouble(); err != nil {
 		out.Refuses = err.Error()
 	}
 	return out, nil

@@ -66,11 +66,11 @@ func record(now time.Time, d verdict, overlord string, r *fleetpb.Result) *audit
 
 // label keeps the operator and the line of a call that starts, for recordLost.
 func (a *Agent) label(w *work) {
-	if w.book != book(a.books.disk) {
+	if w.states != callStates(a.states.disk) {
 		return
 	}
 	d := w.verdict
-	if err := a.books.disk.Label(d.order.Job, d.operator+"\n"+audit.MinionDetail(d.line, d.comment, "")); err != nil {
+	if err := a.states.disk.Label(d.order.Job, d.operator+"\n"+audit.MinionDetail(d.line, d.comment, "")); err != nil {
 		a.log.Warn("the order's line will not survive a crash", "job", d.order.Job, "error", err)
 	}
 }
@@ -80,16 +80,16 @@ func (a *Agent) label(w *work) {
 // begun belongs on the log. Once it is there their end is on the disk, so that
 // this is not done again.
 func (a *Agent) recordLost() {
-	if a.books.disk == nil {
+	if a.states.disk == nil {
 		return
 	}
 	defer a.forgetNotes()
-	for _, lost := range a.books.disk.Lost() {
+	for _, lost := range a.states.disk.Lost() {
 		m := &auditpb.MinionRecord{TimeMs: a.now().UnixMilli(), Job: lost.Job[:], Method: lost.Method, Overlord: lost.Overlord}
 		m.Operator, m.Detail, _ = strings.Cut(lost.Label, "\n")
 		r := a.resume(lost, m)
 		if r == nil {
-			a.books.disk.Continue(lost.Job)
+			a.states.disk.Continue(lost.Job)
 			continue
 		}
 		m.Code, m.Detail = r.Code, m.Detail+r.Detail
@@ -99,7 +99,7 @@ func (a *Agent) recordLost() {
 				continue
 			}
 		}
-		if err := a.books.disk.Conclude(lost.Job, r); err != nil {
+		if err := a.states.disk.Conclude(lost.Job, r); err != nil {
 			a.log.Error("end of a lost job not kept on disk", "job", lost.Job, "error", err)
 		}
 	}

@@ -19,7 +19,7 @@ const (
 
 // bornMs is the birth of the journal as HELLO tells it.
 func (a *Agent) bornMs() int64 {
-	if birth := a.books.Birth(); !birth.IsZero() {
+	if birth := a.states.Birth(); !birth.IsZero() {
 		return birth.UnixMilli()
 	}
 	return 0
@@ -31,7 +31,7 @@ func (a *Agent) bornMs() int64 {
 // one in the future would refuse all for long.
 func (l *link) takeBirth() {
 	a := l.agent
-	if l.birth.IsZero() || !a.books.Birth().IsZero() {
+	if l.birth.IsZero() || !a.states.Birth().IsZero() {
 		return
 	}
 	now := a.now()
@@ -43,7 +43,7 @@ func (l *link) takeBirth() {
 		l.doubted = true
 		return
 	}
-	if err := a.books.setBirth(l.birth); err != nil {
+	if err := a.states.setBirth(l.birth); err != nil {
 		a.log.Error("birth of the journal not kept yet", "error", err)
 		return
 	}
@@ -73,10 +73,10 @@ func (l *link) announce(jobs []call.JobID) {
 	}
 }
 
-// mine gives the book with a job that this overlord, or one that shares its
+// mine returns the callStates with a job that this overlord, or one that shares its
 // store, has sent; nil when there is none.
-func (l *link) mine(job call.JobID) book {
-	k, owner := l.agent.books.holding(job)
+func (l *link) mine(job call.JobID) callStates {
+	k, owner := l.agent.states.holding(job)
 	if k == nil || owner != l.peer && !l.agent.shares(l.peer, owner) {
 		return nil
 	}
@@ -85,11 +85,11 @@ func (l *link) mine(job call.JobID) book {
 
 // brought is mine for jobs, too, that another overlord sent first. Their results
 // are for the other one to release.
-func (l *link) brought(job call.JobID) book {
+func (l *link) brought(job call.JobID) callStates {
 	if k := l.mine(job); k != nil {
 		return k
 	}
-	if k, _ := l.agent.books.holding(job); k != nil && l.agent.books.broughtBy(job, l.peer) {
+	if k, _ := l.agent.states.holding(job); k != nil && l.agent.states.broughtBy(job, l.peer) {
 		return k
 	}
 	return nil
@@ -103,7 +103,7 @@ func (l *link) withdraw(args []byte) {
 		return
 	}
 	if id, err := call.ParseJobID(in.Job); err == nil && l.brought(id) != nil {
-		l.agent.cancel(cmp.Or(l.agent.schedule.find(id), l.agent.crew.find(id)))
+		l.agent.cancel(cmp.Or(l.agent.schedule.find(id), l.agent.workers.find(id)))
 	}
 }
 
@@ -136,7 +136,7 @@ func (a *Agent) cancel(w *work) {
 		return
 	}
 	cause := call.Errorf(call.Cancelled, "withdrawn by the operator")
-	if a.schedule.withdraw(w) || a.crew.withdraw(w, cause) {
+	if a.schedule.withdraw(w) || a.workers.withdraw(w, cause) {
 		a.finish(w, failure(cause))
 	}
 }

@@ -33,7 +33,7 @@ type work struct {
 	timed    bool   // it went through the schedule
 	id       uint64 // of the call on its session
 	verdict  verdict
-	book     book
+	states   callStates
 	args     []byte
 	timeout  time.Duration // zero: none
 	stream   bool
@@ -41,9 +41,9 @@ type work struct {
 	cancel context.CancelCauseFunc // set when it runs
 }
 
-// A crew runs calls, a bounded number at a time; the rest waits in order. It
+// A workerPool runs calls, a bounded number at a time; the rest waits in order. It
 // has a goroutine for each running call and none when idle.
-type crew struct {
+type workerPool struct {
 	running int // most at a time
 	queued  int // most that wait
 	do      func(ctx context.Context, w *work)
@@ -57,7 +57,7 @@ type crew struct {
 
 // add runs w now or later. The error is a *call.Error with Busy, or what stop
 // was given.
-func (c *crew) add(ctx context.Context, w *work) error {
+func (c *workerPool) add(ctx context.Context, w *work) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	err := c.roomLocked(w.verdict.operator)
@@ -72,13 +72,13 @@ func (c *crew) add(ctx context.Context, w *work) error {
 }
 
 // room says whether add would take another call of an operator now.
-func (c *crew) room(operator string) error {
+func (c *workerPool) room(operator string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.roomLocked(operator)
 }
 
-func (c *crew) roomLocked(operator string) error {
+func (c *workerPool) roomLocked(operator string) error {
 	if c.stopped != nil || c.mayStart(operator) {
 		return c.stopped
 	}
@@ -88,7 +88,7 @@ func (c *crew) roomLocked(operator string) error {
 	return nil
 }
 
-func (c *crew) mayStart(operator string) bool {
+func (c *workerPool) mayStart(operator string) bool {
 	return hasPlace(maps.Keys(c.active), len(c.active), c.running, operator)
 }
 
@@ -108,7 +108,7 @@ func hasPlace(taken iter.Seq[*work], n, most int, operator string) bool {
 }
 
 // start is called with mu held.
-func (c *crew) start(ctx context.Context, w *work) {
+func (c *workerPool) start(ctx context.Context, w *work) {
 	if c.active == nil {
 		c.active = make(map[*work]struct{})
 	}
@@ -125,7 +125,7 @@ func (c *crew) start(ctx context.Context, w *work) {
 }
 
 // next ends one call and gives the longest waiting one that may start to the same goroutine.
-func (c *crew) next(ctx context.Context, ended *work) (*work, context.Context) {
+func (c *workerPool) next(ctx context.Context, ended *work) (*work, context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.active, ended)
@@ -151,7 +151,7 @@ func (c *crew) next(ctx context.Context, ended *work) (*work, context.Context) {
 
 // withdraw takes w out of the queue, or cancels it when it runs. It says
 // whether w was still waiting, and so never runs.
-func (c *crew) withdraw(w *work, cause error) bool {
+func (c *workerPool) withdraw(w *work, cause error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, q := range c.waiting {
@@ -167,7 +167,7 @@ func (c *crew) withdraw(w *work, cause error) bool {
 }
 
 // find gives the call of a job that waits or runs; nil when there is none.
-func (c *crew) find(job call.JobID) *work {
+func (c *workerPool) find(job call.JobID) *work {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for w := range c.active {
@@ -184,7 +184,7 @@ func (c *crew) find(job call.JobID) *work {
 }
 
 // stop takes no more calls; add answers with reason. What runs and waits goes on.
-func (c *crew) stop(reason error) {
+func (c *workerPool) stop(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopped = reason
@@ -192,7 +192,7 @@ func (c *crew) stop(reason error) {
 
 // wait returns when nothing runs and nothing waits, or when ctx ends. It is
 // called by one goroutine, after stop.
-func (c *crew) wait(ctx context.Context) error {
+func (c *workerPool) wait(ctx context.Context) error {
 	c.mu.Lock()
 	if len(c.active) == 0 {
 		c.mu.Unlock()
@@ -210,7 +210,7 @@ func (c *crew) wait(ctx context.Context) error {
 }
 
 // cancelAll ends what runs with cause and gives back what never ran.
-func (c *crew) cancelAll(cause error) []*work {
+func (c *workerPool) cancelAll(cause error) []*work {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	never := c.waiting

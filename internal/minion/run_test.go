@@ -70,7 +70,7 @@ func TestCancel(t *testing.T) {
 	runs := p.start(f.call(t, draft{method: "gate.wait"}))
 	<-g.begun
 	waits := p.start(f.call(t, draft{method: "gate.wait"}))
-	wait.Until(t, "the second call waits", func() bool { a.crew.mu.Lock(); defer a.crew.mu.Unlock(); return len(a.crew.waiting) == 1 })
+	wait.Until(t, "the second call waits", func() bool { a.workers.mu.Lock(); defer a.workers.mu.Unlock(); return len(a.workers.waiting) == 1 })
 	for _, c := range []*pending{waits, runs} {
 		if err := p.s.Cancel(c.id, "enough"); err != nil {
 			t.Fatal(err)
@@ -113,7 +113,7 @@ func TestBusy(t *testing.T) {
 	for range 5 {
 		calls = append(calls, p.start(f.call(t, draft{method: "gate.wait"})))
 	}
-	wait.Until(t, "two run and three wait", func() bool { return a.crew.room("alice") != nil })
+	wait.Until(t, "two run and three wait", func() bool { return a.workers.room("alice") != nil })
 	extra := f.call(t, draft{method: "gate.wait"})
 	wantCode(t, p.do(extra), call.Busy)
 	close(g.open)
@@ -139,7 +139,7 @@ func TestWaitedUntilExpired(t *testing.T) {
 	first := p.start(f.call(t, draft{method: "gate.wait"}))
 	<-g.begun
 	second := p.start(f.call(t, draft{method: "test.ping", life: time.Minute}))
-	wait.Until(t, "the second waits", func() bool { a.crew.mu.Lock(); defer a.crew.mu.Unlock(); return len(a.crew.waiting) == 1 })
+	wait.Until(t, "the second waits", func() bool { a.workers.mu.Lock(); defer a.workers.mu.Unlock(); return len(a.workers.waiting) == 1 })
 	<-clock
 	clock <- now.Add(10 * time.Minute)
 	close(g.open)
@@ -170,7 +170,7 @@ func TestRefusedWhileItWaited(t *testing.T) {
 			runs := p.start(f.call(t, draft{method: "gate.wait"}))
 			<-g.begun
 			waits := p.start(f.call(t, draft{method: "gate.wait"}))
-			wait.Until(t, "the second call waits", func() bool { a.crew.mu.Lock(); defer a.crew.mu.Unlock(); return len(a.crew.waiting) == 1 })
+			wait.Until(t, "the second call waits", func() bool { a.workers.mu.Lock(); defer a.workers.mu.Unlock(); return len(a.workers.waiting) == 1 })
 			test.change(t, f, a)
 			close(g.open)
 			wantCode(t, runs.wait(), call.OK)
@@ -275,7 +275,7 @@ func TestResultOfALostSessionIsKept(t *testing.T) {
 	wait.Until(t, "the agent has noticed", func() bool { return a.Done("dc1") == nil })
 	close(g.open)
 	job := must[*call.Order](t)(call.ParseOrder(c.Order)).Job
-	b := &a.books.memory
+	b := &a.states.memory
 	wait.Until(t, "the method has finished", func() bool { s, _, _ := b.Find(job); return s == call.Finished })
 	_, r, _ := b.Find(job)
 	if r == nil || r.Code != 0 || !strings.Contains(string(r.Output), "true") {
@@ -298,7 +298,7 @@ func TestDrainLetsCallsFinish(t *testing.T) {
 	p := attach(t, a, o)
 	runs, waits := p.start(f.call(t, draft{method: "gate.wait"})), p.start(f.call(t, draft{method: "gate.wait"}))
 	<-g.begun
-	wait.Until(t, "the second call waits", func() bool { a.crew.mu.Lock(); defer a.crew.mu.Unlock(); return len(a.crew.waiting) == 1 })
+	wait.Until(t, "the second call waits", func() bool { a.workers.mu.Lock(); defer a.workers.mu.Unlock(); return len(a.workers.waiting) == 1 })
 	drained := make(chan struct{})
 	go func() {
 		a.Drain(t.Context())
@@ -323,7 +323,7 @@ func TestDrainEndsWhatTakesTooLong(t *testing.T) {
 	p := attach(t, a, newOverlord(t, f).listen())
 	runs, waits := p.start(f.call(t, draft{method: "gate.wait"})), p.start(f.call(t, draft{method: "gate.wait"}))
 	<-g.begun
-	wait.Until(t, "the second call waits", func() bool { a.crew.mu.Lock(); defer a.crew.mu.Unlock(); return len(a.crew.waiting) == 1 })
+	wait.Until(t, "the second call waits", func() bool { a.workers.mu.Lock(); defer a.workers.mu.Unlock(); return len(a.workers.waiting) == 1 })
 	ctx, stop := context.WithTimeout(t.Context(), 30*time.Millisecond)
 	defer stop()
 	a.Drain(ctx)
@@ -335,7 +335,7 @@ func TestDrainDoesNotWaitForAStuckOverlord(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)
 	a := newAgent(t, f, nil)
-	a.patience = 50 * time.Millisecond
+	a.drainLimit = 50 * time.Millisecond
 	o := &stuck{newOverlord(t, f), make(chan *session.Stream, 4)}
 	p := attachStuck(t, a, o)
 	c := p.start(f.call(t, draft{method: "probe.big", args: `{"bytes":900000}`}))

@@ -58,8 +58,8 @@ func timedFile(job call.JobID) string { return dirTimed + "/" + job.String() }
 // claim makes the work of a call. Even a method that only reads uses the journal, since its
 // result may wait for an overlord for long.
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*work, error) {
-	w := &work{overlord: overlord, timed: true, verdict: d, book: s.agent.books.of(module.Change), args: c.Args, timeout: millis(c.TimeoutMs)}
-	return w, w.book.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
+	w := &work{overlord: overlord, timed: true, verdict: d, states: s.agent.states.of(module.Change), args: c.Args, timeout: millis(c.TimeoutMs)}
+	return w, w.states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
 }
 
 // accept keeps a verified call until its time.
@@ -79,7 +79,7 @@ func (s *schedule) accept(l *link, id uint64, c *fleetpb.Call, d verdict) error 
 	}
 	file := timedFile(d.order.Job)
 	if err := s.dir.WriteFile(file, s.key.Seal([]byte(file), plain)); err != nil {
-		w.book.Withdraw(d.order.Job)
+		w.states.Withdraw(d.order.Job)
 		return call.Errorf(call.Unavailable, "keep the order until its time: %v", err)
 	}
 	w.link, w.id, w.stream = l, id, c.Stream
@@ -154,7 +154,7 @@ func (s *schedule) run(ctx context.Context) {
 			case o.Early(now):
 				pause = min(pause, o.NotBefore.Sub(now))
 			case !o.Early(started) && time.Now().Before(settled):
-			case s.agent.crew.add(ctx, w) == nil:
+			case s.agent.workers.add(ctx, w) == nil:
 				delete(s.waiting, o.Job)
 			}
 		}
@@ -176,7 +176,7 @@ func (s *schedule) run(ctx context.Context) {
 func (s *schedule) putBack(w *work) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	again := *w // the crew may still hold w
+	again := *w // the worker pool may still hold w
 	s.waiting[w.verdict.order.Job] = &again
 	time.AfterFunc(timedLook, func() { notify(s.wake) })
 }

@@ -91,7 +91,7 @@ func (a *Agent) hello(remembered audit.Memories) *fleetpb.Hello {
 		Features: a.features, FormerName: a.former,
 		Offer:        a.offerDigest(),
 		AgentVersion: a.version, TimeMs: a.now().UnixMilli(), RevocationNumber: a.verifier.revocations().Number(),
-		JournalId: a.books.id, JournalBirthMs: a.bornMs(), Checkpoints: remembered.Notes(), FactsDigest: digest, Cluster: a.replica != nil && a.replica.Holds(),
+		JournalId: a.states.id, JournalBirthMs: a.bornMs(), Checkpoints: remembered.Notes(), FactsDigest: digest, Cluster: a.replica != nil && a.replica.Holds(),
 	}
 }
 

@@ -35,7 +35,7 @@ type verifier struct {
 	operators map[string]*operator // by DER, only those that verified; emptied when revoked changes
 }
 
-// memory is what is known of jobs that came before. *books is the real one.
+// memory is what is known of jobs that came before. *jobStates is the real one.
 type memory interface {
 	// Check says whether a job is new: the error is a *call.Error with Repeated
 	// or Expired.

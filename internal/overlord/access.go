@@ -91,8 +91,8 @@ func (o *Overlord) callerOf(r *http.Request) (caller, error) {
 // guard lets only operators through to h, but for enrolment, which answers
 // anybody, installation, which wants a token, and provisioning, which knows its nodes itself.
 func (o *Overlord) guard(h http.Handler) http.Handler {
-	stranger := hurried(h, strangerBody)
-	node := hurried(o.prov.handler(), strangerBody)
+	stranger := withReadDeadline(h, strangerBody)
+	node := withReadDeadline(o.prov.handler(), strangerBody)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"), r.URL.Path == install.Path, programPath().MatchString(r.URL.Path):

@@ -47,7 +47,7 @@ func (a adminAPI) Certs(ctx context.Context, r *connect.Request[apipb.CertsReque
 	if r.Msg.PendingOnly {
 		return connect.NewResponse(out), nil
 	}
-	certs, err := a.o.keep.certs(ctx, "", match)
+	certs, err := a.o.storage.certs(ctx, "", match)
 	if err != nil {
 		return nil, err
 	}
@@ -203,7 +203,7 @@ func (a adminAPI) AddOperator(ctx context.Context, r *connect.Request[apipb.AddO
 
 // Operators implements AdminServiceHandler.
 func (a adminAPI) Operators(ctx context.Context, _ *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error) {
-	certs, err := a.o.keep.certs(ctx, pki.Operator, func(string) bool { return true })
+	certs, err := a.o.storage.certs(ctx, pki.Operator, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}

@@ -243,12 +243,12 @@ func (o *Overlord) finished(s *session.Session, jobs [][]byte) {
 	}
 	o.background.Go(func() {
 		defer o.finishing.Release(int64(len(closed)))
-		if err := o.keep.holds(o.life); err != nil {
+		if err := o.storage.holds(o.life); err != nil {
 			o.log.Debug("results not given up", "machine", s.Peer().Name, "error", err)
 			return
 		}
 		for _, id := range closed {
-			switch givenUp, late, err := o.keep.db.Unheard(o.life, id); {
+			switch givenUp, late, err := o.storage.db.Unheard(o.life, id); {
 			case target.Contains(givenUp, s.Peer().Name) && !target.Contains(late, s.Peer().Name):
 				o.collectLate(s, id, id)
 			case err == nil || errors.Is(err, store.ErrNotFound):
@@ -265,5 +265,5 @@ func (o *Overlord) unwanted(r *running, machine string) bool {
 	if r != nil {
 		return r.run.Kept(machine)
 	}
-	return o.resumed.Load() && o.keep.auditProblem() == ""
+	return o.resumed.Load() && o.storage.auditProblem() == ""
 }

@@ -60,7 +60,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	if err != nil {
 		return err
 	}
-	size := a.o.keep.logSize()
+	size := a.o.storage.logSize()
 	switch {
 	case !m.Follow:
 		return a.send(ctx, m, search, size, send)
@@ -69,7 +69,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	case m.From > uint64(size):
 		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot go on at %d; after a restore begin again with --from", size, m.From)
 	}
-	for ; ; size = a.o.keep.logSize() {
+	for ; ; size = a.o.storage.logSize() {
 		if m.From < uint64(size) {
 			if err := a.send(ctx, m, search, size, send); err != nil {
 				return err
@@ -109,7 +109,7 @@ func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *s
 
 // records yields those that fit.
 func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
-	db := a.o.keep.db
+	db := a.o.storage.db
 	var rows iter.Seq2[audit.Row, error]
 	switch from := int64(min(m.From, 1<<62)); {
 	case search != nil:
@@ -219,7 +219,7 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 		return call.Errorf(call.Busy, "%d verifications of the audit log are running; try again later", maxVerifying)
 	}
 	defer a.o.verifying.Release(1)
-	outside, err := a.o.keep.outside()
+	outside, err := a.o.storage.outside()
 	if err != nil {
 		return err
 	}
@@ -231,7 +231,7 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 		return out.Send(&apipb.AuditVerifyEvent{Checked: checked.Load(), Total: total.Load()})
 	}
 	err = whileTelling(ctx, verifyTell, tell, func(ctx context.Context) (err error) {
-		rep, err = a.o.keep.db.Verify(ctx, outside, func(done, all int64) {
+		rep, err = a.o.storage.db.Verify(ctx, outside, func(done, all int64) {
 			checked.Store(uint64(done))
 			total.Store(uint64(all))
 		})
@@ -253,7 +253,7 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 	if len(r.Msg.Remembered) > 0 {
 		notes = [][]byte{r.Msg.Remembered}
 	}
-	h, err := a.o.keep.head(ctx, "", notes)
+	h, err := a.o.storage.head(ctx, "", notes)
 	if err != nil {
 		return nil, err
 	}
@@ -269,7 +269,7 @@ func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRec
 	if !c.local {
 		return nil, call.Errorf(call.Denied, "audit recover is for root on the overlord's host")
 	}
-	rec, err := a.o.keep.recover(ctx, c, r.Msg.Confirm, a.o.explainOr(c, r.Msg.Token))
+	rec, err := a.o.storage.recover(ctx, c, r.Msg.Confirm, a.o.explainOr(c, r.Msg.Token))
 	if err != nil {
 		return nil, err
 	}

@@ -305,7 +305,7 @@ func (o *Overlord) start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 		return nil, err
 	}
 	away := o.fleet.away(p)
-	if err := o.keep.begin(ctx, p, rec, audit.NewNote(o.lineOf(p), p.Comment), away); err != nil {
+	if err := o.storage.begin(ctx, p, rec, audit.NewNote(o.lineOf(p), p.Comment), away); err != nil {
 		o.jobs.release(ticketOf(p))
 		return nil, err
 	}
@@ -330,7 +330,7 @@ func (o *Overlord) carryOut(r *running) {
 	defer r.copied.end()
 	defer r.forgetIDs()
 	defer r.endStreams()
-	if err := r.run.Do(o.life, r, jobKeeper{o.keep, r}); err != nil {
+	if err := r.run.Do(o.life, r, jobKeeper{o.storage, r}); err != nil {
 		o.log.Info("job goes on at the next start", "job", id.String(), "why", err)
 		return
 	}

@@ -22,8 +22,8 @@ const metaClock = "clock"
 
 // openClock begins to watch this host's clock, with what the process before it has left.
 func (o *Overlord) openClock(ctx context.Context) error {
-	mark := wallclock.Mark{Seen: o.keep.recorded} // of an older program there is no more
-	text, err := o.keep.db.Meta(ctx, metaClock)
+	mark := wallclock.Mark{Seen: o.storage.recorded} // of an older program there is no more
+	text, err := o.storage.db.Meta(ctx, metaClock)
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &mark)
 	}
@@ -42,7 +42,7 @@ func (o *Overlord) mayRemove() (now time.Time, sure bool) { return o.clock.Look(
 func (o *Overlord) markClock(ctx context.Context) {
 	text, err := json.Marshal(o.clock.Mark())
 	if err == nil {
-		err = o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaClock, string(text)) })
+		err = o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaClock, string(text)) })
 	}
 	if err != nil && ctx.Err() == nil {
 		o.log.Debug("not stored what is known of the clock; it is tried again", "error", err)

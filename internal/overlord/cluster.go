@@ -44,7 +44,7 @@ type clusterKeeper struct {
 	newest uint64 // the highest serial in the store
 	spare  []byte // the key, while there is no version
 
-	inventor inventor
+	reader inventoryReader
 }
 
 // clusterNow gives the version in force; nil: there is no cluster.
@@ -76,17 +76,17 @@ func (o *Overlord) actor() string { return "overlord/" + o.cfg.Name }
 // commands say so, and an import mends it.
 func (k *clusterKeeper) load(ctx context.Context, o *Overlord) error {
 	k.o, k.kick, k.turn = o, make(chan struct{}, 1), make(chan struct{}, 1)
-	if err := k.inventor.load(ctx, o); err != nil {
+	if err := k.reader.load(ctx, o); err != nil {
 		return err
 	}
-	row, err := k.o.keep.db.ClusterVersion(ctx)
+	row, err := k.o.storage.db.ClusterVersion(ctx)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	key, err := k.o.keep.db.ClusterKey(ctx)
+	key, err := k.o.storage.db.ClusterKey(ctx)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
@@ -245,7 +245,7 @@ func (k *clusterKeeper) store(ctx context.Context, v, next *clusterVersion, c cl
 	}
 	h := cluster.Header{}
 	h.SetData(next.doc.Bytes(), next.data)
-	return k.o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	return k.o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		record, err := tx.Audit(&auditpb.Record{Actor: c.actor, Action: c.action, Subject: truncate.Bytes(c.subject, 1000), Detail: truncate.Bytes(detail, 4000), Digest: h.Digest[:]})
 		if err != nil {
 			return err
@@ -280,6 +280,6 @@ func (k *clusterKeeper) take(ctx context.Context) error {
 func (k *clusterKeeper) give() { <-k.turn }
 
 // clusterHeader stores another signature of a version.
-func (k *keep) clusterHeader(ctx context.Context, serial uint64, header []byte) error {
+func (k *storage) clusterHeader(ctx context.Context, serial uint64, header []byte) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error { return tx.SetClusterHeader(ctx, serial, header) })
 }

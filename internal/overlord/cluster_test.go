@@ -32,7 +32,7 @@ func TestClusterVersions(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	l := openAt(t, dir)
 	l.enrol("web1", "web2")
-	start := l.keep.logSize()
+	start := l.storage.logSize()
 	if v := l.clusterNow(); v != nil {
 		t.Fatalf("a fresh overlord has version %d", v.serial)
 	}
@@ -64,8 +64,8 @@ func TestClusterVersions(t *testing.T) {
 			t.Errorf("step %d: %d records, the last is %v", i, len(all), last)
 		}
 	}
-	if again := done(t, l.api.SetMaster, &apipb.ClusterSetMasterRequest{Node: "web1"}); again != 7 || l.keep.logSize() != start+7 {
-		t.Errorf("nothing to change: serial %d, %d records", again, l.keep.logSize()-start)
+	if again := done(t, l.api.SetMaster, &apipb.ClusterSetMasterRequest{Node: "web1"}); again != 7 || l.storage.logSize() != start+7 {
+		t.Errorf("nothing to change: serial %d, %d records", again, l.storage.logSize()-start)
 	}
 	before := l.clusterNow()
 	shown, err := l.api.ShowKey(root(t), connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
@@ -95,7 +95,7 @@ func TestClusterVersions(t *testing.T) {
 	if after == nil || !bytes.Equal(after.header, before.header) || !bytes.Equal(after.data, before.data) || !bytes.Equal(after.key, before.key) || !slices.Equal(after.candidates, before.candidates) {
 		t.Errorf("after a restart %+v; before %+v", after, before)
 	}
-	if report, err := l.keep.db.Verify(t.Context(), nil, nil); err != nil || report.Problem != nil {
+	if report, err := l.storage.db.Verify(t.Context(), nil, nil); err != nil || report.Problem != nil {
 		t.Errorf("verify: %v, %v", report, err)
 	}
 }
@@ -232,7 +232,7 @@ func TestClusterPermissions(t *testing.T) {
 			"all": !strings.Contains(method, ".key."), "cluster": !strings.Contains(method, ".key."), "keys": strings.Contains(method, ".key."),
 			"some": false, "eve": false, localOperator: true,
 		} {
-			before, version := l.keep.logSize(), l.clusterNow()
+			before, version := l.storage.logSize(), l.clusterNow()
 			err := f(as(t.Context(), operator))
 			if denied := call.CodeOf(err) == call.Denied; denied == allowed {
 				t.Errorf("%s by %s: %v", name, operator, err)
@@ -273,7 +273,7 @@ func TestClusterRaise(t *testing.T) {
 	if h := l.verified(t); h.Serial != 42 {
 		t.Errorf("serial %d above 41", h.Serial)
 	}
-	r := l.records(t, l.keep.logSize()-1)
+	r := l.records(t, l.storage.logSize()-1)
 	if r[0].Action != "cluster.raise" || r[0].Actor != "overlord/overlord" || r[0].Detail != "serial 42: above 41: web1 shows version 41" {
 		t.Errorf("record %v", r[0])
 	}
@@ -368,10 +368,10 @@ func TestClusterSignedAgain(t *testing.T) {
 	if err := l.keys.renew(time.Now()); err != nil {
 		t.Fatal(err)
 	}
-	size := l.keep.logSize()
+	size := l.storage.logSize()
 	l.cluster.renewed(t.Context())
 	after := l.verified(t)
-	if !after.Same(&before.Header) || !sameCert(after.Leaf, l.keys.server.Load().Leaf) || sameCert(after.Leaf, before.Leaf) || l.keep.logSize() != size {
+	if !after.Same(&before.Header) || !sameCert(after.Leaf, l.keys.server.Load().Leaf) || sameCert(after.Leaf, before.Leaf) || l.storage.logSize() != size {
 		t.Errorf("signed again: %+v; before %+v", after, before)
 	}
 	header := l.clusterNow().header

@@ -150,7 +150,7 @@ func (a clusterAPI) Export(ctx context.Context, _ *connect.Request[apipb.Cluster
 		return nil, errNoCluster()
 	}
 	r := &auditpb.Record{Actor: c.actor(), Action: policy.ClusterExport.Name, Subject: v.doc.Name(), Detail: fmt.Sprintf("serial %d", v.serial)}
-	if err := a.o.keep.record(ctx, r); err != nil {
+	if err := a.o.storage.record(ctx, r); err != nil {
 		return nil, err
 	}
 	return connect.NewResponse(&apipb.ClusterExportResponse{Data: v.data, Serial: v.serial}), nil
@@ -181,7 +181,7 @@ func (a clusterAPI) ShowKey(ctx context.Context, _ *connect.Request[apipb.Cluste
 	case len(v.key) == 0:
 		return nil, call.Errorf(call.NotFound, "there is no key yet: it is made with the first candidate")
 	}
-	if err := a.o.keep.record(ctx, &auditpb.Record{Actor: c.actor(), Action: policy.ClusterKeyShow.Name, Subject: v.doc.Name()}); err != nil {
+	if err := a.o.storage.record(ctx, &auditpb.Record{Actor: c.actor(), Action: policy.ClusterKeyShow.Name, Subject: v.doc.Name()}); err != nil {
 		return nil, err
 	}
 	return connect.NewResponse(&apipb.ClusterKeyResponse{Key: v.key}), nil

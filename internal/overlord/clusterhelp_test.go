@@ -77,12 +77,12 @@ func newLedger(t testing.TB, machines ...string) *ledger {
 
 // enrol makes machines known, with addresses as if they had been connected.
 func (l *ledger) enrol(machines ...string) {
-	i := &l.cluster.inventor
+	i := &l.cluster.reader
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	for n, m := range machines {
 		l.fleet.enrolled(m)
-		i.from[m] = whence{address: fmt.Sprintf("192.0.%d.%d", 2+(n+1)>>8, (n+1)&255)}
+		i.from[m] = machineAddress{address: fmt.Sprintf("192.0.%d.%d", 2+(n+1)>>8, (n+1)&255)}
 	}
 }
 
@@ -111,7 +111,7 @@ func (l *ledger) candidate(t testing.TB, names ...string) uint64 {
 // records gives the audit records from an index on.
 func (l *ledger) records(t testing.TB, from int64) (out []*auditpb.Record) {
 	t.Helper()
-	for row, err := range l.keep.db.LogRows(t.Context(), from, l.keep.logSize()) {
+	for row, err := range l.storage.db.LogRows(t.Context(), from, l.storage.logSize()) {
 		if err != nil {
 			t.Fatal(err)
 		}

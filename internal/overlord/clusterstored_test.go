@@ -228,7 +228,7 @@ func TestClusterImportRefuses(t *testing.T) {
 func TestAddressThatChangesAllTheTime(t *testing.T) {
 	t.Parallel()
 	start := time.Now()
-	var w whence
+	var w machineAddress
 	for _, step := range []struct {
 		at      time.Duration
 		address string

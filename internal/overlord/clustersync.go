@@ -20,42 +20,42 @@ const (
 	lookAgain   = time.Minute
 )
 
-// inventor gives the inventory in the words of package cluster. A machine that
+// inventoryReader gives the inventory in the words of package cluster. A machine that
 // changes its address again and again does not make a version each time.
-type inventor struct {
+type inventoryReader struct {
 	mu   sync.Mutex
-	from map[string]whence // where a machine's sessions came from
+	from map[string]machineAddress // where a machine's sessions came from
 }
 
-type whence struct {
+type machineAddress struct {
 	address string
 	changed time.Time // zero: it has not since the start
 }
 
 // seen gives where a machine is said to be after a look at its session.
-func (w whence) seen(address string, now time.Time) whence {
+func (w machineAddress) seen(address string, now time.Time) machineAddress {
 	switch {
 	case address == "" || address == w.address:
 	case w.address == "":
 		w.address = address
 	case now.Sub(w.changed) >= addressHold:
-		w = whence{address, now}
+		w = machineAddress{address, now}
 	}
 	return w
 }
 
 // load remembers where machines were at their last session.
-func (i *inventor) load(ctx context.Context, o *Overlord) error {
-	rows, err := o.keep.db.Minions(ctx, false)
+func (i *inventoryReader) load(ctx context.Context, o *Overlord) error {
+	rows, err := o.storage.db.Minions(ctx, false)
 	if err != nil {
 		return err
 	}
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	i.from = make(map[string]whence, len(rows))
+	i.from = make(map[string]machineAddress, len(rows))
 	for _, r := range rows {
 		if a := addressOf(r.Address); a != "" {
-			i.from[r.Name] = whence{address: a}
+			i.from[r.Name] = machineAddress{address: a}
 		}
 	}
 	return nil
@@ -76,11 +76,11 @@ func addressOf(hostport string) string {
 }
 
 // machines gives the inventory as it is at a time.
-func (i *inventor) machines(f *fleet, now time.Time) []cluster.Machine {
+func (i *inventoryReader) machines(f *fleet, now time.Time) []cluster.Machine {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	names := f.list()
-	out, known := make([]cluster.Machine, 0, len(names)), make(map[string]whence, len(names))
+	out, known := make([]cluster.Machine, 0, len(names)), make(map[string]machineAddress, len(names))
 	for _, n := range names {
 		w := i.from[n]
 		if s := f.get(n); s != nil {
@@ -151,7 +151,7 @@ func (k *clusterKeeper) sync(ctx context.Context) {
 
 // inventory makes the nodes those of the inventory.
 func (k *clusterKeeper) inventory() cluster.Change {
-	return cluster.Sync(k.inventor.machines(&k.o.fleet, time.Now()))
+	return cluster.Sync(k.reader.machines(&k.o.fleet, time.Now()))
 }
 
 // nodesChanged says which nodes came, went or moved between two versions.
@@ -200,7 +200,7 @@ func (k *clusterKeeper) renewed(ctx context.Context) {
 	next.made = time.UnixMilli(time.Now().UnixMilli())
 	signer, err := k.signHeader(&next)
 	if err == nil {
-		err = k.o.keep.clusterHeader(ctx, next.serial, next.header)
+		err = k.o.storage.clusterHeader(ctx, next.serial, next.header)
 	}
 	if err != nil {
 		k.o.log.Warn("cluster data not signed again with the fresh certificate; it is tried again", "error", err)

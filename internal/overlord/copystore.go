@@ -33,5 +33,5 @@ func CopyStore(ctx context.Context, state, from, to string, progress func(done, 
 		return store.Copied{}, err
 	}
 	file := filepath.Join(state, fileStore)
-	return store.Copy(ctx, defaulted(from, file), defaulted(to, file), store.Options{Overlord: o.cfg.Name, LogKey: o.keys.logKey, Outside: (&keep{dir: dir}).outside}, progress)
+	return store.Copy(ctx, defaulted(from, file), defaulted(to, file), store.Options{Overlord: o.cfg.Name, LogKey: o.keys.logKey, Outside: (&storage{dir: dir}).outside}, progress)
 }

@@ -111,7 +111,7 @@ func withdrawn(ctx context.Context) bool {
 // planDelegated checks an order as plan does, but for what only the overlord can
 // that the operator spoke to.
 func (o *Overlord) planDelegated(ctx context.Context, parent string, req *fleetpb.Delegate) (*job.Plan, error) {
-	if problem := o.keep.auditProblem(); problem != "" {
+	if problem := o.storage.auditProblem(); problem != "" {
 		return nil, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is damaged, so no order is taken: %s", o.cfg.Name, problem)
 	}
 	if err := o.checkWay(parent, req); err != nil {
@@ -252,7 +252,7 @@ func otherID(order call.JobID, machines string) call.JobID {
 // withdraw cancels a job in the name of an overlord, whatever becomes of its session.
 func (o *Overlord) withdraw(r *running, overlord string) {
 	by := caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}}
-	if err := o.keep.cancel(o.life, by, r.run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {
+	if err := o.storage.cancel(o.life, by, r.run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {
 		o.log.Error("withdrawal not stored; it holds until this overlord restarts", "job", r.run.Plan.ID.String(), "error", err)
 	}
 	r.run.Cancel()

@@ -41,13 +41,13 @@ func opened(t *testing.T) *Overlord {
 func TestDenialIsRecordedWithoutItsCaller(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
-	before := o.keep.logSize()
+	before := o.storage.logSize()
 	ctx, leave := context.WithCancel(t.Context())
 	leave()
 	for range 20 { // without the fix each has an even chance
 		o.auditDenied(ctx, caller{Identity: pki.Identity{Role: pki.Operator, Name: "eve"}}, "operator.add", "mallory", "policy")
 	}
-	if n := o.keep.logSize() - before; n != 20 {
+	if n := o.storage.logSize() - before; n != 20 {
 		t.Errorf("%d denials on the log; want 20", n)
 	}
 }
@@ -57,7 +57,7 @@ func TestDenialIsRecordedWithoutItsCaller(t *testing.T) {
 func TestDenialOfALargeRequest(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
-	before := o.keep.logSize()
+	before := o.storage.logSize()
 	eve := caller{Identity: pki.Identity{Role: pki.Operator, Name: "eve"}}
 	for _, size := range []int{1 << 20, audit.MaxRecord} { // the latter fits into no record
 		long := strings.Repeat("x", size)
@@ -65,7 +65,7 @@ func TestDenialOfALargeRequest(t *testing.T) {
 		o.auditDenied(t.Context(), eve, "test.ping", "job", "policy, for "+long)
 	}
 	n := 0
-	for row, err := range o.keep.db.LogRows(t.Context(), before, o.keep.logSize()) {
+	for row, err := range o.storage.db.LogRows(t.Context(), before, o.storage.logSize()) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func TestResultsOfAnOlderStoreAreKept(t *testing.T) {
 	if !o.unwanted(nil, "m1") {
 		t.Error("of a job that is not open any more")
 	}
-	o.keep.seen["m2"] = []byte("a checkpoint ahead of the log")
+	o.storage.seen["m2"] = []byte("a checkpoint ahead of the log")
 	if o.unwanted(nil, "m1") {
 		t.Error("with a log that was rolled back")
 	}

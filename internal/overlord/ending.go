@@ -112,7 +112,7 @@ func (o *Overlord) lookAtEnds(ctx context.Context, now time.Time) (ends, error) 
 	if err != nil {
 		return ends{}, err
 	}
-	rows, err := o.keep.db.CertEnds(ctx, store.EndsQuery{Now: now, Kept: endedKept, Life: endsLife})
+	rows, err := o.storage.db.CertEnds(ctx, store.EndsQuery{Now: now, Kept: endedKept, Life: endsLife})
 	if err != nil {
 		return ends{}, err
 	}
@@ -175,7 +175,7 @@ func overdue(from, until, now time.Time) bool { return until.Sub(now) < until.Su
 // ownEnds gives the ends of what this overlord needs itself.
 func (o *Overlord) ownEnds(now time.Time) ([]ending, error) {
 	root := o.keys.newestRoot()
-	statement, err := pki.OpenLogKey(root, o.keep.logKeyStatement())
+	statement, err := pki.OpenLogKey(root, o.storage.logKeyStatement())
 	if err != nil {
 		return nil, fmt.Errorf("read the statement about the log key: %w", err)
 	}
@@ -249,7 +249,7 @@ func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 // tellEnds has an event of this overlord open for each kind of certificate that ends, and
 // closes those that are mended.
 func (o *Overlord) tellEnds(ctx context.Context, late []ending, now time.Time) error {
-	rows, err := o.keep.db.OpenEventsOf(ctx, o.cfg.Name)
+	rows, err := o.storage.db.OpenEventsOf(ctx, o.cfg.Name)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := o.keep.db.OpenEventsOf(t.Context(), o.cfg.Name)
+	rows, err := o.storage.db.OpenEventsOf(t.Context(), o.cfg.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestEndsAreTold(t *testing.T) {
 	now := time.Now()
 	put := func(role pki.Role, name string, at time.Time, life time.Duration) {
 		t.Helper()
-		err := o.keep.db.Update(t.Context(), func(tx *store.Tx) error {
+		err := o.storage.db.Update(t.Context(), func(tx *store.Tx) error {
 			return tx.PutCert(t.Context(), enrol.Cert{
 				Serial: fmt.Sprint(role, name, at.Unix()), Identity: pki.Identity{Role: role, Name: name}, NotBefore: at.Add(-pki.Backdate), NotAfter: at.Add(life),
 			})
@@ -107,7 +107,7 @@ func TestEndsAreToldAbove(t *testing.T) {
 	low := below(t, top, top, "low")
 	low.watchEnds(t.Context(), time.Now().Add(pki.OverlordLife))
 	wait.Until(t, "top has the events of low", func() bool {
-		rows, err := top.keep.db.OpenEventsOf(t.Context(), "low")
+		rows, err := top.storage.db.OpenEventsOf(t.Context(), "low")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -16,11 +16,11 @@ import (
 )
 
 // enrolStore gives a Registrar the store in its own words.
-type enrolStore struct{ keep *keep }
+type enrolStore struct{ storage *storage }
 
 // Update implements enrol.Store.
 func (s enrolStore) Update(ctx context.Context, fn func(enrol.Tx) error) error {
-	return s.keep.update(ctx, func(tx enrolTx) error { return fn(tx) })
+	return s.storage.update(ctx, func(tx enrolTx) error { return fn(tx) })
 }
 
 // enrolTx is one transaction. It lives as long as the function that got it, so
@@ -49,7 +49,7 @@ func (t enrolTx) PutCert(c enrol.Cert) error {
 
 // certs gives the certificates of a role, empty: of every role, that were granted to names
 // that match, without their DER, sorted as the store sorts them.
-func (k *keep) certs(ctx context.Context, role pki.Role, match func(name string) bool) ([]enrol.Cert, error) {
+func (k *storage) certs(ctx context.Context, role pki.Role, match func(name string) bool) ([]enrol.Cert, error) {
 	var out []enrol.Cert
 	for row, err := range k.db.EachCert(ctx, string(role)) {
 		if err != nil {

@@ -77,7 +77,7 @@ func (a eventAPI) Events(ctx context.Context, r *connect.Request[apipb.EventsReq
 // follow sends what came since.
 func (a eventAPI) follow(ctx context.Context, q *store.EventQuery, names map[string]bool, out *connect.ServerStream[apipb.EventsResponse]) error {
 	for {
-		rows, err := a.o.keep.db.Events(ctx, *q)
+		rows, err := a.o.storage.db.Events(ctx, *q)
 		if err != nil || len(rows) == 0 {
 			return err
 		}
@@ -99,7 +99,7 @@ func (a eventAPI) newest(ctx context.Context, q store.EventQuery, last int64, na
 	var out []store.Event
 	q.Until, q.Limit = last+1, eventPage
 	for uint64(len(out)) < limit {
-		rows, err := a.o.keep.db.Events(ctx, q)
+		rows, err := a.o.storage.db.Events(ctx, q)
 		if err != nil {
 			return nil, err
 		}
@@ -134,7 +134,7 @@ func (a eventAPI) names(ctx context.Context, m *apipb.EventsRequest) (names map[
 	if err != nil {
 		return nil, "", err
 	}
-	lists, err := a.o.keep.db.EventMachines(ctx)
+	lists, err := a.o.storage.db.EventMachines(ctx)
 	if err != nil {
 		return nil, "", err
 	}

@@ -70,7 +70,7 @@ func (e *eventKeeper) hookNext(ctx context.Context, done, last int64) (int64, er
 	if !e.o.hooks.Has(pointEvent) {
 		return last, nil // a program that comes later is not told of what was before
 	}
-	rows, err := e.o.keep.db.Events(ctx, store.EventQuery{After: done, Limit: hookWidth})
+	rows, err := e.o.storage.db.Events(ctx, store.EventQuery{After: done, Limit: hookWidth})
 	if err != nil {
 		return done, err
 	}
@@ -85,7 +85,7 @@ func (e *eventKeeper) hookNext(ctx context.Context, done, last int64) (int64, er
 // hooked says up to which event the programs have run.
 func (e *eventKeeper) hooked(ctx context.Context) (int64, error) {
 	last, _ := e.now()
-	text, err := e.o.keep.db.Meta(ctx, metaHooked)
+	text, err := e.o.storage.db.Meta(ctx, metaHooked)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 		return last, e.setHooked(ctx, last)
@@ -99,7 +99,7 @@ func (e *eventKeeper) hooked(ctx context.Context) (int64, error) {
 
 func (e *eventKeeper) setHooked(ctx context.Context, id int64) error {
 	ctx = context.WithoutCancel(ctx) // what ran is not to run again when the overlord stops
-	return e.o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaHooked, strconv.FormatInt(id, 10)) })
+	return e.o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaHooked, strconv.FormatInt(id, 10)) })
 }
 
 // hook runs the programs for some events, all at the same time, and waits for them.

@@ -49,12 +49,12 @@ const metaFeed = "events_feed" // what the parent knows our events by
 
 func (e *eventKeeper) open(ctx context.Context, o *Overlord) (err error) {
 	e.o, e.fresh = o, make(chan struct{})
-	if e.last, err = o.keep.db.LastEvent(ctx); err != nil {
+	if e.last, err = o.storage.db.LastEvent(ctx); err != nil {
 		return err
 	}
-	e.feed, err = o.keep.db.Meta(ctx, metaFeed)
+	e.feed, err = o.storage.db.Meta(ctx, metaFeed)
 	if errors.Is(err, store.ErrNotFound) {
-		e.feed, err = o.keep.logID(), nil
+		e.feed, err = o.storage.logID(), nil
 	}
 	return err
 }
@@ -89,7 +89,7 @@ func (e *eventKeeper) take(ctx context.Context, peer pki.Identity, raw []byte) (
 	if err != nil {
 		return session.EventsResult{}, err
 	}
-	db, now := e.o.keep.db, time.Now()
+	db, now := e.o.storage.db, time.Now()
 	if len(in.Events) > 0 {
 		most := int64(mostEventsOf)
 		if peer.Role == pki.Overlord {
@@ -176,7 +176,7 @@ func storedEvent(peer pki.Identity, e event.Event, now time.Time) store.Event {
 
 // prune removes what is beyond the bounds.
 func (e *eventKeeper) prune(ctx context.Context) {
-	db := e.o.keep.db
+	db := e.o.storage.db
 	bounds := store.EventBounds{Most: mostEvents}
 	if now, sure := e.o.mayRemove(); sure {
 		bounds.Before = now.Add(-eventLife)
@@ -207,7 +207,7 @@ func (e *eventKeeper) prune(ctx context.Context) {
 func (e *eventKeeper) gone(source string) {
 	var last int64
 	now := time.Now()
-	err := e.o.keep.db.Update(e.o.life, func(tx *store.Tx) error {
+	err := e.o.storage.db.Update(e.o.life, func(tx *store.Tx) error {
 		rows, err := tx.OpenEventsOf(e.o.life, source)
 		if err == nil {
 			rows, err = withOwn(e.o.life, tx, rows, source)
@@ -245,7 +245,7 @@ func (e *eventKeeper) raise(ctx context.Context, events []store.Event) error {
 		return nil
 	}
 	var last int64
-	err := e.o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err := e.o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		for _, one := range events {
 			id, err := tx.AddEvent(ctx, one)
 			if err != nil {
@@ -274,7 +274,7 @@ func (u parentFeed) Feed() (id string, next int64) {
 
 // Read implements minion.Feed.
 func (u parentFeed) Read(from int64, n int) ([]event.Event, error) {
-	rows, err := u.e.o.keep.db.Events(u.e.o.life, store.EventQuery{After: from - 1, Limit: n})
+	rows, err := u.e.o.storage.db.Events(u.e.o.life, store.EventQuery{After: from - 1, Limit: n})
 	out := make([]event.Event, len(rows))
 	for i, r := range rows {
 		if out[i] = eventUp(r); r.Source == u.e.o.cfg.Name {
@@ -293,8 +293,8 @@ func eventUp(e store.Event) event.Event {
 
 // Renew implements minion.Feed.
 func (u parentFeed) Renew() error {
-	id := u.e.o.keep.logID() + "+" + strconv.FormatInt(time.Now().Unix(), 36)
-	if err := u.e.o.keep.db.Update(u.e.o.life, func(tx *store.Tx) error { return tx.SetMeta(u.e.o.life, metaFeed, id) }); err != nil {
+	id := u.e.o.storage.logID() + "+" + strconv.FormatInt(time.Now().Unix(), 36)
+	if err := u.e.o.storage.db.Update(u.e.o.life, func(tx *store.Tx) error { return tx.SetMeta(u.e.o.life, metaFeed, id) }); err != nil {
 		return err
 	}
 	u.e.mu.Lock()
@@ -324,7 +324,7 @@ func (eventCollector) Describe(out chan<- *prometheus.Desc) { out <- openDesc() 
 func (c eventCollector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(c.o.life, countTime)
 	defer cancel()
-	open, err := c.o.keep.db.OpenEvents(ctx)
+	open, err := c.o.storage.db.OpenEvents(ctx)
 	if err != nil {
 		c.o.log.Warn("open events not counted", "error", err) // an invalid metric would take the others with it
 		return

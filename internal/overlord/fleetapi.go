@@ -57,8 +57,8 @@ func ms(t time.Time) int64 {
 func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
 	o := a.o
 	known, up := o.fleet.count()
-	problem := o.keep.problem()
-	pending, err := o.keep.pendingCount(ctx)
+	problem := o.storage.problem()
+	pending, err := o.storage.pendingCount(ctx)
 	var nodes *apipb.NodeCounts
 	if err == nil {
 		nodes, err = o.nodeCounts(ctx)
@@ -72,7 +72,7 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 	next, late := o.ends.Load().pb()
 	out := &apipb.StatusResponse{
 		Name: o.cfg.Name, Version: o.cfg.Version, StartedAtMs: ms(o.started), TimeMs: ms(time.Now()), Minions: uint64(known), Connected: uint64(up),
-		PendingRequests: uint64(pending), LogId: o.keep.logID(), LogSize: uint64(o.keep.logSize()), AuditProblem: o.keep.auditProblem(),
+		PendingRequests: uint64(pending), LogId: o.storage.logID(), LogSize: uint64(o.storage.logSize()), AuditProblem: o.storage.auditProblem(),
 		RunningJobs: uint64(o.jobs.count()), RevocationNumber: o.revoked().Number(), RootKeyHere: o.keys.root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.keys.pin(),
 		Parent: o.parent.status(), RootHost: o.rootHostPB(), Delegate: o.cfg.Delegate, Nodes: nodes,
 		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.policyWarnings(),
@@ -126,7 +126,7 @@ func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsR
 	if err != nil {
 		return nil, err
 	}
-	rows, err := a.o.keep.minions(ctx, res.Names, r.Msg.Facts)
+	rows, err := a.o.storage.minions(ctx, res.Names, r.Msg.Facts)
 	if err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMin
 	if st.sub {
 		return nil, call.Errorf(call.Invalid, "%q is a sub-overlord: it dials its parent, and is not dialled", name)
 	}
-	if err := a.o.keep.setDial(ctx, c, name, r.Msg.DialAddress); err != nil {
+	if err := a.o.storage.setDial(ctx, c, name, r.Msg.DialAddress); err != nil {
 		return nil, err
 	}
 	if err := a.o.fleet.setDial(name, r.Msg.DialAddress); err != nil {

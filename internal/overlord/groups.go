@@ -16,13 +16,13 @@ import (
 
 // group gives the members of a fixed group. It reads memory: targets and policy ask
 // it for every order.
-func (k *keep) group(name string) ([]string, bool) {
+func (k *storage) group(name string) ([]string, bool) {
 	members, ok := (*k.groups.Load())[name]
 	return members, ok
 }
 
 // loadGroups reads the groups again, after a change.
-func (k *keep) loadGroups(ctx context.Context) error {
+func (k *storage) loadGroups(ctx context.Context) error {
 	k.reading.Lock()
 	defer k.reading.Unlock()
 	rows, err := k.db.Groups(ctx)
@@ -56,7 +56,7 @@ func (o *Overlord) machinesAndNodes(ctx context.Context) ([]string, error) {
 	if o.prov == nil {
 		return known, nil
 	}
-	nodes, err := o.keep.db.NodeNames(ctx)
+	nodes, err := o.storage.db.NodeNames(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (o *Overlord) machinesAndNodes(ctx context.Context) ([]string, error) {
 }
 
 // setGroup changes the members of a group and gives them as they are then.
-func (k *keep) setGroup(ctx context.Context, c caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
+func (k *storage) setGroup(ctx context.Context, c caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
 	var members []string
 	err := k.db.Update(ctx, func(tx *store.Tx) error {
 		var old []string
@@ -110,7 +110,7 @@ func (k *keep) setGroup(ctx context.Context, c caller, name string, named []stri
 	return members, k.loadGroups(context.WithoutCancel(ctx)) // it is changed, whether or not the caller stays
 }
 
-func (k *keep) deleteGroup(ctx context.Context, c caller, name string) error {
+func (k *storage) deleteGroup(ctx context.Context, c caller, name string) error {
 	err := k.db.Update(ctx, func(tx *store.Tx) error {
 		err := tx.DeleteGroup(ctx, name)
 		if errors.Is(err, store.ErrNotFound) {

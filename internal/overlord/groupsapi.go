@@ -61,7 +61,7 @@ func (a fleetAPI) Groups(ctx context.Context, r *connect.Request[apipb.GroupsReq
 
 func (a fleetAPI) groupPB(name string, members []string) *apipb.Group {
 	out := &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
-	if g := a.o.keep.liveGroup(name); g != nil {
+	if g := a.o.storage.liveGroup(name); g != nil {
 		out.Live, out.Where = g.Live, g.Where
 	}
 	return out
@@ -99,7 +99,7 @@ func (a fleetAPI) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGrou
 	case m.Live || m.Where != "":
 		err = call.Errorf(call.Invalid, "a condition needs --live, and a live group is set as a whole")
 	default:
-		members, err = a.o.keep.setGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
+		members, err = a.o.storage.setGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
 	}
 	if err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (a fleetAPI) DeleteGroup(ctx context.Context, r *connect.Request[apipb.Dele
 	if err != nil {
 		return nil, err
 	}
-	if err := a.o.keep.deleteGroup(ctx, c, r.Msg.Name); err != nil {
+	if err := a.o.storage.deleteGroup(ctx, c, r.Msg.Name); err != nil {
 		return nil, err
 	}
 	a.o.reviewJobs()

@@ -323,7 +323,7 @@ func (g *groupsFinder) at(above delegation.Path, hop string) (delegation.Path, b
 func (g *groupsFinder) group(name string) ([]string, bool) {
 	own, here := g.sourced[name]
 	if !here {
-		own, here = g.o.keep.group(name)
+		own, here = g.o.storage.group(name)
 	}
 	below, there := g.below[name]
 	return slices.Concat(own, below), here || there

@@ -20,7 +20,7 @@ func (o *Overlord) hints(expr string, unknown []string) (out []string) {
 
 // hint says what an unknown name may mean; empty: nothing.
 func (o *Overlord) hint(name string) string {
-	if _, fixed := o.keep.group(name); fixed || o.keep.liveGroup(name) != nil {
+	if _, fixed := o.storage.group(name); fixed || o.storage.liveGroup(name) != nil {
 		return "it is a group; did you mean @" + name + "?"
 	}
 	if ix, err := o.fleetIndex(); err == nil {

@@ -91,7 +91,7 @@ func (a historyAPI) Redact(ctx context.Context, r *connect.Request[apipb.RedactR
 	if err != nil {
 		return nil, err
 	}
-	err = a.o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.Redact(ctx, c.actor(), int64(r.Msg.Record)) })
+	err = a.o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.Redact(ctx, c.actor(), int64(r.Msg.Record)) })
 	return connect.NewResponse(&apipb.RedactResponse{}), err
 }
 
@@ -102,7 +102,7 @@ func (a historyAPI) LateResults(ctx context.Context, r *connect.Request[apipb.La
 		return err
 	}
 	a.o.collectBelow(ctx, j)
-	for g, err := range a.o.keep.db.LateResults(ctx, j.ID) {
+	for g, err := range a.o.storage.db.LateResults(ctx, j.ID) {
 		if err == nil {
 			err = out.Send(storedPB(g))
 		}

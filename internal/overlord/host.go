@@ -55,7 +55,7 @@ func (h host) Waiting(ctx context.Context) ([]string, error) {
 
 // Enrolled names the machines that have one.
 func (h host) Enrolled(ctx context.Context) ([]string, error) {
-	certs, err := h.o.keep.current(ctx)
+	certs, err := h.o.storage.current(ctx)
 	return slices.Sorted(maps.Keys(certs)), err
 }
 

@@ -75,7 +75,7 @@ func (o *Overlord) giveKeys(w http.ResponseWriter, r *http.Request) {
 		b, err := o.dir.ReadFile(name)
 		switch {
 		case name == fileLogCrt:
-			b, err = o.keep.logKeyStatement(), nil
+			b, err = o.storage.logKeyStatement(), nil
 		case errors.Is(err, fs.ErrNotExist) && (name == fileFormer || name == fileCheckpoint):
 			continue
 		}

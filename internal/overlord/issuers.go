@@ -23,7 +23,7 @@ func (o *Overlord) openIssuers(ctx context.Context) error {
 	if o.parent != nil {
 		return nil
 	}
-	text, err := o.keep.db.Meta(ctx, metaIssuers)
+	text, err := o.storage.db.Meta(ctx, metaIssuers)
 	switch {
 	case errors.Is(err, store.ErrNotFound):
 	case err != nil:
@@ -46,10 +46,10 @@ func (o *Overlord) openIssuers(ctx context.Context) error {
 // keepIssuers has the store name the issuing CAs of this host.
 func (o *Overlord) keepIssuers(ctx context.Context) error {
 	text := string(pki.MarshalCerts(o.keys.issuers()...))
-	if have, err := o.keep.db.Meta(ctx, metaIssuers); err == nil && have == text {
+	if have, err := o.storage.db.Meta(ctx, metaIssuers); err == nil && have == text {
 		return nil
 	}
-	return o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaIssuers, text) })
+	return o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaIssuers, text) })
 }
 
 // issuers gives the issuing CAs of ours that are known, the present one first.

@@ -35,7 +35,7 @@ func (a fleetAPI) Call(ctx context.Context, r *connect.Request[apipb.CallRequest
 
 // carryOut carries out an order, with rules in stages, and shows what happens.
 func (a fleetAPI) carryOut(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules, out *connect.ServerStream[apipb.CallEvent]) error {
-	if problem := a.o.keep.auditProblem(); problem != "" {
+	if problem := a.o.storage.auditProblem(); problem != "" {
 		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; dominion audit verify says more", problem)
 	}
 	open := requestFrom(ctx)
@@ -218,7 +218,7 @@ func (a fleetAPI) Cancel(ctx context.Context, r *connect.Request[apipb.CancelReq
 			return nil, err
 		}
 	}
-	if err := a.o.keep.cancel(ctx, c, id); err != nil {
+	if err := a.o.storage.cancel(ctx, c, id); err != nil {
 		return nil, err
 	}
 	running, skipped := run.run.Cancel()
@@ -236,14 +236,14 @@ func (a fleetAPI) find(ctx context.Context, text string) (*running, store.Job, e
 		if r := a.o.jobs.job(id); r != nil {
 			return r, store.Job{}, nil
 		}
-		j, err := a.o.keep.db.Job(ctx, id)
+		j, err := a.o.storage.db.Job(ctx, id)
 		switch {
 		case errors.Is(err, store.ErrNotFound):
 			return nil, j, a.o.noJob(id)
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
 		case attempt == 20:
-			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, defaulted(a.o.keep.auditProblem(), "for the overlord to begin with it"))
+			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, defaulted(a.o.storage.auditProblem(), "for the overlord to begin with it"))
 		}
 		if await.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, j, ctx.Err()
@@ -290,7 +290,7 @@ func sendAccepted(id call.JobID, c call.Counts, out *connect.ServerStream[apipb.
 
 // sendStored sends the stored groups of a job from number first up to last, which is not among them.
 func (a fleetAPI) sendStored(ctx context.Context, id call.JobID, first, last int, out events) error {
-	for g, err := range a.o.keep.db.Results(ctx, id, first) {
+	for g, err := range a.o.storage.db.Results(ctx, id, first) {
 		if err != nil {
 			return err
 		}
@@ -330,7 +330,7 @@ func (a fleetAPI) Jobs(ctx context.Context, r *connect.Request[apipb.JobsRequest
 		out.Jobs[i] = a.jobPB(j)
 	}
 	if r.Msg.Job != "" {
-		n, err := a.o.keep.db.CountResults(ctx, rows[0].ID)
+		n, err := a.o.storage.db.CountResults(ctx, rows[0].ID)
 		if err != nil {
 			return nil, err
 		}
@@ -350,7 +350,7 @@ func (a fleetAPI) oneJob(ctx context.Context, text string) (store.Job, error) {
 	if err != nil {
 		return store.Job{}, call.Errorf(call.Invalid, "%v", err)
 	}
-	row, err := a.o.keep.db.Job(ctx, id)
+	row, err := a.o.storage.db.Job(ctx, id)
 	if c := callerFrom(ctx); errors.Is(err, store.ErrNotFound) || err == nil && c.limited() && row.Operator != c.Name {
 		err = a.o.noJob(id)
 	}
@@ -374,7 +374,7 @@ func (a fleetAPI) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]store
 			return nil, call.Errorf(call.Invalid, "%v", err)
 		}
 	}
-	return a.o.keep.db.Jobs(ctx, q)
+	return a.o.storage.db.Jobs(ctx, q)
 }
 
 // byMap says of what the store keeps of a job's ways whether to give it again takes the

@@ -28,7 +28,7 @@ const (
 
 // jobKeeper stores the results of one job, and acts on them.
 type jobKeeper struct {
-	*keep
+	*storage
 	r *running
 }
 
@@ -48,7 +48,7 @@ func (k jobKeeper) KeepResults(ctx context.Context, id call.JobID, groups []job.
 			k.r.unheard[name] = true
 		}
 	}
-	return k.keep.KeepResults(ctx, id, groups, end)
+	return k.storage.KeepResults(ctx, id, groups, end)
 }
 
 type lateKey struct {
@@ -67,7 +67,7 @@ func (o *Overlord) collectLate(s *session.Session, id, order call.JobID) {
 		ctx, stop := context.WithTimeout(o.life, lateTime)
 		defer stop()
 		told := session.JobResult{State: session.JobRunning}
-		j, err := o.keep.db.Job(ctx, id)
+		j, err := o.storage.db.Job(ctx, id)
 		args := session.JobArgs{Job: order.String(), Cancel: !j.Cancelled.IsZero()}
 		for pause := time.Duration(0); err == nil && told.State == session.JobRunning && await.Sleep(ctx, pause) == nil; pause = min(pause+time.Second, job.AskEvery) {
 			err = askPeer(ctx, s, session.MethodJob, args, &told)
@@ -101,13 +101,13 @@ func (o *Overlord) keepLate(ctx context.Context, id call.JobID, machine string, 
 		r.Output, r.Cut = nil, uint64(n)
 	}
 	sent := sha256.Sum256(told.Output)
-	return o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.AddLate(ctx, id, r, sent) })
+	return o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.AddLate(ctx, id, r, sent) })
 }
 
 // collectBelow asks sub-overlords for what they know of the machines that a job gave up.
 func (o *Overlord) collectBelow(ctx context.Context, j store.Job) {
 	var ways fleetpb.Delegate
-	givenUp, late, err := o.keep.db.Unheard(ctx, j.ID)
+	givenUp, late, err := o.storage.db.Unheard(ctx, j.ID)
 	if err != nil || givenUp == "" || proto.Unmarshal(j.Delegated, &ways) != nil {
 		return
 	}
@@ -162,7 +162,7 @@ func (o *Overlord) lateForParent(ctx context.Context, raw []byte) (session.LateR
 	}
 	o.collectBelow(ctx, j)
 	out, size := make(session.LateResult), 0
-	for _, groups := range []iter.Seq2[store.ResultGroup, error]{o.keep.db.Results(ctx, j.ID, 0), o.keep.db.LateResults(ctx, j.ID)} {
+	for _, groups := range []iter.Seq2[store.ResultGroup, error]{o.storage.db.Results(ctx, j.ID, 0), o.storage.db.LateResults(ctx, j.ID)} {
 		for g, err := range groups {
 			if err != nil || size > maxResult {
 				return out, err

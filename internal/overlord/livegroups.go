@@ -27,11 +27,11 @@ func errLive(g store.Group) error {
 }
 
 // liveGroup returns nil if no live group has the name.
-func (k *keep) liveGroup(name string) *liveGroup { return (*k.live.Load())[name] }
+func (k *storage) liveGroup(name string) *liveGroup { return (*k.live.Load())[name] }
 
 // patternOf returns a live group for the policy. A group that asks for facts is unknown there:
 // a machine must not choose by its facts who commands it.
-func (k *keep) patternOf(name string) *target.Expr {
+func (k *storage) patternOf(name string) *target.Expr {
 	if g := k.liveGroup(name); g != nil && g.Where == "" {
 		return g.expr
 	}
@@ -57,8 +57,8 @@ func (o *Overlord) liveMembers(ctx context.Context, g *liveGroup, among []string
 
 // allGroups returns the members of all groups. Those of live groups are among some sorted machines.
 func (o *Overlord) allGroups(ctx context.Context, among []string) (all map[string][]string, err error) {
-	all = maps.Clone(*o.keep.groups.Load())
-	for name, g := range *o.keep.live.Load() {
+	all = maps.Clone(*o.storage.groups.Load())
+	for name, g := range *o.storage.live.Load() {
 		if all[name], err = o.liveMembers(ctx, g, among); err != nil {
 			return nil, err
 		}
@@ -75,7 +75,7 @@ func (o *Overlord) setLiveGroup(ctx context.Context, c caller, g *liveGroup) ([]
 	if err != nil {
 		return nil, err
 	}
-	err = o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err = o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		node := ""
 		if err := tx.DropPrimary(ctx, g.Name, func(name string) bool { node = name; return true }); err != nil {
 			return err
@@ -89,5 +89,5 @@ func (o *Overlord) setLiveGroup(ctx context.Context, c caller, g *liveGroup) ([]
 	if err != nil {
 		return nil, err
 	}
-	return members, o.keep.loadGroups(context.WithoutCancel(ctx))
+	return members, o.storage.loadGroups(context.WithoutCancel(ctx))
 }

@@ -182,7 +182,7 @@ func (b *mapBuild) finish(ctx context.Context, c caller, m delegation.Map, pb *a
 	if !b.req.Dry && len(found) > maxMapFound {
 		return call.Errorf(call.Failed, "the map of %d machines is too large to be kept", n.Machines)
 	}
-	err = o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err = o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Actor: c.actor(), Action: "map.build", Subject: "map", Detail: detail})
 		if err != nil || b.req.Dry || o.cfg.Store == "" {
 			return err
@@ -226,7 +226,7 @@ func (o *Overlord) takeMap(ctx context.Context) error {
 	if o.cfg.Store == "" {
 		return nil
 	}
-	text, err := o.keep.db.Meta(ctx, metaMap)
+	text, err := o.storage.db.Meta(ctx, metaMap)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}

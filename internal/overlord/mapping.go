@@ -97,7 +97,7 @@ func (o *Overlord) describe(ctx context.Context, names []string) ([]session.MapM
 	if !away {
 		return out, nil
 	}
-	certs, err := o.keep.current(ctx)
+	certs, err := o.storage.current(ctx)
 	if err != nil {
 		return nil, err
 	}

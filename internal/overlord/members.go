@@ -49,7 +49,7 @@ func (m *members) take() map[string]bool {
 // that asked here themselves, each with its newest certificate that was not revoked, without the DER.
 // That may have ended: a machine belongs to the fleet until somebody removes it. The caller
 // must not change the map.
-func (k *keep) current(ctx context.Context) (map[string]enrol.Cert, error) {
+func (k *storage) current(ctx context.Context) (map[string]enrol.Cert, error) {
 	m := &k.members
 	m.reading.Lock()
 	defer m.reading.Unlock()
@@ -72,7 +72,7 @@ func (k *keep) current(ctx context.Context) (map[string]enrol.Cert, error) {
 	return next, nil
 }
 
-func (k *keep) readMembers(ctx context.Context) (map[string]enrol.Cert, error) {
+func (k *storage) readMembers(ctx context.Context) (map[string]enrol.Cert, error) {
 	subs, err := k.subs(ctx)
 	if err != nil {
 		return nil, err
@@ -106,7 +106,7 @@ func addMember(all map[string]enrol.Cert, m *enrol.Membership) {
 	}
 }
 
-func (k *keep) readChanged(ctx context.Context, all map[string]enrol.Cert, changed map[string]bool) (map[string]enrol.Cert, error) {
+func (k *storage) readChanged(ctx context.Context, all map[string]enrol.Cert, changed map[string]bool) (map[string]enrol.Cert, error) {
 	subs, err := k.subs(ctx)
 	if err != nil {
 		return nil, err
@@ -134,7 +134,7 @@ func (k *keep) readChanged(ctx context.Context, all map[string]enrol.Cert, chang
 }
 
 // update is one transaction in the words of package enrol.
-func (k *keep) update(ctx context.Context, fn func(enrolTx) error) error {
+func (k *storage) update(ctx context.Context, fn func(enrolTx) error) error {
 	var names []string
 	err := k.db.Update(ctx, func(tx *store.Tx) error {
 		if err := callerFrom(ctx).stillIn(ctx, tx); err != nil {

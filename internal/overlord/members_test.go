@@ -17,7 +17,7 @@ import (
 )
 
 // put stores a certificate that ended so long ago; revoked so long ago, for a reason, if there is one.
-func (k *keep) put(t *testing.T, id, serial string, ended, revoked time.Duration, reason string) {
+func (k *storage) put(t *testing.T, id, serial string, ended, revoked time.Duration, reason string) {
 	t.Helper()
 	who, err := pki.ParseIdentity(id)
 	if err != nil {
@@ -48,14 +48,14 @@ func TestMachinesStayInTheFleet(t *testing.T) {
 	const day = 24 * time.Hour
 	o := opened(t)
 	o.life = t.Context()
-	o.keep.put(t, "minion/away", "1", 10*day, 0, "")
-	o.keep.put(t, "minion/here", "2", -10*day, 0, "")
-	o.keep.put(t, "minion/stolen", "3", 40*day, 0, "") // it had ended when the next one was revoked
-	o.keep.put(t, "minion/stolen", "4", -10*day, 20*day, "stolen")
-	o.keep.put(t, "minion/again", "5", -10*day, 20*day, "stolen")
-	o.keep.put(t, "minion/again", "6", 5*day, 0, "")
-	o.keep.put(t, "overlord/low", "7", 10*day, 0, "")
-	o.keep.put(t, "operator/alice", "8", -10*day, 0, "")
+	o.storage.put(t, "minion/away", "1", 10*day, 0, "")
+	o.storage.put(t, "minion/here", "2", -10*day, 0, "")
+	o.storage.put(t, "minion/stolen", "3", 40*day, 0, "") // it had ended when the next one was revoked
+	o.storage.put(t, "minion/stolen", "4", -10*day, 20*day, "stolen")
+	o.storage.put(t, "minion/again", "5", -10*day, 20*day, "stolen")
+	o.storage.put(t, "minion/again", "6", 5*day, 0, "")
+	o.storage.put(t, "overlord/low", "7", 10*day, 0, "")
+	o.storage.put(t, "operator/alice", "8", -10*day, 0, "")
 	if err := o.loadFleet(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -90,15 +90,15 @@ func TestMembersAreReadAgain(t *testing.T) {
 	for i := range 150 {
 		id := fmt.Sprintf("%s/m%d", []string{"minion", "overlord"}[random.IntN(2)], random.IntN(10))
 		reason := []string{"", "", "stolen", pki.Replaced}[random.IntN(4)]
-		o.keep.put(t, id, fmt.Sprint(i), time.Duration(random.IntN(200)-100)*time.Hour, time.Duration(random.IntN(200))*time.Hour, reason)
+		o.storage.put(t, id, fmt.Sprint(i), time.Duration(random.IntN(200)-100)*time.Hour, time.Duration(random.IntN(200))*time.Hour, reason)
 		if i%3 > 0 {
 			continue
 		}
-		got, err := o.keep.current(t.Context())
+		got, err := o.storage.current(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, err := o.keep.readMembers(t.Context())
+		want, err := o.storage.readMembers(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -46,9 +46,9 @@ func newMetrics(o *Overlord) *metrics {
 	gauge("dominion_minions", "Minions known.", func() float64 { n, _ := o.fleet.count(); return float64(n) })
 	gauge("dominion_minions_connected", "Minions with a session.", func() float64 { _, n := o.fleet.count(); return float64(n) })
 	gauge("dominion_jobs_running", "Jobs with calls in the air.", func() float64 { return float64(o.jobs.count()) })
-	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.keep.logSize()) })
-	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return truth(o.keep.auditProblem() != "") })
-	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return truth(o.keep.problem() != "") })
+	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.storage.logSize()) })
+	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return truth(o.storage.auditProblem() != "") })
+	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return truth(o.storage.problem() != "") })
 	gauge("dominion_handshakes_pending", "TLS handshakes under way.", func() float64 { return float64(m.sessions.Pending.Load()) })
 	total := func(name, help string, f func() uint64) {
 		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(f()) }))

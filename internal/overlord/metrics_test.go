@@ -118,9 +118,9 @@ func TestMetrics(t *testing.T) {
 	})
 	os.Remove(filepath.Join(o.cfg.State, fileCheckpoint))
 	moves("audit_problem", func() {
-		o.keep.mu.Lock()
-		defer o.keep.mu.Unlock()
-		o.keep.seen["m2"] = nil
+		o.storage.mu.Lock()
+		defer o.storage.mu.Unlock()
+		o.storage.seen["m2"] = nil
 	})
 	for name := range metricValues(t, o) {
 		if !moved[name] {

@@ -136,14 +136,14 @@ func (o *Overlord) newServer() *http.Server {
 	p.SetHTTP1(true)
 	p.SetHTTP2(true)
 	p.SetUnencryptedHTTP2(true) // on the socket
-	d := newDoor(o)
+	d := newConnLimit(o)
 	mux.Handle("GET "+install.Path, o.installer(d))
 	mux.Handle("GET "+install.Path+"/", o.installer(d))
 	if o.prov != nil {
-		o.prov.door = d
+		o.prov.conns = d
 	}
 	return &http.Server{
-		Handler: withPatience(o.guard(o.limit(mux)), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
+		Handler: withStallLimit(o.guard(o.limit(mux)), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: strangerWindow, MaxReceiveBufferPerStream: strangerWindow},
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: quietLog(o.log),
 	}
@@ -276,5 +276,5 @@ func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
 	every(time.Second/2, "store presence", o.presence.store)
 	every(time.Second, "raise events about presence", o.presence.raise)
 	every(time.Second, "send rules", o.rules.distribute)
-	every(lookEvery, "index the audit log", o.keep.db.IndexLog)
+	every(lookEvery, "index the audit log", o.storage.db.IndexLog)
 }

@@ -108,7 +108,7 @@ func TestNodeNamesAreNobodysElse(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	err = o.keep.db.Update(t.Context(), func(tx *store.Tx) error {
+	err = o.storage.db.Update(t.Context(), func(tx *store.Tx) error {
 		return tx.PutCert(t.Context(), enrol.Cert{Serial: "1", Identity: pki.Identity{Role: "minion", Name: "n0000"}})
 	})
 	if err != nil {

@@ -15,9 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"dominion/internal/limit"
-	"dominion/internal/modules/run"
-
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/sync/singleflight"
@@ -28,8 +25,10 @@ import (
 	"dominion/internal/groupsource"
 	"dominion/internal/hook"
 	"dominion/internal/job"
+	"dominion/internal/limit"
 	"dominion/internal/minion"
 	"dominion/internal/modules/facts"
+	"dominion/internal/modules/run"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
@@ -50,7 +49,7 @@ type Overlord struct {
 	keys      *keys
 	trust     *pki.Trust
 	ends      atomic.Pointer[ends] // of certificates; nil: not looked yet
-	keep      *keep
+	storage   *storage
 	registrar *enrol.Registrar
 	table     *module.Table
 	metrics   *metrics
@@ -96,14 +95,14 @@ type Overlord struct {
 	minionCalls *semaphore.Weighted
 	finishing   *semaphore.Weighted
 	pulling     *semaphore.Weighted // candidates that are sent a piece of the cluster data
-	looking     lookers             // sub-overlords that look for a file
+	fileLookups peerLimit           // sub-overlords that look for a file
 	verifying   *semaphore.Weighted
 	taking      *semaphore.Weighted
 	scopes      scopes
-	matches     recent[matchKey, match] // of the last expressions
-	denials     limit.PerMinute         // on the audit log, by operator
-	connects    limit.PerMinute         // sessions, by machine
-	refusals    *audit.Meter            // of what is only logged
+	matches     lruCache[matchKey, match] // of the last expressions
+	denials     limit.PerMinute           // on the audit log, by operator
+	connects    limit.PerMinute           // sessions, by machine
+	refusals    *audit.Meter              // of what is only logged
 
 	asksRefusing sync.Mutex         // held while machines are asked whether they still refuse orders
 	showing      singleflight.Group // by session: see tellCheckpoint
@@ -114,8 +113,8 @@ type Overlord struct {
 	joining   sync.Mutex                // held while a host gets the keys
 	askedKeys atomic.Pointer[time.Time] // when one did last
 	addresses *addressBook
-	joinedTo  *joined      // where this host got its keys; nil: it is the first
-	room      *waitingRoom // nil: nobody else can have the store
+	joinedTo  *joined        // where this host got its keys; nil: it is the first
+	standby   *standbyServer // nil: nobody else can have the store
 	contact   atomic.Pointer[rootContact]
 
 	stopping chan struct{} // closed when the daemon begins to stop
@@ -213,7 +212,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	defer endLife()
 	o.life = life
 	o.takeUp()
-	waited := o.room.admit()
+	waited := o.standby.admit()
 	split := o.newListener(ln)
 	api := o.newServer()
 	g, gctx := errgroup.WithContext(ctx)
@@ -234,7 +233,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		g.Go(func() error { return o.renewals(gctx) })
 		g.Go(func() error { o.rejoins(gctx); return nil })
 	}
-	if o.room != nil {
+	if o.standby != nil {
 		g.Go(func() error { o.keepShared(gctx); return nil })
 	}
 	if boot != nil {
@@ -274,7 +273,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 		api.Close()
 	}
 	o.jobs.wait(last)
-	o.keep.db.Leave()
+	o.storage.db.Leave()
 	o.presence.stop(life)
 	o.findHosted() // for the next start
 	for _, s := range o.fleet.all() {
@@ -306,7 +305,7 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 	o.catalogue.init(o)
 	defer func() {
 		if err != nil {
-			o.room.leave()
+			o.standby.leave()
 			err = errors.Join(err, o.close())
 		}
 	}()
@@ -327,14 +326,14 @@ func open(ctx context.Context, cfg Config, log *slog.Logger, ln net.Listener) (_
 		return nil, err
 	}
 	if p, ok := ln.(*port); ok && o.parent == nil {
-		o.room = o.newWaitingRoom(p)
+		o.standby = o.newStandbyServer(p)
 	}
 	if err := o.makeTable(); err != nil {
 		return nil, err
 	}
 	o.budget.Spare = o.spareForOutputs
-	o.keep, err = openKeep(ctx, o)
-	if o.room != nil && o.room.close() && err == nil {
+	o.storage, err = openStorage(ctx, o)
+	if o.standby != nil && o.standby.close() && err == nil {
 		err = o.loadKeys() // they may have been renewed meanwhile
 	}
 	if err != nil {
@@ -424,8 +423,8 @@ func (o *Overlord) close() error {
 	if o.parent != nil && o.parent.agent != nil {
 		errs = append(errs, o.parent.agent.Close())
 	}
-	if o.keep != nil {
-		errs = append(errs, o.keep.close())
+	if o.storage != nil {
+		errs = append(errs, o.storage.close())
 	}
 	return errors.Join(append(errs, o.dir.Close())...)
 }
@@ -449,7 +448,7 @@ func (o *Overlord) loadPolicy() error {
 		return fmt.Errorf("policy %s is gone; without it everything would be allowed, which takes a restart", path)
 	}
 	if p != nil {
-		p = p.WithGroups(o.keep.group).WithLiveGroups(o.keep.patternOf)
+		p = p.WithGroups(o.storage.group).WithLiveGroups(o.storage.patternOf)
 	}
 	o.policy.Store(p)
 	return nil

@@ -223,7 +223,7 @@ func (k *keys) keepSub(g pki.OverlordGrant) error {
 // subRequest asks the root for everything that a sub-overlord needs from it.
 func (o *Overlord) subRequest() (pki.OverlordRequest, error) {
 	pub, _ := o.keys.logKey.Public().(ed25519.PublicKey)
-	return pki.NewOverlordRequest(o.cfg.Name, o.keys.sub.tls, o.keys.sub.issuing, pub, o.keep.logID())
+	return pki.NewOverlordRequest(o.cfg.Name, o.keys.sub.tls, o.keys.sub.issuing, pub, o.storage.logID())
 }
 
 // join gets this sub-overlord's certificates from its parent, unless it has them.
@@ -245,10 +245,10 @@ func (o *Overlord) join(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read %s: %w", fileLogCrt, err)
 	}
-	if k.LogID != o.keep.logID() || !k.PublicKey.Equal(o.keys.logKey.Public()) {
+	if k.LogID != o.storage.logID() || !k.PublicKey.Equal(o.keys.logKey.Public()) {
 		return fmt.Errorf("read %s: it is about another log (%s); restore store.db, log.key and log.crt together", fileLogCrt, k.LogID)
 	}
-	o.keep.logKeyCert.Store(&cert)
+	o.storage.logKeyCert.Store(&cert)
 	return nil
 }
 

@@ -305,14 +305,14 @@ func TestListIsStoredLater(t *testing.T) {
 	if n := mid.revoked().Number(); n != 1 {
 		t.Errorf("list %d is in force; want 1", n)
 	}
-	if _, err := mid.keep.db.Revocations(t.Context()); err == nil {
+	if _, err := mid.storage.db.Revocations(t.Context()); err == nil {
 		t.Fatal("it is stored at once")
 	}
 	mid.storeAgain(t.Context())
 	if _, ok := mid.fleet.look("web1"); ok {
 		t.Error("web1 is still one of its machines")
 	}
-	row, err := mid.keep.db.Revocations(t.Context())
+	row, err := mid.storage.db.Revocations(t.Context())
 	if err != nil || row.Number != 1 {
 		t.Errorf("the store has list %d, %v; want 1", row.Number, err)
 	}

@@ -19,7 +19,7 @@ import (
 func (o *Overlord) prepare(ctx context.Context) error {
 	o.metrics = newMetrics(o)
 	o.prepareSessions()
-	if o.keep.auditProblem() == "" {
+	if o.storage.auditProblem() == "" {
 		if err := o.openIssuers(ctx); err != nil {
 			return err
 		}
@@ -55,7 +55,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	if err := o.prepareProvision(); err != nil {
 		return err
 	}
-	if o.keep.auditProblem() != "" {
+	if o.storage.auditProblem() != "" {
 		return nil // open jobs stay open: nothing can be written
 	}
 	return o.findOpen(ctx)
@@ -88,8 +88,8 @@ func (o *Overlord) lookForStrays() {
 func (o *Overlord) prepareRegistrar(ctx context.Context) error {
 	o.prepareHooks()
 	r, err := enrol.New(enrol.Config{
-		Store: enrolStore{o.keep}, RootCert: o.keys.rootCert, Root: o.keys.root, Issuing: o.keys.issuing.Load(),
-		Overlord: o.cfg.Name, LogID: o.keep.logID(), RootHost: o.rootHost, RootAway: o.joinedTo.rootAway(), Relay: o.relayOr(), RelayRevoke: o.relayRevokeOr(), RenewAway: o.renewAwayOr(),
+		Store: enrolStore{o.storage}, RootCert: o.keys.rootCert, Root: o.keys.root, Issuing: o.keys.issuing.Load(),
+		Overlord: o.cfg.Name, LogID: o.storage.logID(), RootHost: o.rootHost, RootAway: o.joinedTo.rootAway(), Relay: o.relayOr(), RelayRevoke: o.relayRevokeOr(), RenewAway: o.renewAwayOr(),
 		Glob: func(pattern string) (func(string) bool, error) {
 			p, err := target.Glob(pattern)
 			return p.Match, err
@@ -105,7 +105,7 @@ func (o *Overlord) prepareRegistrar(ctx context.Context) error {
 	if err := r.SetAutosign(autosignRules(o.cfg.Autosign)); err != nil {
 		return err
 	}
-	row, err := o.keep.db.Revocations(ctx)
+	row, err := o.storage.db.Revocations(ctx)
 	if errors.Is(err, store.ErrNotFound) {
 		o.revlist.Store(&revocations{list: pki.NewRevocations()})
 		return nil
@@ -129,7 +129,7 @@ func (o *Overlord) onRevoked(signed []byte, list *pki.RevocationList, ids []pki.
 	o.background.Go(o.cutOperators)
 	o.rules.changed.Store(true)
 	o.background.Go(func() {
-		if o.room != nil && o.joinedTo == nil {
+		if o.standby != nil && o.joinedTo == nil {
 			o.rememberRevocations()
 		}
 		if newest { // a later list holds this one's entries, and was sent
@@ -166,7 +166,7 @@ func (o *Overlord) onGranted(id pki.Identity) {
 // dropRevoked forgets the machines that do not belong to the fleet any more, and ends their
 // sessions, whatever certificate they began with.
 func (o *Overlord) dropRevoked(ids []pki.Identity) {
-	certs, err := o.keep.current(o.life)
+	certs, err := o.storage.current(o.life)
 	if err != nil {
 		o.log.Error("revoked machines not forgotten", "error", err)
 		return
@@ -196,11 +196,11 @@ func (o *Overlord) cutExpired(now time.Time) {
 
 // loadFleet makes the machines known that belong to the fleet.
 func (o *Overlord) loadFleet(ctx context.Context) error {
-	certs, err := o.keep.current(ctx)
+	certs, err := o.storage.current(ctx)
 	if err != nil {
 		return err
 	}
-	rows, err := o.keep.db.Minions(ctx, false)
+	rows, err := o.storage.db.Minions(ctx, false)
 	if err != nil {
 		return err
 	}

@@ -72,16 +72,16 @@ func awayText(since, now time.Time, why string) string {
 // load reads who was seen when. Sessions without a stored end have ended with the last overlord.
 func (p *presence) load(ctx context.Context, o *Overlord) error {
 	p.o, p.after, p.began, p.alive = o, cmp.Or(time.Duration(o.cfg.Presence.After), defaultAwayAfter), time.Now(), time.Now()
-	text, err := o.keep.db.Meta(ctx, metaAlive)
+	text, err := o.storage.db.Meta(ctx, metaAlive)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
 	alive, _ := strconv.ParseInt(text, 10, 64) // zero at the first start
-	rows, err := o.keep.db.Minions(ctx, false)
+	rows, err := o.storage.db.Minions(ctx, false)
 	if err != nil {
 		return err
 	}
-	if p.open, err = o.keep.db.OpenEventsOf(ctx, ownSource); err != nil {
+	if p.open, err = o.storage.db.OpenEventsOf(ctx, ownSource); err != nil {
 		return err
 	}
 	o.fleet.mu.Lock()
@@ -132,7 +132,7 @@ func (p *presence) write(ctx context.Context) error {
 	names := slices.Collect(maps.Keys(p.unsaved))
 	p.unsaved, p.alive = nil, now
 	p.mu.Unlock()
-	err := p.o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err := p.o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		for _, name := range names {
 			if m, ok := p.o.fleet.look(name); ok && m.session == nil {
 				if err := tx.MinionLeft(ctx, name, m.since, m.reason); err != nil {
@@ -150,7 +150,7 @@ func (p *presence) write(ctx context.Context) error {
 
 // stop stores the moment at which the overlord ends its sessions. It waits for a second at most.
 func (p *presence) stop(ctx context.Context) {
-	if p.o.keep.problem() != "" {
+	if p.o.storage.problem() != "" {
 		return
 	}
 	ctx, done := context.WithTimeout(ctx, time.Second)

@@ -43,7 +43,7 @@ type provisioning struct {
 	port     string // of sessions and the API
 	boot     string // host:port of /boot
 	bootPort string
-	door     *door // of that port
+	conns    *connLimit // of that port
 }
 
 // prepareProvision opens the directory of node scripts and files, which it
@@ -136,7 +136,7 @@ func (p *provisioning) at(reached netip.Addr) (server, boot string) {
 // proven notes that a connection is a node's, so that others do not push it aside.
 func (p *provisioning) proven(r *http.Request) {
 	if c, ok := r.Context().Value(netConnKey{}).(net.Conn); ok {
-		p.door.isNode(c)
+		p.conns.isNode(c)
 	}
 }
 
@@ -199,7 +199,7 @@ func (o *Overlord) serveBoot(ctx context.Context, ln net.Listener) error {
 	}
 	o.log.Info("nodes boot here", "address", ln.Addr().String(), "statedir", o.prov.cfg.Statedir, "rules", o.prov.cfg.Rules)
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return ignoreClosed(s.Serve(newCrowd(ln, o.log))) })
+	g.Go(func() error { return ignoreClosed(s.Serve(newListenerLimit(ln, o.log))) })
 	g.Go(func() error {
 		<-gctx.Done()
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(o.cfg.Grace))
@@ -212,8 +212,8 @@ func (o *Overlord) serveBoot(ctx context.Context, ln net.Listener) error {
 	return g.Wait()
 }
 
-// crowd is a listener that closes connections over its bounds.
-type crowd struct {
+// listenerLimit is a listener that closes connections over its bounds.
+type listenerLimit struct {
 	net.Listener
 	log *slog.Logger
 
@@ -222,12 +222,12 @@ type crowd struct {
 	from map[netip.Addr]int
 }
 
-func newCrowd(ln net.Listener, log *slog.Logger) *crowd {
-	return &crowd{Listener: ln, log: log, from: make(map[netip.Addr]int)}
+func newListenerLimit(ln net.Listener, log *slog.Logger) *listenerLimit {
+	return &listenerLimit{Listener: ln, log: log, from: make(map[netip.Addr]int)}
 }
 
 // Accept implements net.Listener.
-func (c *crowd) Accept() (net.Conn, error) {
+func (c *listenerLimit) Accept() (net.Conn, error) {
 	for {
 		conn, err := c.Listener.Accept()
 		if err != nil {
@@ -242,7 +242,7 @@ func (c *crowd) Accept() (net.Conn, error) {
 	}
 }
 
-func (c *crowd) enter(a netip.Addr) bool {
+func (c *listenerLimit) enter(a netip.Addr) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.all >= maxBootConns || c.from[a] >= maxBootSource {
@@ -253,7 +253,7 @@ func (c *crowd) enter(a netip.Addr) bool {
 	return true
 }
 
-func (c *crowd) leave(a netip.Addr) {
+func (c *listenerLimit) leave(a netip.Addr) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.all--
@@ -291,6 +291,6 @@ func (o *Overlord) nodeCounts(ctx context.Context) (*apipb.NodeCounts, error) {
 	if o.prov == nil {
 		return nil, nil
 	}
-	c, err := o.keep.db.NodeCounts(ctx)
+	c, err := o.storage.db.NodeCounts(ctx)
 	return &apipb.NodeCounts{All: uint64(c.All), Held: uint64(c.Held), Claimed: uint64(c.Claimed)}, err
 }

@@ -211,15 +211,15 @@ func (a *above) bytes(ctx context.Context, name string, hops int, d blob.Digest,
 	return a.o.parent.agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
 
-// lookers counts the questions of sub-overlords that are worked on. The zero value works.
-type lookers struct {
+// peerLimit counts the questions of sub-overlords that are worked on. The zero value works.
+type peerLimit struct {
 	mu  sync.Mutex // covers what follows
 	all int
 	of  map[string]int
 }
 
 // enter says whether there is room for one more of a sub-overlord; leave gives it back.
-func (l *lookers) enter(peer string) bool {
+func (l *peerLimit) enter(peer string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.all >= maxLooking || l.of[peer] >= maxLookingSub {
@@ -233,7 +233,7 @@ func (l *lookers) enter(peer string) bool {
 	return true
 }
 
-func (l *lookers) leave(peer string) {
+func (l *peerLimit) leave(peer string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all--
@@ -250,12 +250,12 @@ func (h handler) provisionFile(s *session.Session, id uint64, c *fleetpb.Call) {
 		return
 	}
 	peer := s.Peer().Name
-	if !h.o.looking.enter(peer) {
+	if !h.o.fileLookups.enter(peer) {
 		h.reply(s, id, nil, call.Errorf(call.Busy, "too many files are looked for at once"))
 		return
 	}
 	h.o.background.Go(func() {
-		defer h.o.looking.leave(peer)
+		defer h.o.fileLookups.leave(peer)
 		ctx, cancel := context.WithTimeout(h.o.life, aboveTime)
 		defer cancel()
 		out, err := h.o.fileBelow(ctx, peer, c.Args)

@@ -36,7 +36,7 @@ func TestStrangersAskAbove(t *testing.T) {
 // One sub-overlord that asks without end leaves room for others.
 func TestLookers(t *testing.T) {
 	t.Parallel()
-	var l lookers
+	var l peerLimit
 	n := 0
 	for ; n < 2*maxLooking && l.enter("greedy"); n++ {
 	}

@@ -20,7 +20,7 @@ type provStore struct{ o *Overlord }
 // Update implements provision.Store. Groups that changed are read again.
 func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) error {
 	regrouped := false
-	err := s.o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err := s.o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		regrouped = false
 		if err := callerFrom(ctx).stillIn(ctx, tx); err != nil {
 			return err
@@ -31,7 +31,7 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 		return s.o.deny(ctx, policy.GroupsSet.Name, e.group)
 	}
 	if err == nil && regrouped {
-		err = s.o.keep.loadGroups(context.WithoutCancel(ctx)) // they are changed, whether or not the caller stays
+		err = s.o.storage.loadGroups(context.WithoutCancel(ctx)) // they are changed, whether or not the caller stays
 		s.o.reviewJobs()
 	}
 	return err
@@ -39,7 +39,7 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 
 // View implements provision.Store.
 func (s provStore) View(ctx context.Context, fn func(provision.View) error) error {
-	return fn(provView{ctx, s.o.keep.db})
+	return fn(provView{ctx, s.o.storage.db})
 }
 
 // nodeReader is what reads in the store: its readers, or a transaction.

@@ -108,9 +108,9 @@ func (g knownGroups) get(name string) ([]string, bool) {
 
 // groups asks the sources for those of some groups that are theirs.
 func (o *Overlord) groups(ctx context.Context, names []string) (knownGroups, error) {
-	out := knownGroups{own: o.keep.group, sourced: make(map[string][]string)}
+	out := knownGroups{own: o.storage.group, sourced: make(map[string][]string)}
 	for _, name := range names {
-		if g := o.keep.liveGroup(name); g != nil {
+		if g := o.storage.liveGroup(name); g != nil {
 			var err error
 			if out.sourced[name], err = o.liveMembers(ctx, g, o.fleet.list()); err != nil {
 				return out, err
@@ -194,7 +194,7 @@ func (o *Overlord) judge(ctx context.Context, cond *where.Expr, names []string, 
 		}
 		return nil
 	}
-	for m, err := range o.keep.db.Facts(ctx) {
+	for m, err := range o.storage.db.Facts(ctx) {
 		if err != nil {
 			return nil, nil, causeOf(ctx, fmt.Errorf("read the facts: %w", err))
 		}

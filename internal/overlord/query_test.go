@@ -26,7 +26,7 @@ func (o *Overlord) machine(t *testing.T, name, facts string) {
 	if facts == "" {
 		return
 	}
-	if err := o.keep.facts(t.Context(), name, []byte(facts)); err != nil {
+	if err := o.storage.facts(t.Context(), name, []byte(facts)); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -172,7 +172,7 @@ func (m *minionState) problem(now time.Time, list uint64) string {
 
 // loadRefusals learns which events about refusals are open.
 func (o *Overlord) loadRefusals(ctx context.Context) error {
-	rows, err := o.keep.db.OpenEventsOf(ctx, ownSource)
+	rows, err := o.storage.db.OpenEventsOf(ctx, ownSource)
 	for _, r := range rows {
 		if r.Name == refusalEvent {
 			o.fleet.told(r.Machine, true)

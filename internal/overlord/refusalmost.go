@@ -38,7 +38,7 @@ func (o *Overlord) refusedByMost(now time.Time) string {
 
 // tellMost has an event of this overlord open while most machines refuse orders.
 func (o *Overlord) tellMost(ctx context.Context, why string) error {
-	rows, err := o.keep.db.OpenEventsOf(ctx, o.cfg.Name)
+	rows, err := o.storage.db.OpenEventsOf(ctx, o.cfg.Name)
 	if err != nil {
 		return err
 	}

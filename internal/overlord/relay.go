@@ -241,7 +241,7 @@ func (o *Overlord) storeAgain(ctx context.Context) {
 // storeList stores a list that came from above, and notes which of the certificates
 // granted here it names. It gives whose they are.
 func (o *Overlord) storeList(ctx context.Context, root *x509.Certificate, signed []byte, list *pki.RevocationList, from string) (ids []pki.Identity, err error) {
-	k := o.keep
+	k := o.storage
 	now, sure := o.mayRemove()
 	ended := now
 	if !sure {
@@ -286,7 +286,7 @@ func (o *Overlord) storeList(ctx context.Context, root *x509.Certificate, signed
 }
 
 // subs gives the names of the sub-overlords that asked here for their certificates.
-func (k *keep) subs(ctx context.Context) (map[string]bool, error) {
+func (k *storage) subs(ctx context.Context) (map[string]bool, error) {
 	all, err := k.db.MetaBelow(ctx, metaSub)
 	if err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ import (
 func (o *Overlord) group(t *testing.T, name string, members ...string) {
 	t.Helper()
 	alice := caller{Identity: pki.Identity{Role: pki.Operator, Name: "alice"}}
-	if _, err := o.keep.setGroup(t.Context(), alice, name, members, apipb.SetGroupRequest_REPLACE); err != nil {
+	if _, err := o.storage.setGroup(t.Context(), alice, name, members, apipb.SetGroupRequest_REPLACE); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -18,7 +18,7 @@ import (
 // findOpen prepares the jobs to go on that an overlord before this one had not
 // closed. What their machines have done meanwhile is asked when they connect.
 func (o *Overlord) findOpen(ctx context.Context) error {
-	jobs, err := o.keep.db.OpenJobs(ctx)
+	jobs, err := o.storage.db.OpenJobs(ctx)
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 			return nil, err
 		}
 	}
-	if req.Rollout, err = o.keep.rollout(ctx, j.ID); err != nil {
+	if req.Rollout, err = o.storage.rollout(ctx, j.ID); err != nil {
 		return nil, err
 	}
 	p, err := job.NewPlan(req)
@@ -85,7 +85,7 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 	if seen, doubt := o.clock.Began(); doubt {
 		r.run.Remains(p.Order.Expiry.Sub(seen))
 	}
-	for g, err := range o.keep.db.Results(ctx, j.ID, 0) {
+	for g, err := range o.storage.db.Results(ctx, j.ID, 0) {
 		if err != nil {
 			return nil, err
 		}
@@ -95,7 +95,7 @@ func (o *Overlord) resume(ctx context.Context, j store.Job) (*running, error) {
 		}
 		r.run.Restore(job.Group{Number: g.Number, Names: names, Status: g.Status, Code: g.Code, Detail: g.Detail})
 	}
-	folded, err := o.keep.db.Unsent(ctx, j.ID)
+	folded, err := o.storage.db.Unsent(ctx, j.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +140,7 @@ func (o *Overlord) closeUnread(ctx context.Context, j store.Job, why error) erro
 		}
 	}
 	counts, next := call.Counts{Targeted: j.Counts.Targeted}, 0
-	for g, err := range o.keep.db.Results(ctx, j.ID, 0) {
+	for g, err := range o.storage.db.Results(ctx, j.ID, 0) {
 		if err != nil {
 			return err
 		}
@@ -158,10 +158,10 @@ func (o *Overlord) closeUnread(ctx context.Context, j store.Job, why error) erro
 	}
 	rest := counts.Targeted - counts.Done()
 	if readable && rest > 0 && rest == len(missing) {
-		if err := o.keep.KeepResults(ctx, j.ID, []job.Group{lost}, nil); err != nil {
+		if err := o.storage.KeepResults(ctx, j.ID, []job.Group{lost}, nil); err != nil {
 			return err
 		}
 	}
 	counts.Add(lost.Status, max(rest, 0))
-	return o.keep.end(ctx, j.ID, counts, "the overlord could not go on with it: "+why.Error())
+	return o.storage.end(ctx, j.ID, counts, "the overlord could not go on with it: "+why.Error())
 }

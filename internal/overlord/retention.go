@@ -66,7 +66,7 @@ const soon = 5 * time.Minute
 // retain removes what the configuration does not keep, until ctx ends. By a clock that is
 // years ahead all is too old: nothing goes while it is in doubt.
 func (o *Overlord) retain(ctx context.Context) {
-	c, db := o.cfg.Retention, o.keep.db
+	c, db := o.cfg.Retention, o.storage.db
 	pruner := db.Pruner(store.Retention{Jobs: c.results(), Records: time.Duration(c.Audit), RecordSize: int64(c.AuditSize)})
 	next := time.NewTimer(min(soon, c.every()))
 	defer next.Stop()

@@ -26,7 +26,7 @@ func (r *running) forbidden() ([]string, *call.Error) {
 			return p.Machines(), errRevoked(p.Operator, reason)
 		}
 	}
-	now, groups := r.o.currentPolicy(), r.o.keep.groups.Load()
+	now, groups := r.o.currentPolicy(), r.o.storage.groups.Load()
 	if now == nil || p.Operator == localOperator && !p.Part {
 		return nil, nil
 	}

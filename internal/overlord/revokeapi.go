@@ -125,8 +125,8 @@ func (o *Overlord) machinesBelow(sub string) []string {
 
 // groupsToLeave returns the fixed groups of a machine. A node keeps its primary group, which chooses its scripts.
 func (o *Overlord) groupsToLeave(ctx context.Context, name string) (out []string) {
-	node, _ := o.keep.db.Node(ctx, name) // most machines are no nodes
-	for group, members := range *o.keep.groups.Load() {
+	node, _ := o.storage.db.Node(ctx, name) // most machines are no nodes
+	for group, members := range *o.storage.groups.Load() {
 		if group != node.Group && slices.Contains(members, name) {
 			out = append(out, group)
 		}
@@ -138,20 +138,20 @@ func (o *Overlord) groupsToLeave(ctx context.Context, name string) (out []string
 // forgetMachine takes a revoked machine out of groups; with facts it deletes its facts and address.
 func (o *Overlord) forgetMachine(ctx context.Context, c caller, name string, groups []string, facts bool) error {
 	for _, group := range groups {
-		if _, err := o.keep.setGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {
+		if _, err := o.storage.setGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {
 			return err
 		}
 	}
 	if !facts {
 		return nil
 	}
-	return o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.DeleteMinion(ctx, name) })
+	return o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.DeleteMinion(ctx, name) })
 }
 
 // forgetRevoked removes what an earlier revocation left of a machine. If there is nothing, it returns notFound.
 func (a adminAPI) forgetRevoked(ctx context.Context, c caller, name string, dry bool, notFound error) (*connect.Response[apipb.RevokeCertResponse], error) {
 	out := &apipb.RevokeCertResponse{Groups: a.o.groupsToLeave(ctx, name)}
-	if _, err := a.o.keep.db.Minion(ctx, name); a.o.fleet.isSub(name) || err != nil && len(out.Groups) == 0 {
+	if _, err := a.o.storage.db.Minion(ctx, name); a.o.fleet.isSub(name) || err != nil && len(out.Groups) == 0 {
 		return nil, notFound
 	}
 	if dry {

@@ -98,7 +98,7 @@ func (o *Overlord) cutLapsed(ctx context.Context, now time.Time) {
 			continue
 		}
 		key := pki.FingerprintOf(r.cert)
-		rows, err := o.keep.db.CertsOf(ctx, string(pki.Operator), r.operator)
+		rows, err := o.storage.db.CertsOf(ctx, string(pki.Operator), r.operator)
 		if err == nil && !slices.ContainsFunc(rows, func(c enrol.Cert) bool { return c.Fingerprint == key && c.Revoked.IsZero() && now.Before(c.NotAfter) }) {
 			r.hangUp()
 		}

@@ -55,7 +55,7 @@ func (o *Overlord) keysOf(ctx context.Context, by string, names []string) (map[s
 		return nil, nil
 	case fact:
 		steps := strings.Split(path, ".")
-		for m, err := range o.keep.db.Facts(ctx) {
+		for m, err := range o.storage.db.Facts(ctx) {
 			if err != nil {
 				return nil, fmt.Errorf("read the facts: %w", err)
 			}
@@ -138,7 +138,7 @@ func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 }
 
 // rollout gives the stages of a stored job; nil: it has none.
-func (k *keep) rollout(ctx context.Context, id call.JobID) (*job.Rollout, error) {
+func (k *storage) rollout(ctx context.Context, id call.JobID) (*job.Rollout, error) {
 	row, err := k.db.Rollout(ctx, id)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil, nil
@@ -162,12 +162,12 @@ func (k *keep) rollout(ctx context.Context, id call.JobID) (*job.Rollout, error)
 }
 
 // KeepStage implements job's keeper.
-func (k *keep) KeepStage(ctx context.Context, id call.JobID, s rollout.State) error {
+func (k *storage) KeepStage(ctx context.Context, id call.JobID, s rollout.State) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error { return tx.SetStage(ctx, id, s.Begun, s.Since, s.Rested) })
 }
 
 // steer stores who holds a roll-out up, or that nobody does, and the stage that is confirmed.
-func (k *keep) steer(ctx context.Context, c caller, action string, id call.JobID, pausedBy string, confirmed int) error {
+func (k *storage) steer(ctx context.Context, c caller, action string, id call.JobID, pausedBy string, confirmed int) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		if err := tx.SteerRollout(ctx, id, pausedBy, confirmed); err != nil {
 			return err
@@ -226,7 +226,7 @@ func (a fleetAPI) pause(ctx context.Context, c caller, run *running, now *rollou
 	case now.PausedBy != "":
 		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
 	}
-	if err := a.o.keep.steer(ctx, c, "job.pause", id, c.Name, 0); err != nil {
+	if err := a.o.storage.steer(ctx, c, "job.pause", id, c.Name, 0); err != nil {
 		return err
 	}
 	run.run.Hold(c.Name)
@@ -247,7 +247,7 @@ func (a fleetAPI) goOn(ctx context.Context, c caller, run *running, now *rollout
 			return call.Errorf(call.Conflict, "nothing holds job %s up: see it with: dominion job show %[1]s", id)
 		}
 	}
-	if err := a.o.keep.steer(ctx, c, "job.resume", id, "", confirmed); err != nil {
+	if err := a.o.storage.steer(ctx, c, "job.resume", id, "", confirmed); err != nil {
 		return err
 	}
 	run.run.GoOn(confirmed)
@@ -266,11 +266,11 @@ func rollingPB(r *rollout.Progress) *apipb.Rolling {
 
 // rolloutPB gives the stages of a job with what became of their machines; nil: it has none.
 func (a fleetAPI) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, error) {
-	ro, err := a.o.keep.rollout(ctx, j.ID)
+	ro, err := a.o.storage.rollout(ctx, j.ID)
 	if ro == nil || err != nil {
 		return nil, err
 	}
-	outcomes, err := a.o.keep.db.Outcomes(ctx, j.ID)
+	outcomes, err := a.o.storage.db.Outcomes(ctx, j.ID)
 	if err != nil {
 		return nil, err
 	}

@@ -126,7 +126,7 @@ func (o *Overlord) takeShared(ctx context.Context) error {
 // warnings says what works now and will not: renewals that are overdue, and how the store
 // can lose something.
 func (o *Overlord) warnings(ctx context.Context) string {
-	all := []string{o.overdue(time.Now()), o.unlistedWarning(), o.diskWarning(), o.keep.db.Warning(ctx)}
+	all := []string{o.overdue(time.Now()), o.unlistedWarning(), o.diskWarning(), o.storage.db.Warning(ctx)}
 	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
 }
 
@@ -190,7 +190,7 @@ func (j joined) renew(ctx context.Context, dir *pki.Dir, r renewal) ([]byte, err
 }
 
 // fromHost says whether a request comes from another host of this overlord.
-func (r *waitingRoom) fromHost(req *http.Request) bool {
+func (r *standbyServer) fromHost(req *http.Request) bool {
 	if req.TLS == nil || len(req.TLS.PeerCertificates) == 0 || req.Method != http.MethodPost {
 		return false
 	}
@@ -211,7 +211,7 @@ func (r *waitingRoom) fromHost(req *http.Request) bool {
 }
 
 // keysFor gives another host the keys that this one has: it may have renewed them.
-func (r *waitingRoom) keysFor(w http.ResponseWriter) {
+func (r *standbyServer) keysFor(w http.ResponseWriter) {
 	files := make(map[string][]byte)
 	for _, name := range []string{fileRootCert, fileIssuingKey, fileIssuingCert, fileFormer, fileTLSKey, fileTLSCert} {
 		b, err := r.o.dir.ReadFile(name)
@@ -232,7 +232,7 @@ func (r *waitingRoom) keysFor(w http.ResponseWriter) {
 }
 
 // renewFor signs a renewal, or passes it on to where the root's key is.
-func (r *waitingRoom) renewFor(w http.ResponseWriter, req *http.Request) {
+func (r *standbyServer) renewFor(w http.ResponseWriter, req *http.Request) {
 	leaf, err := r.renewal(req)
 	if err == nil {
 		w.Header().Set("Content-Type", "application/pkix-cert")
@@ -247,7 +247,7 @@ func (r *waitingRoom) renewFor(w http.ResponseWriter, req *http.Request) {
 	http.Error(w, errorText(err), status)
 }
 
-func (r *waitingRoom) renewal(req *http.Request) ([]byte, error) {
+func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(req.Body, maxRenew))
 	if err != nil {
 		return nil, err
@@ -299,7 +299,7 @@ func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.Revoc
 
 // renewShared keeps the keys fresh that hosts have in common while the host of the root's key
 // stands by, until ctx ends.
-func (r *waitingRoom) renewShared(ctx context.Context) {
+func (r *standbyServer) renewShared(ctx context.Context) {
 	for r.keys.await(ctx, renewEvery) {
 		if err := r.keys.renew(time.Now()); err != nil {
 			r.o.log.Error("own certificates not renewed", "error", err)

@@ -92,7 +92,7 @@ func (o *Overlord) learntRoot(known *x509.Certificate) (*x509.Certificate, error
 // renewLogKeyCert has the log key certified for as long as the root lasts, or reads what
 // the host of the root's key has certified meanwhile.
 func (o *Overlord) renewLogKeyCert(root *x509.Certificate) error {
-	now, err := pki.OpenLogKey(root, o.keep.logKeyStatement())
+	now, err := pki.OpenLogKey(root, o.storage.logKeyStatement())
 	if err != nil {
 		return fmt.Errorf("read the statement about the log key: %w", err)
 	}
@@ -100,7 +100,7 @@ func (o *Overlord) renewLogKeyCert(root *x509.Certificate) error {
 		if now.NotAfter.Equal(root.NotAfter) {
 			return nil
 		}
-		return o.keep.certifyLogKey(o.keys.authority())
+		return o.storage.certifyLogKey(o.keys.authority())
 	}
 	b, err := o.dir.ReadFile(fileLogCrt)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -111,13 +111,13 @@ func (o *Overlord) renewLogKeyCert(root *x509.Certificate) error {
 	}
 	next, err := pki.OpenLogKey(root, b)
 	if err == nil && next.LogID == now.LogID && next.PublicKey.Equal(now.PublicKey) && next.NotAfter.After(now.NotAfter) {
-		o.keep.logKeyCert.Store(&b)
+		o.storage.logKeyCert.Store(&b)
 	}
 	return err
 }
 
 // certifyLogKey lets the root say whose the log key is, for as long as the root lasts.
-func (k *keep) certifyLogKey(root *pki.Authority) error {
+func (k *storage) certifyLogKey(root *pki.Authority) error {
 	cert, err := pki.SignLogKey(root, pki.LogKey{LogID: k.logKey.LogID, Overlord: k.logKey.Overlord, PublicKey: k.logKey.Public, NotAfter: root.Cert.NotAfter})
 	if err != nil {
 		return fmt.Errorf("certify the log key: %w", err)
@@ -128,7 +128,7 @@ func (k *keep) certifyLogKey(root *pki.Authority) error {
 
 // logKeyStatement is the root's word for the log key; nil at a sub-overlord that has not
 // enrolled yet.
-func (k *keep) logKeyStatement() []byte {
+func (k *storage) logKeyStatement() []byte {
 	if b := k.logKeyCert.Load(); b != nil {
 		return *b
 	}

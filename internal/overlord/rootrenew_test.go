@@ -60,7 +60,7 @@ func TestRootReachesSubOverlords(t *testing.T) {
 		t.Fatal(err)
 	}
 	top.watchEnds(t.Context(), now)
-	if k, err := pki.OpenLogKey(old, top.keep.logKeyStatement()); err != nil || !k.NotAfter.Equal(next.Cert.NotAfter) {
+	if k, err := pki.OpenLogKey(old, top.storage.logKeyStatement()); err != nil || !k.NotAfter.Equal(next.Cert.NotAfter) {
 		t.Errorf("the statement about the log key ends at %s, %v; want %s", k.NotAfter, err, next.Cert.NotAfter)
 	}
 	low.parent.agent.Reconnect(t.Context())

@@ -61,7 +61,7 @@ type storedRules struct {
 
 func (k *ruleKeeper) load(ctx context.Context, o *Overlord) error {
 	k.o, k.own = o, make(map[string]groupRules)
-	texts, err := o.keep.db.MetaBelow(ctx, metaRules)
+	texts, err := o.storage.db.MetaBelow(ctx, metaRules)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func (k *ruleKeeper) load(ctx context.Context, o *Overlord) error {
 		}
 		k.own[doc.Group] = groupRules{doc, s.Revoked}
 	}
-	text, err := o.keep.db.Meta(ctx, metaInherited)
+	text, err := o.storage.db.Meta(ctx, metaInherited)
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (k *ruleKeeper) inherit(ctx context.Context, raw []byte) error {
 	defer k.mu.Unlock()
 	k.inherited = docs
 	k.changed.Store(true)
-	return k.o.keep.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaInherited, string(raw)) })
+	return k.o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaInherited, string(raw)) })
 }
 
 // Rules implements RuleServiceHandler.
@@ -187,7 +187,7 @@ func (k *ruleKeeper) saveLocked(ctx context.Context, d groupRules, actor string)
 		rule = []string{"ended, since " + d.Signer.Identity.String() + " was revoked"}
 	}
 	detail := truncate.Bytes(fmt.Sprintf("serial %d; %s", d.Serial, strings.Join(rule, "; ")), 4000)
-	err = k.o.keep.db.Update(ctx, func(tx *store.Tx) error {
+	err = k.o.storage.db.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Audit(&auditpb.Record{Actor: actor, Action: policy.RulesSet.Name, Subject: d.Group, Detail: detail, Statement: text})
 		return errors.Join(err, tx.SetMeta(ctx, metaRules+d.Group, string(text)))
 	})

@@ -56,7 +56,7 @@ func (k *ruleKeeper) inForce() (docs []rules.Opened, ever bool) {
 
 // distribute sends rules to each machine whose rules have changed, or whose session is new.
 func (k *ruleKeeper) distribute(ctx context.Context) (err error) {
-	groups := k.o.keep.groups.Load()
+	groups := k.o.storage.groups.Load()
 	if !k.changed.Swap(false) && groups == k.groups {
 		return nil
 	}
@@ -107,8 +107,8 @@ type rulesCall struct {
 func (k *ruleKeeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCall, err error) {
 	list := []rules.Signed{}
 	for i, d := range docs {
-		fixed, _ := k.o.keep.group(d.Group)
-		switch live := k.o.keep.patternOf(d.Group); {
+		fixed, _ := k.o.storage.group(d.Group)
+		switch live := k.o.storage.patternOf(d.Group); {
 		case !sub:
 			d.Signed.Members = ""
 		case d.Signed.Members != "":

@@ -10,7 +10,7 @@ import (
 const maxScoped = 20_000
 
 // scopes keeps what follows from the machines of the last orders. The zero value is ready.
-type scopes struct{ recent[scopeKey, scope] }
+type scopes struct{ lruCache[scopeKey, scope] }
 
 // scopeKey is what a scope follows from.
 type scopeKey struct {

@@ -32,14 +32,14 @@ func TestScopesAreKept(t *testing.T) {
 	if other := get("web[01-03]", "x"); other == first || made != 2 {
 		t.Error("other ways got the same scope")
 	}
-	for i := range maxRecent - 1 { // the first one was used last but one
+	for i := range maxCached - 1 { // the first one was used last but one
 		get(fmt.Sprintf("db%d", i), "")
 	}
 	get("web[01-03]", "x")
-	if made != 2+maxRecent-1 || len(s.kept) != maxRecent {
-		t.Errorf("%d scopes were made and %d are kept; want %d and %d", made, len(s.kept), 1+maxRecent, maxRecent)
+	if made != 2+maxCached-1 || len(s.kept) != maxCached {
+		t.Errorf("%d scopes were made and %d are kept; want %d and %d", made, len(s.kept), 1+maxCached, maxCached)
 	}
-	if get("web[01-03]", ""); made != 3+maxRecent-1 {
+	if get("web[01-03]", ""); made != 3+maxCached-1 {
 		t.Error("the scope that was longest unused is still kept")
 	}
 	kept := len(s.kept)

@@ -41,7 +41,7 @@ func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.He
 		o.log.Error("a minion has a newer revocation list than there is here: it takes none from us", "machine", s.Peer().Name,
 			"its_number", hello.RevocationNumber, "number", list.Number(), "next", "after a restore, revoke again what was revoked since the back-up")
 	}
-	head, err := o.keep.head(o.life, s.Peer().Name, hello.Checkpoints)
+	head, err := o.storage.head(o.life, s.Peer().Name, hello.Checkpoints)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (o *Overlord) ready(s *session.Session) {
 	o.catalogue.arrived(s)
 	o.log.Info("minion connected", "machine", peer.Name, "address", s.RemoteAddr().String(), "agent", s.PeerHello().AgentVersion)
 	o.background.Go(func() {
-		if err := o.keep.arrived(o.life, s); err != nil {
+		if err := o.storage.arrived(o.life, s); err != nil {
 			o.log.Warn("presence not stored", "machine", peer.Name, "error", err)
 		}
 		if s.Err() != nil { // its end may have been stored first
@@ -166,7 +166,7 @@ func (o *Overlord) minionAsks(ctx context.Context, s *session.Session, c *fleetp
 			return nil, call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
 		}
 		defer o.rules.changed.Store(true) // live groups may ask for facts
-		return struct{}{}, o.keep.facts(ctx, s.Peer().Name, c.Args)
+		return struct{}{}, o.storage.facts(ctx, s.Peer().Name, c.Args)
 	case session.MethodRecords:
 		return o.minionRecords(ctx, s.Peer().Name, c.Args)
 	case session.MethodEvents:

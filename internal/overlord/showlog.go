@@ -78,7 +78,7 @@ func (o *Overlord) showCheckpoint(s *session.Session) (said session.CheckpointRe
 		if refused != nil && slices.EqualFunc(now.Checkpoints, before, bytes.Equal) {
 			return now, refused
 		}
-		head, err := o.keep.head(ctx, s.Peer().Name, now.Checkpoints)
+		head, err := o.storage.head(ctx, s.Peer().Name, now.Checkpoints)
 		if err != nil {
 			return now, err
 		}

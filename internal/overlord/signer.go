@@ -85,7 +85,7 @@ func (o *Overlord) auditDenied(ctx context.Context, c caller, action, subject, w
 	// He who is denied must not be able to prevent the record by leaving.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
 	defer cancel()
-	if err := o.keep.record(last, rec); err != nil {
+	if err := o.storage.record(last, rec); err != nil {
 		o.log.Error("denial not on the audit log", "error", err)
 	}
 }

@@ -13,13 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/install"
-
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apierr"
 	"dominion/call"
+	"dominion/internal/install"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 )
@@ -52,12 +51,12 @@ func (o *Overlord) giveWay(ctx context.Context) error {
 	defer look.Stop()
 	for {
 		select {
-		case <-o.keep.db.Fenced():
+		case <-o.storage.db.Fenced():
 			return errTakenOver
 		case <-ctx.Done():
 			return nil
 		case <-look.C:
-			if o.keep.db.Away() > yieldAfter && o.hasHosts() {
+			if o.storage.db.Away() > yieldAfter && o.hasHosts() {
 				return errCutOff
 			}
 		}
@@ -71,9 +70,9 @@ func (o *Overlord) hasHosts() bool {
 	return o.joinedTo != nil || asked != nil && time.Since(*asked) < 3*keysEvery
 }
 
-// waitingRoom is what a host serves while another one is active: the API says who is, and
+// standbyServer is what a host serves while another one is active: the API says who is, and
 // machines that come have their handshake done and wait, so that taking over is quick.
-type waitingRoom struct {
+type standbyServer struct {
 	o    *Overlord
 	port *port
 	keys *keys // they are read anew when the waiting is over
@@ -91,14 +90,14 @@ type waitingRoom struct {
 	over   *errgroup.Group
 }
 
-func (o *Overlord) newWaitingRoom(p *port) *waitingRoom {
-	r := &waitingRoom{o: o, port: p, parked: make(map[string]int), closed: make(chan struct{})}
+func (o *Overlord) newStandbyServer(p *port) *standbyServer {
+	r := &standbyServer{o: o, port: p, parked: make(map[string]int), closed: make(chan struct{})}
 	r.life, r.end = context.WithCancel(context.Background())
 	return r
 }
 
 // leave sends those away who still wait.
-func (r *waitingRoom) leave() {
+func (r *standbyServer) leave() {
 	if r == nil {
 		return
 	}
@@ -107,14 +106,14 @@ func (r *waitingRoom) leave() {
 }
 
 // told gives what the store tells why it is not ours; nil: there is no waiting.
-func (r *waitingRoom) told() func(string) {
+func (r *standbyServer) told() func(string) {
 	if r == nil {
 		return nil
 	}
 	return r.standby
 }
 
-func (r *waitingRoom) standby(text string) {
+func (r *standbyServer) standby(text string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.text = text; r.stop == nil {
@@ -124,7 +123,7 @@ func (r *waitingRoom) standby(text string) {
 }
 
 // renew gets newer keys until ctx ends.
-func (r *waitingRoom) renew(ctx context.Context) {
+func (r *standbyServer) renew(ctx context.Context) {
 	for r.keys.await(ctx, keysEvery) {
 		if err := r.o.joinedTo.fetch(ctx, r.o.dir, ""); err != nil {
 			r.o.log.Debug("no newer keys", "error", err)
@@ -134,7 +133,7 @@ func (r *waitingRoom) renew(ctx context.Context) {
 	}
 }
 
-func (r *waitingRoom) open() {
+func (r *standbyServer) open() {
 	ctx, stop := context.WithCancel(context.Background())
 	r.stop, r.over = stop, new(errgroup.Group)
 	keys := r.o.keys
@@ -145,7 +144,7 @@ func (r *waitingRoom) open() {
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: boundShown},
 		Serve: func(_ context.Context, conn *tls.Conn) { r.wait(conn) }, Standby: true, Log: r.o.log,
 	})
-	strangers := &door{max: maxStrangers, operator: func(net.Conn, []*x509.Certificate) bool { return false }}
+	strangers := &connLimit{max: maxStrangers, operator: func(net.Conn, []*x509.Certificate) bool { return false }}
 	api := &http.Server{
 		Handler: http.HandlerFunc(r.answer), ConnState: strangers.state,
 		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, ErrorLog: quietLog(r.o.log),
@@ -193,7 +192,7 @@ func mayWait(k *keys) func(tls.ConnectionState) error {
 
 // answer tells an operator's program that another host is the active one, and on this
 // host more about it. The other hosts get what only the root's key can renew.
-func (r *waitingRoom) answer(w http.ResponseWriter, req *http.Request) {
+func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 	if path := req.URL.Path; (path == pathKeys || path == pathRenew) && r.fromHost(req) {
 		if path == pathKeys {
 			r.o.addresses.exchange(w, req)
@@ -222,7 +221,7 @@ func (r *waitingRoom) answer(w http.ResponseWriter, req *http.Request) {
 }
 
 // wait keeps a machine's connection until this host is active, and then serves it.
-func (r *waitingRoom) wait(conn *tls.Conn) {
+func (r *standbyServer) wait(conn *tls.Conn) {
 	id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0])
 	if err == nil {
 		err = r.park(id.Name, 1)
@@ -249,7 +248,7 @@ func (r *waitingRoom) wait(conn *tls.Conn) {
 // sendBack closes, until ctx ends, the connections whose certificate is about to end: the
 // machine has another one by then, and comes again with that. With the old one it would be
 // refused when this host takes over.
-func (r *waitingRoom) sendBack(ctx context.Context) {
+func (r *standbyServer) sendBack(ctx context.Context) {
 	tick := time.NewTicker(renewEvery)
 	defer tick.Stop()
 	for {
@@ -268,7 +267,7 @@ func (r *waitingRoom) sendBack(ctx context.Context) {
 }
 
 // ready counts the machines that wait with a valid certificate. The others would be refused.
-func (r *waitingRoom) ready() int {
+func (r *standbyServer) ready() int {
 	names := make(map[pki.Identity]bool)
 	for _, shown := range r.waiting.Range {
 		cert := shown.(*x509.Certificate)
@@ -280,7 +279,7 @@ func (r *waitingRoom) ready() int {
 }
 
 // park counts a connection of a machine, or takes it back.
-func (r *waitingRoom) park(machine string, n int) error {
+func (r *standbyServer) park(machine string, n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.parked[machine]+n > maxParked {
@@ -293,7 +292,7 @@ func (r *waitingRoom) park(machine string, n int) error {
 }
 
 // admit has the machines that wait here served, and gives their names.
-func (r *waitingRoom) admit() []string {
+func (r *standbyServer) admit() []string {
 	if r == nil {
 		return nil
 	}
@@ -321,7 +320,7 @@ func (o *Overlord) settle(ctx context.Context, machines []string) {
 
 // close ends the waiting: the port is free for the listener of an active overlord. It
 // says whether there was any.
-func (r *waitingRoom) close() bool {
+func (r *standbyServer) close() bool {
 	r.mu.Lock()
 	stop := r.stop
 	r.mu.Unlock()

@@ -103,7 +103,7 @@ func TestNewerKeys(t *testing.T) {
 func TestRenewalsWhileStandingBy(t *testing.T) {
 	t.Parallel()
 	dir, k, _ := firstHost(t, "dc1")
-	r := &waitingRoom{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, log: slog.New(slog.DiscardHandler)}, keys: k}
+	r := &standbyServer{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, log: slog.New(slog.DiscardHandler)}, keys: k}
 	leaf := func(id pki.Identity) (*x509.Certificate, *ecdsa.PrivateKey) {
 		t.Helper()
 		key, err := pki.NewKey()
@@ -176,10 +176,10 @@ func TestRenewalsWhileStandingBy(t *testing.T) {
 func TestRenewalThroughAnotherHost(t *testing.T) {
 	t.Parallel()
 	dir, k, files := firstHost(t, "dc1")
-	host := func(dir *pki.Dir, k *keys, from *joined) *waitingRoom {
-		return &waitingRoom{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, joinedTo: from, log: slog.New(slog.DiscardHandler)}, keys: k}
+	host := func(dir *pki.Dir, k *keys, from *joined) *standbyServer {
+		return &standbyServer{o: &Overlord{cfg: Config{Name: "dc1"}, dir: dir, joinedTo: from, log: slog.New(slog.DiscardHandler)}, keys: k}
 	}
-	serve := func(r *waitingRoom) *joined {
+	serve := func(r *standbyServer) *joined {
 		s := httptest.NewUnstartedServer(http.HandlerFunc(r.answer))
 		s.TLS = &tls.Config{Certificates: []tls.Certificate{*k.server.Load()}, MinVersion: tls.VersionTLS13, ClientAuth: tls.RequestClientCert}
 		s.StartTLS()

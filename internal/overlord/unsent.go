@@ -101,7 +101,7 @@ func (r *running) writeUnsent() {
 			return
 		}
 		u.mu.Unlock()
-		err := r.o.keep.db.Update(r.o.life, func(tx *store.Tx) error {
+		err := r.o.storage.db.Update(r.o.life, func(tx *store.Tx) error {
 			return tx.ChangeUnsent(r.o.life, r.run.Plan.ID, target.Fold(left))
 		})
 		if err != nil {

@@ -76,10 +76,10 @@ func (o *Overlord) members(ctx context.Context, ref string) ([]string, error) {
 	if source, group, ok := target.Source(ref); ok {
 		return o.sources.Members(ctx, source, group)
 	}
-	if g := o.keep.liveGroup(ref); g != nil {
+	if g := o.storage.liveGroup(ref); g != nil {
 		return o.liveMembers(ctx, g, o.fleet.list())
 	}
-	members, ok := o.keep.group(ref)
+	members, ok := o.storage.group(ref)
 	if !ok {
 		return nil, groupsource.ErrNoGroup
 	}
@@ -215,7 +215,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 // theirs; one that is not there may be another overlord's.
 func (g *groupsFinder) sourcesOf(ctx context.Context, names []string) error {
 	for _, name := range names {
-		if live := g.o.keep.liveGroup(name); live != nil {
+		if live := g.o.storage.liveGroup(name); live != nil {
 			var err error
 			if g.sourced[name], err = g.o.liveMembers(ctx, live, g.ix.Names()); err != nil {
 				return err

@@ -23,7 +23,7 @@ import (
 
 // file is GET and HEAD files/PATH.
 func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
-	patient(w)
+	noReadDeadline(w)
 	from, err := source(r)
 	if err != nil {
 		return err

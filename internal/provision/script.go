@@ -32,13 +32,13 @@ func body(w http.ResponseWriter, r *http.Request) (wire.Request, error) {
 	if err != nil {
 		return wire.Request{}, invalid(err)
 	}
-	patient(w)
+	noReadDeadline(w)
 	return req, nil
 }
 
-// patient takes the deadline for reading from a connection: with it the server
+// noReadDeadline takes the deadline for reading from a connection: with it the server
 // would end a request that takes longer.
-func patient(w http.ResponseWriter) {
+func noReadDeadline(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // tests' writers have none
 }
 

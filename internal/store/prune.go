@@ -135,7 +135,7 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 	if err != nil {
 		return nil, 0, err
 	}
-	left := room{pruneRows, pruneBytes}
+	left := pruneBudget{pruneRows, pruneBytes}
 	for _, j := range jobs {
 		if left.none() {
 			break
@@ -162,14 +162,14 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 	return ids, whole, nil
 }
 
-// room is what a transaction may still remove.
-type room struct{ rows, bytes int64 }
+// pruneBudget is what a transaction may still remove.
+type pruneBudget struct{ rows, bytes int64 }
 
-func (r *room) none() bool { return r.rows <= 0 || r.bytes <= 0 }
+func (r *pruneBudget) none() bool { return r.rows <= 0 || r.bytes <= 0 }
 
 // take gives the key before which rows fit in, and counts them. The query gives keys
 // with sizes, from a key to another, and at most so many.
-func (r *room) take(ctx context.Context, tx *Tx, query string, from, to int64) (end int64, err error) {
+func (r *pruneBudget) take(ctx context.Context, tx *Tx, query string, from, to int64) (end int64, err error) {
 	type row struct{ key, size int64 }
 	rows, err := all(ctx, tx, func(s scanner) (o row, err error) {
 		err = s.Scan(&o.key, &o.size)

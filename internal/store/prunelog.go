@@ -177,7 +177,7 @@ func (p *Pruner) excess(ctx context.Context, from int64, head audit.Checkpoint) 
 // emptyRecords removes the content of some records, and what was signed over fewer, and
 // gives the index before which it is done. The records of cluster data that is kept stay.
 func (tx *Tx) emptyRecords(ctx context.Context, from, to int64) (end int64, err error) {
-	left := room{pruneRows, pruneBytes}
+	left := pruneBudget{pruneRows, pruneBytes}
 	end, err = left.take(ctx, tx, "SELECT idx, length(leaf) FROM records WHERE idx >= $1 AND idx < $2 ORDER BY idx LIMIT $3", from, to)
 	if err != nil {
 		return from, err

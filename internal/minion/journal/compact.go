@@ -17,14 +17,14 @@ const smallFile = 256 << 10
 func (j *Journal) compact() {
 	j.mu.Lock()
 	size := j.offset
-	due := j.broken == nil && size > smallFile && size > 2*(j.live+headerSize) && size >= j.patient
+	due := j.broken == nil && size > smallFile && size > 2*(j.live+headerSize) && size >= j.retrySize
 	j.mu.Unlock()
 	if !due {
 		return
 	}
-	j.patient = 0
+	j.retrySize = 0
 	if err := j.rewrite(); err != nil {
-		j.patient = size + smallFile // not at once again
+		j.retrySize = size + smallFile // not at once again
 		j.opt.Log.Warn("journal not written anew; the old file stays in use", "error", err)
 	}
 }

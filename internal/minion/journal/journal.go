@@ -65,7 +65,7 @@ type Journal struct {
 	files sync.RWMutex // held for writing while file is replaced; taken before mu
 	file  *os.File     // written by who holds turn
 
-	patient int64 // a file smaller than this is not written anew; owned by who holds turn
+	retrySize int64 // a file smaller than this is not written anew; owned by who holds turn
 
 	clock *wallclock.Watch
 

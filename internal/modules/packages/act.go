@@ -26,8 +26,8 @@ type machine struct {
 
 var here machine
 
-// patient runs programs that must not be torn from their work.
-var patient = run.Runner{Grace: 30 * time.Second, Cancel: 30 * time.Second, Idle: run.System.Idle, Cgroup: run.System.Cgroup}
+// slowStop runs programs that must not be torn from their work.
+var slowStop = run.Runner{Grace: 30 * time.Second, Cancel: 30 * time.Second, Idle: run.System.Idle, Cgroup: run.System.Cgroup}
 
 const lockTick = 500 * time.Millisecond // between tries to get the lock
 
@@ -72,7 +72,7 @@ func (t tools) output(ctx context.Context, file string, args ...string) (string,
 		"DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FRONTEND=none", "NEEDRESTART_MODE=l", "COLUMNS=200",
 	}, t.m.env...)...)
 	c.KeepStdout = 16 << 20 // a large machine has some 5000 packages
-	out, err := patient.Output(ctx, c)
+	out, err := slowStop.Output(ctx, c)
 	return string(out), err
 }
 

@@ -64,7 +64,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 		return nil, fmt.Errorf("%w: %v", errNotWhole, err)
 	}
 	text := make([]byte, resp.ContentLength)
-	body := newPatient(resp.Body, idleTime)
+	body := newStallReader(resp.Body, idleTime)
 	defer body.stop()
 	n, err := io.ReadFull(body, text)
 	if err != nil {
@@ -83,7 +83,7 @@ func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body := newPatient(resp.Body, idleTime)
+	body := newStallReader(resp.Body, idleTime)
 	defer body.stop()
 	b, err := io.ReadAll(io.LimitReader(body, maxAnswer+1))
 	if err != nil {
@@ -148,18 +148,18 @@ func (l *link) result(ctx context.Context, s *script, r ran) error {
 	return resp.Body.Close()
 }
 
-// patient reads a body that must not stay silent.
-type patient struct {
+// stallReader reads a body that must not stay silent.
+type stallReader struct {
 	r    io.ReadCloser
 	idle time.Duration
 	t    *time.Timer
 }
 
-func newPatient(r io.ReadCloser, idle time.Duration) *patient {
-	return &patient{r: r, idle: idle, t: time.AfterFunc(idle, func() { _ = r.Close() })}
+func newStallReader(r io.ReadCloser, idle time.Duration) *stallReader {
+	return &stallReader{r: r, idle: idle, t: time.AfterFunc(idle, func() { _ = r.Close() })}
 }
 
-func (p *patient) Read(b []byte) (int, error) {
+func (p *stallReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
 	if !p.t.Reset(p.idle) && err != nil && !errors.Is(err, io.EOF) {
 		err = fmt.Errorf("nothing came for %s", p.idle)
@@ -167,7 +167,7 @@ func (p *patient) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (p *patient) stop() { p.t.Stop() }
+func (p *stallReader) stop() { p.t.Stop() }
 
 // address gives HOST:PORT of a server that may be without a port.
 func address(server, port string) string {

@@ -324,10 +324,10 @@ func (d *daemon) round(ctx context.Context, soon chan os.Signal) int {
 
 func (d *daemon) execute(ctx context.Context, s *script) ran {
 	self, err := d.executable()
-	var r *room
+	var r *scriptDir
 	if err == nil {
 		sess := session{identity: d.link.identity, Servers: append([]string{s.server}, d.servers...)}
-		r, err = makeRoom(self, s, sess, d.Environ)
+		r, err = makeScriptDir(self, s, sess, d.Environ)
 	}
 	if err != nil {
 		return ran{exit: exitNoScript, detail: err.Error()}

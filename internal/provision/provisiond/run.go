@@ -21,20 +21,20 @@ type ran struct {
 	detail string // empty when all went well
 }
 
-// room is a private directory for the time of one script.
-type room struct {
+// scriptDir is a private directory for the time of one script.
+type scriptDir struct {
 	dir string
 	env []string
 }
 
-// makeRoom writes what the script finds: getfile, its session, and the file for
+// makeScriptDir writes what the script finds: getfile, its session, and the file for
 // the minion that enrols.
-func makeRoom(self string, s *script, sess session, environ []string) (*room, error) {
+func makeScriptDir(self string, s *script, sess session, environ []string) (*scriptDir, error) {
 	dir, err := privateDir()
 	if err != nil {
 		return nil, fmt.Errorf("make a directory for the script: %w", err)
 	}
-	r := &room{dir: dir}
+	r := &scriptDir{dir: dir}
 	if err := r.fill(self, s, sess, environ); err != nil {
 		return nil, errors.Join(fmt.Errorf("make a directory for the script: %w", err), r.remove())
 	}
@@ -49,7 +49,7 @@ func privateDir() (string, error) {
 	return os.MkdirTemp("", "provisiond-")
 }
 
-func (r *room) fill(self string, s *script, sess session, environ []string) error {
+func (r *scriptDir) fill(self string, s *script, sess session, environ []string) error {
 	bin := filepath.Join(r.dir, "bin")
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
@@ -87,11 +87,11 @@ func (r *room) fill(self string, s *script, sess session, environ []string) erro
 	return nil
 }
 
-func (r *room) remove() error { return os.RemoveAll(r.dir) }
+func (r *scriptDir) remove() error { return os.RemoveAll(r.dir) }
 
 // run gives the script to a shell. When ctx ends the shell gets SIGINT, and 5 s
 // later SIGKILL.
-func (r *room) run(ctx context.Context, shell string, text []byte, out, errs *os.File) ran {
+func (r *scriptDir) run(ctx context.Context, shell string, text []byte, out, errs *os.File) ran {
 	began := time.Now()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", shell) //nolint:gosec // the shell is the administrator's own word, and running what the overlord sends is the purpose
 	cmd.Stdin, cmd.Stdout, cmd.Stderr, cmd.Env = bytes.NewReader(text), out, errs, r.env

@@ -13,7 +13,7 @@ var bookNow = time.UnixMilli(1_790_000_000_000)
 
 func TestBookRunsAJobOnce(t *testing.T) {
 	t.Parallel()
-	var b memoryBook
+	var b memoryStates
 	job, expiry := call.NewJobID(bookNow), bookNow.Add(time.Hour)
 	if err := b.Receive(job, expiry, "dc1", "test.touch", bookNow); err != nil {
 		t.Fatal(err)
@@ -30,7 +30,7 @@ func TestBookRunsAJobOnce(t *testing.T) {
 
 func TestBookStatesOnlyMoveForward(t *testing.T) {
 	t.Parallel()
-	var b memoryBook
+	var b memoryStates
 	job := call.NewJobID(bookNow)
 	if err := b.Receive(job, bookNow.Add(time.Hour), "dc1", "test.touch", bookNow); err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ func TestBookStatesOnlyMoveForward(t *testing.T) {
 
 func TestBookForgetsWhatCouldNotBeAccepted(t *testing.T) {
 	t.Parallel()
-	var b memoryBook
+	var b memoryStates
 	old, young := call.NewJobID(bookNow), call.NewJobID(bookNow)
 	for job, life := range map[call.JobID]time.Duration{old: time.Minute, young: time.Hour} {
 		if err := b.Receive(job, bookNow.Add(life), "dc1", "test.touch", bookNow); err != nil {
@@ -96,7 +96,7 @@ func TestBookForgetsNothingInDoubt(t *testing.T) {
 	t.Parallel()
 	var passed, wrong time.Duration
 	clocks := func() (time.Time, time.Duration) { return bookNow.Add(passed + wrong), passed }
-	b := memoryBook{clock: wallclock.New(clocks, wallclock.Mark{})}
+	b := memoryStates{clock: wallclock.New(clocks, wallclock.Mark{})}
 	job := call.NewJobID(bookNow)
 	if err := b.Receive(job, bookNow.Add(6*24*time.Hour), "dc1", "test.ping", bookNow); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestBookForgetsNothingInDoubt(t *testing.T) {
 
 func TestBookFullIsBusyAndForgetsNothing(t *testing.T) {
 	t.Parallel()
-	b := memoryBook{maxJobs: 2}
+	b := memoryStates{maxJobs: 2}
 	jobs := []call.JobID{call.NewJobID(bookNow), call.NewJobID(bookNow), call.NewJobID(bookNow)}
 	for _, job := range jobs[:2] {
 		if err := b.Receive(job, bookNow.Add(time.Hour), "dc1", "test.touch", bookNow); err != nil {
@@ -146,7 +146,7 @@ func TestBookFullIsBusyAndForgetsNothing(t *testing.T) {
 
 func TestBookHoldsBoundedResults(t *testing.T) {
 	t.Parallel()
-	var b memoryBook
+	var b memoryStates
 	big := make([]byte, bookResults/2+1)
 	for i := range 3 {
 		job := call.NewJobID(bookNow)
@@ -163,7 +163,7 @@ func TestBookHoldsBoundedResults(t *testing.T) {
 }
 
 func BenchmarkBookReceive(b *testing.B) {
-	var book memoryBook
+	var book memoryStates
 	expiry := bookNow.Add(time.Hour)
 	for b.Loop() {
 		if err := book.Receive(call.NewJobID(bookNow), expiry, "dc1", "test.touch", bookNow); err != nil && call.CodeOf(err) != call.Busy {
@@ -174,7 +174,7 @@ func BenchmarkBookReceive(b *testing.B) {
 
 func TestSecondSendersAreBounded(t *testing.T) {
 	t.Parallel()
-	var b books
+	var b jobStates
 	first := call.NewJobID(bookNow)
 	b.came(first, "dc2")
 	for range maxAlso - 1 {

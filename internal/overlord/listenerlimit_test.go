@@ -15,7 +15,7 @@ import (
 // A node that has proved itself is not sent away, whoever comes after it.
 func TestNodesAreNoStrangers(t *testing.T) {
 	t.Parallel()
-	d := &door{max: 2}
+	d := &connLimit{max: 2}
 	conns := make([]net.Conn, 5)
 	for i := range conns {
 		a, b := net.Pipe()
@@ -54,7 +54,7 @@ func TestCrowdIsBounded(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := newCrowd(ln, slog.New(slog.DiscardHandler))
+	c := newListenerLimit(ln, slog.New(slog.DiscardHandler))
 	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "here") })}
 	done := make(chan error, 1)
 	go func() { done <- srv.Serve(c) }()

@@ -77,7 +77,7 @@ func (o *Overlord) isOver(ctx context.Context, order call.JobID) (bool, error) {
 	if open := o.jobs.of(order); len(open) > 0 {
 		return !slices.ContainsFunc(open, func(r *running) bool { return !r.run.Cancelled() }), nil
 	}
-	j, err := o.keep.db.Job(ctx, order)
+	j, err := o.storage.db.Job(ctx, order)
 	if errors.Is(err, store.ErrNotFound) {
 		return false, nil
 	}

@@ -28,9 +28,9 @@ import (
 	"dominion/target"
 )
 
-// keep is the overlord's side of the store: what it puts there and takes out,
+// storage is the overlord's side of the store: what it puts there and takes out,
 // in the words of the other packages.
-type keep struct {
+type storage struct {
 	db         *store.DB
 	dir        *pki.Dir
 	root       *pki.Authority         // nil at a sub-overlord
@@ -55,15 +55,15 @@ func (o *Overlord) storeAddress() string {
 	return defaulted(o.cfg.Store, filepath.Join(o.dir.Path(), fileStore))
 }
 
-// openKeep opens the store and certifies the log key.
-func openKeep(ctx context.Context, o *Overlord) (*keep, error) {
-	k := &keep{dir: o.dir, root: o.keys.root, seen: make(map[string][]byte)}
+// openStorage opens the store and certifies the log key.
+func openStorage(ctx context.Context, o *Overlord) (*storage, error) {
+	k := &storage{dir: o.dir, root: o.keys.root, seen: make(map[string][]byte)}
 	var err error
 	k.db, err = store.Open(ctx, o.storeAddress(), store.Options{
 		Log: o.log, Overlord: o.cfg.Name, LogKey: o.keys.logKey, Outside: k.outside, MaxOutput: int64(o.cfg.Retention.Outputs),
 		// It is behind the log by a moment anyway; an older one is no sign of a cut tail.
 		OnCheckpoint: func(note []byte) error { return o.dir.ReplaceFile(fileCheckpoint, note) },
-		Standby:      o.room.told(),
+		Standby:      o.standby.told(),
 		Reserve:      storeReserve,
 	})
 	if err != nil {
@@ -97,10 +97,10 @@ func openKeep(ctx context.Context, o *Overlord) (*keep, error) {
 	return k, nil
 }
 
-func (k *keep) close() error { return k.db.Close() }
+func (k *storage) close() error { return k.db.Close() }
 
 // newest is the time of the newest record; now when there is none that can be read.
-func (k *keep) newest(ctx context.Context) (time.Time, error) {
+func (k *storage) newest(ctx context.Context) (time.Time, error) {
 	for row, err := range k.db.LogRowsBackwards(ctx, k.logSize()) {
 		if err != nil {
 			return time.Time{}, err
@@ -115,12 +115,12 @@ func (k *keep) newest(ctx context.Context) (time.Time, error) {
 
 // holds gives an error unless the store is there, and still this host's: each write looks
 // for the one before it, also one that changes nothing.
-func (k *keep) holds(ctx context.Context) error {
+func (k *storage) holds(ctx context.Context) error {
 	return k.db.Update(ctx, func(*store.Tx) error { return nil })
 }
 
 // outside gives the checkpoint kept outside the database, nil when there is none.
-func (k *keep) outside() ([]byte, error) {
+func (k *storage) outside() ([]byte, error) {
 	b, err := k.dir.ReadFile(fileCheckpoint)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -128,18 +128,18 @@ func (k *keep) outside() ([]byte, error) {
 	return b, err
 }
 
-func (k *keep) logID() string { return k.db.LogID() }
+func (k *storage) logID() string { return k.db.LogID() }
 
-func (k *keep) logSize() int64 {
+func (k *storage) logSize() int64 {
 	c, _ := k.db.Checkpoint()
 	return c.Size
 }
 
-func (k *keep) problem() string { return k.db.Problem() }
+func (k *storage) problem() string { return k.db.Problem() }
 
 // auditProblem says why the log is not to be believed: damage found at the
 // start, or machines that remember more than it holds.
-func (k *keep) auditProblem() string {
+func (k *storage) auditProblem() string {
 	if p := k.db.AuditProblem(); p != "" {
 		return p
 	}
@@ -157,7 +157,7 @@ func (k *keep) auditProblem() string {
 
 // head gives the newest checkpoint with what a minion that showed notes needs
 // to believe it.
-func (k *keep) head(ctx context.Context, machine string, notes [][]byte) (*fleetpb.LogHead, error) {
+func (k *storage) head(ctx context.Context, machine string, notes [][]byte) (*fleetpb.LogHead, error) {
 	var mine []byte
 	for _, n := range notes {
 		if c, err := audit.PeekCheckpoint(n); err == nil && c.LogID == k.logID() {
@@ -175,7 +175,7 @@ func (k *keep) head(ctx context.Context, machine string, notes [][]byte) (*fleet
 
 // compare keeps a checkpoint that is ahead of the log and that our own log key
 // signed: the store was rolled back.
-func (k *keep) compare(machine string, c audit.Checkpoint, note []byte) {
+func (k *storage) compare(machine string, c audit.Checkpoint, note []byte) {
 	now, _ := k.db.Checkpoint()
 	ahead := c.Epoch > now.Epoch || c.Epoch == now.Epoch && c.Size > now.Size
 	k.mu.Lock()
@@ -188,14 +188,14 @@ func (k *keep) compare(machine string, c audit.Checkpoint, note []byte) {
 }
 
 // ours says whether our own log key signed a checkpoint.
-func (k *keep) ours(note []byte) bool {
+func (k *storage) ours(note []byte) bool {
 	_, err := audit.OpenCheckpoint(note, k.logKey)
 	return err == nil
 }
 
 // recover explains a restore from back-up, or only says what it would abandon.
 // explain gets the root's word for it where its key is not here; nil: it is.
-func (k *keep) recover(ctx context.Context, c caller, confirm bool, explain func(context.Context, *fleetpb.Recovery) ([]byte, error)) (*apipb.AuditRecoverResponse, error) {
+func (k *storage) recover(ctx context.Context, c caller, confirm bool, explain func(context.Context, *fleetpb.Recovery) ([]byte, error)) (*apipb.AuditRecoverResponse, error) {
 	k.mu.Lock()
 	var notes [][]byte
 	for _, n := range k.seen {
@@ -227,7 +227,7 @@ func (k *keep) recover(ctx context.Context, c caller, confirm bool, explain func
 }
 
 // record puts one record on the audit log.
-func (k *keep) record(ctx context.Context, r *auditpb.Record) error {
+func (k *storage) record(ctx context.Context, r *auditpb.Record) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		_, err := tx.Audit(r)
 		return err
@@ -235,7 +235,7 @@ func (k *keep) record(ctx context.Context, r *auditpb.Record) error {
 }
 
 // begin makes a job durable, its audit record with it, and who cannot be sent its order yet.
-func (k *keep) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, note audit.Note, unsent []string) error {
+func (k *storage) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, note audit.Note, unsent []string) error {
 	names, delegated := rec.Order.Names, []byte(nil)
 	if p.Reach != nil {
 		d := &fleetpb.Delegate{Reach: p.Reach, NominalMs: uint64(p.Nominal.Milliseconds()), Via: p.Via}
@@ -279,7 +279,7 @@ func (k *keep) begin(ctx context.Context, p *job.Plan, rec *auditpb.Record, note
 }
 
 // KeepResults implements job's keeper.
-func (k *keep) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
+func (k *storage) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
 	rows := make([]store.ResultGroup, len(groups))
 	for i, g := range groups {
 		rows[i] = store.ResultGroup{
@@ -296,7 +296,7 @@ func (k *keep) KeepResults(ctx context.Context, id call.JobID, groups []job.Grou
 }
 
 // cancel withdraws an open job; the error has code NotFound when it is closed.
-func (k *keep) cancel(ctx context.Context, c caller, id call.JobID) error {
+func (k *storage) cancel(ctx context.Context, c caller, id call.JobID) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		open, err := tx.CancelJob(ctx, id, time.Now())
 		if err != nil {
@@ -311,17 +311,17 @@ func (k *keep) cancel(ctx context.Context, c caller, id call.JobID) error {
 }
 
 // CloseJob implements job's keeper.
-func (k *keep) CloseJob(ctx context.Context, id call.JobID, end job.End) error {
+func (k *storage) CloseJob(ctx context.Context, id call.JobID, end job.End) error {
 	return k.end(ctx, id, end.Counts, end.Reason)
 }
 
 // end closes a job, if it is open.
-func (k *keep) end(ctx context.Context, id call.JobID, c call.Counts, reason string) error {
+func (k *storage) end(ctx context.Context, id call.JobID, c call.Counts, reason string) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error { return tx.CloseJob(ctx, id, time.Now(), c, reason) })
 }
 
 // arrived notes that a minion has a session.
-func (k *keep) arrived(ctx context.Context, s *session.Session) error {
+func (k *storage) arrived(ctx context.Context, s *session.Session) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		name, now := s.Peer().Name, time.Now()
 		version, address := truncate.Bytes(s.PeerHello().AgentVersion, 64), s.RemoteAddr().String()
@@ -334,7 +334,7 @@ func (k *keep) arrived(ctx context.Context, s *session.Session) error {
 }
 
 // facts keeps a minion's facts.
-func (k *keep) facts(ctx context.Context, name string, doc []byte) error {
+func (k *storage) facts(ctx context.Context, name string, doc []byte) error {
 	digest := sha256.Sum256(doc)
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		err := tx.PutFacts(ctx, name, time.Now(), digest[:], doc)
@@ -347,7 +347,7 @@ func (k *keep) facts(ctx context.Context, name string, doc []byte) error {
 }
 
 // minions gives what the store knows of those machines.
-func (k *keep) minions(ctx context.Context, names []string, facts bool) (map[string]*apipb.Minion, error) {
+func (k *storage) minions(ctx context.Context, names []string, facts bool) (map[string]*apipb.Minion, error) {
 	rows, err := k.db.Minions(ctx, facts)
 	if err != nil {
 		return nil, err
@@ -378,13 +378,13 @@ func (k *keep) minions(ctx context.Context, names []string, facts bool) (map[str
 }
 
 // pendingCount is how many requests wait.
-func (k *keep) pendingCount(ctx context.Context) (int, error) {
+func (k *storage) pendingCount(ctx context.Context) (int, error) {
 	rows, err := k.db.Pendings(ctx)
 	return len(rows), err
 }
 
 // setDial keeps the address at which the overlord dials a minion.
-func (k *keep) setDial(ctx context.Context, c caller, name, address string) error {
+func (k *storage) setDial(ctx context.Context, c caller, name, address string) error {
 	return k.db.Update(ctx, func(tx *store.Tx) error {
 		err := tx.SetDialAddress(ctx, name, address)
 		if errors.Is(err, store.ErrNotFound) { // enrolled, and never connected

@@ -12,7 +12,7 @@ import (
 	"dominion/module"
 )
 
-// Limits of the book kept in memory.
+// Limits of the states that are kept in memory.
 const (
 	bookKeep    = 10 * time.Minute // a job id is remembered until its order's expiry plus this
 	bookJobs    = 1_000_000        // job ids; about 120 MB when full
@@ -54,19 +54,19 @@ type keeper interface {
 	Release(job call.JobID)
 }
 
-// A book knows how far each call on this machine has come: call.Received,
+// callStates knows how far each call on this machine has come: call.Received,
 // call.Started, call.Finished. A job id is forgotten only when its order could
 // not be accepted any more.
-type book interface {
+type callStates interface {
 	claimer
 	runner
 	keeper
 }
 
-// books are what an agent knows of its jobs: those of methods that only read are
+// jobStates are what an agent knows of its jobs: those of methods that only read are
 // in memory, all others in the journal, if there is one.
-type books struct {
-	memory memoryBook
+type jobStates struct {
+	memory memoryStates
 	disk   *journal.Journal // nil: everything is in memory
 	id     []byte           // told in HELLO
 
@@ -88,7 +88,7 @@ type second struct {
 // came notes that an overlord brought an order, whole and verified, that is known
 // here already: it may ask what became of it. Where several ways lead to this
 // machine, the first may have failed behind it.
-func (b *books) came(job call.JobID, overlord string) {
+func (b *jobStates) came(job call.JobID, overlord string) {
 	s := second{job, overlord}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -103,31 +103,31 @@ func (b *books) came(job call.JobID, overlord string) {
 }
 
 // broughtBy says whether came was told so.
-func (b *books) broughtBy(job call.JobID, overlord string) bool {
+func (b *jobStates) broughtBy(job call.JobID, overlord string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Contains(b.also, second{job, overlord})
 }
 
-// of gives the book of a method's jobs.
-func (b *books) of(e module.Effect) book {
+// of returns the callStates of a method's jobs.
+func (b *jobStates) of(e module.Effect) callStates {
 	if b.disk == nil || e == module.Read {
 		return &b.memory
 	}
 	return b.disk
 }
 
-// all gives every book.
-func (b *books) all() []book {
+// all returns all callStates.
+func (b *jobStates) all() []callStates {
 	if b.disk == nil {
-		return []book{&b.memory}
+		return []callStates{&b.memory}
 	}
-	return []book{b.disk, &b.memory}
+	return []callStates{b.disk, &b.memory}
 }
 
 // Check says whether a job is new. The error is a *call.Error with Repeated or
 // Expired.
-func (b *books) Check(job call.JobID, expiry, now time.Time) error {
+func (b *jobStates) Check(job call.JobID, expiry, now time.Time) error {
 	for _, k := range b.all() {
 		if err := k.Check(job, expiry, now); err != nil {
 			return err
@@ -136,9 +136,9 @@ func (b *books) Check(job call.JobID, expiry, now time.Time) error {
 	return nil
 }
 
-// holding gives the book that knows a job, and the overlord that sent it; nil
+// holding returns the callStates that know a job, and the overlord that sent it; nil
 // when none does.
-func (b *books) holding(job call.JobID) (book, string) {
+func (b *jobStates) holding(job call.JobID) (callStates, string) {
 	for _, k := range b.all() {
 		if owner, ok := k.Owner(job); ok {
 			return k, owner
@@ -148,7 +148,7 @@ func (b *books) holding(job call.JobID) (book, string) {
 }
 
 // finished gives the jobs whose results wait for an overlord.
-func (b *books) finished(overlord string, limit int) []call.JobID {
+func (b *jobStates) finished(overlord string, limit int) []call.JobID {
 	var out []call.JobID
 	for _, k := range b.all() {
 		out = append(out, k.Finished(overlord, limit-len(out))...)
@@ -158,7 +158,7 @@ func (b *books) finished(overlord string, limit int) []call.JobID {
 
 // Birth is when this memory of jobs began, by an overlord's clock; zero when
 // none has told.
-func (b *books) Birth() time.Time {
+func (b *jobStates) Birth() time.Time {
 	if b.disk != nil {
 		return b.disk.Birth()
 	}
@@ -168,7 +168,7 @@ func (b *books) Birth() time.Time {
 }
 
 // trouble says why no order runs here that changes something; nil: none is known.
-func (b *books) trouble() error {
+func (b *jobStates) trouble() error {
 	if b.disk == nil {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (b *books) trouble() error {
 }
 
 // setBirth keeps what the first overlord says, and returns when it is durable.
-func (b *books) setBirth(at time.Time) error {
+func (b *jobStates) setBirth(at time.Time) error {
 	if b.disk != nil {
 		return b.disk.SetBirth(at)
 	}
@@ -188,9 +188,9 @@ func (b *books) setBirth(at time.Time) error {
 	return nil
 }
 
-// memoryBook is a book without a disk: it forgets everything when the process
+// memoryStates is callStates without a disk: it forgets everything when the process
 // ends. Its zero value is ready.
-type memoryBook struct {
+type memoryStates struct {
 	maxJobs int // zero means bookJobs
 
 	mu      sync.Mutex
@@ -210,7 +210,7 @@ type memoryJob struct {
 	state    call.State
 }
 
-func (b *memoryBook) limit() int {
+func (b *memoryStates) limit() int {
 	if b.maxJobs > 0 {
 		return b.maxJobs
 	}
@@ -218,7 +218,7 @@ func (b *memoryBook) limit() int {
 }
 
 // Check implements claimer.
-func (b *memoryBook) Check(job call.JobID, expiry, now time.Time) error {
+func (b *memoryStates) Check(job call.JobID, expiry, now time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.forget(now)
@@ -226,7 +226,7 @@ func (b *memoryBook) Check(job call.JobID, expiry, now time.Time) error {
 }
 
 // Receive implements claimer.
-func (b *memoryBook) Receive(job call.JobID, expiry time.Time, overlord, _ string, now time.Time) error {
+func (b *memoryStates) Receive(job call.JobID, expiry time.Time, overlord, _ string, now time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.forget(now)
@@ -244,7 +244,7 @@ func (b *memoryBook) Receive(job call.JobID, expiry time.Time, overlord, _ strin
 	return nil
 }
 
-func (b *memoryBook) forgetAt(job call.JobID, end int64) {
+func (b *memoryStates) forgetAt(job call.JobID, end int64) {
 	if b.byEnd == nil {
 		b.byEnd = make(map[int64][]call.JobID)
 	}
@@ -254,7 +254,7 @@ func (b *memoryBook) forgetAt(job call.JobID, end int64) {
 	b.byEnd[end] = append(b.byEnd[end], job)
 }
 
-func (b *memoryBook) check(job call.JobID, expiry time.Time) error {
+func (b *memoryStates) check(job call.JobID, expiry time.Time) error {
 	if j, ok := b.jobs[job]; ok {
 		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, stateWord(j.state))
 	}
@@ -270,7 +270,7 @@ func (b *memoryBook) check(job call.JobID, expiry time.Time) error {
 // forget drops the jobs whose time is over, unless the clock is in doubt: what expires before
 // one that was forgotten is refused. It touches each minute once. What has not ended is asked
 // about again later.
-func (b *memoryBook) forget(now time.Time) {
+func (b *memoryStates) forget(now time.Time) {
 	if b.clock == nil {
 		b.clock = wallclock.New(wallclock.Of(time.Now), wallclock.Mark{})
 	}
@@ -309,7 +309,7 @@ func (b *memoryBook) forget(now time.Time) {
 }
 
 // Withdraw implements claimer.
-func (b *memoryBook) Withdraw(job call.JobID) {
+func (b *memoryStates) Withdraw(job call.JobID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.jobs[job].state == call.Received {
@@ -318,7 +318,7 @@ func (b *memoryBook) Withdraw(job call.JobID) {
 }
 
 // Start implements runner.
-func (b *memoryBook) Start(job call.JobID) error {
+func (b *memoryStates) Start(job call.JobID) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	j := b.jobs[job]
@@ -331,7 +331,7 @@ func (b *memoryBook) Start(job call.JobID) error {
 }
 
 // Finish implements runner. When there is no room for the result, older ones go.
-func (b *memoryBook) Finish(job call.JobID, r *fleetpb.Result) error {
+func (b *memoryStates) Finish(job call.JobID, r *fleetpb.Result) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	j, ok := b.jobs[job]
@@ -364,13 +364,13 @@ func (b *memoryBook) Finish(job call.JobID, r *fleetpb.Result) error {
 func sizeOf(r *fleetpb.Result) int { return 100 + len(r.GetOutput()) + len(r.GetDetail()) }
 
 // Release implements keeper.
-func (b *memoryBook) Release(job call.JobID) {
+func (b *memoryStates) Release(job call.JobID) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.release(job)
 }
 
-func (b *memoryBook) release(job call.JobID) {
+func (b *memoryStates) release(job call.JobID) {
 	if r, ok := b.results[job]; ok {
 		b.held -= sizeOf(r)
 		delete(b.results, job)
@@ -381,7 +381,7 @@ func (b *memoryBook) release(job call.JobID) {
 }
 
 // Owner implements keeper.
-func (b *memoryBook) Owner(job call.JobID) (string, bool) {
+func (b *memoryStates) Owner(job call.JobID) (string, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	j, ok := b.jobs[job]
@@ -389,7 +389,7 @@ func (b *memoryBook) Owner(job call.JobID) (string, bool) {
 }
 
 // Find implements keeper. Of a result that is not kept any more only that is told.
-func (b *memoryBook) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
+func (b *memoryStates) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	j, r := b.jobs[job], b.results[job]
@@ -400,7 +400,7 @@ func (b *memoryBook) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 }
 
 // Finished implements keeper.
-func (b *memoryBook) Finished(overlord string, limit int) []call.JobID {
+func (b *memoryStates) Finished(overlord string, limit int) []call.JobID {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var out []call.JobID

@@ -6,9 +6,9 @@ import (
 	"dominion/call"
 )
 
-// late is what is kept of a call that was lost, is late, was refused or waits
+// retryState is what is kept of a call that was lost, is late, was refused or waits
 // for its machine. Calls that are answered in time have none.
-type late struct {
+type retryState struct {
 	away   bool      // it has no session
 	orphan bool      // the session that brought the call was lost
 	mute   bool      // its agent is too old to be asked
@@ -22,17 +22,17 @@ type late struct {
 	why    string    // for people: why the call has not started
 }
 
-func (d *driver) lateOf(i int) *late {
-	l := d.late[i]
+func (d *driver) retryOf(i int) *retryState {
+	l := d.retries[i]
 	if l == nil {
-		l = &late{heard: d.sent}
-		d.late[i] = l
+		l = &retryState{heard: d.sent}
+		d.retries[i] = l
 	}
 	return l
 }
 
 // ask asks a machine how far its call has come; one without a session is away.
-func (d *driver) ask(i int, l *late) {
+func (d *driver) ask(i int, l *retryState) {
 	if l.mute {
 		return
 	}
@@ -64,7 +64,7 @@ func (d *driver) watchOver() {
 	}
 }
 
-func (d *driver) goneAway(l *late) {
+func (d *driver) goneAway(l *retryState) {
 	l.asked = 0
 	if !l.away {
 		l.away, l.lost = true, time.Now()
@@ -96,13 +96,13 @@ func (d *driver) awaitedUntil(lost time.Time) time.Time {
 func (d *driver) hear() {
 	for i, n := range d.r.takeNews() {
 		if d.r.at(i) >= call.Finished {
-			delete(d.late, i)
+			delete(d.retries, i)
 			continue
 		}
 		if !d.has(i) { // its stage has not begun
 			continue
 		}
-		l := d.lateOf(i)
+		l := d.retryOf(i)
 		if n.refused != "" {
 			l.why = n.refused
 			d.retry(l, d.afterRefusal())
@@ -120,7 +120,7 @@ func (d *driver) hear() {
 				d.resend(i, l)
 			}
 		case d.r.at(i) >= call.Finished:
-			delete(d.late, i)
+			delete(d.retries, i)
 		case n.arrived && d.r.at(i) == call.Planned:
 			l.away = false
 			d.resend(i, l)
@@ -145,7 +145,7 @@ func (d *driver) afterRefusal() time.Time {
 }
 
 // askSoon asks because of what the machine itself said or did: not too often.
-func (d *driver) askSoon(i int, l *late) {
+func (d *driver) askSoon(i int, l *retryState) {
 	if soon := l.heard.Add(hurry); time.Now().Before(soon) {
 		d.retry(l, soon)
 		return
@@ -155,7 +155,7 @@ func (d *driver) askSoon(i int, l *late) {
 
 // answered acts on how far a machine says that its call has come. What it
 // finished has been delivered.
-func (d *driver) answered(i int, l *late, a Answer) {
+func (d *driver) answered(i int, l *retryState, a Answer) {
 	name := d.r.name(i)
 	switch {
 	case a.Err == nil && a.State == Running:
@@ -173,7 +173,7 @@ func (d *driver) answered(i int, l *late, a Answer) {
 }
 
 // none acts on a machine that never heard of the call.
-func (d *driver) none(i int, l *late, birth time.Time) {
+func (d *driver) none(i int, l *retryState, birth time.Time) {
 	p, name, now := d.r.Plan, d.r.name(i), time.Now()
 	res := call.Result{Machine: name}
 	switch {
@@ -197,7 +197,7 @@ func (d *driver) none(i int, l *late, birth time.Time) {
 	d.r.finish(i, res)
 }
 
-func (d *driver) expired(l *late) string {
+func (d *driver) expired(l *retryState) string {
 	s := "the order expired at " + d.r.Plan.Order.Expiry.UTC().Format(time.RFC3339) + ", before the call could start"
 	if l.why != "" {
 		s += ": " + l.why
@@ -207,14 +207,14 @@ func (d *driver) expired(l *late) string {
 
 // lookLate does what is due of late calls.
 func (d *driver) lookLate(now time.Time) {
-	for i, l := range d.late {
+	for i, l := range d.retries {
 		switch at := d.r.at(i); {
 		case at >= call.Finished:
-			delete(d.late, i)
+			delete(d.retries, i)
 			continue
 		case !l.end.IsZero() && !now.Before(l.end):
 			d.end(i, l)
-			delete(d.late, i)
+			delete(d.retries, i)
 			continue
 		case l.retry.IsZero() || now.Before(l.retry):
 		case at == call.Planned:
@@ -235,7 +235,7 @@ func (d *driver) lookLate(now time.Time) {
 
 // end gives up a call whose machine did not come back, or did not confirm that
 // it is cancelled.
-func (d *driver) end(i int, l *late) {
+func (d *driver) end(i int, l *retryState) {
 	res := call.Result{Machine: d.r.name(i), Code: call.SessionLost, Detail: detailLost}
 	if !l.away {
 		res.Code, res.Detail = call.NoAnswer, "cancelled, and it did not confirm within "+confirmTime.String()

@@ -25,11 +25,11 @@ const (
 	readerPatience = 5 * time.Minute  // with a reader that takes nothing of what waits for it
 )
 
-// door bounds the connections of those who are no operators: enrolment answers
+// connLimit bounds the connections of those who are no operators: enrolment answers
 // anybody, so anybody can connect. The one that came first makes room for a new
 // one, as a request takes moments; operators have shares of their own.
 // Nodes that are provisioned are counted apart: what they fetch takes minutes.
-type door struct {
+type connLimit struct {
 	max      int
 	operator func(c net.Conn, certs []*x509.Certificate) bool // reports whether c counts against an operator's share
 
@@ -39,15 +39,15 @@ type door struct {
 	nodes     map[net.Conn]struct{}
 }
 
-func newDoor(o *Overlord) *door {
-	return &door{max: maxStrangers, operator: func(c net.Conn, certs []*x509.Certificate) bool {
+func newConnLimit(o *Overlord) *connLimit {
+	return &connLimit{max: maxStrangers, operator: func(c net.Conn, certs []*x509.Certificate) bool {
 		v, err := o.verify(certs)
 		return err == nil && v.Identity.Role == pki.Operator && o.shares.connect(c, v.Identity.Name)
 	}}
 }
 
 // state is http.Server.ConnState.
-func (d *door) state(c net.Conn, s http.ConnState) {
+func (d *connLimit) state(c net.Conn, s http.ConnState) {
 	switch s {
 	case http.StateNew:
 		t, ok := c.(*tls.Conn)
@@ -69,7 +69,7 @@ func (d *door) state(c net.Conn, s http.ConnState) {
 }
 
 // enter counts a stranger, and gives the one that has to go.
-func (d *door) enter(c net.Conn) (first net.Conn) {
+func (d *connLimit) enter(c net.Conn) (first net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.strangers.Len() >= d.max {
@@ -84,7 +84,7 @@ func (d *door) enter(c net.Conn) (first net.Conn) {
 }
 
 // isNode makes of a stranger a node, if there is room.
-func (d *door) isNode(c net.Conn) {
+func (d *connLimit) isNode(c net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	e := d.places[c]
@@ -99,7 +99,7 @@ func (d *door) isNode(c net.Conn) {
 	d.nodes[c] = struct{}{}
 }
 
-func (d *door) leave(c net.Conn) {
+func (d *connLimit) leave(c net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.nodes, c)
@@ -123,8 +123,8 @@ func boundShown(cs tls.ConnectionState) error {
 	return nil
 }
 
-// hurried serves h with requests whose body must have come within limit.
-func hurried(h http.Handler, limit time.Duration) http.Handler {
+// withReadDeadline serves h with requests whose body must have come within limit.
+func withReadDeadline(h http.Handler, limit time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		// Both protocols can; after the request the server sets its own.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(limit))
@@ -132,57 +132,57 @@ func hurried(h http.Handler, limit time.Duration) http.Handler {
 	})
 }
 
-// patient is a ResponseWriter that fails when its reader takes nothing for too
+// stallWriter is a ResponseWriter that fails when its reader takes nothing for too
 // long, so that a client that was stopped does not keep a job's results and the
 // windows of its streams in memory. One that has nothing to read may wait.
-type patient struct {
+type stallWriter struct {
 	http.ResponseWriter
-	control  *http.ResponseController
-	patience time.Duration
-	set      time.Time // when the deadline was; zero: there is none
-	ending   bool      // the answer ends in a moment, and is flushed then
+	control *http.ResponseController
+	limit   time.Duration
+	set     time.Time // when the deadline was; zero: there is none
+	ending  bool      // the answer ends in a moment, and is flushed then
 }
 
-// patientKey is under which a request's context has its *patient.
-type patientKey struct{}
+// stallWriterKey is the context key of a request's *stallWriter.
+type stallWriterKey struct{}
 
 // endAnswer says that what is sent from now on ends the answer at once, so that all of it
 // is one write.
 func endAnswer(ctx context.Context) {
-	if p, ok := ctx.Value(patientKey{}).(*patient); ok {
+	if p, ok := ctx.Value(stallWriterKey{}).(*stallWriter); ok {
 		p.ending = true
 	}
 }
 
-// withPatience serves h with patient writers.
-func withPatience(h http.Handler, patience time.Duration) http.Handler {
+// withStallLimit serves h with a stallWriter.
+func withStallLimit(h http.Handler, limit time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		p := &patient{ResponseWriter: w, control: http.NewResponseController(w), patience: patience}
+		p := &stallWriter{ResponseWriter: w, control: http.NewResponseController(w), limit: limit}
 		p.deadline(time.Time{}) // the request before on this connection may have left one
-		h.ServeHTTP(p, r.WithContext(context.WithValue(r.Context(), patientKey{}, p)))
+		h.ServeHTTP(p, r.WithContext(context.WithValue(r.Context(), stallWriterKey{}, p)))
 		p.arm() // what is not flushed yet
 	})
 }
 
-func (p *patient) deadline(t time.Time) { _ = p.control.SetWriteDeadline(t) } // both protocols can
+func (p *stallWriter) deadline(t time.Time) { _ = p.control.SetWriteDeadline(t) } // both protocols can
 
 // arm starts the time, anew when a good part of it is over: setting it costs a
 // message to the connection's goroutine.
-func (p *patient) arm() {
-	if now := time.Now(); now.Sub(p.set) > p.patience/4 {
+func (p *stallWriter) arm() {
+	if now := time.Now(); now.Sub(p.set) > p.limit/4 {
 		p.set = now
-		p.deadline(now.Add(p.patience))
+		p.deadline(now.Add(p.limit))
 	}
 }
 
 // Write implements http.ResponseWriter.
-func (p *patient) Write(b []byte) (int, error) {
+func (p *stallWriter) Write(b []byte) (int, error) {
 	p.arm()
 	return p.ResponseWriter.Write(b)
 }
 
 // Flush implements http.Flusher.
-func (p *patient) Flush() {
+func (p *stallWriter) Flush() {
 	p.arm()
 	if p.ending {
 		return
@@ -194,4 +194,4 @@ func (p *patient) Flush() {
 }
 
 // Unwrap is for http.ResponseController.
-func (p *patient) Unwrap() http.ResponseWriter { return p.ResponseWriter }
+func (p *stallWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }

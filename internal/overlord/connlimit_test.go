@@ -59,7 +59,7 @@ func alive(c *tls.Conn) bool {
 
 func TestStrangersAreBounded(t *testing.T) {
 	t.Parallel()
-	d := &door{max: 3, operator: func(net.Conn, []*x509.Certificate) bool { return true }}
+	d := &connLimit{max: 3, operator: func(net.Conn, []*x509.Certificate) bool { return true }}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "x") }))
 	s.Config.ConnState = d.state
 	root, err := pki.NewRoot(time.Now())
@@ -151,7 +151,7 @@ func TestPatience(t *testing.T) {
 				<-news
 				_, _ = io.WriteString(w, "b")
 			})
-			s := httptest.NewUnstartedServer(withPatience(mux, patience))
+			s := httptest.NewUnstartedServer(withStallLimit(mux, patience))
 			s.EnableHTTP2 = http2
 			s.StartTLS()
 			defer s.Close()
@@ -184,7 +184,7 @@ func TestHurried(t *testing.T) {
 	for _, http2 := range []bool{false, true} {
 		t.Run(map[bool]string{false: "HTTP/1.1", true: "HTTP/2"}[http2], func(t *testing.T) {
 			read := make(chan error, 1)
-			s := httptest.NewUnstartedServer(withPatience(hurried(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			s := httptest.NewUnstartedServer(withStallLimit(withReadDeadline(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				_, err := io.ReadAll(r.Body)
 				read <- err
 			}), 200*time.Millisecond), time.Minute))
