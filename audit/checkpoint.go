@@ -30,7 +30,7 @@ type Checkpoint struct {
 	Root  Hash
 }
 
-// Text gives the bytes that are signed: four lines, see the package.
+// Text returns the bytes that are signed: four lines, see the package.
 func (c Checkpoint) Text() string {
 	return fmt.Sprintf("%s\n%d\n%s\nepoch %d\n", c.LogID, c.Size, base64.StdEncoding.EncodeToString(c.Root[:]), c.Epoch)
 }
@@ -134,7 +134,7 @@ func NewSigner(logID, overlord string, private ed25519.PrivateKey) (*Signer, err
 // Key is the public half.
 func (s *Signer) Key() LogKey { return s.key }
 
-// Sign gives the note of c, whose LogID must be the signer's.
+// Sign returns the note of c, whose LogID must be the signer's.
 func (s *Signer) Sign(c Checkpoint) ([]byte, error) {
 	if c.LogID != s.key.LogID {
 		return nil, fmt.Errorf("%w: log %q is signed with the key of %q", ErrCheckpoint, c.LogID, s.key.LogID)

@@ -211,7 +211,7 @@ func (l *FileLog) LogID() string { return l.id }
 // Notes says what was repaired when the log was opened, for people.
 func (l *FileLog) Notes() []string { return l.notes }
 
-// Checkpoint gives id, size and root as of now; the epoch is always 0.
+// Checkpoint returns id, size and root as of now; the epoch is always 0.
 func (l *FileLog) Checkpoint() Checkpoint {
 	l.mu.Lock()
 	defer l.mu.Unlock()

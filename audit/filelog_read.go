@@ -80,7 +80,7 @@ func (p Page) Check(t *Tree) error {
 // errEnough ends a scan that has what it wanted.
 var errEnough = errors.New("enough")
 
-// Read gives up to n leaves (at least 1, at most 10,000 or 4 MiB) from index on. When
+// Read returns up to n leaves (at least 1, at most 10,000 or 4 MiB) from index on. When
 // index was removed already, the page begins at the oldest leaf kept; beyond
 // the end it is empty.
 func (l *FileLog) Read(index int64, n int) (Page, error) {

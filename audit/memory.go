@@ -111,7 +111,7 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	return nil
 }
 
-// recovered gives the checkpoint from which the log goes on after r, when r
+// recovered returns the checkpoint from which the log goes on after r, when r
 // abandons old or something later.
 func recovered(old Checkpoint, r *fleetpb.Recovery) (Checkpoint, error) {
 	abandoned, restored := r.GetAbandonedSize(), r.GetRestoredSize()
@@ -144,7 +144,7 @@ func (ms Memories) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	return m.Accept(head, t)
 }
 
-// Notes gives the signed checkpoints, sorted by log id, as HELLO shows them.
+// Notes returns the signed checkpoints, sorted by log id, as HELLO shows them.
 func (ms Memories) Notes() [][]byte {
 	var out [][]byte
 	for _, id := range slices.Sorted(maps.Keys(ms)) {
@@ -153,7 +153,7 @@ func (ms Memories) Notes() [][]byte {
 	return out
 }
 
-// Marshal gives the notes one after another, to be kept on disk.
+// Marshal returns the notes one after another, to be kept on disk.
 func (ms Memories) Marshal() []byte { return bytes.Join(ms.Notes(), nil) }
 
 // ParseMemories reads exactly what Marshal wrote. Signatures are not checked

@@ -22,7 +22,7 @@ type Meter struct {
 // NewMeter makes a meter that reads the time from now.
 func NewMeter(now func() time.Time) *Meter { return &Meter{now: now} }
 
-// Take says whether one more may pass, and how many did not before it.
+// Take reports whether one more may pass, and how many did not before it.
 func (m *Meter) Take() (suppressed int, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

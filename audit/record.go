@@ -42,7 +42,7 @@ const ActionClosed = "closed"
 // ErrRecord is wrapped by every error about a leaf that is malformed.
 var ErrRecord = errors.New("malformed audit record")
 
-// Encode gives the bytes of a leaf: ascending field numbers, nothing unknown.
+// Encode returns the bytes of a leaf: ascending field numbers, nothing unknown.
 // The error wraps ErrRecord: too large, or a text that is not UTF-8.
 func Encode(r *Record) ([]byte, error) { return encode(r, MaxRecord) }
 
@@ -56,7 +56,7 @@ func Decode(b []byte) (*Record, error) {
 	return r, nil
 }
 
-// EncodeMinion gives the bytes of a minion's leaf, like Encode.
+// EncodeMinion returns the bytes of a minion's leaf, like Encode.
 func EncodeMinion(r *MinionRecord) ([]byte, error) { return encode(r, MaxMinionRecord) }
 
 // DecodeMinion reads a minion's leaf, like Decode.
@@ -92,7 +92,7 @@ func decode(b []byte, m proto.Message, limit int) error {
 	return nil
 }
 
-// unknown says whether m or a message in it holds fields of another version.
+// unknown reports whether m or a message in it holds fields of another version.
 func unknown(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return true

@@ -108,7 +108,7 @@ func (v *verifier) firstEmptied() error {
 	return nil // it came back meanwhile
 }
 
-// first gives the job with the lowest index from below on; -1: there is none. The
+// first returns the job with the lowest index from below on; -1: there is none. The
 // content of a record before that, and what explained it, may have gone meanwhile.
 func first[J comparable](jobs map[J]int64, below int64) (job J, index int64) {
 	index = -1

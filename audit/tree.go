@@ -38,7 +38,7 @@ type Tree struct {
 // Size is the number of leaves.
 func (t *Tree) Size() int64 { return t.size }
 
-// Clone gives an independent copy.
+// Clone returns an independent copy.
 func (t *Tree) Clone() *Tree { return &Tree{size: t.size, edge: slices.Clone(t.edge)} }
 
 // Append adds a leaf and appends to buf the nodes that it completes: the leaf
@@ -69,7 +69,7 @@ func (t *Tree) Root() Hash {
 	return h
 }
 
-// Equal says whether both trees have the same leaves.
+// Equal reports whether both trees have the same leaves.
 func (t *Tree) Equal(u *Tree) bool { return t.size == u.size && slices.Equal(t.edge, u.edge) }
 
 func emptyRoot() Hash {
@@ -167,7 +167,7 @@ func LoadTree(size int64, r Hashes) (*Tree, error) {
 	return t, nil
 }
 
-// RootAt gives the tree hash of the first size leaves.
+// RootAt returns the tree hash of the first size leaves.
 func RootAt(size int64, r Hashes) (Hash, error) {
 	h, err := tlog.TreeHash(size, r)
 	if err != nil {

@@ -297,7 +297,7 @@ func (v *verifier) rows(end int64) error {
 	return nil
 }
 
-// checkpoint gives the next stored checkpoint, nil after the last one.
+// checkpoint returns the next stored checkpoint, nil after the last one.
 func (v *verifier) checkpoint(next func() ([]byte, error, bool)) (*Checkpoint, error) {
 	note, err, ok := next()
 	if err != nil || !ok {

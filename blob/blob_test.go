@@ -22,7 +22,7 @@ import (
 	"dominion/internal/fleettest/wait"
 )
 
-// random gives bytes that look alike in every run, and their digest.
+// random returns bytes that look alike in every run, and their digest.
 func random(seed byte, n int) ([]byte, blob.Digest) {
 	b := make([]byte, n)
 	rand.NewChaCha8([32]byte{seed}).Read(b)

@@ -134,7 +134,7 @@ func (fl *flight) fill(ctx context.Context, buf []byte) error {
 	return nil
 }
 
-// final says whether an answer will not become another one.
+// final reports whether an answer will not become another one.
 func final(err error) bool {
 	if _, ok := errors.AsType[*writeError](err); ok {
 		return true
@@ -142,7 +142,7 @@ func final(err error) bool {
 	return Lasting(err)
 }
 
-// Lasting says whether a source that refuses so will not give the bytes later: it is of
+// Lasting reports whether a source that refuses so will not give the bytes later: it is of
 // no use to ask it again.
 func Lasting(err error) bool {
 	switch call.CodeOf(err) {

@@ -79,7 +79,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 // most is what one Read gives at most.
 const most = 1 << 30
 
-// wait gives how many bytes are there from the offset on; none only of an empty file.
+// wait returns how many bytes are there from the offset on; none only of an empty file.
 func (r *Reader) wait() (int, error) {
 	for {
 		r.s.mu.Lock()

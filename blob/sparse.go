@@ -32,7 +32,7 @@ func WriteSparse(f *os.File, b []byte, offset int64) error {
 	return nil
 }
 
-// run gives how many bytes from the beginning on are to be treated alike: as zeros or not.
+// run returns how many bytes from the beginning on are to be treated alike: as zeros or not.
 func run(b []byte, offset int64) (zero bool, n int) {
 	for n < len(b) {
 		end := min(n+block-int((offset+int64(n))%block), len(b))
@@ -45,7 +45,7 @@ func run(b []byte, offset int64) (zero bool, n int) {
 	return zero, n
 }
 
-// Sparse says whether a file has holes.
+// Sparse reports whether a file has holes.
 func Sparse(info fs.FileInfo) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	return ok && st.Blocks*512 < info.Size()

@@ -87,7 +87,7 @@ func (f *file) name() string {
 	return f.digest.hex() + partSuffix
 }
 
-// news wakes who reads; mu is held.
+// news wakes the waiting readers. The caller holds mu.
 func (f *file) news() {
 	close(f.change)
 	f.change = make(chan struct{})
@@ -157,7 +157,7 @@ func (s *Store) load() error {
 	return nil
 }
 
-// loadUpload says whether something in the directory is an upload.
+// loadUpload reports whether something in the directory is an upload.
 func (s *Store) loadUpload(e fs.DirEntry) bool {
 	digits, ok := strings.CutSuffix(e.Name(), uploadSuffix)
 	b, err := hex.DecodeString(digits)
@@ -190,7 +190,7 @@ func (s *Store) Close() error {
 
 var errClosed = call.Errorf(call.Unavailable, "the directory of blobs is closed")
 
-// Open gives a reader of a file that is here or being fetched; the error wraps
+// Open returns a reader of a file that is here or being fetched; the error wraps
 // fs.ErrNotExist if it is neither. The caller closes the reader.
 func (s *Store) Open(d Digest) (*Reader, error) {
 	s.mu.Lock()
@@ -205,7 +205,7 @@ func (s *Store) Open(d Digest) (*Reader, error) {
 	return s.reader(f)
 }
 
-// Fetch gives a reader of a file of that size, and begins to fetch it unless it is
+// Fetch returns a reader of a file of that size, and begins to fetch it unless it is
 // here or being fetched. It does not wait for the source. ctx gives from its values;
 // it does not end the fetching, which goes on while somebody reads the file and some
 // seconds longer. The caller closes the reader. Errors: code Busy when there is no
@@ -252,7 +252,7 @@ func (s *Store) remove(f *file) {
 	}
 }
 
-// Used gives how many bytes are kept, and how many files.
+// Used returns how many bytes are kept, and how many files.
 func (s *Store) Used() (bytes int64, files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -232,7 +232,7 @@ func (s *Store) oldUploads(life time.Duration) (any bool) {
 	return any
 }
 
-// Has says whether a file is here, whole.
+// Has reports whether a file is here, whole.
 func (s *Store) Has(d Digest) (size int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,7 +244,7 @@ func (s *Store) Has(d Digest) (size int64, ok bool) {
 	return f.size, true
 }
 
-// HasSize says whether a whole file of that size is here, so that it is worth knowing
+// HasSize reports whether a whole file of that size is here, so that it is worth knowing
 // the digest of another one before it is sent.
 func (s *Store) HasSize(size int64) bool {
 	s.mu.Lock()
@@ -273,7 +273,7 @@ func (s *Store) Pin(list []Digest) (release func()) {
 	return func() { add(-1) }
 }
 
-// UploadOf gives the number of an upload that somebody chose, which is another one for
+// UploadOf returns the number of an upload that somebody chose, which is another one for
 // everybody else.
 func UploadOf(who string, number []byte) UploadID {
 	sum := sha256.Sum256(append([]byte(who+"\x00"), number...))

@@ -46,7 +46,7 @@ var codeNames = [...]string{
 	"session lost", "unavailable", "conflict", "audit refused", "too many", "no match", "unconfirmed", "stopped",
 }
 
-// String gives the word shown to people: "no answer".
+// String returns the word shown to people: "no answer".
 func (c Code) String() string {
 	if int(c) < len(codeNames) {
 		return codeNames[c]
@@ -71,7 +71,7 @@ type Error struct {
 	Detail string // for people, no secrets
 }
 
-// Error gives "web1: denied: …".
+// Error returns "web1: denied: …".
 func (e *Error) Error() string {
 	s := e.Code.String()
 	if e.Detail != "" {
@@ -88,7 +88,7 @@ func Errorf(c Code, format string, args ...any) *Error {
 	return &Error{Code: c, Detail: fmt.Sprintf(format, args...)}
 }
 
-// CodeOf gives the code of the first *Error in err's chain; OK for nil and
+// CodeOf returns the code of the first *Error in err's chain; OK for nil and
 // Internal for any other error.
 func CodeOf(err error) Code {
 	if err == nil {

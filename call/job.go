@@ -30,7 +30,7 @@ func (id JobID) Time() time.Time {
 	return time.UnixMilli(int64(binary.BigEndian.Uint64(append([]byte{0, 0}, id[:6]...))))
 }
 
-// String gives the canonical text, 36 characters, lower case.
+// String returns the canonical text, 36 characters, lower case.
 func (id JobID) String() string {
 	h := hex.EncodeToString(id[:])
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
@@ -39,7 +39,7 @@ func (id JobID) String() string {
 // LogValue implements slog.LogValuer with String: sixteen numbers tell nobody anything.
 func (id JobID) LogValue() slog.Value { return slog.StringValue(id.String()) }
 
-// IsZero says whether id was never set.
+// IsZero reports whether id was never set.
 func (id JobID) IsZero() bool { return id == JobID{} }
 
 // ParseJobID reads what String wrote.

@@ -56,13 +56,13 @@ func NewNames(names []string) (*Names, error) {
 // Len is the number of machines.
 func (n *Names) Len() int { return len(n.names) }
 
-// All gives the sorted names; the caller must not change them.
+// All returns the sorted names; the caller must not change them.
 func (n *Names) All() []string { return n.names }
 
 // Root is what the order signs.
 func (n *Names) Root() [sha256.Size]byte { return n.levels[len(n.levels)-1][0] }
 
-// Index gives the position of a machine, or false.
+// Index returns the position of a machine, or false.
 func (n *Names) Index(name string) (int, bool) { return slices.BinarySearch(n.names, name) }
 
 // Proof appends the inclusion proof of the machine at position i, hashes of

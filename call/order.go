@@ -53,7 +53,7 @@ func Digest(salt, args []byte) [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Marshal gives the exact bytes that are signed.
+// Marshal returns the exact bytes that are signed.
 func (o *Order) Marshal() []byte {
 	b, err := canonical.Marshal(&fleetpb.Order{
 		Job: o.Job[:], Method: o.Method, ArgsDigest: o.ArgsDigest[:],
@@ -109,7 +109,7 @@ type fields struct {
 	bad  bool
 }
 
-// next says whether the next field is this one; it is behind it then.
+// next reports whether the next field is this one; it is behind it then.
 func (f *fields) next(num protowire.Number, t protowire.Type) bool {
 	if tag := byte(num)<<3 | byte(t); len(f.rest) == 0 || f.rest[0] != tag { // for numbers up to 15
 		return false
@@ -128,7 +128,7 @@ func (f *fields) number() uint64 {
 	return v
 }
 
-// varint gives zero for a field that is not there.
+// varint returns zero for a field that is not there.
 func (f *fields) varint(num protowire.Number) uint64 {
 	if !f.next(num, protowire.VarintType) {
 		return 0
@@ -136,7 +136,7 @@ func (f *fields) varint(num protowire.Number) uint64 {
 	return f.number()
 }
 
-// bytes gives nil for a field that is not there; they alias the message.
+// bytes returns nil for a field that is not there; they alias the message.
 func (f *fields) bytes(num protowire.Number) []byte {
 	if !f.next(num, protowire.BytesType) {
 		return nil

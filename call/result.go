@@ -18,7 +18,7 @@ const (
 	Skipped     Status = 4 // it never ran: cancelled, expired, stage not started
 )
 
-// String gives the word of the accounting identity.
+// String returns the word of the accounting identity.
 func (s Status) String() string {
 	switch s {
 	case Answered:

@@ -23,7 +23,7 @@ import (
 // checkpointsFile is beside the contexts: what this user has seen of each audit log.
 const checkpointsFile = "checkpoints"
 
-// Root gives the root certificate of the fleet: the context's, or the one in
+// Root returns the root certificate of the fleet: the context's, or the one in
 // the state directory.
 func (c *Conn) Root() (*x509.Certificate, error) {
 	if c.trust != nil {

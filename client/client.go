@@ -286,7 +286,7 @@ func (c *Client) check(names []string, n narrowing) error {
 	return nil
 }
 
-// without gives the sorted names that are not in the sorted some.
+// without returns the sorted names that are not in the sorted some.
 func without(names, some []string) []string {
 	var out []string
 	for _, n := range names {
@@ -433,7 +433,7 @@ func (c *Client) timeout(s module.Schema) time.Duration {
 	return DefaultTimeout
 }
 
-// encodeArgs gives the JSON object to be sent.
+// encodeArgs returns the JSON object to be sent.
 func encodeArgs(args any) ([]byte, error) {
 	var raw []byte
 	switch args := args.(type) {

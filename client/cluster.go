@@ -54,7 +54,7 @@ func (c *Conn) ImportCluster(ctx context.Context, config []byte, opt ImportOptio
 	return ClusterVersion{Serial: m.GetSerial(), Changed: m.GetChanged(), Note: m.GetNote()}, nil
 }
 
-// ExportCluster gives the cluster data as a Ganeti config.data, and their serial.
+// ExportCluster returns the cluster data as a Ganeti config.data, and their serial.
 // DRBD secrets are in it.
 func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64, err error) {
 	resp, err := c.Cluster.Export(ctx, connect.NewRequest(&apipb.ClusterExportRequest{}))
@@ -75,7 +75,7 @@ func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64,
 	return config, resp.Msg.GetSerial(), nil
 }
 
-// ClusterKey gives the HMAC key of confd: every byte counts. Who has it can ask,
+// ClusterKey returns the HMAC key of confd: every byte counts. Who has it can ask,
 // and can forge answers.
 func (c *Conn) ClusterKey(ctx context.Context) ([]byte, error) {
 	resp, err := c.Cluster.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))

@@ -257,7 +257,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 // Where names the overlord for people: the path of its socket, or its address.
 func (c *Conn) Where() string { return c.where }
 
-// Local says whether the overlord is on this host and reached by its socket.
+// Local reports whether the overlord is on this host and reached by its socket.
 func (c *Conn) Local() bool { return c.state != "" }
 
 // Close ends the connection. Streams being read end with an error.
@@ -277,7 +277,7 @@ func (c *Conn) Warning() string {
 	return c.warning
 }
 
-// Signer gives the operator's key and certificate (DER) for orders.
+// Signer returns the operator's key and certificate (DER) for orders.
 func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 	if c.context != nil {
 		cert := c.context.certificate()

@@ -59,7 +59,7 @@ func (c *Client) kind() string {
 	return "minion"
 }
 
-// unreached gives the names that the target names and the order does not, sorted.
+// unreached returns the names that the target names and the order does not, sorted.
 func (r Resolved) unreached() []string {
 	if len(r.Conflicts) == 0 {
 		return r.Unknown
@@ -69,7 +69,7 @@ func (r Resolved) unreached() []string {
 	return slices.Compact(all)
 }
 
-// nobody gives the results of an order that is not given, since all that the
+// nobody returns the results of an order that is not given, since all that the
 // target names is unreachable.
 func (c *Client) nobody(r Resolved) []Event {
 	why := "no minion of this name is enrolled"
@@ -89,7 +89,7 @@ func (c *Client) nobody(r Resolved) []Event {
 	return out
 }
 
-// Routes gives the way of each of those machines by the map that the client's
+// Routes returns the way of each of those machines by the map that the client's
 // orders go by. A sub-overlord that is away when an order is given is avoided, if
 // the map knows another way. Without a map the error has the code NotFound.
 func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing, error) {
@@ -107,7 +107,7 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 	return m.Index().Routes(names, nil), nil
 }
 
-// Delegates says whether the overlord's configuration makes delegation the default
+// Delegates reports whether the overlord's configuration makes delegation the default
 // of the commands that give orders. Options are not changed by it.
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	c.mu.Lock()

@@ -89,13 +89,13 @@ const lostPing = "http2: client connection lost"
 // the overlord broke, or nobody was there. Asking again may help.
 type brokenError struct{ err *call.Error }
 
-// Error gives the error's own text.
+// Error returns the error's own text.
 func (e *brokenError) Error() string { return e.err.Error() }
 
 // Unwrap gives the error.
 func (e *brokenError) Unwrap() error { return e.err }
 
-// IsBroken says whether the way to the overlord broke, so that asking again may help.
+// IsBroken reports whether the way to the overlord broke, so that asking again may help.
 func IsBroken(err error) bool {
 	_, ok := errors.AsType[*brokenError](err)
 	return ok

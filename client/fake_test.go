@@ -280,7 +280,7 @@ func (errorsOut) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect
 	}
 }
 
-// newFake gives an overlord without a server.
+// newFake returns an overlord without a server.
 func newFake(t testing.TB, known ...string) *fakeOverlord {
 	t.Helper()
 	root, err := pki.NewRoot(time.Now().AddDate(-1, 0, 0))
@@ -387,7 +387,7 @@ func (f *fakeOverlord) login(t testing.TB, dir, name, addr string, now time.Time
 	}
 }
 
-// contexts gives an empty directory that only we may open.
+// contexts returns an empty directory that only we may open.
 func contexts(t testing.TB) string {
 	t.Helper()
 	return filepath.Join(t.TempDir(), "dominion")

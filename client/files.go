@@ -184,7 +184,7 @@ type source struct {
 	read int64
 }
 
-// section gives the bytes from an offset on; those that were not read before are summed.
+// section returns the bytes from an offset on; those that were not read before are summed.
 func (s *source) section(offset int64) io.Reader {
 	return &section{s: s, at: offset}
 }

@@ -33,7 +33,7 @@ func (f *Folder) Add(g *Group) {
 	f.groups = append(f.groups, &c)
 }
 
-// Groups gives what was added: sorted names in each group, answers before
+// Groups returns what was added: sorted names in each group, answers before
 // failures, then the largest group first, then by name.
 func (f *Folder) Groups() []*Group {
 	for _, g := range f.groups {

@@ -27,7 +27,7 @@ func guardOf(r *apipb.ResolveResponse) int {
 	return DefaultGuard
 }
 
-// Guards says whether an order of a method with this effect for the machines
+// Guards reports whether an order of a method with this effect for the machines
 // of r needs their number confirmed.
 func (r Resolved) Guards(effect module.Effect) bool {
 	switch effect {
@@ -39,7 +39,7 @@ func (r Resolved) Guards(effect module.Effect) bool {
 	return true // destroys, or does what this version has no word for
 }
 
-// confirm gives the confirmed number of machines for an order; zero: none is needed.
+// confirm returns the confirmed number of machines for an order; zero: none is needed.
 func (c *Client) confirm(ctx context.Context, s module.Schema, r Resolved) (int, error) {
 	n := c.opt.Confirmed
 	if n == 0 {

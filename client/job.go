@@ -116,7 +116,7 @@ type JobError struct {
 	Err  error
 }
 
-// Error gives "job ID: what: …".
+// Error returns "job ID: what: …".
 func (e *JobError) Error() string {
 	if e.What == "" {
 		return fmt.Sprintf("job %s: %v", e.ID, e.Err)
@@ -138,12 +138,12 @@ func (j *Job) Awaited() []string {
 	return names
 }
 
-// Counts gives what is known so far of
+// Counts returns what is known so far of
 // answered + failed + unreachable + skipped = targeted. It belongs to the
 // goroutine that reads the job.
 func (j *Job) Counts() call.Counts { return j.counts }
 
-// Accepted says whether the overlord has said that it carries the job out. It
+// Accepted reports whether the overlord has said that it carries the job out. It
 // is so when Call returns, unless the connection broke; then the events say it.
 func (j *Job) Accepted() bool { return j.accepted.Load() }
 
@@ -160,7 +160,7 @@ func (j *Job) Close() error {
 	return nil
 }
 
-// Events gives what happens until the job is closed. The last event is a
+// Events returns what happens until the job is closed. The last event is a
 // *Closed, or else the last pair holds the error that kept it from coming.
 //
 // When the connection breaks a *Reconnecting comes, and the events go on where
@@ -197,7 +197,7 @@ func (j *Job) Events() iter.Seq2[Event, error] {
 	}
 }
 
-// isLast says whether no event comes after e.
+// isLast reports whether no event comes after e.
 func (j *Job) isLast(e Event) bool {
 	switch e.(type) {
 	case *Closed:
@@ -273,7 +273,7 @@ func (j *Job) closed(c *apipb.Closed) (Event, error) {
 	return &Closed{Counts: theirs, Reason: c.GetReason()}, nil
 }
 
-// Results gives one result per machine as they come: those of machines, and one
+// Results returns one result per machine as they come: those of machines, and one
 // for each name that nobody knows. A pair with an error is the last.
 func (j *Job) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
@@ -309,7 +309,7 @@ func (j *Job) ByMachine() (map[string]call.Result, error) {
 	return out, nil
 }
 
-// Results gives the results of the group's machines one by one.
+// Results returns the results of the group's machines one by one.
 func (g *Group) Results() iter.Seq[call.Result] {
 	return func(yield func(call.Result) bool) {
 		for i, n := range g.Names {

@@ -116,7 +116,7 @@ func (j *Job) drop() {
 	}
 }
 
-// next gives the next event; nil for what says nothing. Its error is the last.
+// next returns the next event; nil for what says nothing. Its error is the last.
 func (j *Job) next() (Event, error) {
 	if j.stream == nil {
 		return j.reopen()
@@ -200,7 +200,7 @@ func (j *Job) giveUp() error {
 	return &JobError{ID: j.ID, What: j.lostSight(), Lost: true, Err: fmt.Errorf("gave up after %s: %w", j.line.limit, err)}
 }
 
-// resumed gives a *Resumed the first time since the connection broke. What the
+// resumed returns a *Resumed the first time since the connection broke. What the
 // first message told follows it.
 func (j *Job) resumed() Event {
 	l := &j.line
@@ -242,7 +242,7 @@ func (j *Job) open() (*apipb.CallEvent, error) {
 // final whatever its code, as it would be the first time.
 type refusedError struct{ err error }
 
-// Error gives the error's own text.
+// Error returns the error's own text.
 func (e *refusedError) Error() string { return e.err.Error() }
 
 // Unwrap gives the error.

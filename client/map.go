@@ -31,7 +31,7 @@ type MapConflict struct {
 	Places []string // path and key, for people
 }
 
-// Barred gives the names that are not routed.
+// Barred returns the names that are not routed.
 func (m FleetMap) Barred() []string {
 	var out []string
 	for _, c := range m.Conflicts {
@@ -43,7 +43,7 @@ func (m FleetMap) Barred() []string {
 // Index answers which way machines are reached by the map.
 func (m FleetMap) Index() *delegation.Index { return m.Map.Index(m.Barred()...) }
 
-// Unambiguous gives the map without machines of conflicting names, which is
+// Unambiguous returns the map without machines of conflicting names, which is
 // what a file holds.
 func (m FleetMap) Unambiguous() delegation.Map {
 	return delegation.Unambiguous(m.Map, m.Barred()...)
@@ -61,7 +61,7 @@ func fleetMapOf(pb *apipb.FleetMap) (FleetMap, error) {
 	return out, nil
 }
 
-// Map gives the map that the overlord has. When it has none the error has the
+// Map returns the map that the overlord has. When it has none the error has the
 // code NotFound.
 func (c *Conn) Map(ctx context.Context) (FleetMap, error) {
 	resp, err := c.Maps.Map(ctx, connect.NewRequest(&apipb.MapRequest{}))

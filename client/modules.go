@@ -71,13 +71,13 @@ func catalogueOf(m *apipb.ModulesResponse) (out Catalogue, err error) {
 	return out, nil
 }
 
-// Modules gives the schemas of Catalogue.
+// Modules returns the schemas of Catalogue.
 func (c *Conn) Modules(ctx context.Context, name string) ([]module.Schema, error) {
 	cat, err := c.Catalogue(ctx, name)
 	return cat.Schemas, err
 }
 
-// Schema gives the schema of "module.method", from the second time on out of
+// Schema returns the schema of "module.method", from the second time on out of
 // memory. When there is none, the error has the code NotFound and names the
 // methods of that module.
 func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error) {
@@ -98,7 +98,7 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	return s, nil
 }
 
-// Schemas gives the schemas of all methods, sorted by name, from the second time on out
+// Schemas returns the schemas of all methods, sorted by name, from the second time on out
 // of memory.
 func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	c.mu.Lock()
@@ -138,7 +138,7 @@ func (c *Conn) remember(name string, all Catalogue) {
 	}
 }
 
-// Versions gives every version of a method that machines have, the one that most
+// Versions returns every version of a method that machines have, the one that most
 // have first; of a method that comes with agents its schema. Errors are those of
 // Schema.
 func (c *Conn) Versions(ctx context.Context, method string) ([]module.Schema, error) {

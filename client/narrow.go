@@ -18,12 +18,12 @@ func (c *Client) settle() error {
 	return c.opt.Sample.check()
 }
 
-// narrows says whether the target alone does not say who is meant.
+// narrows reports whether the target alone does not say who is meant.
 func (c *Client) narrows() bool {
 	return c.opt.Where != "" || c.opt.Narrow || c.opt.Rerun != "" || c.opt.Sample.on()
 }
 
-// usesGroups says whether what is asked for cannot be checked without the overlord.
+// usesGroups reports whether what is asked for cannot be checked without the overlord.
 func (c *Client) usesGroups() bool {
 	return c.opt.Where != "" || c.expr.UsesGroups() || c.except != nil && c.except.UsesGroups()
 }
@@ -43,7 +43,7 @@ type narrowing struct {
 	folded string
 }
 
-// narrowed gives what Options.Among and Options.Rerun leave.
+// narrowed returns what Options.Among and Options.Rerun leave.
 func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 	n := narrowing{on: c.opt.Narrow || c.opt.Rerun != ""}
 	if !n.on {
@@ -126,7 +126,7 @@ func unjudgedWords(r Resolved) string {
 	return fmt.Sprintf("; %d could not be judged, as facts are missing: %s", len(r.Unjudged), target.Fold(r.Unjudged))
 }
 
-// Unanswered gives the machines that did not answer a closed job, known by its id or
+// Unanswered returns the machines that did not answer a closed job, known by its id or
 // enough of its beginning or end: those that failed in it, were unreachable or skipped; sorted.
 func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 	info, err := c.FindJob(ctx, word)
@@ -167,7 +167,7 @@ const (
 	leastID    = 6    // characters of that part
 )
 
-// FindJob gives the job of an id, or of the beginning or end of one, at least 6
+// FindJob returns the job of an id, or of the beginning or end of one, at least 6
 // characters, that only a single one of the newest 1,000 jobs has.
 func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	if id, err := call.ParseJobID(word); err == nil {

@@ -57,10 +57,10 @@ func (p *Pings) Close() error {
 	return nil
 }
 
-// Counts gives what is known so far; Targeted is known at the end.
+// Counts returns what is known so far; Targeted is known at the end.
 func (p *Pings) Counts() call.Counts { return p.counts }
 
-// Results gives one result per machine as they come; Took is the round trip
+// Results returns one result per machine as they come; Took is the round trip
 // between overlord and minion. A pair with an error is the last.
 func (p *Pings) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {

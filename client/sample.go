@@ -49,7 +49,7 @@ func ParseSample(s string) (Sample, error) {
 	return Sample{Hundredths: int(n*100 + p)}, nil
 }
 
-// String gives what ParseSample reads; empty for all.
+// String returns what ParseSample reads; empty for all.
 func (s Sample) String() string {
 	switch {
 	case s.Count > 0:

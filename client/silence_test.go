@@ -36,7 +36,7 @@ func impatient(t *testing.T, state string, stream, ping, answer time.Duration) *
 	return conn
 }
 
-// hang gives a function that returns when the test is over.
+// hang returns a function that returns when the test is over.
 func hang(t *testing.T) func() error {
 	over := make(chan struct{})
 	t.Cleanup(func() { close(over) }) // before the server is closed, which is registered earlier

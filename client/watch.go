@@ -86,7 +86,7 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 	return out, nil
 }
 
-// Job gives what the overlord knows of one job. When it knows none of that id
+// Job returns what the overlord knows of one job. When it knows none of that id
 // the error has the code NotFound.
 func (c *Conn) Job(ctx context.Context, id call.JobID) (JobInfo, error) {
 	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String()})
@@ -114,7 +114,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 	}, nil
 }
 
-// timeOf gives a time of the overlord; 0 is the zero time.
+// timeOf returns a time of the overlord; 0 is the zero time.
 func timeOf(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}

@@ -85,7 +85,7 @@ func run(t *testing.T, port int, env []string, ping []byte, name string, args ..
 	return p
 }
 
-// cpu gives the processor time that a process has used, of all its threads.
+// cpu returns the processor time that a process has used, of all its threads.
 func (p peer) cpu(t *testing.T) time.Duration {
 	t.Helper()
 	tasks, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.pid))

@@ -54,7 +54,7 @@ func NewFilter(next Callback, log *slog.Logger) (*Filter, error) {
 	return &Filter{next: next, log: log, replies: make(map[string]Reply), agree: make(map[string]bool)}, nil
 }
 
-// Consistent says whether all answers to a request that had the same serial
+// Consistent reports whether all answers to a request that had the same serial
 // were the same so far; known is false for a request without any answer.
 func (f *Filter) Consistent(rsalt string) (consistent, known bool) {
 	f.mu.Lock()
@@ -130,7 +130,7 @@ func (n *Counter) Register(rsalt string) error {
 	return nil
 }
 
-// AllAnswered says whether each registered request has an answer. One that
+// AllAnswered reports whether each registered request has an answer. One that
 // expired is not registered any more; with none registered it is true.
 func (n *Counter) AllAnswered() bool {
 	n.mu.Lock()
@@ -165,7 +165,7 @@ type Store struct {
 	last map[string]*Upcall
 }
 
-// Response gives the last answer to a request; false when there is none.
+// Response returns the last answer to a request; false when there is none.
 func (s *Store) Response(rsalt string) (*Upcall, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

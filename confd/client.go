@@ -251,7 +251,7 @@ func (c *Client) SendRequest(r *Request, args any, coverage int, async bool) err
 	return c.FlushSendQueue()
 }
 
-// cover gives the number of peers that a coverage means.
+// cover returns the number of peers that a coverage means.
 func cover(coverage, peers int) (int, error) {
 	switch {
 	case coverage == 0:

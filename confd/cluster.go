@@ -91,7 +91,7 @@ func ParseConfig(data []byte) (*Cluster, error) {
 	return build(v), nil
 }
 
-// member gives the text of a member: of a string, of a number, of a boolean.
+// member returns the text of a member: of a string, of a number, of a boolean.
 // What is left out is empty.
 func (v *value) member(key string) string {
 	if m := v.get(key); m != nil {
@@ -181,7 +181,7 @@ func (c *Cluster) findDisks(e *instanceEntry) {
 	}
 }
 
-// ownDisks gives the disks as the original finds them for its lists of minors: by
+// ownDisks returns the disks as the original finds them for its lists of minors: by
 // the uuid inside the object, and none at all when one is missing.
 func (c *Cluster) ownDisks(e *instanceEntry) []*value {
 	if at := c.instIndex.find(e.uuid); at >= 0 && !c.instances[at].hasMissing {

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// changed gives the lab's configuration after f.
+// changed returns the lab's configuration after f.
 func changed(t testing.TB, f func(c map[string]any)) []byte {
 	t.Helper()
 	var c map[string]any

@@ -53,7 +53,7 @@ func (c *Cluster) buildDRBD() {
 	}
 }
 
-// drbdNodes gives the two nodes of a DRBD disk.
+// drbdNodes returns the two nodes of a DRBD disk.
 func drbdNodes(d *value) (a, b string, ok bool) {
 	id := d.get("logical_id")
 	if id == nil || d.member("dev_type") != "drbd" {

@@ -146,7 +146,7 @@ func (f *follower) missing(err error) {
 	}
 }
 
-// told says whether an error was the last one in the log already, and notes it.
+// told reports whether an error was the last one in the log already, and notes it.
 func (f *follower) told(err error) bool {
 	before := f.last
 	f.last = err.Error()

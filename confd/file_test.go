@@ -72,7 +72,7 @@ func (f *followed) replace(b []byte) {
 	}
 }
 
-// serial gives that of the data; -1: there are none.
+// serial returns that of the data; -1: there are none.
 func (f *followed) serial() int64 {
 	if c := f.s.Data(); c != nil {
 		return c.Serial()

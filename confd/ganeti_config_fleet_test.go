@@ -29,7 +29,7 @@ type mutation struct {
 
 func (m mutation) String() string { return fmt.Sprintf("%v %s", m.path, m.what) }
 
-// mutations gives every change of one place that is tried.
+// mutations returns every change of one place that is tried.
 func mutations(v any, path []any) []mutation {
 	values := []string{
 		`null`, `"q"`, `""`, `0`, `1`, `-1`, `1.5`, `2.5`, `1e3`, `12345678901`, `true`, `false`, `[]`, `{}`, `["q"]`, `["qq"]`, `[1]`, `{"q":1}`,
@@ -66,7 +66,7 @@ func mutations(v any, path []any) []mutation {
 	return out
 }
 
-// apply gives the configuration with the change made.
+// apply returns the configuration with the change made.
 func (m mutation) apply(t testing.TB, config []byte) []byte {
 	t.Helper()
 	root := decode(t, config)

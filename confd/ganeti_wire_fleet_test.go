@@ -46,7 +46,7 @@ func wireCases(t testing.TB, s *Server) []wireCase {
 	return cases
 }
 
-// saltOf gives the salt of a reply, without believing it.
+// saltOf returns the salt of a reply, without believing it.
 func saltOf(t testing.TB, reply []byte) string {
 	t.Helper()
 	var e struct{ Salt string }

@@ -39,7 +39,7 @@ func check[A, W any](t testing.TB, ctx context.Context, c *Client, ask Ask[A], s
 	}
 }
 
-// freePort gives a UDP port that is nobody else's: a socket that sends to its own port
+// freePort returns a UDP port that is nobody else's: a socket that sends to its own port
 // hears itself.
 func freePort(t testing.TB) int {
 	t.Helper()

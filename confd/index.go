@@ -51,7 +51,7 @@ func (x *index) finish() {
 	x.keys, x.byName = nil, nil
 }
 
-// find gives the position of an entry, unknown or ambiguous.
+// find returns the position of an entry, unknown or ambiguous.
 func (x *index) find(name string) int {
 	if at, ok := x.at[name]; ok {
 		return at

@@ -35,7 +35,7 @@ func newLimiter(limit int) limiter {
 	return l
 }
 
-// allow says whether a source may be sent that many bytes more than came from
+// allow reports whether a source may be sent that many bytes more than came from
 // it, and notes them. What is not more is always allowed, and costs nothing.
 func (l *limiter) allow(from netip.Addr, extra int, now time.Time) bool {
 	from = from.Unmap().WithZone("")

@@ -39,7 +39,7 @@ func (v *value) step(part string) *value {
 	return nil
 }
 
-// split gives the parts of the longest beginning of a text that is a path.
+// split returns the parts of the longest beginning of a text that is a path.
 func split(path string) ([]string, bool) {
 	var parts []string
 	for strings.HasPrefix(path, "/") {

@@ -264,7 +264,7 @@ type voters struct {
 	reply Reply // the one with the highest serial
 }
 
-// result gives what is known now, and whether nothing that may still come can
+// result returns what is known now, and whether nothing that may still come can
 // change it.
 func (p *poll) result() (Result, bool) {
 	p.mu.Lock()
@@ -308,7 +308,7 @@ func (p *poll) result() (Result, bool) {
 	return res, !hope
 }
 
-// best gives the answer of those that have a quorum, or, if none has, of all,
+// best returns the answer of those that have a quorum, or, if none has, of all,
 // that counts most.
 func (p *poll) best(byAnswer map[string]*voters) *voters {
 	var best *voters
@@ -322,7 +322,7 @@ func (p *poll) best(byAnswer map[string]*voters) *voters {
 	return best
 }
 
-// better says whether an answer counts more: a good one more than an error, then
+// better reports whether an answer counts more: a good one more than an error, then
 // by serial, then by the number of peers.
 func better(a, b *voters) bool {
 	if ok := a.reply.Status == StatusOK; ok != (b.reply.Status == StatusOK) {

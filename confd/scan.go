@@ -62,7 +62,7 @@ func (s *scanner) next(c byte) bool {
 	return false
 }
 
-// peek gives the next byte after white space; 0 at the end.
+// peek returns the next byte after white space; 0 at the end.
 func (s *scanner) peek() byte {
 	s.space()
 	if s.i < len(s.b) {
@@ -71,7 +71,7 @@ func (s *scanner) peek() byte {
 	return 0
 }
 
-// end says whether nothing but white space is left.
+// end reports whether nothing but white space is left.
 func (s *scanner) end() bool {
 	s.space()
 	return s.i == len(s.b)
@@ -126,7 +126,7 @@ func (s *scanner) str(dst []byte) ([]byte, bool) {
 	}
 }
 
-// wide gives the length of the character at the start of b, which is not
+// wide returns the length of the character at the start of b, which is not
 // ASCII: UTF-8, or a lone surrogate as str writes it.
 func wide(b []byte) (int, bool) {
 	if r, n := utf8.DecodeRune(b); r != utf8.RuneError || n > 1 {
@@ -205,7 +205,7 @@ func (s *scanner) hex4() (rune, bool) {
 	return r, true
 }
 
-// unhex gives the value of a hexadecimal digit, or -1.
+// unhex returns the value of a hexadecimal digit, or -1.
 func unhex(c byte) int {
 	switch {
 	case c >= '0' && c <= '9':
@@ -243,7 +243,7 @@ func (s *scanner) text(dst []byte) ([]byte, bool) {
 	}
 }
 
-// single says whether b is exactly one character.
+// single reports whether b is exactly one character.
 func single(b []byte) bool {
 	if len(b) == 0 || b[0] < utf8.RuneSelf {
 		return len(b) == 1

@@ -76,10 +76,10 @@ func (s *Server) SetData(c *Cluster) { s.state.Store(&state{cluster: c}) }
 // an error with this text.
 func (s *Server) SetError(why string) { s.state.Store(&state{none: failureText(why)}) }
 
-// Data gives what the server answers from; nil when it has no data.
+// Data returns what the server answers from; nil when it has no data.
 func (s *Server) Data() *Cluster { return s.state.Load().cluster }
 
-// Stats gives the counts until now.
+// Stats returns the counts until now.
 func (s *Server) Stats() Stats {
 	return Stats{
 		Received: s.stats.received.Load(), Answered: s.stats.answered.Load(),

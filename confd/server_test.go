@@ -22,7 +22,7 @@ func labConfig(t testing.TB) []byte {
 	return b
 }
 
-// lab gives the configuration of testdata.
+// lab returns the configuration of testdata.
 func lab(t testing.TB) *Cluster {
 	t.Helper()
 	c, err := ParseConfig(labConfig(t))

@@ -285,7 +285,7 @@ func record(members ...member) shape {
 	return func(v value) (value, error) { return read(v, members, false) }
 }
 
-// without gives an object less its members of one name.
+// without returns an object less its members of one name.
 func (v value) without(key string) value {
 	if v.kind != object || v.get(key) == nil {
 		return v

@@ -34,7 +34,7 @@ type value struct {
 	items []value  // of an array or an object
 }
 
-// get gives a member: the first of that name, as the original does.
+// get returns a member: the first of that name, as the original does.
 func (v *value) get(key string) *value {
 	if v.sorted {
 		if i, ok := slices.BinarySearch(v.keys, key); ok {
@@ -213,7 +213,7 @@ const maxExponent = 400
 // maxDigits bounds the length of a number that is computed with.
 const maxDigits = 1000
 
-// rational gives a number's exact value; false when its size is absurd.
+// rational returns a number's exact value; false when its size is absurd.
 func rational(literal string) (*big.Rat, bool) {
 	if len(literal) > maxDigits {
 		return nil, false
@@ -227,10 +227,10 @@ func rational(literal string) (*big.Rat, bool) {
 	return new(big.Rat).SetString(literal)
 }
 
-// integral says whether a number is written as an integer.
+// integral reports whether a number is written as an integer.
 func integral(literal string) bool { return !strings.ContainsAny(literal, ".eE") }
 
-// rounded gives a number as the original reads an integer: rounded, halves to
+// rounded returns a number as the original reads an integer: rounded, halves to
 // the even neighbour; false when it does not fit.
 func rounded(literal string) (int64, bool) {
 	if integral(literal) {
@@ -251,7 +251,7 @@ func rounded(literal string) (int64, bool) {
 	return n.Int64(), n.IsInt64()
 }
 
-// exact gives a number as the original writes one that it does not interpret:
+// exact returns a number as the original writes one that it does not interpret:
 // integers in full, others as Haskell shows a Double.
 func exact(literal string) (string, bool) {
 	if integral(literal) {
@@ -289,7 +289,7 @@ func showDouble(f float64) string {
 	return digits + "e" + strconv.Itoa(n)
 }
 
-// canonical gives the same text for equal JSON: members sorted, no blanks,
+// canonical returns the same text for equal JSON: members sorted, no blanks,
 // numbers by their value. What is no JSON stays as it is.
 func canonical(b []byte) string {
 	sc := scanner{b: b}

@@ -95,7 +95,7 @@ type signer struct {
 
 func newSigner(key []byte) *signer { return &signer{mac: hmac.New(sha1.New, key)} }
 
-// sign gives the signature of a salt and a message, good until the next call.
+// sign returns the signature of a salt and a message, good until the next call.
 func (s *signer) sign(salt, msg []byte) *[sha1.Size]byte {
 	s.mac.Reset()
 	s.mac.Write(salt)

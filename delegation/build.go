@@ -86,7 +86,7 @@ type Event struct {
 	Problem  string
 }
 
-// String gives the line that is shown: "dc1/rack1 answered: 50 machines, 12ms".
+// String returns the line that is shown: "dc1/rack1 answered: 50 machines, 12ms".
 func (e Event) String() string {
 	who := e.Path.String()
 	if len(e.Path) == 0 {
@@ -307,7 +307,7 @@ func (b *builder) fail(s *site, path Path, err error, took time.Duration) {
 	b.observe(Event{Kind: Failed, Path: path, Problem: s.node.Problem, Took: took})
 }
 
-// answered says whether an error is an answer: the overlord is there, and
+// answered reports whether an error is an answer: the overlord is there, and
 // refuses.
 func answered(err error) bool {
 	e, ok := errors.AsType[*call.Error](err)
@@ -412,7 +412,7 @@ func (b *builder) check(r result) error {
 	return nil
 }
 
-// cycle says whether a machine that is said to be below s stands above it.
+// cycle reports whether a machine that is said to be below s stands above it.
 func (s *site) cycle(m Machine) (Cut, bool) {
 	for a := s; a != nil; a = a.above {
 		if (ancestor{a.node.Name, a.node.Fingerprint}).is(m.Name, m.Fingerprint) {

@@ -63,7 +63,7 @@ func answer(machines string) delegation.Answer {
 	return a
 }
 
-// tell gives a map with what is known of each place.
+// tell returns a map with what is known of each place.
 func tell(m delegation.Map) []string {
 	out := []string{}
 	for p, n := range m.All() {

@@ -90,7 +90,7 @@ type Place struct {
 	Fingerprint string
 }
 
-// Conflicts gives the names with different keys, sorted. A machine that bears
+// Conflicts returns the names with different keys, sorted. A machine that bears
 // an ancestor's name with another key was cut, and is listed here too.
 func Conflicts(m Map) []Conflict {
 	first := make(map[string]string) // the first key of each name
@@ -137,7 +137,7 @@ func places(m Map, visit func(path Path, name, fingerprint string)) {
 	}
 }
 
-// Unambiguous gives the map without the machines of conflicting names that
+// Unambiguous returns the map without the machines of conflicting names that
 // have nobody below them, which is what to save: a file holds no keys, so a
 // conflict in it would be forgotten. A conflicting hop stays, since those
 // behind it need it; give its name to Index as barred. More conflicting names

@@ -188,7 +188,7 @@ func TestSaveErrors(t *testing.T) {
 	})
 }
 
-// renamed gives the map with other top names.
+// renamed returns the map with other top names.
 func renamed(m delegation.Map) delegation.Map {
 	self := delegation.Node{}
 	for _, n := range m.Self.Below {

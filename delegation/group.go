@@ -38,7 +38,7 @@ func Group(paths []Path) Groups {
 	return g
 }
 
-// Machines gives the machine at the end of each path, in their order.
+// Machines returns the machine at the end of each path, in their order.
 func Machines(paths []Path) []string {
 	var out []string
 	for _, p := range paths {

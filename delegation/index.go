@@ -90,7 +90,7 @@ func (ix *Index) bar(name string) {
 // once. The caller must not change them.
 func (ix *Index) Names() []string { return ix.names }
 
-// Has says whether the map knows the machine, at whatever place.
+// Has reports whether the map knows the machine, at whatever place.
 func (ix *Index) Has(name string) bool {
 	_, ok := slices.BinarySearch(ix.names, strings.ToLower(name))
 	return ok
@@ -108,7 +108,7 @@ func (ix *Index) MatchDirect(e *target.Expr, group func(string) ([]string, bool)
 	return e.Resolve(target.Env{Known: ix.direct, Group: group})
 }
 
-// Unrouted gives those of some machines of the map that are not routed.
+// Unrouted returns those of some machines of the map that are not routed.
 func (ix *Index) Unrouted(names []string) []string {
 	if !slices.Contains(ix.barred, true) {
 		return nil
@@ -122,7 +122,7 @@ func (ix *Index) Unrouted(names []string) []string {
 	return out
 }
 
-// Ways gives all paths to a machine, the best first, whether or not it is
+// Ways returns all paths to a machine, the best first, whether or not it is
 // routed; none when the map does not know it.
 func (ix *Index) Ways(name string) []Path {
 	i, ok := slices.BinarySearch(ix.names, strings.ToLower(name))
@@ -137,7 +137,7 @@ func (ix *Index) Ways(name string) []Path {
 	return out
 }
 
-// Route gives the path to a machine with the fewest hops; false: the map does
+// Route returns the path to a machine with the fewest hops; false: the map does
 // not know it, or it is not routed.
 func (ix *Index) Route(name string) (Path, bool) {
 	i, ok := slices.BinarySearch(ix.names, strings.ToLower(name))

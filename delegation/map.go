@@ -37,7 +37,7 @@ func (f *fault) Unwrap() []error {
 // A direct minion has a path of one name. The empty path is the top itself.
 type Path []string
 
-// String gives "dc1/rack1/web1", and "." for the top.
+// String returns "dc1/rack1/web1", and "." for the top.
 func (p Path) String() string {
 	if len(p) == 0 {
 		return "."
@@ -61,7 +61,7 @@ const (
 	Silent              // it did not answer, or has no session
 )
 
-// String gives "unasked", "alive" or "silent".
+// String returns "unasked", "alive" or "silent".
 func (l Life) String() string {
 	switch l {
 	case Alive:
@@ -83,7 +83,7 @@ type Node struct {
 	Overlord    bool // it is a sub-overlord, whether or not anything is below it
 }
 
-// find gives the child of that name, in lower case.
+// find returns the child of that name, in lower case.
 func (n *Node) find(name string) (*Node, bool) {
 	i, ok := slices.BinarySearchFunc(n.Below, name, func(n Node, name string) int { return strings.Compare(n.Name, name) })
 	if !ok {
@@ -153,7 +153,7 @@ func New(self Node) (Map, error) {
 
 type ancestor struct{ name, fingerprint string }
 
-// is says whether a machine of this name and key is the ancestor.
+// is reports whether a machine of this name and key is the ancestor.
 func (a ancestor) is(name, fingerprint string) bool {
 	return a.name == name || fingerprint != "" && a.fingerprint == fingerprint
 }
@@ -234,7 +234,7 @@ func unite(nodes []Node) []Node {
 	return out
 }
 
-// Find gives the machine at a place, whatever the case of the names; false:
+// Find returns the machine at a place, whatever the case of the names; false:
 // the map has no such place. Without names it is the top. The node must not be
 // changed.
 func (m Map) Find(path ...string) (*Node, bool) {
@@ -249,7 +249,7 @@ func (m Map) Find(path ...string) (*Node, bool) {
 	return n, true
 }
 
-// All gives every place and its machine, a machine before what is below it and
+// All returns every place and its machine, a machine before what is below it and
 // neighbours by name. The path is good until the next one and the node must
 // not be changed.
 func (m Map) All() iter.Seq2[Path, *Node] {
@@ -268,7 +268,7 @@ func walk(path Path, nodes []Node, yield func(Path, *Node) bool) bool {
 	return true
 }
 
-// Direct gives the sorted names of the direct minions, sub-overlords among them.
+// Direct returns the sorted names of the direct minions, sub-overlords among them.
 func (m Map) Direct() []string {
 	names := make([]string, len(m.Self.Below))
 	for i := range names {

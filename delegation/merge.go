@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Merge gives new with what only old knows, at every level: nothing that only
+// Merge returns new with what only old knows, at every level: nothing that only
 // one of them has is lost, and where both have a machine, new's word counts.
 //
 // One thing of old is not kept: a machine that moved. That is one which new
@@ -29,7 +29,7 @@ func Merge(old, new Map) Map {
 	return out
 }
 
-// below gives the map as one of an overlord of this name, which a map that was
+// below returns the map as one of an overlord of this name, which a map that was
 // read does not know: what bears its name is cut.
 func (m Map) below(self string) Map {
 	cuts := slices.Clone(m.Cuts)
@@ -118,7 +118,7 @@ func (mg *merger) joinLevel(old, new []Node, answered bool) []Node {
 	return out
 }
 
-// moved says whether a machine is alive elsewhere in the fresh map, and all
+// moved reports whether a machine is alive elsewhere in the fresh map, and all
 // below it known there.
 func (mg *merger) moved(n *Node) bool {
 	if mg.lives == nil {
@@ -152,7 +152,7 @@ func unasked(n *Node) Node {
 	return out
 }
 
-// OnlyAlive gives the map without what did not answer, at every level: a
+// OnlyAlive returns the map without what did not answer, at every level: a
 // machine that is silent, or of which nobody asked, goes with all below it.
 func OnlyAlive(m Map) Map {
 	m.Self.Below = alive(m.Self.Below)

@@ -64,7 +64,7 @@ func (p *parser) enter(t token, depth int) error {
 	return nil
 }
 
-// keyed says whether the colon of a name is ahead.
+// keyed reports whether the colon of a name is ahead.
 func (p *parser) keyed(t token) bool {
 	return p.ahead.kind == colon && p.ahead.line == t.line && p.ahead.col-t.col < maxKey
 }

@@ -11,7 +11,7 @@ import (
 // maxWays is how many ways to one machine are used, the best ones.
 const maxWays = 8
 
-// Reach gives the part of the map that leads to those machines: what an order to
+// Reach returns the part of the map that leads to those machines: what an order to
 // them needs on its way, with all ways to each, the longest and those beyond
 // the eighth left out. Names that the map does not know, or does not route, are
 // left out. self is the name of the overlord at the top.

@@ -29,10 +29,10 @@ type token struct {
 	first bool // nothing but blanks is before it on its line
 }
 
-// word says whether the token can be a name.
+// word reports whether the token can be a name.
 func (t token) word() bool { return t.kind == plain || t.kind == quoted }
 
-// null says whether the token is YAML's word for nothing.
+// null reports whether the token is YAML's word for nothing.
 func (t token) null() bool {
 	return t.kind == plain && (t.text == "~" || t.text == "null" || t.text == "Null" || t.text == "NULL")
 }
@@ -90,7 +90,7 @@ func lineErrorf(line int, format string, args ...any) error {
 	return faultf("line %d: %s", line, fmt.Sprintf(format, args...))
 }
 
-// next gives the token ahead and moves on.
+// next returns the token ahead and moves on.
 func (s *scanner) next() (token, error) {
 	t := s.ahead
 	return t, s.advance()

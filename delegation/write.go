@@ -10,7 +10,7 @@ func (m Map) Append(b []byte) []byte {
 	return appendLevel(append(b, "---\n"...), m.Self.Below, 0)
 }
 
-// String gives the text of the map's file.
+// String returns the text of the map's file.
 func (m Map) String() string { return string(m.Append(nil)) }
 
 func appendLevel(b []byte, nodes []Node, depth int) []byte {
@@ -33,7 +33,7 @@ func appendLevel(b []byte, nodes []Node, depth int) []byte {
 	return b
 }
 
-// needsQuotes says whether a name is quoted: when it begins with a digit, as
+// needsQuotes reports whether a name is quoted: when it begins with a digit, as
 // Func writes it, and when YAML 1.1 would read something else than a name.
 func needsQuotes(name string) bool {
 	switch name {

@@ -78,7 +78,7 @@ func parseDescription(b []byte) (d Description, err error) {
 	return d, err
 }
 
-// docText says whether s is a line for people.
+// docText reports whether s is a line for people.
 func docText(s string) bool {
 	return s != "" && len(s) <= maxDocText && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f || r == utf8.RuneError })
 }
@@ -193,7 +193,7 @@ func equalField(a, b Field) bool {
 		a.Pattern == b.Pattern && a.Secret == b.Secret && len(a.Enum) == len(b.Enum)
 }
 
-// elementOf gives what lists and maps of a type hold at last, and how often it is
+// elementOf returns what lists and maps of a type hold at last, and how often it is
 // wrapped: int and 2 for "[]map[string]int".
 func elementOf(t string) (base string, nested int) {
 	for {

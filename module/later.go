@@ -16,11 +16,11 @@ var ErrLater = errors.New("the call ends when the agent has been started again")
 // MaxNote bounds what Env.Keep is given, in bytes.
 const MaxNote = 4 << 10
 
-// Resumes says whether a call of the method can end after the agent was
+// Resumes reports whether a call of the method can end after the agent was
 // started again.
 func (m Method) Resumes() bool { return m.options.Resume != nil }
 
-// Resume gives the answer of a call whose method returned ErrLater, as Run
+// Resume returns the answer of a call whose method returned ErrLater, as Run
 // does. An error that is ErrLater says that it is still to come.
 func (m Method) Resume(ctx context.Context, env *Env, note []byte) (output []byte, err error) {
 	if m.options.Resume == nil {

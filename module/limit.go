@@ -46,7 +46,7 @@ func jsonCost(c byte) int {
 	return 1
 }
 
-// Bytes gives what was kept, owned by l. When something was cut, half a
+// Bytes returns what was kept, owned by l. When something was cut, half a
 // character at the end is left out too.
 func (l *Limit) Bytes() []byte {
 	return l.kept[:len(l.kept)-l.half()]

@@ -36,7 +36,7 @@ type Below struct {
 	Machines int    `json:"machines"`
 }
 
-// Encode gives the offer in JSON; nil when it offers nothing at all.
+// Encode returns the offer in JSON; nil when it offers nothing at all.
 func (o Offer) Encode() ([]byte, error) {
 	if len(o.Methods)+len(o.Disabled)+len(o.Below) == 0 {
 		return nil, nil
@@ -114,7 +114,7 @@ func checkOffered(s *Schema) error {
 	return err
 }
 
-// Graver gives the one of two effects that does more.
+// Graver returns the one of two effects that does more.
 func Graver(a, b Effect) Effect {
 	for _, e := range []Effect{Destroy, Change} {
 		if a == e || b == e {
@@ -124,7 +124,7 @@ func Graver(a, b Effect) Effect {
 	return Read
 }
 
-// Reserved says whether a word begins the names of administrative actions or of
+// Reserved reports whether a word begins the names of administrative actions or of
 // the protocol's own calls, so that no site's module may have it as its name: a
 // line of a policy would mean both.
 func Reserved(name string) bool {

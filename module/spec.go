@@ -23,7 +23,7 @@ type base64Object struct {
 	Base64 []byte `json:"base64"`
 }
 
-// MarshalJSON gives the string or the object.
+// MarshalJSON returns the string or the object.
 func (b Bytes) MarshalJSON() ([]byte, error) {
 	if utf8.Valid(b) {
 		return encode(string(b))

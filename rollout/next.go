@@ -31,7 +31,7 @@ const (
 
 var stepNames = [...]string{"begins", "running", "resting", "unconfirmed", "paused", "stopped", "done"}
 
-// String gives the word shown to people: "paused".
+// String returns the word shown to people: "paused".
 func (s Step) String() string {
 	if s < 0 || int(s) >= len(stepNames) {
 		return fmt.Sprintf("step %d", int(s))

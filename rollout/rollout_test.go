@@ -22,7 +22,7 @@ func rules(t testing.TB, text string) rollout.Rules {
 	return r
 }
 
-// web gives web1 to webN, in an order that is none.
+// web returns web1 to webN, in an order that is none.
 func web(n int) []string {
 	out := make([]string, n)
 	for i := range out {

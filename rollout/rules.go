@@ -30,7 +30,7 @@ type Rules struct {
 	Confirm           bool          // somebody has to say that the next stage may begin
 }
 
-// On says whether there are stages.
+// On reports whether there are stages.
 func (r *Rules) On() bool { return len(r.Canary) > 0 || !r.Batch.None() || r.OrderBy != "" }
 
 // Check says what is wrong with rules; the error has the code Invalid.
@@ -67,7 +67,7 @@ func (r *Rules) Check() error {
 	return bad("--order-by %q: give group, group=GLOB, or a fact such as facts.os", r.OrderBy)
 }
 
-// grows says whether b may come after a: of a number and a part only the number of
+// grows reports whether b may come after a: of a number and a part only the number of
 // machines can tell.
 func grows(a, b Share) bool {
 	if (a.Count > 0) != (b.Count > 0) {
@@ -76,7 +76,7 @@ func grows(a, b Share) bool {
 	return b.Count > a.Count || b.Hundredths > a.Hundredths
 }
 
-// String gives the rules as flags, which Parse reads: "--canary 1,25% --max-failures 1".
+// String returns the rules as flags, which Parse reads: "--canary 1,25% --max-failures 1".
 func (r *Rules) String() string {
 	var words []string
 	add := func(name, value string) { words = append(words, "--"+name, value) }
@@ -197,7 +197,7 @@ func (r *Rules) Failures(c call.Counts) int {
 	return c.Failed + c.Unreachable
 }
 
-// Fails says whether a result of that status is a failure.
+// Fails reports whether a result of that status is a failure.
 func (r *Rules) Fails(s call.Status) bool {
 	var c call.Counts
 	c.Add(s, 1)

@@ -36,7 +36,7 @@ func digits(s string) bool {
 	return s != "" && strings.Trim(s, "0123456789") == ""
 }
 
-// String gives what ParseShare reads.
+// String returns what ParseShare reads.
 func (s Share) String() string {
 	if s.Hundredths > 0 {
 		return strconv.FormatFloat(float64(s.Hundredths)/100, 'f', -1, 64) + "%"
@@ -44,10 +44,10 @@ func (s Share) String() string {
 	return strconv.Itoa(s.Count)
 }
 
-// None says whether the share is nobody, however many there are.
+// None reports whether the share is nobody, however many there are.
 func (s Share) None() bool { return s == Share{} }
 
-// Up gives the share of n machines, rounded up, at most all.
+// Up returns the share of n machines, rounded up, at most all.
 func (s Share) Up(n int) int {
 	if s.Count > 0 {
 		return min(s.Count, n)
@@ -55,7 +55,7 @@ func (s Share) Up(n int) int {
 	return (n*s.Hundredths + 9999) / 10000
 }
 
-// Down gives the share of n machines, rounded down.
+// Down returns the share of n machines, rounded down.
 func (s Share) Down(n int) int {
 	if s.Count > 0 {
 		return s.Count

@@ -43,7 +43,7 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 	return out, nil
 }
 
-// ends gives the place where each stage of n machines ends. No stage goes over a border.
+// ends returns the place where each stage of n machines ends. No stage goes over a border.
 func (r *Rules) ends(n int, borders []int) []int {
 	var out []int
 	for at := 0; at < n; {
@@ -86,7 +86,7 @@ func compare(a, b string) int {
 
 func isDigit(c rune) bool { return '0' <= c && c <= '9' }
 
-// digitsAt gives where the first digit is, or the length.
+// digitsAt returns where the first digit is, or the length.
 func digitsAt(s string) int {
 	if i := strings.IndexFunc(s, isDigit); i >= 0 {
 		return i
@@ -94,7 +94,7 @@ func digitsAt(s string) int {
 	return len(s)
 }
 
-// textAt gives where what is no digit begins, or the length.
+// textAt returns where what is no digit begins, or the length.
 func textAt(s string) int {
 	if i := strings.IndexFunc(s, func(c rune) bool { return !isDigit(c) }); i >= 0 {
 		return i

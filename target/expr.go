@@ -160,7 +160,7 @@ func parseGroup(s string) (string, *problem) {
 	return strings.ToLower(s), nil
 }
 
-// Without gives e without what x names: both are evaluated for themselves, as
+// Without returns e without what x names: both are evaluated for themselves, as
 // with -x. Neither is changed.
 func (e *Expr) Without(x *Expr) *Expr {
 	out := *e
@@ -168,7 +168,7 @@ func (e *Expr) Without(x *Expr) *Expr {
 	return &out
 }
 
-// Among gives e for those of some names alone, which must be valid, in lower
+// Among returns e for those of some names alone, which must be valid, in lower
 // case: a machine that is not among them is not named. A name among them that
 // e covers, be it by a glob, and that nobody knows is reported. e is not
 // changed; names must not be, after that. Of several calls the last counts.
@@ -178,7 +178,7 @@ func (e *Expr) Among(names []string) *Expr {
 	return &out
 }
 
-// Groups gives the groups that e names, those of exclusions included: each
+// Groups returns the groups that e names, those of exclusions included: each
 // once, sorted, as GroupRef gives them.
 func (e *Expr) Groups() []string {
 	var out []string
@@ -194,7 +194,7 @@ func (e *Expr) Groups() []string {
 	return slices.Compact(out)
 }
 
-// String gives the text that Parse read, and " -x " before each exclusion.
+// String returns the text that Parse read, and " -x " before each exclusion.
 func (e *Expr) String() string {
 	s := e.text
 	for _, x := range e.without {
@@ -203,7 +203,7 @@ func (e *Expr) String() string {
 	return s
 }
 
-// UsesGroups says whether the outcome depends on groups, those of exclusions
+// UsesGroups reports whether the outcome depends on groups, those of exclusions
 // included.
 func (e *Expr) UsesGroups() bool {
 	for _, st := range e.steps {
@@ -219,7 +219,7 @@ func (e *Expr) UsesGroups() bool {
 	return false
 }
 
-// Matches says whether e names a machine of this name, known or not. It is
+// Matches reports whether e names a machine of this name, known or not. It is
 // false for every name when e uses groups, since only Resolve can tell then.
 // To check many names, resolve e with them as Known: the outcome's Names are
 // those that match, and far quicker.

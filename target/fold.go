@@ -52,7 +52,7 @@ type family struct {
 // compare orders families as Fold writes them.
 func (f *family) compare(other *family) int { return cmp.Compare(f.skeleton, other.skeleton) }
 
-// sortOut gives the families, sorted by skeleton, and what is no name.
+// sortOut returns the families, sorted by skeleton, and what is no name.
 func sortOut(names []string) (families []*family, odd []string) {
 	index := make(map[string]*family)
 	var skeleton []byte

@@ -205,7 +205,7 @@ func TestFoldRandom(t *testing.T) {
 	}
 }
 
-// randomNames gives names of up to nine numbers with differing padding.
+// randomNames returns names of up to nine numbers with differing padding.
 func randomNames(r *rand.Rand, n int) []string {
 	stems := []string{"", "a", "b-", "a.", "x99999999999999999-"}
 	shape := make([]string, 1+r.IntN(3))

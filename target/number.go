@@ -25,7 +25,7 @@ func makeNumber(width int, value uint64) number { return number(uint64(width)<<v
 func (n number) width() int    { return int(n >> valueBits) }
 func (n number) value() uint64 { return uint64(n) & (1<<valueBits - 1) }
 
-// padded says whether n is written with a zero in front.
+// padded reports whether n is written with a zero in front.
 func (n number) padded() bool { return n.width() > 1 && n.value() < pow10[n.width()-1] }
 
 var pow10 = [maxDigits + 1]uint64{
@@ -74,7 +74,7 @@ func (ns numbers) count() uint64 {
 	return n
 }
 
-// has says whether n is in the set.
+// has reports whether n is in the set.
 func (ns numbers) has(n number) bool {
 	i := sort.Search(len(ns), func(i int) bool { return ns[i].hi >= n })
 	return i < len(ns) && ns[i].lo <= n
@@ -185,7 +185,7 @@ func (ns numbers) append(b []byte) []byte {
 	return append(b, ']')
 }
 
-// continues says whether a run from lo to hi goes on at next with one digit
+// continues reports whether a run from lo to hi goes on at next with one digit
 // more, as 98-99 does at 100. A padded run does not: 098 is not 98.
 func continues(lo, hi, next number) bool {
 	return !lo.padded() && hi.width() < maxDigits && hi.value()+1 == pow10[hi.width()] &&

@@ -16,7 +16,7 @@ import (
 	"dominion/target"
 )
 
-// nodeset gives a function that runs ClusterShell's nodeset with each text
+// nodeset returns a function that runs ClusterShell's nodeset with each text
 // and gives what it answers, one line for each.
 func nodeset(t *testing.T) func(option string, texts []string) []string {
 	path, err := exec.LookPath("nodeset")
@@ -128,7 +128,7 @@ func clusterShell(t *testing.T, script string, input any) []byte {
 	return out
 }
 
-// oracleTerm gives a term: a name, a range in one or two dimensions, padded or
+// oracleTerm returns a term: a name, a range in one or two dimensions, padded or
 // not, a group, or with globs a pattern with wildcards.
 func oracleTerm(r *rand.Rand, groups []string, globs bool) string {
 	numbers := func() string {
@@ -239,7 +239,7 @@ func TestOracleAlgebra(t *testing.T) {
 	}
 }
 
-// resolveBoth gives what an expression names: known machines and, unless onlyKnown, others.
+// resolveBoth returns what an expression names: known machines and, unless onlyKnown, others.
 func resolveBoth(t *testing.T, env target.Env, expr [2]string, onlyKnown bool) []string {
 	t.Helper()
 	e, err := target.Parse(expr[0])

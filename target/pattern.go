@@ -43,7 +43,7 @@ func (p *pattern) prefix() string {
 	return ""
 }
 
-// literal says whether p is one name.
+// literal reports whether p is one name.
 func (p *pattern) literal() bool { return len(p.tokens) == 1 && p.tokens[0].kind == text }
 
 // places is a set of positions in a name, 0 to 255.
@@ -63,7 +63,7 @@ func (s *places) each(yield func(int) bool) {
 	}
 }
 
-// match says whether the whole of name, in lower case, matches. All positions
+// match reports whether the whole of name, in lower case, matches. All positions
 // that the tokens so far can end at are followed at once: the time is bounded
 // by tokens times length, however many stars there are.
 func (p *pattern) match(name string) bool {
@@ -124,7 +124,7 @@ func (t *token) step(name string, at, next *places) {
 
 func (t *token) holds(c byte) bool { return c < 128 && t.set[c>>6]>>(c&63)&1 != 0 }
 
-// names gives each name that p stands for, with doubles when two brackets
+// names returns each name that p stands for, with doubles when two brackets
 // touch. p must not be a glob. The bytes are valid during one step.
 func (p *pattern) names() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
@@ -183,7 +183,7 @@ func Glob(s string) (Pattern, error) {
 	return p, nil
 }
 
-// Match says whether the whole of name matches an alternative, without regard
+// Match reports whether the whole of name matches an alternative, without regard
 // to case. Names of more than call.MaxName bytes never match.
 func (p Pattern) Match(name string) bool {
 	if len(name) > call.MaxName {
@@ -198,5 +198,5 @@ func (p Pattern) Match(name string) bool {
 	return false
 }
 
-// String gives the text that Glob read.
+// String returns the text that Glob read.
 func (p Pattern) String() string { return p.text }

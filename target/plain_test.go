@@ -171,7 +171,7 @@ func checkPlain(t *testing.T, text string, env target.Env, want target.Result, n
 	}
 }
 
-// randomFleet gives up to n sorted names of a, b and digits.
+// randomFleet returns up to n sorted names of a, b and digits.
 func randomFleet(r *rand.Rand, n int) []string {
 	var names []string
 	for range n {

@@ -28,7 +28,7 @@ type sheet struct {
 	key     []byte          // scratch
 }
 
-// fold gives the family as products, in order of their smallest name.
+// fold returns the family as products, in order of their smallest name.
 func (f *family) fold() [][]numbers {
 	s := &sheet{columns: f.columns, cells: make([]cell, len(f.rows)), index: make(map[string]cell)}
 	for i, n := range f.rows {
@@ -50,7 +50,7 @@ func (s *sheet) row(i int32) []cell {
 	return s.cells[int(i)*s.columns : (int(i)+1)*s.columns]
 }
 
-// varies says whether the rows differ in column k.
+// varies reports whether the rows differ in column k.
 func (s *sheet) varies(k int) bool {
 	for _, r := range s.order {
 		if s.row(r)[k] != s.row(s.order[0])[k] {
@@ -91,7 +91,7 @@ func (s *sheet) foldColumn(k int) {
 	s.order = kept
 }
 
-// set gives the cell for the numbers that sorted rows have in column k. Equal
+// set returns the cell for the numbers that sorted rows have in column k. Equal
 // sets get equal cells, so that later columns can be folded over them.
 func (s *sheet) set(rows []int32, k int) cell {
 	if s.row(rows[0])[k] == s.row(rows[len(rows)-1])[k] {
@@ -120,7 +120,7 @@ func (s *sheet) set(rows []int32, k int) cell {
 	return c
 }
 
-// products gives the rows that are left, sorted by the smallest number of
+// products returns the rows that are left, sorted by the smallest number of
 // each column. No two are equal in all of them: they would share a name.
 func (s *sheet) products() [][]numbers {
 	out := make([][]numbers, len(s.order))

@@ -49,7 +49,7 @@ func (e *Expr) Resolve(env Env) (Result, error) {
 	return res, nil
 }
 
-// apart gives the names that are known and those that are not; all are sorted.
+// apart returns the names that are known and those that are not; all are sorted.
 func apart(names, known []string) (are, not []string) {
 	for _, n := range names {
 		for len(known) > 0 && known[0] < n {
@@ -64,7 +64,7 @@ func apart(names, known []string) (are, not []string) {
 	return are, not
 }
 
-// normal gives names sorted and each once, themselves when they are.
+// normal returns names sorted and each once, themselves when they are.
 func normal(names []string) []string {
 	for i := 1; i < len(names); i++ {
 		if names[i-1] >= names[i] {
@@ -76,7 +76,7 @@ func normal(names []string) []string {
 	return names
 }
 
-// pick gives the names that are marked, nil when none is.
+// pick returns the names that are marked, nil when none is.
 func pick(names []string, marked []bool) []string {
 	n := 0
 	for _, m := range marked {
@@ -193,7 +193,7 @@ func (st *step) each(names []string, groups map[string][]string, f func(int)) {
 	}
 }
 
-// search gives the index of name in sorted names, or -1, and allocates nothing.
+// search returns the index of name in sorted names, or -1, and allocates nothing.
 func search(names []string, name []byte) int {
 	lo, hi := 0, len(names)
 	for lo < hi {
@@ -209,7 +209,7 @@ func search(names []string, name []byte) int {
 	return -1
 }
 
-// strangers gives what e spells out, in names, ranges and groups, and is not
+// strangers returns what e spells out, in names, ranges and groups, and is not
 // known; not what stands behind "!". With doubles, in no order.
 func (e *Expr) strangers(known []string, groups map[string][]string) []string {
 	var out []string

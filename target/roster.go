@@ -81,7 +81,7 @@ func (r *Roster) Fold(at []int32) string {
 	return string(b)
 }
 
-// Find gives the positions of the names that a folded text stands for, ascending, and
+// Find returns the positions of the names that a folded text stands for, ascending, and
 // those of them that the roster does not have, sorted. Limits and errors are those of
 // Expand.
 func (r *Roster) Find(folded string) (at []int32, others []string, err error) {

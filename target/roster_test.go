@@ -7,7 +7,7 @@ import (
 	"dominion/target"
 )
 
-// all gives all positions of n names for which keep holds.
+// all returns all positions of n names for which keep holds.
 func all(n int, keep func(i int) bool) (at []int32) {
 	for i := range n {
 		if keep(i) {

@@ -33,7 +33,7 @@ func ToPeer(err error) (out *connect.Error, internal bool) {
 	return out, e.Code == call.Internal
 }
 
-// FromPeer gives the *call.Error that a peer sent, or nil when err is none of
+// FromPeer returns the *call.Error that a peer sent, or nil when err is none of
 // a peer's.
 func FromPeer(err error) *call.Error {
 	ce, ok := errors.AsType[*connect.Error](err)

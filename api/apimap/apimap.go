@@ -48,7 +48,7 @@ func encode(n *delegation.Node) *apipb.MapNode {
 	return out
 }
 
-// Decode gives the map of what came, held to the rules and limits of package
+// Decode returns the map of what came, held to the rules and limits of package
 // delegation; errors wrap delegation.ErrMap. Cuts and conflicts stay behind:
 // they came in words.
 func Decode(pb *apipb.FleetMap) (delegation.Map, error) {
@@ -81,7 +81,7 @@ func decode(pb *apipb.MapNode, depth int) (delegation.Node, error) {
 	return n, nil
 }
 
-// Conflicts gives the names of a map's conflicts.
+// Conflicts returns the names of a map's conflicts.
 func Conflicts(pb *apipb.FleetMap) []string {
 	var out []string
 	for _, c := range pb.GetConflicts() {

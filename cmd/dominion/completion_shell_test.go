@@ -47,7 +47,7 @@ type shellSession struct {
 	shown bytes.Buffer
 }
 
-// screen gives what the shell has shown.
+// screen returns what the shell has shown.
 func (s *shellSession) screen() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

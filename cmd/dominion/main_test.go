@@ -365,7 +365,7 @@ func (f *scriptFleet) records(action string) int {
 	return n
 }
 
-// answered says whether a machine's result of a job is there.
+// answered reports whether a machine's result of a job is there.
 func (f *scriptFleet) answered(id call.JobID, name string) bool {
 	job, err := f.Conn.Watch(f.T.Context(), id, client.WatchOptions{Now: true})
 	if err != nil {
@@ -380,7 +380,7 @@ func (f *scriptFleet) answered(id call.JobID, name string) bool {
 	return !slices.Contains(job.Awaited(), name)
 }
 
-// minion gives what the overlord knows of a machine; nil: nothing.
+// minion returns what the overlord knows of a machine; nil: nothing.
 func (f *scriptFleet) minion(name string) *apipb.Minion {
 	resp, err := f.Conn.Fleet.Minions(f.T.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
 	if err != nil || len(resp.Msg.GetMinions()) != 1 {

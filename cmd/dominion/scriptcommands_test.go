@@ -48,7 +48,7 @@ func cmdWatched(ts *testscript.TestScript, neg bool, args []string) {
 	})
 }
 
-// running gives how many jobs run.
+// running returns how many jobs run.
 func (f *scriptFleet) running() string {
 	resp, err := f.Conn.Fleet.Status(f.T.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {

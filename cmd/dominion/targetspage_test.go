@@ -21,7 +21,7 @@ import (
 	"dominion/target"
 )
 
-// rowsOf gives the cells of the table on a page whose head begins with a word.
+// rowsOf returns the cells of the table on a page whose head begins with a word.
 func rowsOf(t *testing.T, page, head string) [][]string {
 	t.Helper()
 	var rows [][]string

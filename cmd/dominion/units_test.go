@@ -28,7 +28,7 @@ var unitSections = map[string][]string{
 	"Install": {"WantedBy"},
 }
 
-// readUnit gives "Section.Key" with its values; what systemd would not take is an error
+// readUnit returns "Section.Key" with its values; what systemd would not take is an error
 // of the test.
 func readUnit(t *testing.T, file string) map[string]string {
 	t.Helper()

@@ -128,7 +128,7 @@ overlord/NAME together with the fingerprint.`,
 	return cmd
 }
 
-// names shows what was done to whom; nobody is an error.
+// names prints the machines that were signed or rejected. An empty list is an error.
 func (a *App) names(done, asked, what string, names []string) error {
 	if len(names) == 0 {
 		return call.Errorf(call.NotFound, "there is no %s %q; see: dominion cert pending", what, asked)

@@ -252,7 +252,7 @@ func (c *comparison) face(index int64, r *audit.Record) {
 	}
 }
 
-// hashOf gives the hash of a record of a machine's log that was read.
+// hashOf returns the hash of a record of a machine's log that was read.
 func (c *comparison) hashOf(l *minionLog, index int64) (h audit.Hash, err error) {
 	i, there := slices.BinarySearchFunc(l.hashes, index, func(p hashPage, index int64) int { return cmp.Compare(p.from, index) })
 	if !there {
@@ -291,7 +291,7 @@ func (c *comparison) result(at logPlace, job call.JobID, name string, code call.
 	}
 }
 
-// digestOf gives a digest as text; that of nothing, and none, are the same.
+// digestOf returns a digest as text; that of nothing, and none, are the same.
 func digestOf(b []byte) string {
 	nothing := sha256.Sum256(nil)
 	if string(b) == string(nothing[:]) {
@@ -300,7 +300,7 @@ func digestOf(b []byte) string {
 	return hex.EncodeToString(b)
 }
 
-// forgotten says whether the order of a job may be older than what the overlord's log
+// forgotten reports whether the order of a job may be older than what the overlord's log
 // keeps. The machine's own clock counts as well: an id can be made up.
 func (c *comparison) forgotten(job call.JobID, r *audit.MinionRecord) bool {
 	until := time.UnixMilli(c.emptied).Add(call.Tolerance)

@@ -38,7 +38,7 @@ func (a *App) CompleteTarget(cmd *cobra.Command, words []string, word string) ([
 	})
 }
 
-// withPrefix gives those of some words that begin with what is typed, after head.
+// withPrefix returns those of some words that begin with what is typed, after head.
 func withPrefix(words []string, head, typed string) []string {
 	var out []string
 	typed = strings.ToLower(typed)
@@ -66,7 +66,7 @@ func membersOf(ctx context.Context, conn *client.Conn, group string) ([]string, 
 	return out, nil
 }
 
-// sourceGroups gives the groups of programs, as far as they answer while somebody waits.
+// sourceGroups returns the groups of programs, as far as they answer while somebody waits.
 func sourceGroups(ctx context.Context, conn *client.Conn) []string {
 	ctx, cancel := context.WithTimeout(ctx, CompletionWait/2)
 	defer cancel()
@@ -186,7 +186,7 @@ func arguments(ctx context.Context, conn *client.Conn, method string, given []st
 	return out, nil
 }
 
-// left gives the fields that some words of arguments leave open, in their order.
+// left returns the fields that some words of arguments leave open, in their order.
 func left(s module.Schema, given []string) []module.Field {
 	named := make(map[string]bool)
 	positional := 0
@@ -215,7 +215,7 @@ func left(s module.Schema, given []string) []module.Field {
 	return out
 }
 
-// valuesOf gives the values of a field that has few.
+// valuesOf returns the values of a field that has few.
 func valuesOf(f module.Field) []string {
 	if f.Type == "bool" {
 		return []string{"false", "true"}

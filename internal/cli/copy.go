@@ -207,7 +207,7 @@ type meter struct {
 
 func newMeter() *meter { return &meter{began: time.Now()} }
 
-// line gives "1.2 GiB of 3.0 GiB, 80.0 MiB/s, 22s left".
+// line returns "1.2 GiB of 3.0 GiB, 80.0 MiB/s, 22s left".
 func (m *meter) line(n, all int64) string {
 	if !m.begun {
 		m.begun, m.first, m.began = true, n, time.Now()

@@ -121,7 +121,7 @@ func viaOf(paths []delegation.Path) []viaDoc {
 	return docs
 }
 
-// TargetNames gives the machines that the target of a command may name: those of the
+// TargetNames returns the machines that the target of a command may name: those of the
 // overlord, or of the map when the words so far say so.
 func TargetNames(ctx context.Context, conn *client.Conn, cmd *cobra.Command) ([]string, error) {
 	on, _ := cmd.Flags().GetBool("delegate") // an error: the command has no such flag

@@ -154,7 +154,7 @@ func demoEnv() []string {
 
 func (d *demo) state() string { return filepath.Join(d.dir, "overlord") }
 
-// demoNames gives n names, a quarter of them databases.
+// demoNames returns n names, a quarter of them databases.
 func demoNames(n int) []string {
 	var names []string
 	for i := range n {

@@ -51,7 +51,7 @@ func Usagef(format string, args ...any) error {
 // errInterrupted ends a command that the user stopped with Ctrl-C.
 var errInterrupted = ExitWith(exitInterrupted, "interrupted")
 
-// Verdict gives the exit status of an error and what to tell.
+// Verdict returns the exit status of an error and what to tell.
 func Verdict(err error) (int, string) {
 	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e.Code, e.text

@@ -198,7 +198,7 @@ func (f *Fetching) verdict(err error) error {
 	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s did not arrive whole: %s; give the command again to go on", Plural(n, "minion"), strings.Join(list, "; ")))
 }
 
-// rate gives "1.2 GiB, 80.0 MiB/s".
+// rate returns "1.2 GiB, 80.0 MiB/s".
 func (m *meter) rate(n int64) string {
 	text := BytesText(n)
 	if took := timeSince(m.began); took >= 1 {

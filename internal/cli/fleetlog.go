@@ -82,7 +82,7 @@ func readMinionLogs(ctx context.Context, conn *client.Conn, sink pageSink) (logs
 	return logs, silent, nil
 }
 
-// minionKey gives the key of a machine's certificate.
+// minionKey returns the key of a machine's certificate.
 func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 	var chain []*x509.Certificate
 	for _, der := range m.GetChain() {

@@ -21,7 +21,7 @@ func (f syntheticFleet) job(n int) (id call.JobID) {
 	return id
 }
 
-// minion gives one record of a machine's own log.
+// minion returns one record of a machine's own log.
 func (f syntheticFleet) minion(t testing.TB, n int) []byte {
 	id, digest := f.job(n), call.Digest([]byte("salt"), []byte("{}"))
 	leaf, err := audit.EncodeMinion(&audit.MinionRecord{
@@ -33,7 +33,7 @@ func (f syntheticFleet) minion(t testing.TB, n int) []byte {
 	return leaf
 }
 
-// overlord gives the two records of a job.
+// overlord returns the two records of a job.
 func (f syntheticFleet) overlord(t testing.TB, n int) (order, results *audit.Record) {
 	tree, err := call.NewNames([]string{"m0000"})
 	if err != nil {
@@ -45,7 +45,7 @@ func (f syntheticFleet) overlord(t testing.TB, n int) (order, results *audit.Rec
 		&audit.Record{Results: &auditpb.Results{Job: o.Job[:], Names: fmt.Sprintf("m[0000-%04d]", f.machines-1), Status: uint32(call.Answered), OutputSha256: digest[:]}}
 }
 
-// kept gives the bytes that are in use.
+// kept returns the bytes that are in use.
 func kept() int64 {
 	runtime.GC()
 	var m runtime.MemStats

@@ -37,7 +37,7 @@ func gridOf(output []byte) (grid, bool) {
 	return v.grid()
 }
 
-// grid gives the rows of a list of objects.
+// grid returns the rows of a list of objects.
 func (v value) grid() (grid, bool) {
 	if !v.list || len(v.items) == 0 {
 		return grid{}, false
@@ -90,7 +90,7 @@ func (g *grid) add(object value) bool {
 	return true
 }
 
-// lines gives the rows aligned under a head: numbers to the right, all else to the left.
+// lines returns the rows aligned under a head: numbers to the right, all else to the left.
 func (g grid) lines(p painter) []string {
 	widths, right := make([]int, len(g.columns)), make([]bool, len(g.columns))
 	head := make([]string, len(g.columns))

@@ -152,7 +152,7 @@ func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 // dryRunField is the field with which a method is told to change nothing.
 const dryRunField = "dry_run"
 
-// hasDryRun says whether a method can say what it would do.
+// hasDryRun reports whether a method can say what it would do.
 func hasDryRun(s module.Schema) bool {
 	f, ok := s.Field(dryRunField)
 	return ok && f.Type == "bool"

@@ -99,7 +99,7 @@ func timeDoc(t time.Time) *time.Time {
 	return new(t.UTC())
 }
 
-// jobState gives the word for how far a job is.
+// jobState returns the word for how far a job is.
 func jobState(i *client.JobInfo) string {
 	switch {
 	case i.Open() && !i.Cancelled.IsZero():
@@ -114,7 +114,7 @@ func jobState(i *client.JobInfo) string {
 	return "incomplete"
 }
 
-// jobProgress gives the state with its counts: "open, 3 of 40, 1 failed".
+// jobProgress returns the state with its counts: "open, 3 of 40, 1 failed".
 func jobProgress(i *client.JobInfo) string {
 	c := i.Counts
 	words := []string{jobState(i)}
@@ -178,7 +178,7 @@ func (a *App) jobListCmd() *cobra.Command {
 	return cmd
 }
 
-// listJobs gives up to f.Limit jobs, page by page; 0: all.
+// listJobs returns up to f.Limit jobs, page by page; 0: all.
 func listJobs(ctx context.Context, conn *client.Conn, f client.JobFilter) ([]client.JobInfo, error) {
 	var out []client.JobInfo
 	for want := f.Limit; ; {

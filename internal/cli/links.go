@@ -145,7 +145,7 @@ func ownPath() (string, error) {
 	return filepath.Join(dir, filepath.Base(called)), nil
 }
 
-// SameFile says whether two paths lead to one file or directory.
+// SameFile reports whether two paths lead to one file or directory.
 func SameFile(one, other string) bool {
 	a, err := os.Stat(one)
 	if err != nil {

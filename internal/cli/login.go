@@ -88,7 +88,7 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	return &client.Context{Name: name, Overlord: addr, Pin: pin, Operator: id}, nil
 }
 
-// errorDetail gives the text of a *call.Error without its code.
+// errorDetail returns the text of a *call.Error without its code.
 func errorDetail(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Detail != "" {
 		return e.Detail

@@ -178,7 +178,7 @@ func mapHeadline(m client.FleetMap) string {
 	return s
 }
 
-// loadMap gives a file's map, or that of the overlord when there is no file.
+// loadMap returns a file's map, or that of the overlord when there is no file.
 func (a *App) loadMap(ctx context.Context, file string) (client.FleetMap, error) {
 	if file != "" {
 		m, err := delegation.Load(file)

@@ -88,7 +88,7 @@ func (a *App) completeOnMap(cmd *cobra.Command, words []string, word string) ([]
 	})
 }
 
-// groupsFor gives the members of groups, asked of the overlord if an expression
+// groupsFor returns the members of groups, asked of the overlord if an expression
 // names any.
 func (a *App) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]string, bool), error) {
 	if !e.UsesGroups() {
@@ -274,7 +274,7 @@ func (a *App) showDifference(d delegation.Difference) error {
 	return nil
 }
 
-// foldPaths gives "dc1/rack1/web[1-3] (3)" for places below the same overlord,
+// foldPaths returns "dc1/rack1/web[1-3] (3)" for places below the same overlord,
 // in the order of their first ones.
 func foldPaths(paths []delegation.Path) []string {
 	var out []string

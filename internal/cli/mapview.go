@@ -108,7 +108,7 @@ func renderMap(m client.FleetMap) string {
 	return b.String()
 }
 
-// several gives the machines that stand at more than one place, without those in
+// several returns the machines that stand at more than one place, without those in
 // conflict.
 func several(m client.FleetMap) []string {
 	at := make(map[string]int)
@@ -238,7 +238,7 @@ func leafLines(nodes []delegation.Node, plain bool) []string {
 	return out
 }
 
-// FoldedNames gives "web[01-20] (20)", cut when it is very long.
+// FoldedNames returns "web[01-20] (20)", cut when it is very long.
 func FoldedNames(names []string) string {
 	s := target.Fold(names)
 	if len(s) > maxFolded {

@@ -146,7 +146,7 @@ func (v *minionsView) settle(cmd *cobra.Command) error {
 	return nil
 }
 
-// fieldOf gives the column of a name; facts are those that this program knows.
+// fieldOf returns the column of a name; facts are those that this program knows.
 func fieldOf(name string) (minionField, error) {
 	for _, f := range minionColumns() {
 		if f.name == name {
@@ -164,7 +164,7 @@ func fieldOf(name string) (minionField, error) {
 	return minionField{name, func(d *minionDoc) any { return factOf(d.Facts, keys) }}, nil
 }
 
-// factPaths gives the names of all facts, those in objects behind a dot.
+// factPaths returns the names of all facts, those in objects behind a dot.
 func factPaths() []string {
 	var out []string
 	for _, f := range facts.Schema() {
@@ -178,7 +178,7 @@ func factPaths() []string {
 	return out
 }
 
-// factOf gives the value at a path of the facts, or nil.
+// factOf returns the value at a path of the facts, or nil.
 func factOf(doc []byte, keys []string) any {
 	dec := json.NewDecoder(bytes.NewReader(doc))
 	dec.UseNumber()

@@ -157,7 +157,7 @@ func fieldTable(fields []module.Field, prefix string) Table {
 	return t
 }
 
-// bounds gives what a field demands: " (required; 1 to 10; one of: a, b)".
+// bounds returns what a field demands: " (required; 1 to 10; one of: a, b)".
 func bounds(f module.Field) string {
 	var words []string
 	if f.Required {

@@ -69,7 +69,7 @@ func (a *App) Text(format string, args ...any) error {
 	return a.Write([]byte(EscapeText(fmt.Sprintf(format, args...))))
 }
 
-// Marshal gives JSON with a line end, safe for terminals.
+// Marshal returns JSON with a line end, safe for terminals.
 func Marshal(v any, indent bool) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -113,7 +113,7 @@ func List[T any](a *App, name string, rows []T, head []string, cells func(T) []s
 // Table is rows of cells; the first row is the head.
 type Table [][]string
 
-// String gives the table aligned, two spaces between columns, every cell
+// String returns the table aligned, two spaces between columns, every cell
 // escaped, no spaces at line ends.
 func (t Table) String() string {
 	var widths []int
@@ -157,7 +157,7 @@ func JSONTime(ms int64) *time.Time {
 	return new(time.UnixMilli(ms).UTC())
 }
 
-// Plural gives "1 minion", "2 minions".
+// Plural returns "1 minion", "2 minions".
 func Plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what

@@ -20,7 +20,7 @@ func (p painter) paint(how, s string) string {
 	return "\x1b[" + how + "m" + s + "\x1b[0m"
 }
 
-// painter gives the one for standard output: colours for text on a terminal, unless
+// painter returns the one for standard output: colours for text on a terminal, unless
 // NO_COLOR is set to something (no-color.org) or the terminal is dumb.
 func (a *App) painter() painter {
 	return painter(a.OutTerm && a.Output == OutText && a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb")

@@ -150,7 +150,7 @@ func (v *pingView) end(name string, c call.Counts) error {
 	return incomplete(c, v.folder.Groups())
 }
 
-// pingLine gives "web[01-12] (12): alive, 0.2 to 1.4 ms, 0.3 ms in the middle".
+// pingLine returns "web[01-12] (12): alive, 0.2 to 1.4 ms, 0.3 ms in the middle".
 func pingLine(names []string, took []time.Duration) string {
 	slices.Sort(took)
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.3g", float64(d.Microseconds())/1000) }

@@ -72,7 +72,7 @@ func (p *Progress) Clear() {
 	}
 }
 
-// progressLine gives "12/40: 11 answered, 1 failed, 28 silent: web[13-40]" in at
+// progressLine returns "12/40: 11 answered, 1 failed, 28 silent: web[13-40]" in at
 // most width characters. Silent are those that are awaited.
 func progressLine(c call.Counts, waiting string, width int) string {
 	var b strings.Builder
@@ -91,7 +91,7 @@ func progressLine(c call.Counts, waiting string, width int) string {
 	return shortened(b.String(), width)
 }
 
-// shortened gives at most width characters of a text.
+// shortened returns at most width characters of a text.
 func shortened(s string, width int) string {
 	if utf8.RuneCountInString(s) <= width {
 		return s

@@ -370,5 +370,5 @@ func resumeOf(dir, asked string) (text string, ok bool) {
 	return "", false
 }
 
-// timeSince gives seconds.
+// timeSince returns seconds.
 func timeSince(t time.Time) float64 { return time.Since(t).Seconds() }

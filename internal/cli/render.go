@@ -183,7 +183,7 @@ func indent(lines []string) []string {
 	return out
 }
 
-// textLines gives the escaped lines of a text; a line end at its end counts
+// textLines returns the escaped lines of a text; a line end at its end counts
 // for nothing, and an empty text is one empty line.
 func textLines(s string) []string {
 	return strings.Split(EscapeText(strings.TrimSuffix(s, "\n")), "\n")

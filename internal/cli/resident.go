@@ -43,7 +43,7 @@ func shrink(ctx context.Context) {
 	}
 }
 
-// fixed says whether the program was linked to lie where it is loaded, without libraries.
+// fixed reports whether the program was linked to lie where it is loaded, without libraries.
 // One that can be loaded anywhere, and every library, has its tables of addresses filled in
 // when it starts, in pages that are read-only afterwards: these are not the file's any more.
 func fixed() bool {

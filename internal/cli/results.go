@@ -26,7 +26,7 @@ func resultDocOf(r call.Result, status call.Status) resultDoc {
 	return resultDoc{Machine: r.Machine, Status: status.String(), Reason: Reason(r.Code, r.Detail), Result: rawJSON(r.Output), Cut: r.Cut}
 }
 
-// rawJSON gives what a machine answered, or null; what is not JSON becomes a
+// rawJSON returns what a machine answered, or null; what is not JSON becomes a
 // JSON string.
 func rawJSON(output []byte) json.RawMessage {
 	switch {
@@ -99,7 +99,7 @@ func incomplete(c call.Counts, groups []*client.Group) error {
 	return ExitWith(ExitIncomplete, missingWords(c)+":"+joint+strings.Join(reasons, sep))
 }
 
-// missingWords gives "2 of 40 minions failed", or, when it was not one kind,
+// missingWords returns "2 of 40 minions failed", or, when it was not one kind,
 // "1 failed and 1 unreachable of 5 minions".
 func missingWords(c call.Counts) string {
 	var kinds []string

@@ -269,7 +269,7 @@ func rolloutDocOf(r *client.Rollout) *rolloutDoc {
 
 const maxStagesShown = 50
 
-// stageRows gives a row for each stage of a job, for people.
+// stageRows returns a row for each stage of a job, for people.
 func stageRows(r *client.Rollout) (rows [][]string) {
 	rows = append(rows, []string{"stages", r.Rules + ": " + stageText(&r.Now)})
 	for i, s := range r.Stages {

@@ -162,7 +162,7 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	})
 }
 
-// arguments gives the method and its arguments as JSON.
+// arguments returns the method and its arguments as JSON.
 func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, error) {
 	m := map[string]any{"argv": command}
 	method := "command.run"
@@ -207,7 +207,7 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 	return method, b, nil
 }
 
-// inputBytes gives bytes as a method takes them: text, or base64 for what is
+// inputBytes returns bytes as a method takes them: text, or base64 for what is
 // not UTF-8 or clearly shorter that way.
 func inputBytes(b []byte) any {
 	text, err := marshalPlain(string(b))

@@ -79,7 +79,7 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	return nil
 }
 
-// narrow says whether any of the flags leaves fewer machines than the target names.
+// narrow reports whether any of the flags leaves fewer machines than the target names.
 func (f *targetFlags) narrow(cmd *cobra.Command) bool {
 	for _, name := range []string{"limit", "where", "hosts-from", "rerun", "sample"} {
 		if cmd.Flags().Changed(name) {
@@ -125,7 +125,7 @@ func tellResolved(tell func(format string, args ...any), o *client.Options, r cl
 	}
 }
 
-// DetailOf gives what an error says, without its code.
+// DetailOf returns what an error says, without its code.
 func DetailOf(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Detail != "" {
 		return e.Detail

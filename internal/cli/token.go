@@ -110,7 +110,7 @@ func (a *App) tokenRevokeCmd() *cobra.Command {
 	}
 }
 
-// readToken gives the token of --token-file or of DOMINION_TOKEN; empty:
+// readToken returns the token of --token-file or of DOMINION_TOKEN; empty:
 // neither was given. A token is never an argument, which others could see.
 func (a *App) readToken(file string) (string, error) {
 	if file == "" {

@@ -214,7 +214,7 @@ func TestComparisonIsBounded(t *testing.T) {
 	}
 }
 
-// pages gives what agent.log answers for a log of n records.
+// pages returns what agent.log answers for a log of n records.
 func pages(t testing.TB, n int) (*ecdsa.PrivateKey, []minion.LogOut) {
 	t.Helper()
 	log, err := audit.OpenFileLog(filepath.Join(t.TempDir(), "log"), audit.FileLogOptions{})

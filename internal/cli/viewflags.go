@@ -39,10 +39,10 @@ func (f *viewFlags) check(a *App, cmd *cobra.Command) error {
 	return nil
 }
 
-// byName says whether answers are shown in the order of their machines.
+// byName reports whether answers are shown in the order of their machines.
 func (f *viewFlags) byName() bool { return f.sort == "name" || f.sort == "-name" }
 
-// column gives the column that the rows of tables are sorted by; empty: none.
+// column returns the column that the rows of tables are sorted by; empty: none.
 func (f *viewFlags) column() (name string, down bool) {
 	name, down = strings.CutPrefix(f.sort, "-")
 	if name == "name" || name == "size" {
@@ -64,7 +64,7 @@ func (f *viewFlags) order(groups []*client.Group) {
 	}
 }
 
-// withOutput gives the groups that have something to show; the message at the end names the others.
+// withOutput returns the groups that have something to show; the message at the end names the others.
 func withOutput(groups []*client.Group) []*client.Group {
 	return slices.DeleteFunc(slices.Clone(groups), func(g *client.Group) bool { return g.Status != call.Answered && len(g.Output) == 0 })
 }

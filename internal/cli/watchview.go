@@ -29,12 +29,12 @@ type figure struct {
 	part  string // "percent"; empty: the figure is a number itself
 }
 
-// usualPart gives the part of a figure that matters most.
+// usualPart returns the part of a figure that matters most.
 func usualPart(kind string) string {
 	return map[string]string{"load": "m1", "network": "received_bytes", "processes": "total", "uptime": ""}[kind]
 }
 
-// figureParts gives the parts of each figure, as metric.read has them; none: it is a
+// figureParts returns the parts of each figure, as metric.read has them; none: it is a
 // number.
 func figureParts() map[string][]string {
 	out := make(map[string][]string)
@@ -207,7 +207,7 @@ func (v *watchView) writeCSV(r *watchRow) error {
 	return csv.NewWriter(v.a.Stdout).WriteAll(rows)
 }
 
-// table says whether there is a terminal to draw on.
+// table reports whether there is a terminal to draw on.
 func (v *watchView) table() bool { return v.a.OutTerm && v.a.Output == OutText }
 
 func (v *watchView) cell(r *watchRow, c figure) string {
@@ -217,7 +217,7 @@ func (v *watchView) cell(r *watchRow, c figure) string {
 	return "-"
 }
 
-// sorted gives the rows in their order.
+// sorted returns the rows in their order.
 func (v *watchView) sorted() []*watchRow {
 	rows := slices.SortedFunc(maps.Values(v.rows), func(a, b *watchRow) int { return cmp.Compare(a.machine, b.machine) })
 	if v.by != nil {
@@ -279,7 +279,7 @@ func (v *watchView) draw(last bool) error {
 	return v.a.Flush()
 }
 
-// lines gives the table, each line as wide as the terminal at most.
+// lines returns the table, each line as wide as the terminal at most.
 func (v *watchView) lines(rows []*watchRow) []string {
 	cells := [][]string{{"MACHINE"}}
 	for _, c := range v.columns {

@@ -16,7 +16,7 @@ var blank []byte
 // groupName is the name of Ganeti's first group of nodes.
 const groupName = "default"
 
-// New gives the document of a new cluster: no nodes, a fresh UUID, serial 0. It
+// New returns the document of a new cluster: no nodes, a fresh UUID, serial 0. It
 // is to be served after the first change.
 func New(name string, now time.Time) *Document {
 	var b bytes.Buffer

@@ -86,7 +86,7 @@ func checkDisk(o *object) error {
 	return err
 }
 
-// children gives the disks below a disk.
+// children returns the disks below a disk.
 func children(o *object) ([]*object, error) {
 	v := o.get("children")
 	if absent(v) {

@@ -48,7 +48,7 @@ func drbdOf(o *object) (*drbd, error) {
 	return &d, nil
 }
 
-// other gives the node of the two that is not the one given.
+// other returns the node of the two that is not the one given.
 func (d *drbd) other(node string) string {
 	if d.A == node {
 		return d.B
@@ -98,7 +98,7 @@ func (e *edit) place(o *object, c InstanceChange) error {
 	return e.setDisks(o, keys, primary, secondary, sizes)
 }
 
-// secondary gives the key of an instance's secondary node; empty: none.
+// secondary returns the key of an instance's secondary node; empty: none.
 func (d *Document) secondary(o *object) string {
 	for _, key := range diskKeys(o) {
 		if disk := d.disks.get(key); disk != nil {
@@ -145,7 +145,7 @@ func (e *edit) setDisks(o *object, keys []string, primary, secondary string, siz
 	return nil
 }
 
-// fits says whether a disk that is there is of the nodes and the size given.
+// fits reports whether a disk that is there is of the nodes and the size given.
 func (d *Document) fits(key, primary, secondary string, size uint64) bool {
 	o := d.disks.get(key)
 	if o == nil || uint64(o.integer("size")) != size {
@@ -158,7 +158,7 @@ func (d *Document) fits(key, primary, secondary string, size uint64) bool {
 	return secondary == "" && (len(nodes) == 0 || slices.Contains(nodes, primary))
 }
 
-// nodesOf gives the keys of a disk's nodes.
+// nodesOf returns the keys of a disk's nodes.
 func nodesOf(o *object) []string {
 	var nodes []string
 	_ = json.Unmarshal(o.get("nodes"), &nodes) // none where there is no list of texts
@@ -217,7 +217,7 @@ func (e *edit) newDisk(number int, primary, secondary string, size uint64) (stri
 	return d.UUID, nil
 }
 
-// lowest gives the lowest number that is not used.
+// lowest returns the lowest number that is not used.
 func lowest(used map[int64]bool) int64 {
 	var n int64
 	for used[n] {
@@ -226,7 +226,7 @@ func lowest(used map[int64]bool) int64 {
 	return n
 }
 
-// minors gives the minors that each node uses.
+// minors returns the minors that each node uses.
 func (d *Document) minors() map[string]map[int64]bool {
 	out := make(map[string]map[int64]bool)
 	var note func(o *object)
@@ -250,7 +250,7 @@ func (d *Document) minors() map[string]map[int64]bool {
 	return out
 }
 
-// ports gives the ports that were given back; false when they are written in a
+// ports returns the ports that were given back; false when they are written in a
 // form that is not ours, and is left alone.
 func (d *Document) ports() ([]int64, bool) {
 	var pool []int64
@@ -293,7 +293,7 @@ func (e *edit) dropDisks(keys []string) {
 	e.removeAll(e.next.disks, there)
 }
 
-// usedNodes gives the keys of the nodes that instances or disks are on.
+// usedNodes returns the keys of the nodes that instances or disks are on.
 func (d *Document) usedNodes() map[string]bool {
 	used := make(map[string]bool)
 	for _, x := range d.instances.order {

@@ -83,7 +83,7 @@ func read(data []byte) (*Document, error) {
 	return d, d.check()
 }
 
-// Bytes gives the document as it is served, without white space. The caller must
+// Bytes returns the document as it is served, without white space. The caller must
 // not change it.
 func (d *Document) Bytes() []byte { return d.data }
 
@@ -151,7 +151,7 @@ type edit struct {
 	touched map[*object]bool // objects that are its own, and have a new serial and mtime
 }
 
-// own gives the object under a key for changing. The first time its serial_no and
+// own returns the object under a key for changing. The first time its serial_no and
 // mtime change.
 func (e *edit) own(t *table, key string) *object {
 	o := t.get(key)
@@ -191,7 +191,7 @@ func Raise(above uint64) Change {
 	}
 }
 
-// clone gives a document whose tables may be changed.
+// clone returns a document whose tables may be changed.
 func (d *Document) clone() *Document {
 	n := &Document{top: d.top.clone(), cluster: d.cluster.clone()}
 	from := d.parts()
@@ -227,7 +227,7 @@ func stamp(t time.Time) raw {
 	return strconv.AppendFloat(nil, float64(t.UnixMicro())/1e6, 'f', -1, 64)
 }
 
-// newUUID gives a random id as Ganeti's are.
+// newUUID returns a random id as Ganeti's are.
 func newUUID() string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)

@@ -60,7 +60,7 @@ func apply(t testing.TB, d *cluster.Document, changes ...cluster.Change) *cluste
 	return n
 }
 
-// flat gives every value of a document by its path.
+// flat returns every value of a document by its path.
 func flat(t testing.TB, b []byte) map[string]string {
 	t.Helper()
 	dec := json.NewDecoder(bytes.NewReader(b))

@@ -17,7 +17,7 @@ import (
 // ganetiPython is the interpreter that Debian's Python packages are for.
 const ganetiPython = "/usr/bin/python3"
 
-// ganetiVerifies gives what Ganeti's own verification finds wrong with documents.
+// ganetiVerifies returns what Ganeti's own verification finds wrong with documents.
 func ganetiVerifies(t *testing.T, docs ...*cluster.Document) [][]string {
 	t.Helper()
 	if err := exec.Command(ganetiPython, "-c", "import sys; sys.path.insert(0, '/usr/share/ganeti/default'); import ganeti.confd.client").Run(); err != nil {

@@ -42,7 +42,7 @@ type InstanceChange struct {
 	Disks     *[]uint64 // the sizes of all of them in MiB
 }
 
-// Instances gives all instances, sorted by name.
+// Instances returns all instances, sorted by name.
 func (d *Document) Instances() []Instance {
 	out := make([]Instance, 0, len(d.instances.order))
 	for _, e := range d.instances.order {
@@ -52,7 +52,7 @@ func (d *Document) Instances() []Instance {
 	return out
 }
 
-// Instance gives one instance; the error has the code NotFound.
+// Instance returns one instance; the error has the code NotFound.
 func (d *Document) Instance(name string) (Instance, error) {
 	key, err := find(d.instances, "instance", name)
 	if err != nil {
@@ -81,7 +81,7 @@ func (d *Document) instance(key string, o *object) Instance {
 	return i
 }
 
-// nodeName gives a node's name; of one that is not there, its key.
+// nodeName returns a node's name; of one that is not there, its key.
 func (d *Document) nodeName(key string) string {
 	if o := d.nodes.get(key); o != nil {
 		return o.text("name")
@@ -106,7 +106,7 @@ func readNIC(v raw) (n nic, err error) {
 	return n, err
 }
 
-// diskKeys gives the keys of an instance's disks.
+// diskKeys returns the keys of an instance's disks.
 func diskKeys(o *object) []string {
 	list := o.get("disks")
 	if absent(list) {
@@ -252,7 +252,7 @@ func orElse(s, other string) string {
 	return s
 }
 
-// addresses gives the instances by their addresses, but for those of one, and
+// addresses returns the instances by their addresses, but for those of one, and
 // all MAC addresses.
 func (d *Document) addresses(but *object) (taken map[NIC]string, macs map[string]bool) {
 	taken, macs = make(map[NIC]string), make(map[string]bool)
@@ -283,7 +283,7 @@ func (d *Document) defaultLink() string {
 	return p.Default.Link
 }
 
-// newMAC gives an address that nobody has.
+// newMAC returns an address that nobody has.
 func (e *edit) newMAC(taken map[string]bool) string {
 	for {
 		var b [3]byte

@@ -78,7 +78,7 @@ func want[A any](t *testing.T, w *world, d *cluster.Document, what string, ask c
 	}
 }
 
-// fleetOf gives a cluster of machines that came from an inventory.
+// fleetOf returns a cluster of machines that came from an inventory.
 func fleetOf(t testing.TB, n int) *cluster.Document {
 	t.Helper()
 	var machines []cluster.Machine

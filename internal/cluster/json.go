@@ -53,7 +53,7 @@ func parseObject(b []byte) (*object, error) {
 	return o, nil
 }
 
-// elements gives the elements of a compact and valid JSON array.
+// elements returns the elements of a compact and valid JSON array.
 func elements(b []byte) ([]raw, error) {
 	if len(b) == 0 || b[0] != '[' {
 		return nil, fmt.Errorf("%.20s is no array", b)
@@ -70,7 +70,7 @@ func elements(b []byte) ([]raw, error) {
 	return out, nil
 }
 
-// skip gives the end of the value that begins at i, in compact and valid JSON.
+// skip returns the end of the value that begins at i, in compact and valid JSON.
 func skip(b []byte, i int) int {
 	depth := 0
 	for ; i < len(b); i++ {
@@ -127,7 +127,7 @@ func encode(v any) raw {
 
 func (o *object) clone() *object { return &object{members: slices.Clone(o.members)} }
 
-// get gives a member's value, nil when there is none.
+// get returns a member's value, nil when there is none.
 func (o *object) get(name string) raw {
 	for i := range o.members {
 		if o.members[i].name == name {
@@ -137,7 +137,7 @@ func (o *object) get(name string) raw {
 	return nil
 }
 
-// text gives a string member; empty when it is not there or no string.
+// text returns a string member; empty when it is not there or no string.
 func (o *object) text(name string) string {
 	s, _ := text(o.get(name)) // check has seen to it where it matters
 	return s
@@ -145,7 +145,7 @@ func (o *object) text(name string) string {
 
 func (o *object) flag(name string) bool { return string(o.get(name)) == "true" }
 
-// integer gives a member that is a whole number; 0 when it is not.
+// integer returns a member that is a whole number; 0 when it is not.
 func (o *object) integer(name string) int64 {
 	n, _ := strconv.ParseInt(string(o.get(name)), 10, 64)
 	return n

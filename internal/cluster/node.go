@@ -40,7 +40,7 @@ type Node struct {
 	Serial     uint64
 }
 
-// Nodes gives all nodes, sorted by name.
+// Nodes returns all nodes, sorted by name.
 func (d *Document) Nodes() []Node {
 	out := make([]Node, 0, len(d.nodes.order))
 	for _, e := range d.nodes.order {
@@ -68,7 +68,7 @@ func (d *Document) node(key string, o *object) Node {
 	return n
 }
 
-// master gives the key of the master node; it may not be there.
+// master returns the key of the master node; it may not be there.
 func (d *Document) master() string { return d.cluster.text("master_node") }
 
 // Master is the name of the master node; empty when there is none.
@@ -79,7 +79,7 @@ func (d *Document) Master() string {
 	return ""
 }
 
-// Candidates gives the names of the nodes that are to hold the data, sorted, as
+// Candidates returns the names of the nodes that are to hold the data, sorted, as
 // machines are called.
 func (d *Document) Candidates() []string {
 	var out []string
@@ -120,7 +120,7 @@ func setTag(o *object, tag string, on bool) {
 	o.set("tags", encode(tags))
 }
 
-// find gives the key of the entry that name stands for, as confd looks it up: the
+// find returns the key of the entry that name stands for, as confd looks it up: the
 // key itself, the whole name, or its beginning up to a dot.
 func find(t *table, kind, name string) (string, error) {
 	if t.get(name) != nil {
@@ -358,7 +358,7 @@ func RemoveNode(name string) Change {
 	}
 }
 
-// Node gives one node; the error has the code NotFound.
+// Node returns one node; the error has the code NotFound.
 func (d *Document) Node(name string) (Node, error) {
 	key, err := find(d.nodes, "node", name)
 	if err != nil {

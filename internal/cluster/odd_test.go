@@ -10,7 +10,7 @@ import (
 	"dominion/internal/cluster"
 )
 
-// with gives the lab's configuration with some texts replaced: old, new, …
+// with returns the lab's configuration with some texts replaced: old, new, …
 func with(t testing.TB, pairs ...string) []byte {
 	t.Helper()
 	b := lab(t)

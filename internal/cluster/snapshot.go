@@ -56,13 +56,13 @@ type Header struct {
 // about a key that was drawn at random.
 func KeyDigest(key []byte) [sha256.Size]byte { return sha256.Sum256(key) }
 
-// Candidate says whether a machine serves this version.
+// Candidate reports whether a machine serves this version.
 func (h *Header) Candidate(name string) bool {
 	_, ok := slices.BinarySearch(h.Candidates, name)
 	return ok
 }
 
-// Same says whether two headers are of the same version: equal but for the time
+// Same reports whether two headers are of the same version: equal but for the time
 // at which they were made.
 func (h *Header) Same(other *Header) bool {
 	return h.Cluster == other.Cluster && h.Serial == other.Serial && h.Digest == other.Digest && h.Packed == other.Packed &&

@@ -40,7 +40,7 @@ func leafOf(tb testing.TB, s *site, now time.Time) *x509.Certificate {
 	return c
 }
 
-// manyNames gives sorted names, the longest that there are.
+// manyNames returns sorted names, the longest that there are.
 func manyNames(n int) []string {
 	out := make([]string, n)
 	for i := range out {

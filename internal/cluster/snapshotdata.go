@@ -53,7 +53,7 @@ func (h *Header) CheckPacked(packed []byte) error {
 	return nil
 }
 
-// Unpack gives the document of which packed is the compressed form, if both are
+// Unpack returns the document of which packed is the compressed form, if both are
 // those that the header tells. It never uses more memory than the header's Size
 // and some. Errors wrap ErrSnapshot.
 func (h *Header) Unpack(packed []byte) ([]byte, error) {

@@ -68,7 +68,7 @@ func (e *edit) addNode(name, address string) {
 	})
 }
 
-// group gives the key of the group that new nodes are in.
+// group returns the key of the group that new nodes are in.
 func (d *Document) group() string {
 	for _, g := range d.groups.order {
 		if g.obj.text("name") == groupName {

@@ -17,7 +17,7 @@ func machines(pairs ...string) []cluster.Machine {
 	return out
 }
 
-// addresses gives the nodes as "name primary secondary role".
+// addresses returns the nodes as "name primary secondary role".
 func addresses(d *cluster.Document) []string {
 	var out []string
 	for _, n := range d.Nodes() {

@@ -26,7 +26,7 @@ type Error struct {
 	Err  error
 }
 
-// Error gives `minion.yaml:3: key "pinn": unknown; …`.
+// Error returns `minion.yaml:3: key "pinn": unknown; …`.
 func (e *Error) Error() string {
 	s := e.Path
 	if e.Path == "" { // who judges values does not know where they were read

@@ -17,7 +17,7 @@ type Signed struct {
 	Held  []Pending // matched by the pattern and left alone: see Sign
 }
 
-// PendingAll gives the requests that wait or were rejected, sorted by name.
+// PendingAll returns the requests that wait or were rejected, sorted by name.
 // Those past their time are left out.
 func (r *Registrar) PendingAll(ctx context.Context) (out []Pending, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
@@ -152,7 +152,7 @@ func (r *Registrar) signAll(tx Tx, s signing, v *vetting) (out Signed, rev *revo
 	return out, rev, nil
 }
 
-// signable gives the requests that can be signed, and those that a pattern leaves alone.
+// signable returns the requests that can be signed, and those that a pattern leaves alone.
 func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending, err error) {
 	chosen, held, err := r.choose(tx, s.role, s.bare, s.fingerprint)
 	if err != nil {
@@ -215,7 +215,7 @@ func CutRole(s string) (role pki.Role, name string) {
 	return pki.Minion, s
 }
 
-// choose gives the requests that are meant, and those that a pattern passes over.
+// choose returns the requests that are meant, and those that a pattern passes over.
 func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chosen, held []Pending, err error) {
 	all, err := r.pending(tx)
 	if err != nil {

@@ -190,7 +190,7 @@ func retry(ms uint64) time.Duration {
 	return min(max(time.Duration(min(ms, 1<<31))*time.Millisecond, minRetry), maxRetry)
 }
 
-// final says whether asking again is of no use.
+// final reports whether asking again is of no use.
 func final(err error) bool {
 	if errors.Is(err, pki.ErrUntrusted) {
 		return true

@@ -52,7 +52,7 @@ func serve(t *testing.T, cert tls.Certificate, h http.Handler) (addr string) {
 	return ln.Addr().String()
 }
 
-// serverCert gives the certificate of an overlord.
+// serverCert returns the certificate of an overlord.
 func (w *world) serverCert() tls.Certificate {
 	w.t.Helper()
 	return w.leaf(w.root, "overlord/dc1", w.root.Cert)

@@ -16,20 +16,20 @@ import (
 	"dominion/internal/pki"
 )
 
-// past says whether a moment is over for good. While the clock is in doubt nothing is.
+// past reports whether a moment is over for good. While the clock is in doubt nothing is.
 func (r *Registrar) past(t time.Time) bool {
 	now, sure := r.cfg.Look()
 	return sure && !now.Before(t)
 }
 
-// lapsed says whether a request that waits, or was rejected, is forgotten.
+// lapsed reports whether a request that waits, or was rejected, is forgotten.
 func (r *Registrar) lapsed(p Pending) bool { return r.past(p.Last.Add(PendingLife)) }
 
-// mayCount says whether somebody may believe a certificate, now or later: it has to be
+// mayCount reports whether somebody may believe a certificate, now or later: it has to be
 // revoked to count no more.
 func (r *Registrar) mayCount(c Cert) bool { return c.Revoked.IsZero() && !r.past(c.NotAfter) }
 
-// unusable says whether the key of a request has a certificate that counts and that nobody
+// unusable reports whether the key of a request has a certificate that counts and that nobody
 // believes: it is not valid yet, since a clock was ahead when it was made, or an issuing CA
 // signed it that is no more, as after a theft of its key. It proves that the key was let in.
 func (r *Registrar) unusable(a *asking, now time.Time) bool {
@@ -125,7 +125,7 @@ func (r *Registrar) relistAbove(ctx context.Context, all []lost) error {
 	return refused
 }
 
-// list gives the newest revocation list.
+// list returns the newest revocation list.
 func (r *Registrar) list(tx Tx) (*pki.RevocationList, error) {
 	signed, err := tx.Revocations()
 	if err != nil || len(signed) == 0 {

@@ -25,7 +25,7 @@ const (
 	maxStoring = 8
 )
 
-// Handler gives the path and the HTTP handler of EnrolService. It needs no
+// Handler returns the path and the HTTP handler of EnrolService. It needs no
 // certificate of its callers.
 func (r *Registrar) Handler() (path string, h http.Handler) {
 	return apipbconnect.NewEnrolServiceHandler(

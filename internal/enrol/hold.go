@@ -147,7 +147,7 @@ func oldest(all []Pending) Pending {
 	})
 }
 
-// largest gives the requests of the source that holds most.
+// largest returns the requests of the source that holds most.
 func largest(all []Pending) []Pending {
 	by := make(map[netip.Prefix][]Pending)
 	var most []Pending

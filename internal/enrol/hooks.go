@@ -29,7 +29,7 @@ const (
 	hookRemove  = "remove"  // an operator revokes or rejects
 )
 
-// HookPoints gives the points at which hooks run here.
+// HookPoints returns the points at which hooks run here.
 func HookPoints() (points []string) {
 	for _, what := range []string{hookRequest, hookSign, hookRemove} {
 		points = append(points, what+"/pre", what+"/post")
@@ -72,12 +72,12 @@ func (s subjectOf) env() []string {
 	return env
 }
 
-// hooked says whether hooks are to be asked about something.
+// hooked reports whether hooks are to be asked about something.
 func (r *Registrar) hooked(role pki.Role, what string) bool {
 	return r.cfg.Hooks != nil && role != pki.Operator && (r.cfg.Hooks.Has(what+"/pre") || r.cfg.Hooks.Has(what+"/post"))
 }
 
-// before gives why a hook is against something; empty: none is. Whoever asked may have
+// before returns why a hook is against something; empty: none is. Whoever asked may have
 // gone: that must not look like a veto.
 func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string {
 	err := r.cfg.Hooks.Run(context.WithoutCancel(ctx), what+"/pre", []string{s.id.Name}, s.env(), nil)
@@ -94,8 +94,8 @@ func (r *Registrar) after(ctx context.Context, what string, s subjectOf) {
 	}
 }
 
-// unheard is the error of a transaction that would do what hooks are to be asked about
-// first: nobody waits for programs in a transaction.
+// unheard ends a transaction that needs a hook's answer first. No hook runs while a transaction
+// is open.
 type unheard struct{ what, by string }
 
 // Error implements error.
@@ -108,7 +108,7 @@ type hearing struct {
 	leave func()             // gives the place back; nil: it has none
 }
 
-// hear gives the veto against a step of the request; empty: there is none. With an
+// hear returns the veto against a step of the request; empty: there is none. With an
 // error the transaction is to be given up.
 func (h *hearing) hear(what, by string) (veto string, err error) {
 	if !h.on {
@@ -121,12 +121,12 @@ func (h *hearing) hear(what, by string) (veto string, err error) {
 	return veto, nil
 }
 
-// heard says whether hooks were asked about something, and had no veto.
+// heard reports whether hooks were asked about something, and had no veto.
 func (h *hearing) heard(what string) bool {
 	return h.says(what, func(veto string) bool { return veto == "" })
 }
 
-// against says whether they had one.
+// against reports whether they had one.
 func (h *hearing) against(what string) bool {
 	return h.says(what, func(veto string) bool { return veto != "" })
 }

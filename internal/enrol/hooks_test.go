@@ -45,7 +45,7 @@ func logged(t *testing.T, log string) []string {
 	return strings.Split(strings.TrimSpace(strings.ReplaceAll(string(b), "sha256:", "")), "\n")
 }
 
-// details gives the audit records of an action.
+// details returns the audit records of an action.
 func (w *world) details(action string) []string {
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()

@@ -92,7 +92,7 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	return fmt.Sprintf("%s belongs to the fleet, and the name can belong to one machine alone; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
 }
 
-// renewOverlord gives a fresh certificate for a key that has one that counts: the
+// renewOverlord returns a fresh certificate for a key that has one that counts: the
 // key itself signed the request, so it does not matter who brings it.
 func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 	now := r.cfg.Now()
@@ -174,7 +174,7 @@ func place(via []string) string {
 	return "below overlord/" + via[0]
 }
 
-// issuingOf gives the issuing CA for a key, a new one when it has none or that is
+// issuingOf returns the issuing CA for a key, a new one when it has none or that is
 // due for renewal.
 func (r *Registrar) issuingOf(tx Tx, a *asking) ([]byte, error) {
 	id, now := pki.Identity{Role: pki.Issuing, Name: a.Identity.Name}, r.cfg.Now()

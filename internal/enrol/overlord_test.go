@@ -65,7 +65,7 @@ func (n *newcomer) got(w *world, d enrol.Decision, err error) pki.OverlordGrant 
 	return g
 }
 
-// topAndMid gives a world that is the overlord called top, and mid one below it without
+// topAndMid returns a world that is the overlord called top, and mid one below it without
 // the root's key, which has enrolled there.
 func topAndMid(t *testing.T) (top, mid *world) {
 	t.Helper()

@@ -16,7 +16,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// RecoverBelow gives the root's statement that the audit log of a sub-overlord goes on
+// RecoverBelow returns the root's statement that the audit log of a sub-overlord goes on
 // from a back-up, at the word of that overlord and for a token of role overlord for its
 // name: somebody here has to agree that history is given up. What was signed for it
 // last is given again, without a token. source is the address of the session that
@@ -43,7 +43,7 @@ func (r *Registrar) RecoverBelow(ctx context.Context, req pki.RecoverRequest, so
 	return statement, nil
 }
 
-// recoverBelow gives a refusal, which lets the transaction stand, or an error.
+// recoverBelow returns a refusal, which lets the transaction stand, or an error.
 func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest, source netip.Addr) (statement []byte, refusal, err error) {
 	var want *fleetpb.Recovery
 	err = r.vouched(tx, id, func(pub crypto.PublicKey) (err error) {
@@ -88,7 +88,7 @@ func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest,
 	})
 }
 
-// lastRecovery gives what was signed about a log last; nil: nothing.
+// lastRecovery returns what was signed about a log last; nil: nothing.
 func (r *Registrar) lastRecovery(tx Tx, logID string) (*fleetpb.Recovery, error) {
 	signed, err := tx.Recovered(logID)
 	if err != nil || signed == nil {

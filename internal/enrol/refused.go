@@ -29,7 +29,7 @@ func shorten(key string) [16]byte {
 	return [16]byte(sum[:16])
 }
 
-// has says whether a refusal was recorded within a day.
+// has reports whether a refusal was recorded within a day.
 func (r *refusals) has(key string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -221,7 +221,7 @@ func brief(pattern string) string {
 	return fmt.Sprintf("%s… (%d bytes, sha256:%x)", strings.ToValidUTF8(pattern[:100], ""), len(pattern), sha256.Sum256([]byte(pattern)))
 }
 
-// autosign gives the rule that covers a minion, if one does.
+// autosign returns the rule that covers a minion, if one does.
 func (r *Registrar) autosign(id pki.Identity, source netip.Addr) (string, bool) {
 	if id.Role != pki.Minion {
 		return "", false
@@ -236,7 +236,7 @@ func (r *Registrar) autosign(id pki.Identity, source netip.Addr) (string, bool) 
 	return "", false
 }
 
-// within says whether an address is in one of the networks, or there are none.
+// within reports whether an address is in one of the networks, or there are none.
 func within(networks []netip.Prefix, addr netip.Addr) bool {
 	for _, n := range networks {
 		if n.Contains(addr.Unmap()) {
@@ -246,7 +246,7 @@ func within(networks []netip.Prefix, addr netip.Addr) bool {
 	return len(networks) == 0
 }
 
-// authority gives who signs a role.
+// authority returns who signs a role.
 func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 	if role == pki.Minion {
 		a := r.issuing.Load()
@@ -280,7 +280,7 @@ func (r *Registrar) rootHost() string {
 	return r.cfg.Overlord
 }
 
-// chain gives what is served for a leaf: leaf, issuing CA if any, root.
+// chain returns what is served for a leaf: leaf, issuing CA if any, root.
 func (r *Registrar) chain(role pki.Role, leaf []byte) [][]byte {
 	if role == pki.Minion {
 		return [][]byte{leaf, r.issuing.Load().Cert.Raw, r.root.Load().Raw}
@@ -356,7 +356,7 @@ func (r *Registrar) Issue(ctx context.Context, actor string, t pki.Template) (ch
 	return chain, nil
 }
 
-// Revocations gives the newest signed list; empty: nothing was revoked yet.
+// Revocations returns the newest signed list; empty: nothing was revoked yet.
 func (r *Registrar) Revocations(ctx context.Context) (signed []byte, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
 		signed, err = tx.Revocations()

@@ -44,7 +44,7 @@ func (r *Registrar) Reject(ctx context.Context, actor, name, fingerprint string)
 	return rejected, nil
 }
 
-// rejectable gives the requests that are meant and were not rejected yet, at least one.
+// rejectable returns the requests that are meant and were not rejected yet, at least one.
 func (r *Registrar) rejectable(tx Tx, name, fingerprint string) (chosen []Pending, err error) {
 	role, bare := CutRole(name)
 	match, err := r.compile(bare, nil)

@@ -28,7 +28,7 @@ func (r *Registrar) remove(tx Tx, actor string, id pki.Identity, v Revocation, r
 	return r.record(tx, actor, "revoked", id, nil, fmt.Sprintf("removed from the fleet: %s; its certificates had ended, the last on %s", reason, day(lastOf(v.Certs).NotAfter)))
 }
 
-// lastOf gives the certificate that ends last, of at least one.
+// lastOf returns the certificate that ends last, of at least one.
 func lastOf(certs []Cert) Cert {
 	last := certs[0]
 	for _, c := range certs {

@@ -119,7 +119,7 @@ func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []b
 	return fresh.Raw, nil
 }
 
-// renew gives the certificate that a key has and that is not due, or else what grant gives.
+// renew returns the certificate that a key has and that is not due, or else what grant gives.
 func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, error)) (Cert, error) {
 	now := r.cfg.Now()
 	signed, err := tx.Revocations()

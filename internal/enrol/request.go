@@ -251,7 +251,7 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 	return r.hold(tx, a, p, known, conflict)
 }
 
-// current says whether a certificate was signed by the authority that signs now.
+// current reports whether a certificate was signed by the authority that signs now.
 func (r *Registrar) current(c Cert) bool {
 	a, err := r.authority(c.Identity.Role)
 	if err != nil {
@@ -301,7 +301,7 @@ func (r *Registrar) granted(tx Tx, a *asking, by string) (Decision, error) {
 // errToken does not tell a token that never was from one that is no more.
 var errToken = call.Errorf(call.Denied, "the token is not known; it may have been withdrawn")
 
-// owner gives the certificate of the machine or overlord with another key that has the name,
+// owner returns the certificate of the machine or overlord with another key that has the name,
 // also when it has been away for long; nil: there is none, or the key of the request has it too.
 func (a *asking) owner() *Cert {
 	if a.Identity.Role == pki.Operator || a.belongs() {
@@ -313,14 +313,14 @@ func (a *asking) owner() *Cert {
 	return nil
 }
 
-// belongs says whether the key is that of a machine or overlord which was let in under this
+// belongs reports whether the key is that of a machine or overlord which was let in under this
 // name before, and which nobody has removed since. Its certificate has ended, as after a
 // long time without power.
 func (a *asking) belongs() bool {
 	return a.Identity.Role != pki.Operator && slices.ContainsFunc(lasting(a.certs), func(c Cert) bool { return c.Fingerprint == a.fingerprint })
 }
 
-// fitting gives the token that came with a request, or why it does not let it in.
+// fitting returns the token that came with a request, or why it does not let it in.
 func (r *Registrar) fitting(tx Tx, a *asking) (t Token, why *call.Error, err error) {
 	hash := sha256.Sum256([]byte(a.token))
 	t, ok, err := tx.Token(tokenID(hash))
@@ -404,7 +404,7 @@ func others(n int) string {
 	return fmt.Sprintf(" (and %d records of callers without a certificate were left out before)", n)
 }
 
-// TokenID gives the id of a token, which is no secret, by its text.
+// TokenID returns the id of a token, which is no secret, by its text.
 func TokenID(text string) string { return tokenID(sha256.Sum256([]byte(text))) }
 
 func tokenID(hash [sha256.Size]byte) string { return hex.EncodeToString(hash[:4]) }

@@ -23,11 +23,11 @@ type Cert struct {
 	Reason      string    // of the revocation
 }
 
-// Live says whether the certificate counts at now, or will: one that a clock made which was
+// Live reports whether the certificate counts at now, or will: one that a clock made which was
 // ahead is not valid yet, and has to be revoked like others.
 func (c *Cert) Live(now time.Time) bool { return c.Revoked.IsZero() && now.Before(c.NotAfter) }
 
-// Early says whether the certificate is not valid yet: nobody believes it, so another has to
+// Early reports whether the certificate is not valid yet: nobody believes it, so another has to
 // take its place.
 func (c *Cert) Early(now time.Time) bool { return now.Before(c.NotBefore) }
 
@@ -62,7 +62,7 @@ func (m *Membership) counts(c Cert) bool {
 	return c.NotAfter.After(m.removed) || c.NotBefore.After(m.begun)
 }
 
-// Cert gives the certificate by which it belongs to the fleet, the one that ends last; not
+// Cert returns the certificate by which it belongs to the fleet, the one that ends last; not
 // ok: it does not.
 func (m *Membership) Cert() (c Cert, ok bool) {
 	if m.last.Serial == "" || m.counts(m.last) {
@@ -78,7 +78,7 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// lasting gives all of the certificates by which an identity belongs to the fleet.
+// lasting returns all of the certificates by which an identity belongs to the fleet.
 func lasting(certs []Cert) (out []Cert) {
 	var m Membership
 	for _, c := range certs {

@@ -152,7 +152,7 @@ func newToken() (text string, hash [sha256.Size]byte) {
 	return text, sha256.Sum256([]byte(text))
 }
 
-// Tokens gives all tokens that have not expired, the used up included, the
+// Tokens returns all tokens that have not expired, the used up included, the
 // newest first.
 func (r *Registrar) Tokens(ctx context.Context) (out []Token, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {

@@ -61,7 +61,7 @@ func (v *vetting) each(about []subjectOf, do func(i int, s subjectOf)) {
 	_ = g.Wait() // none gives an error
 }
 
-// said gives the veto about one; asked is false for what came after the hooks were asked.
+// said returns the veto about one; asked is false for what came after the hooks were asked.
 func (v *vetting) said(id pki.Identity, fingerprint string) (veto string, asked bool) {
 	if v == nil {
 		return "", true
@@ -70,7 +70,7 @@ func (v *vetting) said(id pki.Identity, fingerprint string) (veto string, asked 
 	return veto, asked
 }
 
-// first gives one that hooks are against.
+// first returns one that hooks are against.
 func (v *vetting) first() (s subjectOf, veto string) {
 	if v == nil {
 		return s, ""

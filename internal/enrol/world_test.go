@@ -349,7 +349,7 @@ func (w *world) token(spec enrol.TokenSpec) string {
 	return text
 }
 
-// actions gives the audit log as "action subject".
+// actions returns the audit log as "action subject".
 func (w *world) actions() []string {
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()

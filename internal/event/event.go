@@ -48,7 +48,7 @@ const (
 // ErrLevel is wrapped by errors about the name of a level.
 var ErrLevel = errors.New("no level")
 
-// Levels gives the names, the least first.
+// Levels returns the names, the least first.
 func Levels() []string { return []string{"ok", "warning", "unknown", "critical"} }
 
 // ParseLevel reads a level's name.
@@ -61,7 +61,7 @@ func ParseLevel(s string) (Level, error) {
 	return 0, fmt.Errorf("%w: %.40q; there are %s", ErrLevel, s, strings.Join(Levels(), ", "))
 }
 
-// String gives the name.
+// String returns the name.
 func (l Level) String() string {
 	if l > Critical {
 		return fmt.Sprintf("level %d", uint8(l))
@@ -148,6 +148,6 @@ func (e *Event) Check() error {
 	return nil
 }
 
-// sane says whether a time can be kept in milliseconds and written as RFC 3339 has it.
+// sane reports whether a time can be kept in milliseconds and written as RFC 3339 has it.
 // It is kept without its zone, in which the year may be another.
 func sane(t time.Time) bool { return t.UTC().Year() >= 1970 && t.UTC().Year() < 9999 }

@@ -114,7 +114,7 @@ func run(t *testing.T, argv ...string) string {
 	return string(out)
 }
 
-// randomFile gives its digest in hexadecimal.
+// randomFile returns its digest in hexadecimal.
 func randomFile(t *testing.T, path string, size int64) string {
 	t.Helper()
 	f, err := os.Create(path)

@@ -207,7 +207,7 @@ func (f *Fleet) Until(what string, ok func() bool) {
 	wait.Until(f.T, what, ok)
 }
 
-// Exists says whether a file is there.
+// Exists reports whether a file is there.
 func Exists(path string) bool {
 	_, err := os.Stat(path)
 	return !errors.Is(err, fs.ErrNotExist)

@@ -103,7 +103,7 @@ func (m *funcMachine) python(program, want string) {
 	}
 }
 
-// audited gives the overlord's records of calls on the machine.
+// audited returns the overlord's records of calls on the machine.
 func (m *funcMachine) audited(ctx context.Context) []*auditpb.Record {
 	m.t.Helper()
 	stream, err := m.f.Conn.Audit.List(ctx, connect.NewRequest(&apipb.AuditListRequest{Actor: "minion/m01"}))

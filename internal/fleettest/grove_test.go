@@ -138,10 +138,10 @@ func (h *hop) holds(t *testing.T, name string) {
 	})
 }
 
-// overlords gives all of them, the top first.
+// overlords returns all of them, the top first.
 func (g *grove) overlords() []*hop { return append([]*hop{g.top}, g.hops...) }
 
-// fallen gives the daemons that ended by themselves.
+// fallen returns the daemons that ended by themselves.
 func (g *grove) fallen() (names []string) {
 	for _, h := range g.overlords() {
 		if h.fell() {

@@ -20,7 +20,7 @@ import (
 	"dominion/internal/fleettest/wait"
 )
 
-// check gives everything that must not be.
+// check returns everything that must not be.
 func (p *passage) check() (bad []error) {
 	say := func(name, format string, args ...any) {
 		f := p.fates[name]

@@ -119,7 +119,7 @@ func newPassage(g *grove, k kind, r *rand.Rand, dir string) *passage {
 	return p
 }
 
-// round gives the orders, lets the storm pass over them and tells what was wrong.
+// round returns the orders, lets the storm pass over them and tells what was wrong.
 func (w groveStorms) round(t *testing.T, g *grove, n int, r *rand.Rand, pair []*passage) (bad bool) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), w.limit, fmt.Errorf("the round is not over after %s", w.limit))
 	defer cancel()
@@ -249,7 +249,7 @@ func (p *passage) read(ctx context.Context) error {
 	}
 }
 
-// job gives what an overlord has stored of a job.
+// job returns what an overlord has stored of a job.
 func (h *hop) job(ctx context.Context, id string) (*apipb.Job, []call.Result, error) {
 	resp, err := h.conn.Fleet.Jobs(ctx, connect.NewRequest(&apipb.JobsRequest{Job: id}))
 	if err != nil {

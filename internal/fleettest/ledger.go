@@ -28,7 +28,7 @@ type Fate struct {
 	Paused time.Duration // how long it was stopped in that time: it did not notice the method's end then
 }
 
-// Check gives everything that must not be.
+// Check returns everything that must not be.
 func (l *Ledger) Check() []error {
 	var bad []error
 	say := func(format string, args ...any) { bad = append(bad, fmt.Errorf(format, args...)) }
@@ -74,7 +74,7 @@ func (l *Ledger) Check() []error {
 	return bad
 }
 
-// killedInside says whether an agent was killed when its method may have been
+// killedInside reports whether an agent was killed when its method may have been
 // running: shortly before its line was written, or from then until its end.
 func (l *Ledger) killedInside(f *Fate) bool {
 	return slices.ContainsFunc(f.Kills, func(k time.Time) bool {

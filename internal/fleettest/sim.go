@@ -182,7 +182,7 @@ func (s *simulated) run(ctx context.Context, addr string) {
 	}
 }
 
-// Reachable says whether somebody listens at addr.
+// Reachable reports whether somebody listens at addr.
 func Reachable(addr string) bool {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err == nil {

@@ -195,7 +195,7 @@ func (a *agent) meanwhile(f func()) {
 	f()
 }
 
-// killsSince gives when the process was killed.
+// killsSince returns when the process was killed.
 func (a *agent) killsSince(t time.Time) []time.Time {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -206,7 +206,7 @@ func (a *agent) killsSince(t time.Time) []time.Time {
 	return slices.Clone(a.kills[i:])
 }
 
-// pausedSince gives how long the process was stopped.
+// pausedSince returns how long the process was stopped.
 func (a *agent) pausedSince(t time.Time) (sum time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -218,7 +218,7 @@ func (a *agent) pausedSince(t time.Time) (sum time.Duration) {
 	return sum
 }
 
-// exited gives the daemons that ended without being killed.
+// exited returns the daemons that ended without being killed.
 func (s *site) exited() (names []string) {
 	for _, a := range append([]*agent{s.overlord}, s.all()...) {
 		a.mu.Lock()

@@ -19,7 +19,7 @@ import (
 	"dominion/target"
 )
 
-// number gives that of an environment variable, or another.
+// number returns that of an environment variable, or another.
 func number(t *testing.T, name string, otherwise uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)

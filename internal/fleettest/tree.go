@@ -126,7 +126,7 @@ func (tr *Tree) node(name string, parent *TreeNode, machine bool) *TreeNode {
 	return n
 }
 
-// Node gives that of a name.
+// Node returns that of a name.
 func (tr *Tree) Node(name string) *TreeNode {
 	tr.T.Helper()
 	n := tr.named[name]
@@ -136,10 +136,10 @@ func (tr *Tree) Node(name string) *TreeNode {
 	return n
 }
 
-// Overlords gives all of them, the top first, level by level.
+// Overlords returns all of them, the top first, level by level.
 func (tr *Tree) Overlords() []*TreeNode { return tr.pick(false) }
 
-// Machines gives the agents that are processes of their own, in the order of their names.
+// Machines returns the agents that are processes of their own, in the order of their names.
 func (tr *Tree) Machines() []*TreeNode { return tr.pick(true) }
 
 func (tr *Tree) pick(machine bool) (list []*TreeNode) {
@@ -151,7 +151,7 @@ func (tr *Tree) pick(machine bool) (list []*TreeNode) {
 	return list
 }
 
-// Lowest gives the overlords that have none below them.
+// Lowest returns the overlords that have none below them.
 func (tr *Tree) Lowest() (list []*TreeNode) {
 	for _, n := range tr.Overlords() {
 		if len(n.Below) == 0 || n.Below[0].Machine {

@@ -88,7 +88,7 @@ func (n *TreeNode) joined(ctx context.Context, parent *TreeNode) error {
 	return err
 }
 
-// holds says whether an overlord has a session with a machine. One that does
+// holds reports whether an overlord has a session with a machine. One that does
 // not answer has none.
 func (n *TreeNode) holds(ctx context.Context, name string) (bool, error) {
 	resp, err := n.Conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Target: name}))
@@ -282,7 +282,7 @@ func (n *TreeNode) Stop() {
 	n.mu.Unlock()
 }
 
-// Said gives everything that the processes of this node have logged.
+// Said returns everything that the processes of this node have logged.
 func (n *TreeNode) Said() string {
 	b, err := os.ReadFile(n.log())
 	if err != nil {
@@ -296,7 +296,7 @@ func (n *TreeNode) tail() string {
 	return said[max(0, len(said)-tailBytes):]
 }
 
-// Connected gives the names of those that have a session with an overlord, sorted.
+// Connected returns the names of those that have a session with an overlord, sorted.
 func (n *TreeNode) Connected() (names []string) {
 	n.tree.T.Helper()
 	resp, err := n.Conn.Fleet.Minions(n.tree.T.Context(), connect.NewRequest(&apipb.MinionsRequest{}))
@@ -311,7 +311,7 @@ func (n *TreeNode) Connected() (names []string) {
 	return names
 }
 
-// Audit gives the records of an overlord's audit log about a subject, a job's id
+// Audit returns the records of an overlord's audit log about a subject, a job's id
 // for one; all when it is empty.
 func (n *TreeNode) Audit(subject string) (list []*audit.Record) {
 	n.tree.T.Helper()
@@ -333,7 +333,7 @@ func (n *TreeNode) Audit(subject string) (list []*audit.Record) {
 	return list
 }
 
-// OwnLog gives what an agent has written into its own log of what it ran: that of
+// OwnLog returns what an agent has written into its own log of what it ran: that of
 // a machine, or the one that is embedded in an overlord. The process may run.
 func (n *TreeNode) OwnLog() []*audit.MinionRecord {
 	n.tree.T.Helper()

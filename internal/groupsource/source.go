@@ -80,7 +80,7 @@ func New(opt Options) *Sources {
 	return &Sources{opt: opt, runs: make(chan struct{}, maxRuns), kept: make(map[key]*answer)}
 }
 
-// Has says whether there is a source of this name, whether or not it can be used.
+// Has reports whether there is a source of this name, whether or not it can be used.
 func (s *Sources) Has(source string) bool {
 	if !isSource(source) {
 		return false
@@ -89,7 +89,7 @@ func (s *Sources) Has(source string) bool {
 	return err == nil
 }
 
-// Members gives the members of a group, sorted, each once. An error wraps
+// Members returns the members of a group, sorted, each once. An error wraps
 // ErrNoGroup when the source, or the group in it, is not there; others say why
 // the program could not be asked.
 func (s *Sources) Members(ctx context.Context, source, group string) ([]string, error) {
@@ -180,13 +180,13 @@ func (s *Sources) list(ctx context.Context, source string) ([]string, error) {
 	})
 }
 
-// isSource says whether a file's name can be that of a source.
+// isSource reports whether a file's name can be that of a source.
 func isSource(name string) bool {
 	low, err := target.GroupName(name)
 	return err == nil && low == name && name[0] != '.'
 }
 
-// life gives how long an answer holds: what a comment before its first name says.
+// life returns how long an answer holds: what a comment before its first name says.
 func (s *Sources) life(out []byte) time.Duration {
 	for line := range strings.Lines(string(out[:min(len(out), 4096)])) {
 		text, ok := strings.CutPrefix(strings.TrimSpace(line), "#")
@@ -202,7 +202,7 @@ func (s *Sources) life(out []byte) time.Duration {
 	return s.opt.Life
 }
 
-// ask gives what is kept, or asks. Who asks the same meanwhile waits for it.
+// ask returns what is kept, or asks. Who asks the same meanwhile waits for it.
 func (s *Sources) ask(ctx context.Context, k key, f func(context.Context) ([]string, time.Duration, error)) ([]string, error) {
 	for {
 		s.mu.Lock()

@@ -77,7 +77,7 @@ type Runner struct {
 	runner run.Runner
 }
 
-// New gives a Runner for an absolute directory, which need not exist; nil for log: silent.
+// New returns a Runner for an absolute directory, which need not exist; nil for log: silent.
 func New(dir string, log *slog.Logger) *Runner {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -87,7 +87,7 @@ func New(dir string, log *slog.Logger) *Runner {
 	return r
 }
 
-// Has says whether Run would have something to do, or to say.
+// Has reports whether Run would have something to do, or to say.
 func (r *Runner) Has(point string) bool {
 	programs, err := r.programs(point)
 	return len(programs) > 0 || err != nil
@@ -129,7 +129,7 @@ func (r *Runner) Run(ctx context.Context, point string, args, env []string, inpu
 	return errors.Join(failed...)
 }
 
-// programs gives the files of a point that may run, sorted by name.
+// programs returns the files of a point that may run, sorted by name.
 func (r *Runner) programs(point string) ([]string, error) {
 	if !filepath.IsLocal(point) {
 		return nil, fmt.Errorf("%q is no name of a point", point)
@@ -152,7 +152,7 @@ func (r *Runner) programs(point string) ([]string, error) {
 	return out, nil
 }
 
-// safe says whether the directory of a point is there. When it is not, nobody else may
+// safe reports whether the directory of a point is there. When it is not, nobody else may
 // have been able to take it away: the directories above are looked at all the same.
 func (r *Runner) safe(dir string) (there bool, err error) {
 	if _, err := os.Lstat(r.dir); errors.Is(err, fs.ErrNotExist) {
@@ -169,7 +169,7 @@ func (r *Runner) safe(dir string) (there bool, err error) {
 	}
 }
 
-// Strays gives the programs below the directory that never run since they are at none of
+// Strays returns the programs below the directory that never run since they are at none of
 // these points, by their paths below it, sorted. What lies deeper than points do, or in a
 // directory of a point's own, such as a library, is none.
 func (r *Runner) Strays(points ...string) (files []string, err error) {
@@ -195,7 +195,7 @@ func counts(name string) bool {
 	return !strings.HasPrefix(name, ".") && !strings.HasSuffix(name, "~") && !strings.Contains(name, ".rpm") && !strings.Contains(name, ".dpkg-")
 }
 
-// runs says whether a file is to be run: taking its x away is how one switches it off.
+// runs reports whether a file is to be run: taking its x away is how one switches it off.
 // A link that leads nowhere is, so that its failure is seen.
 func runs(file string) bool {
 	info, err := os.Stat(file)

@@ -58,7 +58,7 @@ type batch struct {
 	depth int
 	at    []int32 // positions in Plan.Machines, ascending
 	reach *fleetpb.Branch
-	left  map[int32]bool // those of at that went another way, be it that they came back since, in another batch
+	left  map[int32]bool // machines of at that were sent another way, even if a later batch brought them back
 
 	deadline  time.Time // zero: none
 	made      time.Time // when the machines came here
@@ -71,7 +71,7 @@ type batch struct {
 	skipped   bool      // the last attempt asked for what came after some
 }
 
-// carried says whether a machine's call goes through a sub-overlord.
+// carried reports whether a machine's call goes through a sub-overlord.
 func (r *Run) carried(i int) bool { return r.via != nil && r.via[i].Load() >= 0 }
 
 // hopOf names the sub-overlord that a machine's call goes through; empty: none.
@@ -85,7 +85,7 @@ func (r *Run) hopOf(i int) string {
 	return ""
 }
 
-// Through says whether a machine's call goes through that sub-overlord.
+// Through reports whether a machine's call goes through that sub-overlord.
 func (r *Run) Through(machine, hop string) bool {
 	i, ok := r.Plan.index(machine)
 	return ok && r.hopOf(i) == hop
@@ -116,7 +116,7 @@ func (r *Run) carry(ctx context.Context, w carrier, at []int32, deadline time.Ti
 	}
 }
 
-// among gives those of some positions that are in others too, both ascending; nil: in all.
+// among returns those of some positions that are in others too, both ascending; nil: in all.
 func among(some, others []int32) []int32 {
 	if others == nil {
 		return some
@@ -130,7 +130,7 @@ func among(some, others []int32) []int32 {
 	return out
 }
 
-// sentBefore says whether an overlord before this one may have sent a sub-overlord the order.
+// sentBefore reports whether an overlord before this one may have sent a sub-overlord the order.
 func (r *Run) sentBefore(hop int16) bool { return r.resumed && !r.unsent[r.Plan.ways.hops[hop].name] }
 
 // carryBatch sends a sub-overlord the order for some machines; sent says that it may
@@ -164,7 +164,7 @@ func (r *Run) carryBatch(ctx context.Context, w carrier, h int16, at []int32, de
 	r.carrying.Go(func() { b.run(ctx) })
 }
 
-// own gives those of some positions, ascending, that belong to the batch, and the names
+// own returns those of some positions, ascending, that belong to the batch, and the names
 // of the others.
 func (b *batch) own(at []int32) (own []int32, others []string) {
 	if len(at) > 0 {
@@ -187,10 +187,10 @@ func (b *batch) own(at []int32) (own []int32, others []string) {
 	return own, others
 }
 
-// holds says whether a machine of the batch still goes this way.
+// holds reports whether a machine of the batch still goes this way.
 func (b *batch) holds(i int32) bool { return b.r.via[i].Load() == int32(b.hop) && !b.left[i] }
 
-// rest gives the machines of which no result is known and that still go this way.
+// rest returns the machines of which no result is known and that still go this way.
 func (b *batch) rest() []int32 {
 	var out []int32
 	for k, i := range b.at {
@@ -545,7 +545,7 @@ func (r *Run) finishAll(at []int32, res call.Result, took []uint64) {
 	}
 }
 
-// Micros gives a time that a machine names in microseconds, whatever it is.
+// Micros returns a time that a machine names in microseconds, whatever it is.
 func Micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/time.Microsecond))) * time.Microsecond
 }

@@ -156,7 +156,7 @@ func (d *driver) machines(yield func(i int, name string) bool) {
 	}
 }
 
-// has says whether a machine is one of its own.
+// has reports whether a machine is one of its own.
 func (d *driver) has(i int) bool {
 	if d.of == nil {
 		return true
@@ -193,7 +193,7 @@ func (d *driver) move(ctx context.Context) {
 	d.moved = nil
 }
 
-// elsewhere says whether another way leads to a machine that has no session with us.
+// elsewhere reports whether another way leads to a machine that has no session with us.
 func (d *driver) elsewhere(i int) bool {
 	r := d.r
 	if r.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {

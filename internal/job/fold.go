@@ -80,7 +80,7 @@ func (g *Group) sameOutput(r call.Result) bool {
 	return g.Cut == r.Cut && bytes.Equal(g.Output, r.Output)
 }
 
-// fold gives the groups so far, numbered from first, and forgets them.
+// fold returns the groups so far, numbered from first, and forgets them.
 func (f *folder) fold(first int) []Group {
 	out := make([]Group, len(f.groups))
 	for i, g := range f.groups {

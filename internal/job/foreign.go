@@ -10,7 +10,7 @@ import (
 	"dominion/target"
 )
 
-// Leads says whether a way to a machine begins with that sub-overlord, which then
+// Leads reports whether a way to a machine begins with that sub-overlord, which then
 // may have been sent the order for it.
 func (r *Run) Leads(machine, hop string) bool {
 	i, ok := r.Plan.index(machine)
@@ -21,7 +21,7 @@ func (r *Run) Leads(machine, hop string) bool {
 	return is(r.Plan.ways.best[i]) || slices.ContainsFunc(r.Plan.ways.more[int32(i)], func(w way) bool { return is(w.hop) })
 }
 
-// Hop says whether the order goes, or may come to go, through that sub-overlord.
+// Hop reports whether the order goes, or may come to go, through that sub-overlord.
 func (r *Run) Hop(name string) bool {
 	return r.Plan.ways != nil && slices.ContainsFunc(r.Plan.ways.hops, func(h hop) bool { return h.name == name })
 }

@@ -118,8 +118,8 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) error {
 	}
 }
 
-// folds says how close together results arrive that share groups and a write: at
-// first, for a quick sign of life, and after that up to last, as each write costs a
+// folds returns how long results are collected before they are stored. The first wait is short,
+// so that the user sees some results. Later ones take up to last, as each write costs a
 // transaction, a signed checkpoint and an event at everybody who watches. With
 // thousands of machines that is most of what they cost (measured at 5,000: 6 µs of
 // CPU a call with 5 ms throughout), so windows grow with their number; and for

@@ -60,7 +60,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 	return left
 }
 
-// backToFirst says whether a machine that no other way leads to any more is to wait
+// backToFirst reports whether a machine that no other way leads to any more is to wait
 // for the sub-overlord where it began, which may have given it the call, and
 // counts that as tried.
 func (r *Run) backToFirst(i int32, from int16) bool {
@@ -87,14 +87,14 @@ func (r *Run) mayHaveBegun(i int32) {
 	r.begun[i] = true
 }
 
-// another gives a way to a machine that was not tried. Where calls wait, and the
+// another returns a way to a machine that was not tried. Where calls wait, and the
 // sub-overlord has been away for some time, those that were are tried again.
 func (b *batch) another(i int32, lost bool) (int16, bool) {
 	again := lost && b.r.Plan.Wait && time.Since(b.made) >= retryEvery
 	return b.r.another(i, b.hop, again, func(hop string) bool { return await.Closed(b.w.Arrival(hop)) })
 }
 
-// another gives the next way to a machine whose sub-overlord is up, and counts it as
+// another returns the next way to a machine whose sub-overlord is up, and counts it as
 // tried; the way where it began is the last of them.
 func (r *Run) another(i int32, from int16, again bool, up func(hop string) bool) (int16, bool) {
 	r.mu.Lock()
@@ -118,7 +118,7 @@ func (r *Run) another(i int32, from int16, again bool, up func(hop string) bool)
 	return 0, false
 }
 
-// counting gives those machines of which a result counts that the sub-overlord tells:
+// counting returns those machines of which a result counts that the sub-overlord tells:
 // of one that goes another way now, only what the machine itself says.
 func (b *batch) counting(at []int32, res call.Result) []int32 {
 	if len(b.r.Plan.ways.more) == 0 || !neverBegan(res) && res.Code != call.SessionLost && res.Code != call.NoAnswer {
@@ -127,7 +127,7 @@ func (b *batch) counting(at []int32, res call.Result) []int32 {
 	return slices.DeleteFunc(slices.Clone(at), func(i int32) bool { return !b.holds(i) })
 }
 
-// neverBegan says whether a result means that the call did not begin by this way.
+// neverBegan reports whether a result means that the call did not begin by this way.
 func neverBegan(res call.Result) bool {
 	switch res.Code {
 	case call.OK, call.Failed, call.Timeout, call.Internal, call.Unknown, call.SessionLost, call.NoAnswer, call.Repeated:
@@ -138,7 +138,7 @@ func neverBegan(res call.Result) bool {
 	return true
 }
 
-// otherwiseLocked says whether a machine's call may have begun by another way than the
+// otherwiseLocked reports whether a machine's call may have begun by another way than the
 // present one; r.mu is held.
 func (r *Run) otherwiseLocked(i int) bool {
 	return r.begun[int32(i)] || r.resumed && r.Plan.ways != nil && slices.ContainsFunc(r.Plan.ways.more[int32(i)], func(w way) bool {
@@ -149,7 +149,7 @@ func (r *Run) otherwiseLocked(i int) bool {
 	})
 }
 
-// honest gives the result of a machine by the way that it goes now as it is to be
+// honest returns the result of a machine by the way that it goes now as it is to be
 // told where another way, which failed, may have begun the call.
 func honest(res call.Result) call.Result {
 	return call.Result{Machine: res.Machine, Code: call.SessionLost, Detail: detailOtherwise + res.Code.String() + ": " + res.Detail}

@@ -11,7 +11,7 @@ import (
 	"dominion/internal/job"
 )
 
-// twoWays gives top with dc1 (a1, c1) and dc2 (b1, c1): c1 is one machine.
+// twoWays returns top with dc1 (a1, c1) and dc2 (b1, c1): c1 is one machine.
 func twoWays() (top level, dc1, dc2 *subOverlord, reach *fleetpb.Branch) {
 	top = newLevel("m1")
 	dc1, dc2 = top.below("dc1", "a1", "c1"), top.below("dc2", "b1")

@@ -125,7 +125,7 @@ func (p *Plan) unknownWhy(name string) string {
 	return detailNoMap
 }
 
-// Call gives the body of the CALL frame of machine i of Machines in two parts, whose
+// Call returns the body of the CALL frame of machine i of Machines in two parts, whose
 // concatenation is one fleetpb.Call: what all machines share, and what is this
 // one's (appended to own[:0]). remaining is the time left for running; zero: no limit.
 func (p *Plan) Call(i int, remaining time.Duration, own []byte) (shared, part []byte) {

@@ -101,7 +101,7 @@ func (r *Run) Told(machine string, a Answer) {
 	})
 }
 
-// Kept says whether the result of a machine is stored.
+// Kept reports whether the result of a machine is stored.
 func (r *Run) Kept(machine string) bool {
 	i, ok := r.Plan.index(machine)
 	if !ok {
@@ -121,7 +121,7 @@ func (r *Run) Kept(machine string) bool {
 	return false
 }
 
-// Busy says whether there is something to be waited for before the process
+// Busy reports whether there is something to be waited for before the process
 // ends: a call that a connected machine has, or a result that is not stored.
 // What else a job waits for is found again when it is resumed.
 func (r *Run) Busy(connected func(machine string) bool) bool {
@@ -166,7 +166,7 @@ func (r *Run) Restore(g Group) {
 	}
 }
 
-// refusedLocked says whether a stored result tells that a sub-overlord did not have
+// refusedLocked reports whether a stored result tells that a sub-overlord did not have
 // the order, so that it must not begin with it now.
 func (r *Run) refusedLocked(g Group) bool {
 	if r.Plan.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {

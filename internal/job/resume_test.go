@@ -10,7 +10,7 @@ import (
 	"dominion/internal/job"
 )
 
-// resumed gives a job that was begun by another process some time ago.
+// resumed returns a job that was begun by another process some time ago.
 func resumed(t *testing.T, ago time.Duration, change func(r *job.Request), names ...string) *ordered {
 	t.Helper()
 	req := request(t, time.Minute, []string{"nobody"}, names...)

@@ -94,7 +94,7 @@ type Run struct {
 
 	wake chan struct{} // one: results wait to be folded
 	poke chan struct{} // one: there is news
-	// resumed says that an overlord before this one had begun it, or its present stage. It
+	// resumed reports whether an earlier process began this job or its present stage. It
 	// is set before Do, and changes under mu while nothing of a stage is at work.
 	resumed bool
 	end     *End // with which the store closed the job; owned by Do
@@ -270,7 +270,7 @@ func (r *Run) keepLocked(n int) bool {
 	return true
 }
 
-// Concerns says whether a machine is one of the job's.
+// Concerns reports whether a machine is one of the job's.
 func (r *Run) Concerns(machine string) bool {
 	_, ok := r.Plan.index(machine)
 	return ok
@@ -283,7 +283,7 @@ func (r *Run) Progress(machine string, s call.State) {
 	}
 }
 
-// Awaits says whether a machine's call was sent and its result is not known.
+// Awaits reports whether a machine's call was sent and its result is not known.
 func (r *Run) Awaits(machine string) bool {
 	i, ok := r.Plan.index(machine)
 	if !ok {
@@ -332,7 +332,7 @@ type Snapshot struct {
 	Changed <-chan struct{}   // closed when there is more to see
 }
 
-// Watch gives what is new since the groups before number from. Any number of
+// Watch returns what is new since the groups before number from. Any number of
 // watchers may look, each at its own pace.
 func (r *Run) Watch(from int) Snapshot {
 	r.mu.Lock()
@@ -343,14 +343,14 @@ func (r *Run) Watch(from int) Snapshot {
 	}
 }
 
-// Cancelled says whether the order was withdrawn.
+// Cancelled reports whether the order was withdrawn.
 func (r *Run) Cancelled() bool { return await.Closed(r.stop) }
 
-// Closed gives a channel that is closed when the run is over: the job is closed,
+// Closed returns a channel that is closed when the run is over: the job is closed,
 // or goes on at the next start.
 func (r *Run) Closed() <-chan struct{} { return r.over }
 
-// Waiting gives the machines whose result is not known yet, at most limit.
+// Waiting returns the machines whose result is not known yet, at most limit.
 func (r *Run) Waiting(limit int) []string {
 	var out []string
 	for i, name := range r.Plan.Machines() {

@@ -9,7 +9,7 @@ import (
 	"dominion/target"
 )
 
-// Whom says whom an order is for, and how they are reached.
+// Whom lists the machines of an order and the routes to them.
 type Whom struct {
 	Names []string // the order's machines, in any order
 	// Reach says through whom machines are reached: the part of the map that
@@ -57,31 +57,31 @@ func NewScope(w Whom) (*Scope, error) {
 	return s, nil
 }
 
-// Machines gives the machines that the job accounts for beside Unknown, sorted;
+// Machines returns the machines that the job accounts for beside Unknown, sorted;
 // the caller must not change them.
 func (s *Scope) Machines() []string { return s.machines }
 
-// Own gives those of Machines that are, or may come to be, sent their calls by this
+// Own returns those of Machines that are, or may come to be, sent their calls by this
 // overlord itself, sorted; the caller must not change them.
 func (s *Scope) Own() []string { return s.own }
 
-// Folded gives the names of the whole order, folded.
+// Folded returns the names of the whole order, folded.
 func (s *Scope) Folded() string { return s.folded() }
 
-// Find gives the positions in Machines of the names that a folded text stands for,
+// Find returns the positions in Machines of the names that a folded text stands for,
 // ascending, and those of them that are not there, sorted. Limits and errors
 // are those of target.Expand.
 func (s *Scope) Find(folded string) (at []int32, others []string, err error) {
 	return s.roster().Find(folded)
 }
 
-// FoldedMachines gives Machines, folded.
+// FoldedMachines returns Machines, folded.
 func (s *Scope) FoldedMachines() string { return s.foldedPart() }
 
-// index gives the position of a machine in Machines, or false.
+// index returns the position of a machine in Machines, or false.
 func (s *Scope) index(name string) (int, bool) { return slices.BinarySearch(s.machines, name) }
 
-// ownOf gives those of some machines, sorted, that are in Own.
+// ownOf returns those of some machines, sorted, that are in Own.
 func (s *Scope) ownOf(names []string) []string {
 	switch {
 	case s.ways == nil:

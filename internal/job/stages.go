@@ -70,7 +70,7 @@ func newRolling(p *Plan) *rolling {
 	return ro
 }
 
-// exceeded gives a channel that is closed when more machines failed than are
+// exceeded returns a channel that is closed when more machines failed than are
 // tolerated; nil: that stops nothing.
 func (r *Run) exceeded() <-chan struct{} {
 	if r.rolling == nil {
@@ -131,7 +131,7 @@ func (r *Run) restoreLocked(g Group) {
 	r.keptLocked(g.Names)
 }
 
-// rollingLocked gives how far the roll-out is, by what is stored; nil: it is none.
+// rollingLocked returns how far the roll-out is, by what is stored; nil: it is none.
 func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	ro := r.rolling
 	if ro == nil {

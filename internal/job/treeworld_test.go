@@ -144,7 +144,7 @@ func (l *level) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, w
 	}
 }
 
-// told gives a group as a parent hears of it.
+// told returns a group as a parent hears of it.
 func told(p *job.Plan, g job.Group) job.Told {
 	at, others, err := p.Find(target.Fold(g.Names))
 	if err != nil {
@@ -157,7 +157,7 @@ func told(p *job.Plan, g job.Group) job.Told {
 	return t
 }
 
-// job gives the sub-overlord's run of an order, begun if need be.
+// job returns the sub-overlord's run of an order, begun if need be.
 func (s *subOverlord) job(names []string, d *fleetpb.Delegate) (*job.Run, error) {
 	s.smu.Lock()
 	defer s.smu.Unlock()
@@ -243,7 +243,7 @@ func (w *machines) runsOnce(t *testing.T) {
 	}
 }
 
-// twoLevels gives top with m1 of its own, dc1 with a1, a2 and below it rack1 with b1.
+// twoLevels returns top with m1 of its own, dc1 with a1, a2 and below it rack1 with b1.
 func twoLevels() (*level, *subOverlord, *subOverlord, *fleetpb.Branch, []string) {
 	top := newLevel("m1")
 	dc1 := top.below("dc1", "a1", "a2")
@@ -252,7 +252,7 @@ func twoLevels() (*level, *subOverlord, *subOverlord, *fleetpb.Branch, []string)
 	return &top, dc1, rack1, reach, []string{"a1", "a2", "b1", "m1"}
 }
 
-// micros gives times as they are told.
+// micros returns times as they are told.
 func micros(took []time.Duration) []uint64 {
 	out := make([]uint64, len(took))
 	for i, t := range took {

@@ -206,7 +206,7 @@ func (s *Scope) onlyReached() {
 	}
 }
 
-// locate gives the position of each of some sorted names among all, which are sorted
+// locate returns the position of each of some sorted names among all, which are sorted
 // too; -1 where it is not there.
 func locate(all, some []string) []int32 {
 	out := make([]int32, len(some))
@@ -220,7 +220,7 @@ func locate(all, some []string) []int32 {
 	return out
 }
 
-// only gives the part of a branch that leads to machines for which keep holds; nil
+// only returns the part of a branch that leads to machines for which keep holds; nil
 // when there is none.
 func only(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, error) {
 	out := &fleetpb.Branch{Name: b.GetName()}

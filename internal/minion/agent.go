@@ -245,7 +245,7 @@ func (a *Agent) admit(id pki.Identity, leaf *x509.Certificate) error {
 	return call.Errorf(call.Denied, "this machine is not enrolled with %s", id)
 }
 
-// known says whether an overlord is one that the machine enrolled with, or that
+// known reports whether an overlord is one that the machine enrolled with, or that
 // such a one named; a.mu is held.
 func (a *Agent) known(overlord string) bool {
 	if a.enrolled[overlord] {
@@ -285,10 +285,10 @@ func (a *Agent) serve(ctx context.Context, conn *tls.Conn) (opened bool, err err
 	return l.opened, err
 }
 
-// Connected says whether there is a session with an overlord.
+// Connected reports whether there is a session with an overlord.
 func (a *Agent) Connected(overlord string) bool { return a.Done(overlord) != nil }
 
-// Done gives a channel that is closed when the newest session with an overlord
+// Done returns a channel that is closed when the newest session with an overlord
 // is over; nil when there is none.
 func (a *Agent) Done(overlord string) <-chan struct{} {
 	a.mu.Lock()
@@ -299,14 +299,14 @@ func (a *Agent) Done(overlord string) <-chan struct{} {
 	return nil
 }
 
-// link gives the newest session with an overlord; nil when there is none.
+// link returns the newest session with an overlord; nil when there is none.
 func (a *Agent) link(overlord string) *link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.links[overlord]
 }
 
-// allLinks gives every session.
+// allLinks returns every session.
 func (a *Agent) allLinks() []*link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -317,9 +317,8 @@ func (a *Agent) allLinks() []*link {
 	return out
 }
 
-// attach makes l the session with its overlord. An older one gets GOAWAY, and
-// no call of it is accepted any more: what the overlord is told on l of its jobs
-// stays true.
+// attach makes l the session with its overlord. The old session gets GOAWAY, and its calls are
+// refused from then on, so the job states that l reports stay true.
 func (a *Agent) attach(l *link) error {
 	a.mu.Lock()
 	if a.leaving {

@@ -21,7 +21,7 @@ import (
 // base64.
 const maxLogPage = 512 << 10
 
-// Modules gives every module of a minion: Builtin and the agent's own. own is
+// Modules returns every module of a minion: Builtin and the agent's own. own is
 // the log that agent.log shows, signed with key; a table for its schemas alone
 // needs neither.
 func Modules(own *audit.FileLog, key crypto.Signer) []module.Module {
@@ -127,7 +127,7 @@ func ParseLogOut(b []byte) (LogOut, error) {
 	return o, nil
 }
 
-// Page gives the records as audit.Page.Check wants them. The error is a
+// Page returns the records as audit.Page.Check wants them. The error is a
 // *call.Error with code Invalid.
 func (o LogOut) Page() (audit.Page, error) {
 	p := audit.Page{From: o.From}
@@ -145,7 +145,7 @@ func (o LogOut) Page() (audit.Page, error) {
 	return p, nil
 }
 
-// SignedHead gives the head to be opened with the machine's public key. The
+// SignedHead returns the head to be opened with the machine's public key. The
 // error is a *call.Error with code Invalid.
 func (o LogOut) SignedHead() (audit.MinionHead, error) {
 	sig, err := base64.StdEncoding.DecodeString(o.Signature)

@@ -69,7 +69,7 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 	}
 }
 
-// busy says whether calls of either side are under way in the session with an overlord.
+// busy reports whether calls of either side are under way in the session with an overlord.
 func (d *daemon) busy(overlord string) bool {
 	l := d.agent.link(overlord)
 	if l == nil {

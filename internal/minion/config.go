@@ -141,7 +141,7 @@ func (f Func) check(listen string) error {
 	return nil
 }
 
-// Address gives the address with the defaults filled in, or candidate.Off.
+// Address returns the address with the defaults filled in, or candidate.Off.
 func (c Confd) Address() (string, error) {
 	if c.Listen == candidate.Off {
 		return c.Listen, nil
@@ -320,7 +320,7 @@ func bound(key string, v, def, highest int) (int, error) {
 	return v, nil
 }
 
-// withPort gives host:port, adding the usual port when there is none.
+// withPort returns host:port, adding the usual port when there is none.
 func withPort(addr, port string) (string, error) {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {

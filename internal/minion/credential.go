@@ -165,7 +165,7 @@ func (d *daemon) keepAddress(addr, overlord string) error {
 	return d.dir.WriteFile(fileOverlords, b)
 }
 
-// enrolledWith gives the overlords whose certificates are at hand, sorted.
+// enrolledWith returns the overlords whose certificates are at hand, sorted.
 func (d *daemon) enrolledWith() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -177,7 +177,7 @@ func (d *daemon) enrolledWith() []string {
 	return names
 }
 
-// at gives the overlord of an address and our certificate from it; nil when
+// at returns the overlord of an address and our certificate from it; nil when
 // the machine must enrol there first.
 func (d *daemon) at(addr string) *credential {
 	d.mu.Lock()
@@ -185,7 +185,7 @@ func (d *daemon) at(addr string) *credential {
 	return d.certs[d.overlords[addr]]
 }
 
-// meet says whether an address where this machine has never been is another host of an
+// meet reports whether an address where this machine has never been is another host of an
 // overlord that it is enrolled with, and remembers that.
 func (d *daemon) meet(ctx context.Context, addr string) bool {
 	if len(d.enrolledWith()) == 0 {

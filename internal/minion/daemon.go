@@ -147,7 +147,7 @@ func (d *daemon) openBooks() error {
 	return d.makeAgent(pol)
 }
 
-// modules gives those that come with the agent.
+// modules returns those that come with the agent.
 func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir,
@@ -309,7 +309,7 @@ func (d *daemon) serve(ctx context.Context, conn *tls.Conn) {
 	}
 }
 
-// readPolicy gives nil when there is no file and none was asked for.
+// readPolicy returns nil when there is no file and none was asked for.
 func (d *daemon) readPolicy() (*policy.Policy, error) {
 	p, err := policy.Load(d.cfg.policy)
 	if err == nil && p == nil && d.cfg.policyMust {

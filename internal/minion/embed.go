@@ -122,7 +122,7 @@ func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.drainLimit))
 }
 
-// Connected says whether there is a session with the parent, and since when;
+// Connected reports whether there is a session with the parent, and since when;
 // the time is zero when there is none.
 func (m *Embedded) Connected() (since time.Time, ok bool) {
 	l := m.d.agent.link(m.parent)
@@ -152,7 +152,7 @@ func (m *Embedded) TakeRevocations(signed []byte) error {
 	return nil
 }
 
-// Revocations gives the signed list in the agent's state directory; nil: none.
+// Revocations returns the signed list in the agent's state directory; nil: none.
 func (m *Embedded) Revocations() []byte {
 	b, err := m.d.dir.ReadFile(FileRevocations)
 	if err != nil {

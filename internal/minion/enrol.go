@@ -147,7 +147,7 @@ func (d *daemon) request(ctx context.Context, addr string, attempts int) (*enrol
 	return g, err
 }
 
-// enrolledAt says whether this machine once had a certificate from the overlord at an address.
+// enrolledAt reports whether this machine once had a certificate from the overlord at an address.
 func (d *daemon) enrolledAt(addr string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -227,7 +227,7 @@ func (d *daemon) progress(addr string, p enrol.Progress, said string) string {
 	return p.Detail
 }
 
-// token gives the join token; empty when there is none.
+// token returns the join token; empty when there is none.
 func (d *daemon) token() (string, error) {
 	if d.cfg.token != "" || d.cfg.tokenFile == "" {
 		return d.cfg.token, nil
@@ -267,7 +267,7 @@ func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 	}
 }
 
-// undialled gives the addresses where this machine has enrolled, when it dials none.
+// undialled returns the addresses where this machine has enrolled, when it dials none.
 func (d *daemon) undialled() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

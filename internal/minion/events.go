@@ -70,7 +70,7 @@ func (l *link) forwardEvents() {
 	})
 }
 
-// page gives events from an index on, as many as one call holds.
+// page returns events from an index on, as many as one call holds.
 func (l *link) page(from int64) ([]event.Event, error) {
 	events, err := l.agent.feed.Read(from, session.MaxEvents)
 	size := 0

@@ -180,7 +180,7 @@ func (l *testLog) append(t testing.TB, leaves ...string) {
 	}
 }
 
-// copy gives the log as it is now: an older store to come back to.
+// copy returns the log as it is now: an older store to come back to.
 func (l *testLog) copy() *testLog {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -206,7 +206,7 @@ func (l *testLog) recover(t testing.TB, f *fleet, abandoned audit.Checkpoint) {
 	l.epoch, l.restored = abandoned.Epoch+1, now.Size
 }
 
-// head gives the newest checkpoint with a proof from what a minion remembers.
+// head returns the newest checkpoint with a proof from what a minion remembers.
 func (l *testLog) head(t testing.TB, remembered [][]byte) *fleetpb.LogHead {
 	t.Helper()
 	l.mu.Lock()

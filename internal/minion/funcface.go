@@ -66,7 +66,7 @@ func (a *Agent) admitAny(certs []*x509.Certificate) (pki.Verified, error) {
 	return v, nil
 }
 
-// isOverlord says whether an identity is that of an overlord which may have a session
+// isOverlord reports whether an identity is that of an overlord which may have a session
 // with this machine.
 func (a *Agent) isOverlord(id pki.Identity) bool {
 	a.mu.Lock()
@@ -74,7 +74,7 @@ func (a *Agent) isOverlord(id pki.Identity) bool {
 	return id.Role == pki.Overlord && a.known(id.Name)
 }
 
-// funcFacts gives the facts that calls on the Func face may be guarded by.
+// funcFacts returns the facts that calls on the Func face may be guarded by.
 func (a *Agent) funcFacts() []funcd.Fact {
 	doc, _ := a.currentFacts()
 	return funcFactsOf(doc)
@@ -147,7 +147,7 @@ func (k funcRecorder) record(r funcd.Record, stage uint32) *auditpb.MinionRecord
 	}
 }
 
-// forwards gives the log from which records go to the overlords; nil without a Func
+// forwards returns the log from which records go to the overlords; nil without a Func
 // face.
 func (d *daemon) forwards() forwardLog {
 	if d.cfg.funcACL == "" {

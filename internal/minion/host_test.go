@@ -39,7 +39,7 @@ func (h *steered) Delegate(ctx context.Context, d Delegation) *fleetpb.Result {
 	return &fleetpb.Result{}
 }
 
-// hosted gives an agent that is embedded in h, and its parent's end of the session.
+// hosted returns an agent that is embedded in h, and its parent's end of the session.
 func hosted(t *testing.T, h *steered) (*Agent, *peer) {
 	f := newFleet(t)
 	a := newAgent(t, f, func(opt *Options) { opt.Host = h })

@@ -95,7 +95,7 @@ func (a *Agent) saveNotes() error {
 	return nil
 }
 
-// resume gives the result of a job that ran when the agent went down, and
+// resume returns the result of a job that ran when the agent went down, and
 // completes its record: what its method makes of the note that it left, or, when
 // it left none, that it is unknown; nil when the job goes on.
 func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Result {

@@ -62,7 +62,7 @@ type skew struct {
 	at     time.Time // when it came; its monotonic part is what counts
 }
 
-// of gives this machine's clock less the overlord's as it must show now.
+// of returns this machine's clock less the overlord's as it must show now.
 func (k skew) of(now time.Time) time.Duration {
 	if k.theirs.IsZero() {
 		return 0

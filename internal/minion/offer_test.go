@@ -92,7 +92,7 @@ func (f *offers) count() int {
 	return len(f.told)
 }
 
-// last says whether the overlord was told of that digest last.
+// last reports whether the overlord was told of that digest last.
 func (f *offers) last(digest []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -46,7 +46,7 @@ type wrongOrder struct {
 	says   string
 }
 
-// wrongOrders gives every way; revoked is an operator whose certificate was
+// wrongOrders returns every way; revoked is an operator whose certificate was
 // revoked.
 func wrongOrders(t *testing.T, f *fleet, revoked operatorKey) []wrongOrder {
 	mallory := newFleet(t) // another root
@@ -222,7 +222,7 @@ func TestOperatorCertificateDates(t *testing.T) {
 
 var update = flag.Bool("update", false, "write testdata anew")
 
-// fixedCall gives a root and a call for web1 that it covers, the same in every
+// fixedCall returns a root and a call for web1 that it covers, the same in every
 // process, and a time at which the call may run. Fuzzing needs that: its
 // workers must agree on what an input does.
 func fixedCall(t testing.TB) (*pki.Trust, *fleetpb.Call, time.Time) {

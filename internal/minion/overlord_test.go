@@ -232,7 +232,7 @@ func (p *peer) start(c *fleetpb.Call) *pending {
 	return w
 }
 
-// wait gives the answer, with an output that came as a stream put in its place.
+// wait returns the answer, with an output that came as a stream put in its place.
 func (c *pending) wait() *fleetpb.Result {
 	t := c.p.o.t
 	t.Helper()
@@ -250,7 +250,7 @@ func (c *pending) wait() *fleetpb.Result {
 	return nil
 }
 
-// stream gives all that came on one of the call's streams; nil when there was none.
+// stream returns all that came on one of the call's streams; nil when there was none.
 func (c *pending) stream(name string) []byte {
 	c.p.mu.Lock()
 	g := c.p.streams[c.id][name]

@@ -41,7 +41,7 @@ func (d *fullDisk) set(room bool) {
 	d.room = room
 }
 
-// codes gives what is on the log.
+// codes returns what is on the log.
 func (d *fullDisk) codes() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -129,7 +129,7 @@ func (k *recorder) ready() error {
 	return nil
 }
 
-// waiting gives the oldest record that is not written; nil: there is none.
+// waiting returns the oldest record that is not written; nil: there is none.
 func (k *recorder) waiting() *auditpb.MinionRecord {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -140,7 +140,7 @@ func (k *recorder) waiting() *auditpb.MinionRecord {
 	return k.unwritten[0]
 }
 
-// why gives the cause without the words around it.
+// why returns the cause without the words around it.
 func why(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail
@@ -164,8 +164,7 @@ func (k *recorder) ran(m *auditpb.MinionRecord) error {
 	return nil
 }
 
-// keep holds on to a record that was not written, must it be held or is it the
-// first, and says so.
+// keep queues an unwritten record if must is set or the queue is empty, and reports whether it did.
 func (k *recorder) keep(m *auditpb.MinionRecord, must bool, cause error) (kept bool) {
 	k.mu.Lock()
 	first := len(k.unwritten) == 0

@@ -146,7 +146,7 @@ func (d *daemon) reconnect(ctx context.Context, overlord string) {
 	}
 }
 
-// renewed gives a channel that is closed when there is a fresher certificate for an
+// renewed returns a channel that is closed when there is a fresher certificate for an
 // overlord than now.
 func (d *daemon) renewed(overlord string) <-chan struct{} {
 	d.mu.Lock()

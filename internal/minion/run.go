@@ -166,7 +166,7 @@ func (c *workerPool) withdraw(w *work, cause error) bool {
 	return false
 }
 
-// find gives the call of a job that waits or runs; nil when there is none.
+// find returns the call of a job that waits or runs; nil when there is none.
 func (c *workerPool) find(job call.JobID) *work {
 	c.mu.Lock()
 	defer c.mu.Unlock()

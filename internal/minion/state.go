@@ -127,10 +127,10 @@ func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 	return list.Number(), nil
 }
 
-// notes gives the remembered checkpoints.
+// notes returns the remembered checkpoints.
 func (a *Agent) notes() [][]byte { return a.remembered().Notes() }
 
-// remembered gives what is known of audit logs; it is not changed any more.
+// remembered returns what is known of audit logs; it is not changed any more.
 func (a *Agent) remembered() audit.Memories {
 	a.heads.mu.Lock()
 	defer a.heads.mu.Unlock()
@@ -179,7 +179,7 @@ func (a *Agent) auditTrust(overlord string) audit.Trust {
 	}
 }
 
-// shares says whether one overlord has named another as sharing its store, or
+// shares reports whether one overlord has named another as sharing its store, or
 // was named by it.
 func (a *Agent) shares(one, other string) bool {
 	a.mu.Lock()

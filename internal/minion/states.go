@@ -102,7 +102,7 @@ func (b *jobStates) came(job call.JobID, overlord string) {
 	}
 }
 
-// broughtBy says whether came was told so.
+// broughtBy reports whether came was told so.
 func (b *jobStates) broughtBy(job call.JobID, overlord string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -147,7 +147,7 @@ func (b *jobStates) holding(job call.JobID) (callStates, string) {
 	return nil, ""
 }
 
-// finished gives the jobs whose results wait for an overlord.
+// finished returns the jobs whose results wait for an overlord.
 func (b *jobStates) finished(overlord string, limit int) []call.JobID {
 	var out []call.JobID
 	for _, k := range b.all() {

@@ -200,7 +200,7 @@ func (v *verifier) checkOperator(der []byte, s sessionView, now time.Time) (*ope
 	return op, nil
 }
 
-// operator gives a verified certificate, from the cache when it was seen before.
+// operator returns a verified certificate, from the cache when it was seen before.
 func (v *verifier) operator(der []byte) (*operator, error) {
 	v.mu.RLock()
 	op := v.operators[string(der)]
@@ -254,7 +254,7 @@ func (v *verifier) setRevoked(l *pki.RevocationList) {
 	v.operators = nil
 }
 
-// revocations gives the list in use; nil when there is none yet.
+// revocations returns the list in use; nil when there is none yet.
 func (v *verifier) revocations() *pki.RevocationList {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
@@ -273,7 +273,7 @@ func (v *verifier) setTable(t *module.Table) {
 	v.methods = t
 }
 
-// table gives the methods that this machine has now.
+// table returns the methods that this machine has now.
 func (v *verifier) table() *module.Table {
 	v.mu.RLock()
 	defer v.mu.RUnlock()

@@ -65,7 +65,7 @@ func connContext(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, localConn{uid: cred.Uid})
 }
 
-// callerOf gives the operator behind a request, or an error for everybody else.
+// callerOf returns the operator behind a request, or an error for everybody else.
 func (o *Overlord) callerOf(r *http.Request) (caller, error) {
 	if l, ok := r.Context().Value(connKey{}).(localConn); ok {
 		if l.uid != 0 && l.uid != o.uid {
@@ -132,7 +132,7 @@ func refuseRequest(w http.ResponseWriter, r *http.Request, err error) {
 	http.Error(w, err.Error(), http.StatusForbidden)
 }
 
-// callerFrom gives the operator that guard let through.
+// callerFrom returns the operator that guard let through.
 func callerFrom(ctx context.Context) caller {
 	c, _ := ctx.Value(callerKey{}).(caller)
 	return c

@@ -38,7 +38,7 @@ type asking struct {
 	birth   time.Time // of the machine's journal
 }
 
-// anew gives an id for sending a machine its call once more. What comes for
+// anew returns an id for sending a machine its call once more. What comes for
 // the one before is still taken.
 func (r *running) anew(s *session.Session, machine string) uint64 {
 	id := r.o.callID.Add(1)
@@ -57,7 +57,7 @@ func (r *running) anew(s *session.Session, machine string) uint64 {
 	return id
 }
 
-// idOf gives the id with which a machine was sent its call last.
+// idOf returns the id with which a machine was sent its call last.
 func (r *running) idOf(machine string) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

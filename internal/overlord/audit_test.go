@@ -26,7 +26,7 @@ func apierrOf(err error) call.Code {
 	return call.CodeOf(err)
 }
 
-// records gives the whole audit log.
+// records returns the whole audit log.
 func records(t *testing.T, conn *client.Conn) []*auditpb.Record {
 	t.Helper()
 	s, err := conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{}))
@@ -48,7 +48,7 @@ func records(t *testing.T, conn *client.Conn) []*auditpb.Record {
 	return out
 }
 
-// verify gives the end of a verification.
+// verify returns the end of a verification.
 func verify(t *testing.T, conn *client.Conn) *apipb.AuditVerifyEvent {
 	t.Helper()
 	s, err := conn.Audit.Verify(t.Context(), connect.NewRequest(&apipb.AuditVerifyRequest{}))

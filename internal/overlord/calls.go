@@ -140,8 +140,8 @@ func (r *running) awaitOutput(s *session.Session, id, stream uint64, res call.Re
 	r.run.Deliver(res)
 }
 
-// opened takes a stream that a minion opened for this job: of each name one, as
-// long as its answer is awaited.
+// opened takes a stream that a minion opened for this job. It accepts one stream of each name
+// while the machine's answer is pending.
 func (r *running) opened(s *session.Session, st *session.Stream) {
 	machine := s.Peer().Name
 	r.mu.Lock()
@@ -209,7 +209,7 @@ func (r *running) endStreams() {
 	}
 }
 
-// quiet gives a channel that is closed when all live output has been passed
+// quiet returns a channel that is closed when all live output has been passed
 // on. It is asked for when the job is closed: no stream opens after that.
 func (r *running) quiet() <-chan struct{} {
 	r.endStreams()
@@ -345,7 +345,7 @@ func (r *running) forget() {
 	}
 }
 
-// busy says whether the process should wait for the job before it ends.
+// busy reports whether the process should wait for the job before it ends.
 func (r *running) busy() bool {
 	return r.run.Busy(func(machine string) bool { return r.o.fleet.get(machine) != nil })
 }

@@ -134,7 +134,7 @@ func (c *candidates) poke(v *clusterVersion, name string, s *session.Session) {
 	}
 }
 
-// states gives what each candidate of a version last said, by name.
+// states returns what each candidate of a version last said, by name.
 func (c *candidates) states(v *clusterVersion) map[string]candidateState {
 	out := make(map[string]candidateState, len(v.candidates))
 	c.mu.Lock()
@@ -317,7 +317,7 @@ func (c *candidates) judge(v *clusterVersion, r *session.ClusterResult, name str
 	return seen, reason
 }
 
-// mine says whether a header is of the same cluster as the version, and of its
+// mine reports whether a header is of the same cluster as the version, and of its
 // overlord.
 func (v *clusterVersion) mine(h *cluster.Signed, overlord string) bool {
 	return h.Cluster == v.doc.UUID() && h.Signer == overlord

@@ -52,7 +52,7 @@ func (l *falseCandidate) Ack(*session.Session, uint64, *fleetpb.Ack) {}
 func (l *falseCandidate) Open(*session.Session, *session.Stream)     {}
 func (l *falseCandidate) Closed(*session.Session, error)             {}
 
-// told gives the announcements that came.
+// told returns the announcements that came.
 func (l *falseCandidate) told() []session.ClusterArgs {
 	l.mu.Lock()
 	defer l.mu.Unlock()

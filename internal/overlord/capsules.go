@@ -6,7 +6,7 @@ import (
 	"dominion/internal/provision/vnfs"
 )
 
-// capsules gives the names of the VNFS capsules that are there.
+// capsules returns the names of the VNFS capsules that are there.
 func (p *provisioning) capsules() ([]string, error) {
 	s, err := vnfs.Open(p.cfg.Statedir)
 	if err != nil {

@@ -34,7 +34,7 @@ const (
 	maxSurplus = 1000
 )
 
-// eventLimit gives the size of an event that tells of so many machines: each has
+// eventLimit returns the size of an event that tells of so many machines: each has
 // a name and a time.
 func eventLimit(machines int) uint64 {
 	return uint64(min(maxEvent, maxResult+16<<10+machines*(call.MaxName+1+binary.MaxVarintLen64)))

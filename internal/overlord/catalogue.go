@@ -260,14 +260,14 @@ func (c *catalogue) set(machine string, d offerDigest, now *offer) {
 	c.tellParent()
 }
 
-// ours says whether a method's name is one that comes with agents, or could be
+// ours reports whether a method's name is one that comes with agents, or could be
 // taken for something else: of these a machine's word does not count.
 func (c *catalogue) ours(name string) bool {
 	mod, _, _ := strings.Cut(name, ".")
 	return module.Reserved(mod) || c.o.builtin[mod]
 }
 
-// now gives what the fleet offers. Nobody changes it.
+// now returns what the fleet offers. Nobody changes it.
 func (c *catalogue) now() *offered {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -336,7 +336,7 @@ func (g *gathering) add(d offerDigest, machines int) {
 	}
 }
 
-// version gives where a version of a method is gathered.
+// version returns where a version of a method is gathered.
 func (c *catalogue) version(methods map[string]map[string]*gathering, s *module.Schema) *gathering {
 	text, err := json.Marshal(s)
 	if err != nil || c.ours(s.Name) {
@@ -353,7 +353,7 @@ func (c *catalogue) version(methods map[string]map[string]*gathering, s *module.
 	return g
 }
 
-// folder gives a function that folds the names of the machines with some offers. The
+// folder returns a function that folds the names of the machines with some offers. The
 // same offers are folded once.
 func folder(by map[offerDigest][]string) func([]offerDigest) string {
 	done := make(map[string]string)
@@ -397,7 +397,7 @@ func (c *catalogue) tellParent() {
 	})
 }
 
-// below gives what is offered here as the parent is told of it.
+// below returns what is offered here as the parent is told of it.
 func (c *catalogue) below() []module.Below {
 	var out []module.Below
 	for _, m := range c.now().methods {

@@ -124,7 +124,7 @@ func offerOf(t *testing.T, name string, effect module.Effect, more ...module.Dis
 	return b
 }
 
-// offered gives how many machines have the versions of a method, as "2 1".
+// offered returns how many machines have the versions of a method, as "2 1".
 func offered(t *testing.T, f *fleettest.Fleet, method string) string {
 	t.Helper()
 	cat, err := f.Conn.Catalogue(t.Context(), method)

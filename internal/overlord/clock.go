@@ -34,7 +34,7 @@ func (o *Overlord) openClock(ctx context.Context) error {
 	return nil
 }
 
-// mayRemove gives the time by which something may be removed for good because of its age;
+// mayRemove returns the time by which something may be removed for good because of its age;
 // not sure: nothing may, since the clock is in doubt.
 func (o *Overlord) mayRemove() (now time.Time, sure bool) { return o.clock.Look() }
 
@@ -104,7 +104,7 @@ func (c *byClock) relist(ctx context.Context) {
 	}
 }
 
-// due says whether one of the overlord's own certificates is to be renewed, or the root.
+// due reports whether one of the overlord's own certificates is to be renewed, or the root.
 func (k *keys) due(now time.Time) bool {
 	op := k.opCert.Load() // nil where the root's key is not
 	return k.root != nil && pki.Due(k.newestRoot(), now) || pki.Due(k.issuing.Load().Cert, now) || pki.Due(k.server.Load().Leaf, now) || op != nil && pki.Due(op, now)

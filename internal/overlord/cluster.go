@@ -47,7 +47,7 @@ type clusterKeeper struct {
 	reader inventoryReader
 }
 
-// clusterNow gives the version in force; nil: there is no cluster.
+// clusterNow returns the version in force; nil: there is no cluster.
 func (o *Overlord) clusterNow() *clusterVersion { return o.cluster.now.Load() }
 
 // clusterRaise makes a version above a serial that a candidate has proved to have
@@ -204,7 +204,7 @@ func (k *clusterKeeper) sign(v *clusterVersion, doc *cluster.Document, key []byt
 	return next, signer, err
 }
 
-// keyBefore gives the key that is in force; empty: none.
+// keyBefore returns the key that is in force; empty: none.
 func (k *clusterKeeper) keyBefore(v *clusterVersion) []byte {
 	if v == nil {
 		return k.spare

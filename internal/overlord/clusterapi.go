@@ -46,7 +46,7 @@ func (a clusterAPI) Show(context.Context, *connect.Request[apipb.ClusterShowRequ
 	return connect.NewResponse(out), nil
 }
 
-// candidate gives what is known of one candidate.
+// candidate returns what is known of one candidate.
 func (a clusterAPI) candidate(name string, states map[string]candidateState) *apipb.ClusterCandidate {
 	pb := &apipb.ClusterCandidate{Name: name, State: "away"}
 	if s, ok := states[name]; ok {

@@ -108,7 +108,7 @@ func (l *ledger) candidate(t testing.TB, names ...string) uint64 {
 	return done(t, l.api.SetCandidates, &apipb.ClusterSetCandidatesRequest{Nodes: names})
 }
 
-// records gives the audit records from an index on.
+// records returns the audit records from an index on.
 func (l *ledger) records(t testing.TB, from int64) (out []*auditpb.Record) {
 	t.Helper()
 	for row, err := range l.storage.db.LogRows(t.Context(), from, l.storage.logSize()) {
@@ -124,7 +124,7 @@ func (l *ledger) records(t testing.TB, from int64) (out []*auditpb.Record) {
 	return out
 }
 
-// verified gives what the header of the version in force says.
+// verified returns what the header of the version in force says.
 func (l *ledger) verified(t testing.TB) *cluster.Signed {
 	t.Helper()
 	v := l.clusterNow()

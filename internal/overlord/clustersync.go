@@ -32,7 +32,7 @@ type machineAddress struct {
 	changed time.Time // zero: it has not since the start
 }
 
-// seen gives where a machine is said to be after a look at its session.
+// seen returns where a machine is said to be after a look at its session.
 func (w machineAddress) seen(address string, now time.Time) machineAddress {
 	switch {
 	case address == "" || address == w.address:
@@ -61,7 +61,7 @@ func (i *inventoryReader) load(ctx context.Context, o *Overlord) error {
 	return nil
 }
 
-// addressOf gives the address of a machine out of that of its connection; empty:
+// addressOf returns the address of a machine out of that of its connection; empty:
 // none that a node can have.
 func addressOf(hostport string) string {
 	host, _, err := net.SplitHostPort(hostport)
@@ -75,7 +75,7 @@ func addressOf(hostport string) string {
 	return a
 }
 
-// machines gives the inventory as it is at a time.
+// machines returns the inventory as it is at a time.
 func (i *inventoryReader) machines(f *fleet, now time.Time) []cluster.Machine {
 	i.mu.Lock()
 	defer i.mu.Unlock()

@@ -184,7 +184,7 @@ func (c Config) Check() error {
 	return err
 }
 
-// settle gives the configuration with defaults filled in, or names the key
+// settle returns the configuration with defaults filled in, or names the key
 // that cannot be used.
 func (c Config) settle() (Config, error) {
 	c.State = defaulted(c.State, DefaultState)

@@ -25,9 +25,9 @@ const (
 	readerPatience = 5 * time.Minute  // with a reader that takes nothing of what waits for it
 )
 
-// connLimit bounds the connections of those who are no operators: enrolment answers
-// anybody, so anybody can connect. The one that came first makes room for a new
-// one, as a request takes moments; operators have shares of their own.
+// connLimit bounds the connections of peers that are no operators: enrolment answers anybody.
+// At the limit it closes the oldest one, which is probably idle, since requests are short.
+// Operators have shares of their own.
 // Nodes that are provisioned are counted apart: what they fetch takes minutes.
 type connLimit struct {
 	max      int

@@ -47,7 +47,7 @@ func connTo(t *testing.T, s *httptest.Server, cert *tls.Certificate) *tls.Conn {
 	return c
 }
 
-// alive says whether a connection still answers.
+// alive reports whether a connection still answers.
 func alive(c *tls.Conn) bool {
 	if _, err := io.WriteString(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n"); err != nil {
 		return false

@@ -123,7 +123,7 @@ func (b *blobs) fetch(ctx context.Context, d blob.Digest, size int64, job string
 	})
 }
 
-// sizeOf gives the size of a file that the order names; false: it names none such.
+// sizeOf returns the size of a file that the order names; false: it names none such.
 func (c *copied) sizeOf(ctx context.Context, d blob.Digest, job string) (int64, bool, error) {
 	if d == c.manifest {
 		return c.size, true, nil

@@ -103,7 +103,7 @@ func (o *Overlord) serveDelegation(ctx context.Context, d minion.Delegation) (ev
 	return o.answerParent(answering, d, r, stored, live, int(min(req.Seen, store.MaxGroups)))
 }
 
-// withdrawn says whether the parent has withdrawn an order since it passed it on.
+// withdrawn reports whether the parent has withdrawn an order since it passed it on.
 func withdrawn(ctx context.Context) bool {
 	return errors.Is(context.Cause(ctx), minion.ErrWithdrawn)
 }
@@ -153,8 +153,7 @@ func (o *Overlord) planDelegated(ctx context.Context, parent string, req *fleetp
 	return p, nil
 }
 
-// scopeBelow gives whom an order of count machines is for that came from above, and
-// which of them are ours to reach.
+// scopeBelow returns the count machines of a parent's order, and those that this overlord has to reach.
 func (o *Overlord) scopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.Scope, error) {
 	ways, err := proto.Marshal(&fleetpb.Delegate{Reach: req.Reach, Via: req.Via})
 	if err != nil {
@@ -176,7 +175,7 @@ func millis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(call.MaxLife/time.Millisecond))) * time.Millisecond
 }
 
-// takeDelegated gives the job that an order belongs to here, running or closed,
+// takeDelegated returns the job that an order belongs to here, running or closed,
 // and begins one when there is none. live, for who began it, is its live output.
 func (o *Overlord) takeDelegated(ctx context.Context, parent string, p *job.Plan, cancelled bool) (*running, store.Job, <-chan *apipb.Output, error) {
 	folded := p.FoldedMachines()
@@ -231,7 +230,7 @@ func late(order *call.Order) error {
 		order.Expiry.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
-// passedOn says whether a job, running or stored, came from the overlord above.
+// passedOn reports whether a job, running or stored, came from the overlord above.
 func passedOn(r *running, j store.Job) bool {
 	if r != nil {
 		return r.run.Plan.Part
@@ -240,7 +239,7 @@ func passedOn(r *running, j store.Job) bool {
 	return len(j.Delegated) > 0 && delegatedTo(&req, j.Delegated) == nil && req.Part
 }
 
-// otherID gives a job's name here when the order's own is taken, because the order
+// otherID returns a job's name here when the order's own is taken, because the order
 // came by several ways: always the same for the same machines.
 func otherID(order call.JobID, machines string) call.JobID {
 	sum := sha256.Sum256(append(append([]byte("dominion-delegation-v1"), order[:]...), machines...))

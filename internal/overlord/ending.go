@@ -147,7 +147,7 @@ func (o *Overlord) lookAtEnds(ctx context.Context, now time.Time) (ends, error) 
 	return out, nil
 }
 
-// countAway gives how many of the machines have no session.
+// countAway returns how many of the machines have no session.
 func (o *Overlord) countAway(e *ending) (n int) {
 	for _, name := range e.names {
 		if m, known := o.fleet.look(name); known && m.session == nil && e.kind != "operators" {
@@ -172,7 +172,7 @@ func kindOfRole(role string) string {
 // overlord's.
 func overdue(from, until, now time.Time) bool { return until.Sub(now) < until.Sub(from)/8 }
 
-// ownEnds gives the ends of what this overlord needs itself.
+// ownEnds returns the ends of what this overlord needs itself.
 func (o *Overlord) ownEnds(now time.Time) ([]ending, error) {
 	root := o.keys.newestRoot()
 	statement, err := pki.OpenLogKey(root, o.storage.logKeyStatement())

@@ -17,7 +17,7 @@ import (
 	"dominion/internal/store"
 )
 
-// endsAt gives what the status says at a time, and the events that are open then.
+// endsAt returns what the status says at a time, and the events that are open then.
 func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, open []string) {
 	t.Helper()
 	o.watchEnds(t.Context(), now)

@@ -47,7 +47,7 @@ func (t enrolTx) PutCert(c enrol.Cert) error {
 	return t.tx.PutCert(t.ctx, c)
 }
 
-// certs gives the certificates of a role, empty: of every role, that were granted to names
+// certs returns the certificates of a role, empty: of every role, that were granted to names
 // that match, without their DER, sorted as the store sorts them.
 func (k *storage) certs(ctx context.Context, role pki.Role, match func(name string) bool) ([]enrol.Cert, error) {
 	var out []enrol.Cert

@@ -91,7 +91,7 @@ func (a eventAPI) follow(ctx context.Context, q *store.EventQuery, names map[str
 	}
 }
 
-// newest gives the newest events up to an id, the oldest of them first.
+// newest returns the newest events up to an id, the oldest of them first.
 func (a eventAPI) newest(ctx context.Context, q store.EventQuery, last int64, names map[string]bool, after, limit uint64) ([]store.Event, error) {
 	if limit == 0 || limit > eventsMost {
 		limit = eventsMost
@@ -120,7 +120,7 @@ func (a eventAPI) newest(ctx context.Context, q store.EventQuery, last int64, na
 	return out, nil
 }
 
-// names gives the machines that a request is about, those below sub-overlords among
+// names returns the machines that a request is about, those below sub-overlords among
 // them; nil: all.
 func (a eventAPI) names(ctx context.Context, m *apipb.EventsRequest) (names map[string]bool, unknown string, err error) {
 	if (m.Target == "" || m.Target == "*") && m.Exclude == "" {

@@ -74,7 +74,7 @@ func (e *eventKeeper) stored(id int64) {
 	}
 }
 
-// now gives the id of the newest event, and what is closed when there is a newer one.
+// now returns the id of the newest event, and what is closed when there is a newer one.
 func (e *eventKeeper) now() (last int64, newer <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()

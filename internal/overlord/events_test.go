@@ -43,7 +43,7 @@ func (m *stolen) told(t *testing.T, feed string, events ...event.Event) (int64, 
 	return r.Next, err
 }
 
-// listed gives the events of a fleet, one line for each.
+// listed returns the events of a fleet, one line for each.
 func listed(t *testing.T, f *fleettest.Fleet, req *apipb.EventsRequest) string {
 	t.Helper()
 	stream, err := f.Conn.Events.Events(t.Context(), connect.NewRequest(req))

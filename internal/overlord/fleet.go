@@ -49,7 +49,7 @@ const (
 
 func newAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(askEvery), askBurst) }
 
-// mayAsk says whether a minion may ask for something now, and counts it.
+// mayAsk reports whether a minion may ask for something now, and counts it.
 func (f *fleet) mayAsk(name string, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -100,7 +100,7 @@ func (f *fleet) endsAt(name string, t time.Time) {
 	}
 }
 
-// isSub says whether a name is that of a sub-overlord of ours.
+// isSub reports whether a name is that of a sub-overlord of ours.
 func (f *fleet) isSub(name string) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -108,7 +108,7 @@ func (f *fleet) isSub(name string) bool {
 	return m != nil && m.sub
 }
 
-// subs gives the sorted names of the sub-overlords of ours.
+// subs returns the sorted names of the sub-overlords of ours.
 func (f *fleet) subs() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -194,7 +194,7 @@ func (f *fleet) leave(s *session.Session, now time.Time, reason string) bool {
 	return true
 }
 
-// get gives the session of a minion, or nil.
+// get returns the session of a minion, or nil.
 func (f *fleet) get(name string) *session.Session {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -240,7 +240,7 @@ var here = func() <-chan struct{} {
 	return c
 }()
 
-// arrival gives a channel that is closed when a machine has a session. Of one
+// arrival returns a channel that is closed when a machine has a session. Of one
 // that is not enrolled it never is.
 func (f *fleet) arrival(name string) <-chan struct{} {
 	f.mu.Lock()
@@ -257,7 +257,7 @@ func (f *fleet) arrival(name string) <-chan struct{} {
 	return m.arrive
 }
 
-// journal gives the session of a minion, or nil, and when its journal began.
+// journal returns the session of a minion, or nil, and when its journal began.
 func (f *fleet) journal(name string) (*session.Session, time.Time) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -267,7 +267,7 @@ func (f *fleet) journal(name string) (*session.Session, time.Time) {
 	return nil, time.Time{}
 }
 
-// of gives the sessions of those names that have one.
+// of returns the sessions of those names that have one.
 func (f *fleet) of(names []string) []*session.Session {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -280,7 +280,7 @@ func (f *fleet) of(names []string) []*session.Session {
 	return out
 }
 
-// all gives every session.
+// all returns every session.
 func (f *fleet) all() []*session.Session {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -293,21 +293,21 @@ func (f *fleet) all() []*session.Session {
 	return out
 }
 
-// list gives the sorted names of all minions; the caller must not change it.
+// list returns the sorted names of all minions; the caller must not change it.
 func (f *fleet) list() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return f.names
 }
 
-// count gives how many minions are known and how many are connected.
+// count returns how many minions are known and how many are connected.
 func (f *fleet) count() (known, up int) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	return len(f.known), f.up
 }
 
-// look gives a copy of what is known of one minion.
+// look returns a copy of what is known of one minion.
 func (f *fleet) look(name string) (minionState, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -348,7 +348,7 @@ func (f *fleet) setDial(name, address string) error {
 	return nil
 }
 
-// dialled gives the minions that the overlord dials, with their addresses.
+// dialled returns the minions that the overlord dials, with their addresses.
 func (f *fleet) dialled() map[string]string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

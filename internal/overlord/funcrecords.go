@@ -80,7 +80,7 @@ type metaReader interface {
 	Meta(ctx context.Context, name string) (string, error)
 }
 
-// forwarded gives up to which index a machine's log of this id is on ours; zero when
+// forwarded returns up to which index a machine's log of this id is on ours; zero when
 // nothing of it is.
 func forwarded(ctx context.Context, r metaReader, machine, log string) (int64, error) {
 	text, err := r.Meta(ctx, metaForwarded(machine))

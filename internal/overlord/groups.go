@@ -14,7 +14,7 @@ import (
 	"dominion/target"
 )
 
-// group gives the members of a fixed group. It reads memory: targets and policy ask
+// group returns the members of a fixed group. It reads memory: targets and policy ask
 // it for every order.
 func (k *storage) group(name string) ([]string, bool) {
 	members, ok := (*k.groups.Load())[name]
@@ -49,7 +49,7 @@ func (k *storage) loadGroups(ctx context.Context) error {
 	return nil
 }
 
-// machinesAndNodes gives all names that a group may have: those of enrolled machines,
+// machinesAndNodes returns all names that a group may have: those of enrolled machines,
 // and of nodes that have not enrolled yet.
 func (o *Overlord) machinesAndNodes(ctx context.Context) ([]string, error) {
 	known := o.fleet.list()

@@ -230,7 +230,7 @@ func (g *groupsFinder) gather(ctx context.Context, names []string, cond *conditi
 	return nil
 }
 
-// hops gives the direct sub-overlords through which others are reached now, and
+// hops returns the direct sub-overlords through which others are reached now, and
 // marks those through which they would be.
 func (g *groupsFinder) hops() []string {
 	routing := g.ix.Routes(g.ix.Names(), g.usable)
@@ -313,13 +313,13 @@ func (g *groupsFinder) takeOwn(asked []string, at delegation.Path, r session.Gro
 	return nil
 }
 
-// at gives the place of a sub-overlord below another; false: the map has none there.
+// at returns the place of a sub-overlord below another; false: the map has none there.
 func (g *groupsFinder) at(above delegation.Path, hop string) (delegation.Path, bool) {
 	place := append(slices.Clone(above), hop)
 	return place, slices.ContainsFunc(g.ix.Ways(hop), func(p delegation.Path) bool { return slices.Equal(p, place) })
 }
 
-// group gives the members of a group: target.Env's.
+// group returns the members of a group: target.Env's.
 func (g *groupsFinder) group(name string) ([]string, bool) {
 	own, here := g.sourced[name]
 	if !here {
@@ -329,7 +329,7 @@ func (g *groupsFinder) group(name string) ([]string, bool) {
 	return slices.Concat(own, below), here || there
 }
 
-// silent gives the sub-overlords that did not say who is in their groups.
+// silent returns the sub-overlords that did not say who is in their groups.
 func (g *groupsFinder) silent() []string { return slices.Sorted(maps.Keys(g.mute)) }
 
 // doubt is what to add when a group is not there and not everybody was heard.

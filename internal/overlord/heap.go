@@ -33,7 +33,7 @@ func RareCollections(ctx context.Context) {
 	}
 }
 
-// collectAt gives the percentage of what is in use, in bytes, that may become garbage.
+// collectAt returns the percentage of what is in use, in bytes, that may become garbage.
 // Go's smallest heap, 4 MiB, grows by it too.
 func collectAt(inUse uint64) int {
 	return int(min(max(100, 100*heapFloor/max(inUse, 1)), 100*heapFloor/(4<<20)))

@@ -23,7 +23,7 @@ type telling struct {
 	names int // so far
 }
 
-// next gives the next group; io.EOF is an orderly end.
+// next returns the next group; io.EOF is an orderly end.
 func (t *telling) next(in *bufio.Reader) (job.Told, error) {
 	most := len(t.scope.Machines())
 	for limit := eventLimit(most); ; {

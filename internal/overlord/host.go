@@ -32,7 +32,7 @@ func (h host) Answer(ctx context.Context, method string, args []byte) (any, erro
 	return nil, call.Errorf(call.NotFound, "a sub-overlord has no method %q", method)
 }
 
-// Map gives the machines below, as methods with Func's shapes show them.
+// Map returns the machines below, as methods with Func's shapes show them.
 func (h host) Map(ctx context.Context, alive bool) (delegation.Map, error) {
 	m, err := delegation.Build(ctx, h.o.probe, delegation.Options{Name: h.o.cfg.Name, Fingerprint: pki.FingerprintOf(h.o.keys.server.Load().Leaf)})
 	if err == nil && alive {

@@ -400,7 +400,7 @@ func TestRevokedMachineHasNoSession(t *testing.T) {
 	}
 }
 
-// handshakes gives how many the overlord has completed; it asks on one
+// handshakes returns how many the overlord has completed; it asks on one
 // connection.
 func handshakes(t *testing.T, f *fleettest.Fleet) func() int {
 	t.Helper()

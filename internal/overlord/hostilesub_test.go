@@ -48,7 +48,7 @@ func keyOf(t *testing.T, f *fleettest.Fleet, name string) crypto.Signer {
 	return key
 }
 
-// pose gives a session with f for whoever holds the keys of a sub-overlord of it
+// pose returns a session with f for whoever holds the keys of a sub-overlord of it
 // that has been stopped.
 func pose(t *testing.T, f, sub *fleettest.Fleet) *session.Session {
 	t.Helper()

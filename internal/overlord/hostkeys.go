@@ -330,7 +330,7 @@ func keepKeys(dir *pki.Dir, pin string, answer []byte) error {
 	return nil
 }
 
-// stale says whether an issuing CA is to be renewed, and that at hand is not.
+// stale reports whether an issuing CA is to be renewed, and that at hand is not.
 func stale(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
 	b, err := dir.ReadFile(fileIssuingCert)
 	if err != nil || !pki.Due(came, now) {

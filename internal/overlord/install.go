@@ -34,7 +34,7 @@ func bearer(r *http.Request) string {
 	return ""
 }
 
-// installer gives the script and the programs to those who have a join token.
+// installer returns the script and the programs to those who have a join token.
 func (o *Overlord) installer(d *connLimit) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		why, err := o.registrar.CheckToken(r.Context(), bearer(r), ipOf(r.RemoteAddr))

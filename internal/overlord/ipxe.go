@@ -5,7 +5,7 @@ import (
 	"dominion/internal/provision/boot"
 )
 
-// ipxe gives what writes the script that a node's firmware runs; args are more
+// ipxe returns what writes the script that a node's firmware runs; args are more
 // words for its kernel.
 func ipxe(args string) func(provision.BootScript) []byte {
 	return func(b provision.BootScript) []byte {

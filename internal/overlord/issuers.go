@@ -52,7 +52,7 @@ func (o *Overlord) keepIssuers(ctx context.Context) error {
 	return o.storage.db.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaIssuers, text) })
 }
 
-// issuers gives the issuing CAs of ours that are known, the present one first.
+// issuers returns the issuing CAs of ours that are known, the present one first.
 func (k *keys) issuers() []*x509.Certificate {
 	a := k.issuing.Load()
 	if a == nil {

@@ -160,7 +160,7 @@ func watch(ctx context.Context, r *running, w watching, out events) error {
 // errStopping ends the watching of a job that the overlord leaves open.
 var errStopping = call.Errorf(call.Unavailable, "the overlord stops; the job goes on when it is back")
 
-// leaves says whether the overlord is stopping and does not wait for that job.
+// leaves reports whether the overlord is stopping and does not wait for that job.
 func (o *Overlord) leaves(r *running) bool {
 	select {
 	case <-o.stopping:
@@ -170,7 +170,7 @@ func (o *Overlord) leaves(r *running) bool {
 	}
 }
 
-// quiet gives a channel that is closed when there is nothing more to pass on.
+// quiet returns a channel that is closed when there is nothing more to pass on.
 func (w watching) quiet(r *running) <-chan struct{} {
 	if w.live != nil {
 		return r.quiet()
@@ -225,7 +225,7 @@ func (a fleetAPI) Cancel(ctx context.Context, r *connect.Request[apipb.CancelReq
 	return connect.NewResponse(&apipb.CancelResponse{Running: target.Fold(running), Skipped: target.Fold(skipped)}), nil
 }
 
-// find gives a job: the running one, or what is stored of a closed one.
+// find returns a job: the running one, or what is stored of a closed one.
 func (a fleetAPI) find(ctx context.Context, text string) (*running, store.Job, error) {
 	id, err := call.ParseJobID(text)
 	if err != nil {

@@ -159,14 +159,14 @@ func (t *jobTable) job(id call.JobID) *running {
 	return t.byJob[id]
 }
 
-// of gives the open jobs of an order.
+// of returns the open jobs of an order.
 func (t *jobTable) of(order call.JobID) []*running {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	return slices.Clone(t.byOrder[order])
 }
 
-// awaiting gives the job of an order that concerns a machine; nil: none.
+// awaiting returns the job of an order that concerns a machine; nil: none.
 func (t *jobTable) awaiting(order call.JobID, machine string) *running {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -199,7 +199,7 @@ func (t *jobTable) hop(id uint64) *hopCall {
 	return t.hops[id]
 }
 
-// all gives every job that has calls in the air.
+// all returns every job that has calls in the air.
 func (t *jobTable) all() []*running {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

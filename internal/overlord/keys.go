@@ -76,7 +76,7 @@ func loadKeys(dir *pki.Dir, c Config, now time.Time) (*keys, error) {
 	return k, k.renew(now)
 }
 
-// sans gives what the overlord's certificate is good for besides its role.
+// sans returns what the overlord's certificate is good for besides its role.
 func sans(c Config) (dns []string, ips []net.IP) {
 	names := slices.Clone(c.Names)
 	if host, err := os.Hostname(); err == nil {
@@ -284,7 +284,7 @@ func (k *keys) retire(cert *x509.Certificate) error {
 
 func sameKey(a, b *x509.Certificate) bool { return bytes.Equal(a.SubjectKeyId, b.SubjectKeyId) }
 
-// issuerOf gives the issuing CA of ours that signed a leaf, or nil.
+// issuerOf returns the issuing CA of ours that signed a leaf, or nil.
 func (k *keys) issuerOf(leaf *x509.Certificate) *x509.Certificate {
 	if c := k.issuing.Load().Cert; bytes.Equal(c.SubjectKeyId, leaf.AuthorityKeyId) {
 		return c
@@ -297,7 +297,7 @@ func (k *keys) issuerOf(leaf *x509.Certificate) *x509.Certificate {
 	return nil
 }
 
-// renewLeaf gives a leaf under the root that is fresh and says what t says.
+// renewLeaf returns a leaf under the root that is fresh and says what t says.
 func (k *keys) renewLeaf(keyFile, certFile string, t pki.Template, now time.Time) (*x509.Certificate, crypto.Signer, error) {
 	key, cert, err := k.pair(keyFile, certFile)
 	if err == nil && !pki.Due(cert, now) && says(cert, t) {

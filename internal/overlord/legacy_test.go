@@ -42,7 +42,7 @@ func (s *site) legacyAddress() string {
 	return strings.TrimSpace(string(b))
 }
 
-// old gives what the old client makes of a request.
+// old returns what the old client makes of a request.
 func (s *site) old(from string, words ...string) fleettest.OldReply {
 	s.T.Helper()
 	r, err := fleettest.OldClient{Server: s.legacyAddress(), From: from, Dir: s.T.TempDir()}.Run(s.T.Context(), words...)

@@ -6,8 +6,7 @@ import "sync"
 // the machines that one of the last few was for.
 const maxCached = 4
 
-// lruCache keeps the last outcomes of something, by what they follow from, the newest
-// last. The zero value is ready.
+// lruCache is an LRU cache with maxCached entries, the newest last. The zero value is ready.
 type lruCache[K comparable, V any] struct {
 	mu   sync.Mutex
 	kept []outcome[K, V]

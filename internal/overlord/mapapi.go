@@ -41,7 +41,7 @@ func (a *mapAPI) Map(context.Context, *connect.Request[apipb.MapRequest]) (*conn
 	return connect.NewResponse(out), nil
 }
 
-// currentMap gives the map that is in force, with what the build that wrote it
+// currentMap returns the map that is in force, with what the build that wrote it
 // found, if one did; fs.ErrNotExist when there is none.
 func (o *Overlord) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 	m, err := o.readMap()

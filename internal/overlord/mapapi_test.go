@@ -38,7 +38,7 @@ func branch(t *testing.T, top, f *fleettest.Fleet, name string) *fleettest.Fleet
 	})
 }
 
-// places gives what a map says of each place.
+// places returns what a map says of each place.
 func places(m client.FleetMap) []string {
 	var out []string
 	for p, n := range m.All() {

@@ -101,7 +101,7 @@ func (o *Overlord) indexOf(text []byte) (*delegation.Index, error) {
 	return m.Index(o.routes.barred...), nil
 }
 
-// ownMap gives a map that was read as one of this overlord, which does not
+// ownMap returns a map that was read as one of this overlord, which does not
 // stand below itself.
 func (o *Overlord) ownMap(m delegation.Map) (delegation.Map, error) {
 	own, err := delegation.New(delegation.Node{Name: o.cfg.Name, Below: m.Self.Below})

@@ -132,7 +132,7 @@ func (o *Overlord) mapFrom(ctx context.Context, in session.MapArgs) (session.Map
 	return decodePage(b, hop)
 }
 
-// lessTime gives the next hop of a path less time than there is.
+// lessTime returns the next hop of a path less time than there is.
 func lessTime(ctx context.Context, hop string) (context.Context, context.CancelFunc, error) {
 	end, ok := ctx.Deadline()
 	if !ok {

@@ -45,7 +45,7 @@ func (m *members) take() map[string]bool {
 	return out
 }
 
-// current gives the machines that belong to this fleet, minions and the sub-overlords
+// current returns the machines that belong to this fleet, minions and the sub-overlords
 // that asked here themselves, each with its newest certificate that was not revoked, without the DER.
 // That may have ended: a machine belongs to the fleet until somebody removes it. The caller
 // must not change the map.

@@ -71,7 +71,7 @@ func (s *siteMethod) schema() module.Schema {
 	return out
 }
 
-// modules gives what can be called, or only a module, or a method. An empty name is
+// modules returns what can be called, or only a module, or a method. An empty name is
 // all.
 func (o *Overlord) modules(name string) (*apipb.ModulesResponse, error) {
 	wanted := func(method string) bool {

@@ -118,7 +118,7 @@ func (m *metrics) handler() http.Handler {
 	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{})
 }
 
-// quietLog gives net/http's complaints about its clients to the log, at debug.
+// quietLog returns net/http's complaints about its clients to the log, at debug.
 func quietLog(l *slog.Logger) *log.Logger {
 	return log.New(lineWriter{l}, "", 0)
 }

@@ -247,7 +247,7 @@ func (o *Overlord) reload() {
 	o.log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
 }
 
-// autosignRules gives rules that settle has checked the form that enrol wants.
+// autosignRules returns rules that settle has checked the form that enrol wants.
 func autosignRules(rules []AutosignRule) []enrol.Rule {
 	out := make([]enrol.Rule, len(rules))
 	for i, r := range rules {

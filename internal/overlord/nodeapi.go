@@ -47,7 +47,7 @@ func (a nodeAPI) resolve(ctx context.Context, s *provision.Service, expr, exclud
 	return nodes, boots, res.Unknown, nil
 }
 
-// names gives the names of the nodes of an expression that is to change them, and,
+// names returns the names of the nodes of an expression that is to change them, and,
 // folded, the literal names that nobody has. Nobody at all is an error.
 func (a nodeAPI) names(ctx context.Context, s *provision.Service, expr string) (names []string, unknown string, err error) {
 	nodes, _, missing, err := a.resolve(ctx, s, expr, "")

@@ -28,7 +28,7 @@ func (s *site) counts() *apipb.NodeCounts {
 	return r.Msg.Nodes
 }
 
-// metricsOf gives the lines of /metrics that begin with a word.
+// metricsOf returns the lines of /metrics that begin with a word.
 func metricsOf(t *testing.T, f *fleettest.Fleet, word string) []string {
 	t.Helper()
 	c := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -58,7 +58,7 @@ func (o *outputs) expect(s *session.Session, st *session.Stream, limit int64) {
 	}()
 }
 
-// wait gives the data of a call's result stream when it is whole.
+// wait returns the data of a call's result stream when it is whole.
 func (o *outputs) wait(s *session.Session, callID, stream uint64) ([]byte, error) {
 	key := outputKey{s, callID}
 	o.mu.Lock()

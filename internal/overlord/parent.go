@@ -309,7 +309,7 @@ func (o *Overlord) tellJoining(p enrol.Progress, said string) string {
 	return text
 }
 
-// joinToken gives the token for the first start; empty when there is none.
+// joinToken returns the token for the first start; empty when there is none.
 func joinToken(c Config) (string, error) {
 	if c.Token != "" || c.TokenFile == "" {
 		return c.Token, nil

@@ -57,7 +57,7 @@ func (p *port) Close() error {
 	return p.Listener.Close()
 }
 
-// view gives a listener whose end leaves the port open.
+// view returns a listener whose end leaves the port open.
 func (p *port) view() net.Listener { return &portView{port: p, left: make(chan struct{})} }
 
 type portView struct {

@@ -128,7 +128,7 @@ func (p *provisioning) close() error {
 	return p.service.Close()
 }
 
-// at gives our ports at an address by which this host was reached.
+// at returns our ports at an address by which this host was reached.
 func (p *provisioning) at(reached netip.Addr) (server, boot string) {
 	return net.JoinHostPort(reached.String(), p.port), net.JoinHostPort(reached.String(), p.bootPort)
 }
@@ -140,7 +140,7 @@ func (p *provisioning) proven(r *http.Request) {
 	}
 }
 
-// nodePeer gives the name of the minion of ours whose certificate a connection
+// nodePeer returns the name of the minion of ours whose certificate a connection
 // shows.
 func (o *Overlord) nodePeer(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
@@ -278,7 +278,7 @@ func (c *crowdConn) Close() error {
 // ReadFrom implements io.ReaderFrom.
 func (c *crowdConn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Conn, r) }
 
-// nodes gives the service, or says that there is none.
+// nodes returns the service, or says that there is none.
 func (o *Overlord) nodes() (*provision.Service, error) {
 	if o.prov == nil {
 		return nil, call.Errorf(call.Unavailable, "%s", noProvisioning)

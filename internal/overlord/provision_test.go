@@ -201,7 +201,7 @@ func digestOf(b []byte) string {
 	return "sha-256=" + base64.StdEncoding.EncodeToString(sum[:])
 }
 
-// node gives one node as the API shows it.
+// node returns one node as the API shows it.
 func (s *site) node(name string) *apipb.Node {
 	s.T.Helper()
 	r, err := s.Conn.Nodes.Nodes(s.T.Context(), connect.NewRequest(&apipb.NodesRequest{Target: name}))
@@ -218,7 +218,7 @@ func (s *site) approve(target string) {
 	}
 }
 
-// audited gives the records of an action, as "actor subject detail".
+// audited returns the records of an action, as "actor subject detail".
 func (s *site) audited(action string) []string {
 	s.T.Helper()
 	stream, err := s.Conn.Audit.List(s.T.Context(), connect.NewRequest(&apipb.AuditListRequest{Action: action}))
@@ -309,7 +309,7 @@ func TestProvisionFromBareMetalToMinion(t *testing.T) {
 	s.checkLog(m.nonce, j.Token)
 }
 
-// life gives how long the certificate of a machine that just enrolled will live.
+// life returns how long the certificate of a machine that just enrolled will live.
 func (s *site) life(machine string) time.Duration {
 	s.T.Helper()
 	for _, r := range s.audited("enrolled") {

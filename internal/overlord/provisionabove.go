@@ -78,7 +78,7 @@ func (a *above) look(ctx context.Context, name string, hops int, stranger bool) 
 	}
 }
 
-// find gives the answer to a question, which is asked if nobody has asked it lately.
+// find returns the answer to a question, which is asked if nobody has asked it lately.
 func (a *above) find(name string, hops int, stranger bool) (*aboveReply, error) {
 	now := time.Now()
 	a.mu.Lock()
@@ -218,7 +218,7 @@ type peerLimit struct {
 	of  map[string]int
 }
 
-// enter says whether there is room for one more of a sub-overlord; leave gives it back.
+// enter reports whether there is room for one more of a sub-overlord; leave gives it back.
 func (l *peerLimit) enter(peer string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

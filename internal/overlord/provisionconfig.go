@@ -157,7 +157,7 @@ func (c *ProvisionConfig) pattern() provision.Pattern {
 	return provision.Pattern{Text: c.Names, First: c.FirstNumber}
 }
 
-// rules gives the rules of approval in provision's words.
+// rules returns the rules of approval in provision's words.
 func (c *ProvisionConfig) rules() ([]provision.Rule, error) {
 	out := make([]provision.Rule, len(c.Approve))
 	for i, r := range c.Approve {
@@ -205,7 +205,7 @@ func outsideState(statedir, state string) error {
 	return nil
 }
 
-// realPath gives an absolute path without symbolic links, also of what does
+// realPath returns an absolute path without symbolic links, also of what does
 // not exist yet.
 func realPath(p string) (string, error) {
 	p, err := filepath.Abs(p)

@@ -48,7 +48,7 @@ func (m *metal) want(what string, status int, a answer) {
 	}
 }
 
-// leaf gives the certificate that a minion of the fleet has on disk.
+// leaf returns the certificate that a minion of the fleet has on disk.
 func (s *site) leaf(m *fleettest.Minion) *tls.Certificate {
 	s.T.Helper()
 	var chain []byte

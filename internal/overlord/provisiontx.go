@@ -181,7 +181,7 @@ func (t provTx) Audit(r *auditpb.Record) error {
 	return err
 }
 
-// certLife gives how long the certificate of a machine lives; zero: as long as usual. A node
+// certLife returns how long the certificate of a machine lives; zero: as long as usual. A node
 // that is provisioned at each boot gets another one then, with another key, and the one
 // before stays on the revocation list until it would have ended: so its life is short.
 // Whether a node script installs to a disk is not known here, only that the node is to

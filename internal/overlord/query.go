@@ -132,7 +132,7 @@ func (o *Overlord) groups(ctx context.Context, names []string) (knownGroups, err
 	return out, nil
 }
 
-// refs gives the groups that a condition asks for, as they are known here.
+// refs returns the groups that a condition asks for, as they are known here.
 func refs(cond *where.Expr) (map[string]string, error) {
 	texts, _ := cond.Groups()
 	out := make(map[string]string, len(texts))
@@ -146,7 +146,7 @@ func refs(cond *where.Expr) (map[string]string, error) {
 	return out, nil
 }
 
-// membersFor gives the members of the groups that a condition asks for by name,
+// membersFor returns the members of the groups that a condition asks for by name,
 // by the text in it.
 func (o *Overlord) membersFor(ctx context.Context, cond *where.Expr) (map[string][]string, error) {
 	texts, err := refs(cond)
@@ -224,7 +224,7 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// groupsByMachine gives the groups of some machines as far as a condition looks at them.
+// groupsByMachine returns the groups of some machines as far as a condition looks at them.
 func (o *Overlord) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
 	out := make(map[string][]string)
 	add := func(group string, members []string) {

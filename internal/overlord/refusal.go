@@ -66,7 +66,7 @@ func (r *refusal) settle(now time.Time) {
 	}
 }
 
-// aheadOf gives how far a clock that showed so many milliseconds is ahead; zero when it
+// aheadOf returns how far a clock that showed so many milliseconds is ahead; zero when it
 // was not told.
 func aheadOf(theirs int64, now time.Time) time.Duration {
 	if theirs == 0 {
@@ -116,7 +116,7 @@ func (f *fleet) runs(s *session.Session, now time.Time) {
 	}
 }
 
-// doubtful gives the sessions of the machines that refuse orders, or of which an event
+// doubtful returns the sessions of the machines that refuse orders, or of which an event
 // says so.
 func (f *fleet) doubtful() []*session.Session {
 	f.mu.RLock()
@@ -132,7 +132,7 @@ func (f *fleet) doubtful() []*session.Session {
 
 func (r *refusal) doubtful() bool { return r.told || !r.since.IsZero() }
 
-// refusing gives the sorted names of the connected machines that refuse orders.
+// refusing returns the sorted names of the connected machines that refuse orders.
 func (f *fleet) refusing() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -243,7 +243,7 @@ func (o *Overlord) lookAtRefusals() {
 	}
 }
 
-// event gives the event that is due, if one is.
+// event returns the event that is due, if one is.
 func (r *refusal) event(machine string, now time.Time) (store.Event, bool) {
 	e := store.Event{Source: ownSource, Machine: machine, Name: refusalEvent, Time: now, Since: now, Received: now}
 	switch {

@@ -33,7 +33,7 @@ func (o *Overlord) rejoins(ctx context.Context) {
 	whenMissed(ctx, func() bool { _, ok := o.parent.agent.Connected(); return ok }, ask)
 }
 
-// ended says whether this overlord's certificate has: no session will come.
+// ended reports whether this overlord's certificate has: no session will come.
 func (o *Overlord) ended() bool { return time.Now().After(o.keys.server.Load().Leaf.NotAfter) }
 
 // whenMissed asks when there has been no session for missAfter looks, and again

@@ -37,7 +37,7 @@ type passing struct {
 	asks *rate.Limiter // nil: nothing was asked yet
 }
 
-// take says whether one more may be asked now, of at most so many that count, and
+// take reports whether one more may be asked now, of at most so many that count, and
 // counts it.
 func (p *passing) take(now time.Time, most float64) bool {
 	p.mu.Lock()
@@ -63,7 +63,7 @@ func (o *Overlord) passes(peer string) error {
 	return nil
 }
 
-// relayOr gives what passes requests of overlords on; nil where the root's key is.
+// relayOr returns what passes requests of overlords on; nil where the root's key is.
 func (o *Overlord) relayOr() func(context.Context, enrol.Request) (enrol.Decision, error) {
 	if o.parent == nil {
 		return nil
@@ -157,7 +157,7 @@ func (o *Overlord) passedUp(ctx context.Context, s *session.Session, args []byte
 	}, nil
 }
 
-// own says whether a request is the peer's own.
+// own reports whether a request is the peer's own.
 func (o *Overlord) own(peer pki.Identity, csr []byte) bool {
 	r, err := pki.ParseRequest(csr)
 	return err == nil && r.Identity == peer
@@ -285,7 +285,7 @@ func (o *Overlord) storeList(ctx context.Context, root *x509.Certificate, signed
 	return ids, err
 }
 
-// subs gives the names of the sub-overlords that asked here for their certificates.
+// subs returns the names of the sub-overlords that asked here for their certificates.
 func (k *storage) subs(ctx context.Context) (map[string]bool, error) {
 	all, err := k.db.MetaBelow(ctx, metaSub)
 	if err != nil {

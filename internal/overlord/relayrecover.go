@@ -14,7 +14,7 @@ import (
 	"dominion/internal/session"
 )
 
-// explainOr gives what asks for the root's word about our restored audit log; nil
+// explainOr returns what asks for the root's word about our restored audit log; nil
 // where the root's key is.
 func (o *Overlord) explainOr(c caller, token string) func(context.Context, *fleetpb.Recovery) ([]byte, error) {
 	if o.joinedTo != nil {

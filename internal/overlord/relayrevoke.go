@@ -11,7 +11,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// relayRevokeOr gives what asks for the revocation of our machines' certificates;
+// relayRevokeOr returns what asks for the revocation of our machines' certificates;
 // nil where the root's key is.
 func (o *Overlord) relayRevokeOr() func(context.Context, pki.RevokeRequest) (uint64, error) {
 	if o.parent == nil {

@@ -91,7 +91,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	}, nil
 }
 
-// scopeOf gives whom an order is for, and by the map, if it goes by it, through whom.
+// scopeOf returns whom an order is for, and by the map, if it goes by it, through whom.
 func (o *Overlord) scopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	var ix *delegation.Index
 	if r.Delegate {
@@ -111,7 +111,7 @@ func (o *Overlord) scopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	})
 }
 
-// clashing gives those of some names that an order by the map does not reach because
+// clashing returns those of some names that an order by the map does not reach because
 // machines with different keys bear them.
 func (o *Overlord) clashing(r *apipb.CallRequest, names []string) []string {
 	if !r.Delegate || len(names) == 0 {
@@ -129,7 +129,7 @@ func (o *Overlord) clashing(r *apipb.CallRequest, names []string) []string {
 	return out
 }
 
-// barredNames gives the names that the own map's building found with different keys,
+// barredNames returns the names that the own map's building found with different keys,
 // sorted: its file has no machine of theirs unless others stand below it.
 func (o *Overlord) barredNames() []string {
 	o.routes.mu.Lock()
@@ -137,7 +137,7 @@ func (o *Overlord) barredNames() []string {
 	return o.routes.barred
 }
 
-// conflicts gives the names that an expression names and that are not routed, sorted;
+// conflicts returns the names that an expression names and that are not routed, sorted;
 // matched are those of the map.
 func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, error) {
 	out := g.ix.Unrouted(matched)
@@ -152,7 +152,7 @@ func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, er
 	return slices.Compact(out), nil
 }
 
-// less gives the names that are not among some, which are sorted. It may use names
+// less returns the names that are not among some, which are sorted. It may use names
 // for it.
 func less(names, some []string) []string {
 	if len(some) == 0 {

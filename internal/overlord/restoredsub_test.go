@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord"
 )
 
-// files gives some of an overlord's state, to be put back later.
+// files returns some of an overlord's state, to be put back later.
 func files(t *testing.T, f *fleettest.Fleet, names ...string) (putBack func()) {
 	t.Helper()
 	saved := make(map[string][]byte)

@@ -47,7 +47,7 @@ func (o *Overlord) divide(ctx context.Context, rules *rollout.Rules, names []str
 	return &job.Rollout{Rules: *rules, Stages: stages}, nil
 }
 
-// keysOf gives the rack, or group, of each machine of which one is known.
+// keysOf returns the rack, or group, of each machine of which one is known.
 func (o *Overlord) keysOf(ctx context.Context, by string, names []string) (map[string]string, error) {
 	keys := make(map[string]string)
 	switch path, fact := strings.CutPrefix(by, "facts."); {
@@ -103,7 +103,7 @@ func (o *Overlord) groupOf(ctx context.Context, by string, names []string, keys 
 
 const maxKey = 100 // bytes of the name of a rack
 
-// factAt gives a fact as text; empty when there is none, or it is no single value.
+// factAt returns a fact as text; empty when there is none, or it is no single value.
 func factAt(doc []byte, path []string) string {
 	for _, name := range path {
 		var fields map[string]json.RawMessage
@@ -125,7 +125,7 @@ func factAt(doc []byte, path []string) string {
 	return ""
 }
 
-// storedRollout gives a roll-out as the store has it.
+// storedRollout returns a roll-out as the store has it.
 func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 	lines := make([]string, len(ro.Stages))
 	for i, s := range ro.Stages {
@@ -137,7 +137,7 @@ func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 	}
 }
 
-// rollout gives the stages of a stored job; nil: it has none.
+// rollout returns the stages of a stored job; nil: it has none.
 func (k *storage) rollout(ctx context.Context, id call.JobID) (*job.Rollout, error) {
 	row, err := k.db.Rollout(ctx, id)
 	if errors.Is(err, store.ErrNotFound) {
@@ -264,7 +264,7 @@ func rollingPB(r *rollout.Progress) *apipb.Rolling {
 	}
 }
 
-// rolloutPB gives the stages of a job with what became of their machines; nil: it has none.
+// rolloutPB returns the stages of a job with what became of their machines; nil: it has none.
 func (a fleetAPI) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, error) {
 	ro, err := a.o.storage.rollout(ctx, j.ID)
 	if ro == nil || err != nil {

@@ -153,7 +153,7 @@ func (k *keys) lastDay() time.Time {
 	return issuing
 }
 
-// renewAwayOr gives what asks the host of the root's key; nil: that is here, or with a parent.
+// renewAwayOr returns what asks the host of the root's key; nil: that is here, or with a parent.
 func (o *Overlord) renewAwayOr() func(ctx context.Context, cert, csr []byte) ([]byte, error) {
 	if o.joinedTo == nil {
 		return nil
@@ -189,7 +189,7 @@ func (j joined) renew(ctx context.Context, dir *pki.Dir, r renewal) ([]byte, err
 	return nil, call.Errorf(call.Unavailable, "the root's key is on the host that this one joined, and that does not renew; start dominion overlord on %s, where it may stand by (%v)", j.Address, err)
 }
 
-// fromHost says whether a request comes from another host of this overlord.
+// fromHost reports whether a request comes from another host of this overlord.
 func (r *standbyServer) fromHost(req *http.Request) bool {
 	if req.TLS == nil || len(req.TLS.PeerCertificates) == 0 || req.Method != http.MethodPost {
 		return false
@@ -272,7 +272,7 @@ func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
 	return r.o.joinedTo.renew(req.Context(), r.o.dir, in)
 }
 
-// newestList gives the newest revocation list that this host has seen: signed, or the one that
+// newestList returns the newest revocation list that this host has seen: signed, or the one that
 // it keeps. A host that stands by cannot look into the store, and does not believe the active
 // one that there is nothing newer.
 func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.RevocationList, error) {

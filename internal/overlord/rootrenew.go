@@ -28,7 +28,7 @@ func (k *keys) authority() *pki.Authority {
 	return &pki.Authority{Cert: k.newestRoot(), Key: k.root.Key}
 }
 
-// renewRoot gives the root, signed anew if that is due or if it is not valid yet.
+// renewRoot returns the root, signed anew if that is due or if it is not valid yet.
 func (k *keys) renewRoot(root *pki.Authority, now time.Time) (*pki.Authority, error) {
 	if !pki.Due(root.Cert, now) {
 		return root, nil
@@ -58,7 +58,7 @@ func (o *Overlord) followRoot() error {
 	return o.renewLogKeyCert(root)
 }
 
-// learntRoot gives the newest root where its key is not: the one known, or one that was
+// learntRoot returns the newest root where its key is not: the one known, or one that was
 // shown to this overlord or written by another host.
 func (o *Overlord) learntRoot(known *x509.Certificate) (*x509.Certificate, error) {
 	b, err := o.dir.ReadFile(fileRootCert)

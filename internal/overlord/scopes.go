@@ -24,7 +24,7 @@ type scope struct {
 	scope *job.Scope
 }
 
-// of gives the scope of a key, made when it is not there.
+// of returns the scope of a key, made when it is not there.
 func (s *scopes) of(key scopeKey, whom func() (job.Whom, error)) (job.Whom, *job.Scope, error) {
 	if sc, ok := s.find(key); ok {
 		return sc.whom, sc.scope, nil
@@ -40,8 +40,7 @@ func (s *scopes) of(key scopeKey, whom func() (job.Whom, error)) (job.Whom, *job
 	return w, made, err
 }
 
-// matchKey is what the machines of the map follow from that an expression without
-// groups names.
+// matchKey is the cache key for an expression without groups, resolved against one map.
 type matchKey struct {
 	target, exclude string
 	index           *delegation.Index // of the overlord's own map

@@ -25,7 +25,7 @@ const (
 	minionCall = 30 * time.Second
 )
 
-// answer gives our HELLO to a minion's: a newer revocation list, and the audit
+// answer returns our HELLO to a minion's: a newer revocation list, and the audit
 // log's head with the proof that it continues what the minion remembers.
 func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
 	out := &fleetpb.Hello{AgentVersion: o.cfg.Version, TimeMs: time.Now().UnixMilli()}
@@ -49,7 +49,7 @@ func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.He
 	return out, nil
 }
 
-// birthOf gives when a minion's journal began, by an overlord's clock: now, if
+// birthOf returns when a minion's journal began, by an overlord's clock: now, if
 // no overlord has seen it before.
 func birthOf(hello *fleetpb.Hello, now time.Time) time.Time {
 	if hello.JournalBirthMs > 0 {
@@ -130,7 +130,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	})
 }
 
-// timeFor gives how long a request of a peer may take that waits for so many
+// timeFor returns how long a request of a peer may take that waits for so many
 // milliseconds (zero: it did not say): a little less, so that it is told what was
 // late when others have to be asked.
 func timeFor(ms uint64) time.Duration {
@@ -255,7 +255,7 @@ func (h handler) Closed(s *session.Session, err error) {
 	}
 }
 
-// peerRevoked says whether today's list names a session's peer, or the CA that
+// peerRevoked reports whether today's list names a session's peer, or the CA that
 // signed it.
 func (o *Overlord) peerRevoked(s *session.Session) (reason string, revoked bool) {
 	certs := []*x509.Certificate{s.PeerCert()}
@@ -323,7 +323,7 @@ func (o *Overlord) cutRevoked() {
 	}
 }
 
-// listCall gives what sends the list in force on a session.
+// listCall returns what sends the list in force on a session.
 func (o *Overlord) listCall() (send func(*session.Session) error, err error) {
 	args, err := json.Marshal(session.RevocationsArgs{List: o.revokedBytes()})
 	if err != nil {

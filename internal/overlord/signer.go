@@ -25,7 +25,7 @@ func (o *Overlord) verifySigner(c caller, p *job.Plan) error {
 	return err
 }
 
-// verifyOrder gives the operator who signed an order, with a certificate that counts.
+// verifyOrder returns the operator who signed an order, with a certificate that counts.
 func (o *Overlord) verifyOrder(s call.Signed) (pki.Identity, error) {
 	v, err := o.trust.VerifyRaw([][]byte{s.Cert}, time.Now())
 	if err != nil {

@@ -63,7 +63,7 @@ func (o *Overlord) giveWay(ctx context.Context) error {
 	}
 }
 
-// hasHosts says whether another host of this overlord stands by, as far as this one knows:
+// hasHosts reports whether another host of this overlord stands by, as far as this one knows:
 // one that joined it asks for keys each keysEvery.
 func (o *Overlord) hasHosts() bool {
 	asked := o.askedKeys.Load()
@@ -105,7 +105,7 @@ func (r *standbyServer) leave() {
 	r.o.background.Wait()
 }
 
-// told gives what the store tells why it is not ours; nil: there is no waiting.
+// told returns what the store tells why it is not ours; nil: there is no waiting.
 func (r *standbyServer) told() func(string) {
 	if r == nil {
 		return nil

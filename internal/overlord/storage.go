@@ -119,7 +119,7 @@ func (k *storage) holds(ctx context.Context) error {
 	return k.db.Update(ctx, func(*store.Tx) error { return nil })
 }
 
-// outside gives the checkpoint kept outside the database, nil when there is none.
+// outside returns the checkpoint kept outside the database, nil when there is none.
 func (k *storage) outside() ([]byte, error) {
 	b, err := k.dir.ReadFile(fileCheckpoint)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -155,7 +155,7 @@ func (k *storage) auditProblem() string {
 	return fmt.Sprintf("%s remember a newer checkpoint than this log holds: it was rolled back; dominion audit recover explains a restore", target.Fold(names))
 }
 
-// head gives the newest checkpoint with what a minion that showed notes needs
+// head returns the newest checkpoint with what a minion that showed notes needs
 // to believe it.
 func (k *storage) head(ctx context.Context, machine string, notes [][]byte) (*fleetpb.LogHead, error) {
 	var mine []byte
@@ -187,7 +187,7 @@ func (k *storage) compare(machine string, c audit.Checkpoint, note []byte) {
 	}
 }
 
-// ours says whether our own log key signed a checkpoint.
+// ours reports whether our own log key signed a checkpoint.
 func (k *storage) ours(note []byte) bool {
 	_, err := audit.OpenCheckpoint(note, k.logKey)
 	return err == nil
@@ -346,7 +346,7 @@ func (k *storage) facts(ctx context.Context, name string, doc []byte) error {
 	})
 }
 
-// minions gives what the store knows of those machines.
+// minions returns what the store knows of those machines.
 func (k *storage) minions(ctx context.Context, names []string, facts bool) (map[string]*apipb.Minion, error) {
 	rows, err := k.db.Minions(ctx, facts)
 	if err != nil {

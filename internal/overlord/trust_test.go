@@ -108,7 +108,7 @@ func adminOf(f *fleettest.Fleet, cert *tls.Certificate) apipbconnect.AdminServic
 	return apipbconnect.NewAdminServiceClient(api(f, cert), "https://"+f.Address)
 }
 
-// operator gives a certificate of an operator under the root.
+// operator returns a certificate of an operator under the root.
 func operator(t *testing.T, f *fleettest.Fleet, name string) *tls.Certificate {
 	t.Helper()
 	root := authority(t, f, "root")
@@ -282,7 +282,7 @@ func TestSecondMachineOfANameIsHeld(t *testing.T) {
 	}
 }
 
-// results gives what each machine answered to one call.
+// results returns what each machine answered to one call.
 func results(t *testing.T, conn *client.Conn, target, method string, args any) map[string]call.Result {
 	t.Helper()
 	got, err := ask(t, conn, target, method, args)

@@ -27,7 +27,7 @@ type unsent struct {
 	written chan struct{}   // closed when the store has heard of those; nil: nothing is being written
 }
 
-// away gives those of a plan that have no session, if the order waits for them.
+// away returns those of a plan that have no session, if the order waits for them.
 func (f *fleet) away(p *job.Plan) []string {
 	if !p.Wait {
 		return nil

@@ -42,7 +42,7 @@ func (o *Overlord) matchBelow(ctx context.Context, in session.GroupsArgs) (*sess
 	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged)}, folded
 }
 
-// unitedMembers gives the members of the groups that a condition names, as they are known
+// unitedMembers returns the members of the groups that a condition names, as they are known
 // here, and above, from where they came folded.
 func (o *Overlord) unitedMembers(ctx context.Context, cond *where.Expr, above map[string]string) (map[string][]string, error) {
 	texts, err := refs(cond)
@@ -70,7 +70,7 @@ func (o *Overlord) unitedMembers(ctx context.Context, cond *where.Expr, above ma
 	return out, nil
 }
 
-// members gives the members of a group of our own or of a source; an error that
+// members returns the members of a group of our own or of a source; an error that
 // wraps groupsource.ErrNoGroup says that there is no such group.
 func (o *Overlord) members(ctx context.Context, ref string) ([]string, error) {
 	if source, group, ok := target.Source(ref); ok {

@@ -71,7 +71,7 @@ func (o *Overlord) ordersOver(ctx context.Context, s *session.Session, args []by
 	return out, nil
 }
 
-// isOver says whether nobody here awaits results of an order any more. Of an order that
+// isOver reports whether nobody here awaits results of an order any more. Of an order that
 // is not known here nothing is said: the store may be an older one.
 func (o *Overlord) isOver(ctx context.Context, order call.JobID) (bool, error) {
 	if open := o.jobs.of(order); len(open) > 0 {

@@ -222,7 +222,7 @@ func (a *Authority) maySign(role Role) error {
 	return nil
 }
 
-// RenewAt gives the moment at which a certificate should be renewed: two
+// RenewAt returns the moment at which a certificate should be renewed: two
 // thirds of its life, counted without the backdating. A root that was signed anew keeps
 // its first beginning: its last third is that of RootLife.
 func RenewAt(cert *x509.Certificate) time.Time {
@@ -233,7 +233,7 @@ func RenewAt(cert *x509.Certificate) time.Time {
 	return from.Add(cert.NotAfter.Sub(from) * 2 / 3)
 }
 
-// SpreadAt gives the moment at which whoever holds a certificate renews it: between two
+// SpreadAt returns the moment at which whoever holds a certificate renews it: between two
 // thirds and five sixths of its life, and for one certificate always the same. So
 // certificates that were granted together are not renewed together.
 func SpreadAt(cert *x509.Certificate) time.Time {
@@ -300,7 +300,7 @@ func checkKey(pub crypto.PublicKey) error {
 	return nil
 }
 
-// newSerial gives 128 random bits.
+// newSerial returns 128 random bits.
 func newSerial() *big.Int {
 	var b [16]byte
 	rand.Read(b[:])         // never fails (crypto/rand since Go 1.24)

@@ -25,7 +25,7 @@ const scheme = "dominion"
 // ErrIdentity is wrapped by every error about a malformed identity.
 var ErrIdentity = errors.New("not an identity")
 
-// Valid says whether r is one of the roles.
+// Valid reports whether r is one of the roles.
 func (r Role) Valid() bool { return r == Minion || r == Operator || r == Overlord }
 
 // Identity is who a certificate belongs to.
@@ -34,10 +34,10 @@ type Identity struct {
 	Name string // valid by call.ParseName, lower case
 }
 
-// String gives "operator/alice".
+// String returns "operator/alice".
 func (id Identity) String() string { return string(id.Role) + "/" + id.Name }
 
-// URI gives dominion://operator/alice, the only URI SAN of a leaf.
+// URI returns dominion://operator/alice, the only URI SAN of a leaf.
 func (id Identity) URI() *url.URL {
 	return &url.URL{Scheme: scheme, Host: string(id.Role), Path: "/" + id.Name}
 }

@@ -92,7 +92,7 @@ func canonicalPart(v asn1.RawValue) ([]byte, error) {
 	return tlv(0x30, append(slices.Clone(in[0].FullBytes), value...)), nil
 }
 
-// textOf gives a text of one of the types that OpenSSL makes canonical, in UTF-8;
+// textOf returns a text of one of the types that OpenSSL makes canonical, in UTF-8;
 // false for any other value, which stays as it is.
 func textOf(v asn1.RawValue) ([]byte, bool, error) {
 	const tagUniversal, tagVisible = 28, 26

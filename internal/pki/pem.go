@@ -42,7 +42,7 @@ func NewKey() (*ecdsa.PrivateKey, error) {
 	return key, nil
 }
 
-// MarshalKey gives a key as PKCS#8 PEM.
+// MarshalKey returns a key as PKCS#8 PEM.
 func MarshalKey(key crypto.Signer) ([]byte, error) {
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
@@ -97,7 +97,7 @@ func parsePKCS8(b []byte) (any, error) {
 	return k, nil
 }
 
-// MarshalCerts gives certificates as PEM, in the order given.
+// MarshalCerts returns certificates as PEM, in the order given.
 func MarshalCerts(certs ...*x509.Certificate) []byte {
 	var out []byte
 	for _, c := range certs {
@@ -157,7 +157,7 @@ func parseCert(der []byte) (*x509.Certificate, error) {
 	return x509.ParseCertificate(der)
 }
 
-// Fingerprint gives "sha256:" and 64 hex digits: the SHA-256 of a key's
+// Fingerprint returns "sha256:" and 64 hex digits: the SHA-256 of a key's
 // SubjectPublicKeyInfo. It is empty for a key that has none.
 func Fingerprint(pub crypto.PublicKey) string {
 	der, err := x509.MarshalPKIXPublicKey(pub)
@@ -167,7 +167,7 @@ func Fingerprint(pub crypto.PublicKey) string {
 	return fingerprint(der)
 }
 
-// FingerprintOf gives the fingerprint of a certificate's key.
+// FingerprintOf returns the fingerprint of a certificate's key.
 func FingerprintOf(cert *x509.Certificate) string { return fingerprint(cert.RawSubjectPublicKeyInfo) }
 
 func fingerprint(spki []byte) string {
@@ -175,7 +175,7 @@ func fingerprint(spki []byte) string {
 	return pinPrefix + hex.EncodeToString(sum[:])
 }
 
-// Pin gives what a client must know of a fleet beforehand: the fingerprint of
+// Pin returns what a client must know of a fleet beforehand: the fingerprint of
 // its root's key.
 func Pin(root *x509.Certificate) string { return FingerprintOf(root) }
 

@@ -79,7 +79,7 @@ func ParseRequest(der []byte) (Request, error) {
 	return Request{Identity: id, PublicKey: csr.PublicKey.(*ecdsa.PublicKey), Raw: csr.Raw}, nil
 }
 
-// requestIdentity gives whom the request is for, after checking that it asks
+// requestIdentity returns whom the request is for, after checking that it asks
 // for nothing more.
 func requestIdentity(csr *x509.CertificateRequest) (Identity, error) {
 	san, err := onlySAN(csr.Extensions)
@@ -110,7 +110,7 @@ func requestIdentity(csr *x509.CertificateRequest) (Identity, error) {
 	return id, nil
 }
 
-// onlySAN gives the value of the SAN extension, which must be the only one.
+// onlySAN returns the value of the SAN extension, which must be the only one.
 func onlySAN(exts []pkix.Extension) ([]byte, error) {
 	var san []byte
 	for _, e := range exts {

@@ -49,7 +49,7 @@ type Revoked struct {
 	Reason   string            // at most 256 bytes; empty means Replaced
 }
 
-// Revoke gives the entry that refuses a certificate and every other of its key.
+// Revoke returns the entry that refuses a certificate and every other of its key.
 func Revoke(cert *x509.Certificate, reason string) Revoked {
 	r := RevokeSerial(cert)
 	r.Key = sha256.Sum256(cert.RawSubjectPublicKeyInfo)
@@ -60,7 +60,7 @@ func Revoke(cert *x509.Certificate, reason string) Revoked {
 	return r
 }
 
-// RevokeSerial gives the short entry, of some 30 bytes, that refuses one
+// RevokeSerial returns the short entry, of some 30 bytes, that refuses one
 // certificate because another took its place.
 func RevokeSerial(cert *x509.Certificate) Revoked {
 	return Revoked{Serial: cert.SerialNumber.Bytes(), NotAfter: cert.NotAfter}
@@ -76,7 +76,7 @@ type RevocationList struct {
 	keys    map[[sha256.Size]byte]int
 }
 
-// NewRevocations gives the empty list, number zero.
+// NewRevocations returns the empty list, number zero.
 func NewRevocations() *RevocationList { return &RevocationList{} }
 
 // Number grows by one with each change; zero is the list that was never changed.
@@ -95,7 +95,7 @@ func (l *RevocationList) Issued() time.Time {
 	return l.issued
 }
 
-// Entries gives all entries, sorted by serial; the caller must not change them.
+// Entries returns all entries, sorted by serial; the caller must not change them.
 func (l *RevocationList) Entries() []Revoked {
 	if l == nil {
 		return nil
@@ -103,7 +103,7 @@ func (l *RevocationList) Entries() []Revoked {
 	return l.entries
 }
 
-// Add gives the next list: entries added, a serial that was there replaced, the number
+// Add returns the next list: entries added, a serial that was there replaced, the number
 // one higher. Nothing goes: see Prune.
 func (l *RevocationList) Add(now time.Time, entries ...Revoked) *RevocationList {
 	all := slices.Concat(entries, l.Entries())
@@ -141,7 +141,7 @@ func (l *RevocationList) index() {
 	}
 }
 
-// Revoked says whether one of the certificates is on the list, and why. Give
+// Revoked reports whether one of the certificates is on the list, and why. Give
 // it the issuing CA too: a revoked one takes its minions along.
 func (l *RevocationList) Revoked(certs ...*x509.Certificate) (reason string, revoked bool) {
 	if l == nil || len(l.entries) == 0 {

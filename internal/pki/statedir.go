@@ -70,7 +70,7 @@ func checkPrivate(info fs.FileInfo, name string) error {
 // Path gives the name the directory was opened with.
 func (d *Dir) Path() string { return d.path }
 
-// Root gives the directory for what Dir does not offer. It is closed by Close.
+// Root returns the directory for what Dir does not offer. It is closed by Close.
 func (d *Dir) Root() *os.Root { return d.root }
 
 // Lock keeps other processes out until Close. The error wraps ErrLocked when
@@ -120,7 +120,7 @@ func (d *Dir) Close() error {
 	return errors.Join(err, d.root.Close())
 }
 
-// ReadFile gives a file of at most 16 MiB. A missing one is fs.ErrNotExist.
+// ReadFile returns a file of at most 16 MiB. A missing one is fs.ErrNotExist.
 func (d *Dir) ReadFile(name string) ([]byte, error) {
 	b, _, err := d.read(name)
 	return b, err
@@ -218,7 +218,7 @@ func (d *Dir) Remove(name string) error {
 	return d.syncDir(path.Dir(name))
 }
 
-// List gives the sorted names in a directory below this one; none when it does
+// List returns the sorted names in a directory below this one; none when it does
 // not exist.
 func (d *Dir) List(dir string) ([]string, error) {
 	names, err := d.list(dir)

@@ -62,14 +62,14 @@ func TrustPin(pin string) (*Trust, error) {
 	return &Trust{pin: pin}, nil
 }
 
-// Root gives the root, the newest one that was seen; nil while only its pin is known.
+// Root returns the root, the newest one that was seen; nil while only its pin is known.
 func (t *Trust) Root() *x509.Certificate {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.root
 }
 
-// Pin gives the pin of the root.
+// Pin returns the pin of the root.
 func (t *Trust) Pin() string { return t.pin }
 
 // Learn takes a root that was signed anew: it has the pinned key, and the name of the one
@@ -224,7 +224,7 @@ func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, er
 	return verdict{}, fmt.Errorf("%s has a chain of another depth", id)
 }
 
-// undated gives a certificate that is valid at one moment, whatever its dates are.
+// undated returns a certificate that is valid at one moment, whatever its dates are.
 func undated(cert *x509.Certificate, at time.Time) *x509.Certificate {
 	c := *cert
 	c.NotBefore, c.NotAfter = at, at
@@ -256,7 +256,7 @@ func (v verdict) at(now time.Time) (Verified, error) {
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// cached gives what is known of a chain. That of a minion's leaf holds for one certificate of
+// cached returns what is known of a chain. That of a minion's leaf holds for one certificate of
 // its issuing CA: another one of the same key has other dates.
 func (t *Trust) cached(chain [][]byte) (verdict, bool) {
 	key := sha256.Sum256(chain[0])
@@ -299,7 +299,7 @@ func (t *Trust) put(key [sha256.Size]byte, v verdict) {
 	t.young[key] = v
 }
 
-// VerifyOverlord gives a tls.Config.VerifyConnection for clients: the server
+// VerifyOverlord returns a tls.Config.VerifyConnection for clients: the server
 // must be the overlord of this name, or any when name is empty, with a leaf
 // that the root signed itself and that is valid now. Use it together with
 // InsecureSkipVerify, which turns off the checks of host names only.

@@ -217,7 +217,7 @@ func alternatives(text string) []string {
 	return append(out, text[from:])
 }
 
-// scalar gives a text; YAML's other scalars (yes, 1, ~) and references to
+// scalar returns a text; YAML's other scalars (yes, 1, ~) and references to
 // other places of the file are refused.
 func scalar(n *yaml.Node) (string, error) {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {

@@ -58,7 +58,7 @@ type method struct {
 	pattern target.Pattern
 }
 
-// WithGroups gives the same policy where groups are known. The function gives
+// WithGroups returns the same policy where groups are known. The function gives
 // a group's members, and whether there is such a group; it must not block for
 // long and may be called by several goroutines at once.
 func (p *Policy) WithGroups(group func(name string) (members []string, ok bool)) *Policy {
@@ -68,7 +68,7 @@ func (p *Policy) WithGroups(group func(name string) (members []string, ok bool))
 	return &Policy{lines: p.lines, group: group}
 }
 
-// Allow says whether operator (a name without its role) may call a method on
+// Allow reports whether operator (a name without its role) may call a method on
 // a machine; an empty machine stands for an administrative action.
 func (p *Policy) Allow(operator, method, machine string) bool {
 	if !withinLimit(operator, method) {
@@ -83,7 +83,7 @@ func (p *Policy) Allow(operator, method, machine string) bool {
 	return slices.ContainsFunc(p.lines, func(l line) bool { return l.all && l.covers(operator, method) })
 }
 
-// Somewhere says whether operator may call a method on some machine.
+// Somewhere reports whether operator may call a method on some machine.
 func (p *Policy) Somewhere(operator, method string) bool {
 	if !withinLimit(operator, method) {
 		return false
@@ -91,7 +91,7 @@ func (p *Policy) Somewhere(operator, method string) bool {
 	return p == nil || slices.ContainsFunc(p.lines, func(l line) bool { return l.covers(operator, method) })
 }
 
-// AllowAll gives those of machines on which operator may not call a method,
+// AllowAll returns those of machines on which operator may not call a method,
 // in their order; nil: none. Machines are valid names in lower case.
 func (p *Policy) AllowAll(operator, method string, machines []string) (denied []string) {
 	if !withinLimit(operator, method) {
@@ -121,7 +121,7 @@ func (p *Policy) AllowAll(operator, method string, machines []string) (denied []
 	return denied
 }
 
-// among gives those of machines that e names; none when it names a group that
+// among returns those of machines that e names; none when it names a group that
 // is not known, whatever else it names.
 func (p *Policy) among(e *target.Expr, machines []string) []string {
 	if len(machines) == 1 && !e.UsesGroups() {

@@ -87,7 +87,7 @@ func (c *Change) String() string {
 	return strings.Join(b, " ")
 }
 
-// Nodes gives all nodes, sorted by name, and the boots that are under way.
+// Nodes returns all nodes, sorted by name, and the boots that are under way.
 func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Nonce, err error) {
 	boots = make(map[string]Nonce)
 	err = s.cfg.Store.View(ctx, func(v View) error {

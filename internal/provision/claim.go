@@ -53,7 +53,7 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 	return n, out, what, err
 }
 
-// second says whether somebody else than from boots as a node, or did when it was
+// second reports whether somebody else than from boots as a node, or did when it was
 // claimed; and gives the node's nonce.
 func (s *Service) second(v View, n Node, from netip.Addr) (second bool, old Nonce, had bool, err error) {
 	old, had, err = v.NonceOf(n.Name)
@@ -111,7 +111,7 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 	return out, err
 }
 
-// busyText gives what an error of code Busy says.
+// busyText returns what an error of code Busy says.
 func busyText(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail

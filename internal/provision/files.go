@@ -79,7 +79,7 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 	return nil
 }
 
-// mayRead gives the node that asks for a file, and what tells this boot, or
+// mayRead returns the node that asks for a file, and what tells this boot, or
 // this certificate, from others.
 func (s *Service) mayRead(r *http.Request, from netip.Addr) (n Node, session string, err error) {
 	auth := r.Header.Get("Authorization")
@@ -184,7 +184,7 @@ func inode(st fs.FileInfo) (dev, ino uint64) {
 	return 0, 0
 }
 
-// of gives the digest of an open file. Those that ask while it is being read
+// of returns the digest of an open file. Those that ask while it is being read
 // wait for the one that reads; f is left at its beginning.
 func (c *sums) of(ctx context.Context, name string, f *os.File, st fs.FileInfo) ([sha256.Size]byte, error) {
 	for {

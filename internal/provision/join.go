@@ -136,7 +136,7 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// ran gives the node that reports a result.
+// ran returns the node that reports a result.
 func (s *Service) ran(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State != StateInit {
 		return s.asks(v, r, req, p)

@@ -56,7 +56,7 @@ func (r LegacyRequest) Append(b []byte) []byte {
 	return append(b, '\n', 0)
 }
 
-// value gives the last word KEY=VALUE's value.
+// value returns the last word KEY=VALUE's value.
 func (r LegacyRequest) value(key string) (v string, ok bool) {
 	for _, w := range r.Words {
 		if s, is := strings.CutPrefix(w, key+"="); is {
@@ -69,7 +69,7 @@ func (r LegacyRequest) value(key string) (v string, ok bool) {
 //go:embed legacy/getfile
 var legacyGetfile []byte
 
-// legacyReply gives what follows the banner: the script in its frame. Under the
+// legacyReply returns what follows the banner: the script in its frame. Under the
 // documented rules it begins with a function that fetches files from boot,
 // host:port.
 func legacyReply(rules nodescript.Rules, text []byte, boot string) []byte {

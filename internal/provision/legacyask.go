@@ -162,7 +162,7 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 	return a, n, err
 }
 
-// busy is the answer to who has to ask again, which is no news.
+// busy tells a node to ask again later. The audit log does not record it.
 func busy(node, why string) *Refusal {
 	return &Refusal{Status: http.StatusTooManyRequests, Code: "busy", Detail: "too many requests at once; ask again", node: node, why: why, quiet: true}
 }

@@ -186,7 +186,7 @@ const (
 	legacySeenFor = time.Hour
 )
 
-// has says whether a refusal was there, and notes it if not.
+// has reports whether a refusal was there, and notes it if not.
 func (s *legacySeen) has(key string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -67,7 +67,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	return s.serveFile(w, r, n, fileAsk{root: root, below: below, name: name, session: LegacyPath, from: from, how: " over plain HTTP"})
 }
 
-// nodeAt gives the node that is approved and was heard of last from an address,
+// nodeAt returns the node that is approved and was heard of last from an address,
 // or that boots from it: somebody else who asks in its name meanwhile does not
 // take its files away.
 func (s *Service) nodeAt(r *http.Request, from netip.Addr) (n Node, err error) {
@@ -93,7 +93,7 @@ func (s *Service) nodeAt(r *http.Request, from netip.Addr) (n Node, err error) {
 	return n, err
 }
 
-// isAt gives a node, and says whether it is approved and at an address.
+// isAt returns a node, and says whether it is approved and at an address.
 func (s *Service) isAt(v View, name string, from netip.Addr) (n Node, is bool, err error) {
 	n, known, err := v.Node(name)
 	if err != nil || !known || n.held() || n.Addr == from {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// ask gives the answer of the boot port to a request as it stands.
+// ask returns the answer of the boot port to a request as it stands.
 func (b *bench) ask(from, head string) (int, string) {
 	b.t.Helper()
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -55,7 +55,7 @@ func dialOld(t testing.TB, addr, from string) net.Conn {
 	return c
 }
 
-// askOld gives the whole answer to a request.
+// askOld returns the whole answer to a request.
 func askOld(t testing.TB, addr, from, request string) string {
 	t.Helper()
 	c := dialOld(t, addr, from)
@@ -79,7 +79,7 @@ func sayOld(t testing.TB, addr, from, request string) string {
 	return rest(t, c, wait.Patience)
 }
 
-// rest gives what still comes on a connection, until it is closed or silent for
+// rest returns what still comes on a connection, until it is closed or silent for
 // a time.
 func rest(t testing.TB, c net.Conn, within time.Duration) string {
 	t.Helper()

@@ -11,9 +11,8 @@ import (
 	"dominion/target"
 )
 
-// meet makes a node of who is not known yet. Without room the code is Busy. A
-// name that it wishes for it gets when that is free and an operator will see it:
-// not when a rule approves it.
+// meet registers an unknown machine as a node. Without room the code is Busy. The node gets the
+// name that it asks for if that name is free and no rule approves it, so an operator will see it.
 func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error {
 	now := s.cfg.Now()
 	n := Node{
@@ -51,7 +50,7 @@ func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error
 	})
 }
 
-// wished gives the name that a machine wishes for; empty: it cannot have it.
+// wished returns the name that a machine wishes for; empty: it cannot have it.
 func wished(tx Tx, wish string) (string, error) {
 	name, err := call.ParseName(wish)
 	if err != nil {

@@ -52,7 +52,7 @@ func (m *memory) View(_ context.Context, fn func(View) error) error {
 	return fn(memoryTx{m})
 }
 
-// records gives what the log says, as "actor action subject detail".
+// records returns what the log says, as "actor action subject detail".
 func (m *memory) records() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()

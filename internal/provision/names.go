@@ -40,14 +40,14 @@ func (p Pattern) parts() (before string, width int, after string) {
 	return p.Text[:i], j - i, p.Text[j:]
 }
 
-// name gives the name of a number.
+// name returns the name of a number.
 func (p Pattern) name(number int) string {
 	before, width, after := p.parts()
 	digits := strconv.Itoa(number)
 	return strings.ToLower(before + strings.Repeat("0", max(width-len(digits), 0)) + digits + after)
 }
 
-// next gives the name of the lowest number that no node and no machine has.
+// next returns the name of the lowest number that no node and no machine has.
 func (p Pattern) next(tx RoomTx) (string, error) {
 	names, err := tx.Names()
 	if err != nil {

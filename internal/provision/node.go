@@ -21,7 +21,7 @@ const (
 	BootHold      Boot = "hold"      // it waits, and asks again
 )
 
-// Valid says whether b is one of the three.
+// Valid reports whether b is one of the three.
 func (b Boot) Valid() bool { return b == BootProvision || b == BootLocal || b == BootHold }
 
 // StateInit is the state in which a node is provisioned. It is the one that a
@@ -61,10 +61,10 @@ type Run struct {
 	Detail string
 }
 
-// held says whether nobody approved the node yet.
+// held reports whether nobody approved the node yet.
 func (n *Node) held() bool { return n.Approved.IsZero() }
 
-// forScripts gives what node scripts are told of a node.
+// forScripts returns what node scripts are told of a node.
 func (n *Node) forScripts(master string) nodescript.Node {
 	addr := ""
 	if n.Addr.IsValid() {
@@ -87,7 +87,7 @@ type Nonce struct {
 	Used    time.Time // when that token was used, and the nonce with it; zero: it was not
 }
 
-// open says whether the nonce still opens anything.
+// open reports whether the nonce still opens anything.
 func (n *Nonce) open(now time.Time) bool { return n.Used.IsZero() && now.Before(n.Expires) }
 
 // ErrHWAddr is wrapped by every error about a hardware address.

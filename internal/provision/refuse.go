@@ -31,8 +31,7 @@ type Refusal struct {
 // Error implements error.
 func (f *Refusal) Error() string { return f.Detail }
 
-// denied is the answer to whom nothing is to be told: all that the audit log
-// gets to know is in why.
+// denied refuses a node without telling it the reason. The audit log gets why.
 func denied(node, why string) *Refusal {
 	return &Refusal{Status: http.StatusForbidden, Code: "denied", Detail: "this node may not have that now", node: node, why: why}
 }

@@ -42,7 +42,7 @@ func noReadDeadline(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // tests' writers have none
 }
 
-// digestHeader gives a SHA-256 as the header Digest has it (RFC 3230).
+// digestHeader returns a SHA-256 as the header Digest has it (RFC 3230).
 func digestHeader(sum []byte) string { return "sha-256=" + base64.StdEncoding.EncodeToString(sum) }
 
 // asks says which node a request of a state comes from: by the nonce of its

@@ -16,7 +16,7 @@ import (
 	"dominion/internal/provision/wire"
 )
 
-// post gives the answer to a request from an address.
+// post returns the answer to a request from an address.
 func (b *bench) post(what, from string, r wire.Request) *httptest.ResponseRecorder {
 	b.t.Helper()
 	text, err := json.Marshal(r)

@@ -83,7 +83,7 @@ type Rule struct {
 	Network netip.Prefix // of the asking address; invalid: any
 }
 
-// covers says whether the rule approves a node.
+// covers reports whether the rule approves a node.
 func (r Rule) covers(hwaddr string, source netip.Addr) bool {
 	if r.Network.IsValid() && !r.Network.Contains(source) {
 		return false
@@ -219,7 +219,7 @@ func (s *Service) handle(action string, h func(http.ResponseWriter, *http.Reques
 	}
 }
 
-// source gives the address that a request came from.
+// source returns the address that a request came from.
 func source(r *http.Request) (netip.Addr, error) {
 	ap, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
@@ -228,7 +228,7 @@ func source(r *http.Request) (netip.Addr, error) {
 	return ap.Addr().Unmap(), nil
 }
 
-// reached gives the address of ours that a request came to.
+// reached returns the address of ours that a request came to.
 func reached(r *http.Request) netip.Addr {
 	a, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if a == nil {
@@ -277,7 +277,7 @@ type proof struct {
 	source  netip.Addr
 }
 
-// booting gives the node that a nonce proves to be asking while it boots.
+// booting returns the node that a nonce proves to be asking while it boots.
 func (s *Service) booting(v View, p proof) (Node, Nonce, error) {
 	if p.nonce == "" {
 		return Node{}, Nonce{}, denied(first(p.hwaddrs), "without a nonce")
@@ -329,7 +329,7 @@ func first(list []string) string {
 	return list[0]
 }
 
-// running gives the node whose minion's certificate a connection shows.
+// running returns the node whose minion's certificate a connection shows.
 func (s *Service) running(v View, r *http.Request) (Node, error) {
 	name, err := s.cfg.Peer(r)
 	if err != nil {

@@ -4,7 +4,7 @@ import (
 	"net"
 )
 
-// host gives the address of host:port.
+// host returns the address of host:port.
 func host(addr string) string {
 	h, _, err := net.SplitHostPort(addr)
 	if err != nil {

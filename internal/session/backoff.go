@@ -17,7 +17,7 @@ type Backoff struct {
 	began time.Time  // of the first wait; zero: there was none
 }
 
-// Next gives the wait before the next attempt.
+// Next returns the wait before the next attempt.
 func (b *Backoff) Next() time.Duration {
 	now := time.Now()
 	if b.began.IsZero() {

@@ -31,7 +31,7 @@ const (
 //
 // With an error the peer has not heard of the call and w is not called: code
 // NoSession (no session any more), Busy (too many calls unanswered), Invalid (id or
-// size). Without one w is called, be it because the session broke while writing.
+// size). If the error is nil, w is always called, even when the session breaks during the write.
 func (s *Session) Start(id uint64, w Waiter, parts ...[]byte) error {
 	if id&ownCalls != 0 {
 		return call.Errorf(call.Invalid, "call id %d is reserved", id)
@@ -165,7 +165,7 @@ func (s *Session) Call(ctx context.Context, method string, args []byte) ([]byte,
 	return w.wait(ctx, s, id)
 }
 
-// ownID gives the id of a call of the session's own.
+// ownID returns the id of a call of the session's own.
 func (s *Session) ownID() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -58,7 +58,7 @@ var typeNames = [...]string{
 	TypeCredit: "CREDIT", TypeClose: "CLOSE", TypeCancel: "CANCEL", TypePing: "PING", TypePong: "PONG", TypeGoaway: "GOAWAY",
 }
 
-// String gives the name in the protocol document.
+// String returns the name in the protocol document.
 func (t Type) String() string {
 	if int(t) < len(typeNames) && typeNames[t] != "" {
 		return typeNames[t]
@@ -66,7 +66,7 @@ func (t Type) String() string {
 	return fmt.Sprintf("type %d", uint8(t))
 }
 
-// limit gives the largest body of a type; false if the type is unknown.
+// limit returns the largest body of a type; false if the type is unknown.
 func (t Type) limit() (int, bool) {
 	switch t {
 	case TypeHello, TypeCall:
@@ -87,7 +87,7 @@ func (t Type) limit() (int, bool) {
 	return MaxSkipped, t >= FirstSkipped
 }
 
-// idRule says whether id fits the type.
+// idRule reports whether id fits the type.
 func (t Type) idRule(id uint64) bool {
 	switch t {
 	case TypeHello, TypeGoaway:

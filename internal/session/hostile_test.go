@@ -18,7 +18,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// frame gives the bytes of a frame, however wrong.
+// frame returns the bytes of a frame, however wrong.
 func frame(t Type, id uint64, body []byte) []byte {
 	return append(Header{Length: len(body), Type: t, ID: id}.Append(nil), body...)
 }

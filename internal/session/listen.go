@@ -99,7 +99,7 @@ func NewListener(ln net.Listener, opt ListenOptions) *Listener {
 // Addr is the address that is listened on.
 func (l *Listener) Addr() net.Addr { return l.ln.Addr() }
 
-// HTTP gives the connections that did not offer fleet/1, as *tls.Conn with their
+// HTTP returns the connections that did not offer fleet/1, as *tls.Conn with their
 // handshake done, for http.Server.Serve.
 func (l *Listener) HTTP() net.Listener { return l.http }
 

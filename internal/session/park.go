@@ -31,10 +31,10 @@ func ParkTLS(opt TLSOptions, alone bool) *tls.Config {
 	return cfg
 }
 
-// speaksFleet says whether a protocol is, or becomes, fleet/1.
+// speaksFleet reports whether a protocol is, or becomes, fleet/1.
 func speaksFleet(proto string) bool { return proto == ALPN || proto == ALPNPark }
 
-// Parked says whether the peer stands by: Await has to return before New.
+// Parked reports whether the peer stands by: Await has to return before New.
 func Parked(conn *tls.Conn) bool { return conn.ConnectionState().NegotiatedProtocol == ALPNPark }
 
 // Await waits until the host at the other end of a parked connection is active. When it

@@ -33,7 +33,7 @@ func NewPool(size int) *Pool {
 	return &Pool{size: size, free: size}
 }
 
-// Free gives the bytes that no stream holds, and the number of streams that wait.
+// Free returns the bytes that no stream holds, and the number of streams that wait.
 func (p *Pool) Free() (bytes, waiting int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

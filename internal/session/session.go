@@ -196,7 +196,7 @@ func (s *Session) PeerHello() *fleetpb.Hello { return s.hello }
 // RemoteAddr is the address of the peer.
 func (s *Session) RemoteAddr() net.Addr { return s.conn.RemoteAddr() }
 
-// Dialled says whether this side opened the connection.
+// Dialled reports whether this side opened the connection.
 func (s *Session) Dialled() bool { return s.wire.dialled }
 
 // Since is when the session was made.
@@ -208,7 +208,7 @@ func (s *Session) LastHeard() time.Time { return s.since.Add(time.Duration(s.las
 // Done is closed when the session is over, before the Waiters' Lost are called.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// Pending gives the calls that wait for an answer: ours, pings included, and the
+// Pending returns the calls that wait for an answer: ours, pings included, and the
 // peer's. When both are zero after Goaway nothing is lost by Close.
 func (s *Session) Pending() (ours, theirs int) {
 	s.mu.Lock()

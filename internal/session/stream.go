@@ -132,8 +132,8 @@ func (s *Session) stream(id uint64) *Stream {
 	return s.streams[id]
 }
 
-// known says whether an id was ever a stream's: a frame for one that ended is
-// late, for any other a breach.
+// known reports whether a stream ever had this id. A frame for an ended stream is late;
+// a frame for any other id is a breach.
 func (s *Session) known(id uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -326,7 +326,7 @@ func (st *Stream) take(p []byte) int {
 	return n
 }
 
-// due gives the credit to grant after n bytes were read; st.mu is held.
+// due returns the credit to grant after n bytes were read; st.mu is held.
 func (st *Stream) due(n int) int {
 	st.consumed += n
 	if n == 0 || st.err != nil || st.consumed < st.window/2 {

@@ -192,7 +192,7 @@ func (w *wire) drainPiece(p []byte) (int, error) {
 	return n, err
 }
 
-// tokens gives the channel that holds the right to write DATA. Who took the token
+// tokens returns the channel that holds the right to write DATA. Who took the token
 // gives it back with giveRoom, so that streams together never queue more than
 // softQueue and one chunk.
 func (w *wire) tokens() chan struct{} {

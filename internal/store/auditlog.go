@@ -75,7 +75,7 @@ func (tx *Tx) putNode(ctx context.Context, level int, number int64, h audit.Hash
 	return tx.exec(ctx, "INSERT INTO nodes (level, number, hash) VALUES ($1, $2, $3) ON CONFLICT (level, number) DO UPDATE SET hash = excluded.hash", level, number, h[:])
 }
 
-// Record gives one leaf.
+// Record returns one leaf.
 func (r *reader) Record(ctx context.Context, index int64) (audit.Row, error) {
 	return one(ctx, r.q, scanRow, fmt.Sprintf("audit record %d", index), "SELECT idx, leaf, hash, note FROM records WHERE idx = $1", index)
 }
@@ -129,7 +129,7 @@ func scanHash(s scanner) (audit.Hash, error) {
 	return hashOf(b), err
 }
 
-// LogHead gives the newest stored checkpoint (nil: none), and one more than
+// LogHead returns the newest stored checkpoint (nil: none), and one more than
 // the highest index of a record.
 func (r *reader) LogHead(ctx context.Context) (note []byte, size int64, err error) {
 	type head struct {
@@ -171,7 +171,7 @@ func (r *reader) LogCheckpoints(ctx context.Context, size int64) iter.Seq2[[]byt
 	}
 }
 
-// LogNode gives a stored node of the tree.
+// LogNode returns a stored node of the tree.
 func (r *reader) LogNode(ctx context.Context, level int, number int64) (audit.Hash, error) {
 	return one(ctx, r.q, scanHash, fmt.Sprintf("node %d/%d of the audit tree", level, number), "SELECT hash FROM nodes WHERE level = $1 AND number = $2", level, number)
 }
@@ -186,7 +186,7 @@ func (r *reader) hashes(ctx context.Context) audit.Hashes {
 	}
 }
 
-// HeadFor gives the newest checkpoint with what a minion that remembers a
+// HeadFor returns the newest checkpoint with what a minion that remembers a
 // note of this log (nil: none) needs to believe it: a proof, or the root's
 // statements since its epoch. The log key's certificate is the caller's to add.
 // When nothing can be proved, or the log is damaged, the head comes without a

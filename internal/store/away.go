@@ -37,7 +37,7 @@ type arrival struct {
 	err  error
 }
 
-// news gives the channel of arrivals, nil when the database is not away.
+// news returns the channel of arrivals, nil when the database is not away.
 func (a *absence) news() <-chan arrival {
 	if a == nil {
 		return nil
@@ -45,7 +45,7 @@ func (a *absence) news() <-chan arrival {
 	return a.look
 }
 
-// left gives the channel that says when nobody may wait for the database any longer, nil
+// left returns the channel that says when nobody may wait for the database any longer, nil
 // when nobody does; see Leave.
 func (a *absence) left(ctx context.Context) <-chan struct{} {
 	if a == nil || a.tried && len(a.ops) == 0 {

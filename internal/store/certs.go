@@ -37,28 +37,28 @@ func (tx *Tx) DeleteCert(ctx context.Context, serial string) error {
 	return tx.exec(ctx, "DELETE FROM certs WHERE serial = $1", serial)
 }
 
-// Cert gives the certificate of a serial number.
+// Cert returns the certificate of a serial number.
 func (r *reader) Cert(ctx context.Context, serial string) (enrol.Cert, error) {
 	return one(ctx, r.q, certColumns.scan, "certificate "+serial, certColumns.selection()+" FROM certs WHERE serial = $1", serial)
 }
 
-// CertsOf gives the certificates of one identity, the newest first.
+// CertsOf returns the certificates of one identity, the newest first.
 func (r *reader) CertsOf(ctx context.Context, role, name string) ([]enrol.Cert, error) {
 	return all(ctx, r.q, certColumns.scan, certColumns.selection()+" FROM certs WHERE role = $1 AND name = $2 ORDER BY not_before_ms DESC, granted_ms DESC, serial", role, name)
 }
 
-// RevokedCerts gives the certificates that were revoked and end after a moment.
+// RevokedCerts returns the certificates that were revoked and end after a moment.
 func (r *reader) RevokedCerts(ctx context.Context, after time.Time) ([]enrol.Cert, error) {
 	return all(ctx, r.q, certColumns.scan, certColumns.selection()+" FROM certs WHERE revoked_ms > 0 AND not_after_ms > $1", ms(after))
 }
 
-// EachCert gives the certificates of a role (empty: every role) in no order, without their
+// EachCert returns the certificates of a role (empty: every role) in no order, without their
 // DER, which is most of a row. The caller must not be slow: a connection is held meanwhile.
 func (r *reader) EachCert(ctx context.Context, role string) iter.Seq2[enrol.Cert, error] {
 	return each(ctx, r.q, certColumns.scan, strings.Replace(certColumns.selection(), " der,", " NULL,", 1)+" FROM certs WHERE $1 IN ('', role)", role)
 }
 
-// CertsAt gives the certificates that were not revoked, and had not ended at a time, in no order.
+// CertsAt returns the certificates that were not revoked, and had not ended at a time, in no order.
 func (r *reader) CertsAt(ctx context.Context, now time.Time) ([]enrol.Cert, error) {
 	return all(ctx, r.q, certColumns.scan, certColumns.selection()+" FROM certs WHERE revoked_ms = 0 AND not_after_ms > $1", ms(now))
 }

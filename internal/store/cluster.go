@@ -51,7 +51,7 @@ func (tx *Tx) AddClusterVersion(ctx context.Context, v ClusterVersion) error {
 	return tx.exec(ctx, "INSERT INTO cluster_versions (serial, record, made_ms, header, data) VALUES ("+params(5)+")", int64(v.Serial), v.Record, ms(v.Made), bytesOrEmpty(v.Header), bytesOrEmpty(v.Data))
 }
 
-// ClusterVersion gives the newest version of the cluster data. The error wraps
+// ClusterVersion returns the newest version of the cluster data. The error wraps
 // ErrNotFound when there is none.
 func (r *reader) ClusterVersion(ctx context.Context) (ClusterVersion, error) {
 	return one(ctx, r.q, scanClusterVersion, "cluster data", "SELECT serial, record, made_ms, header, data FROM cluster_versions ORDER BY serial DESC LIMIT 1")
@@ -62,7 +62,7 @@ func (tx *Tx) SetClusterKey(ctx context.Context, key []byte, made time.Time) err
 	return tx.exec(ctx, "INSERT INTO cluster_key (id, made_ms, key) VALUES (1, $1, $2) ON CONFLICT (id) DO UPDATE SET made_ms = excluded.made_ms, key = excluded.key", ms(made), bytesOrEmpty(key))
 }
 
-// ClusterKey gives the key of confd. The error wraps ErrNotFound when there is
+// ClusterKey returns the key of confd. The error wraps ErrNotFound when there is
 // none.
 func (r *reader) ClusterKey(ctx context.Context) ([]byte, error) {
 	return one(ctx, r.q, scanBytes, "key of confd", "SELECT key FROM cluster_key WHERE id = 1")

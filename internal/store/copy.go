@@ -98,7 +98,7 @@ func (s *side) QueryContext(ctx context.Context, query string, args ...any) (row
 	return postgresRows{out}, nil
 }
 
-// escapes says whether texts are stored escaped.
+// escapes reports whether texts are stored escaped.
 func (s *side) escapes() bool {
 	_, ok := s.engine.(*postgres)
 	return ok
@@ -205,7 +205,7 @@ func (c *copier) table(ctx context.Context, name string) error {
 	return errors.Join(found.Err(), flush())
 }
 
-// value gives a value as the destination takes it, and its size.
+// value returns a value as the destination takes it, and its size.
 func (c *copier) value(v any) (any, int) {
 	switch v := v.(type) {
 	case string:

@@ -158,7 +158,7 @@ func oddRows(t *testing.T, place file) map[string][]string {
 	return dump(t, place)
 }
 
-// dump gives every row of every table, sorted.
+// dump returns every row of every table, sorted.
 func dump(t *testing.T, place file) map[string][]string {
 	t.Helper()
 	raw := open(t, place)

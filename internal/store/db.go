@@ -272,7 +272,7 @@ func (db *DB) AuditProblem() string {
 	return db.problems.audit
 }
 
-// Checkpoint gives the newest committed checkpoint and its signed note.
+// Checkpoint returns the newest committed checkpoint and its signed note.
 func (db *DB) Checkpoint() (audit.Checkpoint, []byte) {
 	db.mu.Lock()
 	defer db.mu.Unlock()

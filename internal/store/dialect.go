@@ -24,7 +24,7 @@ type engine interface {
 	places(rows, width int) string
 }
 
-// engineOf gives the engine of a place: the URL of a database, or a file's path.
+// engineOf returns the engine of a place: the URL of a database, or a file's path.
 func engineOf(place string) (engine, error) {
 	if IsURL(place) {
 		return newPostgres(place)
@@ -32,7 +32,7 @@ func engineOf(place string) (engine, error) {
 	return sqliteFile(place), nil
 }
 
-// IsURL says whether a place is the URL of a database and not a file's path.
+// IsURL reports whether a place is the URL of a database and not a file's path.
 func IsURL(place string) bool {
 	return strings.HasPrefix(place, "postgres://") || strings.HasPrefix(place, "postgresql://")
 }

@@ -21,7 +21,7 @@ type EndsQuery struct {
 	Life time.Duration // certificates that were made for less are left out
 }
 
-// CertEnds gives whose certificates have ended or are near it, with less than 7/30 of their
+// CertEnds returns whose certificates have ended or are near it, with less than 7/30 of their
 // life left, and of all others the one that ends first. Renewals are due with a third left.
 // Certificates that were revoked, or are not valid yet, do not count, nor does who was revoked
 // and has got none since.

@@ -11,7 +11,7 @@ import (
 // zero, what is no UTF-8, and itself.
 const escapeByte = '\x01'
 
-// escapeAll gives the arguments of a statement with their texts escaped.
+// escapeAll returns the arguments of a statement with their texts escaped.
 func escapeAll(args []any) []any {
 	out := args
 	for i, a := range args {
@@ -29,7 +29,7 @@ func escapeAll(args []any) []any {
 	return out
 }
 
-// escape gives a text that PostgreSQL takes, a different one for each.
+// escape returns a text that PostgreSQL takes, a different one for each.
 func escape(s string) string {
 	if utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 && strings.IndexByte(s, escapeByte) < 0 {
 		return s

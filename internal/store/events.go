@@ -85,18 +85,18 @@ func (tx *Tx) PruneEventsOf(ctx context.Context, source string, most int64) erro
 	return tx.exec(ctx, "DELETE FROM events WHERE source = $1 AND id <= (SELECT id FROM events WHERE source = $1 ORDER BY id DESC LIMIT 1 OFFSET $2)", source, max(most, 1))
 }
 
-// OpenEventsOf gives the open events that a source brought.
+// OpenEventsOf returns the open events that a source brought.
 func (r *reader) OpenEventsOf(ctx context.Context, source string) ([]Event, error) {
 	return all(ctx, r.q, scanEvent, "SELECT "+eventColumns+" FROM events WHERE open = 1 AND source = $1 ORDER BY id", source)
 }
 
-// EventSources gives the sources that brought more events than most, of those that are
+// EventSources returns the sources that brought more events than most, of those that are
 // kept.
 func (r *reader) EventSources(ctx context.Context, most int64) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT source FROM events GROUP BY source HAVING count(*) > $1 ORDER BY source", most)
 }
 
-// LastEvent gives the id of the newest event; zero: there is none.
+// LastEvent returns the id of the newest event; zero: there is none.
 func (r *reader) LastEvent(ctx context.Context) (int64, error) {
 	return one(ctx, r.q, scanInt, "events", "SELECT coalesce(max(id), 0) FROM events")
 }
@@ -111,7 +111,7 @@ type EventQuery struct {
 	Limit int       // most rows; required
 }
 
-// Events gives events that fit.
+// Events returns events that fit.
 func (r *reader) Events(ctx context.Context, q EventQuery) ([]Event, error) {
 	// One text for each of four kinds of question: all are prepared once.
 	text := "SELECT " + eventColumns + " FROM events WHERE received_ms >= $1 AND level >= $2"
@@ -128,12 +128,12 @@ func (r *reader) Events(ctx context.Context, q EventQuery) ([]Event, error) {
 	return all(ctx, r.q, scanEvent, text, ms(q.Since), q.Level, from, q.Limit)
 }
 
-// CountEvents gives how many events a source has brought since a moment.
+// CountEvents returns how many events a source has brought since a moment.
 func (r *reader) CountEvents(ctx context.Context, source string, since time.Time) (int64, error) {
 	return one(ctx, r.q, scanInt, "events", "SELECT count(*) FROM events WHERE source = $1 AND received_ms >= $2", source, ms(since))
 }
 
-// OpenEvents gives how many events are open, by level.
+// OpenEvents returns how many events are open, by level.
 func (r *reader) OpenEvents(ctx context.Context) (map[int]int64, error) {
 	type count struct {
 		level int
@@ -148,7 +148,7 @@ func (r *reader) OpenEvents(ctx context.Context) (map[int]int64, error) {
 	return out, err
 }
 
-// EventMachines gives folded lists of the machines that there are events of, sorted.
+// EventMachines returns folded lists of the machines that there are events of, sorted.
 func (r *reader) EventMachines(ctx context.Context) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT machine FROM events UNION SELECT machines FROM events WHERE machines <> '' ORDER BY 1")
 }

@@ -27,12 +27,12 @@ func (tx *Tx) DeleteGroup(ctx context.Context, name string) error {
 	return tx.changed(ctx, "group "+name, "DELETE FROM machine_groups WHERE name = $1", name)
 }
 
-// Group gives one group.
+// Group returns one group.
 func (r *reader) Group(ctx context.Context, name string) (Group, error) {
 	return one(ctx, r.q, scanGroup, "group "+name, "SELECT name, members, live, live_where FROM machine_groups WHERE name = $1", name)
 }
 
-// Groups gives every group, sorted by name.
+// Groups returns every group, sorted by name.
 func (r *reader) Groups(ctx context.Context) ([]Group, error) {
 	return all(ctx, r.q, scanGroup, "SELECT name, members, live, live_where FROM machine_groups ORDER BY name")
 }

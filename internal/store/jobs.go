@@ -116,7 +116,7 @@ func (tx *Tx) CloseJob(ctx context.Context, id call.JobID, closed time.Time, c c
 	return err
 }
 
-// ClosedJob gives the end of a job for the check of the audit log; the error
+// ClosedJob returns the end of a job for the check of the audit log; the error
 // wraps audit.ErrNoResult when there is none.
 func (r *reader) ClosedJob(ctx context.Context, job string) (audit.ClosedJob, error) {
 	none := fmt.Errorf("job %s: %w", job, audit.ErrNoResult)
@@ -150,7 +150,7 @@ func (tx *Tx) CancelJob(ctx context.Context, id call.JobID, now time.Time) (bool
 	return false, err
 }
 
-// Job gives one job.
+// Job returns one job.
 func (db *DB) Job(ctx context.Context, id call.JobID) (Job, error) {
 	return one(ctx, db.q, db.scanWholeJob, "job "+id.String(), "SELECT "+readColumns+" FROM jobs WHERE id = $1", id[:])
 }
@@ -183,7 +183,7 @@ type JobQuery struct {
 	Search   *Search    // only those whose audit record fits; nil: all
 }
 
-// Jobs gives jobs, the newest first. Their signatures, certificates, arguments,
+// Jobs returns jobs, the newest first. Their signatures, certificates, arguments,
 // salts and machines are left out, and of a target there are the first 1,000
 // characters: a page must not grow with the fleet.
 func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
@@ -211,18 +211,18 @@ func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 	return all(ctx, r.q, scanJob, query, args...)
 }
 
-// OpenJobs gives the jobs that are not closed: at the start, those that the
+// OpenJobs returns the jobs that are not closed: at the start, those that the
 // overlord was carrying out when it died.
 func (db *DB) OpenJobs(ctx context.Context) ([]Job, error) {
 	return all(ctx, db.q, db.scanWholeJob, "SELECT "+readColumns+" FROM jobs WHERE closed_ms = 0 ORDER BY num")
 }
 
-// jobNumber gives the key that the results of a job are stored under.
+// jobNumber returns the key that the results of a job are stored under.
 func jobNumber(ctx context.Context, r *reader, id call.JobID) (int64, error) {
 	return one(ctx, r.q, scanInt, "job "+id.String(), "SELECT num FROM jobs WHERE id = $1", id[:])
 }
 
-// params gives "$1, $2, … $n".
+// params returns "$1, $2, … $n".
 func params(n int) string {
 	var b strings.Builder
 	for i := range n {

@@ -60,12 +60,12 @@ func (tx *Tx) DeleteMinion(ctx context.Context, name string) error {
 	return tx.exec(ctx, "DELETE FROM minions WHERE name = $1", name)
 }
 
-// Minion gives one machine with its facts.
+// Minion returns one machine with its facts.
 func (r *reader) Minion(ctx context.Context, name string) (Minion, error) {
 	return one(ctx, r.q, scanMinion, "machine "+name, "SELECT "+minionColumns+", facts FROM minions WHERE name = $1", name)
 }
 
-// Minions gives every machine, sorted by name, with or without facts.
+// Minions returns every machine, sorted by name, with or without facts.
 func (r *reader) Minions(ctx context.Context, facts bool) ([]Minion, error) {
 	column := "NULL"
 	if facts {
@@ -74,7 +74,7 @@ func (r *reader) Minions(ctx context.Context, facts bool) ([]Minion, error) {
 	return all(ctx, r.q, scanMinion, "SELECT "+minionColumns+", "+column+" FROM minions ORDER BY name")
 }
 
-// Facts gives the names of all machines with their facts, in no order; nil for
+// Facts returns the names of all machines with their facts, in no order; nil for
 // those that sent none.
 func (r *reader) Facts(ctx context.Context) iter.Seq2[MachineFacts, error] {
 	return each(ctx, r.q, func(s scanner) (MachineFacts, error) {

@@ -51,17 +51,17 @@ func (tx *Tx) DeleteNode(ctx context.Context, name string) error {
 	return tx.exec(ctx, "DELETE FROM provision_nodes WHERE name = $1", name)
 }
 
-// Node gives one node.
+// Node returns one node.
 func (r *reader) Node(ctx context.Context, name string) (provision.Node, error) {
 	return one(ctx, r.q, nodeColumns.scan, "node "+name, nodeColumns.selection()+" FROM provision_nodes WHERE name = $1", name)
 }
 
-// NodeOf gives the node of a hardware address.
+// NodeOf returns the node of a hardware address.
 func (r *reader) NodeOf(ctx context.Context, hwaddr string) (provision.Node, error) {
 	return one(ctx, r.q, nodeColumns.scan, "node of "+hwaddr, nodeColumns.selection()+" FROM provision_nodes WHERE hwaddr = $1", hwaddr)
 }
 
-// NodeAt gives, of the approved nodes whose last contact came from an address,
+// NodeAt returns, of the approved nodes whose last contact came from an address,
 // the one heard of last.
 func (r *reader) NodeAt(ctx context.Context, address string) (provision.Node, error) {
 	return one(ctx, r.q, nodeColumns.scan, "node at "+address,
@@ -82,18 +82,18 @@ func (r *reader) NodeCounts(ctx context.Context) (NodeCounts, error) {
 		FROM provision_nodes`)
 }
 
-// Nodes gives every node, sorted by name.
+// Nodes returns every node, sorted by name.
 func (r *reader) Nodes(ctx context.Context) ([]provision.Node, error) {
 	return all(ctx, r.q, nodeColumns.scan, nodeColumns.selection()+" FROM provision_nodes ORDER BY name")
 }
 
-// CountNodes gives how many nodes there are.
+// CountNodes returns how many nodes there are.
 func (r *reader) CountNodes(ctx context.Context) (int, error) {
 	n, err := one(ctx, r.q, scanInt, "nodes", "SELECT count(*) FROM provision_nodes")
 	return int(n), err
 }
 
-// NodeNames gives the names of all nodes, sorted.
+// NodeNames returns the names of all nodes, sorted.
 func (r *reader) NodeNames(ctx context.Context) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes ORDER BY name")
 }
@@ -109,7 +109,7 @@ func (r *reader) HeldNodes(ctx context.Context, source string) (int, error) {
 	return int(n), err
 }
 
-// StaleNodes gives the names of nodes that are held and were not heard of
+// StaleNodes returns the names of nodes that are held and were not heard of
 // since a moment.
 func (r *reader) StaleNodes(ctx context.Context, since time.Time) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_ms = 0 AND contact_ms > 0 AND contact_ms < $1 ORDER BY name", ms(since))
@@ -168,22 +168,22 @@ func (tx *Tx) UseNonce(ctx context.Context, token string, used time.Time) error 
 	return tx.exec(ctx, "UPDATE provision_nonces SET used_ms = $1 WHERE token = $2 AND used_ms = 0", ms(used), token)
 }
 
-// Nonce gives the nonce of a digest.
+// Nonce returns the nonce of a digest.
 func (r *reader) Nonce(ctx context.Context, hash []byte) (provision.Nonce, error) {
 	return one(ctx, r.q, nonceColumns.scan, "nonce", nonceColumns.selection()+" FROM provision_nonces WHERE hash = $1", hash)
 }
 
-// NonceOf gives the nonce of a node.
+// NonceOf returns the nonce of a node.
 func (r *reader) NonceOf(ctx context.Context, node string) (provision.Nonce, error) {
 	return one(ctx, r.q, nonceColumns.scan, "nonce of "+node, nonceColumns.selection()+" FROM provision_nonces WHERE node = $1", node)
 }
 
-// Nonces gives the nonces of all nodes, sorted by node.
+// Nonces returns the nonces of all nodes, sorted by node.
 func (r *reader) Nonces(ctx context.Context) ([]provision.Nonce, error) {
 	return all(ctx, r.q, nonceColumns.scan, nonceColumns.selection()+" FROM provision_nonces ORDER BY node")
 }
 
-// NameTaken says whether a certificate was ever granted to a machine or an
+// NameTaken reports whether a certificate was ever granted to a machine or an
 // overlord of that name.
 func (r *reader) NameTaken(ctx context.Context, name string) (bool, error) {
 	n, err := one(ctx, r.q, scanInt, "name", "SELECT count(*) FROM certs WHERE name = $1 AND role IN ('minion', 'overlord')", name)

@@ -31,12 +31,12 @@ func (tx *Tx) DeletePending(ctx context.Context, role, name, fingerprint string)
 	return tx.exec(ctx, "DELETE FROM pending WHERE role = $1 AND name = $2 AND fingerprint = $3", role, name, fingerprint)
 }
 
-// PendingOf gives one request.
+// PendingOf returns one request.
 func (r *reader) PendingOf(ctx context.Context, role, name, fingerprint string) (enrol.Pending, error) {
 	return one(ctx, r.q, pendingColumns.scan, "request for "+role+"/"+name, pendingColumns.selection()+" FROM pending WHERE role = $1 AND name = $2 AND fingerprint = $3", role, name, fingerprint)
 }
 
-// Pendings gives every request, the oldest first.
+// Pendings returns every request, the oldest first.
 func (r *reader) Pendings(ctx context.Context) ([]enrol.Pending, error) {
 	return all(ctx, r.q, pendingColumns.scan, pendingColumns.selection()+" FROM pending ORDER BY first_ms, role, name, fingerprint")
 }

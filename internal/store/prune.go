@@ -51,7 +51,7 @@ type Pruner struct {
 	bytes   int64
 }
 
-// Pruner gives one for a retention. There should be one at a time.
+// Pruner returns one for a retention. There should be one at a time.
 func (db *DB) Pruner(keep Retention) *Pruner { return &Pruner{db: db, keep: keep} }
 
 // Run is RunAt by this host's clock.
@@ -167,7 +167,7 @@ type pruneBudget struct{ rows, bytes int64 }
 
 func (r *pruneBudget) none() bool { return r.rows <= 0 || r.bytes <= 0 }
 
-// take gives the key before which rows fit in, and counts them. The query gives keys
+// take returns the key before which rows fit in, and counts them. The query gives keys
 // with sizes, from a key to another, and at most so many.
 func (r *pruneBudget) take(ctx context.Context, tx *Tx, query string, from, to int64) (end int64, err error) {
 	type row struct{ key, size int64 }

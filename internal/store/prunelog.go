@@ -17,7 +17,7 @@ const metaEmptied = "audit_pruned"
 // errChanged says that the log is not the one that was signed.
 var errChanged = errors.New("the audit log does not hold; see: dominion audit verify")
 
-// emptied gives the index before which records have no content.
+// emptied returns the index before which records have no content.
 func (r *reader) emptied(ctx context.Context) (int64, error) {
 	text, err := r.Meta(ctx, metaEmptied)
 	if errors.Is(err, ErrNotFound) {
@@ -139,7 +139,7 @@ func (p *Pruner) why(age time.Duration, excess int64) string {
 	return ""
 }
 
-// excess gives how many bytes of content are to go: a tenth more than there are too many,
+// excess returns how many bytes of content are to go: a tenth more than there are too many,
 // so that it is not again a few each time. It reads what came since it was asked last.
 func (p *Pruner) excess(ctx context.Context, from int64, head audit.Checkpoint) (int64, error) {
 	if p.keep.RecordSize == 0 {

@@ -111,7 +111,7 @@ func all[T any](ctx context.Context, q querier, scan func(scanner) (T, error), q
 	return out, nil
 }
 
-// one gives the first row; without any, the error wraps ErrNotFound and names what.
+// one returns the first row; without any, the error wraps ErrNotFound and names what.
 func one[T any](ctx context.Context, q querier, scan func(scanner) (T, error), what, query string, args ...any) (T, error) {
 	var none T
 	for v, err := range each(ctx, q, scan, query, args...) {

@@ -167,7 +167,7 @@ func scanRecovery(s scanner) (Recovery, error) {
 	return r, err
 }
 
-// Recoveries gives the recoveries that began an epoch later than after, the oldest first.
+// Recoveries returns the recoveries that began an epoch later than after, the oldest first.
 func (r *reader) Recoveries(ctx context.Context, after uint64) ([]Recovery, error) {
 	return all(ctx, r.q, scanRecovery, selectRecoveries+" WHERE epoch > $1 ORDER BY epoch", int64(after))
 }
@@ -188,7 +188,7 @@ func (p *RecoveryPlan) Recovery() *fleetpb.Recovery {
 	}
 }
 
-// Explained gives for Recover a statement that was signed before. What Recover then
+// Explained returns for Recover a statement that was signed before. What Recover then
 // finds must be what was planned: otherwise the error has code Busy.
 func (p *RecoveryPlan) Explained(statement []byte) func(*fleetpb.Recovery) ([]byte, error) {
 	planned := p.Recovery()
@@ -217,7 +217,7 @@ type node struct {
 	hash   audit.Hash
 }
 
-// plan gives with the plan the nodes of the tree that are stored wrongly.
+// plan returns with the plan the nodes of the tree that are stored wrongly.
 func (db *DB) plan(ctx context.Context, r *reader, seen [][]byte) (RecoveryPlan, rebuilt, error) {
 	got, err := rebuild(ctx, r)
 	if err != nil {

@@ -176,7 +176,7 @@ func (r *reader) results(ctx context.Context, job call.JobID, first int, late bo
 	}
 }
 
-// CountResults gives how many groups of results a job has.
+// CountResults returns how many groups of results a job has.
 func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) {
 	num, err := jobNumber(ctx, r, job)
 	if err != nil {
@@ -186,7 +186,7 @@ func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) 
 	return int(n), err
 }
 
-// StoredResult gives one group for the check of the audit log; the error wraps
+// StoredResult returns one group for the check of the audit log; the error wraps
 // audit.ErrNoResult when there is none.
 func (r *reader) StoredResult(ctx context.Context, job []byte, group uint64) (audit.StoredResult, error) {
 	g, err := one(ctx, r.q, scanResult, "result", "SELECT "+resultColumns+" FROM results WHERE id = (SELECT num FROM jobs WHERE id = $1) * 1048576 + $2", job, int64(group))
@@ -244,7 +244,7 @@ func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
 	return nil
 }
 
-// packTook gives microseconds as uvarints.
+// packTook returns microseconds as uvarints.
 func packTook(took []time.Duration) []byte {
 	b := make([]byte, 0, 3*len(took))
 	for _, t := range took {

@@ -37,7 +37,7 @@ func (tx *Tx) PutRevocations(ctx context.Context, l Revocations) error {
 	return tx.exec(ctx, "INSERT INTO revocations (number, signed, issued_ms) VALUES ($1, $2, $3)", int64(l.Number), bytesOrEmpty(l.Signed), ms(l.Issued))
 }
 
-// Revocations gives the newest list.
+// Revocations returns the newest list.
 func (r *reader) Revocations(ctx context.Context) (Revocations, error) {
 	return one(ctx, r.q, scanRevocations, "revocation list", "SELECT number, signed, issued_ms FROM revocations ORDER BY number DESC LIMIT 1")
 }

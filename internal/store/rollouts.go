@@ -48,7 +48,7 @@ func (tx *Tx) SteerRollout(ctx context.Context, job call.JobID, pausedBy string,
 		pausedBy, confirmed, job[:])
 }
 
-// Rollout gives the stages of a job. The error wraps ErrNotFound when it has none.
+// Rollout returns the stages of a job. The error wraps ErrNotFound when it has none.
 func (r *reader) Rollout(ctx context.Context, job call.JobID) (Rollout, error) {
 	return one(ctx, r.q, scanRollout, "roll-out "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
 }
@@ -59,7 +59,7 @@ type Outcome struct {
 	Status call.Status
 }
 
-// Outcomes gives what became of the machines of a job so far.
+// Outcomes returns what became of the machines of a job so far.
 func (r *reader) Outcomes(ctx context.Context, job call.JobID) ([]Outcome, error) {
 	num, err := jobNumber(ctx, r, job)
 	if err != nil {

@@ -33,7 +33,7 @@ func migrate(ctx context.Context, e engine, conn *sql.Conn) error {
 	return nil
 }
 
-// migrationSteps gives all migrations; have is the version of a store, which has to
+// migrationSteps returns all migrations; have is the version of a store, which has to
 // be among them.
 func migrationSteps(have int) ([]string, error) {
 	names, err := fs.Glob(migrations, "migrations/*.sql")

@@ -72,7 +72,7 @@ func newFilled(t testing.TB) filled {
 	return filled{file: b, key: opt.LogKey, note: k.Note()}
 }
 
-// copy gives a copy of the store, and what to open it with.
+// copy returns a copy of the store, and what to open it with.
 func (f filled) copy(t testing.TB, k *storetest.Keeper) (file, store.Options) {
 	t.Helper()
 	path := fresh(t)

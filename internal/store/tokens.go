@@ -33,12 +33,12 @@ func (tx *Tx) DeleteToken(ctx context.Context, id string) error {
 	return tx.exec(ctx, "DELETE FROM tokens WHERE id = $1", id)
 }
 
-// Token gives one token.
+// Token returns one token.
 func (r *reader) Token(ctx context.Context, id string) (enrol.Token, error) {
 	return one(ctx, r.q, tokenColumns.scan, "token "+id, tokenColumns.selection()+" FROM tokens WHERE id = $1", id)
 }
 
-// Tokens gives every token, the oldest first.
+// Tokens returns every token, the oldest first.
 func (r *reader) Tokens(ctx context.Context) ([]enrol.Token, error) {
 	return all(ctx, r.q, tokenColumns.scan, tokenColumns.selection()+" FROM tokens ORDER BY created_ms, id")
 }

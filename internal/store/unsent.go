@@ -23,7 +23,7 @@ func (tx *Tx) ChangeUnsent(ctx context.Context, job call.JobID, names string) er
 	return tx.exec(ctx, "UPDATE meta SET value = $1 WHERE name = $2", names, metaUnsent(job))
 }
 
-// Unsent gives what SetUnsent stored; empty: nothing.
+// Unsent returns what SetUnsent stored; empty: nothing.
 func (r *reader) Unsent(ctx context.Context, job call.JobID) (names string, err error) {
 	names, err = r.Meta(ctx, metaUnsent(job))
 	if errors.Is(err, ErrNotFound) {

@@ -308,7 +308,7 @@ func (w *writer) transact(ctx context.Context, ops []*op, again bool) (*Tx, []by
 	return tx, note, w.commit(ctx)
 }
 
-// newTx gives a transaction in which nothing was done yet.
+// newTx returns a transaction in which nothing was done yet.
 func (w *writer) newTx() *Tx {
 	tx := &Tx{w: w, tree: w.tree.Clone(), epoch: w.epoch, nextJob: w.nextJob}
 	tx.q = tx

@@ -32,7 +32,7 @@ func TestFleetAway(t *testing.T) {
 	}
 }
 
-// waiting gives the names that wait for a signature, each with the fingerprint of its key.
+// waiting returns the names that wait for a signature, each with the fingerprint of its key.
 func (s *site) waiting() map[string]string {
 	s.t.Helper()
 	var doc struct {

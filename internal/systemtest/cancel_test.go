@@ -59,7 +59,7 @@ func TestFleetCancel(t *testing.T) {
 	}
 }
 
-// cgroups says whether agents here give commands cgroups of their own.
+// cgroups reports whether agents here give commands cgroups of their own.
 func cgroups() bool {
 	dir, err := modrun.Cgroup()
 	if err != nil {

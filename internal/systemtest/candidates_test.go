@@ -51,7 +51,7 @@ func (q *quorum) addresses(names ...string) string {
 	return strings.Join(out, ",")
 }
 
-// quorumPort gives a port that is free at the first candidate's address.
+// quorumPort returns a port that is free at the first candidate's address.
 func quorumPort(t *testing.T) int {
 	t.Helper()
 	conn, err := net.ListenPacket("udp", "127.0.1.1:0")

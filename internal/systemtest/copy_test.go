@@ -84,7 +84,7 @@ func image(t *testing.T, path string, size int64, holes bool) [sha256.Size]byte 
 	return [sha256.Size]byte(sum.Sum(nil))
 }
 
-// sumOf gives the digest of a file; false: there is none.
+// sumOf returns the digest of a file; false: there is none.
 func sumOf(t *testing.T, path string) (sum [sha256.Size]byte, ok bool) {
 	t.Helper()
 	f, err := os.Open(path)

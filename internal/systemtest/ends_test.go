@@ -36,7 +36,7 @@ func TestFleetEnds(t *testing.T) {
 
 const year = 365 * day
 
-// rootIn gives the root that a program keeps in a file.
+// rootIn returns the root that a program keeps in a file.
 func (s *site) rootIn(path string) *x509.Certificate {
 	s.t.Helper()
 	b, err := os.ReadFile(path)

@@ -28,7 +28,7 @@ func (s *site) hooks(flags ...string) (noticed, []string) {
 	return n, append(flags, "--config", s.write("overlord.yaml", fmt.Sprintf("hooks: {dir: %s}\n", dir)))
 }
 
-// lines gives what it has noticed, without the JSON behind it, which must be right. What
+// lines returns what it has noticed, without the JSON behind it, which must be right. What
 // was told twice, as may be after a crash, is there once.
 func (n noticed) lines(t *testing.T) []string {
 	t.Helper()

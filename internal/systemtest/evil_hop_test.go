@@ -157,7 +157,7 @@ func (i *impostor) ready(s *session.Session) {
 	i.peers[s.Peer().Name] = s
 }
 
-// peer gives the session of a machine, when it is there.
+// peer returns the session of a machine, when it is there.
 func (i *impostor) peer(name string) *session.Session {
 	i.t.Helper()
 	var s *session.Session
@@ -170,7 +170,7 @@ func (i *impostor) peer(name string) *session.Session {
 	return s
 }
 
-// id gives one that was not used before.
+// id returns one that was not used before.
 func (i *impostor) id() uint64 {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -292,7 +292,7 @@ func (s *site) possessHop(top *site, name string) *evilHop {
 	return h
 }
 
-// dialAs gives a session with an overlord for whoever holds cert.
+// dialAs returns a session with an overlord for whoever holds cert.
 func dialAs(t *testing.T, address string, cert tls.Certificate, h session.Handler) *session.Session {
 	t.Helper()
 	conn, err := session.Dial(t.Context(), address, session.ClientTLS(session.TLSOptions{
@@ -377,7 +377,7 @@ func (o evilOrder) open(name string) *session.Stream {
 	return st
 }
 
-// framed gives bytes behind a length.
+// framed returns bytes behind a length.
 func framed(n uint64, b []byte) []byte { return append(binary.AppendUvarint(nil, n), b...) }
 
 // tell writes events to a stream.
@@ -421,7 +421,7 @@ func (o evilOrder) answerWith(events []byte) {
 	_ = o.h.up.Reply(o.id, &fleetpb.Result{Output: events}) // an error: the top has ended
 }
 
-// eventBytes gives events as tell writes them.
+// eventBytes returns events as tell writes them.
 func eventBytes(t *testing.T, events ...*apipb.CallEvent) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -431,7 +431,7 @@ func eventBytes(t *testing.T, events ...*apipb.CallEvent) []byte {
 	return b.Bytes()
 }
 
-// mine gives the machines that the hop is to reach.
+// mine returns the machines that the hop is to reach.
 func (o evilOrder) mine() []string {
 	names, err := target.Expand(o.d.Reach.GetMachines())
 	if err != nil {
@@ -452,7 +452,7 @@ func (o evilOrder) relay(method string, change func(name string, c *fleetpb.Call
 	o.answer(events...)
 }
 
-// ordered gives an order that root signs, for an impostor to carry.
+// ordered returns an order that root signs, for an impostor to carry.
 func (s *site) ordered(method, args, names string, issued, expiry time.Time) *fleetpb.Delegate {
 	s.t.Helper()
 	list, err := target.Expand(names)

@@ -49,7 +49,7 @@ func minted(t *testing.T, ca *x509.Certificate, key any, uri string, chain ...*x
 	return cert
 }
 
-// admitted says whether an overlord lets the holder of cert begin a session.
+// admitted reports whether an overlord lets the holder of cert begin a session.
 func admitted(t *testing.T, address string, cert tls.Certificate) bool {
 	t.Helper()
 	conn, err := session.Dial(t.Context(), address, session.ClientTLS(session.TLSOptions{

@@ -31,7 +31,7 @@ func (i *impostor) delegate(name string, d *fleetpb.Delegate) asked {
 	return i.send(name, &fleetpb.Call{Method: session.MethodDelegate, Args: args})
 }
 
-// delegation gives the CALL of an order.
+// delegation returns the CALL of an order.
 func delegation(t *testing.T, d *fleetpb.Delegate) []byte {
 	t.Helper()
 	args, err := proto.Marshal(d)

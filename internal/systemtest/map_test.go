@@ -41,7 +41,7 @@ func (d *daemon) freeze() {
 	})
 }
 
-// mapText gives the map's file.
+// mapText returns the map's file.
 func (s *site) mapText() string {
 	s.t.Helper()
 	b, err := os.ReadFile(filepath.Join(s.state, "map"))

@@ -58,7 +58,7 @@ func (s *site) calls(method string) {
 	})
 }
 
-// sleepers gives those who run sleep(1) with these words.
+// sleepers returns those who run sleep(1) with these words.
 func sleepers(seconds string) (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, f := range files {

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// processes gives the ids of the processes whose command line, words joined by
+// processes returns the ids of the processes whose command line, words joined by
 // blanks, fits.
 func processes(t *testing.T, fits func(line string) bool) []int {
 	t.Helper()
@@ -42,7 +42,7 @@ func holding(text string) func(string) bool {
 	return func(line string) bool { return strings.Contains(line, text) }
 }
 
-// naps gives a duration for sleep(1) that no other test uses, and how to find
+// naps returns a duration for sleep(1) that no other test uses, and how to find
 // the processes that sleep so long. What is left of them ends with the test.
 func naps(t *testing.T, seconds int) (argument string, find func() []int) {
 	t.Helper()

@@ -53,7 +53,7 @@ func testRollout(t *testing.T, binary string) {
 	s.root.run("audit", "verify").exits(0)
 }
 
-// newest gives the id of the newest job.
+// newest returns the id of the newest job.
 func (s *site) newest() string {
 	s.t.Helper()
 	var list struct{ Jobs []struct{ Job string } }

@@ -142,7 +142,7 @@ func (s *site) status() *apipb.StatusResponse {
 	return st.Msg
 }
 
-// machine gives what the overlord knows of a minion; nil: nothing.
+// machine returns what the overlord knows of a minion; nil: nothing.
 func (s *site) machine(name string) *apipb.Minion {
 	s.t.Helper()
 	resp, err := s.conn.Fleet.Minions(s.t.Context(), connect.NewRequest(&apipb.MinionsRequest{Target: name}))
@@ -274,7 +274,7 @@ func (d *daemon) hasEnded() bool {
 	}
 }
 
-// said gives everything that processes of this name have logged.
+// said returns everything that processes of this name have logged.
 func (d *daemon) said() string {
 	b, err := os.ReadFile(d.log)
 	if err != nil {

@@ -47,7 +47,7 @@ func tree(t *testing.T, binary string) (top, mid, low *site) {
 	return top, mid, low
 }
 
-// orders gives the words of an order to an overlord elsewhere in the fleet.
+// orders returns the words of an order to an overlord elsewhere in the fleet.
 func (s *site) orders(words ...string) []string {
 	return append(words, "--context", "alice", "--overlord", s.address)
 }

@@ -61,7 +61,7 @@ func (f *forest) of(t *testing.T) *forest {
 	return &g
 }
 
-// behind gives the names of those below a node at any depth, sorted.
+// behind returns the names of those below a node at any depth, sorted.
 func behind(nodes ...*fleettest.TreeNode) (list []string) {
 	for _, n := range nodes {
 		list = append(append(list, names(n.Below)...), behind(n.Below...)...)

@@ -111,7 +111,7 @@ func (y *lasting) measure(g growth) {
 	}
 }
 
-// has gives what an overlord, a machine and a sub-overlord have now.
+// has returns what an overlord, a machine and a sub-overlord have now.
 func (y *lasting) has() map[string]float64 {
 	y.t.Helper()
 	now := make(map[string]float64)
@@ -178,7 +178,7 @@ func (y *lasting) rows() map[string]float64 {
 	return out
 }
 
-// sqliteQuery gives the one value of a query on an overlord's store.
+// sqliteQuery returns the one value of a query on an overlord's store.
 func sqliteQuery(t *testing.T, path, query string) (value string) {
 	t.Helper()
 	db, err := sql.Open("sqlite", "file:"+path+"?mode=ro&_pragma=busy_timeout(10000)")

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// suspended gives how long the host has been suspended since it booted. Go's monotonic
+// suspended returns how long the host has been suspended since it booted. Go's monotonic
 // clock does not count that.
 func suspended() time.Duration {
 	var all, awake unix.Timespec

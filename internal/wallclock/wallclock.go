@@ -35,7 +35,7 @@ type Mark struct {
 // since any fixed moment, whatever was done to the date.
 type Clocks func() (wall time.Time, passed time.Duration)
 
-// Of gives the clocks of this host, as time.Now has both. Those of another now, which gives
+// Of returns the clocks of this host, as time.Now has both. Those of another now, which gives
 // a date alone, never go apart.
 func Of(now func() time.Time) Clocks {
 	start := now()
@@ -68,10 +68,10 @@ func New(clocks Clocks, last Mark) *Watch {
 	return w
 }
 
-// Began gives what the process before saw last, if this one began with a clock in doubt.
+// Began returns what the process before saw last, if this one began with a clock in doubt.
 func (w *Watch) Began() (seen time.Time, doubt bool) { return w.seen, !w.seen.IsZero() }
 
-// Look gives the time, and whether it may decide what is removed: whatever looks too old
+// Look returns the time, and whether it may decide what is removed: whatever looks too old
 // when sure is false stays.
 func (w *Watch) Look() (now time.Time, sure bool) {
 	w.mu.Lock()
@@ -89,7 +89,7 @@ func (w *Watch) look() (now time.Time, sure bool) {
 	return now, passed >= w.until
 }
 
-// Jumped gives how far the wall clock has jumped since it was asked before; after New also
+// Jumped returns how far the wall clock has jumped since it was asked before; after New also
 // how long it is since the earlier process saw it, if that is a doubt. 0: it has not.
 func (w *Watch) Jumped() time.Duration {
 	w.mu.Lock()
@@ -99,7 +99,7 @@ func (w *Watch) Jumped() time.Duration {
 	return by
 }
 
-// Mark gives what is to be kept for the next process.
+// Mark returns what is to be kept for the next process.
 func (w *Watch) Mark() Mark {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -59,7 +59,7 @@ func (m missing) words(noun string) string {
 
 const mostNear = 4
 
-// nearest gives those of some names that somebody may have meant, the likeliest first.
+// nearest returns those of some names that somebody may have meant, the likeliest first.
 func nearest(name string, names []string) []string {
 	type scored struct {
 		name  string

@@ -17,7 +17,7 @@ import (
 // factsPath is where the facts stand in an expression.
 const factsPath = "facts"
 
-// typeName gives the name of the type of the objects at a path: one that no
+// typeName returns the name of the type of the objects at a path: one that no
 // expression can say, since the checker takes "facts.cpu" for a type's name
 // before it takes it for a field.
 func typeName(path string) string { return "/" + strings.ReplaceAll(path, ".", "/") }
@@ -56,7 +56,7 @@ func (l *Language) add(path string, fields []module.Field) *object {
 	return o
 }
 
-// only gives the type with these fields alone, so that no others are decoded;
+// only returns the type with these fields alone, so that no others are decoded;
 // nil: with all.
 func (o *object) only(names map[string]bool) *object {
 	if names == nil {
@@ -98,7 +98,7 @@ func (f field) celType() *cel.Type {
 
 var errFacts = errors.New("not a JSON object")
 
-// decode gives facts as CEL takes them: what the schema does not know, and what
+// decode returns facts as CEL takes them: what the schema does not know, and what
 // is of another type, is left out.
 func (o *object) decode(doc []byte) (map[string]any, error) {
 	if len(doc) == 0 || len(o.fields) == 0 {

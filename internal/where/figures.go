@@ -112,14 +112,14 @@ func reach(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 	}
 }
 
-// String gives the expression's text.
+// String returns the expression's text.
 func (c *Condition) String() string { return c.text }
 
-// Names gives the fields that the expression needs, sorted; with a colon and the key
+// Names returns the fields that the expression needs, sorted; with a colon and the key
 // behind it where only that one is.
 func (c *Condition) Names() []string { return c.names }
 
-// Judge says whether the condition holds for a document, a JSON object, and with which
+// Judge reports whether the condition holds for a document, a JSON object, and with which
 // figures ("disk["/"].percent = 93"). lacks says why it cannot be said, as when the
 // document lacks something. An error means that ctx has ended.
 func (c *Condition) Judge(ctx context.Context, doc []byte) (holds bool, figures string, lacks, err error) {

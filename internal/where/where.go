@@ -123,7 +123,7 @@ func (l *Language) compile(text string, options ...cel.ProgramOption) (*cel.Ast,
 	return tree, prog, nil
 }
 
-// used gives the facts that an expression speaks of; nil: it may be all.
+// used returns the facts that an expression speaks of; nil: it may be all.
 func used(tree *cel.Ast) map[string]bool {
 	out := make(map[string]bool)
 	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
@@ -139,7 +139,7 @@ func used(tree *cel.Ast) map[string]bool {
 	return out
 }
 
-// groupsOf gives the groups that an expression asks for by name, each once and
+// groupsOf returns the groups that an expression asks for by name, each once and
 // sorted, and whether it looks at the list in another way.
 func groupsOf(tree *cel.Ast) (named []string, all bool) {
 	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
@@ -157,7 +157,7 @@ func groupsOf(tree *cel.Ast) (named []string, all bool) {
 	return slices.Compact(named), all
 }
 
-// member gives X when the list stands in "X" in groups.
+// member returns X when the list stands in "X" in groups.
 func member(list ast.NavigableExpr) (string, bool) {
 	in, ok := list.Parent()
 	if !ok || in.Kind() != ast.CallKind || in.AsCall().FunctionName() != operators.In {
@@ -171,10 +171,10 @@ func member(list ast.NavigableExpr) (string, bool) {
 	return name, ok
 }
 
-// String gives the expression's text.
+// String returns the expression's text.
 func (e *Expr) String() string { return e.text }
 
-// Groups gives the groups that the expression asks for by name, as in
+// Groups returns the groups that the expression asks for by name, as in
 // "web" in groups: each once and sorted, as they are written. all says that it
 // looks at the list of a machine's groups in another way, too.
 func (e *Expr) Groups() (named []string, all bool) { return e.named, e.all }
@@ -186,7 +186,7 @@ type Machine struct {
 	Facts  []byte   // a JSON object; empty: it never sent any
 }
 
-// Judge says whether a machine matches. lacks says why it could not be judged,
+// Judge reports whether a machine matches. lacks says why it could not be judged,
 // as when it lacks a fact; then it does not match. An error means that nobody
 // can be judged any more: ctx has ended.
 func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err error) {

@@ -222,7 +222,7 @@ func (a *app) completeFlagNode(cmd *cobra.Command, _ []string, word string) ([]s
 	return a.completeNodes(1, nil)(cmd, nil, word)
 }
 
-// request gives what the flags say.
+// request returns what the flags say.
 func (f *instanceFlags) request(name string, given func(flag string) bool) (*apipb.ClusterInstanceRequest, error) {
 	r := &apipb.ClusterInstanceRequest{Name: name, Nics: f.nics, SetNics: len(f.nics) > 0 || f.noNICs, SetDisks: len(f.disks) > 0 || f.noDisks}
 	if f.noNICs && len(f.nics) > 0 || f.noDisks && len(f.disks) > 0 {

@@ -209,7 +209,7 @@ func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
 	return c.print(hashes, err)
 }
 
-// pending gives the minions that wait and match, sorted, each once.
+// pending returns the minions that wait and match, sorted, each once.
 func (c *certmaster) pending(ctx context.Context, host string) ([]string, error) {
 	resp, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: host}))
 	if err != nil {
@@ -224,7 +224,7 @@ func (c *certmaster) pending(ctx context.Context, host string) ([]string, error)
 	return sortedOnce(out), nil
 }
 
-// signed gives the minions that have a certificate that counts and match one of hosts, or
+// signed returns the minions that have a certificate that counts and match one of hosts, or
 // all; sorted, each once.
 func (c *certmaster) signed(ctx context.Context, hosts ...string) (out []string, err error) {
 	if len(hosts) == 0 {

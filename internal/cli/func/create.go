@@ -166,7 +166,7 @@ func (a *app) createModule(m *newModule) error {
 	return a.Text("Your module is ready to be hacked on. Wrote out to %s.\n", name)
 }
 
-// program gives the text of the module's program, which is a module that works.
+// program returns the text of the module's program, which is a module that works.
 func (m *newModule) program() (string, error) {
 	form, ok := map[string]string{"python": pythonForm, "sh": shellForm}[m.lang]
 	if !ok {

@@ -78,7 +78,7 @@ search, and prints only those that found something.`,
 	return cmd
 }
 
-// searching gives the modules of machines that have a grep of their own: that which all
+// searching returns the modules of machines that have a grep of their own: that which all
 // others have finds nothing.
 func searching(ctx context.Context, conn *client.Conn, has map[string]any) ([]string, error) {
 	all := make(map[string]bool)

@@ -111,7 +111,7 @@ func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
 	return do[0]()
 }
 
-// matching gives the groups whose names match, without those of --exclude.
+// matching returns the groups whose names match, without those of --exclude.
 func (g *funcGroup) matching(groups map[string][]string, word string) ([]string, error) {
 	want, err := target.Glob(cli.GroupName(word))
 	if err != nil {
@@ -282,7 +282,7 @@ func (g *funcGroup) hosts(_ context.Context, _ *client.Conn, groups map[string][
 	return g.a.Text("%s\n", literal(slices.Compact(all)))
 }
 
-// among gives the members of a group that are meant.
+// among returns the members of a group that are meant.
 func (g *funcGroup) among(groups map[string][]string, m membership) ([]string, error) {
 	env := target.Env{Known: groups[m.group], Group: func(name string) ([]string, bool) { in, ok := groups[name]; return in, ok }}
 	named := func(expr string) ([]string, error) {

@@ -43,7 +43,7 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		g.Method, g.Effect, cli.Plural(n, "minion"), n, funcUpTo)
 }
 
-// writtenOut says whether a target is names alone.
+// writtenOut reports whether a target is names alone.
 func writtenOut(target string) bool {
 	for part := range strings.FieldsFuncSeq(target, func(r rune) bool { return r == ';' || r == ',' }) {
 		if _, err := call.ParseName(strings.TrimSpace(part)); err != nil {

@@ -236,7 +236,7 @@ func (f *funcImport) hasToken(ctx context.Context, names []string) (until string
 	return "", nil
 }
 
-// chosen gives the machines that --only leaves.
+// chosen returns the machines that --only leaves.
 func (f *funcImport) chosen(machines []string) ([]string, error) {
 	if f.only == "" {
 		return slices.Clone(machines), nil

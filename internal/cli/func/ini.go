@@ -67,5 +67,5 @@ func uncommented(value string) string {
 	return value
 }
 
-// String gives where it is and what is wrong.
+// String returns where it is and what is wrong.
 func (p iniProblem) String() string { return fmt.Sprintf("line %d: %s", p.Line, p.Why) }

@@ -147,7 +147,7 @@ func (v *inventory) scan(ctx context.Context) error {
 // module .git.
 var methodShape = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)+$`)
 
-// place gives the file of a method's answer; false: the name cannot be one.
+// place returns the file of a method's answer; false: the name cannot be one.
 func place(machine, method string) (string, bool) {
 	if len(method) > call.MaxMethod || !methodShape.MatchString(method) {
 		return "", false
@@ -204,7 +204,7 @@ func (v *inventory) gather(ctx context.Context) error {
 	return group.Wait()
 }
 
-// wants says whether the options name a method.
+// wants reports whether the options name a method.
 func (v *inventory) wants(method string) bool {
 	mod, name := moduleOf(method)
 	among := func(list, name string) bool {

@@ -240,7 +240,7 @@ func (l *funcLine) print(f funccall.Format, v any) error {
 	return l.a.Flush()
 }
 
-// funcErrors gives the machines of values that are errors.
+// funcErrors returns the machines of values that are errors.
 func funcErrors(values map[string]any) []string {
 	var failed []string
 	for name, v := range values {

@@ -38,7 +38,7 @@ func (o *oldFunc) readACLs(s spot) error {
 	return nil
 }
 
-// translate gives an access list line by line: comments stay, and what cannot be taken
+// translate returns an access list line by line: comments stay, and what cannot be taken
 // becomes one that says why.
 func (o *oldFunc) translate(name string, text []byte) oldACL {
 	out, n := oldACL{name: name}, 0
@@ -76,7 +76,7 @@ var (
 	oldHash     = regexp.MustCompile(`(-[0-9]{5,}\*|[^*])$`)     // a pattern that says something of the hash
 )
 
-// identity gives who is meant by CN-HASH, or a pattern of it, as that is here: the hash is
+// identity returns who is meant by CN-HASH, or a pattern of it, as that is here: the hash is
 // of the whole subject, which certmaster filled with more than the name. Why says that
 // nobody is. Nobody may be meant whom the old line did not mean.
 func (o *oldFunc) identity(who string) (now, why string) {
@@ -120,7 +120,7 @@ func (o *oldFunc) pattern(who string) (now, why string) {
 	return who, ""
 }
 
-// hashOf gives the CN-HASH that a machine has here; empty: none. It is asked for each line
+// hashOf returns the CN-HASH that a machine has here; empty: none. It is asked for each line
 // of the access lists.
 func (o *oldFunc) hashOf(name string) string {
 	if hash, known := o.hashes[name]; known {

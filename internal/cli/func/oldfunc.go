@@ -98,7 +98,7 @@ func (p oldPlaces) spot(flag, usual string) (spot, error) {
 	return spot{tree, name, filepath.Join(dir, name)}, nil
 }
 
-// read gives a file, of the spot itself or below it. What would make us wait, such as a
+// read returns a file, of the spot itself or below it. What would make us wait, such as a
 // FIFO, is refused.
 func (s spot) read(below string) ([]byte, error) {
 	f, err := s.tree.OpenFile(path.Join(s.name, below), os.O_RDONLY|syscall.O_NONBLOCK, 0)
@@ -112,7 +112,7 @@ func (s spot) read(below string) ([]byte, error) {
 	return cli.ReadLimited(f, maxOldFile)
 }
 
-// names gives the files of a directory that have an ending, sorted, without it.
+// names returns the files of a directory that have an ending, sorted, without it.
 func (s spot) names(ending string) ([]string, error) {
 	entries, err := fs.ReadDir(s.tree.FS(), s.name)
 	var out []string
@@ -263,7 +263,7 @@ func (o *oldFunc) parseGroups(file string, text []byte) {
 	slices.SortFunc(o.groups, func(a, b oldGroup) int { return strings.Compare(a.name, b.name) })
 }
 
-// members gives the machines that the entries of a group stood for. Func passed over those
+// members returns the machines that the entries of a group stood for. Func passed over those
 // that had no certificate.
 func (o *oldFunc) members(where, hosts string) (out []string) {
 	var without []string

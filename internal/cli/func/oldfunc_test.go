@@ -215,7 +215,7 @@ func FuzzOldCert(f *testing.F) {
 	})
 }
 
-// leftOut gives what is left out of a name, with the reasons.
+// leftOut returns what is left out of a name, with the reasons.
 func (o *oldFunc) leftOut(name string) string {
 	var why []string
 	for _, d := range o.left {

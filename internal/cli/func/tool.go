@@ -213,7 +213,7 @@ func (t *funcTool) line(format string, args ...any) error {
 	return t.a.Write([]byte(cli.EscapeLine(fmt.Sprintf(format, args...)) + "\n"))
 }
 
-// textOf gives a value of an answer as text.
+// textOf returns a value of an answer as text.
 func textOf(v any) string {
 	switch v := v.(type) {
 	case string:

@@ -171,7 +171,7 @@ func (a *app) findUserRoot() *cobra.Command {
 	return cmd
 }
 
-// linesIn gives what a module's method grep has found, which it tells by method, as
+// linesIn returns what a module's method grep has found, which it tells by method, as
 // lines.
 func linesIn(v any) []string {
 	var out []string
@@ -185,7 +185,7 @@ func linesIn(v any) []string {
 	return out
 }
 
-// wordsIn gives the values of a list as texts, or the one that a value is.
+// wordsIn returns the values of a list as texts, or the one that a value is.
 func wordsIn(v any) []string {
 	list, ok := v.([]any)
 	if !ok {
@@ -234,7 +234,7 @@ func (a *app) psCompareRoot() *cobra.Command {
 	return cmd
 }
 
-// commandsIn gives the commands in the lines of ps axw: what is behind process id,
+// commandsIn returns the commands in the lines of ps axw: what is behind process id,
 // terminal, state and time.
 func commandsIn(v any) map[string]bool {
 	out := make(map[string]bool)
@@ -305,7 +305,7 @@ module virt, which is among the examples for modules of a site's own.` + toolHel
 	return cmd
 }
 
-// vmState gives the word that Func had for a state of libvirt's.
+// vmState returns the word that Func had for a state of libvirt's.
 func vmState(v any) string {
 	switch s := textOf(v); s {
 	case "no state", "idle":
@@ -328,7 +328,7 @@ func vmStarts(v any) string {
 	return known(v)
 }
 
-// known gives a value as text, and a question mark for none.
+// known returns a value as text, and a question mark for none.
 func known(v any) string {
 	if s := textOf(v); s != "" {
 		return s

@@ -274,7 +274,7 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	return nil, cli.Usagef("No such local method: %s", name)
 }
 
-// openJobs gives the codes of jobs by their ids: those of the last hour, and what has
+// openJobs returns the codes of jobs by their ids: those of the last hour, and what has
 // not ended.
 func (t *funcTool) openJobs(ctx context.Context) (any, error) {
 	jobs, err := t.conn.Jobs(ctx, client.JobFilter{Limit: 1000})

@@ -268,7 +268,7 @@ func (a *app) completeNodeSet(cmd *cobra.Command, words []string, word string) (
 		cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-// remoteCapsules gives the names of the overlord's capsules.
+// remoteCapsules returns the names of the overlord's capsules.
 func remoteCapsules(ctx context.Context, conn *client.Conn, prefix string) ([]string, error) {
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {

@@ -60,7 +60,7 @@ func rulesFlag(cmd *cobra.Command, rules *string) {
 	}
 }
 
-// read gives the node, the state and the rules of a command line. What no flag
+// read returns the node, the state and the rules of a command line. What no flag
 // says the overlord is asked for, if one is there and --statedir names no other place.
 func (f *nodeFlags) read(ctx context.Context, a *app, cmd *cobra.Command, words []string) (nodescript.Node, string, nodescript.Rules, error) {
 	if err := f.askOverlord(ctx, a, cmd, words[0]); err != nil {

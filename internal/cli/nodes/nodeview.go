@@ -81,7 +81,7 @@ func nodeInfoOf(n *apipb.Node) nodeInfo {
 	return d
 }
 
-// held says whether nobody approved the node.
+// held reports whether nobody approved the node.
 func (d *nodeInfo) held() bool { return d.Approved == nil }
 
 // note says what needs somebody's attention.

@@ -23,7 +23,7 @@ func (f *StatedirFlag) on(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.dir, "statedir", "", "`DIR` that holds nodescripts/ and vnfs/ (default: as the overlord of this host has it)")
 }
 
-// Find gives the directory: the flag's; that of the overlord on this host, which says
+// Find returns the directory: the flag's; that of the overlord on this host, which says
 // it while it runs and has it in its configuration otherwise; else perceus/ in the overlord's state.
 func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 	if f.dir != "" {

@@ -242,7 +242,7 @@ func (p *perceus) showFields(nodes []*apipb.Node) error {
 	return nil
 }
 
-// perceusFields gives a node's fields as Perceus kept them: nothing in the place of 0,
+// perceusFields returns a node's fields as Perceus kept them: nothing in the place of 0,
 // an IPv4 address as one number, a time in seconds of the epoch.
 func perceusFields(n *apipb.Node) [][2]string {
 	enabled, debug, contact, addr := "", "", "", n.GetAddress()
@@ -388,7 +388,7 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 	return p.info("Node '%s' has been replaced.", words[0])
 }
 
-// primaryGroups gives the groups of nodes, sorted, with their nodes.
+// primaryGroups returns the groups of nodes, sorted, with their nodes.
 func primaryGroups(nodes []*apipb.Node) (names []string, of map[string][]string) {
 	of = make(map[string][]string)
 	for _, n := range nodes {

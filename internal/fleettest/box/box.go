@@ -166,7 +166,7 @@ func (b *Box) Do(argv ...string) string {
 // inside is the variable that a test in a box finds in its environment.
 const inside = "DOMINION_INSIDE_BOX"
 
-// Inside says whether this test was started by DoTest.
+// Inside reports whether this test was started by DoTest.
 func Inside() bool { return os.Getenv(inside) != "" }
 
 // DoTest runs one test of the calling test's own program in the machine,

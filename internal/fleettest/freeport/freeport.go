@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Address gives a free address on loopback for network, "tcp" or "udp", until the test
+// Address returns a free address on loopback for network, "tcp" or "udp", until the test
 // ends. The port is none of those that Linux gives to who asks for any (32768 and above),
 // and other tests are kept from it by a socket at the same port of the other network.
 func Address(t testing.TB, network string) string {

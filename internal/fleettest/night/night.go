@@ -12,7 +12,7 @@ import (
 // On reports whether `make night` runs the tests.
 func On() bool { return os.Getenv("DOMINION_NIGHT") != "" }
 
-// Or gives the first value in `make test`, and the second in `make night`.
+// Or returns the first value in `make test`, and the second in `make night`.
 func Or[T any](day, night T) T {
 	if On() {
 		return night

@@ -188,7 +188,7 @@ func (s *Site) remove(name string) {
 	}
 }
 
-// caller gives CN-HASH as certmaster-ca --list-cert-hash did: by the hash of today's
+// caller returns CN-HASH as certmaster-ca --list-cert-hash did: by the hash of today's
 // OpenSSL, or by hash_old, that before 1.0.
 func (s *Site) caller(cert, hash string) string {
 	s.t.Helper()

@@ -88,7 +88,7 @@ func Start(ctx context.Context, conn *client.Conn, target string, opt Options, m
 	return &Job{Job: job, method: order, facts: opt.Facts != nil, results: failed}, nil
 }
 
-// refused gives every machine of the target the same error, and asks none.
+// refused returns every machine of the target the same error, and asks none.
 func refused(ctx context.Context, conn *client.Conn, target string, opt Options, e *funcd.Exception) (*Job, error) {
 	c, err := conn.Target(target, opt.Options)
 	if err != nil {
@@ -149,7 +149,7 @@ func (j *Job) Close() error {
 	return j.Job.Close()
 }
 
-// Results gives one result for each machine as they come, those whose facts did not
+// Results returns one result for each machine as they come, those whose facts did not
 // match left out. A pair with an error is the last.
 func (j *Job) Results() iter.Seq2[Result, error] {
 	return func(yield func(Result, error) bool) {
@@ -195,7 +195,7 @@ func (j *Job) Values() (map[string]any, error) {
 	return out, nil
 }
 
-// value gives what a machine answered as Func would; false: its facts did not match.
+// value returns what a machine answered as Func would; false: its facts did not match.
 func (j *Job) value(r call.Result) (any, bool) {
 	trace := fmt.Sprintf("see: dominion job results %s", j.ID)
 	if j.ID.IsZero() {
@@ -221,13 +221,13 @@ func (j *Job) value(r call.Result) (any, bool) {
 	return v, true
 }
 
-// IsError says whether a value tells of an error: ["REMOTE_ERROR", TYPE, MESSAGE, TRACE].
+// IsError reports whether a value tells of an error: ["REMOTE_ERROR", TYPE, MESSAGE, TRACE].
 func IsError(v any) bool {
 	list, _ := v.([]any)
 	return len(list) > 0 && list[0] == "REMOTE_ERROR"
 }
 
-// ErrorText gives the type and the message of a value for which IsError holds.
+// ErrorText returns the type and the message of a value for which IsError holds.
 func ErrorText(v any) (kind, message string) {
 	list, _ := v.([]any)
 	at := func(i int) string {
@@ -240,7 +240,7 @@ func ErrorText(v any) (kind, message string) {
 	return at(1), at(2)
 }
 
-// Declared says whether machines have a method, "process.grep", that is its module's own,
+// Declared reports whether machines have a method, "process.grep", that is its module's own,
 // and not only what every module has.
 func Declared(ctx context.Context, conn *client.Conn, method string) (bool, error) {
 	schemas, err := conn.Schemas(ctx)

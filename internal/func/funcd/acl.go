@@ -26,7 +26,7 @@ type Entry struct {
 	Methods  []string // patterns of names on the wire, without async.
 }
 
-// String gives the line again.
+// String returns the line again.
 func (e Entry) String() string { return e.Identity + " = " + strings.Join(e.Methods, ", ") }
 
 // ParseACL reads an access list in Func's format: lines IDENTITY = METHOD[, METHOD…],
@@ -115,7 +115,7 @@ func NewPeer(v pki.Verified, address string) Peer {
 	return p
 }
 
-// CertHash gives CN-HASH of a certificate, the hash in decimal.
+// CertHash returns CN-HASH of a certificate, the hash in decimal.
 func CertHash(cert *x509.Certificate) (string, error) {
 	h, err := pki.NameHash(cert.RawSubject)
 	if err != nil {
@@ -124,7 +124,7 @@ func CertHash(cert *x509.Certificate) (string, error) {
 	return cert.Subject.CommonName + "-" + strconv.FormatUint(uint64(h), 10), nil
 }
 
-// HashOf gives the CN-HASH of the certificates that a machine of this name has in this
+// HashOf returns the CN-HASH of the certificates that a machine of this name has in this
 // fleet, whoever signs them; false when the name is too long for a CN, so that only
 // ROLE/NAME means the machine.
 func HashOf(name string) (string, bool) {
@@ -140,10 +140,10 @@ func HashOf(name string) (string, bool) {
 	return subject.CommonName + "-" + strconv.FormatUint(uint64(h), 10), err == nil
 }
 
-// String gives the identity: "minion/web2".
+// String returns the identity: "minion/web2".
 func (p Peer) String() string { return p.Identity.String() }
 
-// is says whether a pattern of an access list names the peer: * everybody, one
+// is reports whether a pattern of an access list names the peer: * everybody, one
 // with a slash ROLE/NAME, any other CN-HASH.
 func (p Peer) is(pattern string) bool {
 	switch {
@@ -161,10 +161,10 @@ type Rules struct{ entries []Entry }
 // NewRules makes rules of entries.
 func NewRules(entries ...Entry) *Rules { return &Rules{entries} }
 
-// Entries gives the lines; they are not to be changed.
+// Entries returns the lines; they are not to be changed.
 func (r *Rules) Entries() []Entry { return r.entries }
 
-// Allow says whether any line that names the peer names the method, by its whole
+// Allow reports whether any line that names the peer names the method, by its whole
 // name without async. Nothing is allowed that no line allows.
 func (r *Rules) Allow(p Peer, method string) bool {
 	for _, e := range r.entries {
@@ -180,7 +180,7 @@ func (r *Rules) Allow(p Peer, method string) bool {
 	return false
 }
 
-// Names says whether any line names the peer.
+// Names reports whether any line names the peer.
 func (r *Rules) Names(p Peer) bool {
 	for _, e := range r.entries {
 		if p.is(e.Identity) {

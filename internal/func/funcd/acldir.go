@@ -61,7 +61,7 @@ func (a *ACL) Reload() {
 	a.look()
 }
 
-// Rules gives the access lists as they are now.
+// Rules returns the access lists as they are now.
 func (a *ACL) Rules() *Rules {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -221,7 +221,7 @@ func above(path string) error {
 	return nil
 }
 
-// ours says whether a file belongs to root or to the user that we are.
+// ours reports whether a file belongs to root or to the user that we are.
 func ours(info fs.FileInfo) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	return ok && (st.Uid == 0 || int(st.Uid) == os.Geteuid())

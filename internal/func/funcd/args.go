@@ -13,10 +13,10 @@ import (
 // not fit is an *Exception, as Python would raise one. A nil counts as left out.
 type Args []any
 
-// Has says whether argument i was given.
+// Has reports whether argument i was given.
 func (a Args) Has(i int) bool { return i < len(a) && a[i] != nil }
 
-// Text gives argument i as str() of Python would; other when it was left out.
+// Text returns argument i as str() of Python would; other when it was left out.
 func (a Args) Text(i int, other string) string {
 	if !a.Has(i) {
 		return other
@@ -24,7 +24,7 @@ func (a Args) Text(i int, other string) string {
 	return text(a[i])
 }
 
-// Int gives argument i as a whole number.
+// Int returns argument i as a whole number.
 func (a Args) Int(i, other int) (int, error) {
 	if !a.Has(i) {
 		return other, nil
@@ -36,7 +36,7 @@ func (a Args) Int(i, other int) (int, error) {
 	return int(f), nil
 }
 
-// Float gives argument i as a number.
+// Float returns argument i as a number.
 func (a Args) Float(i int, other float64) (float64, error) {
 	if !a.Has(i) {
 		return other, nil
@@ -44,7 +44,7 @@ func (a Args) Float(i int, other float64) (float64, error) {
 	return asFloat(a[i])
 }
 
-// Bool gives argument i as a boolean: of texts, "", 0, false, f, no, n, off and none are
+// Bool returns argument i as a boolean: of texts, "", 0, false, f, no, n, off and none are
 // false, whatever their case, and every other one is true.
 func (a Args) Bool(i int, other bool) bool {
 	if !a.Has(i) {
@@ -68,7 +68,7 @@ func (a Args) Bool(i int, other bool) bool {
 	return true
 }
 
-// Bytes gives argument i as bytes: those of a Binary, or of a text. It is nil only when
+// Bytes returns argument i as bytes: those of a Binary, or of a text. It is nil only when
 // the argument was left out.
 func (a Args) Bytes(i int) []byte {
 	if !a.Has(i) {
@@ -80,7 +80,7 @@ func (a Args) Bytes(i int) []byte {
 	return []byte(text(a[i]))
 }
 
-// Texts gives argument i as a list of texts: its elements, or itself when it is none.
+// Texts returns argument i as a list of texts: its elements, or itself when it is none.
 func (a Args) Texts(i int) []string {
 	if !a.Has(i) {
 		return nil
@@ -92,7 +92,7 @@ func (a Args) Texts(i int) []string {
 	return texts(list)
 }
 
-// Rest gives all arguments from i on as texts, for a method that takes any number.
+// Rest returns all arguments from i on as texts, for a method that takes any number.
 func (a Args) Rest(i int) []string {
 	if i >= len(a) {
 		return nil
@@ -108,7 +108,7 @@ func texts(list []any) []string {
 	return out
 }
 
-// Map gives argument i as texts by name; nil when it is no struct.
+// Map returns argument i as texts by name; nil when it is no struct.
 func (a Args) Map(i int) map[string]string {
 	if !a.Has(i) {
 		return nil

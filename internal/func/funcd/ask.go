@@ -53,7 +53,7 @@ func Ask(schemas []module.Schema, name string, facts any, args []any) (method st
 	return AboutName, doc, err
 }
 
-// listArgs gives the arguments of a method that Orders made.
+// listArgs returns the arguments of a method that Orders made.
 func listArgs(facts any, args []any) (json.RawMessage, error) {
 	args = slices.Concat([]any{}, args)
 	if facts != nil {
@@ -70,7 +70,7 @@ func listArgs(facts any, args []any) (json.RawMessage, error) {
 	return json.Marshal(map[string]string{"args": string(list)})
 }
 
-// Answer gives the value in the answer to an order that Ask made: xmlrpc values, in
+// Answer returns the value in the answer to an order that Ask made: xmlrpc values, in
 // which a text may have characters that XML cannot carry (xmlrpc.Text).
 func Answer(method string, doc []byte) (any, error) {
 	v, err := decode(doc, func(s string) any { return s })
@@ -112,7 +112,7 @@ func Guarded(v any) (value any, matched, ok bool) {
 // raised is how the failure of a method with Func's shape begins that was an *Exception.
 var raised = regexp.MustCompile(`^((?:[A-Za-z_]\w*\.)+[A-Z]\w*):(?: |$)`)
 
-// ErrorOf gives Func's form of an error, ["REMOTE_ERROR", TYPE, MESSAGE, TRACE], for a
+// ErrorOf returns Func's form of an error, ["REMOTE_ERROR", TYPE, MESSAGE, TRACE], for a
 // machine that did not answer an order, or an error of Ask. trace says where more is
 // known.
 func ErrorOf(err error, trace string) []any {

@@ -286,7 +286,7 @@ func typeFor(err error) (kind, message string) {
 	return TypeFuncException, e.Error()
 }
 
-// codeOf gives the code for a record: an exception is a failure of the method.
+// codeOf returns the code for a record: an exception is a failure of the method.
 func codeOf(err error) call.Code {
 	if e, ok := errors.AsType[*Exception](err); ok {
 		if e.Type == typeNoModule || e.Type == typeNoMethod {
@@ -297,7 +297,7 @@ func codeOf(err error) call.Code {
 	return call.CodeOf(err)
 }
 
-// detailOf gives what stands beside the code in a record.
+// detailOf returns what stands beside the code in a record.
 func detailOf(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail

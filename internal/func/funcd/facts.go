@@ -76,7 +76,7 @@ func guarded(facts func() []Fact, args []any, run func([]any) (any, error)) (val
 	return value, false, err
 }
 
-// Wire gives the value as XML-RPC can carry it.
+// Wire returns the value as XML-RPC can carry it.
 func (f Fact) Wire() any { return wire(f.Value) }
 
 // wire makes a fact's value one that XML-RPC can carry.

@@ -71,7 +71,7 @@ func class(pattern string) (set string, not bool, length int) {
 	return pattern[from : first+end], not, first + end + 1
 }
 
-// holds says whether c is one of a set such as a-z09.
+// holds reports whether c is one of a set such as a-z09.
 func holds(set string, c byte) bool {
 	for i := 0; i < len(set); i++ {
 		if i+2 < len(set) && set[i+1] == '-' {

@@ -108,7 +108,7 @@ func (j *jobs) forget(now time.Time) {
 	}
 }
 
-// find gives a job of an identity; nil when it has none of that id.
+// find returns a job of an identity; nil when it has none of that id.
 func (j *jobs) find(owner, id string) *job {
 	j.mu.Lock()
 	defer j.mu.Unlock()

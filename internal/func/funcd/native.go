@@ -93,7 +93,7 @@ func double(s string) any {
 	return v
 }
 
-// number gives an int, or a Long for one of more than 32 bits.
+// number returns an int, or a Long for one of more than 32 bits.
 func number(v int64) any {
 	if v < -1<<31 || v > 1<<31-1 {
 		return xmlrpc.Long(v)
@@ -201,7 +201,7 @@ func typed(kind, text string) json.RawMessage {
 	return nil
 }
 
-// toJSON gives what encoding/json writes for a value.
+// toJSON returns what encoding/json writes for a value.
 func toJSON(v any) (any, error) {
 	switch v := v.(type) {
 	case []byte:
@@ -236,7 +236,7 @@ func toJSON(v any) (any, error) {
 	return v, nil
 }
 
-// fromJSON gives the value of a method's answer. Numbers of more than 32 bits
+// fromJSON returns the value of a method's answer. Numbers of more than 32 bits
 // become Longs, which Python reads and Func could not send; bytes that are no text
 // become base64.
 func fromJSON(doc []byte) (any, error) { return decode(doc, xmlrpc.Text) }

@@ -14,7 +14,7 @@ import (
 	"dominion/module"
 )
 
-// OrderName gives the method by which an order reaches the method with Func's shape
+// OrderName returns the method by which an order reaches the method with Func's shape
 // of a name on the wire: "func.command_run" for command.run.
 func OrderName(name string) string {
 	return orderModule + "." + strings.ToLower(strings.ReplaceAll(name, ".", "_"))

@@ -314,7 +314,7 @@ func closing(w http.ResponseWriter, status int, text string) {
 	http.Error(w, text, status)
 }
 
-// facts gives what is known of the machine.
+// facts returns what is known of the machine.
 func (s *Server) facts() []Fact {
 	if s.opt.Facts == nil {
 		return nil

@@ -38,7 +38,7 @@ func (w *world) client(role pki.Role, name string) *client {
 	return &client{&http.Client{Transport: tr}, "https://" + w.addr}
 }
 
-// post gives the status and body of an answer.
+// post returns the status and body of an answer.
 func (c *client) post(ctx context.Context, body []byte) (int, []byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, c.url, bytes.NewReader(body))
 	if err != nil {

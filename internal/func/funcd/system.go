@@ -11,7 +11,7 @@ import (
 	"dominion/module"
 )
 
-// find gives the method of a name on the wire: those of the server itself, of the
+// find returns the method of a name on the wire: those of the server itself, of the
 // modules with Func's shapes, of the minion's table, and at last what every module
 // has.
 func (c *catalogue) find(name string) (found, error) {
@@ -43,12 +43,12 @@ func (c *catalogue) find(name string) (found, error) {
 	return found{}, &Exception{typeNoMethod, ""}
 }
 
-// has says whether there is a module of this name.
+// has reports whether there is a module of this name.
 func (c *catalogue) has(mod string) bool {
 	return c.shape(mod) != nil || slices.ContainsFunc(c.schemas(), func(d module.Schema) bool { return strings.HasPrefix(d.Name, mod+".") })
 }
 
-// shape gives the module with Func's shape of this name, if it is there.
+// shape returns the module with Func's shape of this name, if it is there.
 func (c *catalogue) shape(mod string) *Module {
 	m := c.shapes[mod]
 	if m == nil || m.Missing != nil && m.Missing() != "" {
@@ -57,7 +57,7 @@ func (c *catalogue) shape(mod string) *Module {
 	return m
 }
 
-// methods gives every module's methods by name, those that all modules have left
+// methods returns every module's methods by name, those that all modules have left
 // out.
 func (c *catalogue) methods() map[string]map[string]*Method {
 	out := make(map[string]map[string]*Method)
@@ -93,7 +93,7 @@ var commonNames = []string{
 	"config_items", "get_method_args", "grep", "list_methods", "module_api_version", "module_description", "module_version", "save_config",
 }
 
-// common gives a method that every module has; nil: no such one.
+// common returns a method that every module has; nil: no such one.
 func (c *catalogue) common(mod, name string) *Method {
 	if !slices.Contains(commonNames, name) {
 		return nil
@@ -120,7 +120,7 @@ func (c *catalogue) common(mod, name string) *Method {
 	return m
 }
 
-// about gives a module's version, version of its interface, or description.
+// about returns a module's version, version of its interface, or description.
 func (c *catalogue) about(mod, what string) string {
 	version, api, doc := c.version, defaultVersion, ""
 	if shape := c.shape(mod); shape != nil {
@@ -261,7 +261,7 @@ func (c *catalogue) methodHelp(_ context.Context, _ *Env, args []any) (any, erro
 	return m.Doc, nil
 }
 
-// methodSignature gives one signature whose result is of any type, or "undef" when
+// methodSignature returns one signature whose result is of any type, or "undef" when
 // a type is not known, as the convention has it.
 func (c *catalogue) methodSignature(_ context.Context, _ *Env, args []any) (any, error) {
 	m, err := c.find(text(args[0]))

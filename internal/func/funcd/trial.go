@@ -13,7 +13,7 @@ import (
 	"dominion/module"
 )
 
-// Trial gives the modules by which Func's programs are tried out: test, echo and
+// Trial returns the modules by which Func's programs are tried out: test, echo and
 // func_module.
 func Trial() []Module {
 	return []Module{testModule(), echoModule(), {

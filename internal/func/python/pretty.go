@@ -33,7 +33,7 @@ const (
 	blanksRatio = 32
 )
 
-// line gives a value on one line, if that has at most so many characters.
+// line returns a value on one line, if that has at most so many characters.
 func line(v any, most int) (string, bool) {
 	if most < 0 {
 		return "", false

@@ -91,7 +91,7 @@ func taken(v any) any {
 	return v
 }
 
-// whole gives a number as package xmlrpc has it.
+// whole returns a number as package xmlrpc has it.
 func whole(n int64) any {
 	if n < math.MinInt32 || n > math.MaxInt32 {
 		return xmlrpc.Long(n)

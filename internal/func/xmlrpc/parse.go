@@ -67,7 +67,7 @@ func newParser(doc []byte) (*parser, error) {
 	return &parser{d: xml.NewDecoder(bytes.NewReader(doc))}, nil
 }
 
-// token gives the next start or end of an element, or text. What has no place in
+// token returns the next start or end of an element, or text. What has no place in
 // XML-RPC is an error.
 func (p *parser) token() (xml.Token, error) {
 	for {
@@ -93,7 +93,7 @@ func (p *parser) token() (xml.Token, error) {
 	}
 }
 
-// tag gives the next start or end of an element; the text before it must be
+// tag returns the next start or end of an element; the text before it must be
 // blank.
 func (p *parser) tag() (name string, start bool, err error) {
 	for {
@@ -209,7 +209,7 @@ func (p *parser) call() (c Call, err error) {
 	}
 }
 
-// item says whether another element of this name begins, and with it its value,
+// item reports whether another element of this name begins, and with it its value,
 // or the list ends.
 func (p *parser) item(want string) (bool, error) {
 	name, start, err := p.tag()

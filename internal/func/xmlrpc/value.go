@@ -42,7 +42,7 @@ const dateLayout = "20060102T15:04:05"
 
 var dateShape = regexp.MustCompile(`^\d{4}-?\d{2}-?\d{2}T\d{2}:\d{2}:\d{2}(Z|[+-]\d{2}:?\d{2})?$`)
 
-// Date gives t as XML-RPC writes it, in t's own zone, which is not written.
+// Date returns t as XML-RPC writes it, in t's own zone, which is not written.
 func Date(t time.Time) DateTime { return DateTime(t.Format(dateLayout)) }
 
 // Time reads a DateTime without a zone as UTC. The error wraps ErrMalformed.
@@ -54,7 +54,7 @@ func (d DateTime) Time() (time.Time, error) {
 	return t, nil
 }
 
-// Text gives s, or its bytes when XML cannot carry it: control characters but
+// Text returns s, or its bytes when XML cannot carry it: control characters but
 // for tab, line feed and carriage return, or bytes that are not UTF-8. The
 // receiver gets such a text as <base64>.
 func Text(s string) any {
@@ -64,7 +64,7 @@ func Text(s string) any {
 	return []byte(s)
 }
 
-// carries says whether every character of s is one of XML 1.0, section 2.2.
+// carries reports whether every character of s is one of XML 1.0, section 2.2.
 func carries(s string) bool {
 	for i, r := range s {
 		switch {
@@ -96,7 +96,7 @@ type Call struct {
 	Params []any
 }
 
-// methodName says whether a method may have this name.
+// methodName reports whether a method may have this name.
 func methodName(s string) bool {
 	if s == "" || len(s) > MaxMethod {
 		return false

@@ -104,7 +104,7 @@ func Open(opt Options) *Candidate {
 	return c
 }
 
-// Holds says whether the machine has cluster data, or a header of what it had, so
+// Holds reports whether the machine has cluster data, or a header of what it had, so
 // that overlords ask it.
 func (c *Candidate) Holds() bool {
 	c.mu.Lock()
@@ -221,7 +221,7 @@ func (c *Candidate) refresh(header []byte, came *cluster.Signed) error {
 	return nil
 }
 
-// have gives the newest header, and whether what belongs to it is at hand.
+// have returns the newest header, and whether what belongs to it is at hand.
 func (c *Candidate) have() (have *cluster.Signed, whole bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -163,7 +163,7 @@ func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.setServer(s, nil)
 }
 
-// anyKey gives a key that is what its name says, when no header tells which one it
+// anyKey returns a key that is what its name says, when no header tells which one it
 // is; nil: there is none.
 func (c *Candidate) anyKey() []byte {
 	names, err := c.opt.Dir.List(folder)

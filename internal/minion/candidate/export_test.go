@@ -17,7 +17,7 @@ func (c *Candidate) Crash(n int) {
 	}
 }
 
-// Running says whether Run has begun.
+// Running reports whether Run has begun.
 func (c *Candidate) Running() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

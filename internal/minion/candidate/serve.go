@@ -94,7 +94,7 @@ func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, er
 	}
 }
 
-// wanted gives what is to be served; nil: nothing.
+// wanted returns what is to be served; nil: nothing.
 func (c *Candidate) wanted() *confd.Server {
 	c.mu.Lock()
 	defer c.mu.Unlock()

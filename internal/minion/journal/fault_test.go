@@ -217,7 +217,7 @@ func TestSyncErrorStopsIt(t *testing.T) {
 	wantCode(t, j.Check(runs, now.Add(time.Hour), now), call.Repeated)
 }
 
-// sizes gives the bytes of a journal's files.
+// sizes returns the bytes of a journal's files.
 func sizes(t testing.TB, dir string) (n int64) {
 	t.Helper()
 	entries, err := os.ReadDir(dir)

@@ -77,7 +77,7 @@ func frameSum(id [16]byte, offset int64, length, payload []byte) uint32 {
 	return crc32.Update(sum, castagnoli(), payload)
 }
 
-// parseFrame gives the payload of the frame that b begins with, which stands at
+// parseFrame returns the payload of the frame that b begins with, which stands at
 // offset in the file; it aliases b. Errors wrap ErrFile.
 func parseFrame(b []byte, id [16]byte, offset int64) ([]byte, error) {
 	if len(b) < frameHeader || string(b[:4]) != frameMagic {
@@ -284,7 +284,7 @@ func scan(f io.ReaderAt, size int64, id [16]byte, visit func(r record, offset, s
 	return end, nil, nil
 }
 
-// frameAfter says whether a good frame comes after offset, which holds none: then
+// frameAfter reports whether a good frame comes after offset, which holds none: then
 // it was no crash that left the bytes there.
 func frameAfter(f io.ReaderAt, offset, size int64, id [16]byte) (at int64, found bool, err error) {
 	if size-offset > maxFrame { // more than one frame can be

@@ -138,7 +138,7 @@ func (j *Journal) Birth() time.Time {
 	return time.Time{}
 }
 
-// born gives the latest birth that is not to come, since an earlier one may be of a clock
+// born returns the latest birth that is not to come, since an earlier one may be of a clock
 // that was behind; 0: none. mu is held.
 func (j *Journal) born() (born int64) {
 	latest := j.opt.Now().Add(call.Tolerance).UnixMilli()
@@ -309,7 +309,7 @@ func (j *Journal) Finish(job call.JobID, r *fleetpb.Result) error {
 	return err
 }
 
-// fit gives a result that a record can hold.
+// fit returns a result that a record can hold.
 func fit(r *fleetpb.Result) *fleetpb.Result {
 	out := &fleetpb.Result{Code: r.Code, Detail: r.Detail[:min(len(r.Detail), maxDetail)], Output: r.Output, TookUs: r.TookUs}
 	if len(r.Output) > maxOutput {
@@ -355,7 +355,7 @@ func (j *Journal) drop(job call.JobID) {
 	}
 }
 
-// intern gives a number for a name; mu is held.
+// intern returns a number for a name; mu is held.
 func (j *Journal) intern(name string) (uint16, bool) {
 	if i, ok := j.index[name]; ok {
 		return i, true
@@ -372,7 +372,7 @@ func (j *Journal) intern(name string) (uint16, bool) {
 	return i, true
 }
 
-// Owner gives the overlord that sent a job; false when the job is not known.
+// Owner returns the overlord that sent a job; false when the job is not known.
 func (j *Journal) Owner(job call.JobID) (string, bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -383,7 +383,7 @@ func (j *Journal) Owner(job call.JobID) (string, bool) {
 	return j.names[e.overlord], true
 }
 
-// Find gives how far a job has come, zero when it is not known, and the result
+// Find returns how far a job has come, zero when it is not known, and the result
 // of one that is finished. The error is about reading it from the disk.
 func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	j.files.RLock() // the file is not replaced meanwhile
@@ -420,7 +420,7 @@ func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	return call.Finished, rec.result, nil
 }
 
-// Finished gives the jobs of an overlord that have ended and whose results it
+// Finished returns the jobs of an overlord that have ended and whose results it
 // has not said it stored; at most limit, in no order.
 func (j *Journal) Finished(overlord string, limit int) []call.JobID {
 	j.mu.Lock()

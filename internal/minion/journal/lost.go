@@ -13,7 +13,7 @@ type Lost struct {
 	Label            string          // empty: the job had none, or the disk lost it
 }
 
-// Lost gives the jobs that ran when the journal was last in use and that were not
+// Lost returns the jobs that ran when the journal was last in use and that were not
 // concluded; in no order.
 func (j *Journal) Lost() []Lost {
 	j.mu.Lock()

@@ -118,7 +118,7 @@ func (j *Journal) load() error {
 	return nil
 }
 
-// whole says whether the file ended with all bytes of a frame, although it does not
+// whole reports whether the file ended with all bytes of a frame, although it does not
 // hold. A crash can leave that, if the disk took the end of a write before its
 // beginning; but the frame may also have been durable, and have said that jobs began.
 func whole(f io.ReaderAt, end, size int64) bool {

@@ -97,7 +97,7 @@ func trim(events []event.Event) []event.Event {
 	return events
 }
 
-// level gives what counts for a rule.
+// level returns what counts for a rule.
 func (s *Spool) level(rule string) event.Level {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -132,7 +132,7 @@ func (s *Spool) Feed() (id string, next int64) {
 	return s.book.Feed, s.book.Next
 }
 
-// Read gives at most n events from an index on.
+// Read returns at most n events from an index on.
 func (s *Spool) Read(from int64, n int) ([]event.Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

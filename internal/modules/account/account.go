@@ -68,7 +68,7 @@ type Secret struct {
 	Inactive int       // days after the password's expiry until the account is locked; -1: never
 }
 
-// read gives a file below the root; nothing when it is not there.
+// read returns a file below the root; nothing when it is not there.
 func (m Machine) read(name string) (string, error) {
 	f, err := os.Open(filepath.Join("/", m.Root, name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -85,7 +85,7 @@ func (m Machine) read(name string) (string, error) {
 	return string(b), err
 }
 
-// Users gives the users, in the order of the file. Lines that are no users
+// Users returns the users, in the order of the file. Lines that are no users
 // are left out.
 func (m Machine) Users() ([]User, error) {
 	text, err := m.read("etc/passwd")
@@ -104,7 +104,7 @@ func parseUsers(text string) []User {
 	return users
 }
 
-// Groups gives the groups, in the order of the file.
+// Groups returns the groups, in the order of the file.
 func (m Machine) Groups() ([]Group, error) {
 	text, err := m.read("etc/group")
 	return parseGroups(text), err
@@ -126,7 +126,7 @@ func parseGroups(text string) []Group {
 	return groups
 }
 
-// Secrets gives what is known about passwords, by user.
+// Secrets returns what is known about passwords, by user.
 func (m Machine) Secrets() (map[string]Secret, error) {
 	text, err := m.read("etc/shadow")
 	return parseSecrets(text), err
@@ -155,7 +155,7 @@ func parseSecrets(text string) map[string]Secret {
 	return secrets
 }
 
-// lines gives the fields of the lines that have n of them and a name.
+// lines returns the fields of the lines that have n of them and a name.
 func lines(text string, n int) func(yield func([]string) bool) {
 	return func(yield func([]string) bool) {
 		for line := range strings.Lines(text) {
@@ -167,7 +167,7 @@ func lines(text string, n int) func(yield func([]string) bool) {
 	}
 }
 
-// FindUser gives one user; ok is false when there is none of the name.
+// FindUser returns one user; ok is false when there is none of the name.
 func (m Machine) FindUser(name string) (u User, ok bool, err error) {
 	users, err := m.Users()
 	if err != nil {
@@ -179,7 +179,7 @@ func (m Machine) FindUser(name string) (u User, ok bool, err error) {
 	return User{}, false, nil
 }
 
-// NeedUser gives one user, who must be there.
+// NeedUser returns one user, who must be there.
 func (m Machine) NeedUser(name string) (User, error) {
 	u, ok, err := m.FindUser(name)
 	if err == nil && !ok {
@@ -188,7 +188,7 @@ func (m Machine) NeedUser(name string) (User, error) {
 	return u, err
 }
 
-// FindGroup gives one group; ok is false when there is none of the name.
+// FindGroup returns one group; ok is false when there is none of the name.
 func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 	groups, err := m.Groups()
 	if err != nil {
@@ -206,7 +206,7 @@ func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 	return Group{}, false, nil
 }
 
-// NeedGroup gives one group, which must be there.
+// NeedGroup returns one group, which must be there.
 func (m Machine) NeedGroup(name string) (Group, error) {
 	g, ok, err := m.FindGroup(name)
 	if err == nil && !ok {

@@ -15,7 +15,7 @@ const (
 	maxPassword = 512  // bytes, as much as PAM takes
 )
 
-// HashPassword gives a fresh hash of a password by the method SHA-512 of crypt(5),
+// HashPassword returns a fresh hash of a password by the method SHA-512 of crypt(5),
 // which every Linux machine knows. The error is a *call.Error with code Invalid,
 // and does not show the password.
 func HashPassword(password string) (string, error) {

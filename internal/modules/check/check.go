@@ -34,7 +34,7 @@ type Plugins struct {
 	Dir string // absolute
 }
 
-// Module gives the table of the methods.
+// Module returns the table of the methods.
 func (p Plugins) Module() module.Module {
 	return module.Module{
 		Name: "check", Missing: p.lacks,
@@ -99,7 +99,7 @@ func (p Plugins) lacks() string {
 	return fmt.Sprintf("this machine has no directory %s: install plugins (on Debian monitoring-plugins-basic), or name where they are with checks_dir in its minion.yaml", p.Dir)
 }
 
-// find gives the file of a plugin.
+// find returns the file of a plugin.
 func (p Plugins) find(name string) (string, error) {
 	if !NameShape().MatchString(name) {
 		return "", call.Errorf(call.Invalid, "%q is not the name of a plugin", name)

@@ -21,7 +21,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// plugins gives a directory of scripts.
+// plugins returns a directory of scripts.
 func plugins(t *testing.T, scripts map[string]string) Plugins {
 	t.Helper()
 	p := Plugins{Dir: t.TempDir()}

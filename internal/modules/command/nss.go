@@ -47,7 +47,7 @@ func parsePasswd(line string) (*user.User, error) {
 	return &user.User{Username: f[0], Uid: f[2], Gid: f[3], HomeDir: f[5]}, nil
 }
 
-// groupsOf gives the ids of a user's groups.
+// groupsOf returns the ids of a user's groups.
 func groupsOf(ctx context.Context, u *user.User) ([]string, error) {
 	if _, err := os.Stat(idTool); err != nil {
 		return u.GroupIds()

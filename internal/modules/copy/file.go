@@ -90,7 +90,7 @@ func (p *putter) replace(at *place.Place, c change) error {
 	return nil
 }
 
-// same says whether a file has the bytes that it is to have. Without checksum a file of
+// same reports whether a file has the bytes that it is to have. Without checksum a file of
 // the same size and time is believed to.
 func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
 	if info.Size() != e.Size {
@@ -224,7 +224,7 @@ func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, e
 	}
 }
 
-// dressing says whether another copy has given the draft its mode already, and is about
+// dressing reports whether another copy has given the draft its mode already, and is about
 // to put it in place.
 func dressing(at *place.Place, e *blob.Entry, uid int) bool {
 	info, err := at.Dir.Lstat(partName(*e.Digest))

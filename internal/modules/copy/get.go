@@ -214,7 +214,7 @@ func (g *getter) one(dir *os.Root, name, path string, depth int) error {
 	return nil
 }
 
-// list gives the names in a directory, sorted.
+// list returns the names in a directory, sorted.
 func list(dir *os.Root) ([]string, error) {
 	d, err := dir.Open(".")
 	if err != nil {
@@ -232,7 +232,7 @@ func list(dir *os.Root) ([]string, error) {
 	return names, nil
 }
 
-// past says whether a path comes before that where it goes on.
+// past reports whether a path comes before that where it goes on.
 func (g *getter) past(path string) bool {
 	return g.resume != nil && blob.Compare(path, g.resume.Path) < 0
 }
@@ -332,5 +332,5 @@ func (g *getter) send(b []byte) error {
 	return nil
 }
 
-// unixMode gives the permissions, which are all that is told of a mode.
+// unixMode returns the permissions, which are all that is told of a mode.
 func unixMode(m fs.FileMode) uint32 { return uint32(m.Perm()) }

@@ -108,7 +108,7 @@ func Measure(ctx context.Context, points []string) (Usage, error) {
 	return measure(ctx, usageIn{}, mounts, statfs, patience)
 }
 
-// holding gives the mount that a path lies on.
+// holding returns the mount that a path lies on.
 func holding(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
 	p, err := place.Follow(name)
 	if err != nil {

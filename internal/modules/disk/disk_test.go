@@ -28,7 +28,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// mounted gives this test, alone on its thread, a mount namespace with a tmpfs
+// mounted returns this test, alone on its thread, a mount namespace with a tmpfs
 // of 1 MiB and 100 inodes.
 func mounted(t *testing.T) string {
 	t.Helper()

@@ -232,7 +232,7 @@ func size(mount string) (uint64, error) {
 
 var errLate = errors.New("no answer within its time")
 
-// bounded gives fn a time limit, the wait for its turn among others included.
+// bounded returns fn a time limit, the wait for its turn among others included.
 func bounded(ctx context.Context, limit time.Duration, fn func() (uint64, error)) (uint64, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errLate)
 	defer cancel()

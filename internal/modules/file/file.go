@@ -95,7 +95,7 @@ func (o Access) look(ctx context.Context, env *module.Env) (dress, error) {
 	return d, nil
 }
 
-// differs says whether a file has another mode or owner than is wanted.
+// differs reports whether a file has another mode or owner than is wanted.
 func (d dress) differs(info fs.FileInfo) bool {
 	st := info.Sys().(*syscall.Stat_t)
 	return d.mode != nil && *d.mode != info.Mode()&modeBits || d.uid != nil && uint32(*d.uid) != st.Uid || d.gid != nil && uint32(*d.gid) != st.Gid

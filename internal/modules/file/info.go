@@ -151,7 +151,7 @@ func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
 	return out, nil
 }
 
-// first gives the first names of a directory in their order, and holds no more
+// first returns the first names of a directory in their order, and holds no more
 // than twice as many as are wanted.
 func first(ctx context.Context, dir *os.Root, in listIn) (found []string, more bool, err error) {
 	f, err := dir.Open(".")

@@ -51,7 +51,7 @@ func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
 	return Made{Changed: err == nil}, err
 }
 
-// present says whether the link is there already, or something else is.
+// present reports whether the link is there already, or something else is.
 func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 	var target fs.FileInfo
 	if to != nil {

@@ -108,7 +108,7 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 	return out, nil
 }
 
-// fit gives the beginning of b that has at most limit bytes and fits into an
+// fit returns the beginning of b that has at most limit bytes and fits into an
 // answer, without half a character at its end unless that is all there is.
 func fit(b []byte, limit int) []byte {
 	all := module.Limit{Max: maxAnswer}

@@ -145,7 +145,7 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 	return out, nil
 }
 
-// number gives the arguments for a new number, unless it is another group's.
+// number returns the arguments for a new number, unless it is another group's.
 func (m machine) number(gid int64, shared bool) ([]string, error) {
 	args := []string{"--gid", strconv.FormatInt(gid, 10)}
 	if shared {

@@ -192,7 +192,7 @@ func (s source) read(name string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 
-// text gives a file of one line; empty when there is none.
+// text returns a file of one line; empty when there is none.
 func (s source) text(name string) string {
 	b, err := s.read(name, maxSmall)
 	if err != nil {

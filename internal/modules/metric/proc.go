@@ -15,7 +15,7 @@ type ticks struct {
 
 func (t ticks) all() uint64 { return t.user + t.system + t.idle + t.iowait + t.steal }
 
-// since gives the shares since an earlier reading; nil when there is none.
+// since returns the shares since an earlier reading; nil when there is none.
 func (t ticks) since(old ticks, count int) *CPU {
 	if old.all() == 0 || t.all() <= old.all() {
 		return nil
@@ -119,7 +119,7 @@ func parseNetwork(b []byte) map[string]counters {
 	return out
 }
 
-// numbers gives the whole numbers at the beginning of a line.
+// numbers returns the whole numbers at the beginning of a line.
 func numbers(line []byte) []uint64 {
 	var out []uint64
 	for _, f := range bytes.Fields(line) {
@@ -132,7 +132,7 @@ func numbers(line []byte) []uint64 {
 	return out
 }
 
-// first gives the number that a text begins with, or 0.
+// first returns the number that a text begins with, or 0.
 func first(b []byte) float64 {
 	if f := strings.Fields(string(b)); len(f) > 0 {
 		return number(f[0])

@@ -62,7 +62,7 @@ func NewSampler(names []string) *Sampler {
 	return s
 }
 
-// Rates says whether there are figures that need two readings.
+// Rates reports whether there are figures that need two readings.
 func (s *Sampler) Rates() bool { return s.names["cpu"] || s.names["network"] }
 
 // Begin reads what the next sample is compared with. Without it the first one
@@ -78,7 +78,7 @@ func (s *Sampler) Begin() {
 	s.problems = nil // those who read say so
 }
 
-// Read gives the figures now. The error is that of ctx; what fails is among the
+// Read returns the figures now. The error is that of ctx; what fails is among the
 // problems.
 func (s *Sampler) Read(ctx context.Context) (Sample, error) {
 	s.problems = nil

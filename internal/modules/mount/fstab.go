@@ -220,7 +220,7 @@ func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 
 var errTwice = errors.New("several entries for the same directory; which of them is meant is not known")
 
-// replace gives the file with line in the place of the entry, or at the end;
+// replace returns the file with line in the place of the entry, or at the end;
 // without a line the entry is gone. An entry that says the same stays as it is.
 func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
 	lines := slices.Collect(bytes.Lines(old))

@@ -170,7 +170,7 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 	return out, nil
 }
 
-// present gives what is mounted on a directory; nil: nothing.
+// present returns what is mounted on a directory; nil: nothing.
 func present(point string) (*mountinfo.Mount, error) {
 	mounts, err := mountinfo.Read()
 	if err != nil {
@@ -225,7 +225,7 @@ func looked(source string) bool {
 	return found && slices.Contains([]string{"LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"}, tag)
 }
 
-// helper gives the program mount when it is needed.
+// helper returns the program mount when it is needed.
 func helper(in mountIn, o options) (string, error) {
 	needed := in.Type == "" || in.Type == "auto" || looked(in.Source) || o.program
 	if o.flags&(unix.MS_BIND|unix.MS_REMOUNT) != 0 && !o.program {

@@ -23,7 +23,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// own gives this test, alone on its thread, a mount namespace: what it mounts
+// own returns this test, alone on its thread, a mount namespace: what it mounts
 // nobody else sees. The directory is one that only we can write to.
 func own(t *testing.T) string {
 	t.Helper()
@@ -48,7 +48,7 @@ func own(t *testing.T) string {
 	return dir
 }
 
-// on gives what is mounted there, later ones last.
+// on returns what is mounted there, later ones last.
 func on(t *testing.T, point string) []Mount {
 	t.Helper()
 	l, err := list(t.Context(), nil, listIn{Match: point})

@@ -42,7 +42,7 @@ type Mount struct {
 	Super        string // options of the file system
 }
 
-// Read gives the mounts that the caller's thread sees, in the order in which
+// Read returns the mounts that the caller's thread sees, in the order in which
 // they were made. All threads see the same unless one was given a namespace of
 // its own.
 func Read() ([]Mount, error) {
@@ -93,7 +93,7 @@ func parse(line string) (Mount, error) {
 	}, nil
 }
 
-// Unescape gives the text behind a field. What is no escape stays as it is.
+// Unescape returns the text behind a field. What is no escape stays as it is.
 func Unescape(s string) string {
 	if !strings.Contains(s, `\`) {
 		return s

@@ -20,7 +20,7 @@ import (
 // maxID is the largest number of a user or group; the one above it means none.
 const maxID = 1<<32 - 2
 
-// UID gives the number of a user named by name or number. A number needs no
+// UID returns the number of a user named by name or number. A number needs no
 // entry. The error is a *call.Error with code Failed.
 func UID(ctx context.Context, env *module.Env, name string) (int, error) {
 	if u, err := user.Lookup(name); err == nil {
@@ -75,7 +75,7 @@ func askName(ctx context.Context, env *module.Env, database, name string) (int, 
 	return 0, false
 }
 
-// ask gives the entries of a database that getent finds.
+// ask returns the entries of a database that getent finds.
 func ask(ctx context.Context, env *module.Env, database string, keys ...string) map[uint32]string {
 	file, err := run.Find("getent")
 	if err != nil {

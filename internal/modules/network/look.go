@@ -128,7 +128,7 @@ func parseRoutes(b []byte, family int, name func(index int) string) ([]Route, er
 	return all, nil
 }
 
-// attributes gives the types and values of netlink attributes, up to one that is malformed.
+// attributes returns the types and values of netlink attributes, up to one that is malformed.
 // The last one may lack its padding.
 func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
@@ -189,7 +189,7 @@ func routesOf(head []byte, name func(int) string) []Route {
 	return r.split(hops, name)
 }
 
-// split gives one route for each next hop: struct rtnexthop, eight bytes, and
+// split returns one route for each next hop: struct rtnexthop, eight bytes, and
 // attributes, in rtnh_len bytes together.
 func (r Route) split(hops []byte, name func(int) string) []Route {
 	var all []Route

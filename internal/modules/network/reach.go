@@ -45,7 +45,7 @@ func check(ctx context.Context, _ *module.Env, in CheckIn) (Checked, error) {
 	return out, nil
 }
 
-// over says whether the call's time is over. A connection knows the deadline
+// over reports whether the call's time is over. A connection knows the deadline
 // too, and may tell of it a moment before the context does.
 func over(ctx context.Context) bool {
 	if late, ok := ctx.Deadline(); ok && !time.Now().Before(late) {

@@ -92,7 +92,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Packages
 	return out, nil
 }
 
-// known gives the manager and what is installed, sorted.
+// known returns the manager and what is installed, sorted.
 func (m machine) known(ctx context.Context, env *module.Env) (manager, inventory, error) {
 	mgr, err := m.manager(env)
 	if err != nil {
@@ -122,7 +122,7 @@ func (m machine) installed(ctx context.Context, env *module.Env, in NamesIn) (In
 	return out, nil
 }
 
-// versions gives the versions of each name.
+// versions returns the versions of each name.
 func versions(all []Package) map[string][]string {
 	v := map[string][]string{}
 	for _, p := range all {

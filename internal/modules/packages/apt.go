@@ -95,7 +95,7 @@ func (a *aptManager) configure(ctx context.Context) error {
 	return err
 }
 
-// updates gives the installed packages that dist-upgrade would replace.
+// updates returns the installed packages that dist-upgrade would replace.
 func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, error) {
 	plan, err := a.simulate(ctx, append(options, "dist-upgrade")...)
 	if err != nil {
@@ -110,7 +110,7 @@ func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, 
 	return all, nil
 }
 
-// verb gives the words by which apt-get is told what to do.
+// verb returns the words by which apt-get is told what to do.
 func (a *aptManager) verb(t task) []string {
 	// Without a terminal, the errors of dpkg and its scripts reach standard error.
 	words := []string{"-o", "Dpkg::Use-Pty=0", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}
@@ -195,7 +195,7 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	return nil
 }
 
-// parsePolicy gives the names in what apt-cache policy writes: a line "name:"
+// parsePolicy returns the names in what apt-cache policy writes: a line "name:"
 // for each, and indented lines about it.
 func parsePolicy(out string) map[string]bool {
 	known := map[string]bool{}

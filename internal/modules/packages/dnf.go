@@ -101,7 +101,7 @@ func parseUpgrades(out string, installed []Package) []Update {
 // plainVersion leaves out an epoch of 0, which is that of a package without one.
 func plainVersion(evr string) string { return strings.TrimPrefix(evr, "0:") }
 
-// verb gives the words by which dnf is told what to do. Names that begin with
+// verb returns the words by which dnf is told what to do. Names that begin with
 // a letter or digit are no options.
 func (d *dnfManager) verb(t task) []string {
 	words := []string{t.verb}

@@ -130,7 +130,7 @@ func find(name string, follow bool) (*Place, error) {
 	return &Place{Dir: top.dir, Base: base, Trusted: top.sealed, path: w.where(base), owned: true}, nil
 }
 
-// split gives the components of a path, without empty ones and ".".
+// split returns the components of a path, without empty ones and ".".
 func split(name string) ([]string, error) {
 	if name == "" || len(name) > MaxPath || strings.ContainsRune(name, 0) {
 		return nil, ErrPath

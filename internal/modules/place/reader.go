@@ -15,7 +15,7 @@ type Reader struct {
 	stop func() bool
 }
 
-// Reading gives a reader of f. The caller calls its Stop.
+// Reading returns a reader of f. The caller calls its Stop.
 func Reading(ctx context.Context, f *os.File) Reader {
 	return Reader{ctx, f, context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })} // an error: none that could wait
 }

@@ -112,7 +112,7 @@ func tree(ctx context.Context, env *module.Env, in treeIn) (List, error) {
 	return answer(found, in.Limit), nil
 }
 
-// below gives a process and its descendants, each before those below it.
+// below returns a process and its descendants, each before those below it.
 func (t *table) below(root int) []process {
 	children := map[int][]process{}
 	var todo []process

@@ -74,7 +74,7 @@ func read(ctx context.Context, env *module.Env) (*table, error) {
 	return t, nil
 }
 
-// numbers gives those of all processes, at most maxProcesses.
+// numbers returns those of all processes, at most maxProcesses.
 func numbers(proc *os.Root) ([]int, error) {
 	d, err := proc.Open(".")
 	if err != nil {

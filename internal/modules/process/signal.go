@@ -132,7 +132,7 @@ func kill(ctx context.Context, env *module.Env, in killIn) (Killed, error) {
 	return out, err
 }
 
-// wait says whether the process ends in time. Who ended and has not been
+// wait reports whether the process ends in time. Who ended and has not been
 // waited for by his parent counts as ended.
 func (h handle) wait(ctx context.Context, limit time.Duration) (bool, error) {
 	const slice = 50 // milliseconds until we look whether ctx has ended
@@ -182,7 +182,7 @@ func match(ctx context.Context, env *module.Env, in matchIn) (Matched, error) {
 	return out, nil
 }
 
-// signal says whether a process got the signal. One that ended before is no
+// signal reports whether a process got the signal. One that ended before is no
 // problem.
 func (m *Matched) signal(ctx context.Context, env *module.Env, p process, name string) bool {
 	h, err := open(ctx, env, p.PID, p.Start)

@@ -278,7 +278,7 @@ func (l *logind) ask(ctx context.Context, method string, to []any, args ...any) 
 	return c.Store(to...)
 }
 
-// planned gives what is planned, and when; nil: nothing.
+// planned returns what is planned, and when; nil: nothing.
 func (l *logind) planned(ctx context.Context) (kind string, at *time.Time, err error) {
 	var v dbus.Variant
 	c := l.root.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, login+".Manager", "ScheduledShutdown")

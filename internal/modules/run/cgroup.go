@@ -31,7 +31,7 @@ const (
 	emptyTime = time.Second           // after SIGKILL; what the kernel still holds then is swept later
 )
 
-// Cgroup gives the directory below which each call gets a cgroup of its own:
+// Cgroup returns the directory below which each call gets a cgroup of its own:
 // that of this process in the version 2 hierarchy (cgroups(7)), be it the only
 // one or, on a hybrid machine, mounted beside version 1. The error says why
 // calls get none here; they run all the same, in a process group alone.
@@ -184,7 +184,7 @@ func (g *group) release() {
 	g.file.Close()
 }
 
-// empty says whether nothing lives in the group or in those below it.
+// empty reports whether nothing lives in the group or in those below it.
 func (g *group) empty() bool {
 	if g == nil {
 		return true

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/modules/run/runtest"
 )
 
-// ownHome gives a cgroup of the test's own in which calls make theirs; it is
+// ownHome returns a cgroup of the test's own in which calls make theirs; it is
 // gone at the end only if nothing was left in it.
 func ownHome(t *testing.T) string {
 	t.Helper()

@@ -97,7 +97,7 @@ type ExitError struct {
 	Result *Result
 }
 
-// Error gives "exit 3" or "killed by SIGSEGV".
+// Error returns "exit 3" or "killed by SIGSEGV".
 func (e *ExitError) Error() string { return e.Result.how() }
 
 // Run runs a program to its end. The result is nil when it was not started.
@@ -166,7 +166,7 @@ func notStartable(file string, err error) string {
 	return why
 }
 
-// interpreter gives what the first line of a script names (execve(2)); empty for another file.
+// interpreter returns what the first line of a script names (execve(2)); empty for another file.
 func interpreter(file string) string {
 	f, err := os.Open(file)
 	if err != nil {

@@ -26,7 +26,7 @@ const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 // his own and need not be what a method expects.
 var toolDirs = [...]string{"/usr/sbin", "/usr/bin", "/sbin", "/bin"}
 
-// Find gives the file of the first of these programs that is installed. The
+// Find returns the file of the first of these programs that is installed. The
 // error is a *call.Error with code Failed: Unavailable would make an order
 // that waits ask the machine again and again.
 func Find(names ...string) (string, error) {
@@ -47,7 +47,7 @@ func Environment(more ...string) []string {
 	return append([]string{"LC_ALL=C", "PATH=" + Path}, more...)
 }
 
-// Tool gives the command of a program that a method runs and whose output it
+// Tool returns the command of a program that a method runs and whose output it
 // reads: nobody listens live, KeepOutput of its standard output are kept. file
 // is absolute.
 func Tool(env *module.Env, file string, args ...string) Command {
@@ -100,7 +100,7 @@ func (r *Result) Words() string {
 	return ": " + s
 }
 
-// Status gives the status of a program that ended by itself with another than
+// Status returns the status of a program that ended by itself with another than
 // 0, and false for any other error.
 func Status(err error) (int, bool) {
 	if e, ok := errors.AsType[*ExitError](err); ok && e.Result.Signal == "" {

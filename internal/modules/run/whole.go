@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newMark gives a variable for the environment of a program that nobody else has.
+// newMark returns a variable for the environment of a program that nobody else has.
 func newMark() string {
 	id := make([]byte, 16)
 	rand.Read(id) // never fails (crypto/rand since Go 1.24)

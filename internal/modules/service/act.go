@@ -138,7 +138,7 @@ func direct(err error) bool {
 		e.Name == "org.freedesktop.systemd1.AlreadySubscribed" || e.Name == "org.freedesktop.DBus.Error.UnknownInterface")
 }
 
-// await gives the result of a job.
+// await returns the result of a job.
 func await(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectPath) (string, error) {
 	for {
 		select {

@@ -68,7 +68,7 @@ func (u *unit) fileState(ctx context.Context) (string, error) {
 	return state, nil
 }
 
-// toEnable says whether something is to be done in this state of a unit's
+// toEnable reports whether something is to be done in this state of a unit's
 // file (systemctl(1), is-enabled); what cannot be is an error.
 func (u *unit) toEnable(state string, on bool) (bool, error) {
 	switch state {

@@ -33,7 +33,7 @@ var units = map[string]string{
 	"boot-one.service": "[Service]\nExecStart=/usr/bin/sleep 1000\n",
 }
 
-// at gives the methods of a machine.
+// at returns the methods of a machine.
 func at(t *testing.T, m machine) func(name string, in any) (map[string]any, error) {
 	t.Helper()
 	table := map[string]module.Method{}

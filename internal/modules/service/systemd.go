@@ -138,7 +138,7 @@ func (u *unit) refresh(ctx context.Context) error {
 	return nil
 }
 
-// get gives a property, or the zero value where this systemd has none of the
+// get returns a property, or the zero value where this systemd has none of the
 // name and type.
 func get[T any](props map[string]dbus.Variant, name string) T {
 	v, _ := props[name].Value().(T)
@@ -147,7 +147,7 @@ func get[T any](props map[string]dbus.Variant, name string) T {
 
 func (u *unit) text(name string) string { return get[string](u.props, name) }
 
-// runs says whether a start would find it started.
+// runs reports whether a start would find it started.
 func (u *unit) runs() bool {
 	a := u.text("ActiveState")
 	return a == "active" || a == "reloading"
@@ -175,7 +175,7 @@ func (u *unit) status(ctx context.Context) (Status, error) {
 	return st, nil
 }
 
-// service gives the properties of a service; of other kinds none.
+// service returns the properties of a service; of other kinds none.
 func (u *unit) service(ctx context.Context) (map[string]dbus.Variant, error) {
 	if !strings.HasSuffix(u.name, ".service") {
 		return nil, nil
@@ -187,7 +187,7 @@ func (u *unit) service(ctx context.Context) (map[string]dbus.Variant, error) {
 	return p, nil
 }
 
-// counted gives a number that is the largest of its type when nobody counts.
+// counted returns a number that is the largest of its type when nobody counts.
 func counted(p map[string]dbus.Variant, name string) uint64 {
 	if n := get[uint64](p, name); n != ^uint64(0) {
 		return n

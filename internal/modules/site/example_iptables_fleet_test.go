@@ -30,7 +30,7 @@ func cable(t *testing.T) neighbour {
 	return n
 }
 
-// ruleset gives the rules of other tables than the module's.
+// ruleset returns the rules of other tables than the module's.
 func ruleset(t *testing.T, table string) string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), "nft", "list", "table", "inet", table).CombinedOutput()

@@ -128,7 +128,7 @@ func (n neighbour) command(words ...string) *exec.Cmd {
 	return exec.CommandContext(n.t.Context(), "nsenter", append([]string{"--net", "--target", n.pid}, words...)...)
 }
 
-// reaches says whether the neighbour can open a TCP connection, and have an answer.
+// reaches reports whether the neighbour can open a TCP connection, and have an answer.
 func (n neighbour) reaches(address string) bool {
 	host, port, _ := net.SplitHostPort(address)
 	return n.command("/usr/bin/python3", "-c", `

@@ -14,7 +14,7 @@ import (
 	"dominion/call"
 )
 
-// examples gives a Set with modules of examples/modules. The test is skipped when one
+// examples returns a Set with modules of examples/modules. The test is skipped when one
 // of them says that this machine lacks a program.
 func examples(t *testing.T, names ...string) *Set {
 	t.Helper()
@@ -52,7 +52,7 @@ func edited(t *testing.T, changes []string, names ...string) *Set {
 	return s
 }
 
-// example gives the text of a module.
+// example returns the text of a module.
 func example(t *testing.T, name string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join("../../../examples/modules", name))

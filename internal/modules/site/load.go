@@ -100,7 +100,7 @@ func (s *Set) tell(known map[string]*entry, entries []*entry) {
 	}
 }
 
-// files gives the names in the directory that may be modules, sorted. Directories
+// files returns the names in the directory that may be modules, sorted. Directories
 // and names that begin with a dot or end with ~ are the site's own business. whole says why none
 // can be used.
 func (s *Set) files() (names []string, whole string) {
@@ -143,7 +143,7 @@ func bound(entries []*entry) {
 	}
 }
 
-// look gives the entry of one file: the old one when the file is the same.
+// look returns the entry of one file: the old one when the file is the same.
 func (s *Set) look(ctx context.Context, path string, old *entry, again bool) *entry {
 	for try := 1; ; try++ {
 		e := &entry{name: filepath.Base(path)}

@@ -63,7 +63,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// line gives the last line that is not empty.
+// line returns the last line that is not empty.
 func (t *tail) line() string {
 	s := strings.TrimSpace(strings.ToValidUTF8(string(t.last), "\ufffd"))
 	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
@@ -159,7 +159,7 @@ func begins(out []byte) string {
 	return fmt.Sprintf(" (it begins with %q)", out)
 }
 
-// call gives what carries out a method of an entry.
+// call returns what carries out a method of an entry.
 func (s *Set) call(e *entry, method string) module.RawFunc {
 	return func(ctx context.Context, env *module.Env, args []byte) ([]byte, error) {
 		e, err := s.current(ctx, e, method)
@@ -190,7 +190,7 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 // most. It is killed at the end, and not later: who waits for the answer hears why.
 const lastWords = 5 * time.Second
 
-// sooner gives a context that ends a while before another one does, and how long.
+// sooner returns a context that ends a while before another one does, and how long.
 func sooner(ctx context.Context) (within context.Context, early time.Duration, stop func()) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -206,7 +206,7 @@ func sooner(ctx context.Context) (within context.Context, early time.Duration, s
 // kernel takes 128 KiB for one variable, and 2 MiB for all.
 const maxVariable = 4 << 10
 
-// variables gives arguments that are one short value and no secret in a form that a
+// variables returns arguments that are one short value and no secret in a form that a
 // shell can read: ARG_name=value, durations in seconds. All are on standard input.
 func variables(d module.Description, method string, args []byte) []string {
 	var given map[string]json.RawMessage
@@ -244,7 +244,7 @@ func variables(d module.Description, method string, args []byte) []string {
 	return out
 }
 
-// current gives the entry whose program is to be run: the file must be the one
+// current returns the entry whose program is to be run: the file must be the one
 // that described itself, or describe the method in the same words.
 func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, error) {
 	now, err := s.identify(filepath.Join(s.dir, e.name))
@@ -267,7 +267,7 @@ func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, err
 	return n, nil
 }
 
-// sameMethod says whether two descriptions say the same of a method.
+// sameMethod reports whether two descriptions say the same of a method.
 func sameMethod(a, b module.Description, method string) bool {
 	of := func(d module.Description) []byte {
 		i := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })

@@ -21,7 +21,7 @@ import (
 // installed describes itself.
 const scratch = ".install-"
 
-// Module gives the module "module", with which the modules of the site are listed
+// Module returns the module "module", with which the modules of the site are listed
 // and changed by orders. A nil Set gives one for its schemas alone.
 func (s *Set) Module() module.Module {
 	return module.Module{
@@ -118,7 +118,7 @@ func (s *Set) install(ctx context.Context, _ *module.Env, in InstallIn) (Install
 	return out, err
 }
 
-// DigestOf gives the digest of a program as module.install wants it.
+// DigestOf returns the digest of a program as module.install wants it.
 func DigestOf(content []byte) string {
 	sum := sha256.Sum256(content)
 	return "sha256:" + hex.EncodeToString(sum[:])

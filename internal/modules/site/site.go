@@ -110,14 +110,14 @@ type entry struct {
 	reason      string // why it is disabled; empty: it is not
 }
 
-// all gives what is there.
+// all returns what is there.
 func (s *Set) all() []*entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries
 }
 
-// find gives the entry of a file; nil: there is none.
+// find returns the entry of a file; nil: there is none.
 func (s *Set) find(name string) *entry {
 	for _, e := range s.all() {
 		if e.name == name {
@@ -127,7 +127,7 @@ func (s *Set) find(name string) *entry {
 	return nil
 }
 
-// Modules gives those that can be called, sorted by name.
+// Modules returns those that can be called, sorted by name.
 func (s *Set) Modules() []module.Module {
 	var out []module.Module
 	for _, e := range s.all() {

@@ -126,7 +126,7 @@ func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff s
 
 const head = "# Values that were set with dominion's sysctl.set and shall last.\n"
 
-// edit gives the file with that value in place of every other of the
+// edit returns the file with that value in place of every other of the
 // parameter, at the end if it had none; nil takes it out. A line that has the value stays as it is.
 func edit(old []byte, name string, value *string) []byte {
 	var out []byte

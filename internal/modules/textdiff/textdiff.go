@@ -14,7 +14,7 @@ import (
 // Max is what a difference may cost in an answer, in bytes as written in JSON.
 const Max = 64 << 10
 
-// Unified gives the difference in the unified format with name in both of its
+// Unified returns the difference in the unified format with name in both of its
 // headers, or as much of it as Max lets, and how many bytes were cut. There is
 // none between equal texts, and none for what is not UTF-8 or has a zero byte.
 func Unified(name string, before, after []byte) (text string, cut uint64) {

@@ -21,7 +21,7 @@ type state struct {
 	When     time.Time `json:"when"` // anything was last accepted
 }
 
-// look gives what is watched as it is now.
+// look returns what is watched as it is now.
 func (s *state) look(ctx context.Context, digests bool) (files, error) {
 	now := files{}
 	for _, w := range s.Watches {
@@ -56,7 +56,7 @@ func (t *Tracker) hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// read gives the state; an empty one when nothing was ever watched.
+// read returns the state; an empty one when nothing was ever watched.
 func (t *Tracker) read(ctx context.Context) (*state, error) {
 	release, err := t.hold(ctx)
 	if err != nil {

@@ -285,7 +285,7 @@ func (t *Tracker) accept(ctx context.Context, _ *module.Env, in AcceptIn) (Chang
 	})
 }
 
-// below says whether a file is, or lies in, a directory.
+// below reports whether a file is, or lies in, a directory.
 func below(dir, name string) bool {
 	return dir == name || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }

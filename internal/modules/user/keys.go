@@ -213,7 +213,7 @@ func (m machine) ssh(u account.User) string {
 	return filepath.Join("/", m.Root, u.Home, ".ssh")
 }
 
-// readKeys gives the text of a user's file; none when it is not there.
+// readKeys returns the text of a user's file; none when it is not there.
 func (m machine) readKeys(u account.User) (text []byte, file string, err error) {
 	file = filepath.Join(m.ssh(u), "authorized_keys")
 	if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 {

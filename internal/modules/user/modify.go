@@ -61,7 +61,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 	return out, nil
 }
 
-// differing gives the arguments of usermod(8) for what is not as wanted.
+// differing returns the arguments of usermod(8) for what is not as wanted.
 func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]string, error) {
 	var args []string
 	option := func(name, want, is string) {

@@ -78,7 +78,7 @@ const (
 	Kea     = "kea"
 )
 
-// Config gives the configuration for one of the servers. Errors wrap ErrText.
+// Config returns the configuration for one of the servers. Errors wrap ErrText.
 func (d DHCP) Config(server string) ([]byte, error) {
 	if err := d.check(); err != nil {
 		return nil, err

@@ -42,7 +42,7 @@ var ErrText = errors.New("not usable for a boot")
 // HoldTime is how many seconds a machine that is held waits before it asks again.
 const HoldTime = 15
 
-// Script gives the text. Errors wrap ErrText.
+// Script returns the text. Errors wrap ErrText.
 func (b IPXE) Script() ([]byte, error) {
 	if err := b.check(); err != nil {
 		return nil, err

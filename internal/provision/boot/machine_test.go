@@ -264,7 +264,7 @@ func (l *lab) disk(text string) string {
 	return l.write(filepath.Join(l.dir, "disk"), string(disk), 0o600)
 }
 
-// printed says whether a machine wrote a text to its serial port.
+// printed reports whether a machine wrote a text to its serial port.
 func (l *lab) printed(serial, text string) bool {
 	b, err := os.ReadFile(serial)
 	return err == nil && bytes.Contains(b, []byte(text))

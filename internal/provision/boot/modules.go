@@ -46,7 +46,7 @@ type module struct {
 	aliases []string
 }
 
-// canonical gives a module's name as the kernel has it.
+// canonical returns a module's name as the kernel has it.
 func canonical(s string) string { return strings.ReplaceAll(s, "-", "_") }
 
 // catalog is where the modules of a kernel are.
@@ -93,7 +93,7 @@ func readCatalog(fsys fs.FS) (*catalog, error) {
 	return c, nil
 }
 
-// moduleName gives the module that a file holds.
+// moduleName returns the module that a file holds.
 func moduleName(p string) (string, bool) {
 	base := path.Base(p)
 	for _, end := range []string{".ko", ".ko.gz", ".ko.xz", ".ko.zst"} {
@@ -104,7 +104,7 @@ func moduleName(p string) (string, bool) {
 	return "", false
 }
 
-// match gives the modules that a word of the list means: one, or those of a folder.
+// match returns the modules that a word of the list means: one, or those of a folder.
 func (c *catalog) match(word string) []string {
 	if !strings.HasSuffix(word, "/") {
 		if name := canonical(word); c.files[name] != "" {
@@ -156,7 +156,7 @@ func (c *catalog) take(ctx context.Context, name string) error {
 	return nil
 }
 
-// read gives a module's object. What xz or zstd compressed is read with their
+// read returns a module's object. What xz or zstd compressed is read with their
 // programs.
 func (c *catalog) read(ctx context.Context, p string) ([]byte, error) {
 	b, err := fs.ReadFile(c.fsys, p)
@@ -246,7 +246,7 @@ func plainLine(s string) bool {
 	return s != ""
 }
 
-// dep gives the file modules.dep, which busybox's modprobe reads: each file, and
+// dep returns the file modules.dep, which busybox's modprobe reads: each file, and
 // those that it needs, at any depth, to be loaded from the last one on.
 func (c *catalog) dep() []byte {
 	var out []byte
@@ -276,7 +276,7 @@ func (c *catalog) below(m *module, all map[*module]bool) {
 	}
 }
 
-// alias gives the file modules.alias.
+// alias returns the file modules.alias.
 func (c *catalog) alias() []byte {
 	var out []byte
 	for _, m := range c.order {

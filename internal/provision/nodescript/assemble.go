@@ -46,7 +46,7 @@ type Config struct {
 	Log       *slog.Logger  // gets what scripts write to their standard error, and failures. Nil: nobody does
 }
 
-// check gives the configuration with its defaults.
+// check returns the configuration with its defaults.
 func (c Config) check() (Config, error) {
 	switch {
 	case c.Statedir == "":
@@ -206,7 +206,7 @@ func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, e
 	return s, nil
 }
 
-// one gives what one candidate adds to the script.
+// one returns what one candidate adds to the script.
 func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 	ran := Ran{Path: c.Path(w.state)}
 	if c.Does == Fails {

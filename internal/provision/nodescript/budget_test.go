@@ -94,7 +94,7 @@ func benchFiles(t *testing.T, dir string, want int) []string {
 	return files
 }
 
-// measured gives how often per second f does what it does n times, and the
+// measured returns how often per second f does what it does n times, and the
 // processor time of one in milliseconds.
 func measured(f func(), n float64) (rate, cpu float64) {
 	used := func() (sum time.Duration) {

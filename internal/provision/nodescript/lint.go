@@ -38,7 +38,7 @@ type Finding struct {
 	Text string
 }
 
-// String gives "init/all/10-a:3: text".
+// String returns "init/all/10-a:3: text".
 func (f Finding) String() string {
 	if f.Line == 0 {
 		return f.Path + ": " + f.Text
@@ -253,7 +253,7 @@ func (l *linter) ranges(path, kind string, n int) {
 	}
 }
 
-// isShell says whether a script is one for a POSIX shell, or for none in
+// isShell reports whether a script is one for a POSIX shell, or for none in
 // particular, which a shell then runs.
 func isShell(h head) bool {
 	name := h.interpreter[strings.LastIndexByte(h.interpreter, '/')+1:]

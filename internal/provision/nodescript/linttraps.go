@@ -30,7 +30,7 @@ type shellLint struct {
 	fine     map[int]bool // lines with a comment lint:ok
 }
 
-// lintShell gives the findings of one script.
+// lintShell returns the findings of one script.
 func lintShell(path, text string, h head) []Finding {
 	tokens, err := readShell(text)
 	if err != nil {
@@ -96,7 +96,7 @@ func (s *shellLint) learn(c command) {
 	}
 }
 
-// prints says whether what the command is given becomes a part of the node's
+// prints reports whether what the command is given becomes a part of the node's
 // script.
 func (c command) prints() bool {
 	return (c.name() == "echo" || c.name() == "printf" || c.name() == "cat" && len(c.here) > 0) && len(c.targets) == 0 && c.after != "|"

@@ -121,7 +121,7 @@ func TestOracle(t *testing.T) {
 	}
 }
 
-// perceus gives what the oracle prints.
+// perceus returns what the oracle prints.
 func perceus(t *testing.T, perl, dir string, n nodescript.Node, transfer nodescript.Transfer) []byte {
 	t.Helper()
 	zero := func(s string) string {

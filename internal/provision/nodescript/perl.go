@@ -32,7 +32,7 @@ func perlWords(name string) []string {
 // maxLiteral bounds a script that is sent as it is, in bytes.
 const maxLiteral = 16 << 20
 
-// literal gives what Perceus sends of a script that is not executable: all from
+// literal returns what Perceus sends of a script that is not executable: all from
 // the first line that begins with #!/bin/sh, and a line end. It gives nil when
 // there is no such line. The path is relative to nodescripts/.
 func (t *Tree) literal(name string) ([]byte, error) {

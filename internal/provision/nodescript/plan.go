@@ -25,7 +25,7 @@ const (
 
 var doesWords = [...]string{"runs", "sent", "fails", "overridden", "not executable", "backup", "hidden", "folder"}
 
-// String gives the word for it, such as "not executable".
+// String returns the word for it, such as "not executable".
 func (d Does) String() string { return doesWords[d] }
 
 // Candidate is one file in a folder that counts for a node, and what becomes
@@ -47,7 +47,7 @@ type Candidate struct {
 // Path is the file's, relative to nodescripts/.
 func (c Candidate) Path(state string) string { return state + "/" + c.Folder + "/" + c.Name }
 
-// part says whether it is part of the script, or should be.
+// part reports whether it is part of the script, or should be.
 func (c Candidate) part() bool { return c.Does == Runs || c.Does == Sent || c.Does == Fails }
 
 // listing is what is in one folder that counts.
@@ -206,7 +206,7 @@ func (t *Tree) asPerceus(c Candidate, state string) Candidate {
 	return c
 }
 
-// executable says whether a path leads to a file that can be run.
+// executable reports whether a path leads to a file that can be run.
 func (t *Tree) executable(name string) bool {
 	_, info, err := t.resolve(scripts + "/" + name)
 	return err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0

@@ -29,7 +29,7 @@ func ParseRules(s string) (Rules, error) {
 	return 0, fmt.Errorf("rules %q: %w; use documented or perceus-1.9.3", s, ErrWord)
 }
 
-// String gives the word that ParseRules reads.
+// String returns the word that ParseRules reads.
 func (r Rules) String() string {
 	if r == Perceus193 {
 		return "perceus-1.9.3"
@@ -61,10 +61,10 @@ func ParseOnFailure(s string) (OnFailure, error) {
 	return 0, fmt.Errorf("on failure %q: %w; use stop or ignore", s, ErrWord)
 }
 
-// String gives the word that ParseOnFailure reads.
+// String returns the word that ParseOnFailure reads.
 func (o OnFailure) String() string { return [...]string{"", "stop", "ignore"}[o] }
 
-// under gives what holds under rules.
+// under returns what holds under rules.
 func (o OnFailure) under(r Rules) OnFailure {
 	switch {
 	case o != ByRules:
@@ -160,7 +160,7 @@ func checkValue(v string) error {
 	return nil
 }
 
-// as gives the node as scripts see it under rules. Perceus takes the value 0
+// as returns the node as scripts see it under rules. Perceus takes the value 0
 // of a field for an empty one.
 func (n Node) as(r Rules) Node {
 	if r == Perceus193 {

@@ -118,7 +118,7 @@ func (t *Tree) look(name string) (h head, sum [sha256.Size]byte, id identity, er
 	return parseHead(first[:n]), sum, id, nil
 }
 
-// unchanged says whether the file at a path is still the one that was looked
+// unchanged reports whether the file at a path is still the one that was looked
 // at: the same, or at least with the same content.
 func (t *Tree) unchanged(name string, id identity, sum [sha256.Size]byte) bool {
 	_, info, err := t.resolve(name)
@@ -129,7 +129,7 @@ func (t *Tree) unchanged(name string, id identity, sum [sha256.Size]byte) bool {
 	return err == nil && now == sum
 }
 
-// argv gives the words to start a script with.
+// argv returns the words to start a script with.
 func (p program) argv(h head) []string {
 	argv := []string{p.path}
 	if h.interpreter == fallbackSh && p.shell != "" {

@@ -76,7 +76,7 @@ func (l *lexer) fail(line int, what string) error {
 	return fmt.Errorf("%w: line %d: %s", errShell, line, what)
 }
 
-// peek gives the byte n after the next one; 0 behind the end.
+// peek returns the byte n after the next one; 0 behind the end.
 func (l *lexer) peek(n int) byte {
 	if l.at+n < len(l.src) {
 		return l.src[l.at+n]

@@ -41,7 +41,7 @@ type parser struct {
 	awaits   []int  // the commands, by index, whose here-documents come after the line end; -1: the one being read
 }
 
-// parse gives the simple commands of a script, in order.
+// parse returns the simple commands of a script, in order.
 func parse(tokens []token) []command {
 	p := &parser{now: command{before: ";"}}
 	for i, t := range tokens {

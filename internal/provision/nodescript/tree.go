@@ -131,7 +131,7 @@ type entry struct {
 	err  error       // why what a link leads to cannot be used
 }
 
-// list gives what is in a folder, sorted by name; nothing when it is missing.
+// list returns what is in a folder, sorted by name; nothing when it is missing.
 func (t *Tree) list(folder string) ([]entry, error) {
 	where, info, err := t.resolve(folder)
 	switch {

@@ -169,7 +169,7 @@ func (p *stallReader) Read(b []byte) (int, error) {
 
 func (p *stallReader) stop() { p.t.Stop() }
 
-// address gives HOST:PORT of a server that may be without a port.
+// address returns HOST:PORT of a server that may be without a port.
 func address(server, port string) string {
 	if _, _, err := net.SplitHostPort(server); err == nil {
 		return server

@@ -14,7 +14,7 @@ type digest [sha256.Size]byte
 // errDigest is wrapped by every error about a digest header.
 var errDigest = errors.New("no usable digest")
 
-// String gives "sha-256=BASE64".
+// String returns "sha-256=BASE64".
 func (d digest) String() string { return "sha-256=" + base64.StdEncoding.EncodeToString(d[:]) }
 
 // parseDigest reads the header Digest: a list of ALGORITHM=BASE64, of which

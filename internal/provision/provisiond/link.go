@@ -252,7 +252,7 @@ func minionCertificate(dir, overlord string) (*tls.Certificate, error) {
 	return nil, fmt.Errorf("the minion's certificate: none below %s/certs is for its key; has it enrolled?", dir)
 }
 
-// minionPin gives the pin of the root under which the minion enrolled.
+// minionPin returns the pin of the root under which the minion enrolled.
 func minionPin(dir string) (string, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -182,7 +182,7 @@ func (p *program) findPin(o options, k kernelArgs) (string, error) {
 	return "", errors.New("the root's pin is not known: give --pin, " + p.pinFile + ", or dominion.pin= on the kernel's command line")
 }
 
-// addresses gives this machine's hardware addresses, first the one that is named:
+// addresses returns this machine's hardware addresses, first the one that is named:
 // nodeid=MAC among the arguments, as the old one had it, or dominion.mac=.
 func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 	first := k.mac
@@ -216,7 +216,7 @@ func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 
 const maxHWAddrs = 16 // more are refused
 
-// hardwareAddresses gives those of devices; of all interfaces when there are none.
+// hardwareAddresses returns those of devices; of all interfaces when there are none.
 func hardwareAddresses() ([]string, error) {
 	list, err := net.Interfaces()
 	if err != nil {

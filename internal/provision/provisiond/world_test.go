@@ -189,7 +189,7 @@ func (w *world) serve(rw http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// seen gives the requests of a path.
+// seen returns the requests of a path.
 func (w *world) seen(path string) []request {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -268,13 +268,13 @@ func (w *world) read(name string) string {
 	return string(b)
 }
 
-// exists says whether a script left this file.
+// exists reports whether a script left this file.
 func (w *world) exists(name string) bool {
 	_, err := os.Lstat(filepath.Join(w.dir, name))
 	return err == nil
 }
 
-// nobody gives an address where nobody listens.
+// nobody returns an address where nobody listens.
 func nobody(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

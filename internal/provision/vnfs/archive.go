@@ -131,7 +131,7 @@ func (p *packer) fromFile(w *tar.Writer, root *os.Root, name string, info fs.Fil
 	return p.entry(w, h, io.LimitReader(f, h.Size))
 }
 
-// attributes gives an open file's extended attributes as tar's PAX records.
+// attributes returns an open file's extended attributes as tar's PAX records.
 func attributes(fd int) (map[string]string, error) {
 	list := make([]byte, 64<<10) // as large as Linux lets it be
 	n, err := unix.Flistxattr(fd, list)

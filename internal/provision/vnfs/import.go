@@ -232,7 +232,7 @@ func within(name string) (string, error) {
 	return clean, nil
 }
 
-// looksLikeRoot says whether the top is that of a root file system.
+// looksLikeRoot reports whether the top is that of a root file system.
 func (p *packer) looksLikeRoot() bool { return p.top["etc"] && (p.top["usr"] || p.top["bin"]) }
 
 func (p *packer) looksLikeCapsule() bool {

@@ -97,7 +97,7 @@ func (s *Store) Dir() string { return s.dir }
 // Close ends the use of the directory.
 func (s *Store) Close() error { return s.root.Close() }
 
-// names gives the names of the entries of a directory; none when it is not there.
+// names returns the names of the entries of a directory; none when it is not there.
 func (s *Store) names(dir string) ([]string, error) {
 	entries, err := fs.ReadDir(s.root.FS(), dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -110,7 +110,7 @@ func (s *Store) names(dir string) ([]string, error) {
 	return names, nil
 }
 
-// List gives all capsules, by name.
+// List returns all capsules, by name.
 func (s *Store) List() ([]Capsule, error) {
 	names, err := s.Names()
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *Store) List() ([]Capsule, error) {
 	return out, nil
 }
 
-// Names gives the names of all capsules, sorted, without looking into them.
+// Names returns the names of all capsules, sorted, without looking into them.
 func (s *Store) Names() ([]string, error) {
 	entries, err := fs.ReadDir(s.root.FS(), folder)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -145,7 +145,7 @@ func (s *Store) Names() ([]string, error) {
 	return out, nil
 }
 
-// Get gives one capsule. The error wraps ErrName or ErrNone.
+// Get returns one capsule. The error wraps ErrName or ErrNone.
 func (s *Store) Get(name string) (Capsule, error) {
 	if err := CheckName(name); err != nil {
 		return Capsule{}, err
@@ -265,7 +265,7 @@ func (s *Store) unlink(name string) (stays []string, err error) {
 	return stays, nil
 }
 
-// leadsInto says whether a link in a directory leads into a capsule, written
+// leadsInto reports whether a link in a directory leads into a capsule, written
 // relatively or, as Perceus did, absolutely.
 func (s *Store) leadsInto(dir, to, name string) bool {
 	if path.IsAbs(to) {
@@ -292,7 +292,7 @@ func (s *Store) Delete(name string) (stays []string, err error) {
 	return stays, err
 }
 
-// claim gives a temporary directory for a new capsule, and what puts it in its place
+// claim returns a temporary directory for a new capsule, and what puts it in its place
 // or, without keep, away.
 func (s *Store) claim(name string) (at string, end func(keep bool) error, err error) {
 	if err := CheckName(name); err != nil {

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/provision/vnfs"
 )
 
-// open gives the store of a new directory.
+// open returns the store of a new directory.
 func open(t *testing.T) (*vnfs.Store, string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -77,7 +77,7 @@ func read(t *testing.T, parts ...string) string {
 	return string(b)
 }
 
-// listed gives what tar(1) lists of an archive.
+// listed returns what tar(1) lists of an archive.
 func listed(t *testing.T, archive string) string {
 	t.Helper()
 	out, err := exec.Command("sh", "-c", `gzip -dc <"$1" | tar -tvf - --numeric-owner`, "sh", archive).CombinedOutput()
@@ -225,7 +225,7 @@ func TestExport(t *testing.T) {
 	}
 }
 
-// evil gives a tar of entries.
+// evil returns a tar of entries.
 func evil(t *testing.T, entries ...tar.Header) string {
 	t.Helper()
 	var b bytes.Buffer

@@ -34,7 +34,7 @@ type Joining struct {
 // NonceScheme begins the Authorization header of a file's request in init.
 const NonceScheme = "Dominion-Nonce "
 
-// Authorization gives the header for requests of files in state init.
+// Authorization returns the header for requests of files in state init.
 func Authorization(hwaddr, nonce string) string {
 	return NonceScheme + base64.StdEncoding.EncodeToString([]byte(hwaddr+"\x00"+nonce))
 }

@@ -66,7 +66,7 @@ func (s *Server) initdb() {
 	}
 }
 
-// prepare gives a server without a cluster.
+// prepare returns a server without a cluster.
 func prepare(t testing.TB) *Server {
 	t.Helper()
 	s := &Server{t: t, bin: programs(t)}
@@ -210,7 +210,7 @@ func (s *Server) run(name string, args ...string) string {
 	return strings.TrimSpace(out.String())
 }
 
-// programs gives the directory of the newest PostgreSQL that is installed.
+// programs returns the directory of the newest PostgreSQL that is installed.
 func programs(t testing.TB) string {
 	t.Helper()
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
@@ -231,7 +231,7 @@ func programs(t testing.TB) string {
 	return ""
 }
 
-// credential gives the user that servers run as, nil for the one we are: root may
+// credential returns the user that servers run as, nil for the one we are: root may
 // not run them.
 func credential(t testing.TB) *syscall.Credential {
 	t.Helper()

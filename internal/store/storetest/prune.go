@@ -73,7 +73,7 @@ func (s *site) prune(keep store.Retention) store.Pruned {
 	return did
 }
 
-// there says whether a job is stored, and fails the test when something of one that
+// there reports whether a job is stored, and fails the test when something of one that
 // is not still is.
 func (s *site) there(j store.Job) bool {
 	s.t.Helper()

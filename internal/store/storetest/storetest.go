@@ -52,7 +52,7 @@ func (k *Keeper) Kept() int {
 	return k.kept
 }
 
-// Note gives what was kept last.
+// Note returns what was kept last.
 func (k *Keeper) Note() []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -64,7 +64,7 @@ func Outside(note []byte) func() ([]byte, error) {
 	return func() ([]byte, error) { return note, nil }
 }
 
-// Options gives what a store needs, with a fresh log key and the keeper.
+// Options returns what a store needs, with a fresh log key and the keeper.
 func Options(t testing.TB, k *Keeper) store.Options {
 	t.Helper()
 	_, key, err := ed25519.GenerateKey(rand.Reader)
@@ -142,7 +142,7 @@ func open(t *testing.T, p Place, opt store.Options) *store.DB {
 	return db
 }
 
-// Job gives a job of an order that names web1 and web2.
+// Job returns a job of an order that names web1 and web2.
 func Job(at time.Time) store.Job {
 	return store.Job{
 		ID: call.NewJobID(at), Operator: "alice", Method: "test.ping", Order: []byte("order"), Signature: []byte("sig"), OperatorCert: []byte("cert"),
@@ -228,7 +228,7 @@ func testJobs(t *testing.T, p Place) {
 	check(t, "OpenJobs", []store.Job{second, third})(db.OpenJobs(t.Context()))
 }
 
-// brief gives jobs as Jobs does.
+// brief returns jobs as Jobs does.
 func brief(jobs []store.Job) []store.Job {
 	out := slices.Clone(jobs)
 	for i := range out {

@@ -15,7 +15,7 @@ import (
 	"dominion/module"
 )
 
-// instead gives the value that Func's modules have for a failure, and tells the reason
+// instead returns the value that Func's modules have for a failure, and tells the reason
 // to whoever follows the call. One that was ended has no such value.
 func instead(env *funcd.Env, err error, value any) (any, error) {
 	switch call.CodeOf(err) {
@@ -34,7 +34,7 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// number gives an int, or a Long for one that has more than Func's 32 bits.
+// number returns an int, or a Long for one that has more than Func's 32 bits.
 func number(n uint64) any {
 	if n > math.MaxInt32 {
 		return xmlrpc.Long(min(n, math.MaxInt64))

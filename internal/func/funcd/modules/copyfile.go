@@ -74,7 +74,7 @@ func kindOf(ctx context.Context, env *funcd.Env, name string) string {
 	return is.Info.Kind
 }
 
-// fileSum gives the SHA-1 of a file; empty when there is none.
+// fileSum returns the SHA-1 of a file; empty when there is none.
 func fileSum(ctx context.Context, env *funcd.Env, name string) (string, error) {
 	if kindOf(ctx, env, name) == "" {
 		return "", nil
@@ -164,7 +164,7 @@ func access(a funcd.Args, mode string, id int) (map[string]any, error) {
 	return out, nil
 }
 
-// octal gives a mode as people write it. A number has its bits, as os.chmod takes them.
+// octal returns a mode as people write it. A number has its bits, as os.chmod takes them.
 func octal(v any, text string) string {
 	if bits, ok := v.(int); ok {
 		return fmt.Sprintf("%04o", bits&0o7777)

@@ -16,7 +16,7 @@ func binary(b []byte) map[string]string {
 	return map[string]string{"base64": base64.StdEncoding.EncodeToString(b)}
 }
 
-// private gives a directory that only we can write to.
+// private returns a directory that only we can write to.
 func private(t *testing.T) string {
 	t.Helper()
 	dir, err := filepath.EvalSymlinks(t.TempDir())

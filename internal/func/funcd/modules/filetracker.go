@@ -72,7 +72,7 @@ func track(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return 1, env.Call(ctx, "track.add", map[string]any{"paths": paths, "keep": a.Bool(1, false), "recursive": a.Bool(2, false), "files_only": a.Bool(3, false)}, nil)
 }
 
-// expand gives what a glob matches now; a path without one is itself.
+// expand returns what a glob matches now; a path without one is itself.
 func expand(ctx context.Context, env *funcd.Env, glob string) ([]string, error) {
 	if !strings.HasPrefix(glob, "/") {
 		return nil, funcd.Raise("%q is no absolute path", glob)

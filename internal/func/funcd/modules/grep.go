@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// grepped gives the answer of a module's grep: the items in which the word is, whatever
+// grepped returns the answer of a module's grep: the items in which the word is, whatever
 // its case, under the name of the method that gives them; nothing when there are none.
 func grepped(word, module string, lists map[string][]any) map[string]any {
 	word = strings.ToLower(strings.TrimSpace(word))

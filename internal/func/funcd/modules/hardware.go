@@ -111,7 +111,7 @@ func halInfo(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 	return out, err
 }
 
-// grepHardware gives a struct of one member for each value in which the word is.
+// grepHardware returns a struct of one member for each value in which the word is.
 func grepHardware(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	info, err := profile(ctx, env, true)
 	if err != nil {
@@ -141,7 +141,7 @@ func grepHardware(ctx context.Context, env *funcd.Env, args []any) (any, error) 
 	return out, nil
 }
 
-// RunLevel gives the number that systemd's default target has had among run levels;
+// RunLevel returns the number that systemd's default target has had among run levels;
 // empty when there is none.
 func RunLevel() string {
 	for _, dir := range []string{"/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"} {
@@ -165,7 +165,7 @@ func selinux(file string) (enabled, enforce string) {
 	return "True", "Enforcing"
 }
 
-// language gives LANG of the first file that has one (locale.conf(5)).
+// language returns LANG of the first file that has one (locale.conf(5)).
 func language(files ...string) string {
 	for _, file := range files {
 		for line := range strings.Lines(first(file)) {
@@ -177,7 +177,7 @@ func language(files ...string) string {
 	return ""
 }
 
-// first gives the beginning of a small file; empty when there is none.
+// first returns the beginning of a small file; empty when there is none.
 func first(file string) string {
 	f, err := os.Open(file)
 	if err != nil {

@@ -6,7 +6,7 @@ package modules
 
 import "dominion/internal/func/funcd"
 
-// All gives every module with Func's shape. Reading it shows what runs. fleet is what is
+// All returns every module with Func's shape. Reading it shows what runs. fleet is what is
 // below the machine; nil: nothing.
 func All(fleet Fleet) []funcd.Module {
 	return append(

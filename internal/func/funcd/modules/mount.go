@@ -46,7 +46,7 @@ func mount() funcd.Module {
 	}
 }
 
-// mounts gives the fields of /proc/mounts, without its escapes.
+// mounts returns the fields of /proc/mounts, without its escapes.
 func mounts(ctx context.Context, env *funcd.Env) ([]any, error) {
 	var found struct {
 		Mounts []struct{ Path, Source, Type, Options, Super string }

@@ -44,7 +44,7 @@ func networktest() funcd.Module {
 	return m
 }
 
-// written gives the lines of a program, however it ended.
+// written returns the lines of a program, however it ended.
 func written(ctx context.Context, env *funcd.Env, as *syscall.Credential, name string, args ...string) ([]any, error) {
 	stdout, stderr, status, err := program(ctx, env, as, name, args...)
 	if err != nil {

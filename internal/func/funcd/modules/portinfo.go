@@ -53,7 +53,7 @@ func portinfo() funcd.Module {
 	}
 }
 
-// commandOf gives the arguments of a process; the name of one that has none.
+// commandOf returns the arguments of a process; the name of one that has none.
 func commandOf(ctx context.Context, env *funcd.Env, pid int) (string, error) {
 	var found struct {
 		Processes []struct{ Name, Command string }

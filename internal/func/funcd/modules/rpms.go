@@ -42,7 +42,7 @@ func rpms() funcd.Module {
 // installed is a package in an answer of the module package.
 type installed struct{ Name, Version, Arch string }
 
-// parts gives name, epoch, version, release and architecture. A release is what comes
+// parts returns name, epoch, version, release and architecture. A release is what comes
 // after the last hyphen, with dpkg too.
 func (p installed) parts() (name string, epoch int, version, release, arch string) {
 	version = p.Version

@@ -92,7 +92,7 @@ func (m machine) both(ctx context.Context, env *funcd.Env) (running, enabled []a
 	return running, enabled, err
 }
 
-// systemd says whether that runs here.
+// systemd reports whether that runs here.
 func (m machine) systemd() bool {
 	_, err := os.Stat(m.booted)
 	return err == nil
@@ -101,7 +101,7 @@ func (m machine) systemd() bool {
 // unit is one of service.list and service.status.
 type unit struct{ Name, Description, Active, Sub, Enabled string }
 
-// state gives the words and the exit status that scripts of init have for a unit's
+// state returns the words and the exit status that scripts of init have for a unit's
 // state.
 func (u unit) state() (word string, status int) {
 	switch u.Active {
@@ -119,7 +119,7 @@ func units(ctx context.Context, env *funcd.Env) ([]unit, error) {
 	return found.Units, err
 }
 
-// act gives the exit status that the script of a service would have.
+// act returns the exit status that the script of a service would have.
 func (m machine) act(ctx context.Context, env *funcd.Env, name, verb string) (any, error) {
 	if !m.systemd() {
 		_, status, err := m.script(ctx, env, name, verb)

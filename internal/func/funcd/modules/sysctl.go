@@ -44,7 +44,7 @@ func sysctl() funcd.Module {
 	}
 }
 
-// parameters gives a line for each line of a value, as sysctl(8) prints them.
+// parameters returns a line for each line of a value, as sysctl(8) prints them.
 func parameters(ctx context.Context, env *funcd.Env, method string, fields map[string]any, named bool) ([]any, error) {
 	var found struct {
 		Parameters []struct{ Name, Value string }

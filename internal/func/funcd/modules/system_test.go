@@ -25,7 +25,7 @@ func (m *machine) get(t testing.TB, name string, args ...any) any {
 	return got
 }
 
-// has says whether a list has an element that is want in JSON.
+// has reports whether a list has an element that is want in JSON.
 func has(list any, want string) bool {
 	all, _ := list.([]any)
 	return slices.ContainsFunc(all, func(v any) bool {

@@ -40,7 +40,7 @@ func (k kind) key(e entry) any {
 	return e.name
 }
 
-// find gives those that a key names, or all when key is empty.
+// find returns those that a key names, or all when key is empty.
 func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry, error) {
 	if len(key) > 0 && key[0] == nil {
 		return nil, nil

@@ -60,7 +60,7 @@ func yumcmd() funcd.Module {
 	return m
 }
 
-// words gives those of argument i, be it a text or a list.
+// words returns those of argument i, be it a text or a list.
 func words(args funcd.Args, i int) []string {
 	return strings.Fields(strings.Join(args.Texts(i), " "))
 }
@@ -102,7 +102,7 @@ func packageWork(ctx context.Context, env *funcd.Env, action string, patterns []
 	return text + strings.Join(changes, ""), nil
 }
 
-// matching gives the installed packages that patterns match, and the patterns that
+// matching returns the installed packages that patterns match, and the patterns that
 // match none.
 func matching(ctx context.Context, env *funcd.Env, patterns []string) (names, missed []string, err error) {
 	if len(patterns) == 0 {
@@ -124,7 +124,7 @@ func matching(ctx context.Context, env *funcd.Env, patterns []string) (names, mi
 	return slices.Compact(names), missed, err
 }
 
-// packageCall gives a line for each package that changed, or would.
+// packageCall returns a line for each package that changed, or would.
 func packageCall(ctx context.Context, env *funcd.Env, action string, names []string, all, dry bool) ([]string, error) {
 	if len(names) == 0 && !all {
 		return nil, nil

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// Nap gives a time for sleep(1) that nobody else uses, and finds who sleeps so
+// Nap returns a time for sleep(1) that nobody else uses, and finds who sleeps so
 // long. Who still does at the end of the test is killed.
 func Nap(t *testing.T) (seconds string, sleeping func() []int) {
 	t.Helper()
