@@ -220,7 +220,7 @@ func TestRefusals(t *testing.T) {
 		if got := len(w.seen("/provision/v1/script")); got != want || o.exit != exitNoScript {
 			t.Errorf("status %d: asked %d times, exit %d; want %d and 255", status, got, o.exit, want)
 		}
-		if !strings.Contains(o.errors, "because?[31m") || strings.Contains(o.errors, "\x1b") {
+		if !strings.Contains(o.errors, "because [31m") || strings.Contains(o.errors, "\x1b") {
 			t.Errorf("status %d: told %q", status, o.errors)
 		}
 	}
