@@ -63,7 +63,7 @@ func (f *MapBuildFlags) On(cmd *cobra.Command) {
 	fl.VarP(&f.timeout, "timeout", "t", "how long each overlord may take to answer, in `SECONDS`")
 }
 
-// build lets the map be built; with -v each step goes to standard output.
+// BuildMap has the overlord build its map; with -v each step goes to standard output.
 func (a *App) BuildMap(ctx context.Context, conn *client.Conn, name string, f *MapBuildFlags, dry bool) (client.FleetMap, error) {
 	return conn.BuildMap(ctx, client.MapOptions{
 		Append: f.Append, OnlyAlive: f.onlyAlive, Timeout: time.Duration(f.timeout), File: f.file, Dry: dry,

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-	"unicode/utf8"
 
 	"golang.org/x/time/rate"
 
@@ -215,14 +214,6 @@ func (k *recorder) refused(m *auditpb.MinionRecord, before uint64) error {
 		k.skip(before + 1)
 	}
 	return nil
-}
-
-// validUTF8 makes text fit for a protobuf string.
-func validUTF8(s string) string {
-	if utf8.ValidString(s) {
-		return s
-	}
-	return string([]rune(s))
 }
 
 // codeText names a result's code for the log.
