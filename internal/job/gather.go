@@ -216,7 +216,7 @@ func (r *Run) letGoLocked() {
 // ends: until then it waits in memory, and watchers see why. The log is told at
 // most once a minute, and when it works again; what says of what.
 func (r *Run) insist(ctx context.Context, what string, do func() error) error {
-	log, told := r.log.With("job", r.Plan.ID.String(), "what", what), false
+	told := false
 	for {
 		err := do()
 		if err == nil {
@@ -237,12 +237,12 @@ func (r *Run) insist(ctx context.Context, what string, do func() error) error {
 		}
 		r.mu.Unlock()
 		if tell {
-			log.Error("not stored, trying again", "error", err)
+			r.log.Error("not stored, trying again", "job", r.Plan.ID.String(), "what", what, "error", err)
 		}
 		pause(ctx, retryStore, nil)
 	}
 	if told {
-		log.Info("stored after all")
+		r.log.Info("stored after all", "job", r.Plan.ID.String(), "what", what)
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,11 +37,14 @@ const (
 // one or, on a hybrid machine, mounted beside version 1. The error says why
 // calls get none here; they run all the same, in a process group alone.
 func Cgroup() (string, error) {
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	own, err := os.ReadFile("/proc/self/cgroup")
+	if last := lastCgroup.Load(); last != nil && bytes.Equal(last.own, own) && checkCgroup(last.dir) == nil {
+		return last.dir, nil
+	}
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
@@ -48,13 +52,29 @@ func Cgroup() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS); err != nil {
+	if err := checkCgroup(dir); err != nil {
 		return "", fmt.Errorf("cgroup %s: %w", dir, err)
 	}
-	if _, err := os.Stat(filepath.Join(dir, "cgroup.procs")); err != nil {
-		return "", fmt.Errorf("cgroup %s: %w", dir, err)
-	}
+	lastCgroup.Store(&foundCgroup{own, dir})
 	return dir, nil
+}
+
+// lastCgroup caches the directory of a text of /proc/self/cgroup. Every command needs it, and the
+// table of mounts is slow to read. It is a package variable because it belongs to the process.
+var lastCgroup atomic.Pointer[foundCgroup]
+
+type foundCgroup struct {
+	own []byte
+	dir string
+}
+
+// checkCgroup returns an error unless dir is a cgroup that this process may change.
+func checkCgroup(dir string) error {
+	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS); err != nil {
+		return err
+	}
+	_, err := os.Stat(filepath.Join(dir, "cgroup.procs"))
+	return err
 }
 
 // ownCgroup finds the directory in the texts of /proc/self/mountinfo (proc(5))
@@ -162,6 +182,9 @@ func sweep(home string) {
 // removeEmpty removes a cgroup and those that a program made below it, as far
 // as nothing lives in them.
 func removeEmpty(dir string) {
+	if unix.Rmdir(dir) == nil { // few commands make cgroups of their own
+		return
+	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return
