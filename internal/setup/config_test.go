@@ -65,6 +65,9 @@ func TestConfigure(t *testing.T) {
 			if err != nil || again.Changed || again.Value.Name != "007" || len(again.Value.Overlords) != 1 || !strings.HasPrefix(string(text), c.file) {
 				t.Errorf("the second time: %+v, %v; the file:\n%s", again, err, text)
 			}
+			if strings.Contains(string(text), "#name:") {
+				t.Errorf("the key has not taken the place of its example:\n%s", text)
+			}
 		})
 	}
 }
