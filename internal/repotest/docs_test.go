@@ -10,8 +10,9 @@ import (
 // The pages for developers name no file or folder that has moved.
 func TestPagesNameRealPaths(t *testing.T) {
 	paths := regexp.MustCompile("`((?:internal|cmd|tools)/[\\w/*.-]+|[a-z]+/[\\w/*]+\\.go)`")
-	for _, page := range []string{"docs/architecture.md", "CONTRIBUTING.md"} {
-		text, err := os.ReadFile(filepath.Join(top, page))
+	designs, _ := filepath.Glob(top + "/internal/*/DESIGN.md") // the pattern is valid
+	for _, page := range append(designs, top+"/docs/architecture.md", top+"/CONTRIBUTING.md") {
+		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
 		}
