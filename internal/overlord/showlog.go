@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/protobuf/proto"
 
 	"dominion/api/fleetpb"
@@ -38,8 +39,26 @@ func (o *Overlord) showCheckpoints() {
 // log, and how its clock goes. heard is false when it did not say. Who asks while that goes on
 // gets the same answer: a proof continues the last question of a session.
 func (o *Overlord) tellCheckpoint(s *session.Session) (heard bool) {
-	v, _, _ := o.showing.Do(fmt.Sprintf("%p", s), func() (any, error) { return o.tellOnce(s), nil })
-	return v.(bool)
+	epoch := func() uint64 {
+		c, _ := o.storage.db.Checkpoint()
+		return c.Epoch
+	}
+	return shareInEpoch(&o.showing, fmt.Sprintf("%p", s), epoch, func() bool { return o.tellOnce(s) })
+}
+
+// shareInEpoch runs tell, or shares the run of that key that is under way. A run that began before
+// the log was recovered shows the old log, so a caller from after the recovery runs another.
+func shareInEpoch(runs *singleflight.Group, key string, epoch func() uint64, tell func() bool) bool {
+	type run struct {
+		epoch uint64
+		heard bool
+	}
+	for wanted := epoch(); ; {
+		v, _, _ := runs.Do(key, func() (any, error) { return run{epoch(), tell()}, nil })
+		if r := v.(run); r.epoch >= wanted {
+			return r.heard
+		}
+	}
 }
 
 func (o *Overlord) tellOnce(s *session.Session) (heard bool) {
