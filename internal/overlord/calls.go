@@ -318,7 +318,11 @@ func (o *Overlord) start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 }
 
 func (o *Overlord) newRunning(p *job.Plan, live chan<- *apipb.Output) *running {
-	signer, _ := x509.ParseCertificate(p.Signed.Cert) // machines refuse an order whose certificate was damaged in the store
+	verified, err := o.trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Now()) // its cache saves parsing the certificate
+	signer := verified.Leaf
+	if err != nil { // it has ended, or was damaged in the store; machines refuse such an order
+		signer, _ = x509.ParseCertificate(p.Signed.Cert)
+	}
 	return &running{o: o, signer: signer, run: job.NewRun(p, &o.budget, o.log), id: o.callID.Add(1), live: live, copied: o.blobs.begin(p), gone: make(chan struct{})}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/job"
+	"dominion/internal/pki"
 )
 
 // A job that the overlord's end cuts off is open in the store: a machine that
@@ -40,7 +41,7 @@ func TestJobCutOffStaysKnown(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o := &Overlord{log: slog.New(slog.DiscardHandler)}
+	o := &Overlord{log: slog.New(slog.DiscardHandler), trust: new(pki.Trust)}
 	var stop context.CancelFunc
 	o.life, stop = context.WithCancel(t.Context())
 	stop()

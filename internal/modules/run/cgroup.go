@@ -37,14 +37,14 @@ const (
 // one or, on a hybrid machine, mounted beside version 1. The error says why
 // calls get none here; they run all the same, in a process group alone.
 func Cgroup() (string, error) {
-	own, err := os.ReadFile("/proc/self/cgroup")
+	if dir := lastCgroup.Load(); dir != nil && unix.Faccessat(unix.AT_FDCWD, *dir, unix.W_OK, unix.AT_EACCESS) == nil {
+		return *dir, nil
+	}
+	mounts, err := os.ReadFile("/proc/self/mountinfo")
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	if last := lastCgroup.Load(); last != nil && bytes.Equal(last.own, own) && checkCgroup(last.dir) == nil {
-		return last.dir, nil
-	}
-	mounts, err := os.ReadFile("/proc/self/mountinfo")
+	own, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
@@ -52,30 +52,19 @@ func Cgroup() (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("find the cgroup of this process: %w", err)
 	}
-	if err := checkCgroup(dir); err != nil {
+	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS); err != nil {
 		return "", fmt.Errorf("cgroup %s: %w", dir, err)
 	}
-	lastCgroup.Store(&foundCgroup{own, dir})
+	if _, err := os.Stat(filepath.Join(dir, "cgroup.procs")); err != nil {
+		return "", fmt.Errorf("cgroup %s: %w", dir, err)
+	}
+	lastCgroup.Store(&dir)
 	return dir, nil
 }
 
-// lastCgroup caches the directory of a text of /proc/self/cgroup. Every command needs it, and the
-// table of mounts is slow to read. It is a package variable because it belongs to the process.
-var lastCgroup atomic.Pointer[foundCgroup]
-
-type foundCgroup struct {
-	own []byte
-	dir string
-}
-
-// checkCgroup returns an error unless dir is a cgroup that this process may change.
-func checkCgroup(dir string) error {
-	if err := unix.Faccessat(unix.AT_FDCWD, dir, unix.W_OK, unix.AT_EACCESS); err != nil {
-		return err
-	}
-	_, err := os.Stat(filepath.Join(dir, "cgroup.procs"))
-	return err
-}
+// lastCgroup caches the answer of Cgroup while that directory is there: every command needs it, and
+// /proc is slow to read. So commands stay below the first cgroup if somebody moves this process.
+var lastCgroup atomic.Pointer[string]
 
 // ownCgroup finds the directory in the texts of /proc/self/mountinfo (proc(5))
 // and /proc/self/cgroup (cgroups(7)).
