@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -9,7 +8,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
@@ -41,24 +39,8 @@ func shells() []shellOf {
 
 // shellSession is a shell on a terminal.
 type shellSession struct {
-	t     *testing.T
-	tty   *os.File
-	mu    sync.Mutex
-	shown bytes.Buffer
-}
-
-// screen returns what the shell has shown.
-func (s *shellSession) screen() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.shown.String()
-}
-
-func (s *shellSession) typed(text string) {
-	s.t.Helper()
-	if _, err := s.tty.WriteString(text); err != nil {
-		s.t.Fatal(err)
-	}
+	*pty.Terminal
+	t *testing.T
 }
 
 // wait waits until the shell has shown something that matches, behind what it had shown.
@@ -66,7 +48,7 @@ func (s *shellSession) wait(from int, what *regexp.Regexp) []string {
 	s.t.Helper()
 	var found []string
 	wait.Until(s.t, fmt.Sprintf("the shell shows %s", what), func() bool {
-		found = what.FindStringSubmatch(s.screen()[from:])
+		found = what.FindStringSubmatch(s.Screen()[from:])
 		return found != nil
 	})
 	return found
@@ -79,34 +61,17 @@ func startShell(t *testing.T, sh shellOf, env []string) *shellSession {
 	if err != nil {
 		t.Skipf("SKIPPED %s is not installed; completion is tried in it: apt-get install %s", sh.name, sh.needs)
 	}
-	ours, theirs := pty.Open(t)
-	s := &shellSession{t: t, tty: ours}
+	s := &shellSession{Terminal: pty.Open(t), t: t}
 	cmd := exec.CommandContext(t.Context(), path, sh.args...)
 	cmd.Env, cmd.Dir = env, t.TempDir()
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = theirs, theirs, theirs
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.TTY, s.TTY, s.TTY
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	theirs.Close()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		buf := make([]byte, 4096)
-		for {
-			n, err := ours.Read(buf)
-			s.mu.Lock()
-			s.shown.Write(buf[:n])
-			s.mu.Unlock()
-			if err != nil {
-				return // EIO when the shell has ended
-			}
-		}
-	}()
 	t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it may have ended
 		_ = cmd.Wait()
-		<-done
 	})
 	return s
 }
@@ -175,15 +140,15 @@ func TestCompletionInShells(t *testing.T) {
 		t.Run(sh.name, func(t *testing.T) {
 			t.Parallel()
 			s := startShell(t, sh, env)
-			s.typed(sh.setup + "; echo READY''NOW\r")
+			s.Type(sh.setup + "; echo READY''NOW\r")
 			s.wait(0, regexp.MustCompile(`READYNOW`))
 			for _, c := range cases {
-				from := len(s.screen())
+				from := len(s.Screen())
 				typed := c.typed
 				if sh.name != "zsh" { // they close the quote behind the only completion
 					typed = strings.NewReplacer("\t'", "\t", "\t\"", "\t").Replace(typed)
 				}
-				s.typed(typed)
+				s.Type(typed)
 				got := s.wait(from, regexp.MustCompile(`ARGS((?:<[^>]*>?[^>]*>)*)\.`))
 				if got[1] != c.want {
 					t.Errorf("%q becomes %s; want %s", c.typed, got[1], c.want)

@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"io"
 	"strings"
 	"testing"
 
@@ -13,23 +11,15 @@ import (
 // On a terminal the figures are a table that is drawn anew in its place.
 func TestWatchOnATerminal(t *testing.T) {
 	f := fleettest.New(t, 2)
-	ours, theirs := pty.Open(t)
-	var seen bytes.Buffer
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_, _ = io.Copy(&seen, ours) // ends with EIO when the other side is closed
-	}()
-	a := NewApp(new(Program), theirs, theirs, theirs, func(string) string { return "" })
+	term := pty.Open(t)
+	a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" })
 	code := a.main(t.Context(), []string{
 		"--state", f.State, "watch", "m*,nobody", "memory", "uptime", "--interval", "500ms", "--count", "3", "--warn", "0", "--critical", "101", "--sort", "-name",
 	})
-	theirs.Close()
-	<-done
+	text := term.Close()
 	if code != ExitIncomplete {
 		t.Errorf("exit code %d; want %d, since nobody shows nothing", code, ExitIncomplete)
 	}
-	text := seen.String()
 	last := text[strings.LastIndex(text, "MACHINE"):]
 	for _, want := range []string{"MEMORY", "UPTIME", "\x1b[33m", "%", "nobody: "} {
 		if !strings.Contains(last, want) {

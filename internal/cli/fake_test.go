@@ -1,11 +1,9 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -24,6 +22,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/fleettest/pty"
+	"dominion/internal/fleettest/wait"
 	"dominion/internal/modules/command"
 	"dominion/internal/modules/metric"
 	"dominion/internal/pki"
@@ -385,31 +384,14 @@ func TestBrokenOutput(t *testing.T) {
 // question is there; what was shown comes back.
 func (f *fakeOverlord) typed(t *testing.T, text string, args ...string) (code int, shown string) {
 	t.Helper()
-	ours, theirs := pty.Open(t)
-	var seen bytes.Buffer
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		buf := make([]byte, 1024)
-		for asked := false; ; {
-			n, err := ours.Read(buf) // ends with EIO when the other side is closed
-			if err != nil {
-				return
-			}
-			seen.Write(buf[:n])
-			if !asked && bytes.Contains(seen.Bytes(), []byte("to go on: ")) {
-				asked = true
-				if _, err := io.WriteString(ours, text); err != nil {
-					return
-				}
-			}
-		}
-	}()
-	a := NewApp(new(Program), theirs, theirs, theirs, func(string) string { return "" })
-	code = a.main(t.Context(), append([]string{"--state", f.state}, args...))
-	theirs.Close()
-	<-done
-	return code, seen.String()
+	term := pty.Open(t)
+	a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" })
+	ended := make(chan int, 1)
+	go func() { ended <- a.main(t.Context(), append([]string{"--state", f.state}, args...)) }()
+	wait.Until(t, "the question is shown", func() bool { return len(ended) > 0 || strings.Contains(term.Screen(), "to go on: ") })
+	term.Type(text)
+	code = <-ended
+	return code, term.Close()
 }
 
 // On a terminal the number of machines must be typed.
@@ -445,11 +427,10 @@ func TestConfirm(t *testing.T) {
 
 // Who leaves while the question is there is not kept by the terminal.
 func TestReadTerminalEndsWithItsContext(t *testing.T) {
-	_, theirs := pty.Open(t)
-	defer theirs.Close()
+	term := pty.Open(t)
 	ctx, leave := context.WithCancelCause(t.Context())
 	time.AfterFunc(10*time.Millisecond, func() { leave(errInterrupted) })
-	if _, err := readTerminal(ctx, int(theirs.Fd())); !errors.Is(err, errInterrupted) {
+	if _, err := readTerminal(ctx, int(term.TTY.Fd())); !errors.Is(err, errInterrupted) {
 		t.Errorf("readTerminal = %v; want interrupted", err)
 	}
 }

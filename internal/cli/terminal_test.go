@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"io"
 	"strings"
 	"testing"
 
@@ -22,25 +20,17 @@ func TestTerminalConfirms(t *testing.T) {
 		{"no", "no\n", ExitIncomplete, []string{"m02: cancelled before it was sent"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ours, theirs := pty.Open(t)
-			var seen bytes.Buffer
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				_, _ = io.Copy(&seen, ours) // ends with EIO when the other side is closed
-			}()
-			if _, err := ours.WriteString(tt.typed); err != nil {
-				t.Fatal(err)
-			}
-			a := NewApp(new(Program), theirs, theirs, theirs, func(string) string { return "" })
+			term := pty.Open(t)
+			term.Type(tt.typed)
+			a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" })
 			code := a.main(t.Context(), []string{"--state", f.State, "call", "m*", "test.ping", "--batch", "1", "--confirm"})
-			theirs.Close()
-			if <-done; code != tt.code {
+			shown := term.Close()
+			if code != tt.code {
 				t.Errorf("exit code %d; want %d", code, tt.code)
 			}
 			for _, w := range tt.want {
-				if !strings.Contains(seen.String(), w) {
-					t.Errorf("the terminal does not show %q:\n%q", w, seen.String())
+				if !strings.Contains(shown, w) {
+					t.Errorf("the terminal does not show %q:\n%q", w, shown)
 				}
 			}
 		})
@@ -69,30 +59,23 @@ func TestTerminal(t *testing.T) {
 		{"document", []string{"call", "m*", "test.ping", "-o", "json"}, "", []string{`"machine": "m01"`}, []string{"\x1b["}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			ours, theirs := pty.Open(t)
-			var seen bytes.Buffer
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				_, _ = io.Copy(&seen, ours) // ends with EIO when the other side is closed
-			}()
-			a := NewApp(new(Program), theirs, theirs, theirs, func(name string) string {
+			term := pty.Open(t)
+			a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(name string) string {
 				return map[string]string{tt.env: "1"}[name]
 			})
 			code := a.main(t.Context(), append([]string{"--state", f.State}, tt.args...))
-			theirs.Close()
-			<-done
+			shown := term.Close()
 			if code != exitOK {
 				t.Errorf("exit code %d", code)
 			}
 			for _, w := range tt.want {
-				if !strings.Contains(seen.String(), w) {
-					t.Errorf("the terminal does not show %q:\n%q", w, seen.String())
+				if !strings.Contains(shown, w) {
+					t.Errorf("the terminal does not show %q:\n%q", w, shown)
 				}
 			}
 			for _, w := range tt.not {
-				if strings.Contains(seen.String(), w) {
-					t.Errorf("the terminal shows %q:\n%q", w, seen.String())
+				if strings.Contains(shown, w) {
+					t.Errorf("the terminal shows %q:\n%q", w, shown)
 				}
 			}
 		})
