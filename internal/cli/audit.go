@@ -77,6 +77,7 @@ whose content is not kept any more are one line together.
 	f.StringVar(&search.operator, "operator", "", "only what the operator `NAME` did")
 	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with records as they come, until Ctrl-C")
 	f.StringVar(&cursor, "cursor", "", "with --follow: `FILE` that keeps the index of the next record")
+	refuseRepeats(f, "action", "actor", "subject", "operator")
 	a.CompleteFlag(cmd, "operator", operatorNames)
 	search.register(a, cmd)
 	return cmd

@@ -64,7 +64,7 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 	f.BoolVar(&req.Open, "open", false, "only rules that are not ok now")
 	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with events as they come, until Ctrl-C")
 	f.Uint64Var(&req.Limit, "limit", 100, "the newest `N` events, at most 10000")
-	f.StringVarP(&req.Exclude, "exclude", "x", "", "without the machines of this `TARGET`")
+	ExcludeFlag(f, &req.Exclude, "machines")
 	if err := cmd.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(event.Levels()[1:], cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // the flag does not exist: a bug here
 	}

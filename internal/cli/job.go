@@ -173,6 +173,7 @@ func (a *App) jobListCmd() *cobra.Command {
 	fl.BoolVar(&f.Open, "open", false, "only jobs that are not closed")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
 	fl.IntVar(&f.Limit, "limit", 50, "at most `N` jobs; 0: all")
+	refuseRepeats(fl, "operator")
 	a.CompleteFlag(cmd, "operator", operatorNames)
 	search.register(a, cmd)
 	return cmd

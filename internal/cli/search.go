@@ -22,6 +22,7 @@ func (f *searchFlags) register(a *App, cmd *cobra.Command) {
 	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
 	fl.StringVar(&f.since, "since", "", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05")
 	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
+	refuseRepeats(fl, "method", "grep")
 	if err := cmd.RegisterFlagCompletionFunc("machine", a.CompleteTarget); err != nil {
 		panic(err) // the flag does not exist: a bug here
 	}
@@ -32,13 +33,16 @@ func (f *searchFlags) search() (*apipb.Search, error) {
 	if slices.ContainsFunc(f.machines, func(m string) bool { return strings.TrimSpace(m) == "" }) {
 		return nil, Usagef("the name of the machine is empty")
 	}
-	if len(f.machines) > 1 && strings.ContainsAny(strings.Join(f.machines[1:], ""), "!&") {
-		return nil, Usagef("with ! or & give one target, such as 'web*,db*!db1'")
+	var machines targetUnion
+	for _, m := range f.machines {
+		if err := machines.Set(m); err != nil {
+			return nil, Usagef("%v", err)
+		}
 	}
 	if len(f.machines) == 0 && f.method+f.operator+f.since+f.grep == "" {
 		return nil, nil
 	}
-	s := &apipb.Search{Machine: strings.Join(f.machines, ","), Method: f.method, Operator: f.operator, Text: f.grep}
+	s := &apipb.Search{Machine: machines.String(), Method: f.method, Operator: f.operator, Text: f.grep}
 	if f.since != "" {
 		since, err := parseSince(f.since, time.Now())
 		if err != nil {

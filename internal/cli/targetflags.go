@@ -34,13 +34,14 @@ type targetFlags struct {
 
 func (f *targetFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringVarP(&f.exclude, "exclude", "x", "", "leave out the machines of `TARGET`")
+	ExcludeFlag(fl, &f.exclude, "machines")
 	fl.IntVar(&f.limit, "limit", 0, "refuse more than `N` machines")
 	fl.StringVar(&f.where, "where", "", "only machines that fit `CONDITION`, in CEL over facts, groups and name: 'facts.memory_gb >= 64'")
 	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines that `FILE` names, or - for standard input: names and ranges")
 	fl.StringVar(&f.rerun, "rerun", "", "only machines that did not answer the closed `JOB`: failed, unreachable, skipped")
 	fl.StringVar(&f.sample, "sample", "", "only some of the machines: `N` of them, or 10%")
 	fl.Uint64Var(&f.seed, "seed", 0, "the `NUMBER` that decides which are in the sample (default: by chance, and told)")
+	refuseRepeats(fl, "where", "hosts-from", "rerun", "sample")
 }
 
 // set checks the flags and puts them into the options of a client.

@@ -152,7 +152,7 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 		}
 		return a.unknownNodes(resp.Msg.GetUnknown())
 	})
-	cmd.Flags().StringVarP(&exclude, "exclude", "x", "", "leave out the nodes of `TARGET`")
+	cli.ExcludeFlag(cmd.Flags(), &exclude, "nodes")
 	return cmd
 }
 

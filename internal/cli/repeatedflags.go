@@ -1,0 +1,55 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+// singleValue refuses a second value. pflag keeps only the last one, and a filter
+// that is dropped in silence shows, or commands, the wrong machines.
+type singleValue struct {
+	pflag.Value
+	given bool
+}
+
+func (v *singleValue) Set(value string) error {
+	if v.given && value != v.String() {
+		return fmt.Errorf("the option takes one value, and has %q already", v.String())
+	}
+	v.given = true
+	return v.Value.Set(value)
+}
+
+// refuseRepeats makes each of the named string flags take one value.
+func refuseRepeats(fl *pflag.FlagSet, names ...string) {
+	for _, name := range names {
+		f := fl.Lookup(name)
+		f.Value = &singleValue{Value: f.Value}
+	}
+}
+
+// targetUnion is a flag whose target names the machines of all its values.
+type targetUnion string
+
+func (u *targetUnion) String() string { return string(*u) }
+func (*targetUnion) Type() string     { return "string" }
+
+func (u *targetUnion) Set(value string) error {
+	switch {
+	case *u == "" || value == "":
+		*u += targetUnion(value)
+	case strings.ContainsAny(value, "!&"): // they would apply to the earlier values too
+		return errors.New("with ! or & give one target, such as 'web*,db*!db1'")
+	default:
+		*u += "," + targetUnion(value)
+	}
+	return nil
+}
+
+// ExcludeFlag adds -x, --exclude. things is "machines" or "nodes".
+func ExcludeFlag(fl *pflag.FlagSet, to *string, things string) {
+	fl.VarP((*targetUnion)(to), "exclude", "x", "leave out the "+things+" of `TARGET`; may be repeated")
+}

@@ -1,0 +1,40 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/pty"
+)
+
+func TestRepeatedExclude(t *testing.T) {
+	f := fleettest.New(t, 3)
+	term := pty.Open(t)
+	a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" })
+	code := a.main(t.Context(), []string{"--state", f.State, "ping", "m*", "-x", "m01", "--exclude", "m03", "-o", "jsonl"})
+	if shown := term.Close(); code != exitOK || !strings.Contains(shown, `"m02"`) || strings.Contains(shown, "m01") || strings.Contains(shown, "m03") {
+		t.Errorf("exit status %d, shown %q; want only m02", code, shown)
+	}
+}
+
+func TestRepeatedFiltersAreRefused(t *testing.T) {
+	f := newFake(t, "web1")
+	for line, want := range map[string]string{
+		"call web1 fake.look --where true --where false": `has "true" already`,
+		"call web1 fake.look --sample 1 --sample 2":      `has "1" already`,
+		"call web1 fake.look -x a -x b!c":                "give one target",
+		"job list --operator a --operator b":             `has "a" already`,
+		"job list --method a --method b":                 `has "a" already`,
+		"audit list --operator a --operator b":           `has "a" already`,
+		"audit list --grep a --grep b":                   `has "a" already`,
+		"audit list --action a --action b":               `has "a" already`,
+	} {
+		if code, _, errs := f.at(t, nil, strings.Fields(line)...); code != ExitUsage || !strings.Contains(errs, want) {
+			t.Errorf("%s: exit status %d, said %q; want %d, %q", line, code, errs, ExitUsage, want)
+		}
+	}
+	if len(f.orders) != 0 {
+		t.Errorf("%d orders were sent", len(f.orders))
+	}
+}
