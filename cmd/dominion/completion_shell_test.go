@@ -18,7 +18,7 @@ import (
 	"dominion/internal/fleettest/pty"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // shellOf is how a shell is started for a test of completion.
@@ -84,7 +84,7 @@ func completionFleet(t *testing.T) (bin string, f *fleettest.Fleet) {
 	if err := os.WriteFile(filepath.Join(sources, "batch"), []byte("#!/bin/sh\n[ $1 = list ] && echo idle busy\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	f = fleettest.Start(t, overlord.Config{Autosign: []overlord.AutosignRule{{Names: "*"}}, Groups: overlord.GroupsConfig{Dir: sources}})
+	f = fleettest.Start(t, settings.Config{Autosign: []settings.AutosignRule{{Names: "*"}}, Groups: settings.GroupsConfig{Dir: sources}})
 	for _, n := range []string{"web1", "web12", "db1"} {
 		f.Enrol(n, minion.Config{})
 	}

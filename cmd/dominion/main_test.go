@@ -28,7 +28,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/store/pgtest"
 	"dominion/module"
 )
@@ -194,10 +194,10 @@ func cmdFleet(ts *testscript.TestScript, neg bool, names []string) {
 	if neg {
 		ts.Fatalf("unsupported: ! fleet")
 	}
-	var cfg overlord.Config
+	var cfg settings.Config
 	if path := ts.MkAbs("overlord.yaml"); fleettest.Exists(path) {
 		var err error
-		cfg, err = overlord.LoadConfig(path)
+		cfg, err = settings.LoadConfig(path)
 		ts.Check(err)
 	}
 	if dir := ts.MkAbs("hooks.d"); fleettest.Exists(dir) {
@@ -209,7 +209,7 @@ func cmdFleet(ts *testscript.TestScript, neg bool, names []string) {
 		cfg.Guard, names = n, names[1:]
 	}
 	if len(names) > 0 {
-		cfg.Autosign = []overlord.AutosignRule{{Names: strings.Join(names, ",")}}
+		cfg.Autosign = []settings.AutosignRule{{Names: strings.Join(names, ",")}}
 	}
 	f := ts.Value(fleetKey{}).(*scriptFleet)
 	f.Fleet = fleettest.Start(ts.Value(testKey{}).(testing.TB), cfg)
@@ -239,9 +239,9 @@ func cmdSub(ts *testscript.TestScript, neg bool, args []string) {
 	f := ts.Value(fleetKey{}).(*scriptFleet)
 	resp, err := f.Conn.Admin.CreateToken(f.T.Context(), connect.NewRequest(&apipb.CreateTokenRequest{Name: args[0], Role: "overlord"}))
 	ts.Check(err)
-	sub := fleettest.Start(f.T, overlord.Config{
+	sub := fleettest.Start(f.T, settings.Config{
 		State: filepath.Join(f.T.TempDir(), args[0]), Name: args[0], Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
-		Autosign: []overlord.AutosignRule{{Names: "*"}},
+		Autosign: []settings.AutosignRule{{Names: "*"}},
 	})
 	f.subs[args[0]] = sub
 	for _, name := range args[1:] {

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/fleettest/oldsite"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // cmdWatched runs "watched NAME FILE": a minion more, with the configuration in the
@@ -63,7 +63,7 @@ func cmdSite(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 1 || len(args) > 2 {
 		ts.Fatalf("usage: site FILE [STATEDIR]")
 	}
-	cfg, err := overlord.LoadConfig(ts.MkAbs(args[0]))
+	cfg, err := settings.LoadConfig(ts.MkAbs(args[0]))
 	ts.Check(err)
 	cfg.Provision.Enabled, cfg.Provision.Listen = true, "127.0.0.1:0"
 	if len(args) == 2 {

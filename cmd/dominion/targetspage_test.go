@@ -17,7 +17,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/target"
 )
 
@@ -67,7 +67,7 @@ func pageFleet(t *testing.T, page string) *fleettest.Fleet {
 	if err := os.WriteFile(filepath.Join(sources, "batch"), []byte("#!/bin/sh\ncase \"$1 $2\" in 'members idle') echo 'db[1-2] web3';; *) exit 4;; esac\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	f := fleettest.Start(t, overlord.Config{Autosign: []overlord.AutosignRule{{Names: "*"}}, Groups: overlord.GroupsConfig{Dir: sources}})
+	f := fleettest.Start(t, settings.Config{Autosign: []settings.AutosignRule{{Names: "*"}}, Groups: settings.GroupsConfig{Dir: sources}})
 	var minions []*fleettest.Minion
 	for _, r := range rows {
 		minions = append(minions, f.Enrol(r[0], minion.Config{}))

@@ -20,7 +20,7 @@ import (
 	"dominion/internal/install"
 	"dominion/internal/modules/run"
 	"dominion/internal/notify"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // hookSettings begins the line of a hook's file that has its settings, as JSON.
@@ -48,7 +48,7 @@ there. Run them as root on each host of the overlord; no restart is needed.`,
 		&cobra.Command{Use: "test NAME", Short: "Send a test event", Example: "  sudo dominion hook test mail", Args: Args(1, 1, "a hook's name"), RunE: h.do(h.test)},
 		&cobra.Command{Use: "remove NAME", Short: "Remove a hook", Example: "  sudo dominion hook remove mail", Args: Args(1, 1, "a hook's name"), RunE: h.do(h.remove)},
 		&cobra.Command{Use: "send FILE", Short: "Deliver the event on standard input", Example: "  dominion hook send \"$0\"", Hidden: true, Args: Args(1, 1, "a hook's file"), RunE: a.Action(h.send)})
-	cmd.PersistentFlags().StringVar(&h.config, "config", "", "the overlord's configuration `FILE` (default "+overlord.DefaultConfig+")")
+	cmd.PersistentFlags().StringVar(&h.config, "config", "", "the overlord's configuration `FILE` (default "+settings.DefaultConfig+")")
 	return cmd
 }
 
@@ -58,7 +58,7 @@ func (h *hooks) do(f func(ctx context.Context, dir string, words []string) error
 		if h.a.Overlord != "" || h.a.Context != "" {
 			return Usagef("hooks are files on the overlord's host; run this there")
 		}
-		cfg, _, err := LoadConfig(h.config, overlord.DefaultConfig, overlord.LoadConfig)
+		cfg, _, err := LoadConfig(h.config, settings.DefaultConfig, settings.LoadConfig)
 		if err == nil {
 			err = f(ctx, filepath.Join(cmp.Or(cfg.Hooks.Dir, hook.DefaultDir), "event"), words)
 		}

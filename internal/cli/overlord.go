@@ -8,7 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/policy"
+	"dominion/internal/tuning"
 )
 
 // OverlordConfigFile is read when no other is named.
@@ -57,7 +60,7 @@ for up to 30 s; a second one ends at once.`,
 		if a.Overlord != "" || a.Context != "" {
 			return Usagef("--overlord and --context are for commands that speak to an overlord; this one runs it")
 		}
-		cfg, path, err := LoadConfig(f.config, OverlordConfigFile, overlord.LoadConfig)
+		cfg, path, err := LoadConfig(f.config, OverlordConfigFile, settings.LoadConfig)
 		if err != nil {
 			return err
 		}
@@ -69,8 +72,8 @@ for up to 30 s; a second one ends at once.`,
 			return Usagef("%v", err)
 		}
 		if path != "" {
-			cfg.Reread = func() (overlord.Config, error) {
-				again, err := overlord.LoadConfig(path)
+			cfg.Reread = func() (settings.Config, error) {
+				again, err := settings.LoadConfig(path)
 				a.overlordConfig(&again, &f)
 				return again, err
 			}
@@ -92,7 +95,7 @@ for up to 30 s; a second one ends at once.`,
 }
 
 // overlordConfig lets flags win over the file.
-func (a *App) overlordConfig(cfg *overlord.Config, f *overlordFlags) {
+func (a *App) overlordConfig(cfg *settings.Config, f *overlordFlags) {
 	set := func(to *string, v string) {
 		if v != "" {
 			*to = v
@@ -107,13 +110,13 @@ func (a *App) overlordConfig(cfg *overlord.Config, f *overlordFlags) {
 	set(&cfg.Join, f.join)
 	set(&cfg.Pin, f.pin)
 	for _, p := range f.autosign {
-		cfg.Autosign = append(cfg.Autosign, overlord.AutosignRule{Names: p})
+		cfg.Autosign = append(cfg.Autosign, settings.AutosignRule{Names: p})
 	}
 	cfg.Version = a.Program.Version
 }
 
 // overlordToken reads the token that the parent's fleet grants a certificate for.
-func (a *App) overlordToken(cfg *overlord.Config, f *overlordFlags) (err error) {
+func (a *App) overlordToken(cfg *settings.Config, f *overlordFlags) (err error) {
 	switch {
 	case cfg.Parent == "" && cfg.Join == "" && f.tokenFile == "":
 	case f.tokenFile == "" && cfg.TokenFile != "":
@@ -125,7 +128,7 @@ func (a *App) overlordToken(cfg *overlord.Config, f *overlordFlags) (err error) 
 	return err
 }
 
-func (a *App) runOverlord(ctx context.Context, cfg overlord.Config) error {
+func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 	cfg.Level = new(slog.LevelVar)
 	ctx, stop := DaemonContext(ctx)
 	defer stop()
@@ -133,23 +136,23 @@ func (a *App) runOverlord(ctx context.Context, cfg overlord.Config) error {
 	defer hup.stop()
 	cfg.Reload = hup.out
 	log := a.DaemonLog(cfg.Level, cfg.LogFormat)
-	if err := overlord.Batch(); err != nil {
+	if err := tuning.Batch(); err != nil {
 		log.Warn("going on without", "error", err)
 	}
-	go overlord.RareCollections(ctx)
+	go tuning.RareCollections(ctx)
 	return overlord.Run(ctx, cfg, log)
 }
 
 // checkOverlordConfig says what is wrong in an overlord's file.
 func (a *App) checkOverlordConfig(file string) error {
-	cfg, err := overlord.LoadConfig(file)
+	cfg, err := settings.LoadConfig(file)
 	if err != nil {
 		return badConfig(err)
 	}
 	if err := cfg.Check(); err != nil {
 		return Usagef("%s: %v", file, err)
 	}
-	warnings, err := cfg.PolicyWarnings()
+	warnings, err := hosts.PolicyWarningsOf(cfg)
 	if errors.Is(err, policy.ErrPolicy) {
 		return Usagef("%s: %v", file, err)
 	}

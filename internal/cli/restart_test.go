@@ -11,13 +11,13 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // The very same command carries on when the overlord is started again.
 func TestOverlordRestartedUnderACall(t *testing.T) {
 	cfg := fleettest.Config()
-	cfg.Grace = overlord.Duration(10 * time.Millisecond)
+	cfg.Grace = settings.Duration(10 * time.Millisecond)
 	f := fleettest.Start(t, cfg)
 	f.Enrol("m01", minion.Config{})
 	f.Await(1)

@@ -20,7 +20,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/enrol"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/setup"
 )
 
@@ -41,7 +41,7 @@ Back up %s: it has the keys. The manual begins at: man dominion
 `
 
 func (a *App) setupOverlordCmd() *cobra.Command {
-	var want overlord.Config
+	var want settings.Config
 	cmd := &cobra.Command{
 		Use: "overlord", Short: "Set up the server, and print the line that adds machines",
 		Long: `Setup overlord writes /etc/dominion/overlord.yaml, starts dominion-overlord.service,
@@ -72,14 +72,14 @@ Each flag becomes a key of the file. Setup never replaces a key that the file ha
 	return cmd
 }
 
-func (s *settingUp) overlord(ctx context.Context, want overlord.Config) error {
+func (s *settingUp) overlord(ctx context.Context, want settings.Config) error {
 	if _, err := os.Stat(OverlordConfigFile); errors.Is(err, fs.ErrNotExist) && want.Address == "" && want.Listen == "" {
 		want.Address = resolvingName(ctx)
 	}
 	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
 		return Usagef("--token-file: the service needs a file: %v", err)
 	}
-	file, err := setup.Configure[overlord.Config](OverlordConfigFile, []setup.Key{
+	file, err := setup.Configure[settings.Config](OverlordConfigFile, []setup.Key{
 		{Name: "name", Value: want.Name},
 		{Name: "address", Value: want.Address},
 		{Name: "listen", Value: want.Listen},
@@ -96,7 +96,7 @@ func (s *settingUp) overlord(ctx context.Context, want overlord.Config) error {
 	if err := file.Value.Check(); err != nil {
 		return Usagef("%v", err)
 	}
-	state := cmp.Or(file.Value.State, overlord.DefaultState)
+	state := cmp.Or(file.Value.State, settings.DefaultState)
 	switch running, err := overlordAt(ctx, state); {
 	case err != nil:
 	case setup.HasSystemd() && !s.service.Running(ctx):

@@ -23,6 +23,7 @@ import (
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // Fleet is an overlord and its minions in this process. It ends with the test.
@@ -33,7 +34,7 @@ type Fleet struct {
 	Pin     string
 	Conn    *client.Conn // over the socket, as root
 
-	cfg     overlord.Config
+	cfg     settings.Config
 	log     *slog.Logger
 	stop    context.CancelFunc
 	stopped chan error
@@ -63,7 +64,7 @@ func New(t testing.TB, n int) *Fleet {
 
 // Start starts an overlord without minions. State, name and address are chosen
 // here unless cfg has them.
-func Start(t testing.TB, cfg overlord.Config) *Fleet {
+func Start(t testing.TB, cfg settings.Config) *Fleet {
 	t.Helper()
 	if cfg.State == "" {
 		cfg.State = filepath.Join(t.TempDir(), "overlord")
@@ -214,6 +215,6 @@ func Exists(path string) bool {
 }
 
 // Config is that of an overlord which signs the requests of minions m*.
-func Config() overlord.Config {
-	return overlord.Config{Autosign: []overlord.AutosignRule{{Names: "m*"}}}
+func Config() settings.Config {
+	return settings.Config{Autosign: []settings.AutosignRule{{Names: "m*"}}}
 }

@@ -24,6 +24,8 @@ import (
 
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/tuning"
 )
 
 // roleEnv makes a test binary that was started again play a part.
@@ -97,16 +99,16 @@ func (p part) play(ctx context.Context) error {
 
 func (p *overlordPart) run(ctx context.Context) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	if err := overlord.Batch(); err != nil {
+	if err := tuning.Batch(); err != nil {
 		return err
 	}
-	go overlord.RareCollections(ctx)
-	cfg := overlord.Config{
+	go tuning.RareCollections(ctx)
+	cfg := settings.Config{
 		State: p.State, Name: p.Name, Listen: p.Listen, Parent: p.Parent, Pin: p.Pin, Token: p.Token,
 		Ready: func(address string) { fmt.Println("ready", address) },
 	}
 	if p.Autosign != "" {
-		cfg.Autosign = []overlord.AutosignRule{{Names: p.Autosign}}
+		cfg.Autosign = []settings.AutosignRule{{Names: p.Autosign}}
 	}
 	return overlord.Run(ctx, cfg, log)
 }

@@ -8,23 +8,23 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/serving"
 	"dominion/internal/store"
 )
 
 // auditAPI serves dominion.v1.AuditService.
-type auditAPI struct{ o *Overlord }
-
-// Between signs of life of a stream that has nothing else to say. A client
-// takes an overlord that says nothing for 45 s for dead.
-const (
-	verifyTell = time.Second
-	listTell   = 5 * time.Second
-)
+type auditAPI struct {
+	o         *Overlord
+	verifying *semaphore.Weighted
+}
 
 // maxVerifying bounds the verifications that run at a time: each reads the whole
 // store, and any operator may ask for one.
@@ -52,15 +52,15 @@ func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRe
 		}
 		return out.Send(&apipb.AuditRecord{})
 	}
-	return whileTelling(ctx, listTell, tell, func(ctx context.Context) error { return a.list(ctx, r.Msg, send) })
+	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, tell, func(ctx context.Context) error { return a.list(ctx, r.Msg, send) })
 }
 
 func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func(*apipb.AuditRecord) error) error {
-	search, err := a.o.searchOf(ctx, m.Search)
+	search, err := a.o.targets.SearchOf(ctx, m.Search)
 	if err != nil {
 		return err
 	}
-	size := a.o.storage.logSize()
+	size := a.o.Storage.LogSize()
 	switch {
 	case !m.Follow:
 		return a.send(ctx, m, search, size, send)
@@ -69,7 +69,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	case m.From > uint64(size):
 		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot go on at %d; after a restore begin again with --from", size, m.From)
 	}
-	for ; ; size = a.o.storage.logSize() {
+	for ; ; size = a.o.Storage.LogSize() {
 		if m.From < uint64(size) {
 			if err := a.send(ctx, m, search, size, send); err != nil {
 				return err
@@ -79,7 +79,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-a.o.stopping:
+		case <-a.o.Stopping:
 			return call.Errorf(call.Unavailable, "the overlord stops")
 		case <-time.After(time.Second / 4):
 		}
@@ -109,7 +109,7 @@ func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *s
 
 // records yields those that fit.
 func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
-	db := a.o.storage.db
+	db := a.o.Storage.DB
 	var rows iter.Seq2[audit.Row, error]
 	switch from := int64(min(m.From, 1<<62)); {
 	case search != nil:
@@ -169,57 +169,22 @@ func folded(records iter.Seq2[*apipb.AuditRecord, error]) iter.Seq2[*apipb.Audit
 	}
 }
 
-// whileTelling does something that may take long, and calls tell, one call at a
-// time, whenever the time between two is over, however slow a step of it is.
-// When tell fails, do is told to end and the error is tell's.
-func whileTelling(ctx context.Context, every time.Duration, tell func() error, do func(context.Context) error) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	var (
-		wg   sync.WaitGroup
-		gone error // written before wg is done
-	)
-	wg.Go(func() {
-		tick := time.NewTicker(every)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			if gone = tell(); gone != nil {
-				stop()
-				return
-			}
-		}
-	})
-	err := do(ctx)
-	stop()
-	wg.Wait()
-	if gone != nil {
-		return gone
-	}
-	return err
-}
-
 func fits(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
 	return (r.Action == "" || rec.Action == r.Action) && (r.Subject == "" || rec.Subject == r.Subject) && (r.Actor == "" || rec.Actor == r.Actor)
 }
 
 // Verify implements AuditServiceHandler.
 func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVerifyRequest], out *connect.ServerStream[apipb.AuditVerifyEvent]) error {
-	if r := requestFrom(ctx); r != nil {
-		if !r.share.verifies.CompareAndSwap(false, true) {
-			return call.Errorf(call.Busy, "operator %q has the audit log verified already; try again when that has ended", r.operator)
-		}
-		defer r.share.verifies.Store(false)
+	done, err := access.RequestFrom(ctx).BeginVerify()
+	if err != nil {
+		return err
 	}
-	if !a.o.verifying.TryAcquire(1) {
+	defer done()
+	if !a.verifying.TryAcquire(1) {
 		return call.Errorf(call.Busy, "%d verifications of the audit log are running; try again later", maxVerifying)
 	}
-	defer a.o.verifying.Release(1)
-	outside, err := a.o.storage.outside()
+	defer a.verifying.Release(1)
+	outside, err := a.o.Storage.OutsideCheckpoint()
 	if err != nil {
 		return err
 	}
@@ -230,8 +195,8 @@ func (a auditAPI) Verify(ctx context.Context, _ *connect.Request[apipb.AuditVeri
 	tell := func() error {
 		return out.Send(&apipb.AuditVerifyEvent{Checked: checked.Load(), Total: total.Load()})
 	}
-	err = whileTelling(ctx, verifyTell, tell, func(ctx context.Context) (err error) {
-		rep, err = a.o.storage.db.Verify(ctx, outside, func(done, all int64) {
+	err = serving.WithKeepalive(ctx, serving.ProgressEvery, tell, func(ctx context.Context) (err error) {
+		rep, err = a.o.Storage.DB.Verify(ctx, outside, func(done, all int64) {
 			checked.Store(uint64(done))
 			total.Store(uint64(all))
 		})
@@ -253,7 +218,7 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 	if len(r.Msg.Remembered) > 0 {
 		notes = [][]byte{r.Msg.Remembered}
 	}
-	h, err := a.o.storage.head(ctx, "", notes)
+	h, err := a.o.Storage.Head(ctx, "", notes)
 	if err != nil {
 		return nil, err
 	}
@@ -265,19 +230,19 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 // Recover implements AuditServiceHandler. The root key signs what it says, so
 // it is for root on the overlord's host alone. At a sub-overlord it takes a token, too.
 func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
-	c := callerFrom(ctx)
-	if !c.local {
+	c := caller.From(ctx)
+	if !c.Local {
 		return nil, call.Errorf(call.Denied, "audit recover is for root on the overlord's host")
 	}
-	rec, err := a.o.storage.recover(ctx, c, r.Msg.Confirm, a.o.explainOr(c, r.Msg.Token))
+	rec, err := a.o.Storage.Recover(ctx, c, r.Msg.Confirm, a.o.tree.RecoverySigner(c, r.Msg.Token))
 	if err != nil {
 		return nil, err
 	}
 	if r.Msg.Confirm {
-		a.o.log.Warn("audit log recovered", "epoch", rec.Epoch, "abandoned", rec.AbandonedSize, "restored", rec.RestoredSize)
-		a.o.showCheckpoints()
-		if a.o.parent != nil {
-			a.o.storeAgain(ctx)
+		a.o.Log.Warn("audit log recovered", "epoch", rec.Epoch, "abandoned", rec.AbandonedSize, "restored", rec.RestoredSize)
+		a.o.presence.ShowCheckpoints()
+		if a.o.Parent != nil {
+			a.o.tree.RetryStoreList(ctx)
 		}
 	}
 	return connect.NewResponse(rec), nil

@@ -17,7 +17,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // loopback lets a candidate answer at any port of loopback.
@@ -350,7 +350,7 @@ func TestSubOverlordIsCandidate(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := freeport.Address(t, "udp")
-	mid := fleettest.Start(t, overlord.Config{
+	mid := fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: token.Msg.Token, Confd: minion.Confd{Listen: at},
 	})
 	top.Await(1)

@@ -1,12 +1,16 @@
 package overlord
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 
+	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
 	"dominion/internal/store"
 )
@@ -15,7 +19,7 @@ import (
 // does not run, from one place to another: the URL of a database each, or empty for
 // the file in that directory. See store.Copy.
 func CopyStore(ctx context.Context, state, from, to string, progress func(done, total int64, what string)) (store.Copied, error) {
-	if _, err := os.Stat(filepath.Join(state, fileTLSCert)); err != nil {
+	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); err != nil {
 		return store.Copied{}, fmt.Errorf("%s is not the state directory of an overlord that ever ran: %w", state, err)
 	}
 	dir, err := pki.OpenDir(state)
@@ -28,10 +32,12 @@ func CopyStore(ctx context.Context, state, from, to string, progress func(done, 
 	} else if err != nil {
 		return store.Copied{}, err
 	}
-	o := &Overlord{dir: dir, cfg: Config{hostNamed: true}, keys: &keys{dir: dir}}
-	if err := errors.Join(o.keepName(), o.keys.loadLogKey()); err != nil {
+	name, nameErr := keyring.FirstName(dir)
+	key, err := keyring.LogKeyOf(dir)
+	if err := errors.Join(nameErr, err); err != nil {
 		return store.Copied{}, err
 	}
-	file := filepath.Join(state, fileStore)
-	return store.Copy(ctx, defaulted(from, file), defaulted(to, file), store.Options{Overlord: o.cfg.Name, LogKey: o.keys.logKey, Outside: (&storage{dir: dir}).outside}, progress)
+	outside := func() ([]byte, error) { return storage.ReadCheckpoint(dir) }
+	file := filepath.Join(state, statedir.Store)
+	return store.Copy(ctx, cmp.Or(from, file), cmp.Or(to, file), store.Options{Overlord: name, LogKey: key, Outside: outside}, progress)
 }

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/store/pgtest"
 )
 
@@ -23,7 +24,7 @@ func TestCutOffHostEnds(t *testing.T) {
 	server := pgtest.New(t)
 	url := server.Database()
 	server.SQL("postgres", "CREATE ROLE far SUPERUSER LOGIN")
-	cfg := overlord.Config{State: filepath.Join(t.TempDir(), "first"), Listen: "127.0.0.1:0", Name: "dc1", Store: strings.Replace(url, "dominion@", "far@", 1)}
+	cfg := settings.Config{State: filepath.Join(t.TempDir(), "first"), Listen: "127.0.0.1:0", Name: "dc1", Store: strings.Replace(url, "dominion@", "far@", 1)}
 	ready := make(chan string, 2)
 	cfg.Ready = func(address string) { ready <- address }
 	over := make(chan error, 1)

@@ -1,5 +1,4 @@
-// Package overlord is the daemon that holds the minions' sessions, carries out
-// operators' orders, grants certificates, keeps the store and the audit log,
-// and serves the API. It joins session, store, enrol, job and audit, none of
-// which knows another.
+// Package overlord is the daemon that holds the machines' sessions, carries out orders, grants
+// certificates, keeps the store and the audit log, and serves the API. This package starts and stops it,
+// opens its ports and joins its parts. The parts are the packages below; DESIGN.md lists them.
 package overlord

@@ -13,6 +13,7 @@ import (
 	"dominion/internal/enrol"
 	"dominion/internal/event"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/store"
 )
@@ -20,12 +21,12 @@ import (
 // endsAt returns what the status says at a time, and the events that are open then.
 func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, open []string) {
 	t.Helper()
-	o.watchEnds(t.Context(), now)
+	o.certs.WatchEnds(t.Context(), now)
 	resp, err := fleetAPI{o}.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows, err := o.storage.db.OpenEventsOf(t.Context(), o.cfg.Name)
+	rows, err := o.Storage.DB.OpenEventsOf(t.Context(), o.Config.Name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,12 +49,12 @@ func kinds(s *apipb.StatusResponse) (out []string) {
 // status names all, one event for each kind is open, and it closes when they are renewed.
 func TestEndsAreTold(t *testing.T) {
 	t.Parallel()
-	o := started(t, Config{Name: "dc1"})
-	wait.Until(t, "it has looked by itself", func() bool { return o.ends.Load() != nil })
+	o := started(t, settings.Config{Name: "dc1"})
+	wait.Until(t, "it has looked by itself", func() bool { next, _ := o.certs.EndsPB(); return next != nil })
 	now := time.Now()
 	put := func(role pki.Role, name string, at time.Time, life time.Duration) {
 		t.Helper()
-		err := o.storage.db.Update(t.Context(), func(tx *store.Tx) error {
+		err := o.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 			return tx.PutCert(t.Context(), enrol.Cert{
 				Serial: fmt.Sprint(role, name, at.Unix()), Identity: pki.Identity{Role: role, Name: name}, NotBefore: at.Add(-pki.Backdate), NotAfter: at.Add(life),
 			})
@@ -103,11 +104,11 @@ func day(n int) time.Duration { return time.Duration(n) * 24 * time.Hour }
 // A parent gets them as events of the machine that the sub-overlord is there.
 func TestEndsAreToldAbove(t *testing.T) {
 	t.Parallel()
-	top := started(t, Config{Name: "top"})
+	top := started(t, settings.Config{Name: "top"})
 	low := below(t, top, top, "low")
-	low.watchEnds(t.Context(), time.Now().Add(pki.OverlordLife))
+	low.certs.WatchEnds(t.Context(), time.Now().Add(pki.OverlordLife))
 	wait.Until(t, "top has the events of low", func() bool {
-		rows, err := top.storage.db.OpenEventsOf(t.Context(), "low")
+		rows, err := top.Storage.DB.OpenEventsOf(t.Context(), "low")
 		if err != nil {
 			t.Fatal(err)
 		}

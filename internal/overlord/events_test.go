@@ -18,7 +18,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
 	"dominion/internal/minion/rules"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/session"
 )
 
@@ -152,7 +152,7 @@ func TestSlowHook(t *testing.T) {
 		t.Fatal(err)
 	}
 	cfg := fleettest.Config()
-	cfg.Hooks = overlord.HooksConfig{Dir: dir + "/hooks", Timeout: overlord.Duration(300 * time.Millisecond)}
+	cfg.Hooks = settings.HooksConfig{Dir: dir + "/hooks", Timeout: settings.Duration(300 * time.Millisecond)}
 	f := fleettest.Start(t, cfg)
 	m := new(stolen)
 	m.connect(t, f, "m01")

@@ -4,17 +4,28 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/targets"
 	"dominion/internal/policy"
 	"dominion/target"
 )
 
-// fleetAPI serves dominion.v1.FleetService.
+// fleetService is dominion.v1.FleetService, which three parts serve together.
+type fleetService struct {
+	fleetAPI
+	*jobs.Manager
+	*targets.Resolver
+}
+
+// fleetAPI serves the methods about the overlord and its machines.
 type fleetAPI struct{ o *Overlord }
 
 const defaultPing = 5 * time.Second
@@ -22,63 +33,32 @@ const defaultPing = 5 * time.Second
 // apiLevel tells clients which fields of their requests this overlord understands.
 const apiLevel = 1
 
-// parseTarget reads a target and what is taken out of it, if anything is.
-func parseTarget(expr, exclude string) (*target.Expr, error) {
-	e, err := target.Parse(expr)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	if exclude == "" {
-		return e, nil
-	}
-	x, err := target.Parse(exclude)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "exclude: %v", err)
-	}
-	return e.Without(x), nil
-}
-
-// within refuses more machines than the caller's limit; zero: there is none.
-func within(limit uint64, machines int) error {
-	if n := uint64(machines); limit > 0 && n > limit {
-		return call.Errorf(call.TooMany, "the target names %d machines, more than the limit of %d", n, limit)
-	}
-	return nil
-}
-
-func ms(t time.Time) int64 {
-	if t.IsZero() {
-		return 0
-	}
-	return t.UnixMilli()
-}
-
 // Status implements FleetServiceHandler.
 func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusRequest]) (*connect.Response[apipb.StatusResponse], error) {
 	o := a.o
-	known, up := o.fleet.count()
-	problem := o.storage.problem()
-	pending, err := o.storage.pendingCount(ctx)
+	known, up := o.Fleet.Count()
+	problem := o.Storage.Problem()
+	pending, err := o.Storage.PendingCount(ctx)
 	var nodes *apipb.NodeCounts
 	if err == nil {
-		nodes, err = o.nodeCounts(ctx)
+		nodes, err = o.nodes.Counts(ctx)
 	}
 	if call.CodeOf(err) == call.Unavailable { // the store is away: that is what is to be said
-		problem, err = defaulted(problem, err.Error()), nil
+		problem, err = cmp.Or(problem, err.Error()), nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	next, late := o.ends.Load().pb()
+	next, late := o.certs.EndsPB()
 	out := &apipb.StatusResponse{
-		Name: o.cfg.Name, Version: o.cfg.Version, StartedAtMs: ms(o.started), TimeMs: ms(time.Now()), Minions: uint64(known), Connected: uint64(up),
-		PendingRequests: uint64(pending), LogId: o.storage.logID(), LogSize: uint64(o.storage.logSize()), AuditProblem: o.storage.auditProblem(),
-		RunningJobs: uint64(o.jobs.count()), RevocationNumber: o.revoked().Number(), RootKeyHere: o.keys.root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.keys.pin(),
-		Parent: o.parent.status(), RootHost: o.rootHostPB(), Delegate: o.cfg.Delegate, Nodes: nodes,
-		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.policyWarnings(),
+		Name: o.Config.Name, Version: o.Config.Version, StartedAtMs: apipb.Millis(o.Started), TimeMs: apipb.Millis(time.Now()), Minions: uint64(known), Connected: uint64(up),
+		PendingRequests: uint64(pending), LogId: o.Storage.LogID(), LogSize: uint64(o.Storage.LogSize()), AuditProblem: o.Storage.AuditProblem(),
+		RunningJobs: uint64(o.jobs.Table.Count()), RevocationNumber: o.access.Revocations().Number(), RootKeyHere: o.Keys.Root != nil, StoreProblem: problem, StoreWarning: o.warnings(ctx), Pin: o.Keys.Pin(),
+		Parent: o.Parent.Status(), RootHost: o.rootHostPB(), Delegate: o.Config.Delegate, Nodes: nodes,
+		Level: apiLevel, NextEnd: next, Ending: late, PolicyWarnings: o.hosts.PolicyWarnings(),
 	}
-	o.addRefusals(out)
-	o.fleet.addPresence(out)
+	o.Fleet.AddRefusals(out)
+	o.Fleet.AddPresence(out)
 	return connect.NewResponse(out), nil
 }
 
@@ -86,68 +66,66 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveRequest]) (*connect.Response[apipb.ResolveResponse], error) {
 	resolve := a.o.resolveHere
 	if r.Msg.Delegate {
-		resolve = a.o.resolveBelow
+		resolve = a.o.routes.ResolveByMap
 	}
 	out, err := resolve(ctx, r.Msg)
 	if err != nil {
 		return nil, err
 	}
 	if call.CheckMethod(r.Msg.Method) == nil {
-		out.Modules, _ = a.o.modules(r.Msg.Method) // without it the client asks Modules, and gets the error
-		out.Delegate = a.o.cfg.Delegate
+		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // without it the client asks Modules, and gets the error
+		out.Delegate = a.o.Config.Delegate
 	}
 	return connect.NewResponse(out), nil
 }
 
 // resolveHere resolves a target among the machines that are directly below this overlord.
 func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
-	q := queryOf(m)
-	q.where = m.Where
-	res, err := o.resolve(ctx, q, m.Limit)
+	q := targets.QueryOf(m)
+	res, err := o.targets.Select(ctx, q, m.Limit)
 	if err != nil {
 		return nil, err
 	}
 	return &apipb.ResolveResponse{
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
-		UsesGroups: res.UsedGroups, TimeMs: ms(time.Now()), Guard: uint64(o.cfg.Guard),
-		Unjudged: target.Fold(res.unjudged), UnjudgedCount: uint64(len(res.unjudged)),
-		Hints: o.hints(q.target, res.Unknown),
+		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
+		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
+		Hints: o.routes.Hints(q.Target, res.Unknown),
 	}, nil
 }
 
 // Minions implements FleetServiceHandler.
 func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
-	q := queryOf(r.Msg)
-	q.where = r.Msg.Where
-	if q.target == "" {
-		q.target = "*"
+	q := targets.QueryOf(r.Msg)
+	if q.Target == "" {
+		q.Target = "*"
 	}
-	res, err := a.o.resolve(ctx, q, 0)
+	res, err := a.o.targets.Select(ctx, q, 0)
 	if err != nil {
 		return nil, err
 	}
-	rows, err := a.o.storage.minions(ctx, res.Names, r.Msg.Facts)
+	rows, err := a.o.Storage.Minions(ctx, res.Names, r.Msg.Facts)
 	if err != nil {
 		return nil, err
 	}
-	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.unjudged), Minions: make([]*apipb.Minion, 0, len(res.Names))}
+	out := &apipb.MinionsResponse{Unknown: target.Fold(res.Unknown), Unjudged: target.Fold(res.Unjudged), Minions: make([]*apipb.Minion, 0, len(res.Names))}
 	for _, n := range res.Names {
 		m := rows[n]
 		if m == nil {
 			m = &apipb.Minion{Name: n}
 		}
-		if st, ok := a.o.fleet.look(n); ok {
-			m.Connected, m.SinceMs, m.Problem, m.DialAddress = st.session != nil, ms(st.since), st.problem(time.Now(), a.o.revoked().Number()), st.dial
-			m.Overlord, m.LastSeenMs = st.sub, ms(st.since)
-			if text := a.o.fleet.cloneText(n); text != "" {
+		if st, ok := a.o.Fleet.State(n); ok {
+			m.Connected, m.SinceMs, m.Problem, m.DialAddress = st.Session != nil, apipb.Millis(st.Since), st.Problem(time.Now(), a.o.access.Revocations().Number()), st.DialAddress
+			m.Overlord, m.LastSeenMs = st.Sub, apipb.Millis(st.Since)
+			if text := a.o.Fleet.CloneText(n); text != "" {
 				m.Cloned, m.Problem = true, text
 			}
-			if st.session != nil {
-				m.Address = st.session.RemoteAddr().String()
-				m.LastSeenMs = ms(time.Now())
-				if leaf := st.session.PeerCert(); r.Msg.Certs {
+			if st.Session != nil {
+				m.Address = st.Session.RemoteAddr().String()
+				m.LastSeenMs = apipb.Millis(time.Now())
+				if leaf := st.Session.PeerCert(); r.Msg.Certs {
 					m.Chain = [][]byte{leaf.Raw}
-					if issuer := a.o.keys.issuerOf(leaf); issuer != nil {
+					if issuer := a.o.Keys.IssuerOf(leaf); issuer != nil {
 						m.Chain = append(m.Chain, issuer.Raw)
 					}
 				}
@@ -169,30 +147,30 @@ func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMin
 			return nil, call.Errorf(call.Invalid, "address %q is not host:port", addr)
 		}
 	}
-	c, err := a.o.admit(ctx, policy.MinionSet, name)
+	c, err := a.o.access.Admit(ctx, policy.MinionSet, name)
 	if err != nil {
 		return nil, err
 	}
-	st, ok := a.o.fleet.look(name)
+	st, ok := a.o.Fleet.State(name)
 	if !ok {
 		return nil, call.Errorf(call.NotFound, "no minion %q; dominion minions lists them", name)
 	}
-	if st.sub {
+	if st.Sub {
 		return nil, call.Errorf(call.Invalid, "%q is a sub-overlord: it dials its parent, and is not dialled", name)
 	}
-	if err := a.o.storage.setDial(ctx, c, name, r.Msg.DialAddress); err != nil {
+	if err := a.o.Storage.SetDial(ctx, c, name, r.Msg.DialAddress); err != nil {
 		return nil, err
 	}
-	if err := a.o.fleet.setDial(name, r.Msg.DialAddress); err != nil {
+	if err := a.o.Fleet.SetDial(name, r.Msg.DialAddress); err != nil {
 		return nil, err
 	}
-	a.o.dialer.look()
+	a.o.sessions.dialer.Wake()
 	return connect.NewResponse(&apipb.SetMinionResponse{}), nil
 }
 
 // Modules implements FleetServiceHandler.
 func (a fleetAPI) Modules(_ context.Context, r *connect.Request[apipb.ModulesRequest]) (*connect.Response[apipb.ModulesResponse], error) {
-	out, err := a.o.modules(r.Msg.Name)
+	out, err := a.o.jobs.Methods.Modules(r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -201,7 +179,7 @@ func (a fleetAPI) Modules(_ context.Context, r *connect.Request[apipb.ModulesReq
 
 // Ping implements FleetServiceHandler.
 func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest], out *connect.ServerStream[apipb.PingEvent]) error {
-	res, err := a.o.resolve(ctx, queryOf(r.Msg), r.Msg.Limit)
+	res, err := a.o.targets.Select(ctx, targets.QueryOf(r.Msg), r.Msg.Limit)
 	if err != nil {
 		return err
 	}
@@ -220,7 +198,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if len(res.Unknown) > 0 {
 		pongs := make([]pong, len(res.Unknown))
 		for i, n := range res.Unknown {
-			pongs[i] = pong{machine: n, code: call.UnknownName, detail: cmp.Or(a.o.hint(n), "no machine of that name is enrolled")}
+			pongs[i] = pong{machine: n, code: call.UnknownName, detail: cmp.Or(a.o.routes.Hint(n), "no machine of that name is enrolled")}
 		}
 		if err := send(pongs); err != nil {
 			return err
@@ -233,11 +211,23 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	if err := a.o.ping(ctx, res.Names, timeout, send); err != nil {
 		return err
 	}
-	return out.Send(&apipb.PingEvent{Closed: countsPB(counts)})
+	return out.Send(&apipb.PingEvent{Closed: jobs.CountsPB(counts)})
 }
 
-func countsPB(c call.Counts) *apipb.Counts {
-	return &apipb.Counts{
-		Targeted: uint64(c.Targeted), Answered: uint64(c.Answered), Failed: uint64(c.Failed), Unreachable: uint64(c.Unreachable), Skipped: uint64(c.Skipped),
+// rootHostPB is empty where the root's key is.
+func (o *Overlord) rootHostPB() string {
+	if o.hosts.RootAway() != "" {
+		return o.hosts.RootAway()
 	}
+	if o.Parent != nil {
+		return o.Parent.RootHost
+	}
+	return ""
+}
+
+// warnings says what works now and will not: renewals that are overdue, and how the store
+// can lose something.
+func (o *Overlord) warnings(ctx context.Context) string {
+	all := []string{o.hosts.Overdue(time.Now()), o.access.UnlistedWarning(), o.jobs.DiskWarning(), o.Storage.DB.Warning(ctx)}
+	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")
 }

@@ -44,11 +44,11 @@ func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte
 		return session.RecordsResult{}, err
 	}
 	if len(in.Leaves) == 0 && in.Next == 0 && in.Lost == 0 {
-		next, err := forwarded(ctx, o.storage.db, machine, in.Log)
+		next, err := forwarded(ctx, o.Storage.DB, machine, in.Log)
 		return session.RecordsResult{Next: next}, err
 	}
 	var next int64
-	err = o.storage.db.Update(ctx, func(tx *store.Tx) error {
+	err = o.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		var err error
 		if next, err = forwarded(ctx, tx, machine, in.Log); err != nil || in.Next <= next {
 			return err // it came before, and the answer was lost

@@ -17,7 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 )
@@ -29,7 +29,7 @@ func subOf(t *testing.T, f *fleettest.Fleet, name string) *fleettest.Fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fleettest.Start(t, overlord.Config{
+	return fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
 	})
 }

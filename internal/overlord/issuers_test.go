@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
 	"dominion/internal/pki"
 )
 
@@ -17,7 +19,7 @@ import (
 // its directory lacks. Who removes them all, because a key was stolen, is rid of them.
 func TestIssuersAreInTheStore(t *testing.T) {
 	t.Parallel()
-	cfg, err := Config{State: filepath.Join(t.TempDir(), "dc1"), Name: "dc1", Listen: "127.0.0.1:0"}.settle()
+	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "dc1"), Name: "dc1", Listen: "127.0.0.1:0"}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,9 +30,9 @@ func TestIssuersAreInTheStore(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		o.life = t.Context()
-		present = o.keys.issuing.Load().Cert
-		known = before != nil && slices.ContainsFunc(o.keys.issuers(), before.Equal)
+		o.Life = t.Context()
+		present = o.Keys.Issuing.Load().Cert
+		known = before != nil && slices.ContainsFunc(o.Keys.Issuers(), before.Equal)
 		if err := o.close(); err != nil {
 			t.Fatal(err)
 		}
@@ -45,27 +47,27 @@ func TestIssuersAreInTheStore(t *testing.T) {
 		}
 	}
 	first, _ := start(nil)
-	remove(fileIssuingKey, fileIssuingCert)
-	if err := os.WriteFile(filepath.Join(cfg.State, fileFormer), pki.MarshalCerts(first), 0o600); err != nil {
+	remove(statedir.IssuingKey, statedir.IssuingCert)
+	if err := os.WriteFile(filepath.Join(cfg.State, statedir.FormerCerts), pki.MarshalCerts(first), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	second, known := start(first)
 	if !known || second.Equal(first) {
 		t.Error("the first issuing CA is forgotten, or still signs")
 	}
-	saved, err := os.ReadFile(filepath.Join(cfg.State, fileFormer))
+	saved, err := os.ReadFile(filepath.Join(cfg.State, statedir.FormerCerts))
 	if err != nil {
 		t.Fatal(err)
 	}
-	remove(fileIssuingKey, fileIssuingCert) // the restore of an older directory
-	if err := os.WriteFile(filepath.Join(cfg.State, fileFormer), saved, 0o600); err != nil {
+	remove(statedir.IssuingKey, statedir.IssuingCert) // the restore of an older directory
+	if err := os.WriteFile(filepath.Join(cfg.State, statedir.FormerCerts), saved, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	third, known := start(second)
 	if !known || third.Equal(second) {
 		t.Error("the second issuing CA is not learnt from the store")
 	}
-	remove(fileIssuingKey, fileIssuingCert, fileFormer)
+	remove(statedir.IssuingKey, statedir.IssuingCert, statedir.FormerCerts)
 	for range 2 { // the store does not bring it back either
 		if _, known := start(third); known {
 			t.Error("a CA whose key was stolen is still believed")

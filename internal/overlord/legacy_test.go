@@ -19,13 +19,13 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // newOldSite starts an overlord that speaks the old protocol, too.
-func newOldSite(t testing.TB, change func(*overlord.ProvisionConfig)) *site {
+func newOldSite(t testing.TB, change func(*settings.ProvisionConfig)) *site {
 	t.Helper()
-	return newSite(t, func(c *overlord.ProvisionConfig) {
+	return newSite(t, func(c *settings.ProvisionConfig) {
 		c.LegacyListen = "127.0.0.1:0"
 		if change != nil {
 			change(c)
@@ -63,7 +63,7 @@ func (s *site) add(r *apipb.AddNodeRequest) {
 // The example of the old program, byte for byte as it came over the wire.
 func TestLegacyWorkedExample(t *testing.T) {
 	t.Parallel()
-	s := newOldSite(t, func(c *overlord.ProvisionConfig) { c.Rules = "perceus-1.9.3" })
+	s := newOldSite(t, func(c *settings.ProvisionConfig) { c.Rules = "perceus-1.9.3" })
 	for _, f := range []struct {
 		name, text string
 		mode       os.FileMode
@@ -128,7 +128,7 @@ func TestLegacySlowAssembly(t *testing.T) {
 	for _, rules := range []string{"documented", "perceus-1.9.3"} {
 		t.Run(rules, func(t *testing.T) {
 			t.Parallel()
-			s := newOldSite(t, func(c *overlord.ProvisionConfig) { c.Rules = rules })
+			s := newOldSite(t, func(c *settings.ProvisionConfig) { c.Rules = rules })
 			s.put("nodescripts/ready/all/10-slow", "#!/bin/sh\nsleep 12\necho echo there at last\n", 0o755)
 			s.add(&apipb.AddNodeRequest{Hwaddr: mac1})
 			r := s.old("", "ready", "nodeid="+mac1)
@@ -153,7 +153,7 @@ func TestLegacyRackAtOnce(t *testing.T) {
 	t.Parallel()
 	const scripts = 10
 	nodes := night.Or(30, 200)
-	s := newOldSite(t, func(c *overlord.ProvisionConfig) { c.Approve = overlord.ApproveRules{{MAC: "52:54:00:*"}} })
+	s := newOldSite(t, func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{MAC: "52:54:00:*"}} })
 	want := ""
 	for i := range scripts {
 		s.put(fmt.Sprintf("nodescripts/init/all/%02d-x", 10+i), fmt.Sprintf("#!/bin/sh\necho echo %d $NODENAME\n", i), 0o755)
@@ -222,7 +222,7 @@ func exchange(addr, text string, within time.Duration) (answer string, open bool
 // What the old daemon answered to each kind of request.
 func TestLegacyRequests(t *testing.T) {
 	t.Parallel()
-	s := newOldSite(t, func(c *overlord.ProvisionConfig) {
+	s := newOldSite(t, func(c *settings.ProvisionConfig) {
 		c.Rules = "perceus-1.9.3"
 		c.States = []string{"init", "ready", "single-user"}
 	})

@@ -21,7 +21,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/session"
 )
 
@@ -32,9 +32,9 @@ func branch(t *testing.T, top, f *fleettest.Fleet, name string) *fleettest.Fleet
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fleettest.Start(t, overlord.Config{
+	return fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), name), Name: name, Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
-		Autosign: []overlord.AutosignRule{{Names: "m*"}},
+		Autosign: []settings.AutosignRule{{Names: "m*"}},
 	})
 }
 

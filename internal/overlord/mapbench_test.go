@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 )
@@ -40,10 +41,14 @@ func (b *branchOf) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	_ = s.Reply(id, &fleetpb.Result{Output: out}) // small: it does not wait
 }
-func (b *branchOf) Cancel(*session.Session, uint64)            {}
+
+func (b *branchOf) Cancel(*session.Session, uint64) {}
+
 func (b *branchOf) Ack(*session.Session, uint64, *fleetpb.Ack) {}
-func (b *branchOf) Open(*session.Session, *session.Stream)     {}
-func (b *branchOf) Closed(*session.Session, error)             {}
+
+func (b *branchOf) Open(*session.Session, *session.Stream) {}
+
+func (b *branchOf) Closed(*session.Session, error) {}
 
 // connect gives top a session with a sub-overlord of that name.
 func (b *branchOf) connect(t testing.TB, top *Overlord, address, name string) {
@@ -52,11 +57,11 @@ func (b *branchOf) connect(t testing.TB, top *Overlord, address, name string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	leaf, err := top.keys.root.Sign(pki.Template{Identity: pki.Identity{Role: pki.Overlord, Name: name}, PublicKey: key.Public()}, time.Now())
+	leaf, err := top.Keys.Root.Sign(pki.Template{Identity: pki.Identity{Role: pki.Overlord, Name: name}, PublicKey: key.Public()}, time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
-	top.fleet.enrolledSub(name)
+	top.Fleet.EnrolledSub(name)
 	cert := &tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
 	conn, err := session.Dial(t.Context(), address, session.ClientTLS(session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) { return cert, nil }, Verify: func(tls.ConnectionState) error { return nil },
@@ -81,14 +86,14 @@ func (b *branchOf) connect(t testing.TB, top *Overlord, address, name string) {
 func BenchmarkBuildMap(b *testing.B) {
 	for _, subs := range []int{100, 1000} {
 		b.Run(fmt.Sprint(subs), func(b *testing.B) {
-			top := started(b, Config{Name: "top"})
+			top := started(b, settings.Config{Name: "top"})
 			address := top.address(b)
 			for i := range subs {
 				name := fmt.Sprintf("sub%04d", i)
 				newBranch(name, 50).connect(b, top, address, name)
 			}
-			wait.Until(b, "all are connected", func() bool { _, up := top.fleet.count(); return up == subs })
-			conn, err := client.Dial(b.Context(), client.Endpoint{State: top.dir.Path()})
+			wait.Until(b, "all are connected", func() bool { _, up := top.Fleet.Count(); return up == subs })
+			conn, err := client.Dial(b.Context(), client.Endpoint{State: top.Dir.Path()})
 			if err != nil {
 				b.Fatal(err)
 			}

@@ -17,6 +17,10 @@ import (
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
 	"dominion/internal/modules/command"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
 	"dominion/internal/session"
 	"dominion/internal/store"
 )
@@ -24,7 +28,7 @@ import (
 // metricValues returns the sum of each of our own metrics over its labels.
 func metricValues(t *testing.T, o *Overlord) map[string]float64 {
 	t.Helper()
-	families, err := o.metrics.registry.Gather()
+	families, err := o.Metrics.Gather()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,19 +43,19 @@ func metricValues(t *testing.T, o *Overlord) map[string]float64 {
 	return out
 }
 
-// serving runs an opened overlord until the test ends, and returns its address.
-func serving(t *testing.T, o *Overlord) string {
+// running runs an opened overlord until the test ends, and returns its address.
+func running(t *testing.T, o *Overlord) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	sock, sockErr := o.listenSocket()
-	if err := errors.Join(err, sockErr, o.registrar.SetAutosign(autosignRules([]AutosignRule{{Names: "*"}}))); err != nil {
+	sock, sockErr := o.ListenSocket()
+	if err := errors.Join(err, sockErr, o.Registrar.SetAutosign(settings.AutosignRules([]settings.AutosignRule{{Names: "*"}}))); err != nil {
 		t.Fatal(err)
 	}
-	o.addresses.listensOn(ln)
+	o.hosts.Addresses.ListensOn(ln)
 	var wg sync.WaitGroup
 	t.Cleanup(wg.Wait)
 	wg.Go(func() { o.run(t.Context(), ln, sock, nil, nil) })
-	wait.Until(t, "it runs", func() bool { return o.ends.Load() != nil })
+	wait.Until(t, "it runs", func() bool { next, _ := o.certs.EndsPB(); return next != nil })
 	return ln.Addr().String()
 }
 
@@ -59,9 +63,9 @@ func serving(t *testing.T, o *Overlord) string {
 func TestMetrics(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
-	o.cfg.Hooks.Dir, o.cfg.Grace = filepath.Join(t.TempDir(), "missing"), 1 // so that hooks fail
-	o.prepareHooks()
-	address, moved := serving(t, o), make(map[string]bool)
+	o.Config.Hooks.Dir, o.Config.Grace = filepath.Join(t.TempDir(), "missing"), 1 // so that hooks fail
+	o.events.PrepareHooks()
+	address, moved := running(t, o), make(map[string]bool)
 	moves := func(names string, do func()) {
 		t.Helper()
 		before := metricValues(t, o)
@@ -72,11 +76,11 @@ func TestMetrics(t *testing.T) {
 		}
 	}
 	var agent sync.WaitGroup
-	cfg := minion.Config{Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.keys.pin()}
+	cfg := minion.Config{Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.Keys.Pin()}
 	t.Cleanup(agent.Wait)
 	moves("minions minions_connected handshakes_total audit_records", func() { agent.Go(func() { minion.Run(t.Context(), cfg, nil) }) })
 
-	conn, err := client.Dial(t.Context(), client.Endpoint{State: o.cfg.State})
+	conn, err := client.Dial(t.Context(), client.Endpoint{State: o.Config.State})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,17 +97,17 @@ func TestMetrics(t *testing.T) {
 		}
 	})
 	moves("results_total jobs_running", func() { job.Cancel(t.Context()); job.ByMachine() })
-	moves("denied_total", func() { o.auditDenied(t.Context(), caller{}, "a.b", "", "") })
+	moves("denied_total", func() { o.access.AuditDenied(t.Context(), caller.Caller{}, "a.b", "", "") })
 	moves("events_open event_hooks_failed_total event_hooks_skipped_total", func() {
-		o.events.raise(t.Context(), []store.Event{{Machine: "m1", Name: "new", Level: 1, Received: time.Now()}, {Machine: "m1", Name: "old", Received: time.Now().Add(-2 * hookLate)}})
+		o.events.Raise(t.Context(), []store.Event{{Machine: "m1", Name: "new", Level: 1, Received: time.Now()}, {Machine: "m1", Name: "old", Received: time.Now().Add(-2 * time.Hour)}})
 	})
-	moves("minions_refusing", func() { o.heard(o.fleet.get("m1"), "no", session.CheckpointResult{}) })
-	moves("certificates_overdue certificate_next_end_timestamp_seconds", func() { o.seeEnds(t.Context(), o.keys.opCert.Load().NotAfter.Add(time.Hour)) })
+	moves("minions_refusing", func() { o.presence.NoteAnswer(o.Fleet.Session("m1"), "no", session.CheckpointResult{}) })
+	moves("certificates_overdue certificate_next_end_timestamp_seconds", func() { o.certs.ReadEnds(t.Context(), o.Keys.Operator.Load().NotAfter.Add(time.Hour)) })
 	var stranger net.Conn
 	moves("handshakes_pending", func() { stranger, _ = net.Dial("tcp", address); stranger.Write([]byte{22}) })
 	moves("handshakes_refused_total", func() { stranger.Write([]byte("is no TLS")) })
 	stranger.Close()
-	s := o.sess.Stats // package session tests that it counts these
+	s := o.sessions.options.Stats // package session tests that it counts these
 	for name, n := range map[string]*atomic.Uint64{
 		"handshakes_dropped_total": &s.Dropped, "sessions_dead_total": &s.Dead, "sessions_stalled_total": &s.Stalled,
 		"sessions_protocol_errors_total": &s.Protocol, "late_answers_total": &s.Late,
@@ -111,17 +115,13 @@ func TestMetrics(t *testing.T) {
 		moves(name, func() { n.Add(1) })
 	}
 	moves("store_problem", func() { // the checkpoint cannot be written
-		for file := filepath.Join(o.cfg.State, fileCheckpoint); os.Mkdir(file, 0o700) != nil; {
+		for file := filepath.Join(o.Config.State, statedir.Checkpoint); os.Mkdir(file, 0o700) != nil; {
 			os.Remove(file)
 		}
-		o.auditDenied(t.Context(), caller{}, "a.b", "", "")
+		o.access.AuditDenied(t.Context(), caller.Caller{}, "a.b", "", "")
 	})
-	os.Remove(filepath.Join(o.cfg.State, fileCheckpoint))
-	moves("audit_problem", func() {
-		o.storage.mu.Lock()
-		defer o.storage.mu.Unlock()
-		o.storage.seen["m2"] = nil
-	})
+	os.Remove(filepath.Join(o.Config.State, statedir.Checkpoint))
+	moves("audit_problem", func() { coretest.RollBack(t, o.Core) })
 	for name := range metricValues(t, o) {
 		if !moved[name] {
 			t.Errorf("nothing here moves dominion_%s", name)

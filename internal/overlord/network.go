@@ -3,215 +3,199 @@ package overlord
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"net"
 	"net/http"
-	"net/netip"
-	"os"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"dominion/api/apierr"
 	"dominion/api/apipb/apipbconnect"
-	"dominion/call"
 	"dominion/delegation"
 	"dominion/internal/await"
-	"dominion/internal/enrol"
 	"dominion/internal/install"
+	"dominion/internal/limit"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
+	"dominion/internal/provision/wire"
 	"dominion/internal/session"
 )
 
-// Limits of the API.
-const (
-	maxRequest    = 20 << 20 // bytes of one message: the folded names of a million machines fit
-	maxWithMap    = maxRequest + delegation.MaxFile
-	headerTimeout = 10 * time.Second
-	idleTimeout   = 2 * time.Minute
-)
+// guard lets only operators through to h, but for enrolment, which answers
+// anybody, installation, which wants a token, and provisioning, which knows its nodes itself.
+func (o *Overlord) guard(h http.Handler) http.Handler {
+	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
+	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
+	operator := o.access.OperatorsOnly(h)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case strings.HasPrefix(r.URL.Path, "/"+apipbconnect.EnrolServiceName+"/"), r.URL.Path == install.Path, hosts.ProgramPath().MatchString(r.URL.Path):
+			stranger.ServeHTTP(w, r)
+		case r.URL.Path == hosts.PathKeys:
+			o.hosts.ServeKeys(w, r)
+		case strings.HasPrefix(r.URL.Path, wire.Path):
+			node.ServeHTTP(w, r)
+		default:
+			operator.ServeHTTP(w, r)
+		}
+	})
+}
+
+const maxWithMap = serving.MaxRequest + delegation.MaxFile
+
+// sessions is what the sessions of all machines share.
+type sessions struct {
+	options  session.Options
+	stats    session.Stats
+	dialer   *fleet.Dialer
+	connects limit.PerMinute     // by machine
+	requests *semaphore.Weighted // of machines, that are being worked on
+}
 
 // prepareSessions fills what all sessions share.
 func (o *Overlord) prepareSessions() {
-	o.sess = session.Options{
+	o.sessions.options = session.Options{
 		Hello: o.answer, Ready: o.ready, Answer: true, Handler: handler{o}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0),
-		Stats: &o.metrics.sessions, Log: o.log,
+		Stats: &o.sessions.stats, Log: o.Log,
 	}
-	o.dialer = newDialer(o)
+	o.sessions.requests = semaphore.NewWeighted(256)
+	o.sessions.dialer = fleet.NewDialer(&o.Fleet, o.dial)
 }
 
 // newListener shares the port between minions and the API.
 func (o *Overlord) newListener(ln net.Listener) *session.Listener {
-	cert := func() (*tls.Certificate, error) { return o.keys.server.Load(), nil }
+	cert := func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil }
 	return session.NewListener(ln, session.ListenOptions{
-		Fleet: session.TLSOptions{Certificate: cert, Verify: o.verifyMinion},
+		Fleet: session.TLSOptions{Certificate: cert, Verify: o.access.VerifyMinion},
 		// Certificates on the API are judged with each request, by guard: it can
 		// say why it refuses one, and an alert of TLS reaches the client or not.
-		HTTP:  &session.TLSOptions{Certificate: cert, Verify: boundShown},
+		HTTP:  &session.TLSOptions{Certificate: cert, Verify: serving.LimitPeerCerts},
 		Serve: func(_ context.Context, conn *tls.Conn) { o.serve(conn) },
-		Stats: &o.metrics.sessions, Log: o.log,
+		Stats: &o.sessions.stats, Log: o.Log,
 	})
-}
-
-// verifyMinion admits minions that this overlord's issuing CA, or a
-// predecessor of it, has signed, and the agents of sub-overlords that asked here
-// for their certificates. They show their leaf alone.
-func (o *Overlord) verifyMinion(cs tls.ConnectionState) error {
-	leaf := cs.PeerCertificates[0]
-	if id, err := pki.IdentityOf(leaf); err == nil && id.Role == pki.Overlord {
-		return o.verifySub(leaf)
-	}
-	return o.keys.verifyMinion(leaf, o.verify)
-}
-
-// verifyMinion admits a machine with a certificate of one of our issuing CAs.
-func (k *keys) verifyMinion(leaf *x509.Certificate, verify func([]*x509.Certificate) (pki.Verified, error)) error {
-	issuer := k.issuerOf(leaf)
-	if issuer == nil {
-		return call.Errorf(call.Denied, "the certificate was not granted by this overlord (issuer %q)", leaf.Issuer.CommonName)
-	}
-	v, err := verify([]*x509.Certificate{leaf, issuer})
-	if err != nil {
-		return err
-	}
-	if v.Identity.Role != pki.Minion {
-		return call.Errorf(call.Denied, "%s is not a minion", v.Identity)
-	}
-	return nil
-}
-
-// verifySub admits the agent of a sub-overlord of ours.
-func (o *Overlord) verifySub(leaf *x509.Certificate) error {
-	v, err := o.verify([]*x509.Certificate{leaf})
-	if err != nil {
-		return err
-	}
-	if !o.fleet.isSub(v.Identity.Name) {
-		return call.Errorf(call.Denied, "%s did not get its certificate through this overlord", v.Identity)
-	}
-	return nil
 }
 
 // serve runs one minion's session until it ends. Sessions outlive the listener
 // by the grace, so they hang on the daemon's life.
 func (o *Overlord) serve(conn *tls.Conn) {
 	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
-		if _, ok := o.connects.Take(time.Now(), id.Name, sessionsPerMinute); !ok {
-			o.log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
+		if _, ok := o.sessions.connects.Take(time.Now(), id.Name, access.SessionsPerMinute); !ok {
+			o.Log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
 			conn.Close()
 			return
 		}
 	}
-	s, err := session.New(conn, &o.sess)
+	s, err := session.New(conn, &o.sessions.options)
 	if err != nil {
-		o.log.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", err)
+		o.Log.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", err)
 		return
 	}
-	if err := s.Serve(o.life); err != nil {
-		o.log.Debug("session over", "machine", s.Peer().Name, "error", err)
+	if err := s.Serve(o.Life); err != nil {
+		o.Log.Debug("session over", "machine", s.Peer().Name, "error", err)
 	}
 }
 
 // newServer serves the API on the port and on the socket.
 func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
-		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, shareInterceptor{}), connect.WithReadMaxBytes(maxRequest), connect.WithCompressMinBytes(4096),
+		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
 	}
 	mux := http.NewServeMux()
-	mux.Handle(o.registrar.Handler())
-	mux.Handle(apipbconnect.NewFleetServiceHandler(fleetAPI{o}, append(opts, connect.WithReadMaxBytes(maxWithMap))...))
-	mux.Handle(apipbconnect.NewAdminServiceHandler(adminAPI{o}, opts...))
-	mux.Handle(apipbconnect.NewAuditServiceHandler(auditAPI{o}, opts...))
-	mux.Handle(apipbconnect.NewMapServiceHandler(&mapAPI{o: o}, opts...))
-	mux.Handle(apipbconnect.NewClusterServiceHandler(clusterAPI{o}, opts...))
-	mux.Handle(apipbconnect.NewNodeServiceHandler(nodeAPI{o}, opts...))
-	mux.Handle(apipbconnect.NewEventServiceHandler(eventAPI{o}, opts...))
-	mux.Handle(apipbconnect.NewRuleServiceHandler(&o.rules, opts...))
-	mux.Handle(apipbconnect.NewHistoryServiceHandler(historyAPI{o}, opts...))
-	mux.Handle("GET /metrics", o.metrics.handler())
-	mux.Handle(pathFiles, fileAPI{o}.handler())
+	mux.Handle(o.Registrar.Handler())
+	mux.Handle(apipbconnect.NewFleetServiceHandler(fleetService{fleetAPI{o}, o.jobs, o.targets}, append(opts, connect.WithReadMaxBytes(maxWithMap))...))
+	mux.Handle(apipbconnect.NewAdminServiceHandler(o.certs, opts...))
+	mux.Handle(apipbconnect.NewAuditServiceHandler(auditAPI{o, semaphore.NewWeighted(maxVerifying)}, opts...))
+	mux.Handle(apipbconnect.NewMapServiceHandler(o.routes, opts...))
+	mux.Handle(apipbconnect.NewClusterServiceHandler(o.cluster, opts...))
+	mux.Handle(apipbconnect.NewNodeServiceHandler(o.nodes, opts...))
+	mux.Handle(apipbconnect.NewEventServiceHandler(o.events, opts...))
+	mux.Handle(apipbconnect.NewRuleServiceHandler(o.rules, opts...))
+	mux.Handle(apipbconnect.NewHistoryServiceHandler(o.jobs, opts...))
+	mux.Handle("GET /metrics", o.metricsHandler())
+	mux.Handle(serving.PathFiles, o.files.Handler())
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	p.SetHTTP2(true)
 	p.SetUnencryptedHTTP2(true) // on the socket
-	d := newConnLimit(o)
-	mux.Handle("GET "+install.Path, o.installer(d))
-	mux.Handle("GET "+install.Path+"/", o.installer(d))
-	if o.prov != nil {
-		o.prov.conns = d
-	}
+	d := serving.NewConnLimit(o.access.CountConn)
+	mux.Handle("GET "+install.Path, o.hosts.Installer(d))
+	mux.Handle("GET "+install.Path+"/", o.hosts.Installer(d))
+	o.nodes.SetConnLimit(d)
 	return &http.Server{
-		Handler: withStallLimit(o.guard(o.limit(mux)), readerPatience), ConnContext: connContext, ConnState: func(c net.Conn, s http.ConnState) { d.state(c, s); o.shares.connState(c, s) }, Protocols: p,
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReceiveBufferPerConnection: strangerWindow, MaxReceiveBufferPerStream: strangerWindow},
-		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: quietLog(o.log),
+		Handler: serving.WithStallLimit(o.guard(mux), serving.StallTimeout), ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: serving.MaxStreams, MaxReceiveBufferPerConnection: serving.StrangerWindow, MaxReceiveBufferPerStream: serving.StrangerWindow},
+		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: serving.QuietLog(o.Log),
 	}
 }
 
 func (o *Overlord) logInternal(procedure string, err error) {
-	o.log.Error("request failed", "procedure", procedure, "error", err)
+	o.Log.Error("request failed", "procedure", procedure, "error", err)
 }
 
 // serveMetrics answers /metrics on loopback, to anybody there.
 func (o *Overlord) serveMetrics(ctx context.Context) error {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", o.metrics.handler())
-	s := &http.Server{Addr: o.cfg.MetricsListen, Handler: mux, ReadHeaderTimeout: headerTimeout, ErrorLog: quietLog(o.log)}
+	mux.Handle("GET /metrics", o.metricsHandler())
+	s := &http.Server{Addr: o.Config.MetricsListen, Handler: mux, ReadHeaderTimeout: serving.HeaderTimeout, ErrorLog: serving.QuietLog(o.Log)}
 	stop := context.AfterFunc(ctx, func() { s.Close() })
 	defer stop()
-	return ignoreClosed(s.ListenAndServe())
+	return serving.IgnoreClosed(s.ListenAndServe())
 }
 
 // Times of the housekeeping.
 const (
-	renewEvery = time.Hour
-	showEvery  = 10 * time.Minute // checkpoints, to every minion
-	lookEvery  = 5 * time.Second  // at the clock, and for sessions whose certificate has expired
+	refusalEvery = 5 * time.Minute  // machines that refuse orders are asked whether they still do
+	showEvery    = 10 * time.Minute // checkpoints, to every minion
 )
 
 // housekeeping does what is due now and then, and what SIGHUP asks for.
 func (o *Overlord) housekeeping(ctx context.Context) error {
-	renew, show, look := time.NewTicker(renewEvery), time.NewTicker(showEvery), time.NewTicker(lookEvery)
+	renew, show, look := time.NewTicker(keyring.RenewEvery), time.NewTicker(showEvery), time.NewTicker(keyring.ClockEvery)
 	refusing := time.NewTicker(refusalEvery)
 	defer refusing.Stop()
 	defer renew.Stop()
 	defer show.Stop()
 	defer look.Stop()
-	clock := &byClock{o: o}
-	o.unlisted.Store(true) // a clock may have been wrong while an older program ran
-	clock.look(ctx)
-	clock.relist(ctx)
-	o.seeEnds(ctx, time.Now())
+	o.certs.MarkUnlisted() // a clock may have been wrong while an older program ran
+	o.certs.CheckClock(ctx)
+	o.certs.Relist(ctx)
+	o.certs.ReadEnds(ctx, time.Now())
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-renew.C:
-			if o.keys.root != nil { // else the parent is asked: see renewals
-				clock.renew(ctx, time.Now())
+			if o.Keys.Root != nil { // else the parent is asked: see renewals
+				o.certs.RenewOwn(ctx, time.Now())
 			}
-			o.watchEnds(ctx, time.Now())
+			o.certs.WatchEnds(ctx, time.Now())
 		case <-show.C:
-			o.markClock(ctx)
-			clock.relist(ctx)
-			o.background.Go(o.showCheckpoints)
-			o.events.prune(ctx)
-			if v := o.clusterNow(); v != nil {
-				o.candidates.announce(v) // to those that serve it, too: they say whether they still do
-			}
-			if o.parent != nil {
-				o.storeAgain(ctx)
+			o.MarkClock(ctx)
+			o.certs.Relist(ctx)
+			o.Background.Go(o.presence.ShowCheckpoints)
+			o.events.Prune(ctx)
+			o.cluster.AnnounceAgain()
+			if o.Parent != nil {
+				o.tree.RetryStoreList(ctx)
 			}
 		case <-refusing.C:
-			o.background.Go(o.lookAtRefusals)
-			o.findHosted()
+			o.Background.Go(o.presence.CheckRefusals)
+			o.hosts.FindHosted()
 		case <-look.C:
-			clock.look(ctx)
-			if o.currentPolicy() != nil {
-				o.findHosted()
+			o.certs.CheckClock(ctx)
+			if o.access.Policy() != nil {
+				o.hosts.FindHosted()
 			}
-		case <-o.cfg.Reload:
+		case <-o.Config.Reload:
 			o.reload()
 		}
 	}
@@ -220,43 +204,26 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 // reload reads again what SIGHUP may change: policy, autosign rules, rules that
 // approve nodes, log level.
 func (o *Overlord) reload() {
-	err := o.loadPolicy()
-	o.reviewJobs()
-	o.warnOfPolicy()
-	o.lookForStrays()
-	if o.parent != nil {
-		select {
-		case o.parent.reload <- os.Interrupt: // the agent reads its policy again; which signal is all one
-		default:
-		}
-	}
-	if o.cfg.Reread != nil {
-		c, rerr := o.cfg.Reread()
+	err := o.access.LoadPolicy()
+	o.jobs.Review()
+	o.hosts.WarnOfPolicy()
+	o.events.WarnOfStrayHooks()
+	o.tree.ReloadAgent()
+	if o.Config.Reread != nil {
+		c, rerr := o.Config.Reread()
 		if rerr == nil {
-			c.Level = o.cfg.Level
-			if c, rerr = c.settle(); rerr == nil {
-				rerr = errors.Join(o.registrar.SetAutosign(autosignRules(c.Autosign)), o.prov.reapprove(c.Provision))
+			c.Level = o.Config.Level
+			if c, rerr = c.WithDefaults(); rerr == nil {
+				rerr = errors.Join(o.Registrar.SetAutosign(settings.AutosignRules(c.Autosign)), o.nodes.Reapprove(c.Provision))
 			}
 		}
 		err = errors.Join(err, rerr)
 	}
 	if err != nil {
-		o.log.Error("configuration not read again; what was in force stays", "error", err)
+		o.Log.Error("configuration not read again; what was in force stays", "error", err)
 		return
 	}
-	o.log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
-}
-
-// autosignRules returns rules that settle has checked the form that enrol wants.
-func autosignRules(rules []AutosignRule) []enrol.Rule {
-	out := make([]enrol.Rule, len(rules))
-	for i, r := range rules {
-		out[i].Name = r.Names
-		for _, n := range r.Networks {
-			out[i].Networks = append(out[i].Networks, netip.MustParsePrefix(n))
-		}
-	}
-	return out
+	o.Log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
 }
 
 // startWatching starts the work that follows behind sessions and orders.
@@ -266,15 +233,15 @@ func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
 			for failed := false; await.Sleep(ctx, period) == nil; {
 				err := do(ctx)
 				if err != nil && !failed && ctx.Err() == nil {
-					o.log.Warn("background work failed, and is tried again", "what", what, "error", err)
+					o.Log.Warn("background work failed, and is tried again", "what", what, "error", err)
 				}
 				failed = err != nil
 			}
 			return nil
 		})
 	}
-	every(time.Second/2, "store presence", o.presence.store)
-	every(time.Second, "raise events about presence", o.presence.raise)
-	every(time.Second, "send rules", o.rules.distribute)
-	every(lookEvery, "index the audit log", o.storage.db.IndexLog)
+	every(time.Second/2, "store presence", o.presence.Save)
+	every(time.Second, "raise events about presence", o.presence.Raise)
+	every(time.Second, "send rules", o.rules.Distribute)
+	every(keyring.ClockEvery, "index the audit log", o.Storage.DB.IndexLog)
 }

@@ -12,6 +12,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
 	"dominion/internal/pki"
 	"dominion/internal/store"
 )
@@ -20,7 +23,7 @@ import (
 // tokens too, and the log says who was denied.
 func TestNodesAndPolicy(t *testing.T) {
 	t.Parallel()
-	cfg, err := Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Provision: ProvisionConfig{Enabled: true}}.settle()
+	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "state"), Name: "overlord", Provision: settings.ProvisionConfig{Enabled: true}}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,15 +40,15 @@ func TestNodesAndPolicy(t *testing.T) {
 - {operators: nodes, methods: "node.*", targets: "*"}
 - {operators: both, methods: "node.*,token.create", targets: "*"}
 `
-	if err := os.WriteFile(filepath.Join(o.dir.Path(), filePolicy), []byte(policy), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(o.Dir.Path(), statedir.Policy), []byte(policy), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := o.loadPolicy(); err != nil {
+	if err := o.access.LoadPolicy(); err != nil {
 		t.Fatal(err)
 	}
-	api := nodeAPI{o}
+	api := o.nodes
 	as := func(name string) context.Context {
-		return context.WithValue(t.Context(), callerKey{}, caller{Identity: pki.Identity{Role: pki.Operator, Name: name}})
+		return caller.With(t.Context(), caller.Caller{Identity: pki.Identity{Role: pki.Operator, Name: name}})
 	}
 	add := func(ctx context.Context) error {
 		_, err := api.AddNode(ctx, connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01", Name: "web1"}))
@@ -95,7 +98,7 @@ func TestNodesAndPolicy(t *testing.T) {
 // a certificate.
 func TestNodeNamesAreNobodysElse(t *testing.T) {
 	t.Parallel()
-	cfg, err := Config{State: filepath.Join(t.TempDir(), "state"), Name: "n0001", Provision: ProvisionConfig{Enabled: true}}.settle()
+	cfg, err := settings.Config{State: filepath.Join(t.TempDir(), "state"), Name: "n0001", Provision: settings.ProvisionConfig{Enabled: true}}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,14 +111,14 @@ func TestNodeNamesAreNobodysElse(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	err = o.storage.db.Update(t.Context(), func(tx *store.Tx) error {
+	err = o.Storage.DB.Update(t.Context(), func(tx *store.Tx) error {
 		return tx.PutCert(t.Context(), enrol.Cert{Serial: "1", Identity: pki.Identity{Role: "minion", Name: "n0000"}})
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx := context.WithValue(t.Context(), callerKey{}, caller{local: true})
-	r, err := nodeAPI{o}.AddNode(ctx, connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01"}))
+	ctx := caller.With(t.Context(), caller.Caller{Local: true})
+	r, err := o.nodes.AddNode(ctx, connect.NewRequest(&apipb.AddNodeRequest{Hwaddr: "52:54:00:00:00:01"}))
 	if err != nil || r.Msg.Node.Name != "n0002" {
 		t.Errorf("the first node is %v, %v", r, err)
 	}

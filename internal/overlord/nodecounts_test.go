@@ -16,7 +16,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 func (s *site) counts() *apipb.NodeCounts {
@@ -85,11 +85,11 @@ func TestReloadOfApproval(t *testing.T) {
 	t.Parallel()
 	hup := make(chan os.Signal)
 	cfg := fleettest.Config()
-	cfg.Provision = overlord.ProvisionConfig{Enabled: true, Statedir: filepath.Join(t.TempDir(), "perceus"), Listen: "127.0.0.1:0"}
+	cfg.Provision = settings.ProvisionConfig{Enabled: true, Statedir: filepath.Join(t.TempDir(), "perceus"), Listen: "127.0.0.1:0"}
 	file := filepath.Join(t.TempDir(), "overlord.yaml")
 	cfg.Reload = hup
-	cfg.Reread = func() (overlord.Config, error) {
-		c, err := overlord.LoadConfig(file)
+	cfg.Reread = func() (settings.Config, error) {
+		c, err := settings.LoadConfig(file)
 		c.Name, c.State = cfg.Name, cfg.State
 		return c, err
 	}

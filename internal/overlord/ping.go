@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/overlord/fleet"
 	"dominion/internal/session"
 )
 
@@ -19,7 +20,7 @@ type pong struct {
 
 // pinger gathers the answers of one ping of many machines.
 type pinger struct {
-	fleet *fleet
+	fleet *fleet.Fleet
 	id    uint64 // of the ping, on every session
 
 	mu      sync.Mutex
@@ -37,7 +38,7 @@ func (p *pinger) Result(s *session.Session, _ uint64, _ []byte) {
 // asked there.
 func (p *pinger) Lost(s *session.Session, _ uint64, _ error) {
 	name := s.Peer().Name
-	if newer := p.fleet.get(name); newer == nil || newer == s || p.fleet.on(name, p.start) != nil {
+	if newer := p.fleet.Session(name); newer == nil || newer == s || p.fleet.WithSession(name, p.start) != nil {
 		p.answer(name, call.SessionLost, "the connection ended before the answer")
 	}
 }
@@ -69,14 +70,14 @@ func (p *pinger) take() (ready []pong, waiting int) {
 // ping asks all machines for a sign of life and calls each with the answers as
 // they come. Every machine is in exactly one answer, in time or not.
 func (o *Overlord) ping(ctx context.Context, machines []string, timeout time.Duration, each func([]pong) error) error {
-	p := &pinger{fleet: &o.fleet, id: o.callID.Add(1), started: make(map[string]time.Time, len(machines)), wake: make(chan struct{}, 1)}
+	p := &pinger{fleet: &o.Fleet, id: o.CallID.Add(1), started: make(map[string]time.Time, len(machines)), wake: make(chan struct{}, 1)}
 	for _, m := range machines {
 		p.mu.Lock()
 		p.started[m] = time.Now()
 		p.mu.Unlock()
-		if o.fleet.get(m) == nil {
-			p.answer(m, call.NoSession, o.fleet.why(m))
-		} else if err := o.fleet.on(m, p.start); err != nil {
+		if o.Fleet.Session(m) == nil {
+			p.answer(m, call.NoSession, o.Fleet.WhyAway(m))
+		} else if err := o.Fleet.WithSession(m, p.start); err != nil {
 			p.answer(m, call.NoSession, "the connection ended: "+err.Error())
 		}
 	}
@@ -112,7 +113,7 @@ func (o *Overlord) abandon(p *pinger, timeout time.Duration) {
 	p.mu.Unlock()
 	for _, m := range missing {
 		p.answer(m, call.NoAnswer, "no answer within "+timeout.String())
-		if s := o.fleet.get(m); s != nil {
+		if s := o.Fleet.Session(m); s != nil {
 			s.Forget(p.id)
 		}
 	}

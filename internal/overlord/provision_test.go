@@ -25,7 +25,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/provision/wire"
 )
@@ -38,11 +38,11 @@ type site struct {
 }
 
 // newSite starts an overlord that provisions; change may say how.
-func newSite(t testing.TB, change func(*overlord.ProvisionConfig)) *site {
+func newSite(t testing.TB, change func(*settings.ProvisionConfig)) *site {
 	t.Helper()
 	s := &site{statedir: filepath.Join(t.TempDir(), "perceus")}
 	cfg := fleettest.Config()
-	cfg.Provision = overlord.ProvisionConfig{Enabled: true, Statedir: s.statedir, Listen: "127.0.0.1:0"}
+	cfg.Provision = settings.ProvisionConfig{Enabled: true, Statedir: s.statedir, Listen: "127.0.0.1:0"}
 	if change != nil {
 		change(&cfg.Provision)
 	}

@@ -22,7 +22,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/freeport"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/provision/wire"
 	"dominion/internal/session"
 )
@@ -40,7 +40,7 @@ func newSiteBelow(t testing.TB, root, above *site, name string) *site {
 	cfg.Name, cfg.Parent, cfg.Pin, cfg.Token = name, above.Address, above.Pin, resp.Msg.Token
 	cfg.State = filepath.Join(t.TempDir(), name)
 	cfg.MetricsListen = freeport.Address(t, "tcp")
-	cfg.Provision = overlord.ProvisionConfig{Enabled: true, Statedir: s.statedir, Listen: "127.0.0.1:0"}
+	cfg.Provision = settings.ProvisionConfig{Enabled: true, Statedir: s.statedir, Listen: "127.0.0.1:0"}
 	s.metrics = cfg.MetricsListen
 	s.Fleet = fleettest.Start(t, cfg)
 	above.Until(name+" is connected", func() bool {
@@ -56,7 +56,7 @@ func newTopSite(t testing.TB, enabled bool) *site {
 	s := &site{statedir: filepath.Join(t.TempDir(), "top.files"), metrics: freeport.Address(t, "tcp")}
 	cfg := fleettest.Config()
 	cfg.MetricsListen = s.metrics
-	cfg.Provision = overlord.ProvisionConfig{Enabled: enabled, Statedir: s.statedir, Listen: "127.0.0.1:0"}
+	cfg.Provision = settings.ProvisionConfig{Enabled: enabled, Statedir: s.statedir, Listen: "127.0.0.1:0"}
 	s.Fleet = fleettest.Start(t, cfg)
 	return s
 }

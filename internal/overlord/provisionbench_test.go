@@ -21,7 +21,7 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/provision/wire"
 )
 
@@ -35,7 +35,7 @@ func TestBudgetsCapsule(t *testing.T) {
 	if testing.Short() {
 		size = 64 << 20
 	}
-	s := newSite(t, func(c *overlord.ProvisionConfig) { c.Approve = overlord.ApproveRules{{MAC: "*"}} })
+	s := newSite(t, func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{MAC: "*"}} })
 	s.put("vnfs/v/vnfs.img", "", 0o644)
 	path := filepath.Join(s.statedir, "vnfs/v/vnfs.img")
 	fill(t, path, size)

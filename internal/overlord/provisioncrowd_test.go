@@ -10,7 +10,7 @@ import (
 
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/provision/wire"
 )
 
@@ -20,7 +20,7 @@ func TestProvisionRackAtOnce(t *testing.T) {
 	t.Parallel()
 	const scripts, limit = 10, 30 * time.Second
 	nodes := night.Or(30, 200)
-	s := newSite(t, func(c *overlord.ProvisionConfig) { c.Approve = overlord.ApproveRules{{MAC: "52:54:00:*"}} })
+	s := newSite(t, func(c *settings.ProvisionConfig) { c.Approve = settings.ApproveRules{{MAC: "52:54:00:*"}} })
 	want := ""
 	for i := range scripts {
 		s.put(fmt.Sprintf("nodescripts/init/all/%02d-x", 10+i), fmt.Sprintf("#!/bin/sh\necho echo %d $NODENAME\n", i), 0o755)

@@ -16,7 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/provision/wire"
 )
@@ -175,7 +175,7 @@ func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
 // nothing else opens that state.
 func TestProvisionInOtherStatesTakesTheMinionsCertificate(t *testing.T) {
 	t.Parallel()
-	s := newSite(t, func(c *overlord.ProvisionConfig) { c.States = []string{"init", "ready", "halt"} })
+	s := newSite(t, func(c *settings.ProvisionConfig) { c.States = []string{"init", "ready", "halt"} })
 	s.put("nodescripts/ready/all/10-x", "#!/bin/sh\necho ready $NODENAME\n", 0o755)
 	s.put("nodescripts/other/all/10-x", "#!/bin/sh\necho other\n", 0o755)
 	s.put("vnfs/v/image", "secret", 0o644)

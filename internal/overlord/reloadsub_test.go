@@ -11,7 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/fleettest"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // SIGHUP to a sub-overlord reads the policy of its agent again; what does not hold
@@ -24,7 +24,7 @@ func TestReloadOfTheAgentsPolicy(t *testing.T) {
 		t.Fatal(err)
 	}
 	hup := make(chan os.Signal)
-	mid := fleettest.Start(t, overlord.Config{
+	mid := fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: top.Address, Pin: top.Pin, Token: resp.Msg.Token, Reload: hup,
 	})
 	top.Until("mid is connected", func() bool { return status(t, top).Connected == 1 })

@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // files returns some of an overlord's state, to be put back later.
@@ -84,9 +84,9 @@ func TestRestoredSubOverlordRecovers(t *testing.T) {
 		}
 		return resp.Msg.Token
 	}
-	low := fleettest.Start(t, overlord.Config{
+	low := fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), "low"), Name: "low", Parent: mid.Address, Pin: top.Pin, Token: token("low"),
-		Autosign: []overlord.AutosignRule{{Names: "*"}},
+		Autosign: []settings.AutosignRule{{Names: "*"}},
 	})
 	low.Enrol("low-1", minion.Config{})
 	low.Await(1)

@@ -21,6 +21,7 @@ import (
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/minion"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/internal/store/pgtest"
@@ -64,7 +65,7 @@ func tokenFor(t *testing.T, f *fleettest.Fleet, role, name string) string {
 // whoever has its certificate.
 func TestKeysAreForHosts(t *testing.T) {
 	t.Parallel()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: pgtest.New(t).Database(), Autosign: []overlord.AutosignRule{{Names: "*"}}})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: pgtest.New(t).Database(), Autosign: []settings.AutosignRule{{Names: "*"}}})
 	own := tokenFor(t, f, "overlord", "dc1")
 	machine, err := tls.LoadX509KeyPair(filepath.Join(f.State, "operator.crt"), filepath.Join(f.State, "operator.key"))
 	if err != nil {
@@ -105,7 +106,7 @@ func TestKeysAreForHosts(t *testing.T) {
 // An overlord with its store to itself has no other hosts.
 func TestKeysOfASingleHost(t *testing.T) {
 	t.Parallel()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1"})
+	f := fleettest.Start(t, settings.Config{Name: "dc1"})
 	if status, body := keysOf(t, f, http.MethodPost, tokenFor(t, f, "overlord", "dc1"), nil); status != 403 || !strings.Contains(body, "has its store to itself") {
 		t.Errorf("status %d, %q", status, body)
 	}
@@ -114,22 +115,22 @@ func TestKeysOfASingleHost(t *testing.T) {
 // Joining refuses what it could not undo.
 func TestJoinRefused(t *testing.T) {
 	t.Parallel()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: pgtest.New(t).Database()})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: pgtest.New(t).Database()})
 	other, err := pki.NewRoot(time.Now())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range []struct {
 		name   string
-		change func(c *overlord.Config)
+		change func(c *settings.Config)
 		want   string
 	}{
-		{"a wrong pin", func(c *overlord.Config) { c.Pin = pki.Pin(other.Cert) }, "join "},
-		{"a wrong token", func(c *overlord.Config) { c.Token = strings.Repeat("ab", 32) }, "token"},
-		{"no token", func(c *overlord.Config) { c.Token = "" }, "it takes a token"},
-		{"no store", func(c *overlord.Config) { c.Store = "" }, "several hosts need one store"},
-		{"a parent", func(c *overlord.Config) { c.Parent = f.Address }, "an overlord with a parent has no other hosts"},
-		{"a directory that was used", func(c *overlord.Config) { c.State = f.State + "/../used" }, "holds an overlord of its own already"},
+		{"a wrong pin", func(c *settings.Config) { c.Pin = pki.Pin(other.Cert) }, "join "},
+		{"a wrong token", func(c *settings.Config) { c.Token = strings.Repeat("ab", 32) }, "token"},
+		{"no token", func(c *settings.Config) { c.Token = "" }, "it takes a token"},
+		{"no store", func(c *settings.Config) { c.Store = "" }, "several hosts need one store"},
+		{"a parent", func(c *settings.Config) { c.Parent = f.Address }, "an overlord with a parent has no other hosts"},
+		{"a directory that was used", func(c *settings.Config) { c.State = f.State + "/../used" }, "holds an overlord of its own already"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := another(t, f, "postgres://nobody@127.0.0.1:1/none")
@@ -151,16 +152,16 @@ func TestJoinRefused(t *testing.T) {
 }
 
 // another is a further host of the overlord dc1.
-func another(t *testing.T, f *fleettest.Fleet, store string) overlord.Config {
+func another(t *testing.T, f *fleettest.Fleet, store string) settings.Config {
 	t.Helper()
-	return overlord.Config{
+	return settings.Config{
 		State: filepath.Join(t.TempDir(), "state"), Listen: "127.0.0.1:0", Name: "dc1", Store: store,
 		Join: f.Address, Pin: f.Pin, Token: tokenFor(t, f, "overlord", "dc1"),
 	}
 }
 
 // standBy starts another host, and gives its address once it stands by. end stops it.
-func standBy(t *testing.T, cfg overlord.Config) (address string, end func()) {
+func standBy(t *testing.T, cfg settings.Config) (address string, end func()) {
 	t.Helper()
 	ctx, stop := context.WithCancel(t.Context())
 	over := make(chan error, 1)
@@ -216,7 +217,7 @@ func statusOf(t *testing.T, state string) (*apipb.StatusResponse, error) {
 func TestMachinesBeforeOrders(t *testing.T) {
 	t.Parallel()
 	store := pgtest.New(t).Database()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store, Autosign: []overlord.AutosignRule{{Names: "m*"}}})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store, Autosign: []settings.AutosignRule{{Names: "m*"}}})
 	cfg := another(t, f, store)
 	address, end := standBy(t, cfg)
 	defer end()
@@ -246,7 +247,7 @@ func TestMachinesBeforeOrders(t *testing.T) {
 func TestStandbyEnds(t *testing.T) {
 	t.Parallel()
 	store := pgtest.New(t).Database()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store, Autosign: []overlord.AutosignRule{{Names: "m*"}}})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store, Autosign: []settings.AutosignRule{{Names: "m*"}}})
 	m := f.Enrol("m01", minion.Config{})
 	f.Await(1)
 	cfg := another(t, f, store)
@@ -287,7 +288,7 @@ func TestFirstHostMakesWay(t *testing.T) {
 	t.Parallel()
 	server := pgtest.New(t)
 	store := server.Database()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store})
 	ready := make(chan string, 1)
 	cfg := another(t, f, store)
 	cfg.Ready = func(address string) { ready <- address }
@@ -311,8 +312,8 @@ func TestFirstHostMakesWay(t *testing.T) {
 func TestStrangerDoesNotStandBy(t *testing.T) {
 	t.Parallel()
 	store := pgtest.New(t).Database()
-	fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
-	cfg := overlord.Config{State: filepath.Join(t.TempDir(), "state"), Listen: "127.0.0.1:0", Name: "dc1", Store: store}
+	fleettest.Start(t, settings.Config{Name: "dc1", Store: store})
+	cfg := settings.Config{State: filepath.Join(t.TempDir(), "state"), Listen: "127.0.0.1:0", Name: "dc1", Store: store}
 	ctx, stop := context.WithTimeout(t.Context(), wait.Patience)
 	defer stop()
 	if err := overlord.Run(ctx, cfg, slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), "another host of that one with --join") {
@@ -324,7 +325,7 @@ func TestStrangerDoesNotStandBy(t *testing.T) {
 func TestRootRestored(t *testing.T) {
 	t.Parallel()
 	store := pgtest.New(t).Database()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store})
 	cfg := another(t, f, store)
 	_, end := standBy(t, cfg)
 	end()
@@ -359,7 +360,7 @@ func TestRootRestored(t *testing.T) {
 func TestRecoverWithoutRoot(t *testing.T) {
 	t.Parallel()
 	store := pgtest.New(t).Database()
-	f := fleettest.Start(t, overlord.Config{Name: "dc1", Store: store})
+	f := fleettest.Start(t, settings.Config{Name: "dc1", Store: store})
 	cfg := another(t, f, store)
 	_, end := standBy(t, cfg)
 	end()

@@ -14,6 +14,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
 	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/store/pgtest"
 )
 
@@ -23,7 +24,7 @@ func TestResultsWhileStoreIsAway(t *testing.T) {
 	t.Parallel()
 	server := pgtest.New(t)
 	cfg := fleettest.Config()
-	cfg.Store, cfg.Grace = server.Database(), overlord.Duration(20*time.Millisecond)
+	cfg.Store, cfg.Grace = server.Database(), settings.Duration(20*time.Millisecond)
 	f := fleettest.Start(t, cfg)
 	m := newRemembers(t, "m1")
 	m.connect(f)
@@ -62,7 +63,7 @@ func TestOpenJobWhileStoreIsAway(t *testing.T) {
 	server := pgtest.New(t)
 	url := server.Database()
 	cfg := fleettest.Config()
-	cfg.Store, cfg.Grace, cfg.State, cfg.Name = url, overlord.Duration(20*time.Millisecond), filepath.Join(t.TempDir(), "state"), "dc1"
+	cfg.Store, cfg.Grace, cfg.State, cfg.Name = url, settings.Duration(20*time.Millisecond), filepath.Join(t.TempDir(), "state"), "dc1"
 	f := fleettest.Start(t, cfg)
 	m := newRemembers(t, "m1")
 	m.quiet = true

@@ -17,7 +17,7 @@ import (
 	"dominion/call"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/wait"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/session"
 )
 
@@ -277,7 +277,7 @@ func jobOf(t *testing.T, f *fleettest.Fleet, id string) *apipb.Job {
 // hasty is an overlord that does not wait for calls when it stops.
 func hasty(t *testing.T) *fleettest.Fleet {
 	cfg := fleettest.Config()
-	cfg.Grace = overlord.Duration(20 * time.Millisecond)
+	cfg.Grace = settings.Duration(20 * time.Millisecond)
 	return fleettest.Start(t, cfg)
 }
 

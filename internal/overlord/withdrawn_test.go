@@ -13,7 +13,7 @@ import (
 	"dominion/client"
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // An order goes on when a sub-overlord was ended in order and is back; and one that is
@@ -93,9 +93,9 @@ func aboveAndBelow(t *testing.T) (f, sub *fleettest.Fleet) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sub = fleettest.Start(t, overlord.Config{
+	sub = fleettest.Start(t, settings.Config{
 		State: filepath.Join(t.TempDir(), "mid"), Name: "mid", Parent: f.Address, Pin: f.Pin, Token: resp.Msg.Token,
-		Autosign: []overlord.AutosignRule{{Names: "m*"}}, Grace: overlord.Duration(time.Millisecond),
+		Autosign: []settings.AutosignRule{{Names: "m*"}}, Grace: settings.Duration(time.Millisecond),
 	})
 	f.Await(1)
 	sub.Enrol("m01", minion.Config{})

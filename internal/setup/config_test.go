@@ -9,7 +9,7 @@ import (
 
 	"dominion/internal/config"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/setup"
 	"dominion/packaging"
 )
@@ -30,7 +30,7 @@ func checkSample[T interface{ Check() error }](t *testing.T, name string) {
 }
 
 func TestSamples(t *testing.T) {
-	checkSample[overlord.Config](t, "overlord.yaml")
+	checkSample[settings.Config](t, "overlord.yaml")
 	checkSample[minion.Config](t, "minion.yaml")
 }
 

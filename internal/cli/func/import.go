@@ -23,7 +23,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/cli"
 	"dominion/internal/enrol"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
 	"dominion/target"
 )
@@ -357,7 +357,7 @@ func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 // machines that have not moved yet as unreachable.
 func (f *funcImport) takeMap(_ context.Context, old *oldFunc) error {
 	n := old.tree.Count().Machines
-	file := filepath.Join(cmp.Or(f.a.Endpoint().State, overlord.DefaultState), "map")
+	file := filepath.Join(cmp.Or(f.a.Endpoint().State, settings.DefaultState), "map")
 	switch _, err := os.Stat(file); {
 	case n == 0:
 		return nil

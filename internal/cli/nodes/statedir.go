@@ -13,7 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // StatedirFlag names the directory that holds nodescripts/ and vnfs/.
@@ -33,12 +33,12 @@ func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 		return p.GetProvision().GetStatedir(), nil
 	}
 	state := a.StateDir()
-	c, err := overlord.LoadConfig(cli.OverlordConfigFile)
+	c, err := settings.LoadConfig(cli.OverlordConfigFile)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 	case err != nil:
 		return "", err
-	case filepath.Clean(cmp.Or(c.State, overlord.DefaultState)) == filepath.Clean(state) && c.Provision.Statedir != "":
+	case filepath.Clean(cmp.Or(c.State, settings.DefaultState)) == filepath.Clean(state) && c.Provision.Statedir != "":
 		return c.Provision.Statedir, nil
 	}
 	return filepath.Join(state, "perceus"), nil

@@ -11,7 +11,7 @@ import (
 
 	"dominion/internal/fleettest"
 	"dominion/internal/minion"
-	"dominion/internal/overlord"
+	"dominion/internal/overlord/settings"
 )
 
 // With a real overlord, from firmware's request to state ready: the kernel's words
@@ -33,8 +33,8 @@ func TestOverlord(t *testing.T) {
 	put("nodescripts/init/all/10-a", "#!/bin/sh\necho 'cp \"$DOMINION_JOIN\" $DIR/join; cd $DIR; getfile vnfs/x/rootfs || exit 8'\n", 0o755)
 	put("nodescripts/ready/all/10-a", "#!/bin/sh\necho 'cd $DIR; rm -f rootfs; getfile vnfs/x/rootfs ../secret'\necho 'echo \"status $?\"; exit 5'\n", 0o755)
 	put("vnfs/x/rootfs", strings.Repeat("content ", 100_000), 0o644)
-	f := fleettest.Start(t, overlord.Config{Provision: overlord.ProvisionConfig{
-		Enabled: true, Statedir: files, Listen: "127.0.0.1:0", Approve: overlord.ApproveRules{{MAC: "52:54:*"}}, Names: "n#",
+	f := fleettest.Start(t, settings.Config{Provision: settings.ProvisionConfig{
+		Enabled: true, Statedir: files, Listen: "127.0.0.1:0", Approve: settings.ApproveRules{{MAC: "52:54:*"}}, Names: "n#",
 	}})
 	boot, err := os.ReadFile(filepath.Join(f.State, "boot_address"))
 	if err != nil {

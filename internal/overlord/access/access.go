@@ -1,0 +1,92 @@
+// Package access checks certificates, revocations and the policy, and gives each operator his share
+// of the overlord.
+package access
+
+import (
+	"net/http"
+	"os"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/limit"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/truncate"
+)
+
+// Control decides who is let in, and what each operator may do.
+type Control struct {
+	*core.Core
+	Shares   shares
+	LogLimit *audit.Meter // bounds the log lines about refused strangers
+
+	methods     *methods.Catalogue
+	uid         uint32
+	policy      atomic.Pointer[policy.Policy] // nil: there is no file
+	revlist     atomic.Pointer[revocations]
+	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
+	denials     limit.PerMinute                    // records on the audit log, by operator
+	deniedTotal prometheus.Counter
+}
+
+// New returns a Control without a policy and without revocations.
+func New(co *core.Core, m *methods.Catalogue) *Control {
+	ac := &Control{
+		Core: co, LogLimit: audit.NewMeter(time.Now), methods: m, uid: uint32(os.Getuid()),
+		deniedTotal: co.Counter("dominion_denied_total", "Requests and orders refused by role or policy."),
+	}
+	ac.revlist.Store(&revocations{list: pki.NewRevocations()})
+	return ac
+}
+
+// callerOf returns the operator behind a request, or an error for everybody else.
+func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
+	if l, ok := r.Context().Value(serving.ConnKey{}).(serving.LocalConn); ok {
+		if l.UID != 0 && l.UID != ac.uid {
+			return caller.Caller{}, call.Errorf(call.Denied, "the socket is for root")
+		}
+		id := pki.Identity{Role: pki.Operator, Name: caller.Root}
+		return caller.Caller{Identity: id, Local: true, Cert: ac.Keys.Operator.Load()}, nil
+	}
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return caller.Caller{}, call.Errorf(call.Denied, "an operator's certificate is needed; dominion login gives one")
+	}
+	v, err := ac.verify(r.TLS.PeerCertificates)
+	if err != nil {
+		return caller.Caller{}, err
+	}
+	id := v.Identity
+	if id.Role != pki.Operator {
+		return caller.Caller{}, call.Errorf(call.Denied, "%s is not an operator", id)
+	}
+	return caller.Caller{Identity: id, Cert: v.Leaf, Root: ac.Keys.RootCert}, nil
+}
+
+// OperatorsOnly serves h to operators, each within his share and his limit, and refuses everybody else.
+func (ac *Control) OperatorsOnly(h http.Handler) http.Handler {
+	h = ac.limitRoutes(h)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c, err := ac.callerOf(r)
+		if err != nil {
+			ac.deniedTotal.Inc()
+			if more, ok := ac.LogLimit.Take(); ok { // anybody can be refused, as often as he likes
+				ac.Log.Info("request refused", "from", r.RemoteAddr, "path", truncate.Bytes(r.URL.Path, 200), "error", err, "not_told_before", more)
+			}
+			serving.RefuseRequest(w, r, err)
+			return
+		}
+		if r = r.WithContext(caller.With(r.Context(), c)); c.Local {
+			h.ServeHTTP(w, r)
+		} else if err := ac.serveShare(h, w, r, c); err != nil {
+			serving.RefuseRequest(w, r, err)
+		}
+	})
+}

@@ -1,0 +1,62 @@
+package access
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/policy"
+)
+
+// Admit returns the caller if he has all rights of an administrative action.
+func (ac *Control) Admit(ctx context.Context, action policy.Action, subject string) (caller.Caller, error) {
+	c := caller.From(ctx)
+	for _, right := range action.Rights() {
+		if !ac.Allows(c, right) {
+			return c, ac.Deny(ctx, right, subject)
+		}
+	}
+	return c, nil
+}
+
+// Allows asks the policy. Root on the overlord's host could edit it, so he has every right.
+func (ac *Control) Allows(c caller.Caller, right string) bool {
+	return c.Local || ac.Policy().Allow(c.Name, right, "")
+}
+
+// Deny puts the lack of a right on the audit log, and returns it as an error.
+func (ac *Control) Deny(ctx context.Context, right, subject string) error {
+	c := caller.From(ctx)
+	ac.AuditDenied(ctx, c, right, subject, "policy")
+	return call.Errorf(call.Denied, "operator %q may not call %s here", c.Name, right)
+}
+
+func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
+
+// LoadPolicy reads the policy file again. A file that cannot be read or parsed
+// is an error, and leaves the policy as it was.
+func (ac *Control) LoadPolicy() error {
+	path := ac.Config.Policy
+	if path == "" {
+		path = filepath.Join(ac.Dir.Path(), statedir.Policy)
+	}
+	p, err := policy.Load(path)
+	if err != nil {
+		return err
+	}
+	switch {
+	case p != nil:
+	case ac.Config.Policy != "":
+		return fmt.Errorf("policy %s: there is no such file; without policy: in the configuration it may be missing", path)
+	case ac.Policy() != nil:
+		return fmt.Errorf("policy %s is gone; without it everything would be allowed, which takes a restart", path)
+	}
+	if p != nil {
+		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.PatternOf)
+	}
+	ac.policy.Store(p)
+	return nil
+}

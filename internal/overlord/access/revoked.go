@@ -1,0 +1,145 @@
+package access
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/internal/enrol"
+	"dominion/internal/pki"
+	"dominion/internal/store"
+)
+
+// revocations is the list in force, and its signed form.
+type revocations struct {
+	list   *pki.RevocationList
+	signed []byte
+}
+
+func (ac *Control) Revocations() *pki.RevocationList { return ac.revlist.Load().list }
+
+func (ac *Control) SignedRevocations() []byte { return ac.revlist.Load().signed }
+
+// LoadRevocations reads the signed list, and the revocations that an earlier process could not get on it.
+func (ac *Control) LoadRevocations(ctx context.Context) error {
+	_, entries, err := ac.Registrar.Unlisted(ctx)
+	if err != nil {
+		return err
+	}
+	ac.unsigned.Store(pki.NewRevocations().Add(time.Now(), entries...))
+	row, err := ac.Storage.DB.Revocations(ctx)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	list, err := pki.ParseRevocations(ac.Keys.RootCert, row.Signed)
+	if err != nil {
+		return fmt.Errorf("read revocation list: %w", err)
+	}
+	ac.revlist.Store(&revocations{list: list, signed: row.Signed})
+	return nil
+}
+
+// SetRevocations puts a list in force; false when a later one is.
+func (ac *Control) SetRevocations(signed []byte, list *pki.RevocationList) bool {
+	r := &revocations{list: list, signed: signed}
+	for {
+		old := ac.revlist.Load()
+		if old.list.Number() >= r.list.Number() {
+			return false
+		}
+		if ac.revlist.CompareAndSwap(old, r) {
+			return true
+		}
+	}
+}
+
+// relistEvery is the time between two tries to get unlisted certificates on a signed list.
+const relistEvery = 10 * time.Second
+
+// IsRevoked reports whether one of the certificates is revoked, and why: by the signed list, or
+// by this overlord alone while the root's key is out of reach.
+func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked bool) {
+	if reason, revoked = ac.Revocations().Revoked(certs...); revoked {
+		return reason, true
+	}
+	return ac.unsigned.Load().Revoked(certs...)
+}
+
+// notListed returns the entries that the signed list still has to name.
+func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
+	return slices.DeleteFunc(slices.Clone(unsigned.Entries()), func(e pki.Revoked) bool {
+		now, sure := ac.TrustedTime()
+		return ac.Revocations().Names(e.Serial) || sure && now.After(e.NotAfter)
+	})
+}
+
+// RelistUnlisted asks for a signed list whenever one is missing, until ctx ends.
+func (ac *Control) RelistUnlisted(ctx context.Context) {
+	tick := time.NewTicker(relistEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick.C:
+		}
+		if len(ac.notListed(ac.unsigned.Load())) == 0 {
+			continue
+		}
+		if err := ac.Registrar.Relist(ctx); err != nil {
+			ac.Log.Debug("revoked certificates are not on the list yet", "error", err)
+		}
+	}
+}
+
+// UnlistedWarning says for status that only this overlord knows of a revocation; empty: all do.
+func (ac *Control) UnlistedWarning() string {
+	n := len(ac.notListed(ac.unsigned.Load()))
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("revoked certificates that only this overlord refuses: %d; the others learn of them when the host of the root's key answers", n)
+}
+
+// CutRevokedRequests ends the open requests of revoked operators.
+func (ac *Control) CutRevokedRequests() {
+	for _, r := range ac.Shares.Requests() {
+		if reason, revoked := ac.IsRevoked(r.Cert); revoked {
+			r.cut(ErrRevoked(r.operator, reason))
+		}
+	}
+}
+
+// CutLapsed ends the requests whose key has no valid certificate any more, since nobody could revoke
+// it. A sub-overlord knows of no renewal; a client that has one connects again.
+func (ac *Control) CutLapsed(ctx context.Context, now time.Time) {
+	for _, r := range ac.Shares.Requests() {
+		if !now.After(r.Cert.NotAfter) {
+			continue
+		}
+		key := pki.FingerprintOf(r.Cert)
+		rows, err := ac.Storage.DB.CertsOf(ctx, string(pki.Operator), r.operator)
+		if err == nil && !slices.ContainsFunc(rows, func(c enrol.Cert) bool { return c.Fingerprint == key && c.Revoked.IsZero() && now.Before(c.NotAfter) }) {
+			r.hangUp()
+		}
+	}
+}
+
+// AddUnlisted refuses certificates that no signed list names yet.
+func (ac *Control) AddUnlisted(entries []pki.Revoked) {
+	for old := ac.unsigned.Load(); !ac.unsigned.CompareAndSwap(old, pki.NewRevocations().Add(time.Now(), append(ac.notListed(old), entries...)...)); {
+		old = ac.unsigned.Load()
+	}
+}
+
+// ListInForce returns the revocation list in both forms.
+func (ac *Control) ListInForce() (signed []byte, list *pki.RevocationList) {
+	r := ac.revlist.Load()
+	return r.signed, r.list
+}

@@ -1,0 +1,101 @@
+package access
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/truncate"
+)
+
+// VerifySigner checks that the caller himself signed the order, with a
+// certificate that counts. The minions check it again.
+func (ac *Control) VerifySigner(c caller.Caller, p *job.Plan) error {
+	id, err := ac.VerifyOrder(p.Signed)
+	if err == nil && id != c.Identity {
+		return call.Errorf(call.Denied, "the order of %s was sent by %s", id, c.Identity)
+	}
+	return err
+}
+
+// VerifyOrder returns the operator who signed an order, with a certificate that counts.
+func (ac *Control) VerifyOrder(s call.Signed) (pki.Identity, error) {
+	v, err := ac.Trust.VerifyRaw([][]byte{s.Cert}, time.Now())
+	if err != nil {
+		code := call.Denied
+		if _, malformed := pki.ParseChain([][]byte{s.Cert}); malformed != nil {
+			code = call.BadOrder
+		}
+		return pki.Identity{}, call.Errorf(code, "the operator's certificate: %v", err)
+	}
+	if err := ac.NotRevoked(v); err != nil {
+		return pki.Identity{}, err
+	}
+	if v.Identity.Role != pki.Operator {
+		return v.Identity, call.Errorf(call.Denied, "%s is no operator", v.Identity)
+	}
+	pub, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
+	if !ok {
+		return v.Identity, call.Errorf(call.BadOrder, "the operator's key is not ECDSA")
+	}
+	if err := call.VerifySignature(pub, s.Order, s.Signature); err != nil {
+		return v.Identity, call.Errorf(call.BadOrder, "%v", err)
+	}
+	return v.Identity, nil
+}
+
+// Limits of the record of a denial. What is denied may be as large as a request.
+const (
+	recordTime      = 30 * time.Second // for the store to take it
+	deniedPerMinute = 60               // records of one caller
+	deniedSubject   = 300              // bytes of what it is about
+	deniedWhy       = 4000             // bytes of the reason
+)
+
+// AuditDenied puts a refusal on the audit log. When the log takes none, the
+// refusal stands all the same. Each caller's refusals are bounded in number, so that he
+// cannot fill the disk, but his first of each action in a minute is always recorded.
+func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, subject, why string) {
+	subject, why = truncate.Bytes(subject, deniedSubject), truncate.Bytes(why, deniedWhy)
+	ac.deniedTotal.Inc()
+	ac.Log.Warn("denied", "actor", c.Actor(), "action", action, "subject", subject, "why", why)
+	now := time.Now()
+	_, first := ac.denials.Take(now, c.Actor()+" "+ac.knownAction(action), 1)
+	more, ok := 0, true
+	if !first {
+		more, ok = ac.denials.Take(now, c.Actor(), deniedPerMinute)
+	}
+	if !ok {
+		if r := RequestFrom(ctx); r != nil { // he floods, whether or not others are at work
+			_ = r.share.requests.Wait(ctx) // an error: he has left
+		}
+		return
+	}
+	rec := &auditpb.Record{Actor: c.Actor(), Action: "denied", Subject: subject, Detail: action + ": " + why}
+	if more > 0 {
+		rec.Detail += fmt.Sprintf(" (%d refusals before this one are not recorded)", more)
+	}
+	// He who is denied must not be able to prevent the record by leaving.
+	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
+	defer cancel()
+	if err := ac.Storage.Record(last, rec); err != nil {
+		ac.Log.Error("denial not on the audit log", "error", err)
+	}
+}
+
+// knownAction returns an action's name, or "" for a name that the caller made up.
+func (ac *Control) knownAction(action string) string {
+	_, known := ac.methods.Lookup(action)
+	if known || slices.ContainsFunc(policy.Actions(), func(a policy.Action) bool { return slices.Contains(a.Rights(), action) }) {
+		return action
+	}
+	return ""
+}

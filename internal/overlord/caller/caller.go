@@ -1,0 +1,70 @@
+// Package caller carries the identity of the operator behind a request.
+package caller
+
+import (
+	"context"
+	"crypto/x509"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/modules/command"
+	"dominion/internal/modules/copy"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+)
+
+// Caller is who asks, as the channel proves it.
+type Caller struct {
+	pki.Identity      // an operator
+	Local        bool // on the socket, as root or as the daemon's own user
+	Cert         *x509.Certificate
+	Root         *x509.Certificate // which signed cert; nil on the socket
+}
+
+// Actor is how the audit log names the caller.
+func (c Caller) Actor() string {
+	if c.Local {
+		return "local/" + c.Name
+	}
+	return c.Identity.String()
+}
+
+type contextKey struct{}
+
+// With returns a context that carries c.
+func With(ctx context.Context, c Caller) context.Context {
+	return context.WithValue(ctx, contextKey{}, c)
+}
+
+// From returns the operator whose request ctx belongs to; the zero Caller if there is none.
+func From(ctx context.Context) Caller {
+	c, _ := ctx.Value(contextKey{}).(Caller)
+	return c
+}
+
+// Root is the operator as whom root on the overlord's host gives orders.
+const Root = "root"
+
+// Limited reports whether the caller's key is limited to one method.
+func (c Caller) Limited() bool {
+	_, limited := policy.Limit(c.Name)
+	return limited
+}
+
+// MayUse keeps a limited operator to the routes that orders need. He sees only his own jobs.
+func (c Caller) MayUse(path string) error {
+	method, limited := policy.Limit(c.Name)
+	if !limited {
+		return nil
+	}
+	switch strings.TrimPrefix(path, "/dominion.v1.") {
+	case "FleetService/Status", "FleetService/Resolve", "FleetService/Modules", "FleetService/Call", "FleetService/RollOut", "FleetService/Steer",
+		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator":
+		return nil
+	}
+	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript) {
+		return nil
+	}
+	return call.Errorf(call.Denied, "operator %q may only call %s", c.Name, method)
+}

@@ -1,0 +1,218 @@
+package certs
+
+import (
+	"context"
+	"net/netip"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+// Certs implements AdminServiceHandler.
+func (cm *Manager) Certs(ctx context.Context, r *connect.Request[apipb.CertsRequest]) (*connect.Response[apipb.CertsResponse], error) {
+	match := func(string) bool { return true }
+	if r.Msg.Name != "" {
+		p, err := target.Glob(r.Msg.Name)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+		match = p.Match
+	}
+	pending, err := cm.Registrar.PendingAll(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.CertsResponse{}
+	for _, p := range pending {
+		if match(p.Identity.Name) {
+			out.Pending = append(out.Pending, &apipb.PendingRequest{
+				Name: p.Identity.Name, Role: string(p.Identity.Role), Fingerprint: p.Fingerprint, Source: apipb.Address(p.Source),
+				FirstMs: apipb.Millis(p.First), LastMs: apipb.Millis(p.Last), Conflict: p.Conflict, Rejected: p.Rejected,
+			})
+		}
+	}
+	if r.Msg.PendingOnly {
+		return connect.NewResponse(out), nil
+	}
+	certs, err := cm.Storage.Certs(ctx, "", match)
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range certs {
+		out.Certs = append(out.Certs, certPB(c))
+	}
+	return connect.NewResponse(out), nil
+}
+
+func certPB(c enrol.Cert) *apipb.Cert {
+	return &apipb.Cert{
+		Name: c.Identity.Name, Role: string(c.Identity.Role), Fingerprint: c.Fingerprint, Serial: c.Serial, NotBeforeMs: apipb.Millis(c.NotBefore),
+		NotAfterMs: apipb.Millis(c.NotAfter), GrantedBy: c.GrantedBy, RevokedMs: apipb.Millis(c.Revoked), Reason: c.Reason,
+	}
+}
+
+// SignCert implements AdminServiceHandler. To sign an operator is to add one: who
+// may sign machines could make himself anybody otherwise. So it is with overlords.
+func (cm *Manager) SignCert(ctx context.Context, r *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
+	action := policy.CertSign
+	role, name := enrol.CutRole(r.Msg.Name)
+	switch role {
+	case pki.Operator:
+		action = policy.OperatorAdd
+	case pki.Overlord:
+		action = policy.CertSignOverlord
+	}
+	c, err := cm.Access.Admit(ctx, action, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	if role == pki.Operator && strings.EqualFold(name, caller.Root) {
+		return nil, errLocalOperator
+	}
+	signed, err := cm.Registrar.Sign(ctx, c.Actor(), r.Msg.Name, r.Msg.Fingerprint, r.Msg.Replace)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.SignCertResponse{}
+	for _, s := range signed.Certs {
+		out.Signed = append(out.Signed, s.Identity.Name)
+	}
+	for _, h := range signed.Held {
+		out.Held = append(out.Held, h.Identity.Name)
+	}
+	return connect.NewResponse(out), nil
+}
+
+// RejectCert implements AdminServiceHandler.
+func (cm *Manager) RejectCert(ctx context.Context, r *connect.Request[apipb.RejectCertRequest]) (*connect.Response[apipb.RejectCertResponse], error) {
+	c, err := cm.Access.Admit(ctx, policy.CertReject, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	rejected, err := cm.Registrar.Reject(ctx, c.Actor(), r.Msg.Name, r.Msg.Fingerprint)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.RejectCertResponse{}
+	for _, p := range rejected {
+		out.Rejected = append(out.Rejected, p.Identity.Name)
+	}
+	return connect.NewResponse(out), nil
+}
+
+// CreateToken implements AdminServiceHandler.
+func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.CreateTokenRequest]) (*connect.Response[apipb.CreateTokenResponse], error) {
+	action := policy.TokenCreate
+	if pki.Role(r.Msg.Role) == pki.Overlord {
+		action = policy.TokenCreateOverlord
+	}
+	c, err := cm.Access.Admit(ctx, action, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	spec := enrol.TokenSpec{
+		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
+	}
+	for _, n := range r.Msg.Networks {
+		p, err := netip.ParsePrefix(n)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "%q is not a network such as 10.0.0.0/8", n)
+		}
+		spec.Networks = append(spec.Networks, p)
+	}
+	text, t, err := cm.Registrar.CreateToken(ctx, c.Actor(), spec)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.CreateTokenResponse{Token: text, Info: tokenPB(t)}), nil
+}
+
+func tokenPB(t enrol.Token) *apipb.Token {
+	out := &apipb.Token{
+		Id: t.ID, Name: t.Name, Role: string(t.Role), Uses: t.Uses, Used: t.Used, ExpiresMs: apipb.Millis(t.Expires), Replace: t.Replace, CreatedBy: t.CreatedBy,
+	}
+	for _, n := range t.Networks {
+		out.Networks = append(out.Networks, n.String())
+	}
+	return out
+}
+
+// Tokens implements AdminServiceHandler.
+func (cm *Manager) Tokens(ctx context.Context, _ *connect.Request[apipb.TokensRequest]) (*connect.Response[apipb.TokensResponse], error) {
+	tokens, err := cm.Registrar.Tokens(ctx)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.TokensResponse{Install: cm.Hosts.InstallPB()}
+	for _, t := range tokens {
+		out.Tokens = append(out.Tokens, tokenPB(t))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// RevokeToken implements AdminServiceHandler.
+func (cm *Manager) RevokeToken(ctx context.Context, r *connect.Request[apipb.RevokeTokenRequest]) (*connect.Response[apipb.RevokeTokenResponse], error) {
+	c, err := cm.Access.Admit(ctx, policy.TokenRevoke, r.Msg.Id)
+	if err != nil {
+		return nil, err
+	}
+	if err := cm.Registrar.RevokeToken(store.Urgent(ctx), c.Actor(), r.Msg.Id); err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.RevokeTokenResponse{}), nil
+}
+
+// errLocalOperator keeps apart whom policy and log could not tell apart.
+var errLocalOperator = call.Errorf(call.Conflict, "operator %q is root on the overlord's host; choose another name", caller.Root)
+
+// AddOperator implements AdminServiceHandler.
+func (cm *Manager) AddOperator(ctx context.Context, r *connect.Request[apipb.AddOperatorRequest]) (*connect.Response[apipb.AddOperatorResponse], error) {
+	c, err := cm.Access.Admit(ctx, policy.OperatorAdd, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	if strings.EqualFold(r.Msg.Name, caller.Root) {
+		return nil, errLocalOperator
+	}
+	text, t, err := cm.Registrar.AddOperator(ctx, c.Actor(), r.Msg.Name, time.Duration(r.Msg.LifeMs)*time.Millisecond)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.AddOperatorResponse{Token: text, Info: tokenPB(t)}), nil
+}
+
+// Operators implements AdminServiceHandler.
+func (cm *Manager) Operators(ctx context.Context, _ *connect.Request[apipb.OperatorsRequest]) (*connect.Response[apipb.OperatorsResponse], error) {
+	certs, err := cm.Storage.Certs(ctx, pki.Operator, func(string) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.OperatorsResponse{}
+	for _, c := range certs {
+		out.Operators = append(out.Operators, certPB(c))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// RenewOperator implements AdminServiceHandler.
+func (cm *Manager) RenewOperator(ctx context.Context, r *connect.Request[apipb.RenewOperatorRequest]) (*connect.Response[apipb.RenewOperatorResponse], error) {
+	c := caller.From(ctx)
+	if c.Local {
+		return nil, call.Errorf(call.Invalid, "root's own certificate renews itself")
+	}
+	chain, err := cm.Registrar.Renew(ctx, enrol.Peer{Identity: c.Identity, Cert: c.Cert}, r.Msg.Csr)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.RenewOperatorResponse{Chain: chain}), nil
+}

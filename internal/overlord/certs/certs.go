@@ -1,0 +1,48 @@
+// Package certs grants, renews and revokes certificates, and announces those that end.
+package certs
+
+import (
+	"sync/atomic"
+	"time"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/cluster"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/rules"
+)
+
+// Manager renews the overlord's certificates, watches those of others, and puts revocations in force.
+// It serves dominion.v1.AdminService.
+type Manager struct {
+	*core.Core
+	Parts
+
+	ends        atomic.Pointer[ends] // nil before the first look
+	unlisted    atomic.Bool          // the revocation list may lack what the store says is revoked
+	lists       listSender
+	renewFailed time.Time // owned by the caller of CheckClock and RenewOwn
+}
+
+// Parts are the parts of the overlord that a grant or a revocation concerns. All are required.
+type Parts struct {
+	Access  *access.Control
+	Cluster *cluster.Keeper
+	Events  *events.Keeper
+	Hosts   *hosts.Host
+	Jobs    *jobs.Manager
+	Methods *methods.Catalogue
+	Routes  *routes.Router
+	Rules   *rules.Keeper
+}
+
+// New returns a Manager.
+func New(co *core.Core, parts Parts) *Manager {
+	cm := &Manager{Core: co, Parts: parts}
+	co.Metrics.MustRegister(endCollector{cm})
+	return cm
+}

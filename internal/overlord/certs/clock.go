@@ -1,0 +1,57 @@
+package certs
+
+import (
+	"context"
+	"time"
+)
+
+// renewPause is the time between two tries to renew certificates that are due.
+const renewPause = time.Minute
+
+// CheckClock notices within seconds that the clock was set, and does at once what is due by it.
+func (cm *Manager) CheckClock(ctx context.Context) {
+	now, sure := cm.Clock.Look()
+	if by := cm.Clock.Jumped(); by != 0 {
+		cm.Log.Warn("the clock jumped, or this overlord was down for long: should the clock be wrong, set it right; for a day nothing is removed because of its age, no results, records or events, and no entry of the revocation list",
+			"by", by.Round(time.Second).String(), "clock", now.UTC().Format(time.RFC3339))
+		cm.MarkClock(ctx)
+		cm.unlisted.Store(true)
+	}
+	if cm.Keys.Root != nil && (cm.Keys.Due(now) || !cm.renewFailed.IsZero()) && time.Since(cm.renewFailed) >= renewPause {
+		cm.RenewOwn(ctx, now)
+		cm.WatchEnds(ctx, now)
+	}
+	if sure { // else all machines would lose their sessions by a wrong clock
+		cm.cutExpired(now)
+		cm.Access.CutLapsed(ctx, now)
+	}
+}
+
+// RenewOwn renews this overlord's own certificates, as far as that is due.
+func (cm *Manager) RenewOwn(ctx context.Context, now time.Time) {
+	cm.renewFailed = time.Time{}
+	err := cm.Keys.Renew(now)
+	if err == nil {
+		err = cm.Hosts.StoreIssuers(ctx)
+	}
+	if err != nil {
+		cm.renewFailed = time.Now()
+		cm.Log.Error("own certificates not renewed", "error", err)
+		return // a new issuing CA signs nobody until the store names it
+	}
+	cm.Registrar.SetIssuing(cm.Keys.Issuing.Load())
+}
+
+// Relist completes the revocation list when a clock may have shortened it.
+func (cm *Manager) Relist(ctx context.Context) {
+	if !cm.unlisted.Swap(false) {
+		return
+	}
+	if err := cm.Registrar.Relist(ctx); err != nil && ctx.Err() == nil {
+		cm.unlisted.Store(true)
+		cm.Log.Warn("revocation list not compared with the store; it is tried again", "error", err)
+	}
+}
+
+// MarkUnlisted makes the next relist compare the revocation list with the store.
+func (cm *Manager) MarkUnlisted() { cm.unlisted.Store(true) }

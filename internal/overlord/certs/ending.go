@@ -1,0 +1,279 @@
+package certs
+
+import (
+	"context"
+	"crypto/x509"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/internal/event"
+	"dominion/internal/pki"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// What renews itself is worth a word when that did not happen in time, and everything else
+// endsSoon before its end.
+const (
+	endsSoon   = 60 * 24 * time.Hour
+	endsNow    = 14 * 24 * time.Hour     // what the overlord itself needs is critical then, or in the last tenth of its life
+	endedKept  = 30 * 24 * time.Hour     // after its end a certificate is spoken of for so long
+	endsLife   = 10 * 24 * time.Hour     // shorter ones are for nodes, which get one with each boot
+	endsAgain  = 24 * time.Hour          // between two events that say the same of other machines
+	endsNames  = 64 << 10                // bytes of folded names in a status
+	eventOfEnd = "dominion.certificate-" // and the kind: the names of the events
+)
+
+// endKind says whose certificates end, for people.
+type endKind struct {
+	subject string // of several: the word for one
+	without string
+}
+
+// endKinds are in the API and in the names of events.
+func endKinds() map[string]endKind {
+	return map[string]endKind{
+		"root":           {"the root", "without it no certificate of this fleet is believed"},
+		"issuing-ca":     {"the issuing CA", "without it this overlord's machines are refused"},
+		"overlord":       {"the overlord's certificate", "without it machines and operators refuse this overlord"},
+		"local-operator": {"root's operator certificate", "without it root gives no orders on this host"},
+		"log-key":        {"the root's statement about the log key", "without it machines refuse this overlord's orders"},
+		"sub-overlords":  {"sub-overlord", "without one a sub-overlord and the machines below it are out of reach"},
+		"machines":       {"machine", "without one a machine must enrol again"},
+		"operators":      {"operator", "without one an operator must log in with a new token; any command renews it in time"},
+	}
+}
+
+// ending is a certificate, or those of several names, and when the first of them ends.
+type ending struct {
+	kind  string
+	names []string // sorted; none of the overlord's own
+	away  int      // of names: machines without a session
+	from  time.Time
+	until time.Time
+	late  bool // its renewal is overdue, or it has ended
+}
+
+// ends are the ends that an overlord knows of, as of its last look.
+type ends struct {
+	next *ending  // the first that is to come; nil: none
+	late []ending // what somebody has to look at, the first to end first
+
+	shownNext *apipb.CertificateEnd // the same for the API
+	shownLate []*apipb.CertificateEnd
+}
+
+// WatchEnds has the newest root in force, and looks which certificates end.
+func (cm *Manager) WatchEnds(ctx context.Context, now time.Time) {
+	if err := cm.followRoot(); err != nil {
+		cm.Log.Error("the newest root is not in force", "error", err)
+	}
+	if !cm.ReadEnds(ctx, now) {
+		return
+	}
+	if err := cm.raiseEndEvents(ctx, cm.ends.Load().late, now); err != nil && ctx.Err() == nil {
+		cm.Log.Warn("no events of certificates that end", "error", err)
+	}
+}
+
+// ReadEnds remembers which certificates end; false when that is not known. At a start it is
+// all: machines that could not renew theirs while the overlord was down do so now.
+func (cm *Manager) ReadEnds(ctx context.Context, now time.Time) bool {
+	e, err := cm.findEnds(ctx, now)
+	if err != nil {
+		if ctx.Err() == nil {
+			cm.Log.Warn("the ends of certificates are not known", "error", err)
+		}
+		return false
+	}
+	e.shownNext = e.next.pb(now)
+	for _, x := range e.late {
+		e.shownLate = append(e.shownLate, x.pb(now))
+	}
+	cm.ends.Store(&e)
+	return true
+}
+
+// findEnds asks the store once for all machines, operators and sub-overlords.
+func (cm *Manager) findEnds(ctx context.Context, now time.Time) (ends, error) {
+	all, err := cm.ownEnds(now)
+	if err != nil {
+		return ends{}, err
+	}
+	rows, err := cm.Storage.DB.CertEnds(ctx, store.EndsQuery{Now: now, Kept: endedKept, Life: endsLife})
+	if err != nil {
+		return ends{}, err
+	}
+	late := make(map[string]*ending)
+	for _, r := range rows {
+		e := ending{kind: kindOfRole(r.Role), names: []string{r.Name}, from: r.From, until: r.Until, late: overdue(r.From, r.Until, now)}
+		if known := late[e.kind]; e.late && known != nil {
+			known.names = append(known.names, r.Name)
+			continue
+		}
+		if e.late {
+			late[e.kind] = &e
+		}
+		all = append(all, e)
+	}
+	var out ends
+	for _, e := range all {
+		if l := late[e.kind]; e.late && l != nil {
+			slices.Sort(l.names)
+			l.names = slices.Compact(l.names) // a sub-overlord has two certificates
+			e = *l
+		}
+		e.away = cm.countAway(&e)
+		if e.late {
+			out.late = append(out.late, e)
+		}
+		if e.until.After(now) && (out.next == nil || e.until.Before(out.next.until)) {
+			out.next = &e
+		}
+	}
+	slices.SortStableFunc(out.late, func(a, b ending) int { return a.until.Compare(b.until) })
+	return out, nil
+}
+
+// countAway returns how many of the machines have no session.
+func (cm *Manager) countAway(e *ending) (n int) {
+	for _, name := range e.names {
+		if m, known := cm.Fleet.State(name); known && m.Session == nil && e.kind != "operators" {
+			n++
+		}
+	}
+	return n
+}
+
+func kindOfRole(role string) string {
+	switch pki.Role(role) {
+	case pki.Minion:
+		return "machines"
+	case pki.Operator:
+		return "operators"
+	}
+	return "sub-overlords"
+}
+
+// overdue reports whether a certificate should have been renewed, which is done before five
+// sixths of its life are over: an eighth of it is left, 11 days of a machine's, 91 of an
+// overlord's.
+func overdue(from, until, now time.Time) bool { return until.Sub(now) < until.Sub(from)/8 }
+
+// ownEnds returns the ends of what this overlord needs itself.
+func (cm *Manager) ownEnds(now time.Time) ([]ending, error) {
+	root := cm.Keys.NewestRoot()
+	statement, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
+	if err != nil {
+		return nil, fmt.Errorf("read the statement about the log key: %w", err)
+	}
+	out := []ending{
+		{kind: "root", from: root.NotBefore, until: root.NotAfter, late: overdue(root.NotAfter.Add(-pki.RootLife), root.NotAfter, now)},
+		{kind: "log-key", from: root.NotBefore, until: statement.NotAfter, late: now.Add(endsSoon).After(statement.NotAfter)},
+	}
+	for kind, c := range map[string]*x509.Certificate{
+		"issuing-ca": cm.Keys.Issuing.Load().Cert, "overlord": cm.Keys.Server.Load().Leaf, "local-operator": cm.Keys.Operator.Load(),
+	} {
+		if c != nil {
+			out = append(out, ending{kind: kind, from: c.NotBefore, until: c.NotAfter, late: now.Before(c.NotBefore) || overdue(c.NotBefore, c.NotAfter, now)})
+		}
+	}
+	return out, nil
+}
+
+// subject names what ends: "the root", "machine lab1 (away)", "3 machines (lab[1-3]; 2 away)".
+func (e *ending) subject() string {
+	one := endKinds()[e.kind].subject
+	switch n := len(e.names); {
+	case n == 0:
+		return one
+	case n == 1 && e.away == 0:
+		return one + " " + e.names[0]
+	case n == 1:
+		return one + " " + e.names[0] + " (away)"
+	case e.away == 0:
+		return fmt.Sprintf("%d %ss (%s)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2))
+	default:
+		return fmt.Sprintf("%d %ss (%s; %d away)", n, one, truncate.Line(target.Fold(e.names), event.MaxText/2), e.away)
+	}
+}
+
+// text says what ends, when, and what happens then.
+func (e *ending) text(now time.Time) string {
+	what, verb := e.subject(), "ends"
+	switch n := len(e.names); {
+	case n == 1:
+		what = "the certificate of " + what
+	case n > 1:
+		what = "of the certificates of " + what + " the first"
+	}
+	if !e.until.After(now) {
+		verb = "ended"
+	}
+	return fmt.Sprintf("%s %s on %s, and its renewal is overdue; %s", what, verb, e.until.UTC().Format(time.DateOnly), endKinds()[e.kind].without)
+}
+
+func (e *ending) level(now time.Time) event.Level {
+	if left := e.until.Sub(now); len(e.names) == 0 && left < min(endsNow, e.until.Sub(e.from)/10) {
+		return event.Critical
+	}
+	return event.Warning
+}
+
+// pb is what the API shows.
+func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
+	if e == nil {
+		return nil
+	}
+	names := target.Fold(e.names)
+	if len(names) > endsNames {
+		names = ""
+	}
+	return &apipb.CertificateEnd{
+		Kind: e.kind, Subject: e.subject(), Names: names, Count: uint64(len(e.names)), Away: uint64(e.away), EndsMs: apipb.Millis(e.until), Text: e.text(now),
+	}
+}
+
+// raiseEndEvents has an event of this overlord open for each kind of certificate that ends, and
+// closes those that are mended.
+func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.Time) error {
+	rows, err := cm.Storage.DB.OpenEventsOf(ctx, cm.Config.Name)
+	if err != nil {
+		return err
+	}
+	open := make(map[string]store.Event)
+	for _, r := range rows {
+		if r.Machine == cm.Config.Name && strings.HasPrefix(r.Name, eventOfEnd) {
+			open[r.Name] = r
+		}
+	}
+	var news []store.Event
+	for _, e := range late {
+		next := store.Event{Name: eventOfEnd + e.kind, Level: int(e.level(now)), Text: truncate.Line(e.text(now), event.MaxText), Since: now}
+		old, there := open[next.Name]
+		delete(open, next.Name)
+		if there {
+			next.Since = old.Since
+		}
+		if !there || old.Level != next.Level || old.Text != next.Text && now.Sub(old.Time) >= endsAgain {
+			news = append(news, next)
+		}
+	}
+	for name := range open {
+		news = append(news, store.Event{Name: name, Level: int(event.OK), Text: "the certificate is renewed, or does not count any more", Since: now})
+	}
+	return cm.Events.RaiseOwn(ctx, news, now)
+}
+
+// EndsPB returns the next end of a certificate and the overdue ones, as of the last look.
+func (cm *Manager) EndsPB() (next *apipb.CertificateEnd, late []*apipb.CertificateEnd) {
+	e := cm.ends.Load()
+	if e == nil {
+		return nil, nil
+	}
+	return e.shownNext, e.shownLate
+}

@@ -1,0 +1,172 @@
+package certs
+
+import (
+	"encoding/json"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// OnRevoked puts a new list in force: at the API at once, then at every
+// minion, and it ends the sessions of those revoked.
+func (cm *Manager) OnRevoked(signed []byte, list *pki.RevocationList, ids []pki.Identity) {
+	newest := cm.Access.SetRevocations(signed, list)
+	cm.Log.Info("revocation list changed", "number", list.Number(), "revoked", fmt.Sprint(ids))
+	cm.Background.Go(cm.cutOperators)
+	cm.Rules.Resend()
+	cm.Background.Go(func() {
+		cm.Hosts.SaveRevocations()
+		if newest { // a later list holds this one's entries, and was sent
+			cm.pushRevocations()
+		}
+		cm.DropRevoked(ids)
+	})
+}
+
+// OnGranted makes a machine known that has enrolled, before it connects.
+func (cm *Manager) OnGranted(id pki.Identity) {
+	switch id.Role {
+	case pki.Minion:
+		cm.Fleet.Enrolled(id.Name)
+	case pki.Overlord:
+		cm.Fleet.EnrolledSub(id.Name)
+	}
+	cm.Cluster.InventoryChanged()
+}
+
+// DropRevoked forgets the machines that do not belong to the fleet any more, and ends their
+// sessions, whatever certificate they began with.
+func (cm *Manager) DropRevoked(ids []pki.Identity) {
+	certs, err := cm.Storage.Members(cm.Life)
+	if err != nil {
+		cm.Log.Error("revoked machines not forgotten", "error", err)
+		return
+	}
+	for _, id := range ids {
+		if _, ok := certs[id.Name]; !ok && (id.Role == pki.Minion || id.Role == pki.Overlord) {
+			cm.Methods.Forget(id.Name)
+			cm.Events.CloseAllOf(id.Name)
+			if s := cm.Fleet.Forget(id.Name); s != nil {
+				s.Close(call.Revoked, "the certificate was revoked")
+			}
+		}
+	}
+	cm.Cluster.InventoryChanged()
+}
+
+// cutExpired ends the sessions of machines whose certificate has ended: an
+// agent renews it long before, and begins a new session with the new one.
+func (cm *Manager) cutExpired(now time.Time) {
+	for _, s := range cm.Fleet.Sessions() {
+		if end := s.PeerCert().NotAfter; now.After(end) {
+			cm.Log.Warn("session cut: the machine's certificate expired", "machine", s.Peer().Name, "expired", end)
+			s.Close(call.Denied, "the certificate of this machine expired")
+		}
+	}
+}
+
+// OnUnlisted puts a revocation in force here that no signed list names yet.
+func (cm *Manager) OnUnlisted(entries []pki.Revoked, ids []pki.Identity) {
+	cm.Access.AddUnlisted(entries)
+	cm.Background.Go(func() {
+		cm.cutRevoked()
+		cm.cutOperators()
+		cm.DropRevoked(ids)
+	})
+}
+
+// cutOperators ends the open requests and the waiting orders of revoked operators.
+func (cm *Manager) cutOperators() {
+	cm.Access.CutRevokedRequests()
+	cm.Jobs.Review()
+}
+
+// listEvery is the least time between two revocation lists that sessions are sent: each
+// boot of a node that boots into memory makes another.
+const listEvery = time.Second
+
+// listSender is the sending of revocation lists.
+type listSender struct {
+	waiting atomic.Bool // somebody will send the newest
+	mu      sync.Mutex  // held by who does
+	last    time.Time   // when that was done; covered by mu
+}
+
+// pushRevocations cuts the sessions that the list in force names, at once, and has all
+// others sent the list: at once, too, unless that was done just before.
+func (cm *Manager) pushRevocations() {
+	cm.cutRevoked()
+	if !cm.lists.waiting.CompareAndSwap(false, true) {
+		return
+	}
+	cm.lists.mu.Lock()
+	defer cm.lists.mu.Unlock()
+	timer := time.NewTimer(time.Until(cm.lists.last.Add(listEvery)))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-cm.Life.Done():
+		return
+	}
+	cm.lists.waiting.Store(false) // before the list is read: one that comes now is sent next
+	send, err := cm.listCall()
+	if err != nil {
+		cm.Log.Error("encode revocation list", "error", err)
+		return
+	}
+	for _, s := range cm.Fleet.Sessions() {
+		if err := send(s); err != nil {
+			cm.Log.Debug("revocation list not sent", "machine", s.Peer().Name, "error", err)
+		}
+	}
+	cm.lists.last = time.Now()
+}
+
+// cutRevoked ends the sessions that the list in force names.
+func (cm *Manager) cutRevoked() {
+	for _, s := range cm.Fleet.Sessions() {
+		reason, yes := cm.Access.PeerRevoked(s)
+		if !yes {
+			continue
+		}
+		if s.Peer().Role == pki.Overlord { // so that its machines learn it; one that is hostile keeps it from them
+			if send, err := cm.listCall(); err == nil {
+				_ = send(s) // an error: it is gone
+			}
+		}
+		s.Close(call.Revoked, "the certificate was revoked: "+reason)
+	}
+}
+
+// listCall returns what sends the list in force on a session.
+func (cm *Manager) listCall() (send func(*session.Session) error, err error) {
+	args, err := json.Marshal(session.RevocationsArgs{List: cm.Access.SignedRevocations()})
+	if err != nil {
+		return nil, err
+	}
+	body, err := proto.Marshal(&fleetpb.Call{Method: session.MethodRevocations, Args: args})
+	id := cm.CallID.Add(1)
+	return func(s *session.Session) error { return s.Start(id, listSent{cm}, body) }, err
+}
+
+// listSent waits for a minion to take a revocation list.
+type listSent struct{ cm *Manager }
+
+// Result implements session.Waiter.
+func (w listSent) Result(s *session.Session, _ uint64, body []byte) {
+	if why := fleet.NotTaken(body); why != "" {
+		w.cm.Log.Error("a minion does not take the revocation list", "machine", s.Peer().Name, "why", why)
+	}
+}
+
+// Lost implements session.Waiter.
+func (listSent) Lost(*session.Session, uint64, error) {}

@@ -1,0 +1,46 @@
+package certs
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/settings"
+)
+
+// However many nodes boot, sessions are sent a revocation list once in three seconds, the
+// first at once and the last one, too.
+func TestListsAreSentNowAndThen(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		life, stop := context.WithCancel(t.Context())
+		co := core.New(settings.Config{}, nil, slog.New(slog.DiscardHandler))
+		co.Life = life
+		o := New(co, Parts{Access: access.New(co, nil)})
+		sent := o.CallID.Load // each sending takes an id
+		o.pushRevocations()
+		if n := sent(); n != 1 {
+			t.Errorf("the first list was sent %d times; want at once", n)
+		}
+		for range 100 { // in 10 s
+			time.Sleep(100 * time.Millisecond)
+			o.Background.Go(o.pushRevocations)
+		}
+		time.Sleep(listEvery)
+		synctest.Wait()
+		if n := sent(); n < 10 || n > 12 {
+			t.Errorf("100 lists in 10 s were sent %d times", n)
+		}
+		before := sent()
+		o.pushRevocations()
+		if sent() != before+1 {
+			t.Error("the newest list was not sent")
+		}
+		stop()
+		o.Background.Wait()
+	})
+}

@@ -1,0 +1,85 @@
+package certs
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+)
+
+// followRoot puts a root in force that was signed anew: here, on another host of this
+// overlord, or above.
+func (cm *Manager) followRoot() error {
+	root := cm.Keys.NewestRoot()
+	if cm.Keys.Root == nil {
+		var err error
+		if root, err = cm.learntRoot(root); err != nil {
+			return err
+		}
+	}
+	cm.Trust.Learn(root)
+	cm.Registrar.SetRoot(root)
+	return cm.renewLogKeyCert(root)
+}
+
+// learntRoot returns the newest root where its key is not: the one known, or one that was
+// shown to this overlord or written by another host.
+func (cm *Manager) learntRoot(known *x509.Certificate) (*x509.Certificate, error) {
+	b, err := cm.Dir.ReadFile(statedir.RootCert)
+	if err != nil {
+		return nil, err
+	}
+	certs, err := pki.ParseCerts(b)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", statedir.RootCert, err)
+	}
+	cm.Trust.Learn(certs[0])
+	root := cm.Trust.Root()
+	if !root.NotAfter.After(known.NotAfter) {
+		return known, nil
+	}
+	if !root.Equal(certs[0]) {
+		if err := cm.Dir.WriteFile(statedir.RootCert, pki.MarshalCerts(root)); err != nil {
+			return nil, err
+		}
+	}
+	cm.Keys.Newest.Store(root)
+	for { // a renewal may come in between
+		old := cm.Keys.Server.Load()
+		next := &tls.Certificate{Certificate: [][]byte{old.Leaf.Raw, root.Raw}, PrivateKey: old.PrivateKey, Leaf: old.Leaf}
+		if cm.Keys.Server.CompareAndSwap(old, next) {
+			return root, nil
+		}
+	}
+}
+
+// renewLogKeyCert has the log key certified for as long as the root lasts, or reads what
+// the host of the root's key has certified meanwhile.
+func (cm *Manager) renewLogKeyCert(root *x509.Certificate) error {
+	now, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
+	if err != nil {
+		return fmt.Errorf("read the statement about the log key: %w", err)
+	}
+	if cm.Keys.Root != nil {
+		if now.NotAfter.Equal(root.NotAfter) {
+			return nil
+		}
+		return cm.Storage.CertifyLogKey(cm.Keys.Authority())
+	}
+	b, err := cm.Dir.ReadFile(statedir.LogCert)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	next, err := pki.OpenLogKey(root, b)
+	if err == nil && next.LogID == now.LogID && next.PublicKey.Equal(now.PublicKey) && next.NotAfter.After(now.NotAfter) {
+		cm.Storage.LogKeyCert.Store(&b)
+	}
+	return err
+}

@@ -1,0 +1,151 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/cluster"
+	"dominion/internal/policy"
+	"dominion/internal/truncate"
+)
+
+// Show implements ClusterServiceHandler.
+func (k *Keeper) Show(context.Context, *connect.Request[apipb.ClusterShowRequest]) (*connect.Response[apipb.ClusterShowResponse], error) {
+	v, out := k.current(), &apipb.ClusterShowResponse{TimeMs: apipb.Millis(time.Now())}
+	if p := k.problem.Load(); p != nil {
+		out.Problem = *p
+	}
+	if v == nil {
+		return connect.NewResponse(out), nil
+	}
+	d := v.doc
+	out.Exists, out.Name, out.Uuid, out.Serial, out.MadeMs, out.Key = true, d.Name(), d.UUID(), v.serial, apipb.Millis(v.made), len(v.key) > 0
+	out.Master, out.MasterAddress = d.Master(), d.Address()
+	instances, disks := d.Count()
+	out.Instances, out.Disks = uint64(instances), uint64(disks)
+	for _, n := range d.Nodes() {
+		pb := &apipb.ClusterNode{Name: n.Name, Primary: n.Primary, Secondary: n.Secondary, Role: string(n.Role), Learnt: n.Learnt, Candidate: n.Candidate}
+		if m, ok := k.Fleet.State(strings.ToLower(n.Name)); ok {
+			pb.Enrolled, pb.Connected = true, m.Session != nil
+		}
+		out.Nodes = append(out.Nodes, pb)
+	}
+	states := k.candidates.states(v)
+	for _, name := range v.candidates {
+		out.Candidates = append(out.Candidates, k.candidatePB(name, states))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// candidatePB returns what is known of one candidate.
+func (k *Keeper) candidatePB(name string, states map[string]candidateState) *apipb.ClusterCandidate {
+	pb := &apipb.ClusterCandidate{Name: name, State: "away"}
+	if s, ok := states[name]; ok {
+		pb.State, pb.Serial, pb.MadeMs, pb.HeardMs, pb.Reason, pb.Listen = s.state, s.serial, apipb.Millis(s.made), apipb.Millis(s.heard), truncate.Bytes(s.reason, 1000), s.listen
+	}
+	if pb.Reason == "" && pb.State == "away" {
+		switch m, ok := k.Fleet.State(name); {
+		case !ok:
+			pb.Reason = "not enrolled"
+		case m.Session == nil:
+			pb.Reason = m.Reason
+		}
+	}
+	return pb
+}
+
+// edit makes a change of the nodes or instances, for an operator. With the first
+// one that may begin a cluster there is one.
+func (k *Keeper) edit(ctx context.Context, begin bool, subject, detail string, do ...cluster.Change) (*connect.Response[apipb.ClusterChanged], error) {
+	c, err := k.access.Admit(ctx, policy.ClusterSet, subject)
+	if err != nil {
+		return nil, err
+	}
+	return k.applyPB(ctx, change{
+		actor: c.Actor(), action: policy.ClusterSet.Name, subject: subject, detail: detail,
+		make: func(v *version) (*cluster.Document, error) {
+			changes := append([]cluster.Change{k.inventory()}, do...)
+			if v != nil {
+				return v.doc.Apply(time.Now(), changes...)
+			}
+			if !begin {
+				return nil, errNoCluster()
+			}
+			return cluster.New(k.Config.Name, time.Now()).Apply(time.Now(), changes...)
+		},
+	})
+}
+
+func (k *Keeper) applyPB(ctx context.Context, c change) (*connect.Response[apipb.ClusterChanged], error) {
+	v, changed, err := k.apply(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.ClusterChanged{Changed: changed}
+	if v != nil {
+		out.Serial = v.serial
+		if v.doc.Master() == "" && len(v.candidates) > 0 {
+			out.Note = "there is no master: until there is one, candidates answer questions for it, and for roles, with an error; dominion cluster set-master NODE"
+		}
+	}
+	return connect.NewResponse(out), nil
+}
+
+// SetMaster implements ClusterServiceHandler.
+func (k *Keeper) SetMaster(ctx context.Context, r *connect.Request[apipb.ClusterSetMasterRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+	return k.edit(ctx, true, r.Msg.Node, "master "+r.Msg.Node, cluster.SetMaster(r.Msg.Node))
+}
+
+// SetCandidates implements ClusterServiceHandler.
+func (k *Keeper) SetCandidates(ctx context.Context, r *connect.Request[apipb.ClusterSetCandidatesRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+	names := r.Msg.Nodes
+	if len(names) == 0 || len(names) > cluster.MaxCandidates {
+		return nil, call.Errorf(call.Invalid, "%d nodes; from 1 to %d are allowed", len(names), cluster.MaxCandidates)
+	}
+	subject := strings.Join(names, ",")
+	if r.Msg.Remove {
+		return k.edit(ctx, false, subject, "no candidates any more: "+subject, cluster.RemoveCandidates(names...))
+	}
+	return k.edit(ctx, true, subject, "candidates: "+subject, cluster.AddCandidates(names...))
+}
+
+// SetNode implements ClusterServiceHandler.
+func (k *Keeper) SetNode(ctx context.Context, r *connect.Request[apipb.ClusterSetNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+	c := cluster.NodeChange{Primary: r.Msg.Primary, Secondary: r.Msg.Secondary}
+	detail := "node " + r.Msg.Node
+	for _, f := range []struct {
+		name  string
+		value *string
+	}{{"primary", c.Primary}, {"secondary", c.Secondary}, {"role", r.Msg.Role}} {
+		if f.value != nil {
+			detail += fmt.Sprintf(", %s %q", f.name, truncate.Bytes(*f.value, 100))
+		}
+	}
+	if r.Msg.Role != nil {
+		c.Role = new(cluster.Role(*r.Msg.Role))
+	}
+	do := []cluster.Change{cluster.SetNode(r.Msg.Node, c)}
+	if c.Primary != nil && *c.Primary == cluster.Auto {
+		do = append(do, k.inventory()) // it follows at once
+	}
+	return k.edit(ctx, false, r.Msg.Node, detail, do...)
+}
+
+// RemoveNode implements ClusterServiceHandler. A machine that is enrolled would
+// come back at once.
+func (k *Keeper) RemoveNode(ctx context.Context, r *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
+	if v := k.current(); v != nil {
+		if n, err := v.doc.Node(r.Msg.Node); err == nil {
+			if _, ok := k.Fleet.State(strings.ToLower(n.Name)); ok {
+				return nil, call.Errorf(call.Conflict, "node %s is an enrolled machine, and every one is a node; take it out of use with: dominion cluster node set %[1]s --role offline", n.Name)
+			}
+		}
+	}
+	return k.edit(ctx, false, r.Msg.Node, "node removed: "+r.Msg.Node, cluster.RemoveNode(r.Msg.Node))
+}

@@ -1,0 +1,80 @@
+package cluster
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"slices"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/session"
+)
+
+// What a candidate may pull of one version: so many times the data at once, and then
+// once in that time.
+const (
+	pieceBurst = 3
+	pieceEvery = 10 * time.Second
+)
+
+// pieceMeter limits the bytes that a machine pulls of one version.
+type pieceMeter struct {
+	version *version
+	bytes   *rate.Limiter
+}
+
+func (m *pieceMeter) allow(v *version, n int, now time.Time) bool {
+	if m.version != v {
+		*m = pieceMeter{v, rate.NewLimiter(rate.Every(pieceEvery)*rate.Limit(len(v.data)), pieceBurst*len(v.data))}
+	}
+	return m.bytes.AllowN(now, n)
+}
+
+// piece answers session.MethodClusterData: candidates get the data of the version in
+// force.
+func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult, error) {
+	var in session.ClusterDataArgs
+	if err := json.Unmarshal(args, &in); err != nil {
+		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	v := c.k.current()
+	if v == nil || !slices.Contains(v.candidates, name) {
+		return nil, call.Errorf(call.Denied, "%s is no candidate", name)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.version != v {
+		c.version, c.digest = v, sha256.Sum256(v.data)
+	}
+	size := int64(len(v.data))
+	switch {
+	case !bytes.Equal(in.Digest, c.digest[:]):
+		return nil, call.Errorf(call.NotFound, "these data are not those in force, which have serial %d", v.serial)
+	case in.Offset < 0 || in.Offset >= size:
+		return nil, call.Errorf(call.Invalid, "offset %d of %d bytes", in.Offset, size)
+	}
+	b := v.data[in.Offset:min(in.Offset+session.MaxClusterPiece, size)]
+	h := c.holders[name]
+	if h == nil || !h.pieces.allow(v, len(b), time.Now()) {
+		return nil, call.Errorf(call.Busy, "the data were pulled %d times in a short time", pieceBurst)
+	}
+	return &session.ClusterDataResult{Data: b}, nil
+}
+
+// ServeData answers a candidate that pulls. It is not counted with what machines
+// ask else: there may be many pieces.
+func (k *Keeper) ServeData(s *session.Session, id uint64, c *fleetpb.Call) {
+	if !k.pulling.TryAcquire(1) {
+		k.Reply(s, id, nil, call.Errorf(call.Busy, "too many candidates pull cluster data at once"))
+		return
+	}
+	k.Background.Go(func() {
+		defer k.pulling.Release(1)
+		out, err := k.candidates.piece(s.Peer().Name, c.Args)
+		k.Reply(s, id, out, err)
+	})
+}

@@ -1,0 +1,290 @@
+// Package cluster makes signed versions of the cluster data, and announces them to the candidates.
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"crypto"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/cluster"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+)
+
+// version is one version of the cluster data. It is never changed.
+type version struct {
+	serial     uint64
+	doc        *cluster.Document
+	made       time.Time
+	header     []byte // signed: see cluster.Sign
+	data       []byte // the document, compressed
+	key        []byte // of confd; empty while there has been no candidate
+	candidates []string
+}
+
+// Keeper holds the version of the cluster data that is in force, and makes the next ones. It serves
+// dominion.v1.ClusterService.
+type Keeper struct {
+	*core.Core
+	access     *access.Control
+	candidates candidates
+	pulling    *semaphore.Weighted // candidates that are sent a piece of the data
+
+	now     atomic.Pointer[version] // nil: there is none
+	problem atomic.Pointer[string]  // why the stored data cannot be used; nil: they can
+	kick    chan struct{}           // of one: the inventory may have changed
+	turn    chan struct{}           // of one: the lock, which covers what follows
+
+	signer *x509.Certificate
+	newest uint64 // the highest serial in the store
+	spare  []byte // the key, while there is no version
+	reader inventoryReader
+}
+
+// New returns a Keeper. Load reads its data.
+func New(co *core.Core, ac *access.Control) *Keeper {
+	k := &Keeper{Core: co, access: ac, pulling: semaphore.NewWeighted(64), kick: make(chan struct{}, 1), turn: make(chan struct{}, 1)}
+	k.candidates = candidates{k: k, slots: make(chan struct{}, announceWidth), holders: make(map[string]*candidate)}
+	return k
+}
+
+// current returns the version in force; nil: there is no cluster.
+func (k *Keeper) current() *version { return k.now.Load() }
+
+// raiseSerial makes a version above a serial that a candidate has proved to have
+// been in force, as after a restore from back-up. When there is one already it
+// does nothing.
+func (k *Keeper) raiseSerial(ctx context.Context, above uint64, why string) error {
+	if v := k.current(); v == nil || v.serial > above {
+		return nil
+	}
+	_, _, err := k.apply(ctx, change{
+		actor: k.Actor(), action: "cluster.raise", subject: "cluster", detail: fmt.Sprintf("above %d: %s", above, why),
+		make: func(v *version) (*cluster.Document, error) {
+			if v == nil || v.serial > above {
+				return nil, nil
+			}
+			return v.doc.Apply(time.Now(), cluster.Raise(above))
+		},
+	})
+	return err
+}
+
+// Load reads what is stored. Data that cannot be used are no reason not to start:
+// commands say so, and an import mends it.
+func (k *Keeper) Load(ctx context.Context) error {
+	if err := k.reader.load(ctx, k.Storage.DB); err != nil {
+		return err
+	}
+	row, err := k.Storage.DB.ClusterVersion(ctx)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	key, err := k.Storage.DB.ClusterKey(ctx)
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	k.newest = row.Serial
+	v, signer, err := k.open(row, key)
+	if err != nil {
+		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a back-up, or give other data with: dominion cluster import --replace FILE", err)))
+		k.Log.Error("stored cluster data cannot be used", "serial", row.Serial, "error", err)
+		if h, err := cluster.Verify(k.Trust, row.Header, time.Time{}); err == nil && h.KeyDigest == cluster.KeyDigest(key) {
+			k.spare = key // clients and candidates have it
+		}
+		return nil
+	}
+	k.signer = signer
+	k.now.Store(v)
+	return nil
+}
+
+// open checks a stored version: it is what this overlord signed.
+func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Certificate, error) {
+	h, err := cluster.Verify(k.Trust, row.Header, time.Time{})
+	if err != nil {
+		return nil, nil, err
+	}
+	if h.Signer != k.Config.Name || h.Serial != row.Serial {
+		return nil, nil, fmt.Errorf("%w: version %d of %s in the place of version %d", cluster.ErrSnapshot, h.Serial, h.Signer, row.Serial)
+	}
+	if h.KeyDigest != cluster.KeyDigest(key) {
+		return nil, nil, fmt.Errorf("%w: the stored key is another", cluster.ErrSnapshot)
+	}
+	doc, err := h.Unpack(row.Data)
+	if err != nil {
+		return nil, nil, err
+	}
+	d, err := cluster.Parse(doc)
+	if err != nil {
+		return nil, nil, err
+	}
+	if d.Serial() != row.Serial {
+		return nil, nil, fmt.Errorf("%w: the document has the serial %d", cluster.ErrSnapshot, d.Serial())
+	}
+	return &version{serial: h.Serial, doc: d, made: h.Made, header: row.Header, data: row.Data, key: key, candidates: h.Candidates}, h.Leaf, nil
+}
+
+// change is one change and how it is recorded.
+type change struct {
+	actor, action, subject, detail string
+	// make gives the next document. v is the version in force; nil: none. The
+	// same document, or none, is no change.
+	make func(v *version) (*cluster.Document, error)
+	key  []byte                                       // a new key; nil: the one that is there, or one that is made when it is needed
+	mend bool                                         // allowed although what is stored cannot be used
+	tell func(before, after *cluster.Document) string // more detail; nil: none
+}
+
+// errNoCluster is for what needs one.
+func errNoCluster() error {
+	return call.Errorf(call.NotFound, "there is no cluster yet; make one with: dominion cluster set-master NODE, or dominion cluster import FILE")
+}
+
+// apply makes a version, puts it in force and tells the candidates. It gives the
+// version that is in force then, and whether it is new. When ctx ends it may have
+// been made all the same.
+func (k *Keeper) apply(ctx context.Context, c change) (v *version, changed bool, err error) {
+	if err := k.lock(ctx); err != nil {
+		return nil, false, err
+	}
+	defer k.unlock()
+	if p := k.problem.Load(); p != nil && !c.mend {
+		return nil, false, call.Errorf(call.Unavailable, "%s", *p)
+	}
+	v = k.now.Load()
+	doc, err := c.make(v)
+	if err != nil {
+		if errors.Is(err, cluster.ErrDocument) || errors.Is(err, cluster.ErrSnapshot) {
+			err = call.Errorf(call.Invalid, "%v", err)
+		}
+		return v, false, err
+	}
+	if doc == nil || v != nil && doc == v.doc {
+		return v, false, nil
+	}
+	next, signer, err := k.sign(v, doc, c.key)
+	if err != nil {
+		return v, false, err
+	}
+	if err := k.store(ctx, v, next, c); err != nil {
+		return v, false, err
+	}
+	k.newest, k.signer = next.serial, signer
+	k.now.Store(next)
+	k.problem.Store(nil)
+	k.Log.Info("cluster data changed", "serial", next.serial, "action", c.action, "candidates", len(next.candidates))
+	k.candidates.announce(next)
+	return next, true, nil
+}
+
+// sign makes a version of a document. v is the one before; nil: none.
+func (k *Keeper) sign(v *version, doc *cluster.Document, key []byte) (*version, *x509.Certificate, error) {
+	next := &version{serial: doc.Serial(), doc: doc, made: time.UnixMilli(time.Now().UnixMilli()), key: key, candidates: doc.Candidates()}
+	if key == nil {
+		next.key = k.keyBefore(v)
+	}
+	if len(next.key) == 0 && len(next.candidates) > 0 {
+		next.key = newClusterKey()
+	}
+	if len(next.candidates) > cluster.MaxCandidates {
+		return nil, nil, call.Errorf(call.TooMany, "%d candidates are more than %d", len(next.candidates), cluster.MaxCandidates)
+	}
+	var err error
+	if next.data, err = cluster.Pack(doc.Bytes()); err != nil {
+		return nil, nil, call.Errorf(call.TooMany, "%v", err)
+	}
+	signer, err := k.signHeader(next)
+	return next, signer, err
+}
+
+// keyBefore returns the key that is in force; empty: none.
+func (k *Keeper) keyBefore(v *version) []byte {
+	if v == nil {
+		return k.spare
+	}
+	return v.key
+}
+
+// signHeader signs a version with today's certificate.
+func (k *Keeper) signHeader(v *version) (*x509.Certificate, error) {
+	h := cluster.Header{Cluster: v.doc.UUID(), Serial: v.serial, Made: v.made, KeyDigest: cluster.KeyDigest(v.key), Candidates: v.candidates}
+	h.SetData(v.doc.Bytes(), v.data)
+	cert := k.Keys.Server.Load()
+	key, ok := cert.PrivateKey.(crypto.Signer)
+	if !ok {
+		return nil, fmt.Errorf("a %T signs nothing", cert.PrivateKey)
+	}
+	var err error
+	v.header, err = cluster.Sign(h, key, cert.Leaf)
+	if errors.Is(err, cluster.ErrSnapshot) {
+		err = call.Errorf(call.Invalid, "%v", err)
+	}
+	return cert.Leaf, err
+}
+
+// store makes a version durable, with its audit record.
+func (k *Keeper) store(ctx context.Context, v, next *version, c change) error {
+	detail := fmt.Sprintf("serial %d: %s", next.serial, c.detail)
+	if c.tell != nil {
+		var before *cluster.Document
+		if v != nil {
+			before = v.doc
+		}
+		detail += c.tell(before, next.doc)
+	}
+	fresh := !bytes.Equal(k.keyBefore(v), next.key)
+	if fresh && len(next.key) > 0 && c.key == nil {
+		detail += "; a key was made"
+	}
+	h := cluster.Header{}
+	h.SetData(next.doc.Bytes(), next.data)
+	return k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		record, err := tx.Audit(&auditpb.Record{Actor: c.actor, Action: c.action, Subject: truncate.Bytes(c.subject, 1000), Detail: truncate.Bytes(detail, 4000), Digest: h.Digest[:]})
+		if err != nil {
+			return err
+		}
+		if fresh {
+			if err := tx.SetClusterKey(ctx, next.key, next.made); err != nil {
+				return err
+			}
+		}
+		return tx.AddClusterVersion(ctx, store.ClusterVersion{Serial: next.serial, Record: record, Made: next.made, Header: next.header, Data: next.data})
+	})
+}
+
+// newClusterKey makes a key of confd: the bytes of a file that Ganeti's daemon
+// would read, line end included.
+func newClusterKey() []byte {
+	var b [32]byte
+	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
+	return append(hex.AppendEncode(nil, b[:]), '\n')
+}
+
+// lock waits for the turn to make a version.
+func (k *Keeper) lock(ctx context.Context) error {
+	select {
+	case k.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return fmt.Errorf("wait for another change of the cluster: %w", context.Cause(ctx))
+	}
+}
+
+func (k *Keeper) unlock() { <-k.turn }

@@ -1,0 +1,214 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"sync"
+	"time"
+
+	"dominion/internal/cluster"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// Times of what changes by itself.
+const (
+	gatherFor   = time.Second // changes of the inventory make one version
+	addressHold = time.Minute // an address that changed does not change again within
+	lookAgain   = time.Minute
+)
+
+// inventoryReader gives the inventory in the words of package cluster. A machine that
+// changes its address again and again does not make a version each time.
+type inventoryReader struct {
+	mu   sync.Mutex
+	from map[string]machineAddress // where a machine's sessions came from
+}
+
+type machineAddress struct {
+	address string
+	changed time.Time // zero: it has not since the start
+}
+
+// seen returns where a machine is said to be after a look at its session.
+func (w machineAddress) seen(address string, now time.Time) machineAddress {
+	switch {
+	case address == "" || address == w.address:
+	case w.address == "":
+		w.address = address
+	case now.Sub(w.changed) >= addressHold:
+		w = machineAddress{address, now}
+	}
+	return w
+}
+
+// load remembers where machines were at their last session.
+func (i *inventoryReader) load(ctx context.Context, db *store.DB) error {
+	rows, err := db.Minions(ctx, false)
+	if err != nil {
+		return err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.from = make(map[string]machineAddress, len(rows))
+	for _, r := range rows {
+		if a := addressOf(r.Address); a != "" {
+			i.from[r.Name] = machineAddress{address: a}
+		}
+	}
+	return nil
+}
+
+// addressOf returns the address of a machine out of that of its connection; empty:
+// none that a node can have.
+func addressOf(hostport string) string {
+	host, _, err := net.SplitHostPort(hostport)
+	if err != nil {
+		return ""
+	}
+	a, err := cluster.ParseAddress(host)
+	if err != nil {
+		return ""
+	}
+	return a
+}
+
+// machines returns the inventory as it is at a time.
+func (i *inventoryReader) machines(f *fleet.Fleet, now time.Time) []cluster.Machine {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	names := f.Names()
+	out, known := make([]cluster.Machine, 0, len(names)), make(map[string]machineAddress, len(names))
+	for _, n := range names {
+		w := i.from[n]
+		if s := f.Session(n); s != nil {
+			w = w.seen(addressOf(s.RemoteAddr().String()), now)
+		}
+		known[n] = w
+		out = append(out, cluster.Machine{Name: n, Address: w.address})
+	}
+	i.from = known // what is not enrolled is forgotten
+	return out
+}
+
+// InventoryChanged says that the inventory may have changed.
+func (k *Keeper) InventoryChanged() {
+	select {
+	case k.kick <- struct{}{}:
+	default: // it is known
+	}
+}
+
+// Run keeps the nodes those of the inventory until ctx ends.
+func (k *Keeper) Run(ctx context.Context) {
+	k.signAgain(ctx) // it may have been while nothing ran
+	again := time.NewTicker(lookAgain)
+	defer again.Stop()
+	gather := time.NewTimer(gatherFor)
+	defer gather.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-again.C:
+			k.signAgain(ctx)
+			k.sync(ctx)
+		case <-gather.C:
+			k.sync(ctx)
+		case <-k.kick:
+			select {
+			case <-gather.C:
+			default:
+			}
+			gather.Reset(gatherFor)
+			select { // what changes until then is gathered
+			case <-ctx.Done():
+				return
+			case <-gather.C:
+			}
+			k.sync(ctx)
+		}
+	}
+}
+
+// sync makes a version if the inventory has changed.
+func (k *Keeper) sync(ctx context.Context) {
+	if k.now.Load() == nil {
+		return
+	}
+	_, _, err := k.apply(ctx, change{
+		actor: k.Actor(), action: "cluster.sync", subject: "nodes", detail: "the inventory changed", tell: nodesChanged,
+		make: func(v *version) (*cluster.Document, error) {
+			return v.doc.Apply(time.Now(), k.inventory())
+		},
+	})
+	if err != nil && ctx.Err() == nil {
+		k.Log.Warn("cluster data not brought to the inventory; it is tried again", "error", err)
+	}
+}
+
+// inventory makes the nodes those of the inventory.
+func (k *Keeper) inventory() cluster.Change {
+	return cluster.Sync(k.reader.machines(&k.Fleet, time.Now()))
+}
+
+// nodesChanged says which nodes came, went or moved between two versions.
+func nodesChanged(before, after *cluster.Document) string {
+	was := make(map[string]string)
+	for _, n := range before.Nodes() {
+		was[n.Name] = n.Primary
+	}
+	var came, moved, gone []string
+	for _, n := range after.Nodes() {
+		switch ip, ok := was[n.Name]; {
+		case !ok:
+			came = append(came, n.Name)
+		case ip != n.Primary:
+			moved = append(moved, n.Name)
+		}
+		delete(was, n.Name)
+	}
+	for n := range was {
+		gone = append(gone, n)
+	}
+	var b strings.Builder
+	for _, c := range []struct {
+		what  string
+		names []string
+	}{{"new", came}, {"other address", moved}, {"gone", gone}} {
+		if len(c.names) > 0 {
+			fmt.Fprintf(&b, "; %s: %s", c.what, truncate.Bytes(target.Fold(c.names), 1000))
+		}
+	}
+	return b.String()
+}
+
+// signAgain signs the version in force again when the overlord has a fresh
+// certificate: a candidate that comes later would refuse one that has ended.
+func (k *Keeper) signAgain(ctx context.Context) {
+	if k.lock(ctx) != nil {
+		return
+	}
+	defer k.unlock()
+	v := k.now.Load()
+	if v == nil || k.signer == nil || k.signer.Equal(k.Keys.Server.Load().Leaf) {
+		return
+	}
+	next := *v
+	next.made = time.UnixMilli(time.Now().UnixMilli())
+	signer, err := k.signHeader(&next)
+	if err == nil {
+		err = k.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetClusterHeader(ctx, next.serial, next.header) })
+	}
+	if err != nil {
+		k.Log.Warn("cluster data not signed again with the fresh certificate; it is tried again", "error", err)
+		return
+	}
+	k.signer = signer
+	k.now.Store(&next)
+	k.candidates.announce(&next)
+}

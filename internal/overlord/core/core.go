@@ -1,0 +1,100 @@
+// Package core holds what all parts of the overlord share: configuration, log, keys, store and fleet.
+package core
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dominion/api/apierr"
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/limit"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/internal/wallclock"
+)
+
+// Core is what every part of the overlord shares. The overlord fills it while it starts, and changes
+// no field after that.
+type Core struct {
+	Config  settings.Config
+	Log     *slog.Logger
+	Metrics *prometheus.Registry
+	Started time.Time
+
+	Dir       *pki.Dir
+	Keys      *keyring.Keys
+	Trust     *pki.Trust
+	Registrar *enrol.Registrar
+	Storage   *storage.Storage
+	Clock     *wallclock.Watch // see TrustedTime
+	Parent    *Parent          // nil at the top
+
+	Fleet  fleet.Fleet
+	CallID atomic.Uint64 // the last id of a call on any session
+
+	// Life ends with the daemon. Work that outlives a request uses it, and runs in Background.
+	Life       context.Context //nolint:containedctx // a job belongs to no request
+	Background sync.WaitGroup
+	Stopping   chan struct{} // closed when the daemon begins to stop
+}
+
+// New returns a Core for an open state directory, without keys and store.
+func New(cfg settings.Config, dir *pki.Dir, log *slog.Logger) *Core {
+	return &Core{Config: cfg, Dir: dir, Log: limit.Log(log), Metrics: prometheus.NewRegistry(), Started: time.Now(), Stopping: make(chan struct{})}
+}
+
+// Actor is how the audit log names the overlord itself.
+func (co *Core) Actor() string { return "overlord/" + co.Config.Name }
+
+// ListenSocket opens the socket for root. The state directory's lock says that
+// a socket already there is nobody's.
+func (co *Core) ListenSocket() (net.Listener, error) {
+	path := filepath.Join(co.Dir.Path(), statedir.Socket)
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("remove the old socket: %w", err)
+	}
+	ln, err := net.Listen("unix", path)
+	if err != nil {
+		return nil, fmt.Errorf("listen on the socket: %w", err)
+	}
+	if err := os.Chmod(path, 0o600); err != nil {
+		ln.Close()
+		return nil, fmt.Errorf("protect the socket: %w", err)
+	}
+	return ln, nil
+}
+
+func (co *Core) Reply(s *session.Session, id uint64, out any, err error) {
+	r := &fleetpb.Result{Code: uint32(call.CodeOf(err))}
+	if err != nil {
+		e, internal := apierr.ToPeer(err)
+		r.Detail = e.Message()
+		if internal {
+			co.Log.Error("request of a minion failed", "machine", s.Peer().Name, "error", err)
+		}
+	} else if r.Output, err = json.Marshal(out); err != nil {
+		r.Code = uint32(call.Internal)
+	}
+	if err := s.Reply(id, r); err != nil {
+		co.Log.Debug("reply not sent", "machine", s.Peer().Name, "error", err)
+	}
+}

@@ -1,0 +1,17 @@
+package core
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+// CollectTime is for the store to count nodes.
+const CollectTime = 5 * time.Second
+
+// Counter registers a counter for /metrics.
+func (co *Core) Counter(name, help string) prometheus.Counter {
+	c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+	co.Metrics.MustRegister(c)
+	return c
+}

@@ -1,0 +1,106 @@
+// Package coretest gives tests of one part of the overlord a real Core.
+package coretest
+
+import (
+	"errors"
+	"log/slog"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/audit"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/pki"
+)
+
+// Open returns the Core of a top overlord, with real keys and an SQLite store, and closes it at the end
+// of the test. Nothing listens.
+func Open(t testing.TB) *core.Core {
+	t.Helper()
+	co, shut := OpenAt(t, filepath.Join(t.TempDir(), "state"), slog.New(slog.DiscardHandler))
+	t.Cleanup(shut)
+	return co
+}
+
+// OpenAt is Open for a state directory that the test closes itself.
+func OpenAt(t testing.TB, state string, log *slog.Logger) (co *core.Core, shut func()) {
+	t.Helper()
+	cfg, err := settings.Config{State: state, Name: "overlord"}.WithDefaults()
+	must(t, err)
+	dir, err := pki.OpenDir(state)
+	must(t, err)
+	co = core.New(cfg, dir, log)
+	co.Life = t.Context()
+	co.Keys, err = keyring.Load(dir, cfg, time.Now())
+	must(t, err)
+	co.Trust, err = pki.NewTrust(co.Keys.RootCert)
+	must(t, err)
+	co.Storage, err = storage.Open(t.Context(), cfg, dir, co.Keys, log, nil)
+	must(t, err)
+	must(t, co.OpenClock(t.Context()))
+	return co, func() { must(t, errors.Join(co.Storage.Close(), dir.Close())) }
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// WriteFile writes a file of the state directory.
+func WriteFile(t testing.TB, co *core.Core, name, text string) {
+	t.Helper()
+	must(t, co.Dir.WriteFile(name, []byte(text)))
+}
+
+// SetGroup makes a fixed group.
+func SetGroup(t testing.TB, co *core.Core, name string, members ...string) {
+	t.Helper()
+	_, err := co.Storage.SetGroup(t.Context(), caller.Caller{}, name, members, apipb.SetGroupRequest_REPLACE)
+	must(t, err)
+}
+
+// AddMachine makes a machine known, with facts unless they are empty.
+func AddMachine(t testing.TB, co *core.Core, name, facts string) {
+	t.Helper()
+	co.Fleet.Enrolled(name)
+	if facts != "" {
+		must(t, co.Storage.PutFacts(t.Context(), name, []byte(facts)))
+	}
+}
+
+// PutCert stores a certificate that ended so long ago. With a reason, it was revoked so long ago.
+func PutCert(t testing.TB, co *core.Core, id, serial string, ended, revoked time.Duration, reason string) {
+	t.Helper()
+	who, err := pki.ParseIdentity(id)
+	must(t, err)
+	now := time.UnixMilli(time.Now().UnixMilli())
+	c := enrol.Cert{Identity: who, Serial: serial, Fingerprint: "sha256:" + serial, NotBefore: now.Add(-ended - pki.MinionLife), NotAfter: now.Add(-ended), Reason: reason}
+	if reason != "" {
+		c.Revoked = now.Add(-revoked)
+	}
+	must(t, co.Storage.UpdateCerts(t.Context(), func(tx storage.EnrolTx) error {
+		if who.Role == pki.Overlord {
+			return errors.Join(tx.PutSub(who.Name), tx.PutCert(c))
+		}
+		return tx.PutCert(c)
+	}))
+}
+
+// RollBack makes the store look like an older copy: a machine shows a checkpoint that is ahead of the log.
+func RollBack(t testing.TB, co *core.Core) {
+	t.Helper()
+	signer, err := audit.NewSigner(co.Storage.LogID(), co.Config.Name, co.Keys.LogKey)
+	must(t, err)
+	note, err := signer.Sign(audit.Checkpoint{LogID: co.Storage.LogID(), Size: co.Storage.LogSize() + 1000})
+	must(t, err)
+	_, err = co.Storage.Head(t.Context(), "m2", [][]byte{note})
+	must(t, err)
+}

@@ -1,0 +1,55 @@
+package overlord
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+
+	"dominion/call"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// dial connects to one minion, and gives what serves the session.
+func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), err error) {
+	conn, err := session.Dial(ctx, addr, session.ClientTLS(session.TLSOptions{
+		Certificate: func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil },
+		Verify:      func(cs tls.ConnectionState) error { return o.verifyDialled(cs, name) },
+	}))
+	if err != nil {
+		o.Fleet.SetUnreached(name, "dialling "+addr+": "+err.Error())
+		o.Log.Debug("minion not reached", "machine", name, "address", addr, "error", err)
+		return nil, err
+	}
+	return func() { o.serve(conn) }, nil
+}
+
+// dialAgain makes another connection to a machine that we dial, which has a fresh
+// certificate: the new session takes the place of the one on which it asks.
+func (o *Overlord) dialAgain(ctx context.Context, name string) error {
+	m, _ := o.Fleet.State(name)
+	if m.DialAddress == "" {
+		return call.Errorf(call.NotFound, "%s has no address to be dialled", name)
+	}
+	serve, err := o.dial(ctx, name, m.DialAddress)
+	if err != nil {
+		return call.Errorf(call.Unavailable, "%v", err)
+	}
+	o.Background.Go(serve)
+	return nil
+}
+
+// verifyDialled wants the minion of that name and no other.
+func (o *Overlord) verifyDialled(cs tls.ConnectionState, name string) error {
+	if err := o.access.VerifyMinion(cs); err != nil {
+		return err
+	}
+	id, err := pki.IdentityOf(cs.PeerCertificates[0])
+	if err != nil {
+		return err
+	}
+	if id.Name != name {
+		return fmt.Errorf("%s answers where %s was expected", id, name)
+	}
+	return nil
+}

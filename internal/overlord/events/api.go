@@ -1,0 +1,182 @@
+package events
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/event"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+const (
+	eventPage  = 500    // rows read at once, and sent
+	eventsMost = 10_000 // to begin with
+)
+
+// Events implements EventServiceHandler.
+func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsRequest], out *connect.ServerStream[apipb.EventsResponse]) error {
+	m := r.Msg
+	if m.Level > uint32(event.Critical) {
+		return call.Errorf(call.Invalid, "level %d: the highest is %d", m.Level, event.Critical)
+	}
+	q := store.EventQuery{Level: int(m.Level), Open: m.Open}
+	if m.SinceMs > 0 {
+		q.Since = time.UnixMilli(m.SinceMs)
+	}
+	names, unknown, err := ek.names(ctx, m)
+	if err != nil {
+		return err
+	}
+	last, newer := ek.newestID()
+	rows, err := ek.newestEvents(ctx, q, last, names, m.After, m.Limit)
+	if err != nil {
+		return err
+	}
+	for page := range slices.Chunk(rows, eventPage) {
+		if err := out.Send(eventsPB(page)); err != nil {
+			return err
+		}
+	}
+	if err := out.Send(&apipb.EventsResponse{Unknown: unknown, Listed: true}); err != nil || !m.Follow {
+		return err
+	}
+	tick := time.NewTicker(serving.KeepaliveEvery)
+	defer tick.Stop()
+	q = store.EventQuery{Level: int(m.Level), After: last, Limit: eventPage}
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-ek.Stopping:
+			return call.Errorf(call.Unavailable, "the overlord stops")
+		case <-tick.C:
+			if err := out.Send(&apipb.EventsResponse{}); err != nil {
+				return err
+			}
+		case <-newer:
+			_, newer = ek.newestID()
+			if names, _, err = ek.names(ctx, m); err == nil {
+				err = ek.follow(ctx, &q, names, out)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// follow sends what came since.
+func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[string]bool, out *connect.ServerStream[apipb.EventsResponse]) error {
+	for {
+		rows, err := ek.Storage.DB.Events(ctx, *q)
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		q.After = rows[len(rows)-1].ID
+		if rows = among(rows, names); len(rows) == 0 {
+			continue
+		}
+		if err := out.Send(eventsPB(rows)); err != nil {
+			return err
+		}
+	}
+}
+
+// newestEvents returns the newest events up to an id, the oldest of them first.
+func (ek *Keeper) newestEvents(ctx context.Context, q store.EventQuery, last int64, names map[string]bool, after, limit uint64) ([]store.Event, error) {
+	if limit == 0 || limit > eventsMost {
+		limit = eventsMost
+	}
+	var out []store.Event
+	q.Until, q.Limit = last+1, eventPage
+	for uint64(len(out)) < limit {
+		rows, err := ek.Storage.DB.Events(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		if len(rows) > 0 {
+			q.Until = rows[len(rows)-1].ID
+		}
+		full := len(rows) == q.Limit
+		if at := slices.IndexFunc(rows, func(e store.Event) bool { return uint64(e.ID) <= after }); at >= 0 {
+			rows, full = rows[:at], false
+		}
+		out = append(out, among(rows, names)...)
+		if !full {
+			break
+		}
+	}
+	out = out[:min(uint64(len(out)), limit)]
+	slices.Reverse(out)
+	return out, nil
+}
+
+// names returns the machines that a request is about, those below sub-overlords among
+// them; nil: all.
+func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[string]bool, unknown string, err error) {
+	if (m.Target == "" || m.Target == "*") && m.Exclude == "" {
+		return nil, "", nil
+	}
+	e, err := targets.ParseTarget(cmp.Or(m.Target, "*"), m.Exclude)
+	if err != nil {
+		return nil, "", err
+	}
+	groups, err := ek.targets.Lookup(ctx, e.Groups())
+	if err != nil {
+		return nil, "", err
+	}
+	lists, err := ek.Storage.DB.EventMachines(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	known := slices.Clone(ek.Fleet.Names())
+	for _, folded := range lists {
+		if len(known) < call.MaxMachines {
+			some, _ := target.Unfold(folded) // a sub-overlord may have sent anything
+			known = append(known, some...)
+		}
+	}
+	slices.Sort(known)
+	res, err := e.Resolve(target.Env{Known: slices.Compact(known), Group: groups.Get})
+	if err != nil {
+		return nil, "", call.Errorf(call.Invalid, "%v", err)
+	}
+	names = make(map[string]bool, len(res.Names))
+	for _, n := range res.Names {
+		names[n] = true
+	}
+	return names, target.Fold(res.Unknown), nil
+}
+
+func among(rows []store.Event, names map[string]bool) []store.Event {
+	if names == nil {
+		return rows
+	}
+	return slices.DeleteFunc(rows, func(e store.Event) bool {
+		if e.Machines != "" {
+			for name := range names {
+				if target.Contains(e.Machines, name) {
+					return false
+				}
+			}
+		}
+		return !names[e.Machine]
+	})
+}
+
+func eventsPB(rows []store.Event) *apipb.EventsResponse {
+	out := &apipb.EventsResponse{Events: make([]*apipb.Event, len(rows))}
+	for i, r := range rows {
+		out.Events[i] = eventPB(r)
+	}
+	return out
+}

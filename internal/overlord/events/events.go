@@ -1,0 +1,373 @@
+// Package events keeps the events of machines and of the overlord itself, and runs their hooks.
+package events
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/event"
+	"dominion/internal/hook"
+	"dominion/internal/minion"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/internal/store"
+)
+
+// Bounds of the events that are kept. A sub-overlord speaks for many machines.
+const (
+	eventLife     = 90 * 24 * time.Hour // of those that are over
+	mostEvents    = 200_000
+	mostEventsOf  = 1000   // of one machine
+	mostEventsSub = 50_000 // that one sub-overlord passed up
+	maxFeed       = 64     // bytes of a feed's id
+)
+
+// Keeper stores events, and passes them on to hooks, watchers and the parent. It serves
+// dominion.v1.EventService.
+type Keeper struct {
+	*core.Core
+	Hooks *hook.Runner
+
+	targets                *targets.Resolver
+	hooksFailed, hooksLate prometheus.Counter
+
+	mu    sync.Mutex
+	last  int64         // id of the newest event
+	fresh chan struct{} // closed when there is a newer one
+	feed  string        // the id of our feed at the parent
+}
+
+// New returns a Keeper. Open reads its state.
+func New(co *core.Core, tr *targets.Resolver) *Keeper {
+	ek := &Keeper{
+		Core: co, targets: tr, fresh: make(chan struct{}),
+		hooksFailed: co.Counter("dominion_event_hooks_failed_total", "Events for which a hook failed."),
+		hooksLate:   co.Counter("dominion_event_hooks_skipped_total", "Events that no hook was told of, since they waited too long."),
+	}
+	co.Metrics.MustRegister(collector{ek})
+	return ek
+}
+
+// metaEvents names the text in which the store keeps how far it has a machine's feed of
+// events: the feed's id and the index up to which.
+func metaEvents(source string) string { return "events/" + source }
+
+// OwnSource is the source of events that this overlord raises itself. No machine has that name.
+const OwnSource = ""
+
+const noFeed = " 0" // how far it has the feed of a machine that was removed
+
+const metaFeed = "events_feed" // what the parent knows our events by
+
+func (ek *Keeper) Open(ctx context.Context) (err error) {
+	if ek.last, err = ek.Storage.DB.LastEvent(ctx); err != nil {
+		return err
+	}
+	ek.feed, err = ek.Storage.DB.Meta(ctx, metaFeed)
+	if errors.Is(err, store.ErrNotFound) {
+		ek.feed, err = ek.Storage.LogID(), nil
+	}
+	return err
+}
+
+// notify says that there are events up to an id.
+func (ek *Keeper) notify(id int64) {
+	ek.mu.Lock()
+	newer := id > ek.last
+	if newer {
+		ek.last = id
+		close(ek.fresh)
+		ek.fresh = make(chan struct{})
+	}
+	ek.mu.Unlock()
+	if newer && ek.Parent != nil {
+		ek.Parent.Agent.TellEvents()
+	}
+}
+
+// newestID returns the id of the newest event, and what is closed when there is a newer one.
+func (ek *Keeper) newestID() (last int64, newer <-chan struct{}) {
+	ek.mu.Lock()
+	defer ek.mu.Unlock()
+	return ek.last, ek.fresh
+}
+
+// Receive stores what a machine, or a sub-overlord, says has happened. Each event is stored
+// once: how far its feed came is kept in the same transaction. Who brought it is known by
+// the session; only a sub-overlord may speak for others, and the way shows that it did.
+func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (session.EventsResult, error) {
+	in, err := readEvents(peer, raw)
+	if err != nil {
+		return session.EventsResult{}, err
+	}
+	db, now := ek.Storage.DB, time.Now()
+	if len(in.Events) > 0 {
+		most := int64(mostEventsOf)
+		if peer.Role == pki.Overlord {
+			most = mostEventsSub
+		}
+		n, err := db.CountEvents(ctx, peer.Name, now.Add(-time.Hour))
+		if err != nil {
+			return session.EventsResult{}, err
+		}
+		if n+int64(len(in.Events)) > most {
+			return session.EventsResult{}, call.Errorf(call.Busy, "%d events came from here within an hour; at most %d are taken", n, most)
+		}
+	}
+	var next, last int64
+	err = db.Update(ctx, func(tx *store.Tx) error {
+		known, err := tx.Meta(ctx, metaEvents(peer.Name))
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		feed, at, _ := strings.Cut(known, " ")
+		if next = 0; feed == in.Feed {
+			if next, err = strconv.ParseInt(at, 10, 64); err != nil {
+				return fmt.Errorf("read how far the events of %s came: %w", peer.Name, err)
+			}
+		} else if err := tx.CloseEvents(ctx, peer.Name); err != nil { // the new one says how things stand
+			return err
+		}
+		for _, one := range in.Events {
+			if one.Index < next {
+				continue
+			}
+			id, err := tx.AddEvent(ctx, storedEvent(peer, one, now))
+			if err != nil {
+				return err
+			}
+			next, last = one.Index+1, max(last, id)
+		}
+		return tx.SetMeta(ctx, metaEvents(peer.Name), in.Feed+" "+strconv.FormatInt(next, 10))
+	})
+	if err != nil {
+		return session.EventsResult{}, err
+	}
+	ek.notify(last)
+	return session.EventsResult{Next: next}, nil
+}
+
+// readEvents reads and checks what a peer, which may lie, has sent.
+func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
+	var in session.EventsArgs
+	if err := json.Unmarshal(raw, &in); err != nil {
+		return in, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	if in.Feed == "" || len(in.Feed) > maxFeed || strings.ContainsAny(in.Feed, " \n") || len(in.Events) > session.MaxEvents {
+		return in, call.Errorf(call.Invalid, "%d events of a feed with an id of %d bytes", len(in.Events), len(in.Feed))
+	}
+	before := int64(-1)
+	for i := range in.Events {
+		one := &in.Events[i]
+		if err := one.Check(); err != nil {
+			return in, call.Errorf(call.Invalid, "event %d: %v", one.Index, err)
+		}
+		if one.Index <= before || one.Machine != "" && peer.Role != pki.Overlord {
+			return in, call.Errorf(call.Invalid, "event %d is out of order, or of another machine", one.Index)
+		}
+		before = one.Index
+		// With the peer in its way it may be too far off for our own parent, which would
+		// then take nothing that comes after it.
+		if up := eventUp(storedEvent(peer, *one, one.Time)); up.Check() != nil {
+			return in, call.Errorf(call.Invalid, "event %d: %v", one.Index, up.Check())
+		}
+	}
+	return in, nil
+}
+
+func storedEvent(peer pki.Identity, e event.Event, now time.Time) store.Event {
+	out := store.Event{
+		Source: peer.Name, Machine: peer.Name, Name: e.Name, Level: int(e.Level), Text: e.Text, Value: e.Value, Time: e.Time, Since: e.Since, Received: now, Machines: e.Machines,
+	}
+	if e.Machine != "" {
+		out.Machine, out.Way = e.Machine, strings.TrimSuffix(peer.Name+"/"+e.Way, "/")
+	}
+	return out
+}
+
+// Prune removes what is beyond the bounds.
+func (ek *Keeper) Prune(ctx context.Context) {
+	db := ek.Storage.DB
+	bounds := store.EventBounds{Most: mostEvents}
+	if now, sure := ek.TrustedTime(); sure {
+		bounds.Before = now.Add(-eventLife)
+	}
+	sources, err := db.EventSources(ctx, mostEventsOf)
+	if err == nil {
+		err = db.Update(ctx, func(tx *store.Tx) error {
+			for _, s := range sources {
+				most := int64(mostEventsOf)
+				if st, ok := ek.Fleet.State(s); ok && st.Sub || s == OwnSource {
+					most = mostEventsSub
+				}
+				if err := tx.PruneEventsOf(ctx, s, most); err != nil {
+					return err
+				}
+			}
+			return tx.PruneEvents(ctx, bounds)
+		})
+	}
+	if err != nil && ctx.Err() == nil {
+		ek.Log.Warn("old events not removed", "error", err)
+	}
+}
+
+// CloseAllOf ends the events of a machine, or a sub-overlord, that was removed: by other
+// events, so that whoever was told of the beginning is told of the end. Should it come back
+// with its feed, it is asked for all of that: what has not changed there is then open again.
+func (ek *Keeper) CloseAllOf(source string) {
+	var last int64
+	now := time.Now()
+	err := ek.Storage.DB.Update(ek.Life, func(tx *store.Tx) error {
+		rows, err := tx.OpenEventsOf(ek.Life, source)
+		if err == nil {
+			rows, err = withOwn(ek.Life, tx, rows, source)
+		}
+		if err != nil || len(rows) == 0 {
+			return err
+		}
+		for _, r := range rows {
+			r.Level, r.Text, r.Value, r.Time, r.Since, r.Received = int(event.OK), source+" was removed from this overlord", "", now, now, now
+			if last, err = tx.AddEvent(ek.Life, r); err != nil {
+				return err
+			}
+		}
+		return tx.SetMeta(ek.Life, metaEvents(source), noFeed)
+	})
+	if err != nil {
+		ek.Log.Warn("events of a machine that is gone stay open", "machine", source, "error", err)
+		return
+	}
+	ek.notify(last)
+}
+
+// RaiseOwn stores events about this overlord itself. For its parent they are those of the machine
+// that it is there.
+func (ek *Keeper) RaiseOwn(ctx context.Context, news []store.Event, now time.Time) error {
+	for i := range news {
+		news[i].Source, news[i].Machine, news[i].Time, news[i].Received = ek.Config.Name, ek.Config.Name, now, now
+	}
+	return ek.Raise(ctx, news)
+}
+
+// Raise stores events that this overlord has found itself.
+func (ek *Keeper) Raise(ctx context.Context, events []store.Event) error {
+	if len(events) == 0 {
+		return nil
+	}
+	var last int64
+	err := ek.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		for _, one := range events {
+			id, err := tx.AddEvent(ctx, one)
+			if err != nil {
+				return err
+			}
+			last = max(last, id)
+		}
+		return nil
+	})
+	if err == nil {
+		ek.notify(last)
+	}
+	return err
+}
+
+// parentFeed is the feed of all events here, which the agent inside a sub-overlord gives to
+// the parent.
+type parentFeed struct{ e *Keeper }
+
+// ParentFeed returns the feed for the embedded agent.
+func (ek *Keeper) ParentFeed() minion.Feed { return parentFeed{ek} }
+
+// Feed implements minion.Feed.
+func (u parentFeed) Feed() (id string, next int64) {
+	u.e.mu.Lock()
+	defer u.e.mu.Unlock()
+	return u.e.feed, u.e.last + 1
+}
+
+// Read implements minion.Feed.
+func (u parentFeed) Read(from int64, n int) ([]event.Event, error) {
+	rows, err := u.e.Storage.DB.Events(u.e.Life, store.EventQuery{After: from - 1, Limit: n})
+	out := make([]event.Event, len(rows))
+	for i, r := range rows {
+		if out[i] = eventUp(r); r.Source == u.e.Config.Name {
+			out[i].Machine = ""
+		}
+	}
+	return out, err
+}
+
+// eventUp is an event as a parent gets it.
+func eventUp(e store.Event) event.Event {
+	return event.Event{
+		Index: e.ID, Name: e.Name, Level: event.Level(e.Level), Text: e.Text, Value: e.Value, Time: e.Time.UTC(), Since: e.Since.UTC(), Machine: e.Machine, Way: e.Way, Machines: e.Machines,
+	}
+}
+
+// Renew implements minion.Feed.
+func (u parentFeed) Renew() error {
+	id := u.e.Storage.LogID() + "+" + strconv.FormatInt(time.Now().Unix(), 36)
+	if err := u.e.Storage.DB.Update(u.e.Life, func(tx *store.Tx) error { return tx.SetMeta(u.e.Life, metaFeed, id) }); err != nil {
+		return err
+	}
+	u.e.mu.Lock()
+	defer u.e.mu.Unlock()
+	u.e.feed = id
+	return nil
+}
+
+func eventPB(e store.Event) *apipb.Event {
+	return &apipb.Event{
+		Id: uint64(e.ID), Machine: e.Machine, Way: e.Way, Name: e.Name, Level: uint32(e.Level), Open: e.Open, Text: e.Text, Value: e.Value,
+		TimeMs: apipb.Millis(e.Time), SinceMs: apipb.Millis(e.Since), ReceivedMs: apipb.Millis(e.Received), Machines: e.Machines,
+	}
+}
+
+// collector counts the events that are open when it is asked.
+type collector struct{ ek *Keeper }
+
+func openDesc() *prometheus.Desc {
+	return prometheus.NewDesc("dominion_events_open", "Rules of machines whose state is not ok.", []string{"level"}, nil)
+}
+
+// Describe implements prometheus.Collector.
+func (collector) Describe(out chan<- *prometheus.Desc) { out <- openDesc() }
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(c.ek.Life, core.CollectTime)
+	defer cancel()
+	open, err := c.ek.Storage.DB.OpenEvents(ctx)
+	if err != nil {
+		c.ek.Log.Warn("open events not counted", "error", err) // an invalid metric would take the others with it
+		return
+	}
+	for l := event.Warning; l <= event.Critical; l++ {
+		out <- prometheus.MustNewConstMetric(openDesc(), prometheus.GaugeValue, float64(open[int(l)]), l.String())
+	}
+}
+
+// withOwn adds the open event about a machine's refusal. Presence ends its own events.
+func withOwn(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
+	own, err := tx.OpenEventsOf(ctx, OwnSource)
+	for _, r := range own {
+		if r.Machine == machine && r.Name == fleet.RefusalEvent {
+			rows = append(rows, r)
+		}
+	}
+	return rows, err
+}

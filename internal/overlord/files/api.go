@@ -1,0 +1,168 @@
+package files
+
+import (
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"time"
+
+	"dominion/api/apierr"
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/modules/command"
+	"dominion/internal/modules/copy"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/truncate"
+)
+
+// uploadPatience is how long an operator who sends a file may send nothing.
+const uploadPatience = time.Minute
+
+// Handler serves it, to operators alone: guard is before it.
+func (sv *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	handle := func(pattern string, f func(w http.ResponseWriter, r *http.Request) (any, error)) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			out, err := any(nil), sv.maySend(r)
+			if err == nil {
+				out, err = f(w, r)
+			}
+			sv.writeAnswer(w, r, out, err)
+		})
+	}
+	handle("GET "+serving.PathFiles+"blobs/{digest}", sv.has)
+	handle("GET "+serving.PathFiles+"sizes/{size}", sv.hasSize)
+	handle("GET "+serving.PathFiles+"uploads/{id}", sv.received)
+	handle("PUT "+serving.PathFiles+"uploads/{id}", sv.receive)
+	handle("POST "+serving.PathFiles+"uploads/{id}", sv.commit)
+	return mux
+}
+
+// maySend says why a caller may not send files: only who may copy to some machine may.
+func (sv *Service) maySend(r *http.Request) error {
+	c := caller.From(r.Context())
+	if c.Local || sv.access.Policy().Somewhere(c.Name, copy.MethodPut) || sv.access.Policy().Somewhere(c.Name, command.MethodScript) {
+		return nil
+	}
+	sv.access.AuditDenied(r.Context(), c, copy.MethodPut, "", "policy, for sending a file")
+	return call.Errorf(call.Denied, "operator %q may not call %s on any machine", c.Name, copy.MethodPut)
+}
+
+// fileError is the answer to a request that fails.
+type fileError struct {
+	Code   uint32 `json:"code"` // call.Code
+	Detail string `json:"detail"`
+}
+
+func (sv *Service) writeAnswer(w http.ResponseWriter, r *http.Request, out any, err error) {
+	status := http.StatusOK
+	if err != nil {
+		e, internal := apierr.ToPeer(err)
+		if internal {
+			sv.Log.Error("file not taken", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
+		}
+		status, out = http.StatusConflict, fileError{Code: uint32(call.CodeOf(err)), Detail: e.Message()}
+	}
+	b, err := json.Marshal(out)
+	if err != nil {
+		b = []byte("{}") // these types have no such value
+	}
+	h := w.Header()
+	h.Set("Content-Type", "application/json")
+	h.Set("Content-Length", strconv.Itoa(len(b)))
+	w.WriteHeader(status)
+	_, _ = w.Write(b) // who left does not need it
+}
+
+// HaveFile says how much of a file the overlord has.
+type haveFile struct {
+	Have int64 `json:"have"`           // bytes
+	All  bool  `json:"all,omitempty"`  // that is the whole file
+	Some bool  `json:"some,omitempty"` // there is a file of that size
+}
+
+func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
+	d, err := blob.ParseDigest(r.PathValue("digest"))
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	n, ok := sv.Blobs.Has(d)
+	return haveFile{Have: n, All: ok}, nil
+}
+
+func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {
+	n, err := strconv.ParseInt(r.PathValue("size"), 10, 64)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "the size is not a number")
+	}
+	return haveFile{Some: sv.Blobs.HasSize(n)}, nil
+}
+
+// uploadID reads the number of an upload, which is another one for each operator.
+func uploadID(r *http.Request) (id blob.UploadID, err error) {
+	b, err := hex.DecodeString(r.PathValue("id"))
+	if err != nil || len(b) != len(id) {
+		return id, call.Errorf(call.Invalid, "the upload's number is not %d hexadecimal digits", 2*len(id))
+	}
+	return blob.UploadOf(caller.From(r.Context()).Name, b), nil
+}
+
+func (sv *Service) received(_ http.ResponseWriter, r *http.Request) (any, error) {
+	id, err := uploadID(r)
+	if err != nil {
+		return nil, err
+	}
+	return haveFile{Have: sv.Blobs.Received(id)}, nil
+}
+
+func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) {
+	id, err := uploadID(r)
+	if err != nil {
+		return nil, err
+	}
+	offset, err := strconv.ParseInt(r.URL.Query().Get("offset"), 10, 64)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "the offset is not a number")
+	}
+	owner := ""
+	if c := caller.From(r.Context()); !c.Local {
+		owner = c.Name
+	}
+	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
+	if errors.Is(err, blob.ErrNoRoom) { // as busy, a client would send it all again
+		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", serving.ErrorText(err))
+	}
+	return haveFile{Have: n}, err
+}
+
+func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
+	id, err := uploadID(r)
+	if err != nil {
+		return nil, err
+	}
+	d, err := blob.ParseDigest(r.URL.Query().Get("digest"))
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	size, err := strconv.ParseInt(r.URL.Query().Get("size"), 10, 64)
+	if err != nil || size < 0 {
+		return nil, call.Errorf(call.Invalid, "the size is not a number")
+	}
+	return haveFile{Have: size, All: true}, sv.Blobs.Commit(id, d, size)
+}
+
+// idleReader reads a body as long as something comes now and then.
+type idleReader struct {
+	io.Reader
+	control *http.ResponseController
+}
+
+// Read implements io.Reader.
+func (s *idleReader) Read(p []byte) (int, error) {
+	_ = s.control.SetReadDeadline(time.Now().Add(uploadPatience)) // both protocols can
+	return s.Reader.Read(p)
+}

@@ -1,0 +1,240 @@
+// Package files passes files on by their digest: from operators to machines and sub-overlords.
+package files
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dominion/api/fleetpb"
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// dirBlobs is the directory of files by digest, in the state directory.
+const dirBlobs = "blobs"
+
+// Bounds of what is sent by session.blob.
+const (
+	maxSending    = 1024 // streams at once
+	maxSendingSub = 64   // of these, to one sub-overlord
+	maxSendingOne = 4    // and to one machine
+	blobChunk     = 64 << 10
+)
+
+// Service takes files from operators, and sends them to the machines that may read them.
+type Service struct {
+	*core.Core
+	Blobs *blob.Store // nil before Open
+
+	// Readable returns the copies that the open jobs of an order let a peer read.
+	Readable func(order call.JobID, peer pki.Identity) []*Copy
+	// OpenNodeFile opens a file of provisioning that a sub-overlord was granted.
+	OpenNodeFile func(ctx context.Context, peer, path string, d blob.Digest) (io.ReadSeekCloser, int64, error)
+
+	access    *access.Control
+	sentBytes prometheus.Counter
+	buffers   sync.Pool // *[blobChunk]byte
+
+	mu      sync.Mutex // covers what follows
+	all     int        // streams that are sent
+	sending map[string]int
+	grants  map[grantKey]grant
+	copies  map[blob.Digest]*Copy
+}
+
+// New returns a Service. The caller sets Readable and OpenNodeFile.
+func New(co *core.Core, ac *access.Control) *Service {
+	return &Service{
+		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
+		buffers: sync.Pool{New: func() any { return new([blobChunk]byte) }},
+		sending: make(map[string]int), grants: make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
+	}
+}
+
+// grantKey is one file in the hands of a sub-overlord.
+type grantKey struct {
+	peer   string
+	digest blob.Digest
+}
+
+// grant says for how long, and what the file is called here.
+type grant struct {
+	path  string
+	until time.Time
+}
+
+// Bounds of grants.
+const (
+	grantLife = time.Hour
+	maxGrants = 16_384
+)
+
+// Open opens the directory of files by digest.
+func (sv *Service) Open() (err error) {
+	dir := filepath.Join(sv.Dir.Path(), dirBlobs)
+	sv.Blobs, err = blob.Open(dir, blob.Options{Max: int64(sv.Config.Blobs.Max), Disk: blobDisk{dir, int64(sv.Config.Blobs.KeepFree)}, Log: sv.Log})
+	return err
+}
+
+func (sv *Service) Close() error {
+	if sv.Blobs == nil {
+		return nil
+	}
+	return sv.Blobs.Close()
+}
+
+// Grant lets a sub-overlord read a file for some time.
+func (sv *Service) Grant(peer, path string, d blob.Digest) {
+	now := time.Now()
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	if len(sv.grants) >= maxGrants {
+		for k, g := range sv.grants {
+			if now.After(g.until) {
+				delete(sv.grants, k)
+			}
+		}
+		if len(sv.grants) >= maxGrants { // who needs one asks again
+			clear(sv.grants)
+		}
+	}
+	sv.grants[grantKey{peer, d}] = grant{path, now.Add(grantLife)}
+}
+
+func (sv *Service) granted(peer string, d blob.Digest) (path string, ok bool) {
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	g, ok := sv.grants[grantKey{peer, d}]
+	return g.path, ok && time.Now().Before(g.until)
+}
+
+// enter takes a place for a stream, which leave gives back.
+func (sv *Service) enter(peer pki.Identity) (leave func(), err error) {
+	limit := maxSendingOne
+	if peer.Role == pki.Overlord {
+		limit = maxSendingSub
+	}
+	sv.mu.Lock()
+	defer sv.mu.Unlock()
+	if sv.all >= maxSending || sv.sending[peer.Name] >= limit {
+		return nil, call.Errorf(call.Busy, "too many files are sent at once: %d in all, %d to %s", sv.all, sv.sending[peer.Name], peer.Name)
+	}
+	sv.all++
+	sv.sending[peer.Name]++
+	return func() {
+		sv.mu.Lock()
+		defer sv.mu.Unlock()
+		sv.all--
+		if sv.sending[peer.Name]--; sv.sending[peer.Name] == 0 {
+			delete(sv.sending, peer.Name)
+		}
+	}, nil
+}
+
+// sendRequested sends what is asked for, from the offset on.
+func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uint64, args []byte) error {
+	var in session.BlobArgs
+	if err := json.Unmarshal(args, &in); err != nil {
+		return call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	d, err := blob.ParseDigest(in.Digest)
+	if err != nil {
+		return call.Errorf(call.Invalid, "%v", err)
+	}
+	file, size, err := sv.openFor(ctx, s.Peer(), d, in.Job)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if in.Offset < 0 || in.Offset > size {
+		return call.Errorf(call.Invalid, "offset %d of %d bytes", in.Offset, size)
+	}
+	if _, err := file.Seek(in.Offset, io.SeekStart); err != nil {
+		return err
+	}
+	over := make(chan struct{})
+	defer close(over)
+	go func() { // ends with this answer: a file that is still on its way must not be waited for then
+		select {
+		case <-s.Done():
+			file.Close()
+		case <-over:
+		}
+	}()
+	return sv.send(ctx, s, id, file, size-in.Offset)
+}
+
+// openFor opens a file that a peer may read now; everything else is denied.
+func (sv *Service) openFor(ctx context.Context, peer pki.Identity, d blob.Digest, job string) (io.ReadSeekCloser, int64, error) {
+	if job != "" {
+		return sv.openCopied(ctx, peer, d, job)
+	}
+	path, ok := sv.granted(peer.Name, d)
+	if peer.Role != pki.Overlord || !ok {
+		return nil, 0, call.Errorf(call.Denied, "%s may not read %s now", peer, d)
+	}
+	return sv.OpenNodeFile(ctx, peer.Name, path, d)
+}
+
+// send sends the rest of a file as a stream of a call.
+func (sv *Service) send(ctx context.Context, s *session.Session, id uint64, from io.Reader, rest int64) error {
+	st, err := s.Open(ctx, id, session.BlobStream)
+	if err != nil {
+		return err
+	}
+	buf, _ := sv.buffers.Get().(*[blobChunk]byte)
+	defer sv.buffers.Put(buf)
+	for rest > 0 {
+		n, err := from.Read(buf[:min(rest, blobChunk)])
+		if n > 0 {
+			sv.sentBytes.Add(float64(n))                 // first: whoever has it all finds it counted
+			if _, err := st.Write(buf[:n]); err != nil { // the peer left, or wants no more
+				st.CloseWithReason("not sent")
+				return call.Errorf(call.Cancelled, "%v", err)
+			}
+			rest -= int64(n)
+		}
+		if err != nil && rest > 0 {
+			st.CloseWithReason("it cannot be read to its end")
+			if errors.Is(err, io.EOF) {
+				err = io.ErrUnexpectedEOF
+			}
+			return errCutOff(err)
+		}
+	}
+	return st.Close()
+}
+
+// errCutOff is what a machine is told of a file that cannot be read to its end.
+func errCutOff(err error) error {
+	if call.CodeOf(err) == call.Internal {
+		return call.Errorf(call.Unavailable, "the file cannot be read to its end: %v", err)
+	}
+	return fmt.Errorf("the file cannot be read to its end: %w", err)
+}
+
+// ServeBlob answers a machine that asks for a file's bytes. It is not counted with what
+// machines ask else: there may be many files.
+func (sv *Service) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
+	leave, err := sv.enter(s.Peer())
+	if err != nil {
+		sv.Reply(s, id, nil, err)
+		return
+	}
+	sv.Background.Go(func() {
+		defer leave()
+		sv.Reply(s, id, struct{}{}, sv.sendRequested(sv.Life, s, id, c.Args))
+	})
+}

@@ -1,0 +1,25 @@
+package files
+
+import (
+	"cmp"
+	"math"
+
+	"dominion/internal/diskfree"
+)
+
+const keepFreeLeast = 1 << 30 // bytes that files leave free for the store, or a tenth of the disk
+
+// blobDisk is the disk under the directory of files.
+type blobDisk struct {
+	dir      string
+	keepFree int64 // 0: the default
+}
+
+// Spare implements blob.Disk.
+func (d blobDisk) Spare() int64 {
+	free, total, ok := diskfree.Of(d.dir)
+	if !ok {
+		return math.MaxInt64 / 2
+	}
+	return free - cmp.Or(d.keepFree, max(total/10, keepFreeLeast))
+}

@@ -1,0 +1,136 @@
+package fleet
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/session"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// ExpectRestart notes machines that have answered reboot.now before their restart.
+func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
+	if p.Order.Method != "reboot.now" {
+		return
+	}
+	var in struct {
+		Delay  string `json:"delay"`
+		Wait   bool   `json:"wait"`
+		DryRun bool   `json:"dry_run"`
+	}
+	if json.Unmarshal(p.Args, &in) != nil || in.Wait || in.DryRun {
+		return
+	}
+	delay, _ := time.ParseDuration(in.Delay) // none, if it was left out
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, name := range names {
+		if m := f.known[name]; m != nil {
+			m.Restart = time.Now().Add(delay)
+		}
+	}
+}
+
+// Absent yields the machines that have lost their session. It holds the read lock meanwhile.
+func (f *Fleet) Absent(yield func(name string, m *State) bool) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	for name, m := range f.known {
+		if m.Session == nil && !m.Since.IsZero() && !yield(name, m) {
+			return
+		}
+	}
+}
+
+// EndReason says why a session ended, for people.
+func EndReason(err error) string {
+	if errors.Is(err, session.ErrDead) {
+		return "no heartbeat for " + session.DeadAfter.String()
+	}
+	if g, ok := errors.AsType[*session.Goaway](err); ok {
+		if g.Code == call.Unavailable {
+			return "agent stopped"
+		}
+		return "agent left: " + truncate.Line(g.Reason, MaxRefusal)
+	}
+	if e, ok := errors.AsType[*call.Error](err); ok && e.Code != call.SessionLost {
+		return truncate.Line(e.Detail, MaxRefusal)
+	}
+	return "connection lost"
+}
+
+// AwayText returns "away since 04:19 UTC (agent stopped)".
+func AwayText(since, now time.Time, why string) string {
+	layout := "15:04 UTC"
+	if since.UTC().Format(time.DateOnly) != now.UTC().Format(time.DateOnly) {
+		layout = time.DateOnly + " " + layout
+	}
+	return fmt.Sprintf("away since %s (%s)", since.UTC().Format(layout), why)
+}
+
+// AddPresence names in a status the machines that are away or cloned.
+func (f *Fleet) AddPresence(out *apipb.StatusResponse) {
+	const named = 10
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	out.Away = uint64(len(f.known) - f.up)
+	var away []string
+	for i := 0; i < len(f.names) && len(away) < min(named, int(out.Away)); i++ {
+		if f.known[f.names[i]].Session == nil {
+			away = append(away, f.names[i])
+		}
+	}
+	out.AwayNames, out.ClonedNames = target.Fold(away), target.Fold(slices.Collect(maps.Keys(f.clones)))
+}
+
+// Restore sets when and why machines left, and which are cloned, from the store. It returns the
+// machines whose session ended with the last process, which was alive at that Unix millisecond.
+func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (cut []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, r := range rows {
+		if m := f.known[r.Name]; m != nil && !r.LastSeen.IsZero() {
+			if m.Since, m.Reason = r.LastSeen, r.Away; r.Away == "" {
+				m.Since, m.Reason = time.UnixMilli(max(alive, apipb.Millis(r.LastSeen))), "not connected since the overlord started"
+				cut = append(cut, r.Name)
+			}
+		}
+	}
+	for _, e := range open {
+		if m := f.known[e.Machine]; m != nil && e.Name == cloneEvent {
+			f.clones[e.Machine] = &clone{key: e.Value, text: e.Text, seen: time.Now()}
+		}
+	}
+	return cut
+}
+
+// AwayOf returns those of a plan that have no session, if the order waits for them.
+func (f *Fleet) AwayOf(p *job.Plan) []string {
+	if !p.Wait {
+		return nil
+	}
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	out := make(map[string]bool)
+	add := func(name string) {
+		if m := f.known[name]; m != nil && m.Session == nil {
+			out[name] = true
+		}
+	}
+	for _, n := range p.Machines() {
+		add(n)
+	}
+	for _, b := range p.Reach.GetBelow() {
+		add(b.Name)
+	}
+	return slices.Sorted(maps.Keys(out))
+}

@@ -1,0 +1,146 @@
+package fleet
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dominion/internal/session"
+)
+
+// maxDialling bounds the connections that are being made at a time.
+const maxDialling = 64
+
+// settled is how long a session has lasted after whose end a machine is dialled at once: an
+// agent that has a fresh certificate may end its session to show it.
+const settled = time.Minute
+
+// Dialer keeps sessions with the minions that have an address to be dialled.
+type Dialer struct {
+	addresses func() map[string]string // of those minions, by name
+	connected func(name string) bool   // has a session, whoever dialled
+	connect   func(ctx context.Context, name, addr string) (serve func(), err error)
+
+	wake   chan struct{} // one: an address changed or a session ended
+	news   chan dialNews
+	next   map[string]*attempt
+	inHand int // connections being made
+}
+
+// dialNews is how far an attempt has come.
+type dialNews struct {
+	name   string
+	made   bool // the connection is made, or could not be
+	over   bool // so is the session
+	lasted bool // longer than settled
+}
+
+// attempt is how dialling one minion fares. The dialer's goroutine owns it.
+type attempt struct {
+	backoff session.Backoff
+	due     time.Time
+	busy    bool
+}
+
+// NewDialer returns a dialer for the machines of f that have an address.
+func NewDialer(f *Fleet, connect func(ctx context.Context, name, addr string) (serve func(), err error)) *Dialer {
+	return &Dialer{
+		addresses: f.dialled, connected: func(name string) bool { return f.Session(name) != nil }, connect: connect,
+		wake: make(chan struct{}, 1), news: make(chan dialNews), next: make(map[string]*attempt),
+	}
+}
+
+// Wake makes the dialer see what has changed.
+func (d *Dialer) Wake() {
+	select {
+	case d.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run dials until ctx ends; it returns when every attempt, and every session
+// that came of one, has ended.
+func (d *Dialer) Run(ctx context.Context) error {
+	var attempts sync.WaitGroup
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			done := make(chan struct{})
+			go func() { // ends with the attempts
+				for range d.news {
+				}
+				close(done)
+			}()
+			attempts.Wait()
+			close(d.news)
+			<-done
+			return nil
+		case <-d.wake:
+		case <-timer.C:
+		case n := <-d.news:
+			d.hear(n)
+		}
+		timer.Reset(d.start(ctx, &attempts))
+	}
+}
+
+func (d *Dialer) hear(n dialNews) {
+	a := d.next[n.name]
+	if n.made {
+		d.inHand--
+	}
+	if n.over {
+		a.busy = false
+		if a.due = time.Now(); !n.lasted {
+			a.due = a.due.Add(a.backoff.Next())
+		}
+	}
+}
+
+// start begins the attempts that are due and says when to look again.
+func (d *Dialer) start(ctx context.Context, attempts *sync.WaitGroup) time.Duration {
+	wait := time.Minute
+	addresses := d.addresses()
+	for name, a := range d.next {
+		if addresses[name] == "" && !a.busy {
+			delete(d.next, name)
+		}
+	}
+	for name, addr := range addresses {
+		a := d.next[name]
+		if a == nil {
+			a = new(attempt)
+			d.next[name] = a
+		}
+		if a.busy || d.connected(name) {
+			continue
+		}
+		if due := time.Until(a.due); due > 0 {
+			wait = min(wait, due)
+			continue
+		}
+		if d.inHand >= maxDialling {
+			continue // the next connection made, or not, brings us back
+		}
+		a.busy = true
+		d.inHand++
+		attempts.Go(func() { d.session(ctx, name, addr, &a.backoff) })
+	}
+	return wait
+}
+
+// session dials one minion and serves the session until it ends.
+func (d *Dialer) session(ctx context.Context, name, addr string, b *session.Backoff) {
+	serve, err := d.connect(ctx, name, addr)
+	if err != nil {
+		d.news <- dialNews{name: name, made: true, over: true}
+		return
+	}
+	b.Reset()
+	d.news <- dialNews{name: name, made: true}
+	began := time.Now()
+	serve()
+	d.news <- dialNews{name: name, over: true, lasted: time.Since(began) > settled}
+}

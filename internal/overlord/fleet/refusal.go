@@ -1,0 +1,196 @@
+package fleet
+
+import (
+	"fmt"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/event"
+	"dominion/internal/session"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// A machine that runs no order looks healthy: it has a session and answers a ping. So
+// the overlord keeps in mind what it hears of it, shows it, and raises an event.
+const (
+	refusalAfter = time.Minute // that a refusal lasts before there is an event: a clock may be set just after the start
+	RefusalEvent = "dominion.orders-refused"
+	maxRefusing  = 1000 // names in a status
+	MaxRefusal   = 400  // bytes of a machine's own words
+)
+
+// refusal is why a machine runs no order, as far as is known. fleet.mu covers it.
+type refusal struct {
+	audit      string        // why it does not accept the audit log; empty: it does
+	own        string        // why it runs no order that changes something, in its own words; empty: not known
+	ahead      time.Duration // its clock less this overlord's
+	birth      time.Time     // of its journal: it runs no older order that changes something
+	Since      time.Time     // when it was known first; zero: it refuses none
+	told       bool          // an event says so, and is open
+	TellsClock bool          // its agent tells its clock when it is asked
+}
+
+// Why says for people why orders are refused; empty: they are not.
+func (r *refusal) Why(now time.Time) string {
+	switch {
+	case r.ahead > call.Tolerance:
+		return fmt.Sprintf("refuses every order: its clock is %s ahead of this overlord's", r.ahead.Round(time.Second))
+	case r.ahead < -call.Tolerance:
+		return fmt.Sprintf("refuses every order: its clock is %s behind this overlord's", r.ahead.Abs().Round(time.Second))
+	case r.audit != "":
+		return "refuses every order, as it does not accept the audit log: " + r.audit
+	case r.own != "":
+		return "refuses every order that changes something: " + r.own
+	case r.birth.Sub(now) > call.Tolerance:
+		return "refuses every order that changes something until " + r.birth.UTC().Format(time.RFC3339) + ": its journal began when the clock was ahead"
+	}
+	return ""
+}
+
+// settle notes since when orders are refused.
+func (r *refusal) settle(now time.Time) {
+	switch refuses := r.Why(now) != ""; {
+	case !refuses:
+		r.Since = time.Time{}
+	case r.Since.IsZero():
+		r.Since = now
+	}
+}
+
+// aheadOf returns how far a clock that showed so many milliseconds is ahead; zero when it
+// was not told.
+func aheadOf(theirs int64, now time.Time) time.Duration {
+	if theirs == 0 {
+		return 0
+	}
+	return time.UnixMilli(theirs).Sub(now.Round(0))
+}
+
+func (f *Fleet) SetRefusal(s *session.Session, audit string, said session.CheckpointResult, now time.Time) (before, after refusal) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	m := f.known[s.Peer().Name]
+	if m == nil || m.Session != s {
+		return before, after
+	}
+	before = m.Refusal
+	m.Refusal.audit, m.Refusal.own = audit, truncate.Line(said.Refuses, MaxRefusal)
+	if said.TimeMs != 0 { // released agents do not tell it
+		m.Refusal.ahead, m.Refusal.TellsClock = aheadOf(said.TimeMs, now), true
+	}
+	m.Refusal.settle(now)
+	return before, m.Refusal
+}
+
+// ClearRefusal notes that a machine has run an order.
+func (f *Fleet) ClearRefusal(s *session.Session, now time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.known[s.Peer().Name]; m != nil && m.Session == s {
+		m.Refusal.audit, m.Refusal.ahead = "", 0
+		m.Refusal.settle(now)
+	}
+}
+
+// DoubtfulSessions returns the sessions of the machines that refuse orders, or of which an event
+// says so.
+func (f *Fleet) DoubtfulSessions() []*session.Session {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	var out []*session.Session
+	for _, m := range f.known {
+		if m.Session != nil && m.Refusal.Doubtful() {
+			out = append(out, m.Session)
+		}
+	}
+	return out
+}
+
+func (r *refusal) Doubtful() bool { return r.told || !r.Since.IsZero() }
+
+// Refusing returns the sorted names of the connected machines that refuse orders.
+func (f *Fleet) Refusing() []string {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	var out []string
+	for _, n := range f.names {
+		if m := f.known[n]; m.Session != nil && !m.Refusal.Since.IsZero() {
+			out = append(out, n)
+		}
+	}
+	return out
+}
+
+// SetRefusalEvent notes whether an event about a machine's refusal is open.
+func (f *Fleet) SetRefusalEvent(name string, open bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if m := f.known[name]; m != nil {
+		m.Refusal.told = open
+	}
+}
+
+// Problem says what is wrong with a machine; empty: nothing is known. list is the number
+// of the revocation list here.
+func (m *State) Problem(now time.Time, list uint64) string {
+	if m.Session == nil {
+		return m.Reason
+	}
+
+	if why := m.Refusal.Why(now); why != "" {
+		return why
+	}
+	if theirs := m.Session.PeerHello().GetRevocationNumber(); theirs > list {
+		return fmt.Sprintf("learns no revocation: it has list %d, and this overlord has list %d", theirs, list)
+	}
+	return ""
+}
+
+// Event returns the event that is due, if one is.
+func (r *refusal) Event(machine string, now time.Time) (store.Event, bool) {
+	e := store.Event{Machine: machine, Name: RefusalEvent, Time: now, Since: now, Received: now}
+	switch {
+	case !r.told && !r.Since.IsZero() && now.Sub(r.Since) >= refusalAfter:
+		e.Level, e.Text, e.Since = int(event.Critical), truncate.Line(r.Why(now), event.MaxText), r.Since
+		return e, true
+	case r.told && r.Since.IsZero():
+		e.Level, e.Text = int(event.OK), "takes orders again"
+		return e, true
+	}
+	return e, false
+}
+
+// AddRefusals sets what a status says of machines that refuse orders.
+func (f *Fleet) AddRefusals(out *apipb.StatusResponse) {
+	names := f.Refusing()
+	out.Refusing = uint64(len(names))
+	out.RefusingNames = target.Fold(names[:min(len(names), maxRefusing)])
+}
+
+// When most machines refuse orders, it is the overlord that something is wrong with, such as its
+// clock: then it has one event, and not each machine.
+
+// leastMost is how many machines refuse orders before they can be most.
+const leastMost = 5
+
+// RefusedByMost says why more than half of the connected machines have refused orders for
+// a while; empty: they have not.
+func (f *Fleet) RefusedByMost(now time.Time) string {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	refuse, why := 0, ""
+	for _, n := range f.names {
+		if m := f.known[n]; m.Session != nil && !m.Refusal.Since.IsZero() && now.Sub(m.Refusal.Since) >= refusalAfter {
+			if refuse++; why == "" {
+				why = n + " " + m.Refusal.Why(now)
+			}
+		}
+	}
+	if refuse < leastMost || 2*refuse <= f.up {
+		return ""
+	}
+	return truncate.Line(fmt.Sprintf("%d of %d connected machines refuse orders; look at this overlord, and at its clock first: %s", refuse, f.up, why), event.MaxText)
+}

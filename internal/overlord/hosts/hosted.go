@@ -1,0 +1,200 @@
+package hosts
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"dominion/call"
+	"dominion/internal/minion"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/session"
+	"dominion/internal/truncate"
+	"dominion/module"
+	"dominion/target"
+)
+
+// fileHosted names, folded, the machines that run on the host of an overlord. The next start and
+// `dominion config check` read it.
+const fileHosted = "hosted"
+
+// hosted knows those machines. Root on one of them can take an overlord's keys.
+type hosted struct {
+	standbys sync.Map // netip.Addr of hosts that fetched the keys
+
+	mu       sync.Mutex
+	machines []string         // sorted
+	mapStamp routes.FileStamp // of the map that subs is from
+	subs     []string
+}
+
+// hostNames returns the names that an agent on a host of this overlord is likely to have.
+func hostNames(c settings.Config) []string {
+	own, _ := os.Hostname() // without one there are the others
+	short, _, _ := strings.Cut(own, ".")
+	first, _, _ := net.SplitHostPort(c.Join)
+	var out []string
+	for _, text := range append([]string{c.Name, own, short, first}, c.Names...) {
+		if name, err := call.ParseName(text); err == nil && net.ParseIP(text) == nil {
+			out = append(out, name)
+		}
+	}
+	return sortedSet(out)
+}
+
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// readHosted returns what fileHosted names. Before the first start there is nothing.
+func readHosted(state string) []string {
+	b, _ := os.ReadFile(filepath.Join(state, fileHosted))
+	names, _ := target.Unfold(strings.TrimSpace(string(b)))
+	return names
+}
+
+// onOurHost reports whether a session comes from a host of this overlord, or from a sub-overlord.
+func (hs *Host) onOurHost(s *session.Session, own map[netip.Addr]bool) bool {
+	var from netip.Addr
+	if a, ok := s.RemoteAddr().(*net.TCPAddr); ok {
+		from = a.AddrPort().Addr().Unmap()
+	}
+	_, standby := hs.hosted.standbys.Load(from)
+	return s.Peer().Role == pki.Overlord || from.IsLoopback() || own[from] || standby
+}
+
+// hostAddresses returns the addresses of this host, and of the one that it joined.
+func (hs *Host) hostAddresses() map[netip.Addr]bool {
+	own := make(map[netip.Addr]bool)
+	addrs, _ := net.InterfaceAddrs() // without them, loopback and names still count
+	for _, a := range addrs {
+		if p, err := netip.ParsePrefix(a.String()); err == nil {
+			own[p.Addr()] = true
+		}
+	}
+	if hs.joinedTo != nil {
+		own[serving.IPOf(hs.joinedTo.Address)] = true
+	}
+	return own
+}
+
+// subsInMap returns the sub-overlords at any depth; hosted.mu is held.
+func (hs *Host) subsInMap() []string {
+	h := &hs.hosted
+	if stamp, err := routes.StampOf(hs.routes.MapPath()); err == nil && stamp != h.mapStamp {
+		h.mapStamp, h.subs = stamp, nil
+		m, _ := hs.routes.ReadMap() // orders report a map that cannot be read
+		for _, n := range m.All() {
+			if len(n.Below) > 0 && n.Name != hs.Config.Name {
+				h.subs = append(h.subs, n.Name)
+			}
+		}
+	}
+	return h.subs
+}
+
+// FindHosted returns the machines on hosts of overlords, and warns when they have changed.
+func (hs *Host) FindHosted() []string {
+	h := &hs.hosted
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	now, names, own := slices.Clone(hs.subsInMap()), hostNames(hs.Config), hs.hostAddresses()
+	for _, name := range slices.Concat(h.machines, names) {
+		if m, enrolled := hs.Fleet.State(name); enrolled && (m.Session == nil || slices.Contains(names, name)) {
+			now = append(now, name)
+		}
+	}
+	for _, s := range hs.Fleet.Sessions() {
+		if hs.onOurHost(s, own) {
+			now = append(now, s.Peer().Name)
+		}
+	}
+	if now = sortedSet(now); !slices.Equal(now, h.machines) {
+		h.machines = now
+		if err := hs.Dir.ReplaceFile(fileHosted, []byte(target.Fold(now)+"\n")); err != nil {
+			hs.Log.Debug("machines on hosts of overlords not noted", "error", err)
+		}
+		hs.logPolicy(hostWarnings(hs.access.Policy(), hs.methods.Table, now, nil))
+	}
+	return now
+}
+
+// WarnOfPolicy logs what a policy that was just read gives away.
+func (hs *Host) WarnOfPolicy() {
+	hs.hosted.mu.Lock()
+	defer hs.hosted.mu.Unlock()
+	hs.logPolicy(hostWarnings(hs.access.Policy(), hs.methods.Table, hs.hosted.machines, hostNames(hs.Config)))
+}
+
+func (hs *Host) logPolicy(warnings []string) {
+	for _, w := range warnings {
+		hs.Log.Warn("the policy gives more than it says", "warning", w)
+	}
+}
+
+// PolicyWarnings is for status.
+func (hs *Host) PolicyWarnings() []string {
+	if hs.access.Policy() == nil {
+		return nil
+	}
+	return hostWarnings(hs.access.Policy(), hs.methods.Table, hs.FindHosted(), nil)
+}
+
+// hostWarnings names the lines that give the keys of an overlord away: on machines that are known
+// to run on its host, or else on names that an agent there is likely to have.
+func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string) (out []string) {
+	if p == nil {
+		return nil
+	}
+	methods := make(map[policy.Power][]string)
+	for _, s := range table.Schemas() {
+		power := policy.PowerOf(s.Name, s.Effect == module.Read)
+		methods[power] = append(methods[power], s.Name)
+	}
+	told := make(map[int]bool)
+	tell := func(machines []string, where string) {
+		for _, power := range []policy.Power{policy.Root, policy.Secrets} {
+			for _, g := range p.Grants(methods[power], machines) {
+				if told[g.Line] {
+					continue
+				}
+				told[g.Line] = true
+				out = append(out, fmt.Sprintf("policy line %d lets %s %s on the host of an overlord (%s%s) and take its keys, for example by %s; if that is not meant, take the host out of the line's targets",
+					g.Line, g.Operators, power, where, truncate.Bytes(target.Fold(g.Machines), 200), strings.Join(g.Methods[:min(3, len(g.Methods))], ", ")))
+			}
+		}
+	}
+	tell(known, "")
+	tell(likely, "if an agent runs there as ")
+	return out
+}
+
+// PolicyWarningsOf reads the policy of a configuration, and names the lines that give away the host
+// of an overlord. It starts nothing.
+func PolicyWarningsOf(c settings.Config) ([]string, error) {
+	c, err := c.WithDefaults()
+	if err != nil {
+		return nil, err
+	}
+	p, err := policy.Load(cmp.Or(c.Policy, filepath.Join(c.State, statedir.Policy)))
+	if err != nil {
+		return nil, err
+	}
+	table, err := module.NewTable(minion.Modules(nil, nil))
+	if err != nil {
+		return nil, err
+	}
+	return hostWarnings(p, table, readHosted(c.State), hostNames(c)), nil
+}

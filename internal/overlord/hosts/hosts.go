@@ -1,0 +1,39 @@
+// Package hosts lets several hosts run one overlord: they share keys, stand by and take over. It also
+// serves the install line, which names all hosts.
+package hosts
+
+import (
+	"crypto/tls"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+)
+
+// Host is this host among the hosts of one overlord.
+type Host struct {
+	*core.Core
+	Addresses *addressBook
+	Standby   *standbyServer // nil: no other host can have the store
+
+	access  *access.Control
+	methods *methods.Catalogue
+	routes  *routes.Router
+	serve   func(*tls.Conn)
+
+	hosted      hosted
+	joinedTo    *joined                   // where this host got its keys; nil: it is the first
+	joining     sync.Mutex                // held while another host gets the keys
+	askedKeys   atomic.Pointer[time.Time] // when one did last
+	contact     atomic.Pointer[rootContact]
+	keepingList sync.Mutex // held while SaveRevocations writes
+}
+
+// New returns a Host. serve runs the session of a machine that has waited for the takeover.
+func New(co *core.Core, ac *access.Control, m *methods.Catalogue, rt *routes.Router, serve func(*tls.Conn)) *Host {
+	return &Host{Core: co, access: ac, methods: m, routes: rt, serve: serve}
+}

@@ -1,0 +1,275 @@
+package hosts
+
+import (
+	"bytes"
+	"context"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+)
+
+// The root's key is on one host of an overlord. While that stands by, it renews the keys that
+// the hosts have in common, and signs the renewals that the active one passes to it. Both show
+// each other the overlord's own certificate. It has no store, so it grants nothing new.
+
+const (
+	pathRenew       = "/renew"      // of a host that stands by
+	fileRevocations = "revocations" // the newest list that the host of the root's key has seen
+
+	takeEvery = 10 * time.Minute // while active: keys that the host of the root's key has renewed
+	awayFor   = time.Hour        // without that host, then status says so
+
+	maxHops  = 4       // hosts that may pass a renewal on: each knows the one that it joined
+	maxRenew = 1 << 20 // bytes of a request to renew
+)
+
+// renewal is what the active host passes to that of the root's key.
+type renewal struct {
+	Cert        []byte        `json:"cert"`             // that is renewed, DER
+	CSR         []byte        `json:"csr"`              // PKCS#10, DER
+	Revocations []byte        `json:"revocations"`      // the newest list, signed; empty: none yet
+	Revoke      []pki.Revoked `json:"revoke,omitempty"` // in place of Cert and CSR: renew the list, with these entries
+	Hops        int           `json:"hops"`             // hosts that passed it on
+}
+
+// rootContact is when the host of the root's key was heard of.
+type rootContact struct {
+	heard time.Time
+	err   string // of the last try; empty: it answered
+}
+
+// KeepShared keeps what hosts have in common fresh while this one is active, until ctx ends.
+func (hs *Host) KeepShared(ctx context.Context) {
+	if hs.Standby == nil {
+		return
+	}
+	hs.contact.Store(&rootContact{heard: time.Now()})
+	for {
+		if hs.joinedTo == nil {
+			hs.SaveRevocations()
+		} else if err := hs.takeShared(ctx); err != nil && ctx.Err() == nil {
+			hs.Log.Debug("no newer keys", "error", err)
+			hs.contact.Store(&rootContact{heard: hs.contact.Load().heard, err: err.Error()})
+		}
+		if !hs.Keys.SleepWhileValid(ctx, takeEvery) {
+			return
+		}
+	}
+}
+
+// SaveRevocations keeps the newest list for when the host of the root's key stands by.
+func (hs *Host) SaveRevocations() {
+	if hs.Standby == nil || hs.joinedTo != nil {
+		return
+	}
+	hs.keepingList.Lock()
+	defer hs.keepingList.Unlock()
+	if _, err := newestList(hs.Dir, hs.Keys.RootCert, hs.access.SignedRevocations()); err != nil {
+		hs.Log.Warn("the revocation list is not kept beside the store", "error", err)
+	}
+}
+
+// takeShared gets newer keys from the host that this one joined, and takes them into use.
+func (hs *Host) takeShared(ctx context.Context) error {
+	answer, err := hs.joinedTo.request(ctx, hs.Dir, PathKeys, "", nil)
+	if err != nil {
+		return err
+	}
+	hs.contact.Store(&rootContact{heard: time.Now()})
+	if err := saveKeys(hs.Dir, hs.joinedTo.Pin, answer); err != nil {
+		return err
+	}
+	before := hs.Keys.Issuing.Load().Cert
+	if err := hs.Keys.ReadShared(); err != nil {
+		return err
+	}
+	if err := hs.StoreIssuers(ctx); err != nil {
+		return err
+	}
+	now := hs.Keys.Issuing.Load()
+	hs.Registrar.SetIssuing(now)
+	if !now.Cert.Equal(before) {
+		hs.Log.Info("took the keys that the host of the root's key has renewed", "until", now.Cert.NotAfter)
+	}
+	return nil
+}
+
+// Overdue says for status what cannot be renewed, and which host must be started; empty: nothing.
+func (hs *Host) Overdue(now time.Time) string {
+	c := hs.contact.Load()
+	if hs.joinedTo == nil || c == nil || c.err == "" || now.Sub(c.heard) < awayFor {
+		return ""
+	}
+	what := fmt.Sprintf("operators are locked out when their certificates end, %d days after they were made", pki.OperatorLife/(24*time.Hour))
+	if due := hs.Keys.RenewAt(); now.After(due) {
+		what += ", and all machines on " + hs.Keys.LastDay().UTC().Format(time.DateOnly)
+	}
+	return fmt.Sprintf("renewals are overdue: the host of the root's key has not answered since %s; start dominion overlord on %s, where it may stand by: otherwise %s (%s)",
+		c.heard.UTC().Format(time.RFC3339), hs.joinedTo.Address, what, c.err)
+}
+
+// RenewalSigner returns what asks the host of the root's key; nil: that is here, or with a parent.
+func (hs *Host) RenewalSigner() func(ctx context.Context, cert, csr []byte) ([]byte, error) {
+	if hs.joinedTo == nil {
+		return nil
+	}
+	return func(ctx context.Context, cert, csr []byte) ([]byte, error) {
+		return hs.joinedTo.renew(ctx, hs.Dir, renewal{Cert: cert, CSR: csr, Revocations: hs.access.SignedRevocations()})
+	}
+}
+
+// ListSigner is renewAwayOr for the revocation list.
+func (hs *Host) ListSigner() func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error) {
+	if hs.joinedTo == nil {
+		return nil
+	}
+	return func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error) {
+		return hs.joinedTo.renew(ctx, hs.Dir, renewal{Revocations: signed, Revoke: entries})
+	}
+}
+
+// renew passes a renewal on to the host that this one joined.
+func (j joined) renew(ctx context.Context, dir *pki.Dir, r renewal) ([]byte, error) {
+	body, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := j.request(ctx, dir, pathRenew, "", body)
+	if err == nil {
+		return answer, nil
+	}
+	if _, refused := errors.AsType[*call.Error](err); refused {
+		return nil, err
+	}
+	return nil, call.Errorf(call.Unavailable, "the root's key is on the host that this one joined, and that does not renew; start dominion overlord on %s, where it may stand by (%v)", j.Address, err)
+}
+
+// fromHost reports whether a request comes from another host of this overlord.
+func (r *standbyServer) fromHost(req *http.Request) bool {
+	if req.TLS == nil || len(req.TLS.PeerCertificates) == 0 || req.Method != http.MethodPost {
+		return false
+	}
+	trust, err := pki.NewTrust(r.keys.RootCert)
+	if err != nil {
+		return false
+	}
+	v, err := trust.Verify(req.TLS.PeerCertificates, hostTime(req.TLS.PeerCertificates[0]))
+	if err != nil || v.Identity != (pki.Identity{Role: pki.Overlord, Name: r.hs.Config.Name}) {
+		return false
+	}
+	list, err := newestList(r.hs.Dir, r.keys.RootCert, nil)
+	if err != nil {
+		return false
+	}
+	_, revoked := list.Revoked(v.Leaf)
+	return !revoked
+}
+
+// serveKeys gives another host the keys that this one has: it may have renewed them.
+func (r *standbyServer) serveKeys(w http.ResponseWriter) {
+	files := make(map[string][]byte)
+	for _, name := range []string{statedir.RootCert, statedir.IssuingKey, statedir.IssuingCert, statedir.FormerCerts, statedir.TLSKey, statedir.TLSCert} {
+		b, err := r.hs.Dir.ReadFile(name)
+		if errors.Is(err, fs.ErrNotExist) && name == statedir.FormerCerts {
+			continue
+		}
+		if err != nil {
+			r.hs.Log.Error("keys not given", "error", err)
+			http.Error(w, "a file of the overlord cannot be read", http.StatusInternalServerError)
+			return
+		}
+		files[name] = b
+	}
+	w.Header().Set("Content-Type", "application/json")
+	if err := json.NewEncoder(w).Encode(files); err != nil {
+		r.hs.Log.Debug("keys not given", "error", err)
+	}
+}
+
+// serveRenewal signs a renewal, or passes it on to where the root's key is.
+func (r *standbyServer) serveRenewal(w http.ResponseWriter, req *http.Request) {
+	leaf, err := r.renewal(req)
+	if err == nil {
+		w.Header().Set("Content-Type", "application/pkix-cert")
+		_, _ = w.Write(leaf) //nolint:gosec // no browser asks; who is gone asks again
+		return
+	}
+	r.hs.Log.Warn("a certificate is not renewed", "from", req.RemoteAddr, "error", err)
+	status := http.StatusInternalServerError
+	if _, refused := errors.AsType[*call.Error](err); refused {
+		status = http.StatusForbidden
+	}
+	http.Error(w, serving.ErrorText(err), status)
+}
+
+func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
+	b, err := io.ReadAll(io.LimitReader(req.Body, maxRenew))
+	if err != nil {
+		return nil, err
+	}
+	var in renewal
+	if err := json.Unmarshal(b, &in); err != nil || in.Hops < 0 {
+		return nil, call.Errorf(call.Invalid, "a renewal that cannot be read")
+	}
+	list, err := newestList(r.hs.Dir, r.keys.RootCert, in.Revocations)
+	if err != nil {
+		return nil, err
+	}
+	if r.keys.Root != nil && len(in.Revoke) > 0 {
+		return enrol.SignList(r.keys.Root, list, in.Revoke, time.Now())
+	}
+	if r.keys.Root != nil {
+		return enrol.SignRenewal(r.keys.Root, list, in.Cert, in.CSR, time.Now())
+	}
+	if in.Hops++; r.hs.joinedTo == nil || in.Hops > maxHops {
+		return nil, errors.New("no host that stands by has the root's key")
+	}
+	return r.hs.joinedTo.renew(req.Context(), r.hs.Dir, in)
+}
+
+// newestList returns the newest revocation list that this host has seen: signed, or the one that
+// it keeps. A host that stands by cannot look into the store, and does not believe the active
+// one that there is nothing newer.
+func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.RevocationList, error) {
+	list := pki.NewRevocations()
+	kept, err := dir.ReadFile(fileRevocations)
+	if err == nil {
+		list, err = pki.ParseRevocations(root, kept)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read %s: %w", fileRevocations, err)
+	}
+	if len(signed) == 0 || bytes.Equal(signed, kept) {
+		return list, nil
+	}
+	newer, err := list.Accept(root, signed)
+	if errors.Is(err, pki.ErrOlder) || err == nil && newer == list {
+		return list, nil
+	}
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	return newer, dir.WriteFile(fileRevocations, signed)
+}
+
+// renewShared keeps the keys fresh that hosts have in common while the host of the root's key
+// stands by, until ctx ends.
+func (r *standbyServer) renewShared(ctx context.Context) {
+	for r.keys.SleepWhileValid(ctx, keyring.RenewEvery) {
+		if err := r.keys.Renew(time.Now()); err != nil {
+			r.hs.Log.Error("own certificates not renewed", "error", err)
+		}
+	}
+}

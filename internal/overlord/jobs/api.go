@@ -1,0 +1,429 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/job"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+func CountsPB(c call.Counts) *apipb.Counts {
+	return &apipb.Counts{
+		Targeted: uint64(c.Targeted), Answered: uint64(c.Answered), Failed: uint64(c.Failed), Unreachable: uint64(c.Unreachable), Skipped: uint64(c.Skipped),
+	}
+}
+
+// How often a watcher of a call hears who is still awaited.
+const progressEvery = time.Second
+
+const (
+	maxWaiting  = 64 // names in a progress event
+	defaultJobs = 100
+	maxJobs     = 1000 // on a page
+)
+
+// Call implements FleetServiceHandler.
+func (jm *Manager) Call(ctx context.Context, r *connect.Request[apipb.CallRequest], out *connect.ServerStream[apipb.CallEvent]) error {
+	return jm.acceptOrder(ctx, r.Msg, nil, out)
+}
+
+// acceptOrder carries out an order, with rules in stages, and shows what happens.
+func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules, out *connect.ServerStream[apipb.CallEvent]) error {
+	if problem := jm.Storage.AuditProblem(); problem != "" {
+		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; dominion audit verify says more", problem)
+	}
+	open := access.RequestFrom(ctx)
+	done, err := open.Acquire(ctx)
+	if err != nil {
+		return err
+	}
+	p, err := jm.plan(ctx, req, rules)
+	done()
+	if err != nil {
+		return err
+	}
+	live := make(chan *apipb.Output) // unbuffered: what was passed on has been sent
+	run, err := jm.begin(ctx, p, live)
+	if err != nil {
+		return err
+	}
+	defer run.WatcherLeft()
+	jm.access.Shares.NoteOrder(p.Operator)
+	if open != nil {
+		open.Release() // the table of jobs counts the order from now on
+	}
+	accepted := &apipb.Accepted{Job: p.ID.String(), Counts: CountsPB(run.Run.Watch(0).Counts)}
+	if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}}); err != nil {
+		return err
+	}
+	return Stream(ctx, run, StreamOptions{live: live}, out)
+}
+
+// StreamOptions is how somebody watches a job.
+type StreamOptions struct {
+	live <-chan *apipb.Output // nil: not of its live output
+	Seen int                  // groups that the caller has
+	now  bool                 // do not wait
+	// lull, when not nil, is called before the next event is waited for, unless all
+	// results are there and the job is about to be closed.
+	Idle func() error
+}
+
+func (w StreamOptions) idled() error {
+	if w.Idle == nil {
+		return nil
+	}
+	return w.Idle()
+}
+
+// eventSender is where what happens in a job is sent.
+type eventSender interface {
+	Send(ev *apipb.CallEvent) error
+}
+
+// Stream sends what happens in a job until it is closed or the caller leaves.
+func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) error {
+	tick := time.NewTicker(progressEvery)
+	defer tick.Stop()
+	var quiet <-chan struct{} // closed when all live output has been passed on
+	var told rollout.Progress // of the roll-out, if it is one
+	for seen := w.Seen; ; {
+		snap := r.Run.Watch(seen)
+		if seen < snap.Base {
+			if err := r.jm.SendStored(ctx, r.Run.Plan.ID, seen, snap.Base, out); err != nil {
+				return err
+			}
+			seen = snap.Base
+		}
+		if snap.Closed && !r.Run.Plan.Stream {
+			serving.EndAnswer(ctx)
+		}
+		for _, g := range snap.Groups {
+			if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: groupPB(g)}}); err != nil {
+				return err
+			}
+		}
+		seen += len(snap.Groups)
+		if snap.Counts.Done() < snap.Counts.Targeted || r.Run.Plan.Stream {
+			if err := w.idled(); err != nil {
+				return err
+			}
+		}
+		if now := snap.Rolling; now != nil && *now != told && !snap.Closed && !w.now {
+			if err := out.Send(progress(r, snap)); err != nil {
+				return err
+			}
+			told = *now
+		}
+		changed := snap.Changed
+		switch {
+		case snap.Stopped:
+			return ErrStopping
+		case snap.Closed:
+			changed = nil
+			if quiet == nil {
+				quiet = w.quiet(r)
+			}
+		case w.now:
+			return out.Send(progress(r, snap))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case o := <-w.live:
+			if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Output{Output: o}}); err != nil {
+				return err
+			}
+		case <-quiet:
+			return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Closed{Closed: &apipb.Closed{Counts: CountsPB(snap.Counts), Reason: snap.Reason}}})
+		case <-changed:
+		case <-tick.C:
+			if err := out.Send(progress(r, snap)); err != nil {
+				return err
+			}
+			if r.jm.abandons(r) {
+				return ErrStopping
+			}
+			if err := w.idled(); err != nil { // it cannot be closed, it seems
+				return err
+			}
+		}
+	}
+}
+
+// ErrStopping ends the watching of a job that the overlord leaves open.
+var ErrStopping = call.Errorf(call.Unavailable, "the overlord stops; the job goes on when it is back")
+
+// abandons reports whether the overlord is stopping and does not wait for that job.
+func (jm *Manager) abandons(r *Running) bool {
+	select {
+	case <-jm.Stopping:
+		return !r.busy()
+	default:
+		return false
+	}
+}
+
+// quiet returns a channel that is closed when there is nothing more to pass on.
+func (w StreamOptions) quiet(r *Running) <-chan struct{} {
+	if w.live != nil {
+		return r.OutputDone()
+	}
+	done := make(chan struct{})
+	close(done)
+	return done
+}
+
+func progress(r *Running, snap job.Snapshot) *apipb.CallEvent {
+	return &apipb.CallEvent{Event: &apipb.CallEvent_Progress{Progress: &apipb.Progress{
+		Counts: CountsPB(snap.Counts), Waiting: target.Fold(r.Run.Waiting(maxWaiting)), Problem: snap.Problem,
+		Rolling: rollingPB(snap.Rolling),
+	}}}
+}
+
+func tookPB(took []time.Duration) []uint64 {
+	out := make([]uint64, len(took))
+	for i, t := range took {
+		out[i] = uint64(t.Microseconds())
+	}
+	return out
+}
+
+func groupPB(g job.Group) *apipb.ResultGroup {
+	return &apipb.ResultGroup{
+		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
+		Count: uint64(len(g.Names)), TookUs: tookPB(g.Took),
+	}
+}
+
+// Cancel implements FleetServiceHandler.
+func (jm *Manager) Cancel(ctx context.Context, r *connect.Request[apipb.CancelRequest]) (*connect.Response[apipb.CancelResponse], error) {
+	id, err := call.ParseJobID(r.Msg.Job)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	run := jm.Table.job(id)
+	if run == nil {
+		return nil, call.Errorf(call.NotFound, "no job %s is running", id)
+	}
+	c := caller.From(ctx)
+	if c.Name != run.Run.Plan.Operator {
+		if c, err = jm.access.Admit(ctx, policy.JobCancel, id.String()); err != nil {
+			return nil, err
+		}
+	}
+	if err := jm.Storage.CancelJob(ctx, c, id); err != nil {
+		return nil, err
+	}
+	running, skipped := run.Run.Cancel()
+	return connect.NewResponse(&apipb.CancelResponse{Running: target.Fold(running), Skipped: target.Fold(skipped)}), nil
+}
+
+// Find returns a job: the running one, or what is stored of a closed one.
+func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, error) {
+	id, err := call.ParseJobID(text)
+	if err != nil {
+		return nil, store.Job{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	// A job is stored a moment before it runs, and runs until a moment after it is closed.
+	for attempt := 0; ; attempt++ {
+		if r := jm.Table.job(id); r != nil {
+			return r, store.Job{}, nil
+		}
+		j, err := jm.Storage.DB.Job(ctx, id)
+		switch {
+		case errors.Is(err, store.ErrNotFound):
+			return nil, j, jm.noJob(id)
+		case err != nil || !j.Closed.IsZero():
+			return nil, j, err
+		case attempt == 20:
+			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, cmp.Or(jm.Storage.AuditProblem(), "for the overlord to begin with it"))
+		}
+		if await.Sleep(ctx, 50*time.Millisecond) != nil {
+			return nil, j, ctx.Err()
+		}
+	}
+}
+
+// Watch implements FleetServiceHandler.
+func (jm *Manager) Watch(ctx context.Context, r *connect.Request[apipb.WatchRequest], out *connect.ServerStream[apipb.CallEvent]) error {
+	if caller.From(ctx).Limited() {
+		if _, err := jm.oneJob(ctx, r.Msg.Job); err != nil {
+			return err
+		}
+	}
+	run, j, err := jm.Find(ctx, r.Msg.Job)
+	if err != nil {
+		return err
+	}
+	w := StreamOptions{Seen: int(min(r.Msg.Seen, store.MaxGroups)), now: r.Msg.Now}
+	if run == nil {
+		return jm.watchClosed(ctx, j, w.Seen, out)
+	}
+	if err := sendAccepted(run.Run.Plan.ID, run.Run.Watch(w.Seen).Counts, out); err != nil {
+		return err
+	}
+	return Stream(ctx, run, w, out)
+}
+
+// watchClosed shows a closed job as it would have been seen.
+func (jm *Manager) watchClosed(ctx context.Context, j store.Job, seen int, out *connect.ServerStream[apipb.CallEvent]) error {
+	if err := sendAccepted(j.ID, j.Counts, out); err != nil {
+		return err
+	}
+	if err := jm.SendStored(ctx, j.ID, seen, store.MaxGroups, out); err != nil {
+		return err
+	}
+	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Closed{Closed: &apipb.Closed{Counts: CountsPB(j.Counts), Reason: j.Reason}}})
+}
+
+func sendAccepted(id call.JobID, c call.Counts, out *connect.ServerStream[apipb.CallEvent]) error {
+	accepted := &apipb.Accepted{Job: id.String(), Counts: CountsPB(c)}
+	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}})
+}
+
+// SendStored sends the stored groups of a job from number first up to last, which is not among them.
+func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last int, out eventSender) error {
+	for g, err := range jm.Storage.DB.Results(ctx, id, first) {
+		if err != nil {
+			return err
+		}
+		if g.Number >= last {
+			return nil
+		}
+		if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: storedPB(g)}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func storedPB(g store.ResultGroup) *apipb.ResultGroup {
+	return &apipb.ResultGroup{
+		Names: g.Names, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
+		Count: uint64(g.Count), TookUs: tookPB(g.Took),
+	}
+}
+
+// Jobs implements FleetServiceHandler.
+func (jm *Manager) Jobs(ctx context.Context, r *connect.Request[apipb.JobsRequest]) (*connect.Response[apipb.JobsResponse], error) {
+	var rows []store.Job
+	var err error
+	if r.Msg.Job != "" {
+		var row store.Job
+		row, err = jm.oneJob(ctx, r.Msg.Job)
+		rows = []store.Job{row}
+	} else {
+		rows, err = jm.pageOfJobs(ctx, r.Msg)
+	}
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.JobsResponse{Jobs: make([]*apipb.Job, len(rows))}
+	for i, j := range rows {
+		out.Jobs[i] = jm.jobPB(j)
+	}
+	if r.Msg.Job != "" {
+		n, err := jm.Storage.DB.CountResults(ctx, rows[0].ID)
+		if err != nil {
+			return nil, err
+		}
+		out.Jobs[0].Groups = uint64(n)
+		if run := jm.Table.job(rows[0].ID); run != nil {
+			out.Jobs[0].Held = run.held()
+		}
+		if out.Jobs[0].Rollout, err = jm.rolloutPB(ctx, rows[0]); err != nil {
+			return nil, err
+		}
+	}
+	return connect.NewResponse(out), nil
+}
+
+func (jm *Manager) oneJob(ctx context.Context, text string) (store.Job, error) {
+	id, err := call.ParseJobID(text)
+	if err != nil {
+		return store.Job{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	row, err := jm.Storage.DB.Job(ctx, id)
+	if c := caller.From(ctx); errors.Is(err, store.ErrNotFound) || err == nil && c.Limited() && row.Operator != c.Name {
+		err = jm.noJob(id)
+	}
+	return row, err
+}
+
+func (jm *Manager) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]store.Job, error) {
+	search, err := jm.targets.SearchOf(ctx, m.Search)
+	if err != nil {
+		return nil, err
+	}
+	q := store.JobQuery{Limit: int(min(m.Limit, maxJobs)), Open: m.Open, Operator: m.Operator, Search: search}
+	if c := caller.From(ctx); c.Limited() {
+		q.Operator = c.Name
+	}
+	if q.Limit == 0 {
+		q.Limit = defaultJobs
+	}
+	if m.Before != "" {
+		if q.Before, err = call.ParseJobID(m.Before); err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+	}
+	return jm.Storage.DB.Jobs(ctx, q)
+}
+
+// byMap says of what the store keeps of a job's ways whether to give it again takes the
+// map. It does not at a sub-overlord that only its own machines were asked of.
+func byMap(stored []byte) bool {
+	var d fleetpb.Delegate
+	if len(stored) == 0 || proto.Unmarshal(stored, &d) != nil {
+		return false
+	}
+	return len(d.Via) == 0 || len(d.Reach.GetBelow()) > 0
+}
+
+// jobPB describes a job; of an open one the counts are those of today.
+func (jm *Manager) jobPB(j store.Job) *apipb.Job {
+	out := &apipb.Job{
+		Job: j.ID.String(), Operator: j.Operator, Method: j.Method, Target: j.Target, Names: j.Names, Unknown: j.Unknown,
+		CreatedMs: apipb.Millis(j.Created), ExpiresMs: apipb.Millis(j.Expires), ClosedMs: apipb.Millis(j.Closed), CancelledMs: apipb.Millis(j.Cancelled), Reason: j.Reason,
+		TimeoutMs: uint64(j.Timeout.Milliseconds()), Wait: j.Wait, Dropped: j.Dropped, Bare: j.Bare, Record: uint64(j.Record),
+		Delegate: byMap(j.Delegated),
+	}
+	out.Late = uint64(j.Late)
+	out.Line, out.Comment = j.Note.Text()
+	if order, err := call.ParseOrder(j.Order); err == nil {
+		if out.ArgsDigest = order.ArgsDigest[:]; order.Timed() {
+			out.StartsMs = apipb.Millis(order.NotBefore)
+		}
+	}
+	if r := jm.Table.job(j.ID); r != nil && j.Closed.IsZero() {
+		j.Counts = r.Run.Watch(0).Counts
+		out.Waiting = target.Fold(r.Run.Waiting(maxWaiting))
+	}
+	out.Counts = CountsPB(j.Counts)
+	return out
+}
+
+// noJob is the error about a job that is not in the store.
+func (jm *Manager) noJob(id call.JobID) error {
+	if kept := jm.Config.Retention.ResultsFor(); kept > 0 && time.Since(id.Time()) > kept {
+		return call.Errorf(call.NotFound, "no job %s; jobs and their results are kept for %s (retention in overlord.yaml)", id, kept)
+	}
+	return call.Errorf(call.NotFound, "no job %s", id)
+}

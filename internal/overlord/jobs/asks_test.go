@@ -1,0 +1,31 @@
+package jobs
+
+import (
+	"testing"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/files"
+)
+
+func opened(t *testing.T) *Manager {
+	t.Helper()
+	co := coretest.Open(t)
+	return New(co, access.New(co, nil), nil, nil, nil, files.New(co, nil))
+}
+
+// What a store put back from a back-up does not know is not said to be stored.
+func TestResultsOfAnOlderStoreAreKept(t *testing.T) {
+	t.Parallel()
+	o := opened(t)
+	if err := o.LoadOpen(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if !o.unwanted(nil, "m1") {
+		t.Error("of a job that is not open any more")
+	}
+	coretest.RollBack(t, o.Core)
+	if o.unwanted(nil, "m1") {
+		t.Error("with a log that was rolled back")
+	}
+}

@@ -1,0 +1,390 @@
+package jobs
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/files"
+	"dominion/internal/pki"
+	"dominion/internal/private"
+	"dominion/internal/session"
+	"dominion/internal/truncate"
+	"dominion/module"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// Limits of one call's output on its way through the overlord.
+const (
+	maxResult   = 1 << 20 // bytes of one result; a longer one is refused by name
+	outputChunk = 32 << 10
+)
+
+// Running is a job that has calls in the air. It is the wire of its job.Run
+// and the session.Waiter of its calls.
+type Running struct {
+	jm  *Manager
+	Run *job.Run
+	id  uint64 // of its calls, on every session
+
+	Signer  *x509.Certificate // nil: it cannot be read
+	verdict atomic.Pointer[verdict]
+
+	live     chan<- *apipb.Output // to the one watcher of live output
+	copied   *files.Copy          // files that its machines may read; nil: none
+	gone     chan struct{}        // closed when the watcher left: output is dropped from then on
+	forwards sync.WaitGroup       // goroutines that pass output on
+
+	mu      sync.Mutex
+	again   map[string]uint64             // of machines that were sent the call once more, its newest id
+	asks    map[string]*question          // of machines that were asked, the newest
+	ended   bool                          // no further stream is taken
+	streams map[streamKey]*session.Stream // of live output, each taken once; nil when ended
+
+	steering sync.Mutex // held while an operator's word about a roll-out is stored
+	unsent   unsent
+
+	unheard map[string]bool // machines that were given up; owned by the goroutine of Do
+}
+
+// streamKey names a stream of live output within its job.
+type streamKey struct{ machine, name string }
+
+// Send implements job's wire.
+func (r *Running) Send(machine string, again bool, shared, part []byte) error {
+	if err := r.mayStart(machine); err != nil {
+		return err
+	}
+	var sent bool
+	err := r.jm.Fleet.WithSession(machine, func(s *session.Session) error {
+		if err := r.jm.Fleet.CloneError(machine); err != nil {
+			return err
+		}
+		if r.holdsFor(s) {
+			return job.ErrHeld
+		}
+		if r.claim(machine) != nil { // the run hears of it as of an arrival
+			return errUnclaimed()
+		}
+		id := r.id
+		if again { // an id is used once on a session
+			id = r.newCallID(s, machine)
+		}
+		sent = true
+		return s.Start(id, r, shared, part)
+	})
+	if sent && call.CodeOf(err) == call.NoSession {
+		return call.Errorf(call.NoSession, "the connection ended: %v", err)
+	}
+	return err
+}
+
+// Cancel implements job's wire.
+func (r *Running) Cancel(machine string) {
+	if s := r.jm.Fleet.Session(machine); s != nil {
+		if err := s.Cancel(r.idOf(machine), "withdrawn"); err != nil {
+			r.jm.Log.Debug("cancel not sent", "machine", machine, "error", err)
+		}
+	}
+}
+
+// Result implements session.Waiter.
+func (r *Running) Result(s *session.Session, id uint64, body []byte) {
+	r.jm.resultsTotal.Inc()
+	machine := s.Peer().Name
+	p, err := session.DecodeResult(body)
+	if err != nil {
+		r.Run.Deliver(call.Result{Machine: machine, Code: call.Internal, Detail: "it sent a result that cannot be read"})
+		s.Close(call.Invalid, err.Error())
+		return
+	}
+	res := call.Result{
+		Machine: machine, Code: call.Code(p.Code), Detail: p.Detail, Output: p.Output, Took: job.Micros(p.TookUs),
+	}
+	r.jm.OnAnswer(s, res.Code)
+	if p.OutputStream == 0 {
+		r.Run.Deliver(res)
+		return
+	}
+	go r.awaitOutput(s, id, p.OutputStream, res) // one for each call of the session; ends with it
+}
+
+// Lost implements session.Waiter.
+func (r *Running) Lost(s *session.Session, _ uint64, err error) {
+	r.Run.Lost(s.Peer().Name)
+	r.jm.Log.Debug("session lost during a call", "machine", s.Peer().Name, "job", r.Run.Plan.ID.String(), "error", err)
+}
+
+// awaitOutput completes a result whose output came as a stream. One that did
+// not arrive whole is asked for.
+func (r *Running) awaitOutput(s *session.Session, id, stream uint64, res call.Result) {
+	out, err := r.jm.outputs.wait(s, id, stream)
+	switch {
+	case errors.Is(err, errTooLong):
+		res.Code, res.Detail = call.Internal, "its output was not taken: "+err.Error()
+	case err != nil:
+		r.jm.Log.Debug("output did not arrive whole", "machine", res.Machine, "error", err)
+		r.Run.Lost(res.Machine)
+		return
+	}
+	res.Output = out
+	r.Run.Deliver(res)
+}
+
+// opened takes a stream that a minion opened for this job. It accepts one stream of each name
+// while the machine's answer is pending.
+func (r *Running) opened(s *session.Session, st *session.Stream) {
+	machine := s.Peer().Name
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ended || !r.Run.Awaits(machine) {
+		st.CloseWithReason("no answer of this machine is awaited")
+		return
+	}
+	switch key := (streamKey{machine, st.Name()}); key.name {
+	case "result":
+		r.jm.outputs.expect(s, st, maxResult)
+	case "stdout", "stderr":
+		if r.streams[key] != nil {
+			st.CloseWithReason("a second stream of one name")
+			return
+		}
+		if r.streams == nil {
+			r.streams = make(map[streamKey]*session.Stream)
+		}
+		r.streams[key] = st
+		st.Accept()
+		r.forwards.Go(func() { r.forward(machine, st) })
+	default:
+		st.CloseWithReason("no such stream")
+	}
+}
+
+// forward hands live output to the watcher, at the watcher's pace, and drops
+// it when there is none.
+func (r *Running) forward(machine string, st *session.Stream) {
+	for {
+		buf := make([]byte, outputChunk)
+		n, err := st.Read(buf)
+		if n > 0 {
+			r.pass(&apipb.Output{Machine: machine, Stream: st.Name(), Data: buf[:n]})
+		}
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				r.jm.Log.Debug("live output ended", "machine", machine, "error", err)
+			}
+			return
+		}
+	}
+}
+
+func (r *Running) pass(out *apipb.Output) {
+	select {
+	case r.live <- out:
+	case <-r.gone:
+	}
+}
+
+// WatcherLeft says that the watcher of live output has left.
+func (r *Running) WatcherLeft() { close(r.gone) }
+
+// endStreams takes no further stream and ends those that a machine left open
+// when it answered, or that go on because it did not. What has come is passed on.
+func (r *Running) endStreams() {
+	r.mu.Lock()
+	streams := r.streams
+	r.ended, r.streams = true, nil
+	r.mu.Unlock()
+	for _, st := range streams {
+		st.Abandon("the job is closed")
+	}
+}
+
+// OutputDone returns a channel that is closed when all live output has been passed
+// on. It is asked for when the job is closed: no stream opens after that.
+func (r *Running) OutputDone() <-chan struct{} {
+	r.endStreams()
+	done := make(chan struct{})
+	go func() { // ends when the watcher reads on, or leaves
+		r.forwards.Wait()
+		close(done)
+	}()
+	return done
+}
+
+// plan checks a request to carry out an order as far as the overlord can:
+// identity, revocation, policy, method, arguments. What it refuses goes on the
+// audit log; the minions check everything again. rules divide its machines into
+// stages; nil: there are none.
+func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules) (*job.Plan, error) {
+	c := caller.From(ctx)
+	unknown, err := target.Unfold(req.Unknown)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "unknown: %v", err)
+	}
+	if req.TimeoutMs > uint64(math.MaxInt64/time.Millisecond) {
+		return nil, call.Errorf(call.Invalid, "a time-out of %d ms is longer than can be counted", req.TimeoutMs)
+	}
+	whom, scope, err := jm.routes.ScopeOf(req)
+	if err != nil {
+		return nil, err
+	}
+	var stages *job.Rollout
+	if rules != nil {
+		if stages, err = jm.stagesOf(ctx, rules, scope.Machines()); err != nil {
+			return nil, err
+		}
+	}
+	p, err := job.NewPlan(job.Request{
+		Rollout: stages, Whom: whom, Scope: scope, Clashing: jm.routes.Clashing(req, unknown), Signed: call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert}, Salt: req.Salt, Args: req.Args,
+		Unknown: unknown, Timeout: time.Duration(req.TimeoutMs) * time.Millisecond, Stream: req.Stream,
+		Target: req.Target, Operator: c.Name, Wait: req.Wait,
+		Comment: truncate.Line(req.Comment, call.MaxComment),
+	})
+	if err != nil {
+		return nil, err
+	}
+	if err := jm.access.VerifySigner(c, p); err != nil {
+		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Error())
+		return nil, err
+	}
+	if err := Expired(p.Order); err != nil {
+		return nil, err
+	}
+	p.Wait = p.Wait || p.Order.Timed() && rules == nil
+	m, ok := jm.Methods.Lookup(p.Order.Method)
+	if !ok {
+		return nil, call.Errorf(call.NotFound, "no method %q; dominion modules lists them", p.Order.Method)
+	}
+	if denied := jm.access.Policy().AllowAll(c.Name, p.Order.Method, p.Tree.All()); !c.Local && len(denied) > 0 {
+		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
+		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s", c.Name, p.Order.Method, target.Fold(denied))
+	}
+	m.Describe(p)
+	if err := jm.confirmed(m.Effect(), p.Order); err != nil {
+		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
+		return nil, err
+	}
+	return p, private.Error(req.Salt, m.Validate(req.Args))
+}
+
+// confirmed says whether an order that destroys, or changes many machines, was
+// given in the knowledge of how many they are.
+func (jm *Manager) confirmed(e module.Effect, order *call.Order) *call.Error {
+	grave := e == module.Destroy || e == module.Change && order.Count > jm.Config.Guard
+	if !grave || order.Confirmed == order.Count {
+		return nil
+	}
+	return call.Errorf(call.Unconfirmed, "%s (its effect: %s) on %d machines needs their number confirmed", order.Method, e, order.Count)
+}
+
+// begin makes a planned job durable and starts it. The job outlives the
+// request: it ends by itself, or with the overlord.
+func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Output) (*Running, error) {
+	return jm.Start(ctx, p, live, &auditpb.Record{
+		Actor: caller.From(ctx).Actor(), Action: "order", Subject: p.ID.String(), Detail: p.Order.Method,
+		Order: &auditpb.Order{
+			Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert,
+			Names: p.Folded(), Unknown: target.Fold(p.Unknown),
+		},
+	})
+}
+
+// Start makes a planned job and its record durable, and starts it.
+func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Output, rec *auditpb.Record) (*Running, error) {
+	if err := jm.Table.reserve(jm.Config.MaxJobs, ticketOf(p)); err != nil {
+		return nil, err
+	}
+	away := jm.Fleet.AwayOf(p)
+	if err := jm.Storage.BeginJob(ctx, p, rec, audit.NewNote(jm.Methods.LineOf(p), p.Comment), away); err != nil {
+		jm.Table.release(ticketOf(p))
+		return nil, err
+	}
+	jm.ordersTotal.Inc()
+	r := jm.newRunning(p, live)
+	r.unsent.set(away)
+	jm.Table.add(r)
+	jm.Background.Go(func() { jm.carryOut(r) })
+	return r, nil
+}
+
+func (jm *Manager) newRunning(p *job.Plan, live chan<- *apipb.Output) *Running {
+	verified, err := jm.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Now()) // its cache saves parsing the certificate
+	signer := verified.Leaf
+	if err != nil { // it has ended, or was damaged in the store; machines refuse such an order
+		signer, _ = x509.ParseCertificate(p.Signed.Cert)
+	}
+	return &Running{jm: jm, Signer: signer, Run: job.NewRun(p, &jm.budget, jm.Log), id: jm.CallID.Add(1), live: live, copied: jm.files.Begin(p), gone: make(chan struct{})}
+}
+
+// carryOut does a job and takes it off the table when it is closed. One that the
+// overlord's end cuts off stays there: of a job that is not on the table machines
+// are told that they need not keep its results.
+func (jm *Manager) carryOut(r *Running) {
+	id := r.Run.Plan.ID
+	defer r.copied.End()
+	defer r.forgetIDs()
+	defer r.endStreams()
+	if err := r.Run.Do(jm.Life, r, jobKeeper{jm.Storage, r}); err != nil {
+		jm.Log.Info("job goes on at the next start", "job", id.String(), "why", err)
+		return
+	}
+	r.forget()
+	jm.Table.remove(r)
+}
+
+// forget withdraws the waiter where no answer came.
+func (r *Running) forget() {
+	for _, s := range r.jm.Fleet.SessionsOf(r.Run.Plan.Own()) {
+		s.Forget(r.id)
+	}
+}
+
+// busy reports whether the process should wait for the job before it ends.
+func (r *Running) busy() bool {
+	return r.Run.Busy(func(machine string) bool { return r.jm.Fleet.Session(machine) != nil })
+}
+
+// FilesOf returns the files that the open jobs of an order let a peer read.
+func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {
+	for _, r := range jm.Table.Of(order) {
+		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Hop(peer.Name)) {
+			out = append(out, r.copied)
+		}
+	}
+	return out
+}
+
+var ErrNotBegun = call.Errorf(call.Cancelled, "the order is withdrawn, and had not begun here")
+
+// Expired refuses to begin an order that has expired. It may have been carried out, and the
+// job be gone from the store.
+func Expired(order *call.Order) error {
+	now := time.Now()
+	if !now.After(order.Expiry.Add(call.Tolerance)) {
+		return nil
+	}
+	return call.Errorf(call.Expired, "the order expired at %s, before it had begun here, where the clock shows %s",
+		order.Expiry.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+}
+
+// Withdraw cancels a job in the name of an overlord, whatever becomes of its session.
+func (jm *Manager) Withdraw(r *Running, overlord string) {
+	by := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}}
+	if err := jm.Storage.CancelJob(jm.Life, by, r.Run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {
+		jm.Log.Error("withdrawal not stored; it holds until this overlord restarts", "job", r.Run.Plan.ID.String(), "error", err)
+	}
+	r.Run.Cancel()
+}

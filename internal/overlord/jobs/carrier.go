@@ -1,0 +1,358 @@
+package jobs
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// Limits of an order on its way through sub-overlords.
+const (
+	maxInline = 512 << 10           // bytes of an encoded Delegate; a longer one goes as a stream
+	MaxOrder  = serving.MaxRequest  // bytes of it in all
+	maxEvent  = serving.MaxRequest  // bytes of one event, whatever the number of machines
+	maxPassed = outputChunk + 4<<10 // bytes of one event with live output
+	maxCut    = 1 << 50             // bytes that were not kept of one output
+	// Names beyond those of the job that a sub-overlord may tell results of, before
+	// nothing of what it says is awaited any more.
+	maxSurplus = 1000
+)
+
+// eventLimit returns the size of an event that tells of so many machines: each has
+// a name and a time.
+func eventLimit(machines int) uint64 {
+	return uint64(min(maxEvent, maxResult+16<<10+machines*(call.MaxName+1+binary.MaxVarintLen64)))
+}
+
+// Streams of a delegation.
+const (
+	streamOrder  = "order"  // down: the Delegate, if it is long
+	StreamEvents = "events" // up: results
+	StreamOutput = "output" // up: live output
+)
+
+// hopCall is an order that a sub-overlord has been sent. It is the
+// session.Waiter of the answer.
+type hopCall struct {
+	r       *Running
+	hop     string
+	id      uint64
+	session *session.Session
+	answer  chan hopAnswer       // holds one
+	events  chan *session.Stream // holds one
+
+	withdrawn atomic.Bool // it was told that the order is withdrawn
+
+	mu   sync.Mutex
+	over bool
+	took map[string]bool // names of streams that came
+}
+
+// hopAnswer is the end of what a sub-overlord says of an order.
+type hopAnswer struct {
+	events []byte // results that came with it, in place of a stream
+	err    error
+}
+
+// Arrival implements job's wire.
+func (r *Running) Arrival(hop string) <-chan struct{} { return r.jm.Fleet.Arrival(hop) }
+
+// Delegate implements job's wire.
+func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.Told)) error {
+	s := r.jm.Fleet.Session(hop)
+	if s == nil {
+		return call.Errorf(call.NoSession, "%s", r.jm.Fleet.WhyAway(hop))
+	}
+	if s.Peer().Role != pki.Overlord {
+		return call.Errorf(call.Denied, "it is no overlord, so nothing is behind it")
+	}
+	if err := cmp.Or(r.awaitTime(ctx, s, withdraw), r.jm.Fleet.CloneError(hop)); err != nil {
+		return err
+	}
+	if err := r.awaitClaim(ctx, hop); err != nil {
+		return err
+	}
+	r.review()
+	d.Cancel = d.Cancel || r.Run.Cancelled()
+	d.Names, d.Via = r.Run.Plan.Folded(), append(slices.Clone(r.Run.Plan.Via), r.jm.Config.Name)
+	c := &hopCall{r: r, hop: hop, id: r.jm.CallID.Add(1), session: s, answer: make(chan hopAnswer, 1), events: make(chan *session.Stream, 1), took: make(map[string]bool)}
+	if d.Cancel { // which says it
+		withdraw = nil
+		c.withdrawn.Store(true)
+	}
+	r.jm.Table.addHop(c)
+	defer c.end()
+	long, err := c.start(d)
+	if err != nil {
+		return err
+	}
+	if long != nil {
+		sending, stop := context.WithCancel(ctx)
+		defer stop()
+		r.jm.Background.Go(func() { c.send(sending, long) })
+	}
+	return c.wait(ctx, withdraw, take)
+}
+
+// start sends the CALL; long is what has to follow as a stream.
+func (c *hopCall) start(d *fleetpb.Delegate) (long []byte, err error) {
+	args, err := proto.Marshal(d)
+	if err != nil {
+		return nil, call.Errorf(call.Internal, "encode the order: %v", err)
+	}
+	if len(args) > MaxOrder {
+		return nil, call.Errorf(call.Invalid, "the order has %d bytes with its machines; at most %d can be passed on", len(args), MaxOrder)
+	}
+	if len(args) > maxInline {
+		long = args
+		if args, err = proto.Marshal(&fleetpb.Delegate{Streamed: true}); err != nil {
+			return nil, call.Errorf(call.Internal, "encode the order: %v", err)
+		}
+	}
+	body, err := proto.Marshal(&fleetpb.Call{Method: session.MethodDelegate, Args: args})
+	if err != nil {
+		return nil, call.Errorf(call.Internal, "encode the order: %v", err)
+	}
+	return long, c.session.Start(c.id, c, body)
+}
+
+// send sends an order that is too long for a frame. If it cannot be sent, the
+// sub-overlord says so, or its session is over.
+func (c *hopCall) send(ctx context.Context, long []byte) {
+	st, err := c.session.Open(ctx, c.id, streamOrder)
+	if err == nil {
+		if _, err = st.Write(long); err == nil {
+			err = st.Close()
+		} else {
+			st.CloseWithReason("not sent")
+		}
+	}
+	if err != nil && ctx.Err() == nil {
+		c.r.jm.Log.Debug("order not passed on whole", "hop", c.hop, "job", c.r.Run.Plan.ID.String(), "error", err)
+	}
+}
+
+// opened takes a stream of results or live output; on the reader's goroutine.
+func (c *hopCall) opened(s *session.Session, st *session.Stream) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.over || s != c.session || c.took[st.Name()] {
+		st.CloseWithReason("no such stream is awaited")
+		return
+	}
+	switch st.Name() {
+	case StreamEvents:
+		c.events <- st
+		st.Accept()
+	case StreamOutput:
+		if !c.r.passOn(c, st) {
+			return
+		}
+	default:
+		st.CloseWithReason("no such stream")
+		return
+	}
+	c.took[st.Name()] = true
+}
+
+// passOn takes a sub-overlord's live output, for the watcher.
+func (r *Running) passOn(c *hopCall, st *session.Stream) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	key := streamKey{c.hop, fmt.Sprintf("%s %d", StreamOutput, c.id)}
+	if r.ended || r.live == nil || !r.Run.Plan.Stream {
+		st.CloseWithReason("nobody watches")
+		return false
+	}
+	if r.streams == nil {
+		r.streams = make(map[streamKey]*session.Stream)
+	}
+	r.streams[key] = st
+	st.Accept()
+	r.forwards.Go(func() { r.forwardBelow(c.hop, st) })
+	return true
+}
+
+// forwardBelow hands live output of machines below a sub-overlord to the watcher.
+func (r *Running) forwardBelow(hop string, st *session.Stream) {
+	in := bufio.NewReader(st)
+	for {
+		ev, err := readEvent(in, maxPassed)
+		if err != nil {
+			if !errors.Is(err, io.EOF) {
+				r.jm.Log.Debug("live output ended", "hop", hop, "error", err)
+				st.CloseWithReason("it cannot be read")
+			}
+			return
+		}
+		out := ev.GetOutput()
+		if out == nil || len(out.Data) > outputChunk || out.Stream != "stdout" && out.Stream != "stderr" {
+			r.jm.Log.Debug("live output ended", "hop", hop, "error", "an event that is none of live output")
+			st.CloseWithReason("it is no live output")
+			return
+		}
+		switch {
+		case r.Run.Through(out.Machine, hop):
+			passed := r.Run.Flow()
+			r.pass(out)
+			passed()
+		case !r.Run.Leads(out.Machine, hop):
+			r.Run.Foreign(hop, out.Machine)
+			st.CloseWithReason("it is of a machine that you were not sent the order for")
+			return
+		default: // another sub-overlord was sent the order for it meanwhile
+		}
+	}
+}
+
+// Result implements session.Waiter.
+func (c *hopCall) Result(s *session.Session, _ uint64, body []byte) {
+	p, err := session.DecodeResult(body)
+	switch {
+	case err != nil:
+		s.Close(call.Invalid, err.Error())
+		c.answer <- hopAnswer{err: call.Errorf(call.SessionLost, "%v", err)}
+	default:
+		c.answer <- hopAnswer{p.Output, c.refusal(call.Code(p.Code), p.Detail)}
+	}
+}
+
+// refusal gives what a sub-overlord answered instead of results; nil: nothing.
+// What only we can know it does not decide.
+func (c *hopCall) refusal(code call.Code, detail string) error {
+	switch code {
+	case call.OK:
+		return nil
+	case call.Cancelled:
+		if c.withdrawn.Load() {
+			break
+		}
+		fallthrough
+	case call.NoSession, call.SessionLost, call.NoAnswer, call.Repeated: // of the order here: not of its machines
+		return call.Errorf(call.NoAnswer, "it answered %s: %s", code, detail)
+	case call.NotFound:
+		detail = "its program is too old to pass orders on: " + detail
+	}
+	return &call.Error{Code: code, Node: c.hop, Detail: detail}
+}
+
+// Lost implements session.Waiter.
+func (c *hopCall) Lost(_ *session.Session, _ uint64, err error) {
+	c.answer <- hopAnswer{err: call.Errorf(call.SessionLost, "%v", err)}
+}
+
+// end takes nothing more.
+func (c *hopCall) end() {
+	c.mu.Lock()
+	c.over = true
+	c.mu.Unlock()
+	c.session.Forget(c.id)
+	c.r.jm.Table.removeHop(c)
+	select {
+	case st := <-c.events:
+		st.CloseWithReason("not awaited any more")
+	default:
+	}
+}
+
+// wait takes results until the sub-overlord has answered.
+func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(job.Told)) error {
+	var reading *eventReader
+	var groups chan job.Told
+	answered, answer := false, hopAnswer{}
+	defer func() {
+		if reading != nil {
+			reading.stop()
+		}
+	}()
+	for {
+		switch {
+		case answered && answer.err != nil:
+			return answer.err
+		case answered && reading == nil:
+			return c.takeInline(answer.events, take)
+		case answered && groups == nil:
+			return streamError(reading.err)
+		}
+		select {
+		case st := <-c.events:
+			reading = c.readEvents(st)
+			groups = reading.groups
+		case g, ok := <-groups:
+			if !ok {
+				groups = nil
+				if err := streamError(reading.err); call.CodeOf(err) == call.NoAnswer {
+					_ = c.session.Cancel(c.id, err.Error()) // an error: the session is over
+					return err
+				}
+				continue
+			}
+			take(g)
+		case answer = <-c.answer:
+			answered = true
+			if groups == nil {
+				select { // it came before the answer
+				case st := <-c.events:
+					reading = c.readEvents(st)
+					groups = reading.groups
+				default:
+				}
+			}
+		case <-withdraw:
+			withdraw = nil
+			c.withdrawn.Store(true)
+			_ = c.session.Cancel(c.id, "withdrawn") // an error: the session is over, and Lost comes
+		case <-ctx.Done():
+			if errors.Is(context.Cause(ctx), job.ErrGivenUp) {
+				_ = c.session.Cancel(c.id, context.Cause(ctx).Error())
+			}
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// takeInline takes results that came with the answer.
+func (c *hopCall) takeInline(events []byte, take func(job.Told)) error {
+	in, told := bufio.NewReaderSize(bytes.NewReader(events), 16), groupReader{scope: c.r.Run.Plan.Scope}
+	for {
+		g, err := told.next(in)
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return call.Errorf(call.NoAnswer, "its answer cannot be read: %v", err)
+		}
+		take(g)
+	}
+}
+
+// streamError gives what it means that results did not arrive whole; nil: they did.
+func streamError(err error) error {
+	_, closed := errors.AsType[*session.StreamError](err)
+	switch {
+	case err == nil:
+		return nil
+	case closed:
+		return call.Errorf(call.Unavailable, "its answer broke off: %v", err)
+	case errors.Is(err, errEvent) && call.CodeOf(err) != call.SessionLost:
+		return call.Errorf(call.NoAnswer, "its answer cannot be read: %v", err)
+	}
+	return call.Errorf(call.SessionLost, "what it answered did not arrive whole: %v", err)
+}

@@ -1,0 +1,164 @@
+package jobs
+
+import (
+	"bufio"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/session"
+	"dominion/internal/truncate"
+)
+
+// groupReader reads groups of results, and bounds the names that they tell of.
+type groupReader struct {
+	scope *job.Scope
+	names int // so far
+}
+
+// next returns the next group; io.EOF is an orderly end.
+func (t *groupReader) next(in *bufio.Reader) (job.Told, error) {
+	most := len(t.scope.Machines())
+	for limit := eventLimit(most); ; {
+		ev, err := readEvent(in, limit)
+		if err != nil {
+			return job.Told{}, err
+		}
+		g := job.Told{}
+		if ev.GetResults() != nil {
+			if g, err = toldOfPB(t.scope, ev.GetResults()); err != nil {
+				return g, err
+			}
+		}
+		if t.names += max(len(g.At)+len(g.Others), 1); t.names > most+maxSurplus {
+			return g, fmt.Errorf("%w: it tells of more machines than the order is for", errEvent)
+		}
+		if ev.GetResults() != nil {
+			return g, nil
+		}
+	}
+}
+
+// eventReader reads groups of results from a stream.
+type eventReader struct {
+	st     *session.Stream
+	told   groupReader
+	groups chan job.Told // closed at the end; err is set then
+	done   chan struct{}
+	err    error // nil: it ended in order
+}
+
+func (c *hopCall) readEvents(st *session.Stream) *eventReader {
+	er := &eventReader{st: st, told: groupReader{scope: c.r.Run.Plan.Scope}, groups: make(chan job.Told), done: make(chan struct{})}
+	go er.read() // ends with the stream, at the latest with the session
+	return er
+}
+
+func (er *eventReader) stop() {
+	close(er.done)
+	er.st.CloseWithReason("not awaited any more")
+}
+
+func (er *eventReader) read() {
+	defer close(er.groups)
+	for in := bufio.NewReader(er.st); ; {
+		g, err := er.told.next(in)
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if err != nil {
+			er.err = err
+			er.st.CloseWithReason("it cannot be read")
+			return
+		}
+		select {
+		case er.groups <- g:
+		case <-er.done:
+			return
+		}
+	}
+}
+
+// errEvent is wrapped by errors about what a sub-overlord sends.
+var errEvent = errors.New("malformed event")
+
+// readEvent reads an event behind its length. io.EOF is an orderly end.
+func readEvent(in *bufio.Reader, limit uint64) (*apipb.CallEvent, error) {
+	n, err := binary.ReadUvarint(in)
+	if errors.Is(err, io.EOF) { // only before the first byte
+		return nil, io.EOF
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errEvent, err)
+	}
+	if n > limit {
+		return nil, fmt.Errorf("%w: of %d bytes; at most %d are allowed", errEvent, n, limit)
+	}
+	var b []byte
+	for len(b) < int(n) { // no more memory than has come
+		part := make([]byte, min(int(n)-len(b), max(64<<10, len(b))))
+		if _, err := io.ReadFull(in, part); err != nil {
+			return nil, fmt.Errorf("%w: %w", errEvent, noEOF(err))
+		}
+		if b == nil {
+			b = part
+		} else {
+			b = append(b, part...)
+		}
+	}
+	ev := new(apipb.CallEvent)
+	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, ev); err != nil {
+		return nil, fmt.Errorf("%w: %v", errEvent, err)
+	}
+	return ev, nil
+}
+
+func noEOF(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// WriteEvent writes an event behind its length.
+func WriteEvent(to io.Writer, ev *apipb.CallEvent) error {
+	b, err := AppendEvent(nil, ev)
+	if err == nil {
+		_, err = to.Write(b)
+	}
+	return err
+}
+
+// AppendEvent appends an event behind its length.
+func AppendEvent(b []byte, ev *apipb.CallEvent) ([]byte, error) {
+	n := proto.Size(ev)
+	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(binary.AppendUvarint(slices.Grow(b, n+binary.MaxVarintLen32), uint64(n)), ev)
+	if err != nil {
+		return nil, fmt.Errorf("encode event: %w", err)
+	}
+	return b, nil
+}
+
+// toldOfPB reads a group of results that a sub-overlord sent.
+func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.Told, error) {
+	at, others, err := scope.Find(p.Names)
+	if err != nil {
+		return job.Told{}, fmt.Errorf("%w: %v", errEvent, err)
+	}
+	names := len(at) + len(others)
+	if names == 0 || len(p.Output) > maxResult || p.Cut > maxCut {
+		return job.Told{}, fmt.Errorf("%w: %d machines with %d bytes of output, and %d that were not kept", errEvent, names, len(p.Output), p.Cut)
+	}
+	g := job.Told{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
+	if len(p.TookUs) == len(at) && len(others) == 0 {
+		g.Took = p.TookUs
+	}
+	return g, nil
+}

@@ -1,0 +1,53 @@
+// Package jobs connects package job, which decides, to sessions, the store and the API.
+package jobs
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/session"
+)
+
+// Manager accepts orders and carries them out. It serves the job methods of dominion.v1.FleetService,
+// and dominion.v1.HistoryService.
+type Manager struct {
+	*core.Core
+	Table    Table
+	Methods  *methods.Catalogue
+	OnAnswer func(*session.Session, call.Code) // runs for each result of a machine
+
+	access  *access.Control
+	targets *targets.Resolver
+	routes  *routes.Router
+	files   *files.Service
+
+	outputs    outputs
+	budget     job.Budget
+	resumed    atomic.Bool // the open jobs of the store are in Table, so any other job is closed
+	collecting sync.Map    // of lateKey: see collectLate
+	finishing  *semaphore.Weighted
+
+	ordersTotal, resultsTotal prometheus.Counter
+}
+
+// New returns a Manager without jobs. The caller sets OnAnswer.
+func New(co *core.Core, ac *access.Control, m *methods.Catalogue, tr *targets.Resolver, rt *routes.Router, f *files.Service) *Manager {
+	jm := &Manager{
+		Core: co, access: ac, Methods: m, targets: tr, routes: rt, files: f, finishing: semaphore.NewWeighted(maxFinishing),
+		ordersTotal:  co.Counter("dominion_orders_total", "Orders accepted."),
+		resultsTotal: co.Counter("dominion_results_total", "Answers of minions received."),
+	}
+	jm.budget.Spare = jm.spareForOutputs
+	return jm
+}

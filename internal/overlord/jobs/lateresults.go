@@ -1,0 +1,174 @@
+package jobs
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"iter"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/job"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/session"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+const (
+	lateTime  = time.Hour       // for which a machine that was given up is asked, in one session
+	lateBelow = 6 * time.Second // for sub-overlords to answer
+)
+
+// jobKeeper stores the results of one job, and acts on them.
+type jobKeeper struct {
+	*storage.Storage
+	r *Running
+}
+
+// KeepResults implements job's keeper.
+func (k jobKeeper) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
+	for _, g := range groups {
+		if g.Code == call.OK {
+			k.r.jm.Fleet.ExpectRestart(k.r.Run.Plan, g.Names)
+		}
+		if !g.Code.Unheard() {
+			continue
+		}
+		if k.r.unheard == nil {
+			k.r.unheard = make(map[string]bool)
+		}
+		for _, name := range g.Names {
+			k.r.unheard[name] = true
+		}
+	}
+	return k.Storage.KeepResults(ctx, id, groups, end)
+}
+
+type lateKey struct {
+	session *session.Session
+	job     call.JobID
+}
+
+// collectLate asks a machine that a job gave up for its result, until it has one. If the job was
+// cancelled, the machine learns that now.
+func (jm *Manager) collectLate(s *session.Session, id, order call.JobID) {
+	if _, already := jm.collecting.LoadOrStore(lateKey{s, id}, true); already {
+		return
+	}
+	jm.Background.Go(func() {
+		defer jm.collecting.Delete(lateKey{s, id})
+		ctx, stop := context.WithTimeout(jm.Life, lateTime)
+		defer stop()
+		told := session.JobResult{State: session.JobRunning}
+		j, err := jm.Storage.DB.Job(ctx, id)
+		args := session.JobArgs{Job: order.String(), Cancel: !j.Cancelled.IsZero()}
+		for pause := time.Duration(0); err == nil && told.State == session.JobRunning && await.Sleep(ctx, pause) == nil; pause = min(pause+time.Second, job.AskEvery) {
+			err = fleet.CallJSON(ctx, s, session.MethodJob, args, &told)
+		}
+		if err == nil && told.State == session.JobFinished {
+			if err = jm.keepLate(ctx, id, s.Peer().Name, told); err == nil {
+				s.Acknowledge(order)
+			}
+		}
+		if err != nil {
+			jm.Log.Debug("no late result", "machine", s.Peer().Name, "job", id.String(), "error", err)
+		}
+	})
+}
+
+func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, told session.JobResult) error {
+	r := call.Result{Machine: machine, Code: call.Code(told.Code), Detail: truncate.Bytes(told.Detail, session.MaxDetail), Output: told.Output, Took: job.Micros(told.TookUs)}
+	if n := len(r.Output); n > maxResult || 2*int64(n) > jm.spareForOutputs() {
+		r.Output, r.Cut = nil, uint64(n)
+	}
+	sent := sha256.Sum256(told.Output)
+	return jm.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.AddLate(ctx, id, r, sent) })
+}
+
+// collectBelow asks sub-overlords for what they know of the machines that a job gave up.
+func (jm *Manager) collectBelow(ctx context.Context, j store.Job) {
+	var ways fleetpb.Delegate
+	givenUp, late, err := jm.Storage.DB.Unheard(ctx, j.ID)
+	if err != nil || givenUp == "" || proto.Unmarshal(j.Delegated, &ways) != nil {
+		return
+	}
+	missing, _ := target.Unfold(givenUp) // the store folded both
+	have, _ := target.Unfold(late)
+	missing = storage.Without(missing, have)
+	ctx, stop := context.WithTimeout(ctx, lateBelow/time.Duration(1+len(ways.Via)))
+	defer stop()
+	var wg sync.WaitGroup
+	for _, branch := range ways.Reach.GetBelow() {
+		names := slices.DeleteFunc(slices.Clone(missing), func(name string) bool { return !leadsTo(branch, name) })
+		if s := jm.Fleet.Session(branch.Name); s != nil {
+			wg.Go(func() {
+				if err := jm.collectFrom(ctx, s, j.ID, names); err != nil {
+					jm.Log.Debug("no late results", "hop", branch.Name, "job", j.ID.String(), "error", err)
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
+
+func leadsTo(b *fleetpb.Branch, machine string) bool {
+	return target.Contains(b.Machines, machine) || slices.ContainsFunc(b.Below, func(b *fleetpb.Branch) bool { return leadsTo(b, machine) })
+}
+
+// collectFrom believes a sub-overlord only about the machines that it is asked for.
+func (jm *Manager) collectFrom(ctx context.Context, s *session.Session, id call.JobID, names []string) (err error) {
+	for before := 0; err == nil && len(names) > 0 && len(names) != before; {
+		var told session.LateResult
+		before, err = len(names), fleet.CallJSON(ctx, s, session.MethodLate, session.LateArgs{Job: id.String(), Machines: target.Fold(names)}, &told)
+		names = slices.DeleteFunc(names, func(name string) bool {
+			r, ok := told[name]
+			if ok && err == nil {
+				err = jm.keepLate(ctx, id, name, r)
+			}
+			return ok
+		})
+	}
+	return err
+}
+
+// LateForParent answers session.late.
+func (jm *Manager) LateForParent(ctx context.Context, raw []byte) (session.LateResult, error) {
+	var in session.LateArgs
+	if err := json.Unmarshal(raw, &in); err != nil {
+		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	j, err := jm.oneJob(ctx, in.Job)
+	if err != nil || !PassedOn(nil, j) {
+		return nil, err
+	}
+	jm.collectBelow(ctx, j)
+	out, size := make(session.LateResult), 0
+	for _, groups := range []iter.Seq2[store.ResultGroup, error]{jm.Storage.DB.Results(ctx, j.ID, 0), jm.Storage.DB.LateResults(ctx, j.ID)} {
+		for g, err := range groups {
+			if err != nil || size > maxResult {
+				return out, err
+			}
+			if g.Code.Unheard() || g.Dropped || g.Cut > 0 || len(g.Output) > 0 && !json.Valid(g.Output) {
+				continue
+			}
+			names, _ := target.Unfold(g.Names) // the store folded them
+			slices.Sort(names)
+			for i, name := range names {
+				if size <= maxResult && i < len(g.Took) && target.Contains(in.Machines, name) {
+					out[name] = session.JobResult{State: session.JobFinished, Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, TookUs: uint64(g.Took[i].Microseconds())}
+					size += len(g.Output) + len(g.Detail) + call.MaxName
+				}
+			}
+		}
+	}
+	return out, nil
+}

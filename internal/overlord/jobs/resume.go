@@ -1,0 +1,176 @@
+package jobs
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+// PassedOn reports whether a job, running or stored, came from the overlord above.
+func PassedOn(r *Running, j store.Job) bool {
+	if r != nil {
+		return r.Run.Plan.Part
+	}
+	var req job.Request
+	return len(j.Delegated) > 0 && delegatedTo(&req, j.Delegated) == nil && req.Part
+}
+
+// LoadOpen prepares the jobs to go on that an overlord before this one had not
+// closed. What their machines have done meanwhile is asked when they connect.
+func (jm *Manager) LoadOpen(ctx context.Context) error {
+	jobs, err := jm.Storage.DB.OpenJobs(ctx)
+	if err != nil {
+		return err
+	}
+	for _, j := range jobs {
+		r, err := jm.resume(ctx, j)
+		if call.CodeOf(err) == call.Unavailable { // the database went away: nothing is wrong with the job
+			return err
+		}
+		if err != nil {
+			jm.Log.Error("open job cannot go on", "job", j.ID.String(), "error", err)
+			if err := jm.closeUnread(ctx, j, err); err != nil { // one bad row must not keep the overlord from starting
+				jm.Log.Error("nor can it be closed; that is tried again at the next start", "job", j.ID.String(), "error", err)
+			}
+			continue
+		}
+		jm.Table.resume(ticketOf(r.Run.Plan))
+		jm.Table.add(r)
+	}
+	jm.resumed.Store(true)
+	return nil
+}
+
+// ResumeAll starts what findOpen prepared.
+func (jm *Manager) ResumeAll() {
+	for _, r := range jm.Table.All() {
+		jm.Log.Info("job goes on", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting", len(r.Run.Waiting(call.MaxMachines)))
+		r.review()
+		jm.Background.Go(func() { jm.carryOut(r) })
+	}
+}
+
+// resume rebuilds a job from the store.
+func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
+	names, err := target.Unfold(j.Names)
+	if err != nil {
+		return nil, err
+	}
+	unknown, err := target.Unfold(j.Unknown)
+	if err != nil {
+		return nil, err
+	}
+	req := job.Request{
+		Signed: call.Signed{Order: j.Order, Signature: j.Signature, Cert: j.OperatorCert}, Salt: j.Salt, Args: j.Args,
+		Whom: job.Whom{Names: names}, Unknown: unknown, Timeout: j.Timeout, Wait: j.Wait, Target: j.Target, Operator: j.Operator, Created: j.Created, ID: j.ID,
+	}
+	_, req.Comment = j.Note.Text()
+	if len(j.Delegated) > 0 {
+		if err := delegatedTo(&req, j.Delegated); err != nil {
+			return nil, err
+		}
+	}
+	if req.Rollout, err = jm.Storage.Rollout(ctx, j.ID); err != nil {
+		return nil, err
+	}
+	p, err := job.NewPlan(req)
+	if err != nil {
+		return nil, err
+	}
+	if m, ok := jm.Methods.Lookup(p.Order.Method); ok {
+		m.Describe(p)
+	}
+	r := jm.newRunning(p, nil)
+	r.WatcherLeft() // nobody watches its live output
+	if seen, doubt := jm.Clock.Began(); doubt {
+		r.Run.Remains(p.Order.Expiry.Sub(seen))
+	}
+	for g, err := range jm.Storage.DB.Results(ctx, j.ID, 0) {
+		if err != nil {
+			return nil, err
+		}
+		names, err := target.Unfold(g.Names)
+		if err != nil {
+			return nil, err
+		}
+		r.Run.Restore(job.Group{Number: g.Number, Names: names, Status: g.Status, Code: g.Code, Detail: g.Detail})
+	}
+	folded, err := jm.Storage.DB.Unsent(ctx, j.ID)
+	if err != nil {
+		return nil, err
+	}
+	if names, err = target.Unfold(folded); err != nil {
+		return nil, err
+	}
+	r.unsent.set(names)
+	r.Run.Unsent(names)
+	r.Run.Resume(!j.Cancelled.IsZero())
+	return r, nil
+}
+
+// delegatedTo sets what a request needs beside others that came from another
+// overlord, or goes through some.
+func delegatedTo(req *job.Request, stored []byte) error {
+	d := new(fleetpb.Delegate)
+	if err := proto.Unmarshal(stored, d); err != nil {
+		return call.Errorf(call.Internal, "the ways of the job cannot be read: %v", err)
+	}
+	if d.Names != "" {
+		all, err := target.Unfold(d.Names)
+		if err != nil {
+			return err
+		}
+		req.Names, req.Part = all, true
+	}
+	req.Reach, req.Via = d.Reach, d.Via
+	req.Nominal = time.Duration(d.NominalMs) * time.Millisecond
+	return nil
+}
+
+// closeUnread closes a job whose order cannot be read any more: what was not
+// stored is not known. Where not even the names can be read, only the number of
+// machines is accounted for.
+func (jm *Manager) closeUnread(ctx context.Context, j store.Job, why error) error {
+	missing, readable := make(map[string]bool), true
+	for _, folded := range []string{j.Names, j.Unknown} {
+		names, err := target.Unfold(folded)
+		readable = readable && err == nil
+		for _, n := range names {
+			missing[n] = true
+		}
+	}
+	counts, next := call.Counts{Targeted: j.Counts.Targeted}, 0
+	for g, err := range jm.Storage.DB.Results(ctx, j.ID, 0) {
+		if err != nil {
+			return err
+		}
+		names, err := target.Unfold(g.Names)
+		readable = readable && err == nil
+		for _, n := range names {
+			delete(missing, n)
+		}
+		counts.Add(g.Status, g.Count)
+		next = g.Number + 1
+	}
+	lost := job.Group{
+		Number: next, Names: slices.Sorted(maps.Keys(missing)), Folded: target.Fold(slices.Collect(maps.Keys(missing))), Status: call.StatusOf(call.SessionLost), Code: call.SessionLost,
+		Detail: "the overlord ended before the answer; whether the call ran is not known", Took: make([]time.Duration, len(missing)),
+	}
+	rest := counts.Targeted - counts.Done()
+	if readable && rest > 0 && rest == len(missing) {
+		if err := jm.Storage.KeepResults(ctx, j.ID, []job.Group{lost}, nil); err != nil {
+			return err
+		}
+	}
+	counts.Add(lost.Status, max(rest, 0))
+	return jm.Storage.EndJob(ctx, j.ID, counts, "the overlord could not go on with it: "+why.Error())
+}

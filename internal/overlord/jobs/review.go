@@ -1,0 +1,76 @@
+package jobs
+
+import (
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/policy"
+)
+
+// An order can wait for days. So the overlord asks revocation and policy again before each send,
+// and for all open jobs when one of them, or a group, changes.
+
+// verdict is what one policy, with one state of the groups, says of a job.
+type verdict struct {
+	policy *policy.Policy
+	groups *map[string][]string
+	denied []string // sorted
+}
+
+// forbidden returns the machines, sorted, on which the order may not start any more, and why.
+func (r *Running) forbidden() ([]string, *call.Error) {
+	p := r.Run.Plan
+	if r.Signer != nil {
+		if reason, revoked := r.jm.access.IsRevoked(r.Signer); revoked {
+			return p.Machines(), access.ErrRevoked(p.Operator, reason)
+		}
+	}
+	now, groups := r.jm.access.Policy(), r.jm.Storage.Groups.Load()
+	if now == nil || p.Operator == caller.Root && !p.Part {
+		return nil, nil
+	}
+	v := r.verdict.Load()
+	if v == nil || v.policy != now || v.groups != groups {
+		v = &verdict{now, groups, now.AllowAll(p.Operator, p.Order.Method, p.Machines())}
+		r.verdict.Store(v)
+	}
+	if len(v.denied) == 0 {
+		return nil, nil
+	}
+	return v.denied, call.Errorf(call.Denied, "the policy no longer lets operator %q call %s on this machine", p.Operator, p.Order.Method)
+}
+
+// mayStart returns why a machine must not be sent its call now.
+func (r *Running) mayStart(machine string) error {
+	denied, why := r.forbidden()
+	if _, is := slices.BinarySearch(denied, machine); is {
+		return why
+	}
+	return nil
+}
+
+// review ends the calls that wait and may not start any more. A sub-overlord takes an order for
+// all of its machines or for none, so a job that waits behind one is cancelled.
+// So is a timed order that machines have already.
+func (r *Running) review() {
+	denied, why := r.forbidden()
+	if len(denied) == 0 {
+		return
+	}
+	p := r.Run.Plan
+	carried := r.Run.Refuse(denied, why.Code, why.Detail) && (p.Wait || p.Rollout != nil)
+	delivered := p.Order.Early(time.Now()) && slices.ContainsFunc(denied, r.Run.Awaits)
+	if (carried || delivered) && !r.Run.Cancelled() {
+		r.jm.Log.Warn("job cancelled", "job", p.ID.String(), "why", why.Detail)
+		r.jm.Withdraw(r, r.jm.Config.Name)
+	}
+}
+
+func (jm *Manager) Review() {
+	for _, r := range jm.Table.All() {
+		r.review()
+	}
+}

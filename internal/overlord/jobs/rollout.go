@@ -1,0 +1,258 @@
+package jobs
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// RollOut implements FleetServiceHandler.
+func (jm *Manager) RollOut(ctx context.Context, r *connect.Request[apipb.RollOutRequest], out *connect.ServerStream[apipb.CallEvent]) error {
+	if r.Msg.Call == nil {
+		return call.Errorf(call.Invalid, "there is no order")
+	}
+	rules, err := rollout.Parse(r.Msg.Rules)
+	if err != nil {
+		return err
+	}
+	return jm.acceptOrder(ctx, r.Msg.Call, &rules, out)
+}
+
+// stagesOf fixes who is in which stage of an order to some machines.
+func (jm *Manager) stagesOf(ctx context.Context, rules *rollout.Rules, names []string) (*job.Rollout, error) {
+	keys, err := jm.keysOf(ctx, rules.OrderBy, names)
+	if err != nil {
+		return nil, err
+	}
+	stages, err := rules.Stages(names, keys)
+	if err != nil {
+		return nil, err
+	}
+	return &job.Rollout{Rules: *rules, Stages: stages}, nil
+}
+
+// keysOf returns the rack, or group, of each machine of which one is known.
+func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[string]string, error) {
+	keys := make(map[string]string)
+	switch path, fact := strings.CutPrefix(by, "facts."); {
+	case by == "":
+		return nil, nil
+	case fact:
+		steps := strings.Split(path, ".")
+		for m, err := range jm.Storage.DB.Facts(ctx) {
+			if err != nil {
+				return nil, fmt.Errorf("read the facts: %w", err)
+			}
+			if _, asked := slices.BinarySearch(names, m.Name); !asked {
+				continue
+			}
+			if key := factAt(m.Facts, steps); key != "" {
+				keys[m.Name] = key
+			}
+		}
+	default:
+		if err := jm.groupOf(ctx, by, names, keys); err != nil {
+			return nil, err
+		}
+	}
+	if len(keys) == 0 {
+		return nil, call.Errorf(call.Invalid, "--order-by %s: that is known of none of the machines; dominion minions show and dominion group list tell what is", by)
+	}
+	return keys, nil
+}
+
+// groupOf finds the first of the groups that a machine is in, by name; by is "group" or "group=GLOB".
+func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
+	_, glob, _ := strings.Cut(by, "=")
+	pattern, err := target.Glob(cmp.Or(glob, "*"))
+	if err != nil {
+		return call.Errorf(call.Invalid, "--order-by %s: %v", by, err)
+	}
+	groups, err := jm.targets.AllGroups(ctx, names)
+	if err != nil {
+		return err
+	}
+	for group, members := range groups {
+		if !pattern.Match(group) {
+			continue
+		}
+		for _, m := range members {
+			if _, asked := slices.BinarySearch(names, m); asked && (keys[m] == "" || group < keys[m]) {
+				keys[m] = group
+			}
+		}
+	}
+	return nil
+}
+
+const maxKey = 100 // bytes of the name of a rack
+
+// factAt returns a fact as text; empty when there is none, or it is no single value.
+func factAt(doc []byte, path []string) string {
+	for _, name := range path {
+		var fields map[string]json.RawMessage
+		if json.Unmarshal(doc, &fields) != nil {
+			return ""
+		}
+		doc = fields[name]
+	}
+	var v any
+	if json.Unmarshal(doc, &v) != nil {
+		return ""
+	}
+	switch v := v.(type) {
+	case string:
+		return strings.Join(strings.Fields(truncate.Bytes(v, maxKey)), " ")
+	case bool, float64:
+		return truncate.Bytes(string(doc), maxKey)
+	}
+	return ""
+}
+
+// Steer implements FleetServiceHandler.
+func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequest]) (*connect.Response[apipb.SteerResponse], error) {
+	id, err := call.ParseJobID(r.Msg.Job)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	run := jm.Table.job(id)
+	if run == nil {
+		return nil, call.Errorf(call.NotFound, "no job %s is running", id)
+	}
+	action := policy.JobResume
+	if r.Msg.Pause {
+		action = policy.JobPause
+	}
+	c := caller.From(ctx)
+	if c.Name != run.Run.Plan.Operator {
+		if c, err = jm.access.Admit(ctx, action, id.String()); err != nil {
+			return nil, err
+		}
+	}
+	run.steering.Lock() // what is confirmed is the stage that was looked at
+	defer run.steering.Unlock()
+	now := run.Run.Watch(0).Rolling
+	if now == nil {
+		return nil, call.Errorf(call.Invalid, "job %s has no stages; end it with: dominion job cancel %[1]s", id)
+	}
+	if r.Msg.Pause {
+		err = jm.pause(ctx, c, run, now)
+	} else {
+		err = jm.goOn(ctx, c, run, now, int(min(r.Msg.Stage, rollout.MaxStages)))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.SteerResponse{Now: rollingPB(run.Run.Watch(0).Rolling)}), nil
+}
+
+func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress) error {
+	id := run.Run.Plan.ID
+	switch {
+	case now.Stage == now.Stages:
+		return call.Errorf(call.Conflict, "the last stage of job %s has begun; end it with: dominion job cancel %[1]s", id)
+	case now.PausedBy != "":
+		return call.Errorf(call.Conflict, "job %s is paused already, by %s", id, now.PausedBy)
+	}
+	if err := jm.Storage.SteerRollout(ctx, c, "job.pause", id, c.Name, 0); err != nil {
+		return err
+	}
+	run.Run.Hold(c.Name)
+	return nil
+}
+
+// goOn lets a roll-out go on. When a stage is over the next one is confirmed, too: stage,
+// or whichever it is.
+func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress, stage int) error {
+	id, confirmed := run.Run.Plan.ID, 0
+	switch now.Step {
+	case rollout.Ask, rollout.Paused:
+		if confirmed = now.Stage + 1; stage != 0 && stage != confirmed {
+			return call.Errorf(call.Conflict, "job %s waits before stage %d, not %d; somebody else let it go on", id, confirmed, stage)
+		}
+	default:
+		if now.PausedBy == "" {
+			return call.Errorf(call.Conflict, "nothing holds job %s up: see it with: dominion job show %[1]s", id)
+		}
+	}
+	if err := jm.Storage.SteerRollout(ctx, c, "job.resume", id, "", confirmed); err != nil {
+		return err
+	}
+	run.Run.GoOn(confirmed)
+	return nil
+}
+
+func rollingPB(r *rollout.Progress) *apipb.Rolling {
+	if r == nil {
+		return nil
+	}
+	return &apipb.Rolling{
+		Step: uint32(r.Step), UntilMs: apipb.Millis(r.Until), Stage: uint64(r.Stage), Stages: uint64(r.Stages), Next: uint64(r.Coming),
+		Failures: uint64(r.Failures), Tolerated: uint64(r.Tolerated), PausedBy: r.PausedBy,
+	}
+}
+
+// rolloutPB returns the stages of a job with what became of their machines; nil: it has none.
+func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, error) {
+	ro, err := jm.Storage.Rollout(ctx, j.ID)
+	if ro == nil || err != nil {
+		return nil, err
+	}
+	outcomes, err := jm.Storage.DB.Outcomes(ctx, j.ID)
+	if err != nil {
+		return nil, err
+	}
+	status := make(map[string]call.Status)
+	var counts call.Counts
+	for _, g := range outcomes {
+		names, err := target.Unfold(g.Names)
+		if err != nil {
+			return nil, err
+		}
+		for _, n := range names {
+			status[n] = g.Status
+		}
+		counts.Add(g.Status, len(names))
+	}
+	out := &apipb.Rollout{Rules: ro.Rules.String(), Stages: make([]*apipb.Stage, len(ro.Stages))}
+	at := rollout.Position{Stages: len(ro.Stages), Failures: ro.Rules.Failures(counts), Over: ro.State.Begun}
+	for i, s := range ro.Stages {
+		by := make(map[call.Status][]string)
+		for _, n := range s.Names {
+			by[status[n]] = append(by[status[n]], n)
+		}
+		at.Machines += len(s.Names)
+		if i < ro.State.Begun && len(by[0]) > 0 {
+			at.Over = min(at.Over, i)
+		}
+		out.Stages[i] = &apipb.Stage{
+			Names: target.Fold(s.Names), Key: s.Key, Machines: uint64(len(s.Names)), Answered: uint64(len(by[call.Answered])),
+			Failed: target.Fold(by[call.DidFail]), Unreachable: target.Fold(by[call.Unreachable]), Skipped: target.Fold(by[call.Skipped]),
+		}
+	}
+	if n := ro.State.Begun; n < at.Stages {
+		at.Coming = len(ro.Stages[n].Names)
+	}
+	now := ro.Rules.Progress(at, ro.State, time.Now())
+	if !j.Closed.IsZero() && now.Step != rollout.Stopped {
+		now.Step, now.Until = rollout.Done, time.Time{}
+	}
+	out.Now = rollingPB(&now)
+	return out, nil
+}

@@ -1,0 +1,231 @@
+package jobs
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+)
+
+// Table holds the jobs that have calls in the air.
+type Table struct {
+	mu       sync.RWMutex
+	reserved int
+	shares   map[string]jobShare // by ticket.owner
+	byCall   map[uint64]*Running
+	byJob    map[call.JobID]*Running   // by what it is called here
+	byOrder  map[call.JobID][]*Running // by the order: what machines know it by; several when it came by several ways
+	asks     map[uint64]*question
+	hops     map[uint64]*hopCall
+}
+
+// Limits of one owner's jobs, beside their number: what they take in memory.
+const (
+	maxOwnerCost = 1 << 30 // bytes, estimated
+	costOfName   = 128     // bytes of a machine of the order, with its part of the tree
+)
+
+// ownerAbove owns the jobs that the parent's orders begin.
+const ownerAbove = "the overlord above"
+
+// ticket is what one job takes of the table.
+type ticket struct {
+	owner string // for people; empty: root on this host, who has no share
+	cost  int    // bytes of memory, estimated
+}
+
+type jobShare struct{ jobs, cost int }
+
+func ticketOf(p *job.Plan) ticket {
+	t := ticket{cost: 1 + 3*proto.Size(p.Reach) + 2*len(p.Args) + len(p.Target) + costOfName*(p.Tree.Len()+len(p.Unknown))}
+	switch {
+	case p.Part:
+		t.owner = ownerAbove
+	case p.Operator != caller.Root:
+		t.owner = "operator " + p.Operator
+	}
+	return t
+}
+
+// reserve takes one of most places for a job. An owner has half of them, and maxOwnerCost; a single
+// job may cost anything. The error has code Busy.
+func (t *Table) reserve(most int, x ticket) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if s := t.shares[x.owner]; x.owner != "" && s.jobs > 0 && (s.jobs >= most/2 || s.cost+x.cost > maxOwnerCost) {
+		return call.Errorf(call.Busy, "the jobs that %s began here are too many, or too large; try again later", x.owner)
+	}
+	if t.reserved >= most {
+		return call.Errorf(call.Busy, "%d jobs are running; try again later", most)
+	}
+	t.takeLocked(1, x)
+	return nil
+}
+
+// resume takes a place for a job whatever there is.
+func (t *Table) resume(x ticket) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.takeLocked(1, x)
+}
+
+func (t *Table) release(x ticket) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.takeLocked(-1, x)
+}
+
+func (t *Table) takeLocked(n int, x ticket) {
+	if t.shares == nil {
+		t.shares = make(map[string]jobShare)
+	}
+	t.reserved += n
+	s := t.shares[x.owner]
+	if t.shares[x.owner] = (jobShare{s.jobs + n, s.cost + n*x.cost}); s.jobs+n == 0 {
+		delete(t.shares, x.owner)
+	}
+}
+
+func (t *Table) add(r *Running) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.byCall == nil {
+		t.byCall, t.byJob, t.byOrder = make(map[uint64]*Running), make(map[call.JobID]*Running), make(map[call.JobID][]*Running)
+	}
+	t.byCall[r.id] = r
+	t.byJob[r.Run.Plan.ID] = r
+	order := r.Run.Plan.Order.Job
+	t.byOrder[order] = append(t.byOrder[order], r)
+}
+
+func (t *Table) remove(r *Running) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.byJob, r.Run.Plan.ID)
+	order := r.Run.Plan.Order.Job
+	if left := slices.DeleteFunc(t.byOrder[order], func(x *Running) bool { return x == r }); len(left) > 0 {
+		t.byOrder[order] = left
+	} else {
+		delete(t.byOrder, order)
+	}
+	t.takeLocked(-1, ticketOf(r.Run.Plan))
+}
+
+// rename makes a job known by another call id; old or id may be 0.
+func (t *Table) rename(r *Running, old, id uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.byCall, old)
+	if id != 0 {
+		t.byCall[id] = r
+	}
+}
+
+func (t *Table) addQuestion(a *question) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.asks == nil {
+		t.asks = make(map[uint64]*question)
+	}
+	t.asks[a.id] = a
+}
+
+func (t *Table) removeQuestion(a *question) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.asks, a.id)
+}
+
+func (t *Table) question(id uint64) *question {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.asks[id]
+}
+
+func (t *Table) call(id uint64) *Running {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.byCall[id]
+}
+
+func (t *Table) job(id call.JobID) *Running {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.byJob[id]
+}
+
+// Of returns the open jobs of an order.
+func (t *Table) Of(order call.JobID) []*Running {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Clone(t.byOrder[order])
+}
+
+// awaiting returns the job of an order that concerns a machine; nil: none.
+func (t *Table) awaiting(order call.JobID, machine string) *Running {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, r := range t.byOrder[order] {
+		if r.Run.Concerns(machine) {
+			return r
+		}
+	}
+	return nil
+}
+
+func (t *Table) addHop(c *hopCall) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.hops == nil {
+		t.hops = make(map[uint64]*hopCall)
+	}
+	t.hops[c.id] = c
+}
+
+func (t *Table) removeHop(c *hopCall) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.hops, c.id)
+}
+
+func (t *Table) hop(id uint64) *hopCall {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.hops[id]
+}
+
+// All returns every job that has calls in the air.
+func (t *Table) All() []*Running {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	out := make([]*Running, 0, len(t.byJob))
+	for _, r := range t.byJob {
+		out = append(out, r)
+	}
+	return out
+}
+
+// Wait returns when no job is left that is worth waiting for, or ctx has ended.
+func (t *Table) Wait(ctx context.Context) {
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	for slices.ContainsFunc(t.All(), (*Running).busy) {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (t *Table) Count() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.byJob)
+}

@@ -1,0 +1,49 @@
+package jobs
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/session"
+	"dominion/target"
+)
+
+// holdsFor reports whether the overlord keeps a timed order from a peer until its time. A released
+// agent would refuse it, or start it early; and live output needs the session that brings the call.
+func (r *Running) holdsFor(s *session.Session) bool {
+	p := r.Run.Plan
+	return p.Order.Timed() && p.Order.Early(time.Now()) && (p.Stream || p.Rollout != nil || !s.PeerHas(session.FeatureAt))
+}
+
+// held returns the connected machines and sub-overlords for which holdsFor is true, folded.
+func (r *Running) held() string {
+	peers := slices.Clone(r.Run.Plan.Own())
+	for _, b := range r.Run.Plan.Reach.GetBelow() {
+		peers = append(peers, b.Name)
+	}
+	var names []string
+	for _, s := range r.jm.Fleet.SessionsOf(peers) {
+		if r.holdsFor(s) {
+			names = append(names, s.Peer().Name)
+		}
+	}
+	return target.Fold(names)
+}
+
+// awaitTime returns when a sub-overlord may be sent the order.
+func (r *Running) awaitTime(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
+	for r.holdsFor(s) {
+		select {
+		case <-time.After(time.Until(r.Run.Plan.NextLook())):
+		case <-withdraw:
+			return ErrNotBegun
+		case <-s.Done():
+			return call.Errorf(call.NoSession, "%s", r.jm.Fleet.WhyAway(s.Peer().Name))
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}

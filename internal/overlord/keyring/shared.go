@@ -1,0 +1,86 @@
+package keyring
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"time"
+
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+)
+
+// LoadShared reads the keys of a host that joined another one: all but the root's.
+func LoadShared(dir *pki.Dir, c settings.Config) (*Keys, error) {
+	k := &Keys{dir: dir, name: c.Name}
+	b, err := dir.ReadFile(statedir.RootCert)
+	if err != nil {
+		return nil, err
+	}
+	root, err := pki.ParseCerts(b)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", statedir.RootCert, err)
+	}
+	k.RootCert = root[0]
+	if err := k.loadLogKey(); err != nil {
+		return nil, err
+	}
+	return k, k.ReadShared()
+}
+
+// ReadShared takes the keys into use that hosts have in common and that are renewed.
+func (k *Keys) ReadShared() error {
+	issuingKey, issuing, err := k.pair(statedir.IssuingKey, statedir.IssuingCert)
+	if err != nil {
+		return err
+	}
+	tlsKey, leaf, err := k.pair(statedir.TLSKey, statedir.TLSCert)
+	if err != nil {
+		return err
+	}
+	known := k.Issuers()
+	if err := k.loadFormer(); err != nil { // the issuing CA before, which is among them
+		return err
+	}
+	if err := k.Adopt(known, issuing); err != nil {
+		return err
+	}
+	k.Issuing.Store(&pki.Authority{Cert: issuing, Key: issuingKey})
+	k.Server.Store(&tls.Certificate{Certificate: [][]byte{leaf.Raw, k.NewestRoot().Raw}, PrivateKey: tlsKey, Leaf: leaf})
+	return nil
+}
+
+// SleepWhileValid waits for so long, or until a certificate that hosts have in common is not valid, as
+// after a clock was ahead; false: ctx has ended.
+func (k *Keys) SleepWhileValid(ctx context.Context, most time.Duration) bool {
+	late := time.NewTimer(most)
+	defer late.Stop()
+	look := time.NewTicker(ClockEvery)
+	defer look.Stop()
+	for {
+		select {
+		case <-late.C:
+			return true
+		case <-look.C:
+			now := time.Now()
+			for _, c := range []*x509.Certificate{k.Server.Load().Leaf, k.Issuing.Load().Cert} {
+				if now.Before(c.NotBefore) || now.After(c.NotAfter) {
+					return true
+				}
+			}
+		case <-ctx.Done():
+			return false
+		}
+	}
+}
+
+// LastDay is when the first of the keys that hosts have in common ends.
+func (k *Keys) LastDay() time.Time {
+	leaf, issuing := k.Server.Load().Leaf.NotAfter, k.Issuing.Load().Cert.NotAfter
+	if leaf.Before(issuing) {
+		return leaf
+	}
+	return issuing
+}

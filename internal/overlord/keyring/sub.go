@@ -1,0 +1,136 @@
+package keyring
+
+import (
+	"crypto/ecdsa"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"time"
+
+	"dominion/internal/overlord/settings"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+)
+
+// LoadSub reads the keys of a sub-overlord, and makes those that are missing.
+// Its certificates are there once it has enrolled; otherwise rootCert is nil.
+func LoadSub(dir *pki.Dir, c settings.Config) (*Keys, error) {
+	k := &Keys{dir: dir, name: c.Name}
+	k.former.Store(new([]*x509.Certificate))
+	key, err := dir.LoadOrCreateKey(statedir.TLSKey)
+	if err != nil {
+		return nil, err
+	}
+	issuingKey, err := dir.LoadOrCreateKey(statedir.IssuingKey)
+	if err != nil {
+		return nil, err
+	}
+	if err := k.loadLogKey(); err != nil {
+		return nil, err
+	}
+	k.Sub = &subKeys{TLS: key, Issuing: issuingKey}
+	return k, k.loadSubCerts()
+}
+
+// subKeys are a sub-overlord's keys, which stay as long as it does: the root grants
+// fresh certificates for them.
+type subKeys struct {
+	TLS, Issuing *ecdsa.PrivateKey
+}
+
+// loadSubCerts reads what the root granted. tls.crt is written last: without it
+// the rest is asked for again.
+func (k *Keys) loadSubCerts() error {
+	if _, err := k.dir.Root().Stat(statedir.TLSCert); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var root, issuing, leaf []*x509.Certificate
+	for _, f := range []struct {
+		name string
+		to   *[]*x509.Certificate
+	}{{statedir.RootCert, &root}, {statedir.IssuingCert, &issuing}, {statedir.TLSCert, &leaf}} {
+		b, err := k.dir.ReadFile(f.name)
+		if err != nil {
+			return err
+		}
+		if *f.to, err = pki.ParseCerts(b); err != nil {
+			return fmt.Errorf("read %s: %w", f.name, err)
+		}
+	}
+	if !k.Sub.TLS.PublicKey.Equal(leaf[0].PublicKey) || !k.Sub.Issuing.PublicKey.Equal(issuing[0].PublicKey) {
+		return fmt.Errorf("%s or %s does not belong to its key; restore it from back-up", statedir.TLSCert, statedir.IssuingCert)
+	}
+	if err := pki.VerifyIssuing(root[0], issuing[0]); err != nil {
+		return fmt.Errorf("read %s: %w", statedir.IssuingCert, err)
+	}
+	k.useSub(root[0], leaf[0], issuing[0])
+	return nil
+}
+
+// useSub takes certificates into use. What is granted later was verified under the key of
+// the first root.
+func (k *Keys) useSub(root, leaf, issuing *x509.Certificate) {
+	if k.RootCert == nil {
+		k.RootCert = root
+	}
+	k.Newest.Store(root)
+	k.Issuing.Store(&pki.Authority{Cert: issuing, Key: k.Sub.Issuing})
+	k.Server.Store(&tls.Certificate{Certificate: [][]byte{leaf.Raw, root.Raw}, PrivateKey: k.Sub.TLS, Leaf: leaf})
+}
+
+// SaveGrant writes what the root granted, and takes it into use.
+func (k *Keys) SaveGrant(g pki.OverlordGrant) error {
+	for _, f := range []struct {
+		name string
+		b    []byte
+	}{
+		{statedir.RootCert, pki.MarshalCerts(g.Root)},
+		{statedir.IssuingCert, pki.MarshalCerts(g.Issuing, g.Root)},
+		{statedir.LogCert, g.LogKey},
+		{statedir.TLSCert, pki.MarshalCerts(g.Leaf, g.Root)}, // last: see loadSubCerts
+	} {
+		if err := k.dir.WriteFile(f.name, f.b); err != nil {
+			return err
+		}
+	}
+	k.useSub(g.Root, g.Leaf, g.Issuing)
+	return nil
+}
+
+// RenewAt is when a sub-overlord's certificates are renewed. Those of others that joined at
+// the same time have another moment. The zero time: one is not valid yet, so nobody believes
+// this overlord.
+func (k *Keys) RenewAt() time.Time {
+	return firstDue(k.Server.Load().Leaf, k.Issuing.Load().Cert, time.Now(), pki.SpreadAt)
+}
+
+func firstDue(leaf, issuing *x509.Certificate, now time.Time, at func(*x509.Certificate) time.Time) time.Time {
+	if now.Before(leaf.NotBefore) || now.Before(issuing.NotBefore) {
+		return time.Time{}
+	}
+	a, b := at(leaf), at(issuing)
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// CheckNewer refuses a grant that ends before what is at hand, or that is what is at hand
+// when that is due: whoever passes answers on may give an older one. What is at hand and not
+// valid yet ends too late to count.
+func (k *Keys) CheckNewer(g pki.OverlordGrant, now time.Time) error {
+	leaf, issuing := k.Server.Load().Leaf, k.Issuing.Load().Cert
+	before := func(came, have *x509.Certificate) bool {
+		return came.NotAfter.Before(have.NotAfter) && !now.Before(have.NotBefore)
+	}
+	due := firstDue(leaf, issuing, now, pki.RenewAt)
+	switch {
+	case before(g.Leaf, leaf) || before(g.Issuing, issuing):
+		return errors.New("the certificates that came end before those at hand")
+	case !now.Before(due) && !firstDue(g.Leaf, g.Issuing, now, pki.RenewAt).After(due):
+		return errors.New("the certificates that came are no fresher than those at hand")
+	}
+	return nil
+}

@@ -1,0 +1,431 @@
+// Package methods knows which methods an order may name.
+package methods
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/minion"
+	"dominion/internal/overlord/core"
+	"dominion/internal/session"
+	"dominion/module"
+	"dominion/target"
+)
+
+// Limits and times of what machines offer.
+const (
+	maxOffers   = 64 << 20        // bytes of all offers that are kept
+	offerTime   = 5 * time.Second // for a machine to send one
+	offerAgain  = 5 * time.Minute // at most, before one that was late or busy is asked again
+	offerPulls  = 16              // machines that are asked at a time
+	belowGather = time.Second     // after a change, before the parent is told
+)
+
+var errOfferLate = fmt.Errorf("no answer within %s", offerTime)
+
+type offerDigest [sha256.Size]byte
+
+// Catalogue knows the built-in methods, and those that machines offer beside them. Many machines
+// offer the same, so it fetches each offer once, by its digest. It stores nothing: after a restart the
+// connected machines report their offers again.
+type Catalogue struct {
+	*core.Core
+	Table   *module.Table   // the built-in methods
+	builtin map[string]bool // names of their modules
+	pulls   chan struct{}   // of offerPulls
+
+	mu       sync.Mutex // covers what follows
+	offers   map[offerDigest]*offer
+	machines map[string]offerDigest // those that offer something
+	size     int                    // bytes of all offers
+	asking   map[offerDigest]chan struct{}
+	last     map[string]string // by machine: its last digest, if that offer is not known yet
+	made     *offered          // cache of the above; nil: stale
+	telling  bool              // a goroutine is about to tell the parent
+}
+
+// New returns a catalogue of the built-in methods.
+func New(co *core.Core) (c *Catalogue, err error) {
+	c = &Catalogue{
+		Core: co, builtin: make(map[string]bool), pulls: make(chan struct{}, offerPulls), offers: make(map[offerDigest]*offer),
+		machines: make(map[string]offerDigest), asking: make(map[offerDigest]chan struct{}), last: make(map[string]string),
+	}
+	list := minion.Modules(nil, nil)
+	for _, m := range list {
+		c.builtin[m.Name] = true
+	}
+	c.Table, err = module.NewTable(list)
+	return c, err
+}
+
+type offer struct {
+	module.Offer
+	size, machines int
+}
+
+// siteMethod is a method of a site's own, as machines offer it. It does not change.
+type siteMethod struct {
+	// versions are those that machines have, the ones that most have first.
+	versions []methodVersion
+}
+
+type methodVersion struct {
+	schema   module.Schema
+	text     string // its JSON
+	names    string // folded; of machines directly below
+	machines int    // all that have it, those below sub-overlords included
+}
+
+// disabledModule is a module that machines have and cannot use.
+type disabledModule struct {
+	module.Disabled
+	names    string // folded
+	machines int
+}
+
+// offered is what the fleet offers. It does not change.
+type offered struct {
+	methods  map[string]*siteMethod
+	disabled []disabledModule // sorted
+}
+
+// Arrived takes what a machine told of its offer in HELLO.
+func (c *Catalogue) Arrived(s *session.Session) {
+	digest := s.PeerHello().Offer
+	if c.noteDigest(s.Peer().Name, digest) {
+		return
+	}
+	c.Background.Go(func() {
+		for wait := offerTime; ; wait = min(2*wait, offerAgain) {
+			err := c.fetchOffer(c.Life, s, digest)
+			if err == nil {
+				return
+			}
+			c.Log.Warn("what a machine offers is not known", "machine", s.Peer().Name, "error", err)
+			if !errors.Is(err, errOfferLate) && call.CodeOf(err) != call.Busy {
+				return
+			}
+			select {
+			case <-time.After(wait):
+			case <-s.Done():
+				return
+			case <-c.Life.Done():
+				return
+			}
+		}
+	})
+}
+
+// Learn takes what a machine told of its offer later.
+func (c *Catalogue) Learn(ctx context.Context, s *session.Session, digest []byte) error {
+	if c.noteDigest(s.Peer().Name, digest) {
+		return nil
+	}
+	return c.fetchOffer(ctx, s, digest)
+}
+
+// noteDigest notes what a machine offers, and says whether that is known.
+func (c *Catalogue) noteDigest(machine string, digest []byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(digest) == 0 {
+		delete(c.last, machine)
+		c.set(machine, offerDigest{}, nil)
+		return true
+	}
+	c.last[machine] = string(digest)
+	return c.settled(machine, digest)
+}
+
+// settled notes what a machine offers if that is known. It is true also when the
+// machine has told of another since. c.mu is held.
+func (c *Catalogue) settled(machine string, digest []byte) bool {
+	if c.last[machine] != string(digest) {
+		return true
+	}
+	if len(digest) != len(offerDigest{}) {
+		return false
+	}
+	d := offerDigest(digest)
+	known := c.offers[d]
+	if known == nil {
+		return false
+	}
+	delete(c.last, machine)
+	c.set(machine, d, known)
+	return true
+}
+
+// fetchOffer asks a machine what it offers, unless another one that offers the same is
+// being asked.
+func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest []byte) error {
+	if len(digest) != len(offerDigest{}) {
+		return call.Errorf(call.Invalid, "a digest of %d bytes", len(digest))
+	}
+	d := offerDigest(digest)
+	for {
+		c.mu.Lock()
+		if c.settled(s.Peer().Name, digest) {
+			c.mu.Unlock()
+			return nil
+		}
+		other := c.asking[d]
+		mine := make(chan struct{})
+		if other == nil {
+			c.asking[d] = mine
+		}
+		c.mu.Unlock()
+		if other == nil {
+			err := c.pullOffer(ctx, s, d)
+			c.mu.Lock()
+			delete(c.asking, d)
+			c.mu.Unlock()
+			close(mine)
+			return err
+		}
+		select { // then it is known, or this machine is asked
+		case <-other:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// pullOffer gets an offer of a machine.
+func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDigest) error {
+	select {
+	case c.pulls <- struct{}{}:
+		defer func() { <-c.pulls }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	ctx, stop := context.WithTimeoutCause(ctx, offerTime, errOfferLate)
+	defer stop()
+	out, err := s.Call(ctx, session.MethodOffer, nil)
+	if err != nil {
+		return err
+	}
+	var r session.OfferResult
+	if err := json.Unmarshal(out, &r); err != nil {
+		return call.Errorf(call.Invalid, "its offer cannot be read: %v", err)
+	}
+	if sha256.Sum256(r.Offer) != d {
+		return call.Errorf(call.Invalid, "its offer is not the one that it told of")
+	}
+	parsed, err := module.ParseOffer(r.Offer)
+	if err != nil {
+		return call.Errorf(call.Invalid, "its offer: %v", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.size+len(r.Offer) > maxOffers {
+		return call.Errorf(call.Busy, "machines offer more than %d bytes of methods", maxOffers)
+	}
+	if name := s.Peer().Name; c.last[name] == string(d[:]) { // else it offers another by now
+		known := &offer{Offer: parsed, size: len(r.Offer)}
+		c.offers[d] = known
+		c.size += known.size
+		for machine := range c.last { // those that were asked before and gave no answer, too
+			c.settled(machine, d[:])
+		}
+	}
+	return nil
+}
+
+// Forget drops a machine that is not enrolled any more.
+func (c *Catalogue) Forget(machine string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.last, machine)
+	c.set(machine, offerDigest{}, nil)
+}
+
+// set changes what a machine offers; nil: nothing. c.mu is held.
+func (c *Catalogue) set(machine string, d offerDigest, now *offer) {
+	before, had := c.machines[machine]
+	if had && now != nil && before == d || !had && now == nil {
+		return
+	}
+	if now != nil {
+		now.machines++
+		c.machines[machine] = d
+	} else {
+		delete(c.machines, machine)
+	}
+	if had {
+		old := c.offers[before]
+		if old.machines--; old.machines == 0 {
+			delete(c.offers, before)
+			c.size -= old.size
+		}
+	}
+	c.made = nil
+	c.tellParent()
+}
+
+// isBuiltin reports whether a method's name is one that comes with agents, or could be
+// taken for something else: of these a machine's word does not count.
+func (c *Catalogue) isBuiltin(name string) bool {
+	mod, _, _ := strings.Cut(name, ".")
+	return module.Reserved(mod) || c.builtin[mod]
+}
+
+// offered returns what the fleet offers. Nobody changes it.
+func (c *Catalogue) offered() *offered {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.made == nil {
+		c.made = c.compose()
+	}
+	return c.made
+}
+
+// compose unites what the machines offer; c.mu is held. Its cost is that of the
+// different offers, and of folding the names of those that have them once.
+func (c *Catalogue) compose() *offered {
+	by := make(map[offerDigest][]string, len(c.offers))
+	for machine, d := range c.machines {
+		by[d] = append(by[d], machine)
+	}
+	methods, faults := make(map[string]map[string]*gathering), make(map[module.Disabled]*gathering)
+	for d, names := range by {
+		o := c.offers[d]
+		for i := range o.Methods {
+			c.version(methods, &o.Methods[i]).add(d, len(names))
+		}
+		for i := range o.Below {
+			c.version(methods, &o.Below[i].Schema).machines += min(o.Below[i].Machines, call.MaxMachines) * len(names)
+		}
+		for _, x := range o.Disabled {
+			if faults[x] == nil {
+				faults[x] = new(gathering)
+			}
+			faults[x].add(d, len(names))
+		}
+	}
+	fold := nameFolder(by)
+	out := &offered{methods: make(map[string]*siteMethod, len(methods))}
+	for name, versions := range methods {
+		m := &siteMethod{}
+		for text, g := range versions {
+			m.versions = append(m.versions, methodVersion{schema: g.schema, text: text, names: fold(g.digests), machines: g.machines})
+		}
+		slices.SortFunc(m.versions, func(a, b methodVersion) int {
+			return cmp.Or(cmp.Compare(b.machines, a.machines), cmp.Compare(a.text, b.text))
+		})
+		out.methods[name] = m
+	}
+	for x, g := range faults {
+		out.disabled = append(out.disabled, disabledModule{Disabled: x, names: fold(g.digests), machines: g.machines})
+	}
+	slices.SortFunc(out.disabled, func(a, b disabledModule) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Reason, b.Reason))
+	})
+	return out
+}
+
+// gathering is one thing that machines offer, while it is gathered.
+type gathering struct {
+	schema   module.Schema
+	digests  []offerDigest // of the offers that it is in
+	machines int
+}
+
+// add counts the machines of an offer; a hostile one may name a thing twice.
+func (g *gathering) add(d offerDigest, machines int) {
+	if n := len(g.digests); n == 0 || g.digests[n-1] != d {
+		g.digests = append(g.digests, d)
+		g.machines += machines
+	}
+}
+
+// version returns where a version of a method is gathered.
+func (c *Catalogue) version(methods map[string]map[string]*gathering, s *module.Schema) *gathering {
+	text, err := json.Marshal(s)
+	if err != nil || c.isBuiltin(s.Name) {
+		return new(gathering) // of which nobody hears
+	}
+	if methods[s.Name] == nil {
+		methods[s.Name] = make(map[string]*gathering)
+	}
+	g := methods[s.Name][string(text)]
+	if g == nil {
+		g = &gathering{schema: *s}
+		methods[s.Name][string(text)] = g
+	}
+	return g
+}
+
+// nameFolder returns a function that folds the names of the machines with some offers. The
+// same offers are folded once.
+func nameFolder(by map[offerDigest][]string) func([]offerDigest) string {
+	done := make(map[string]string)
+	return func(digests []offerDigest) string {
+		slices.SortFunc(digests, func(a, b offerDigest) int { return bytes.Compare(a[:], b[:]) })
+		var key []byte
+		for _, d := range digests {
+			key = append(key, d[:]...)
+		}
+		folded, ok := done[string(key)]
+		if !ok {
+			var names []string
+			for _, d := range digests {
+				names = append(names, by[d]...)
+			}
+			folded = target.Fold(names)
+			done[string(key)] = folded
+		}
+		return folded
+	}
+}
+
+// tellParent has the overlord above told of what is offered here, soon; c.mu is held.
+func (c *Catalogue) tellParent() {
+	if c.telling || c.Parent == nil || c.Parent.Agent == nil {
+		return
+	}
+	c.telling = true
+	c.Background.Go(func() {
+		late := time.NewTimer(belowGather)
+		defer late.Stop()
+		select {
+		case <-late.C:
+		case <-c.Life.Done():
+			return
+		}
+		c.mu.Lock()
+		c.telling = false
+		c.mu.Unlock()
+		c.Parent.Agent.OfferBelow(c.Life, c.below())
+	})
+}
+
+// below returns what is offered here as the parent is told of it.
+func (c *Catalogue) below() []module.Below {
+	var out []module.Below
+	for _, m := range c.offered().methods {
+		for _, v := range m.versions {
+			out = append(out, module.Below{Schema: v.schema, Machines: v.machines})
+		}
+	}
+	slices.SortFunc(out, func(a, b module.Below) int {
+		return cmp.Or(cmp.Compare(b.Machines, a.Machines), cmp.Compare(a.Schema.Name, b.Schema.Name), compareSchemas(a.Schema, b.Schema))
+	})
+	return out
+}
+
+func compareSchemas(a, b module.Schema) int {
+	x, _ := json.Marshal(a) // it was marshalled before
+	y, _ := json.Marshal(b)
+	return bytes.Compare(x, y)
+}

@@ -1,0 +1,245 @@
+// Package nodes connects package provision to the ports, the store and the API.
+package nodes
+
+import (
+	"cmp"
+	"context"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/files"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/policy"
+	"dominion/internal/provision"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// Service provisions nodes, if the configuration enables that. It serves dominion.v1.NodeService.
+type Service struct {
+	*core.Core
+	access  *access.Control
+	targets *targets.Resolver
+	files   *files.Service
+	jobs    *jobs.Manager
+
+	prov        *provisioning // nil: provisioning is off
+	fileLookups peerLimit     // of sub-overlords
+}
+
+// New returns a Service. Open prepares it.
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager) *Service {
+	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm}
+	co.Metrics.MustRegister(collector{ns})
+	return ns
+}
+
+// resolve says which nodes an expression names.
+func (ns *Service) resolve(ctx context.Context, s *provision.Service, expr, exclude string) (nodes []provision.Node, boots map[string]provision.Nonce, unknown []string, err error) {
+	e, err := targets.ParseTarget(expr, exclude)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	all, boots, err := s.Nodes(ctx)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	names, at := make([]string, len(all)), make(map[string]int, len(all))
+	for i, n := range all {
+		names[i], at[n.Name] = n.Name, i
+	}
+	groups, err := ns.targets.Lookup(ctx, e.Groups())
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	res, err := e.Resolve(target.Env{Known: names, Group: groups.Get})
+	if err != nil {
+		return nil, nil, nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	for _, n := range res.Names {
+		if i, ok := at[n]; ok {
+			nodes = append(nodes, all[i])
+		}
+	}
+	return nodes, boots, res.Unknown, nil
+}
+
+// names returns the names of the nodes of an expression that is to change them, and,
+// folded, the literal names that nobody has. Nobody at all is an error.
+func (ns *Service) names(ctx context.Context, s *provision.Service, expr string) (names []string, unknown string, err error) {
+	nodes, _, missing, err := ns.resolve(ctx, s, expr, "")
+	if err != nil {
+		return nil, "", err
+	}
+	for _, n := range nodes {
+		names = append(names, n.Name)
+	}
+	if len(names) == 0 && len(missing) == 0 {
+		return nil, "", call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", expr)
+	}
+	return names, target.Fold(missing), nil
+}
+
+func nodePB(n provision.Node, boot provision.Nonce) *apipb.Node {
+	return &apipb.Node{
+		Name: n.Name, Hwaddr: n.HWAddr, Group: n.Group, Vnfs: n.VNFS, Enabled: n.Enabled, Debug: uint32(n.Debug), Boot: string(n.Boot),
+		Description: n.Description, CreatedMs: apipb.Millis(n.Created), Source: apipb.Address(n.Source), ApprovedMs: apipb.Millis(n.Approved), ApprovedBy: n.ApprovedBy,
+		Address: apipb.Address(n.Addr), State: n.State, ContactMs: apipb.Millis(n.Contact), ScriptSha256: n.Script, Failure: n.Failure,
+		Claim: apipb.Address(n.Claim), ClaimMs: apipb.Millis(n.ClaimAt), EndedState: n.Ended.State, EndedMs: apipb.Millis(n.Ended.At), EndedExit: uint32(n.Ended.Exit),
+		EndedTookMs: uint64(n.Ended.Took.Milliseconds()), EndedDetail: n.Ended.Detail, BootUntilMs: apipb.Millis(boot.Expires), BootSource: apipb.Address(boot.Source),
+	}
+}
+
+func nodesPB(nodes []provision.Node) []*apipb.Node {
+	out := make([]*apipb.Node, len(nodes))
+	for i, n := range nodes {
+		out[i] = nodePB(n, provision.Nonce{})
+	}
+	return out
+}
+
+// Nodes implements NodeServiceHandler.
+func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error) {
+	s, err := ns.service()
+	if err != nil {
+		return nil, err
+	}
+	expr := r.Msg.Target
+	if expr == "" {
+		expr = "*"
+	}
+	nodes, boots, unknown, err := ns.resolve(ctx, s, expr, r.Msg.Exclude)
+	if err != nil {
+		return nil, err
+	}
+	c := ns.prov.cfg
+	capsules, err := ns.prov.capsules()
+	if err != nil {
+		return nil, err
+	}
+	out := &apipb.NodesResponse{Unknown: target.Fold(unknown), Provision: &apipb.ProvisionInfo{
+		Statedir: c.Statedir, Rules: cmp.Or(c.Rules, "documented"), OnFailure: c.OnFailure, Shell: c.Shell,
+		Method: c.VNFS.Method, Master: c.VNFS.Master, Prefix: c.VNFS.Prefix, States: c.States, BootAddress: ns.prov.boot, Capsules: capsules, CapsulesAbove: ns.Parent != nil,
+	}}
+	for _, n := range nodes {
+		out.Nodes = append(out.Nodes, nodePB(n, boots[n.Name]))
+	}
+	return connect.NewResponse(out), nil
+}
+
+// AddNode implements NodeServiceHandler.
+func (ns *Service) AddNode(ctx context.Context, r *connect.Request[apipb.AddNodeRequest]) (*connect.Response[apipb.AddNodeResponse], error) {
+	s, c, err := ns.admit(ctx, policy.NodeAdd, truncate.Bytes(r.Msg.Name+" "+r.Msg.Hwaddr, 300))
+	if err != nil {
+		return nil, err
+	}
+	n, err := s.Add(ctx, c.Actor(), provision.Spec{
+		HWAddr: r.Msg.Hwaddr, Name: r.Msg.Name, Group: r.Msg.Group, VNFS: r.Msg.Vnfs, Enabled: r.Msg.Enabled == nil || *r.Msg.Enabled, Debug: int(r.Msg.Debug),
+	})
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.AddNodeResponse{Node: nodePB(n, provision.Nonce{}), MissingVnfs: ns.missingCapsule(n.VNFS)}), nil
+}
+
+// admit gives the service to those who may do an action.
+func (ns *Service) admit(ctx context.Context, action policy.Action, subject string) (*provision.Service, caller.Caller, error) {
+	s, err := ns.service()
+	if err != nil {
+		return nil, caller.Caller{}, err
+	}
+	c, err := ns.access.Admit(ctx, action, subject)
+	return s, c, err
+}
+
+// SetNodes implements NodeServiceHandler.
+func (ns *Service) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
+	action := policy.NodeSet
+	if provision.Boot(r.Msg.GetBoot()) == provision.BootProvision {
+		action = policy.NodeSetProvision
+	}
+	s, c, err := ns.admit(ctx, action, r.Msg.Target)
+	if err == nil && r.Msg.Group != nil {
+		_, err = ns.access.Admit(ctx, policy.NodeSetGroup, r.Msg.Target)
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	if err != nil {
+		return nil, err
+	}
+	change := provision.Change{Group: r.Msg.Group, VNFS: r.Msg.Vnfs, Enabled: r.Msg.Enabled, Description: r.Msg.Description}
+	if r.Msg.Debug != nil {
+		change.Debug = new(int(*r.Msg.Debug))
+	}
+	if r.Msg.Boot != nil {
+		change.Boot = new(provision.Boot(*r.Msg.Boot))
+	}
+	nodes, err := s.Set(ctx, c.Actor(), names, change)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.SetNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown, MissingVnfs: ns.missingCapsule(r.Msg.GetVnfs())}), nil
+}
+
+// ApproveNodes implements NodeServiceHandler.
+func (ns *Service) ApproveNodes(ctx context.Context, r *connect.Request[apipb.ApproveNodesRequest]) (*connect.Response[apipb.ApproveNodesResponse], error) {
+	s, c, err := ns.admit(ctx, policy.NodeApprove, r.Msg.Target)
+	if err != nil {
+		return nil, err
+	}
+	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := s.Approve(ctx, c.Actor(), names)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.ApproveNodesResponse{Nodes: nodesPB(nodes), Unknown: unknown}), nil
+}
+
+// DeleteNodes implements NodeServiceHandler.
+func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error) {
+	s, c, err := ns.admit(ctx, policy.NodeDelete, r.Msg.Target)
+	if err != nil {
+		return nil, err
+	}
+	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	if err != nil {
+		return nil, err
+	}
+	nodes, err := s.Delete(ctx, c.Actor(), names)
+	if err != nil {
+		return nil, err
+	}
+	gone := make([]string, len(nodes))
+	for i, n := range nodes {
+		gone[i] = n.Name
+	}
+	return connect.NewResponse(&apipb.DeleteNodesResponse{Deleted: target.Fold(gone), Count: uint64(len(gone)), Unknown: unknown}), nil
+}
+
+// ReplaceNode implements NodeServiceHandler.
+func (ns *Service) ReplaceNode(ctx context.Context, r *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
+	name, err := call.ParseName(r.Msg.Name)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	s, c, err := ns.admit(ctx, policy.NodeReplace, name)
+	if err != nil {
+		return nil, err
+	}
+	n, err := s.Replace(ctx, c.Actor(), name, r.Msg.By)
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.ReplaceNodeResponse{Node: nodePB(n, provision.Nonce{})}), nil
+}

@@ -1,0 +1,46 @@
+package nodes
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"dominion/internal/overlord/core"
+)
+
+// collector counts the nodes of provisioning when it is asked, all at the same
+// moment. An overlord that does not provision has none of these.
+type collector struct{ ns *Service }
+
+// nodeDescs are what it gives.
+func nodeDescs() []*prometheus.Desc {
+	return []*prometheus.Desc{
+		prometheus.NewDesc("dominion_nodes", "Nodes known to provisioning.", nil, nil),
+		prometheus.NewDesc("dominion_nodes_held", "Nodes that wait for approval.", nil, nil),
+		prometheus.NewDesc("dominion_nodes_claimed", "Nodes that somebody else wanted to boot as.", nil, nil),
+	}
+}
+
+// Describe implements prometheus.Collector.
+func (c collector) Describe(out chan<- *prometheus.Desc) {
+	for _, d := range nodeDescs() {
+		out <- d
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (c collector) Collect(out chan<- prometheus.Metric) {
+	ctx, cancel := context.WithTimeout(c.ns.Life, core.CollectTime)
+	defer cancel()
+	n, err := c.ns.Counts(ctx)
+	if err != nil {
+		c.ns.Log.Warn("nodes not counted", "error", err) // an invalid metric would take the others with it
+		return
+	}
+	if n == nil {
+		return
+	}
+	for i, v := range []uint64{n.All, n.Held, n.Claimed} {
+		out <- prometheus.MustNewConstMetric(nodeDescs()[i], prometheus.GaugeValue, float64(v))
+	}
+}

@@ -1,0 +1,234 @@
+package nodes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"os"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/settings"
+	"dominion/internal/pki"
+	"dominion/internal/provision"
+	"dominion/internal/provision/nodescript"
+)
+
+// fileBootAddress says where /boot is, while the overlord runs.
+const fileBootAddress = "boot_address"
+
+// Limits of the port for firmware.
+const (
+	bootWrite      = 15 * time.Minute
+	bootHeaders    = 8 << 10
+	joinTokenLife  = time.Hour
+	noProvisioning = "this overlord does not provision; set provision: {enabled: true} in its configuration"
+)
+
+// provisioning is what the overlord needs to provision nodes. A nil one does not.
+type provisioning struct {
+	cfg      settings.ProvisionConfig
+	service  *provision.Service
+	port     string // of sessions and the API
+	boot     string // host:port of /boot
+	bootPort string
+	conns    *serving.ConnLimit // of that port
+}
+
+// Open opens the directory of node scripts and files, which it
+// makes if it is missing.
+func (ns *Service) Open() error {
+	c := ns.Config.Provision
+	if !c.Enabled {
+		return nil
+	}
+	// Once more: what was no link when the configuration was read may be one now.
+	if err := settings.OutsideState(c.Statedir, ns.Dir.Path()); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.Statedir, 0o700); err != nil {
+		return fmt.Errorf("make the directory of node scripts: %w", err)
+	}
+	rules, err := nodescript.ParseRules(c.Rules)
+	if err != nil {
+		return err
+	}
+	onFailure, err := nodescript.ParseOnFailure(c.OnFailure)
+	if err != nil {
+		return err
+	}
+	scripts, err := nodescript.New(nodescript.Config{
+		Statedir: c.Statedir, Rules: rules, OnFailure: onFailure, Shell: c.Shell,
+		Transfer: nodescript.Transfer{Method: c.VNFS.Method, Master: c.VNFS.Master, Prefix: c.VNFS.Prefix}, Log: ns.Log,
+	})
+	if err != nil {
+		return fmt.Errorf("provision: %w", err)
+	}
+	approve, err := c.ApprovalRules()
+	if err != nil {
+		return err
+	}
+	p := &provisioning{cfg: c}
+	var above provision.Above
+	if ns.Parent != nil {
+		above = newParentFiles(ns).look
+	}
+	var legacy *provision.Legacy
+	if c.LegacyListen != "" {
+		legacy = &provision.Legacy{Rules: rules, Neighbour: neighbour(arpTable), Enrolled: func(name string) bool { _, is := ns.Fleet.State(name); return is }}
+	}
+	p.service, err = provision.New(provision.Config{
+		Above: above,
+		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
+		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: ipxe(c.KernelArgs), At: p.at, Pin: ns.Keys.Pin(), Legacy: legacy, Log: ns.Log,
+	})
+	if err != nil {
+		return err
+	}
+	ns.prov = p
+	return nil
+}
+
+// at returns our ports at an address by which this host was reached.
+func (p *provisioning) at(reached netip.Addr) (server, boot string) {
+	return net.JoinHostPort(reached.String(), p.port), net.JoinHostPort(reached.String(), p.bootPort)
+}
+
+// proven notes that a connection is a node's, so that others do not push it aside.
+func (p *provisioning) proven(r *http.Request) {
+	if c, ok := r.Context().Value(serving.NetConnKey{}).(net.Conn); ok {
+		p.conns.MarkNode(c)
+	}
+}
+
+// nodePeer returns the name of the minion of ours whose certificate a connection
+// shows.
+func (ns *Service) nodePeer(r *http.Request) (string, error) {
+	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
+		return "", errors.New("without a certificate")
+	}
+	id, err := pki.IdentityOf(r.TLS.PeerCertificates[0])
+	if err != nil {
+		return "", err
+	}
+	if id.Role != pki.Minion {
+		return "", fmt.Errorf("%s is not a minion", id)
+	}
+	if err := ns.access.VerifyMinion(*r.TLS); err != nil {
+		return "", err
+	}
+	return id.Name, nil
+}
+
+// nodeToken makes the join token of a node's minion.
+func (ns *Service) nodeToken(ctx context.Context, node string) (text, id string, err error) {
+	text, t, err := ns.Registrar.CreateToken(ctx, "node/"+node, enrol.TokenSpec{Name: node, Role: pki.Minion, Uses: 1, Life: joinTokenLife, Replace: true})
+	return text, t.ID, err
+}
+
+// ListenBoot opens the port for firmware.
+func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
+	if ns.prov == nil {
+		return nil, nil
+	}
+	_, port, err := net.SplitHostPort(main.Addr().String())
+	if err != nil {
+		return nil, err
+	}
+	ln, err := net.Listen("tcp", ns.prov.cfg.Listen)
+	if err != nil {
+		return nil, fmt.Errorf("listen for booting nodes: %w", err)
+	}
+	ns.prov.port, ns.prov.boot = port, ln.Addr().String()
+	if _, ns.prov.bootPort, err = net.SplitHostPort(ns.prov.boot); err != nil {
+		ln.Close()
+		return nil, err
+	}
+	if err := ns.Dir.WriteFile(fileBootAddress, []byte(ns.prov.boot+"\n")); err != nil {
+		ln.Close()
+		return nil, err
+	}
+	return ln, nil
+}
+
+// ServeBoot answers firmware until ctx ends; requests that are under way then
+// may go on as long as others may.
+func (ns *Service) ServeBoot(ctx context.Context, ln net.Listener) error {
+	s := &http.Server{
+		Handler: ns.prov.service.BootHandler(), ReadHeaderTimeout: serving.HeaderTimeout, ReadTimeout: serving.HeaderTimeout, WriteTimeout: bootWrite, IdleTimeout: serving.IdleTimeout,
+		MaxHeaderBytes: bootHeaders, ErrorLog: serving.QuietLog(ns.Log),
+	}
+	ns.Log.Info("nodes boot here", "address", ln.Addr().String(), "statedir", ns.prov.cfg.Statedir, "rules", ns.prov.cfg.Rules)
+	g, gctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return serving.IgnoreClosed(s.Serve(serving.NewListenerLimit(ln, ns.Log))) })
+	g.Go(func() error {
+		<-gctx.Done()
+		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Duration(ns.Config.Grace))
+		defer cancel()
+		if err := s.Shutdown(last); err != nil {
+			return s.Close()
+		}
+		return nil
+	})
+	return g.Wait()
+}
+
+// service returns the service, or says that there is none.
+func (ns *Service) service() (*provision.Service, error) {
+	if ns.prov == nil {
+		return nil, call.Errorf(call.Unavailable, "%s", noProvisioning)
+	}
+	return ns.prov.service, nil
+}
+
+// Counts says how many nodes there are; nil: this overlord does not provision.
+func (ns *Service) Counts(ctx context.Context) (*apipb.NodeCounts, error) {
+	if ns.prov == nil {
+		return nil, nil
+	}
+	c, err := ns.Storage.DB.NodeCounts(ctx)
+	return &apipb.NodeCounts{All: uint64(c.All), Held: uint64(c.Held), Claimed: uint64(c.Claimed)}, err
+}
+
+// SetConnLimit names the limit in which the connections of nodes get places of their own.
+func (ns *Service) SetConnLimit(conns *serving.ConnLimit) {
+	if ns.prov != nil {
+		ns.prov.conns = conns
+	}
+}
+
+// Handler serves provision/1.
+func (ns *Service) Handler() http.Handler {
+	if ns.prov == nil {
+		return http.NotFoundHandler()
+	}
+	return ns.prov.service.Handler()
+}
+
+// Reapprove takes the rules of a configuration for nodes that become known from
+// now on.
+func (ns *Service) Reapprove(c settings.ProvisionConfig) error {
+	if ns.prov == nil {
+		return nil
+	}
+	rules, err := c.ApprovalRules()
+	if err != nil {
+		return err
+	}
+	return ns.prov.service.SetApprove(rules)
+}
+
+func (ns *Service) Close() error {
+	if ns.prov == nil {
+		return nil
+	}
+	return ns.prov.service.Close()
+}

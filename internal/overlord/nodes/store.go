@@ -1,0 +1,195 @@
+package nodes
+
+import (
+	"context"
+	"errors"
+	"net/netip"
+	"time"
+
+	"dominion/api/auditpb"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/provision"
+	"dominion/internal/store"
+)
+
+// Revoked implements provision.RoomTx.
+func (t provTx) Revoked(hwaddr string) (bool, error) {
+	_, err := t.tx.Meta(t.ctx, storage.MetaHeld+hwaddr)
+	if errors.Is(err, store.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// provStore gives a provision.Service the store in its own words.
+type provStore struct{ ns *Service }
+
+// Update implements provision.Store. Groups that changed are read again.
+func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) error {
+	regrouped := false
+	err := s.ns.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		regrouped = false
+		if err := storage.CheckCaller(ctx, tx); err != nil {
+			return err
+		}
+		return fn(provTx{provView{ctx, tx}, tx, s.ns, &regrouped})
+	})
+	if e, ok := errors.AsType[regroupDenied](err); ok {
+		return s.ns.access.Deny(ctx, policy.GroupsSet.Name, e.group)
+	}
+	if err == nil && regrouped {
+		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // they are changed, whether or not the caller stays
+		s.ns.jobs.Review()
+	}
+	return err
+}
+
+// View implements provision.Store.
+func (s provStore) View(ctx context.Context, fn func(provision.View) error) error {
+	return fn(provView{ctx, s.ns.Storage.DB})
+}
+
+// nodeReader is what reads in the store: its readers, or a transaction.
+type nodeReader interface {
+	Node(ctx context.Context, name string) (provision.Node, error)
+	NodeOf(ctx context.Context, hwaddr string) (provision.Node, error)
+	NodeAt(ctx context.Context, address string) (provision.Node, error)
+	Nodes(ctx context.Context) ([]provision.Node, error)
+	Nonce(ctx context.Context, hash []byte) (provision.Nonce, error)
+	NonceOf(ctx context.Context, node string) (provision.Nonce, error)
+	Nonces(ctx context.Context) ([]provision.Nonce, error)
+}
+
+// provView lives as long as the function that got it, so it may hold the
+// context that its methods need.
+type provView struct {
+	ctx context.Context //nolint:containedctx // see above
+	r   nodeReader
+}
+
+// Node implements provision.NodeView.
+func (v provView) Node(name string) (provision.Node, bool, error) {
+	return storage.Found(v.r.Node(v.ctx, name))
+}
+
+// NodeOf implements provision.NodeView.
+func (v provView) NodeOf(hwaddr string) (provision.Node, bool, error) {
+	return storage.Found(v.r.NodeOf(v.ctx, hwaddr))
+}
+
+// NodeAt implements provision.NodeView.
+func (v provView) NodeAt(addr netip.Addr) (provision.Node, bool, error) {
+	return storage.Found(v.r.NodeAt(v.ctx, addr.String()))
+}
+
+// Nodes implements provision.NodeView.
+func (v provView) Nodes() ([]provision.Node, error) {
+	return v.r.Nodes(v.ctx)
+}
+
+// Nonce implements provision.NonceView.
+func (v provView) Nonce(hash [32]byte) (provision.Nonce, bool, error) {
+	return storage.Found(v.r.Nonce(v.ctx, hash[:]))
+}
+
+// NonceOf implements provision.NonceView.
+func (v provView) NonceOf(node string) (provision.Nonce, bool, error) {
+	return storage.Found(v.r.NonceOf(v.ctx, node))
+}
+
+// Nonces implements provision.NonceView.
+func (v provView) Nonces() ([]provision.Nonce, error) {
+	return v.r.Nonces(v.ctx)
+}
+
+// provTx is one transaction.
+type provTx struct {
+	provView
+	tx        *store.Tx
+	ns        *Service
+	regrouped *bool
+}
+
+// PutNode implements provision.NodeTx.
+func (t provTx) PutNode(n provision.Node) error {
+	return t.tx.SaveNode(t.ctx, n)
+}
+
+// DeleteNode implements provision.NodeTx.
+func (t provTx) DeleteNode(name string) error {
+	if err := t.DeleteNonce(name); err != nil {
+		return err
+	}
+	return t.tx.DeleteNode(t.ctx, name)
+}
+
+// PutNonce implements provision.NonceTx.
+func (t provTx) PutNonce(n provision.Nonce) error {
+	return t.tx.PutNonce(t.ctx, n)
+}
+
+// DeleteNonce implements provision.NonceTx.
+func (t provTx) DeleteNonce(node string) error { return storage.EndBoot(t.ctx, t.tx, node) }
+
+// Held implements provision.RoomTx.
+func (t provTx) Held(source netip.Addr) (all, ofSource int, err error) {
+	if all, err = t.tx.HeldNodes(t.ctx, ""); err != nil || !source.IsValid() {
+		return all, 0, err
+	}
+	ofSource, err = t.tx.HeldNodes(t.ctx, source.String())
+	return all, ofSource, err
+}
+
+// Stale implements provision.RoomTx. While the clock is in doubt no node is removed.
+func (t provTx) Stale(since time.Time) ([]string, error) {
+	if _, sure := t.ns.TrustedTime(); !sure {
+		return nil, nil
+	}
+	return t.tx.StaleNodes(t.ctx, since)
+}
+
+// Count implements provision.RoomTx.
+func (t provTx) Count() (int, error) { return t.tx.CountNodes(t.ctx) }
+
+// Names implements provision.RoomTx.
+func (t provTx) Names() ([]string, error) { return t.tx.NodeNames(t.ctx) }
+
+// Taken implements provision.RoomTx. The top's own certificate is not in the store,
+// nor are those of the overlords that a sub-overlord let in.
+func (t provTx) Taken(name string) (bool, error) {
+	if _, is := t.ns.Fleet.State(name); is || name == t.ns.Config.Name {
+		return true, nil
+	}
+	return t.tx.NameTaken(t.ctx, name)
+}
+
+// Audit implements provision.Tx.
+func (t provTx) Audit(r *auditpb.Record) error {
+	_, err := t.tx.Audit(r)
+	return err
+}
+
+// CertLife returns how long the certificate of a machine lives; zero: as long as usual. A node
+// that is provisioned at each boot gets another one then, with another key, and the one
+// before stays on the revocation list until it would have ended: so its life is short.
+// Whether a node script installs to a disk is not known here, only that the node is to
+// boot from it next time.
+func (ns *Service) CertLife(tx enrol.Tx, machine string) (time.Duration, error) {
+	t, ok := tx.(storage.EnrolTx)
+	if !ok || !ns.Config.Provision.Enabled {
+		return 0, nil
+	}
+	n, err := t.Tx.Node(t.Ctx, machine)
+	switch {
+	case errors.Is(err, store.ErrNotFound):
+		return 0, nil
+	case err != nil:
+		return 0, err
+	case n.Boot == provision.BootProvision:
+		return pki.ShortLife, nil
+	}
+	return 0, nil
+}

@@ -1,0 +1,156 @@
+package presence
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/internal/event"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+const (
+	awayEvent   = "away"
+	together    = time.Minute      // sessions that end within it have one event: heartbeats are not in step
+	restartTime = 30 * time.Minute // for a restart that no call waits for
+)
+
+// Raise stores the events about presence that are due.
+func (w *Watcher) Raise(ctx context.Context) error {
+	now := time.Now()
+	due, told := w.closeReturned(now)
+	due = slices.Concat(due, awayEvents(w.withoutEvent(told, now), now, w.after), w.Fleet.CloneEvents(w.open, now, w.after))
+	if len(due) == 0 {
+		return nil
+	}
+	for i := range due {
+		due[i].Time, due[i].Received = now, now
+		if due[i].Level != int(event.OK) { // the store tells two events of one machine apart by their times
+			due[i].Time = now.Add(time.Millisecond)
+		}
+	}
+	if err := w.events.Raise(ctx, due); err != nil {
+		return err
+	}
+	w.open = slices.DeleteFunc(w.open, func(e store.Event) bool {
+		return slices.ContainsFunc(due, func(d store.Event) bool { return d.Machine == e.Machine && d.Name == e.Name })
+	})
+	w.open = append(w.open, slices.DeleteFunc(due, func(e store.Event) bool { return e.Level == int(event.OK) })...)
+	return nil
+}
+
+// closeReturned ends the events whose machines are back, and returns the machines of those that stay.
+// If only some come back, the others get a while to follow, and then a new event.
+func (w *Watcher) closeReturned(now time.Time) (due []store.Event, told map[string]bool) {
+	told = make(map[string]bool)
+	for _, e := range w.open {
+		if e.Name != awayEvent {
+			continue
+		}
+		names, _ := target.Unfold(cmp.Or(e.Machines, e.Machine)) // awayEventsOf folded them
+		var back, removed, still []string
+		settled := false
+		for _, name := range names {
+			switch m, ok := w.Fleet.State(name); {
+			case !ok:
+				removed = append(removed, name)
+			case m.Session == nil:
+				still = append(still, name)
+			default:
+				back, settled = append(back, name), settled || now.Sub(m.Since) >= min(w.after, 2*together)
+			}
+		}
+		if len(still) > 0 && !settled && len(removed) == 0 {
+			for _, name := range names {
+				told[name] = true
+			}
+			continue
+		}
+		var texts []string
+		for what, list := range map[string][]string{"back: ": back, "removed: ": removed, "still away: ": still} {
+			if len(list) > 0 {
+				texts = append(texts, what+target.Fold(list))
+			}
+		}
+		slices.Sort(texts)
+		e.Level, e.Text, e.Since = int(event.OK), truncate.Line(strings.Join(texts, "; "), event.MaxText), now
+		due = append(due, e)
+	}
+	return due, told
+}
+
+// absence is a machine that is away.
+type absence struct {
+	name, why string
+	since     time.Time
+	lasted    time.Duration // as far as this overlord was there to be reached
+}
+
+// withoutEvent returns the machines that are away without an event and without a planned restart.
+func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absence) {
+	f := &w.Fleet
+	if known, up := f.Count(); known == up {
+		return nil
+	}
+	restarts := slices.DeleteFunc(w.jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Restarts || r.Run.Plan.Order.Early(now) })
+	for name, m := range f.Absent {
+		if told[name] {
+			continue
+		}
+		if m.Since.After(m.Restart.Add(-together)) && now.Before(m.Restart.Add(restartTime)) ||
+			slices.ContainsFunc(restarts, func(r *jobs.Running) bool { return r.Run.Awaits(name) }) {
+			continue
+		}
+		a := absence{name, m.Reason, m.Since, min(now.Sub(m.Since), now.Sub(w.began))}
+		if m.Since.After(now) { // stored by a clock that was ahead
+			a.lasted = now.Sub(w.began)
+		}
+		if m.Sub {
+			a.why += "; a sub-overlord: its machines are out of reach"
+		}
+		out = append(out, a)
+	}
+	return out
+}
+
+// awayEvents returns the event about the machines that left first and together, once all of them
+// have been away for long enough.
+func awayEvents(all []absence, now time.Time, after time.Duration) []store.Event {
+	if len(all) == 0 {
+		return nil
+	}
+	longest := slices.MaxFunc(all, func(a, b absence) int { return cmp.Compare(a.lasted, b.lasted) }).lasted
+	all = slices.DeleteFunc(all, func(a absence) bool { return longest-a.lasted > min(together, after) })
+	if slices.ContainsFunc(all, func(a absence) bool { return a.lasted < after }) {
+		return nil
+	}
+	slices.SortFunc(all, func(a, b absence) int { return cmp.Compare(a.name, b.name) })
+	return awayEventsOf(all, now)
+}
+
+// awayEventsOf returns one event, or several if the names are too long for one.
+func awayEventsOf(all []absence, now time.Time) []store.Event {
+	names, whys := make([]string, len(all)), make(map[string]bool)
+	for i, a := range all {
+		names[i], whys[a.why] = a.name, true
+	}
+	folded := target.Fold(names)
+	if half := len(all) / 2; len(folded) > event.MaxMachines {
+		return append(awayEventsOf(all[:half], now), awayEventsOf(all[half:], now)...)
+	}
+	since := slices.MinFunc(all, func(a, b absence) int { return a.since.Compare(b.since) }).since
+	e := store.Event{Machine: names[0], Name: awayEvent, Level: int(event.Critical), Since: since}
+	e.Text = fleet.AwayText(since, now, truncate.Line(strings.Join(slices.Sorted(maps.Keys(whys)), ", "), fleet.MaxRefusal))
+	if len(all) > 1 {
+		e.Machines, e.Text = folded, truncate.Line(fmt.Sprintf("%d machines are %s: %s", len(all), e.Text, folded), event.MaxText)
+	}
+	return []store.Event{e}
+}

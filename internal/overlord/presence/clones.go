@@ -1,0 +1,66 @@
+package presence
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+const (
+	cloneProbe = 10 * time.Second // for both sessions to answer
+	maxTwins   = 16               // older sessions of one name that stay open
+)
+
+// RetireSession ends a session whose name has a newer one, unless it belongs to another machine.
+//
+// An agent closes its old session before it answers on its new one, and a dead agent answers on
+// none. So two sessions that go on answering have two agents behind them. Then both stay open,
+// which keeps the machines from pushing each other out.
+func (w *Watcher) RetireSession(old, newer *session.Session) {
+	defer old.Close(call.Conflict, "a newer session of this machine takes its place")
+	ctx, stop := context.WithTimeout(w.Life, cloneProbe)
+	defer stop()
+	key := pki.FingerprintOf(newer.PeerCert())
+	if key != pki.FingerprintOf(old.PeerCert()) || !w.answers(ctx, newer) || await.Sleep(ctx, time.Second/2) != nil || !w.answers(ctx, old) || !w.answers(ctx, newer) {
+		return
+	}
+	name := newer.Peer().Name
+	w.Log.Error("two machines use one certificate", "machine", name, "address", old.RemoteAddr().String(), "other_address", newer.RemoteAddr().String())
+	twins, leave := w.Fleet.AddTwin(name, key, fmt.Sprintf("two machines use its certificate, at %s and %s, and neither gets orders; "+
+		"on the clone run: sudo dominion setup minion --new-identity --name NEW-NAME", old.RemoteAddr(), newer.RemoteAddr()))
+	defer leave()
+	if twins <= maxTwins {
+		select {
+		case <-old.Done():
+		case <-newer.Done():
+		}
+	}
+}
+
+// pongWaiter learns whether a ping was answered.
+type pongWaiter chan bool
+
+// Result implements session.Waiter.
+func (w pongWaiter) Result(*session.Session, uint64, []byte) { w <- true }
+
+// Lost implements session.Waiter.
+func (w pongWaiter) Lost(*session.Session, uint64, error) { w <- false }
+
+func (w *Watcher) answers(ctx context.Context, s *session.Session) bool {
+	id, pong := w.CallID.Add(1), make(pongWaiter, 1)
+	if s.StartPing(id, pong) != nil {
+		return false
+	}
+	select {
+	case ok := <-pong:
+		return ok
+	case <-ctx.Done():
+		s.Forget(id)
+		return false
+	}
+}

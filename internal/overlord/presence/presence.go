@@ -1,0 +1,133 @@
+// Package presence notices machines that are away, are cloned, or refuse orders.
+package presence
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"dominion/api/apipb"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/store"
+)
+
+const (
+	defaultAwayAfter = 5 * time.Minute
+	aliveEvery       = 20 * time.Second // bounds the error of "last seen" after the overlord was killed
+	metaAlive        = "alive_ms"       // when the overlord last had its sessions
+)
+
+// Watcher stores when and why sessions end. It raises events about machines that are away, are
+// cloned, or refuse orders.
+type Watcher struct {
+	*core.Core
+	access *access.Control
+	events *events.Keeper
+	jobs   *jobs.Manager
+
+	after time.Duration
+	began time.Time     // when machines could connect first
+	open  []store.Event // about machines that are away or cloned; owned by Raise
+
+	asksRefusing sync.Mutex         // held while CheckRefusals runs
+	showing      singleflight.Group // by session: see checkMachine
+
+	mu      sync.Mutex
+	unsaved map[string]bool // machines whose session has ended
+	alive   time.Time       // as stored
+}
+
+// New returns a Watcher. Load reads its state.
+func New(co *core.Core, ac *access.Control, ek *events.Keeper, jm *jobs.Manager) *Watcher {
+	return &Watcher{Core: co, access: ac, events: ek, jobs: jm}
+}
+
+// Load reads who was seen when. Sessions without a stored end have ended with the last overlord.
+func (w *Watcher) Load(ctx context.Context) error {
+	w.after, w.began, w.alive = cmp.Or(time.Duration(w.Config.Presence.After), defaultAwayAfter), time.Now(), time.Now()
+	text, err := w.Storage.DB.Meta(ctx, metaAlive)
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return err
+	}
+	alive, _ := strconv.ParseInt(text, 10, 64) // zero at the first start
+	rows, err := w.Storage.DB.Minions(ctx, false)
+	if err != nil {
+		return err
+	}
+	if w.open, err = w.Storage.DB.OpenEventsOf(ctx, events.OwnSource); err != nil {
+		return err
+	}
+	w.Left(w.Fleet.Restore(rows, alive, w.open)...)
+	return nil
+}
+
+// Left notes that the end of a session has to be stored.
+func (w *Watcher) Left(names ...string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.unsaved == nil {
+		w.unsaved = make(map[string]bool)
+	}
+	for _, name := range names {
+		w.unsaved[name] = true
+	}
+}
+
+// Save writes all ends of sessions in one transaction, and that the other sessions still last.
+func (w *Watcher) Save(ctx context.Context) error {
+	_, up := w.Fleet.Count()
+	w.mu.Lock()
+	due := len(w.unsaved) > 0 || up > 0 && time.Since(w.alive) >= aliveEvery
+	w.mu.Unlock()
+	if !due {
+		return nil
+	}
+	return w.write(ctx)
+}
+
+func (w *Watcher) write(ctx context.Context) error {
+	now := time.Now()
+	w.mu.Lock()
+	names := slices.Collect(maps.Keys(w.unsaved))
+	w.unsaved, w.alive = nil, now
+	w.mu.Unlock()
+	err := w.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		for _, name := range names {
+			if m, ok := w.Fleet.State(name); ok && m.Session == nil {
+				if err := tx.MinionLeft(ctx, name, m.Since, m.Reason); err != nil {
+					return err
+				}
+			}
+		}
+		return tx.SetMeta(ctx, metaAlive, strconv.FormatInt(apipb.Millis(now), 10))
+	})
+	if err != nil {
+		w.Left(names...)
+	}
+	return err
+}
+
+// Stop stores the moment at which the overlord ends its sessions. It waits for a second at most.
+func (w *Watcher) Stop(ctx context.Context) {
+	if w.Storage.Problem() != "" {
+		return
+	}
+	ctx, done := context.WithTimeout(ctx, time.Second)
+	w.Background.Go(func() {
+		defer done()
+		if err := w.write(ctx); err != nil {
+			w.Log.Debug("presence not stored", "error", err)
+		}
+	})
+	<-ctx.Done()
+}

@@ -1,0 +1,268 @@
+// Package routes keeps the map of the machines below sub-overlords, and resolves targets by it.
+package routes
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apimap"
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/serving"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+)
+
+// Router builds the map, and finds machines and their ways by it. It serves dominion.v1.MapService.
+type Router struct {
+	*core.Core
+	access  *access.Control
+	targets *targets.Resolver
+
+	index    mapIndex
+	scopes   scopes
+	matches  lruCache[matchKey, match] // of the last expressions
+	building sync.Mutex                // held while a map is built
+}
+
+// New returns a Router, which reads the map when it needs it.
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
+	return &Router{Core: co, access: ac, targets: tr}
+}
+
+// Map implements MapServiceHandler.
+func (rt *Router) Map(context.Context, *connect.Request[apipb.MapRequest]) (*connect.Response[apipb.MapResponse], error) {
+	_, out, err := rt.currentMap()
+	if errors.Is(err, fs.ErrNotExist) {
+		err = errNoMap()
+	}
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(out), nil
+}
+
+// currentMap returns the map that is in force, with what the build that wrote it
+// found, if one did; fs.ErrNotExist when there is none.
+func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
+	m, err := rt.ReadMap()
+	if err != nil {
+		return m, nil, err
+	}
+	found, err := rt.readFound()
+	if err != nil {
+		return m, nil, err
+	}
+	if known, err := apimap.Decode(found.GetMap()); err == nil && found.GetBuiltMs() > 0 {
+		if delegation.Unambiguous(known, apimap.Conflicts(found.GetMap())...).String() == m.String() {
+			return known, found, nil
+		}
+	}
+	pb := apimap.Encode(m)
+	if pb.Conflicts == nil {
+		pb.Conflicts = found.GetMap().GetConflicts() // they are not routed, whoever wrote the map
+	}
+	return m, &apipb.MapResponse{Map: pb}, nil
+}
+
+// Build implements MapServiceHandler. Only one map is built at a time.
+func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRequest], out *connect.ServerStream[apipb.BuildMapEvent]) error {
+	c, err := rt.access.Admit(ctx, policy.MapBuild, "map")
+	if err != nil {
+		return err
+	}
+	if !rt.building.TryLock() {
+		return call.Errorf(call.Conflict, "the map is being built at this moment; ask again when that is done")
+	}
+	defer rt.building.Unlock()
+	b := &mapBuild{rt: rt, req: r.Msg, out: out}
+	return serving.WithKeepalive(ctx, serving.KeepaliveEvery, func() error { return b.send(&apipb.BuildMapEvent{}) }, func(ctx context.Context) error {
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		over := make(chan struct{})
+		defer close(over)
+		go func() { // ends with the build
+			select {
+			case <-rt.Stopping:
+				cancel(call.Errorf(call.Unavailable, "the overlord stops; the map stays as it was"))
+			case <-over:
+			}
+		}()
+		m, err := b.run(ctx, c)
+		if err != nil {
+			return err
+		}
+		return b.send(&apipb.BuildMapEvent{Map: m})
+	})
+}
+
+// mapBuild is one building of the map.
+type mapBuild struct {
+	rt  *Router
+	req *apipb.BuildMapRequest
+
+	mu  sync.Mutex // covers out
+	out *connect.ServerStream[apipb.BuildMapEvent]
+}
+
+func (b *mapBuild) send(e *apipb.BuildMapEvent) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.out.Send(e)
+}
+
+// say tells a step; who has left is noticed by the context.
+func (b *mapBuild) say(warning bool, format string, args ...any) {
+	_ = b.send(&apipb.BuildMapEvent{Line: fmt.Sprintf(format, args...), Warning: warning})
+}
+
+// run builds the map and, unless that is not wanted, writes it.
+func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, error) {
+	m, err := delegation.Build(ctx, b.rt.Probe, delegation.Options{
+		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf), Timeout: time.Duration(min(b.req.TimeoutMs, 1<<40)) * time.Millisecond,
+		Observe: func(e delegation.Event) { b.say(false, "%s", e) },
+	})
+	if err != nil {
+		return nil, err
+	}
+	conflicts := delegation.Conflicts(m) // of what is silent, too
+	if b.req.OnlyAlive {
+		m = delegation.OnlyAlive(m)
+		b.say(false, "left out what did not answer")
+	}
+	if b.req.Append {
+		m = b.merge(m)
+	}
+	pb := apimap.Encode(m, conflicts...)
+	for _, conflict := range pb.Conflicts {
+		b.say(false, "%s is the name of machines with different keys, and is not routed", conflict.Name)
+	}
+	return pb, b.finish(ctx, c, m, pb)
+}
+
+// merge joins the map that is there with a fresh one. When the former cannot be
+// read, the fresh one takes its place.
+func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
+	old, _, err := b.rt.currentMap()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if names, merr := b.rt.ReadMap(); merr == nil { // what was found with it is of less worth
+			b.say(true, "of the old map only the names are merged: %v", err)
+			old, err = names, nil
+		}
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		b.say(false, "there is no map to merge with")
+		return fresh
+	case err != nil:
+		b.say(true, "the old map could not be read, and the fresh one replaces it: %v", err)
+		b.rt.Log.Warn("old map not read; a fresh one replaces it", "error", err)
+		return fresh
+	}
+	m := delegation.Merge(old, fresh)
+	b.say(false, "merged with the map that was there: %d machines then, %d found, %d now", old.Count().Machines, fresh.Count().Machines, m.Count().Machines)
+	return m
+}
+
+// finish puts the building on the audit log and writes the files.
+func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map, pb *apipb.FleetMap) error {
+	n := m.Count()
+	detail := fmt.Sprintf("%d machines, %d of them overlords", n.Machines, n.Overlords)
+	if b.req.Dry {
+		detail += "; not written here"
+	}
+	found, err := proto.Marshal(&apipb.MapResponse{Map: pb, BuiltMs: apipb.Millis(time.Now())})
+	if err != nil {
+		return fmt.Errorf("encode the map: %w", err)
+	}
+	if err := ctx.Err(); err != nil {
+		return context.Cause(ctx)
+	}
+	if !b.req.Dry && len(found) > maxMapFound {
+		return call.Errorf(call.Failed, "the map of %d machines is too large to be kept", n.Machines)
+	}
+	err = b.rt.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "map.build", Subject: "map", Detail: detail})
+		if err != nil || b.req.Dry || b.rt.Config.Store == "" {
+			return err
+		}
+		return tx.SetMeta(ctx, metaMap, base64.StdEncoding.EncodeToString(found))
+	})
+	if err != nil || b.req.Dry {
+		return err
+	}
+	if err := b.rt.writeMap(m, pb, found); err != nil {
+		return err
+	}
+	where, err := filepath.Abs(b.rt.MapPath())
+	if err != nil {
+		where = b.rt.MapPath()
+	}
+	b.say(false, "wrote %s: %s", where, detail)
+	b.rt.Log.Info("map written", "machines", n.Machines, "overlords", n.Overlords, "silent", n.Silent)
+	return nil
+}
+
+// writeMap writes the files of a map. What the building found goes first: were this
+// interrupted between the two, names in conflict would already be barred.
+func (rt *Router) writeMap(m delegation.Map, pb *apipb.FleetMap, found []byte) error {
+	if err := rt.Dir.WriteFile(fileMapFound, found); err != nil {
+		return call.Errorf(call.Failed, "%v", err)
+	}
+	if err := delegation.Save(rt.MapPath(), delegation.Unambiguous(m, apimap.Conflicts(pb)...)); err != nil {
+		return call.Errorf(call.Failed, "%v", err)
+	}
+	rt.index.forget()
+	return nil
+}
+
+// metaMap is the newest map that was built, in a store that several hosts may have: an
+// encoded apipb.MapResponse in base64.
+const metaMap = "map"
+
+// LoadStoredMap writes the files of the newest map when another host of this overlord has built it.
+func (rt *Router) LoadStoredMap(ctx context.Context) error {
+	if rt.Config.Store == "" {
+		return nil
+	}
+	text, err := rt.Storage.DB.Meta(ctx, metaMap)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	built := &apipb.MapResponse{}
+	found, err := base64.StdEncoding.DecodeString(text)
+	if err == nil {
+		err = proto.Unmarshal(found, built)
+	}
+	var m delegation.Map
+	if err == nil {
+		m, err = apimap.Decode(built.GetMap())
+	}
+	if err != nil {
+		return fmt.Errorf("read the map in the store: %w", err)
+	}
+	if here, err := rt.readFound(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
+		return nil // and the file may have been edited since
+	}
+	rt.Log.Info("the map is that of another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
+	return rt.writeMap(m, built.GetMap(), found)
+}

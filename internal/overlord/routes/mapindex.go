@@ -1,0 +1,199 @@
+package routes
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/apimap"
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/delegation"
+)
+
+// The map in the state directory.
+const (
+	fileMap      = "map"       // YAML: delegation.Save
+	fileMapFound = "map.found" // an encoded apipb.MapResponse: what the last build found
+)
+
+const maxMapFound = 512 << 20 // bytes
+
+// mapIndex is what the map's files said when they were read last. The zero
+// value is ready.
+type mapIndex struct {
+	mu     sync.Mutex
+	stamps [2]FileStamp // of fileMap and fileMapFound
+	index  *delegation.Index
+	barred []string // names that the last build found with different keys
+}
+
+// FileStamp tells one version of a file from another; the zero value: no file.
+type FileStamp struct {
+	size  int64
+	mtime time.Time
+	inode uint64
+}
+
+func StampOf(path string) (FileStamp, error) {
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return FileStamp{}, nil
+	}
+	if err != nil {
+		return FileStamp{}, fmt.Errorf("look at the map: %w", err)
+	}
+	s := FileStamp{size: info.Size(), mtime: info.ModTime()}
+	if st, ok := info.Sys().(*syscall.Stat_t); ok {
+		s.inode = st.Ino
+	}
+	return s, nil
+}
+
+func (rt *Router) MapPath() string { return filepath.Join(rt.Dir.Path(), fileMap) }
+
+func (rt *Router) mapFoundPath() string { return filepath.Join(rt.Dir.Path(), fileMapFound) }
+
+// fleetIndex answers which way machines are reached by this overlord's map. It
+// is read again when its file has changed. Names that the last build found with
+// different keys are not routed. Without a map the error has the code NotFound.
+func (rt *Router) fleetIndex() (*delegation.Index, error) {
+	rt.index.mu.Lock()
+	defer rt.index.mu.Unlock()
+	if err := rt.freshIndex(); err != nil {
+		return nil, err
+	}
+	if rt.index.index == nil {
+		return nil, errNoMap()
+	}
+	return rt.index.index, nil
+}
+
+func errNoMap() error {
+	return call.Errorf(call.NotFound, "this overlord has no map of what is below it yet; make one with: dominion map build")
+}
+
+// indexOf is fleetIndex for the text of a map that came with a request, and
+// for that of this overlord when there is none.
+func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
+	if len(text) == 0 {
+		return rt.fleetIndex()
+	}
+	m, err := delegation.Parse(text)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "the map that came with the request: %v", err)
+	}
+	if m, err = rt.ownMap(m); err != nil {
+		return nil, call.Errorf(call.Invalid, "the map that came with the request: %v", err)
+	}
+	rt.index.mu.Lock()
+	defer rt.index.mu.Unlock()
+	if err := rt.freshIndex(); err != nil {
+		rt.Log.Warn("own map not read; conflicts are those known before", "error", err)
+	}
+	return m.Index(rt.index.barred...), nil
+}
+
+// ownMap returns a map that was read as one of this overlord, which does not
+// stand below itself.
+func (rt *Router) ownMap(m delegation.Map) (delegation.Map, error) {
+	own, err := delegation.New(delegation.Node{Name: rt.Config.Name, Below: m.Self.Below})
+	own.Self.Life, own.Self.Overlord = delegation.Alive, true
+	own.Cuts = append(m.Cuts, own.Cuts...)
+	return own, err
+}
+
+// forget makes the files be read again.
+func (x *mapIndex) forget() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.stamps = [2]FileStamp{}
+}
+
+// freshIndex reads the files when they have changed; with o.routes.mu held.
+func (rt *Router) freshIndex() error {
+	var now [2]FileStamp
+	for i, path := range []string{rt.MapPath(), rt.mapFoundPath()} {
+		var err error
+		if now[i], err = StampOf(path); err != nil {
+			return err
+		}
+	}
+	if now == rt.index.stamps {
+		return nil
+	}
+	found, err := rt.readFound()
+	if err != nil {
+		return err
+	}
+	barred := apimap.Conflicts(found.GetMap())
+	rt.index.barred = barred
+	var index *delegation.Index
+	if now[0] != (FileStamp{}) {
+		m, err := rt.ReadMap()
+		if err != nil {
+			return err
+		}
+		index = m.Index(barred...)
+	}
+	rt.index.stamps, rt.index.index = now, index
+	return nil
+}
+
+// ReadMap reads the map's file; one that is not there is fs.ErrNotExist.
+func (rt *Router) ReadMap() (delegation.Map, error) {
+	m, err := delegation.Load(rt.MapPath())
+	if err == nil {
+		m, err = rt.ownMap(m)
+	}
+	if errors.Is(err, delegation.ErrMap) {
+		err = call.Errorf(call.Failed, "%v", err) // the code of ErrMap would blame the request
+	}
+	return m, err
+}
+
+// readFound reads what the last build found; an empty answer when there was none.
+func (rt *Router) readFound() (*apipb.MapResponse, error) {
+	out := &apipb.MapResponse{}
+	f, err := rt.Dir.Root().Open(fileMapFound)
+	if errors.Is(err, fs.ErrNotExist) {
+		return out, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read what the map's building found: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxMapFound))
+	if err == nil {
+		err = proto.Unmarshal(b, out)
+	}
+	if err != nil {
+		return nil, call.Errorf(call.Failed, "read %s: %v; build the map anew: dominion map build", rt.mapFoundPath(), err)
+	}
+	return out, nil
+}
+
+// MachinesBelow returns what the map has below a sub-overlord; nothing if there is no map.
+func (rt *Router) MachinesBelow(sub string) []string {
+	m, err := rt.ReadMap()
+	if err != nil {
+		return nil
+	}
+	names := make(map[string]bool)
+	for path, n := range m.All() {
+		if n.Name != sub && slices.Contains(path, sub) {
+			names[n.Name] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(names))
+}

@@ -1,0 +1,162 @@
+package routes
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/job"
+	"dominion/internal/overlord/targets"
+	"dominion/target"
+)
+
+// ResolveByMap says which machines of the map an expression names now. Those
+// that are not routed are apart: nobody may order anything of them by the map.
+func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
+	q := targets.QueryOf(r)
+	e, c, err := rt.targets.Parse(q)
+	if err != nil {
+		return nil, err
+	}
+	cond, err := conditionOf(c)
+	if err != nil {
+		return nil, err
+	}
+	ix, err := rt.indexOf(r.Map)
+	if err != nil {
+		return nil, err
+	}
+	g := rt.newGroupsFinder(ix)
+	if len(r.Map) == 0 {
+		g.barred = rt.barredNames()
+	}
+	key := matchKey{r.Target, r.Exclude, ix}
+	plain := !q.Narrow && cond == nil
+	var m match
+	found := false
+	if plain {
+		m, found = rt.matches.find(key)
+	}
+	if !found {
+		if m, err = g.match(ctx, e, cond); err != nil {
+			return nil, err
+		}
+		if plain && !e.UsesGroups() && len(r.Map) == 0 && max(m.count, m.unknownCount) <= maxScoped {
+			rt.matches.add(key, m)
+		}
+	}
+	if err := targets.CheckLimit(r.Limit, m.count); err != nil {
+		return nil, err
+	}
+	return &apipb.ResolveResponse{
+		Names: m.names, Count: uint64(m.count), Unknown: m.unknown, UnknownCount: uint64(m.unknownCount),
+		UsesGroups: m.usedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(rt.Config.Guard), Conflicts: m.conflicts, Silent: target.Fold(g.silent()),
+		Unjudged: m.unjudged, UnjudgedCount: uint64(m.unjudgedCount),
+	}, nil
+}
+
+// match says which machines of the map an expression names, of those that fit the
+// condition unless it is nil.
+func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *condition) (match, error) {
+	if e.UsesGroups() || cond != nil {
+		if err := g.gather(ctx, e.Groups(), cond); err != nil {
+			return match{}, err
+		}
+	}
+	res, err := g.ix.Match(e, g.group)
+	if err != nil {
+		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.doubt(err))
+	}
+	conflicts, err := g.conflicts(e, res.Names)
+	if err != nil {
+		return match{}, err
+	}
+	names, unknown := withoutSorted(res.Names, conflicts), withoutSorted(res.Unknown, conflicts)
+	var unjudged []string
+	if cond != nil {
+		if names, unjudged, err = g.judge(ctx, cond, names); err != nil {
+			return match{}, err
+		}
+		// Nobody is asked about these, as nothing is ordered of them.
+		unjudged, conflicts = slices.Concat(unjudged, conflicts), nil
+		slices.Sort(unjudged)
+		res.UsedGroups = res.UsedGroups || len(cond.refs) > 0
+	}
+	return match{
+		names: target.Fold(names), unknown: target.Fold(unknown), conflicts: target.Fold(conflicts), count: len(names), unknownCount: len(unknown),
+		usedGroups: res.UsedGroups, unjudged: target.Fold(unjudged), unjudgedCount: len(unjudged),
+	}, nil
+}
+
+// ScopeOf returns whom an order is for, and by the map, if it goes by it, through whom.
+func (rt *Router) ScopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
+	var ix *delegation.Index
+	if r.Delegate {
+		var err error
+		if ix, err = rt.indexOf(r.Map); err != nil {
+			return job.Whom{}, nil, err
+		}
+	}
+	return rt.scopes.of(scopeKey{names: r.Names, index: ix}, func() (w job.Whom, err error) {
+		if w.Names, err = target.Unfold(r.Names); err != nil {
+			return w, call.Errorf(call.Invalid, "names: %v", err)
+		}
+		if ix != nil {
+			w.Reach = ix.Reach(rt.Config.Name, w.Names)
+		}
+		return w, nil
+	})
+}
+
+// Clashing returns those of some names that an order by the map does not reach because
+// machines with different keys bear them.
+func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
+	if !r.Delegate || len(names) == 0 {
+		return nil
+	}
+	var out []string
+	if ix, err := rt.indexOf(r.Map); err == nil {
+		out = ix.Unrouted(names)
+	}
+	for _, name := range rt.barredNames() {
+		if slices.Contains(names, name) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// barredNames returns the names that the own map's building found with different keys,
+// sorted: its file has no machine of theirs unless others stand below it.
+func (rt *Router) barredNames() []string {
+	rt.index.mu.Lock()
+	defer rt.index.mu.Unlock()
+	return rt.index.barred
+}
+
+// conflicts returns the names that an expression names and that are not routed, sorted;
+// matched are those of the map.
+func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, error) {
+	out := g.ix.Unrouted(matched)
+	if len(g.barred) > 0 {
+		res, err := e.Resolve(target.Env{Known: g.barred, Group: g.group})
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+		out = append(out, res.Names...)
+	}
+	slices.Sort(out)
+	return slices.Compact(out), nil
+}
+
+// withoutSorted returns the names that are not among some, which are sorted. It may use names
+// for it.
+func withoutSorted(names, some []string) []string {
+	if len(some) == 0 {
+		return names
+	}
+	return slices.DeleteFunc(names, func(n string) bool { _, is := slices.BinarySearch(some, n); return is })
+}

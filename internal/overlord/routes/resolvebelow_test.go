@@ -1,0 +1,157 @@
+package routes
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/overlord/coretest"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/session"
+)
+
+func TestGroupsBelowRefuses(t *testing.T) {
+	t.Parallel()
+	o := opened(t)
+	for name, args := range map[string]string{
+		"no JSON": "x", "too many groups": `{"names":["` + strings.Repeat(`a","`, session.MaxGroups) + `a"]}`, "no group": `{"names":["../x"]}`,
+		"too far": fmt.Sprintf(`{"hops":%d}`, call.MaxHops+1), "back": `{"hops":-1}`,
+	} {
+		if got, err := o.GroupsBelow(t.Context(), []byte(args)); call.CodeOf(err) != call.Invalid {
+			t.Errorf("%s: %+v, %v; want invalid", name, got, err)
+		}
+	}
+	// At the end of the way nobody is asked any more.
+	o.Fleet.EnrolledSub("deep")
+	got, err := o.GroupsBelow(t.Context(), fmt.Appendf(nil, `{"names":["web"],"hops":%d}`, call.MaxHops))
+	if err != nil || got.Silent != "deep" {
+		t.Errorf("after %d hops: %+v, %v; want deep to be silent", call.MaxHops, got, err)
+	}
+	names := make([]string, 40_000)
+	for i := range names {
+		names[i] = strings.NewReplacer("0", "g", "1", "h", "2", "i", "3", "j", "4", "k", "5", "l", "6", "m", "7", "n", "8", "o", "9", "p").Replace(
+			fmt.Sprintf("%x.%s", i, strings.Repeat("x", 40))) // digits would be folded
+	}
+	coretest.SetGroup(t, o.Core, "large", names...)
+	if _, err := o.GroupsBelow(t.Context(), []byte(`{"names":["large"]}`)); call.CodeOf(err) != call.TooMany {
+		t.Errorf("a group that does not fit: %v; want too many", err)
+	}
+}
+
+// What a sub-overlord says that lies, or is broken.
+func TestHostileGroups(t *testing.T) {
+	t.Parallel()
+	o := opened(t)
+	m, err := delegation.Parse([]byte("mid: {low: {low-1: {}}, mid-1: {}}\nother: {web1: {}}\n"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	type result = session.GroupsResult
+	deep := result{Groups: map[string]string{"web": "low-1"}}
+	for range call.MaxHops {
+		deep = result{Below: map[string]result{"low": deep}}
+	}
+	for _, tt := range []struct {
+		name    string
+		says    result
+		members []string
+		known   bool
+		silent  []string
+	}{
+		{"others' machines", result{Groups: map[string]string{"web": "low-1,mid,mid-1,other,web1"}}, []string{"low-1", "mid-1"}, true, nil},
+		{"a hop that is not there", result{Below: map[string]result{"other": {Groups: map[string]string{"web": "web1"}}}}, nil, false, nil},
+		{"a machine that answers", result{Below: map[string]result{"mid-1": {Groups: map[string]string{"web": "mid-1,low-1"}}}}, nil, true, nil},
+		{"another group", result{Groups: map[string]string{"db": "mid-1"}}, nil, false, nil},
+		{"no list", result{Groups: map[string]string{"web": "mid-["}, Below: map[string]result{"low": {Groups: map[string]string{"web": "low-1"}}}}, []string{"low-1"}, true, []string{"mid"}},
+		{"a list without end", result{Groups: map[string]string{"web": "n[1-1048576]", "db": "n[1-1048576]"}}, nil, false, []string{"mid"}},
+		{"no list of silent ones", result{Groups: map[string]string{"web": "mid-1"}, Silent: "a["}, nil, false, []string{"mid"}},
+		{"silent ones of others", result{Silent: "low,other,web1"}, nil, false, []string{"low"}},
+		{"in a circle", deep, nil, false, nil},
+		{"a name of several", result{Groups: map[string]string{"web": "twin,mid-1,stray"}}, []string{"mid-1", "twin"}, true, nil},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			g := o.newGroupsFinder(m.Index())
+			g.usable, g.barred = nil, []string{"twin"} // all are usable
+			room := call.MaxMachines
+			g.take([]string{"db", "web"}, delegation.Path{"mid"}, tt.says, &room)
+			members, known := g.group("web")
+			if !slices.Equal(members, tt.members) || known != tt.known || !slices.Equal(g.silent(), tt.silent) {
+				t.Errorf("members %q, known %v, silent %q; want %q, %v, %q", members, known, g.silent(), tt.members, tt.known, tt.silent)
+			}
+		})
+	}
+}
+
+// Who answers at length is left out first.
+func TestFitting(t *testing.T) {
+	t.Parallel()
+	answers := []groupsAnswer{{hop: "a", size: 900}, {hop: "b", size: 10}, {hop: "c", size: 300}}
+	got, silent := answersThatFit(answers, []string{"z"}, 500)
+	if len(got) != 2 || !slices.Equal(silent, []string{"z", "a"}) {
+		t.Errorf("fitting = %v, %q; want b and c, and z, a", got, silent)
+	}
+}
+
+// In its time: a sub-overlord has less than who asks it.
+func TestAskGroupsInTime(t *testing.T) {
+	t.Parallel()
+	o := opened(t)
+	o.Fleet.EnrolledSub("deep")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+	defer cancel()
+	if answers, silent := o.askGroups(ctx, o.Fleet.Subs(), session.GroupsArgs{}); len(answers) != 0 || !slices.Equal(silent, []string{"deep"}) {
+		t.Errorf("askGroups = %v, %q; want deep to be silent", answers, silent)
+	}
+}
+
+func TestGroupsIn(t *testing.T) {
+	t.Parallel()
+	e, err := targets.ParseTarget("@a,web*&@B:x*!@a", "@c,y")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := e.Groups(); !slices.Equal(got, []string{"a", "b", "c"}) {
+		t.Errorf("Groups = %q; want a, b, c", got)
+	}
+}
+
+func FuzzGroups(f *testing.F) {
+	for _, s := range []string{
+		`{}`, `{"groups":{"web":"web[1,2]"},"silent":"dc1"}`, `{"below":{"dc1":{"groups":{"a":""},"below":{"r1":{}}}}}`, `{"groups":{"W":"a"}}`,
+		`{"below":{"../x":{}}}`, strings.Repeat(`{"below":{"a":`, 17) + "{}" + strings.Repeat("}}", 17), `null`, `[`,
+		`{"match":{"names":"web[1,2]","unjudged":"db1"},"below":{"r1":{"match":{"problem":"no"}}},"groups":{"batch/IDLE":"a"}}`, `{"match":5}`,
+	} {
+		f.Add([]byte(s))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		r, err := decodeGroups(b)
+		if err != nil {
+			if !errors.Is(err, errGroups) {
+				t.Fatalf("error %v does not wrap errGroups", err)
+			}
+			return
+		}
+		again, err := json.Marshal(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(again) > session.MaxGroupsAnswer {
+			return // it was written more shortly
+		}
+		back, err := decodeGroups(again)
+		if err != nil {
+			t.Fatalf("accepted %q and not what it encodes to, %q: %v", b, again, err)
+		}
+		if third, err := json.Marshal(back); err != nil || !bytes.Equal(third, again) {
+			t.Fatalf("%q encodes to %q, and that to %q (%v)", b, again, third, err)
+		}
+	})
+}

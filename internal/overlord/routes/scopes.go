@@ -1,0 +1,79 @@
+package routes
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/job"
+	"dominion/target"
+)
+
+// ScopeBelow returns the count machines of a parent's order, and those that this overlord has to reach.
+func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.Scope, error) {
+	ways, err := proto.Marshal(&fleetpb.Delegate{Reach: req.Reach, Via: req.Via})
+	if err != nil {
+		return job.Whom{}, nil, call.Errorf(call.Invalid, "the ways cannot be read: %v", err)
+	}
+	return rt.scopes.of(scopeKey{names: req.Names, reach: string(ways)}, func() (job.Whom, error) {
+		names, err := target.Unfold(req.Names)
+		if err != nil {
+			return job.Whom{}, call.Errorf(call.Invalid, "names: %v", err)
+		}
+		if len(names) != count {
+			return job.Whom{}, call.Errorf(call.BadOrder, "the %d machines sent are not the %d of the order", len(names), count)
+		}
+		return job.Whom{Names: names, Reach: req.Reach, Part: true, Via: req.Via}, nil
+	})
+}
+
+// maxScoped is for how many machines a scope is kept, or a list of names: they cost
+// some 150 and 30 bytes for each.
+const maxScoped = 20_000
+
+// scopes keeps what follows from the machines of the last orders. The zero value is ready.
+type scopes struct{ lruCache[scopeKey, scope] }
+
+// scopeKey is what a scope follows from.
+type scopeKey struct {
+	names string            // folded, as they came
+	index *delegation.Index // of the map that the ways were taken from; nil: none
+	reach string            // encoded, the ways that came with the order
+}
+
+type scope struct {
+	whom  job.Whom
+	scope *job.Scope
+}
+
+// of returns the scope of a key, made when it is not there.
+func (s *scopes) of(key scopeKey, whom func() (job.Whom, error)) (job.Whom, *job.Scope, error) {
+	if sc, ok := s.find(key); ok {
+		return sc.whom, sc.scope, nil
+	}
+	w, err := whom()
+	if err != nil {
+		return w, nil, err
+	}
+	made, err := job.NewScope(w)
+	if err == nil && made.Tree.Len() <= maxScoped {
+		s.add(key, scope{w, made})
+	}
+	return w, made, err
+}
+
+// matchKey is the cache key for an expression without groups, resolved against one map.
+type matchKey struct {
+	target, exclude string
+	index           *delegation.Index // of the overlord's own map
+}
+
+// match is what such an expression names.
+type match struct {
+	names, unknown, conflicts string // folded
+	count, unknownCount       int
+	usedGroups                bool
+	unjudged                  string // folded
+	unjudgedCount             int
+}

@@ -1,0 +1,234 @@
+// Package rules keeps the event rules that operators sign for groups, and sends them to the machines.
+package rules
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/groupsource"
+	"dominion/internal/minion/rules"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/targets"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/session"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+const (
+	metaRules     = "rules/"          // and a group: storedRules
+	metaInherited = "rules_inherited" // what the parent gave, as it came
+	maxRuleGroups = 100
+	maxRuleBytes  = 256 << 10 // of all documents, so that they fit into one call
+)
+
+// Keeper keeps the signed rules of groups. It serves dominion.v1.RuleService.
+type Keeper struct {
+	*core.Core
+	access  *access.Control
+	targets *targets.Resolver
+	changed atomic.Bool // some machine may have to be sent its rules
+
+	mu        sync.Mutex
+	own       map[string]groupRules // by group. An entry stays for its serial number
+	inherited []rules.Opened        // nil: the parent never gave any
+
+	// Owned by Distribute.
+	groups *map[string][]string
+	sent   map[*session.Session][sha256.Size]byte
+}
+
+// New returns a Keeper. Load reads its rules.
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Keeper {
+	return &Keeper{Core: co, access: ac, targets: tr, own: make(map[string]groupRules)}
+}
+
+type groupRules struct {
+	rules.Opened
+	revoked bool
+}
+
+type storedRules struct {
+	rules.Signed
+	Revoked bool `json:"revoked"`
+}
+
+func (k *Keeper) Load(ctx context.Context) error {
+	texts, err := k.Storage.DB.MetaBelow(ctx, metaRules)
+	if err != nil {
+		return err
+	}
+	for _, text := range texts {
+		var s storedRules
+		var doc rules.Opened
+		if err = json.Unmarshal([]byte(text), &s); err == nil {
+			doc, err = s.Open(k.Trust)
+		}
+		if err != nil {
+			k.Log.Error("stored rules not used", "error", err)
+			continue
+		}
+		k.own[doc.Group] = groupRules{doc, s.Revoked}
+	}
+	text, err := k.Storage.DB.Meta(ctx, metaInherited)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil
+	}
+	k.inherited, _ = k.openAll([]byte(text)) // the parent sends them again
+	return err
+}
+
+// openAll verifies what the parent gave.
+func (k *Keeper) openAll(raw []byte) (docs []rules.Opened, err error) {
+	var list []rules.Signed
+	if err := json.Unmarshal(raw, &list); err != nil || len(list) > call.MaxHops*maxRuleGroups {
+		return nil, call.Errorf(call.Invalid, "the rules are no list, or too many")
+	}
+	docs = make([]rules.Opened, len(list))
+	for i, s := range list {
+		if docs[i], err = s.Open(k.Trust); err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+	}
+	return docs, nil
+}
+
+// Inherit answers session.rules.
+func (k *Keeper) Inherit(ctx context.Context, raw []byte) error {
+	docs, err := k.openAll(raw)
+	if err != nil {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.inherited = docs
+	k.changed.Store(true)
+	return k.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaInherited, string(raw)) })
+}
+
+// Rules implements RuleServiceHandler.
+func (k *Keeper) Rules(context.Context, *connect.Request[apipb.RulesRequest]) (*connect.Response[apipb.RulesResponse], error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	out := new(apipb.RulesResponse)
+	for _, group := range slices.Sorted(maps.Keys(k.own)) {
+		d := k.own[group]
+		out.Documents = append(out.Documents, &apipb.SignedRules{Body: d.Signed.Body, Signature: d.Signed.Signature, OperatorCert: d.Signed.Cert, Revoked: d.revoked || k.access.NotRevoked(d.Signer) != nil})
+	}
+	return connect.NewResponse(out), nil
+}
+
+// SetRules implements RuleServiceHandler.
+func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRules]) (*connect.Response[apipb.SetRulesResponse], error) {
+	c, err := k.access.Admit(ctx, policy.RulesSet, "")
+	if err != nil {
+		return nil, err
+	}
+	doc, err := rules.Signed{Body: r.Msg.Body, Signature: r.Msg.Signature, Cert: r.Msg.OperatorCert}.Open(k.Trust)
+	if err == nil {
+		_, err = doc.Compile()
+	}
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if doc.Signer.Identity != c.Identity {
+		return nil, call.Errorf(call.Denied, "the rules of %s were sent by %s", doc.Signer.Identity, c.Identity)
+	}
+	members, err := k.members(ctx, doc)
+	if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
+		return nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	old, known := k.own[doc.Group]
+	size := len(doc.Signed.Body) - len(old.Signed.Body)
+	for _, d := range k.own {
+		size += len(d.Signed.Body) + len(d.Signed.Cert)
+	}
+	switch {
+	case err != nil && !known:
+		return nil, call.Errorf(call.NotFound, "no group %q; make it with dominion group set, or give '*' for all machines", doc.Group)
+	case doc.Overlord != k.Config.Name:
+		return nil, call.Errorf(call.Invalid, "the rules are for another overlord, %.80q", doc.Overlord)
+	case doc.Replaces != old.Serial || doc.Serial <= old.Serial:
+		return nil, call.Errorf(call.Conflict, "somebody has just changed the rules of %s; try again", doc.Group)
+	case !known && len(k.own) >= maxRuleGroups, size > maxRuleBytes:
+		return nil, call.Errorf(call.TooMany, "the overlord keeps rules for at most %d groups, and %d bytes of them", maxRuleGroups, maxRuleBytes)
+	}
+	if err := k.saveLocked(ctx, groupRules{Opened: doc}, c.Actor()); err != nil {
+		return nil, err
+	}
+	var tooOld []string
+	for _, s := range k.Fleet.SessionsOf(members) {
+		if !s.PeerHas(session.FeatureRules) {
+			tooOld = append(tooOld, s.Peer().Name)
+		}
+	}
+	return connect.NewResponse(&apipb.SetRulesResponse{TooOld: target.Fold(tooOld)}), nil
+}
+
+func (k *Keeper) saveLocked(ctx context.Context, d groupRules, actor string) error {
+	text, err := json.Marshal(storedRules{d.Signed, d.revoked})
+	if err != nil {
+		return err
+	}
+	var rule []string
+	for _, r := range d.Rules {
+		rule = append(rule, r.Name+": "+strings.TrimSpace(r.When+" "+r.Critical))
+	}
+	if d.revoked {
+		rule = []string{"ended, since " + d.Signer.Identity.String() + " was revoked"}
+	}
+	detail := truncate.Bytes(fmt.Sprintf("serial %d; %s", d.Serial, strings.Join(rule, "; ")), 4000)
+	err = k.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		_, err := tx.Audit(&auditpb.Record{Actor: actor, Action: policy.RulesSet.Name, Subject: d.Group, Detail: detail, Statement: text})
+		return errors.Join(err, tx.SetMeta(ctx, metaRules+d.Group, string(text)))
+	})
+	if err == nil {
+		k.own[d.Group] = d
+		k.changed.Store(true)
+	}
+	return err
+}
+
+// SignedBy returns the groups whose rules end with the revocation of an operator.
+func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (groups []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for group, d := range k.own {
+		key := pki.FingerprintOf(d.Signer.Leaf)
+		stays := slices.ContainsFunc(v.OtherKeys, func(c enrol.Cert) bool { return c.Fingerprint == key })
+		if d.Signer.Identity.Name == operator && !stays && !d.revoked && len(d.Rules) > 0 {
+			groups = append(groups, group)
+		}
+	}
+	slices.Sort(groups)
+	return groups
+}
+
+// Revoke ends rules for good. The revocation list would not do: it forgets certificates that have expired.
+func (k *Keeper) Revoke(ctx context.Context, groups []string) (err error) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, group := range groups {
+		err = errors.Join(err, k.saveLocked(ctx, groupRules{k.own[group].Opened, true}, k.Actor()))
+	}
+	return err
+}

@@ -1,0 +1,148 @@
+package rules
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/fleetpb"
+	"dominion/internal/groupsource"
+	"dominion/internal/minion/rules"
+	"dominion/internal/overlord/fleet"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/target"
+)
+
+// members returns the machines, sorted, that a document is for: those of the group of its name
+// here, and those that the parent names.
+func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) {
+	if d.Group == rules.Everybody {
+		return k.Fleet.Names(), nil
+	}
+	members, err := k.targets.Members(ctx, d.Group)
+	if e, err := target.Parse(d.Signed.Members); err == nil {
+		above, _ := e.Resolve(target.Env{Known: k.Fleet.Names()}) // nobody, if it names a group
+		members = slices.Concat(members, above.Names)
+	}
+	return slices.Sorted(slices.Values(members)), err
+}
+
+// inForce returns the documents that machines get, those for a group before those for everybody.
+func (k *Keeper) inForce() (docs []rules.Opened, ever bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, d := range k.own {
+		if !d.revoked && len(d.Rules) > 0 {
+			docs = append(docs, d.Opened)
+		}
+	}
+	for _, d := range k.inherited {
+		if !slices.ContainsFunc(docs, func(x rules.Opened) bool { return x.Group == d.Group }) {
+			docs = append(docs, d)
+		}
+	}
+	docs = slices.DeleteFunc(docs, func(d rules.Opened) bool { return k.access.NotRevoked(d.Signer) != nil })
+	rank := func(d rules.Opened) string { return fmt.Sprint(d.Group == rules.Everybody, d.Group) } // "false" sorts first
+	slices.SortFunc(docs, func(a, b rules.Opened) int {
+		return cmp.Compare(rank(a), rank(b))
+	})
+	return docs, len(k.own) > 0 || k.inherited != nil
+}
+
+// Distribute sends rules to each machine whose rules have changed, or whose session is new.
+func (k *Keeper) Distribute(ctx context.Context) (err error) {
+	groups := k.Storage.Groups.Load()
+	if !k.changed.Swap(false) && groups == k.groups {
+		return nil
+	}
+	k.groups = groups
+	docs, ever := k.inForce()
+	if !ever {
+		return nil
+	}
+	members := make([][]string, len(docs))
+	for i, d := range docs {
+		if members[i], err = k.members(ctx, d); err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
+			k.changed.Store(true)
+			return err
+		}
+	}
+	sent, calls := make(map[*session.Session][sha256.Size]byte), make(map[string]rulesCall)
+	for _, s := range k.Fleet.Sessions() {
+		if !s.PeerHas(session.FeatureRules) {
+			continue
+		}
+		sub, chosen := s.Peer().Role == pki.Overlord, make([]bool, len(docs))
+		for i := range docs {
+			_, chosen[i] = slices.BinarySearch(members[i], s.Peer().Name)
+		}
+		key := fmt.Sprint(sub, chosen)
+		if calls[key].body == nil {
+			if calls[key], err = k.encode(docs, chosen, sub); err != nil {
+				return err
+			}
+		}
+		if c := calls[key]; k.sent[s] == c.sum || s.Start(k.CallID.Add(1), rulesSent{k}, c.body) == nil {
+			sent[s] = c.sum
+		} else {
+			k.changed.Store(true)
+		}
+	}
+	k.sent = sent
+	return nil
+}
+
+// rulesCall is an encoded call of session.rules, which many machines share.
+type rulesCall struct {
+	body []byte
+	sum  [sha256.Size]byte
+}
+
+// encode makes the call with the chosen documents. A sub-overlord gets all, with their members.
+func (k *Keeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCall, err error) {
+	list := []rules.Signed{}
+	for i, d := range docs {
+		fixed, _ := k.Storage.Group(d.Group)
+		switch live := k.Storage.PatternOf(d.Group); {
+		case !sub:
+			d.Signed.Members = ""
+		case d.Signed.Members != "":
+		case live != nil:
+			d.Signed.Members = live.String()
+		default:
+			d.Signed.Members = target.Fold(fixed)
+		}
+		if sub || chosen[i] {
+			list = append(list, d.Signed)
+		}
+	}
+	args, err := json.Marshal(list)
+	if err == nil {
+		c.body, err = proto.Marshal(&fleetpb.Call{Method: session.MethodRules, Args: args})
+	}
+	c.sum = sha256.Sum256(args)
+	return c, err
+}
+
+// rulesSent waits for a machine to take its rules.
+type rulesSent struct{ k *Keeper }
+
+// Result implements session.Waiter.
+func (w rulesSent) Result(s *session.Session, _ uint64, body []byte) {
+	if why := fleet.NotTaken(body); why != "" {
+		w.k.Log.Warn("a minion does not take its rules", "machine", s.Peer().Name, "why", why)
+	}
+}
+
+// Lost implements session.Waiter.
+func (rulesSent) Lost(*session.Session, uint64, error) {}
+
+// Resend makes the next distribute look at every machine.
+func (k *Keeper) Resend() { k.changed.Store(true) }

@@ -1,0 +1,45 @@
+package settings
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/config"
+)
+
+func TestRetentionConfig(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		"{}":                             "",
+		"{results: 0}":                   "",
+		"{results: 48h, audit: 48h}":     "",
+		"{outputs: 20G, audit_size: 1G}": "",
+		"{results: -1h}":                 `overlord.yaml:2: "-1h" is not a duration`,
+		"{results: 1ms}":                 "retention: results: 1ms is less than a second",
+		"{audit: -1h}":                   `overlord.yaml:2: "-1h" is not a duration`,
+		"{audit: 100h}":                  "audit: 100h0m0s is less than the 8760h0m0s of results",
+		"{results: 0, audit: 10000h}":    "it can't be limited while results are kept for ever",
+		"{results: 0, audit_size: 1G}":   "it can't be limited while results are kept for ever",
+		"{outputs: -1}":                  `overlord.yaml:2: "-1" is not a number of bytes`,
+		"{results: a year}":              "overlord.yaml:2",
+		"{jobs: 1h}":                     `overlord.yaml:2: key "jobs": unknown`,
+	} {
+		c, err := config.Parse[Config]("overlord.yaml", []byte("name: dc1\nretention: "+text))
+		if err == nil {
+			err = c.Check()
+		}
+		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
+			t.Errorf("%s: %v; want %q", text, err, want)
+		}
+	}
+}
+
+func TestRetentionLooksOften(t *testing.T) {
+	t.Parallel()
+	for results, want := range map[time.Duration]time.Duration{0: time.Hour, 8760 * time.Hour: time.Hour, time.Hour: 6 * time.Minute, 3 * time.Second: time.Second} {
+		if got := (&RetentionConfig{Results: new(Duration(results))}).Every(); got != want {
+			t.Errorf("every with results: %s = %s; want %s", results, got, want)
+		}
+	}
+}

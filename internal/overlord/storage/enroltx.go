@@ -1,0 +1,248 @@
+package storage
+
+import (
+	"cmp"
+	"context"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/enrol"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/pki"
+	"dominion/internal/store"
+)
+
+// enrolStore gives a Registrar the store in its own words.
+type enrolStore struct{ storage *Storage }
+
+// Enrolment returns the store of the Registrar.
+func (k *Storage) Enrolment() enrol.Store { return enrolStore{k} }
+
+// Update implements enrol.Store.
+func (s enrolStore) Update(ctx context.Context, fn func(enrol.Tx) error) error {
+	return s.storage.UpdateCerts(ctx, func(tx EnrolTx) error { return fn(tx) })
+}
+
+// EnrolTx is one transaction. It lives as long as the function that got it, so
+// it may hold the context that its methods need.
+type EnrolTx struct {
+	Ctx   context.Context //nolint:containedctx // see above
+	Tx    *store.Tx
+	names *[]string // whose certificates it has changed
+}
+
+// Certs implements enrol.CertTx.
+func (t EnrolTx) Certs(id pki.Identity) ([]enrol.Cert, error) {
+	return t.Tx.CertsOf(t.Ctx, string(id.Role), id.Name)
+}
+
+// RevokedCerts implements enrol.CertTx.
+func (t EnrolTx) RevokedCerts(after time.Time) ([]enrol.Cert, error) {
+	return t.Tx.RevokedCerts(t.Ctx, after)
+}
+
+// PutCert implements enrol.CertTx.
+func (t EnrolTx) PutCert(c enrol.Cert) error {
+	*t.names = append(*t.names, c.Identity.Name)
+	return t.Tx.PutCert(t.Ctx, c)
+}
+
+// Certs returns the certificates of a role, empty: of every role, that were granted to names
+// that match, without their DER, sorted as the store sorts them.
+func (k *Storage) Certs(ctx context.Context, role pki.Role, match func(name string) bool) ([]enrol.Cert, error) {
+	var out []enrol.Cert
+	for row, err := range k.DB.EachCert(ctx, string(role)) {
+		if err != nil {
+			return nil, err
+		}
+		if match(row.Identity.Name) {
+			out = append(out, row)
+		}
+	}
+	slices.SortFunc(out, func(a, b enrol.Cert) int {
+		return cmp.Or(cmp.Compare(a.Identity.Role, b.Identity.Role), cmp.Compare(a.Identity.Name, b.Identity.Name), b.NotBefore.Compare(a.NotBefore), cmp.Compare(a.Serial, b.Serial))
+	})
+	return out, nil
+}
+
+// Token implements enrol.TokenTx.
+func (t EnrolTx) Token(id string) (enrol.Token, bool, error) {
+	return Found(t.Tx.Token(t.Ctx, id))
+}
+
+// Tokens implements enrol.TokenTx.
+func (t EnrolTx) Tokens() ([]enrol.Token, error) {
+	return t.Tx.Tokens(t.Ctx)
+}
+
+// PutToken implements enrol.TokenTx.
+func (t EnrolTx) PutToken(tok enrol.Token) error {
+	if err := t.Tx.PutToken(t.Ctx, tok); err != nil || tok.Used == 0 {
+		return err
+	}
+	return t.Tx.UseNonce(t.Ctx, tok.ID, time.Now()) // a token's use ends the boot that it was given to
+}
+
+// DeleteToken implements enrol.TokenTx.
+func (t EnrolTx) DeleteToken(id string) error { return t.Tx.DeleteToken(t.Ctx, id) }
+
+// Pending implements enrol.PendingTx.
+func (t EnrolTx) Pending(id pki.Identity, fingerprint string) (enrol.Pending, bool, error) {
+	return Found(t.Tx.PendingOf(t.Ctx, string(id.Role), id.Name, fingerprint))
+}
+
+// PendingAll implements enrol.PendingTx.
+func (t EnrolTx) PendingAll() ([]enrol.Pending, error) {
+	return t.Tx.Pendings(t.Ctx)
+}
+
+// PutPending implements enrol.PendingTx.
+func (t EnrolTx) PutPending(p enrol.Pending) error {
+	return t.Tx.PutPending(t.Ctx, p)
+}
+
+// DeletePending implements enrol.PendingTx.
+func (t EnrolTx) DeletePending(id pki.Identity, fingerprint string) error {
+	return t.Tx.DeletePending(t.Ctx, string(id.Role), id.Name, fingerprint)
+}
+
+// Audit implements enrol.RecordTx.
+func (t EnrolTx) Audit(r *auditpb.Record) error {
+	_, err := t.Tx.Audit(r)
+	return err
+}
+
+// metaLog and the id of an audit log are the store's name for the overlord that
+// the log was certified for.
+const metaLog = "log/"
+
+// LogOwner implements enrol.OverlordTx.
+func (t EnrolTx) LogOwner(logID string) (string, error) {
+	name, err := t.Tx.Meta(t.Ctx, metaLog+logID)
+	if errors.Is(err, store.ErrNotFound) {
+		return "", nil
+	}
+	return name, err
+}
+
+// SetLogOwner implements enrol.OverlordTx.
+func (t EnrolTx) SetLogOwner(logID, overlord string) error {
+	return t.Tx.SetMeta(t.Ctx, metaLog+logID, overlord)
+}
+
+// metaBound and the fingerprint of an overlord's key are the store's name for what
+// it holds to, in JSON.
+const metaBound = "bound/"
+
+// Bound implements enrol.OverlordTx.
+func (t EnrolTx) Bound(fingerprint string) (b enrol.Bound, ok bool, err error) {
+	text, err := t.Tx.Meta(t.Ctx, metaBound+fingerprint)
+	if errors.Is(err, store.ErrNotFound) {
+		return b, false, nil
+	}
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &b)
+	}
+	return b, err == nil, err
+}
+
+// PutBound implements enrol.OverlordTx.
+func (t EnrolTx) PutBound(fingerprint string, b enrol.Bound) error {
+	text, err := json.Marshal(b)
+	if err != nil {
+		return err
+	}
+	return t.Tx.SetMeta(t.Ctx, metaBound+fingerprint, string(text))
+}
+
+// metaRecovered and the id of an audit log are the store's name for the root's last
+// statement about it, in base64.
+const metaRecovered = "recovered/"
+
+// Recovered implements enrol.OverlordTx.
+func (t EnrolTx) Recovered(logID string) ([]byte, error) {
+	text, err := t.Tx.Meta(t.Ctx, metaRecovered+logID)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return base64.StdEncoding.DecodeString(text)
+}
+
+// PutRecovered implements enrol.OverlordTx.
+func (t EnrolTx) PutRecovered(logID string, statement []byte) error {
+	return t.Tx.SetMeta(t.Ctx, metaRecovered+logID, base64.StdEncoding.EncodeToString(statement))
+}
+
+// metaSub and a name stand in the store for a sub-overlord of this overlord.
+const metaSub = "sub/"
+
+// PutSub implements enrol.OverlordTx.
+func (t EnrolTx) PutSub(name string) error {
+	*t.names = append(*t.names, name)
+	return t.Tx.SetMeta(t.Ctx, metaSub+name, name)
+}
+
+// Revocations implements enrol.RecordTx.
+func (t EnrolTx) Revocations() ([]byte, error) {
+	l, err := t.Tx.Revocations(t.Ctx)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	return l.Signed, err
+}
+
+// PutRevocations implements enrol.RecordTx.
+func (t EnrolTx) PutRevocations(number uint64, signed []byte) error {
+	return t.Tx.PutRevocations(t.Ctx, store.Revocations{Number: number, Signed: signed, Issued: time.Now()})
+}
+
+// CheckCaller refuses a transaction of an operator who was revoked after his request was accepted. A
+// token made in that moment would outlive him.
+func CheckCaller(ctx context.Context, tx *store.Tx) error {
+	c := caller.From(ctx)
+	if c.Root == nil {
+		return nil
+	}
+	rows, err := tx.CertsOf(ctx, string(c.Role), c.Name)
+	if err != nil {
+		return err
+	}
+	key := pki.FingerprintOf(c.Cert)
+	revoked := slices.ContainsFunc(rows, func(r enrol.Cert) bool {
+		return r.Fingerprint == key && !r.Revoked.IsZero() && r.Reason != pki.Replaced
+	})
+	if len(rows) == 0 { // a sub-overlord has only the list
+		list, err := EnrolTx{Ctx: ctx, Tx: tx}.List(c.Root)
+		if err != nil {
+			return err
+		}
+		_, revoked = list.Revoked(c.Cert)
+	}
+	if revoked {
+		return call.Errorf(call.Revoked, "the certificate of %s was revoked", c.Identity)
+	}
+	return nil
+}
+
+// List returns the stored revocation list.
+func (t EnrolTx) List(root *x509.Certificate) (*pki.RevocationList, error) {
+	signed, err := t.Revocations()
+	if err != nil || len(signed) == 0 {
+		return pki.NewRevocations(), err
+	}
+	list, err := pki.ParseRevocations(root, signed)
+	if err != nil {
+		return nil, fmt.Errorf("stored list: %w", err)
+	}
+	return list, nil
+}

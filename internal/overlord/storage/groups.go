@@ -1,0 +1,172 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"dominion/api/apipb"
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// Group returns the members of a fixed group. It reads memory: targets and policy ask
+// it for every order.
+func (k *Storage) Group(name string) ([]string, bool) {
+	members, ok := (*k.Groups.Load())[name]
+	return members, ok
+}
+
+// LoadGroups reads the groups again, after a change.
+func (k *Storage) LoadGroups(ctx context.Context) error {
+	k.reading.Lock()
+	defer k.reading.Unlock()
+	rows, err := k.DB.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	out := make(map[string][]string, len(rows))
+	live := make(map[string]*LiveGroup)
+	for _, r := range rows {
+		if r.Live != "" {
+			e, err := target.Parse(r.Live)
+			if err != nil {
+				return fmt.Errorf("group %s: %w", r.Name, err)
+			}
+			live[r.Name] = &LiveGroup{r, e}
+			continue
+		}
+		if out[r.Name], err = target.Unfold(r.Members); err != nil {
+			return fmt.Errorf("group %s: %w", r.Name, err)
+		}
+	}
+	k.Live.Store(&live) // first: a new value of groups says that either has changed
+	k.Groups.Store(&out)
+	return nil
+}
+
+// SetGroup changes the members of a group and gives them as they are then.
+func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
+	var members []string
+	err := k.DB.Update(ctx, func(tx *store.Tx) error {
+		var old []string
+		g, err := tx.Group(ctx, name)
+		if err == nil {
+			old, err = target.Unfold(g.Members)
+		}
+		if err != nil && !errors.Is(err, store.ErrNotFound) {
+			return err
+		}
+		if g.Live != "" && mode != apipb.SetGroupRequest_REPLACE {
+			return ErrLive(g)
+		}
+		if mode != apipb.SetGroupRequest_REMOVE {
+			if err := ChangeListed(ctx, tx, name, nil, named); err != nil {
+				return err
+			}
+		}
+		members = slices.Clone(named) // the transaction may run again
+		switch mode {
+		case apipb.SetGroupRequest_ADD:
+			members = append(members, old...)
+		case apipb.SetGroupRequest_REMOVE:
+			members = Without(old, members)
+		}
+		slices.Sort(members)
+		members = slices.Compact(members)
+		if err := tx.PutGroup(ctx, store.Group{Name: name, Members: target.Fold(members)}); err != nil {
+			return err
+		}
+		// A node that is a member no more has no primary group.
+		if err := tx.DropPrimary(ctx, name, func(n string) bool { _, is := slices.BinarySearch(members, n); return is }); err != nil {
+			return err
+		}
+		_, err = tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: name, Detail: truncate.Bytes(target.Fold(members), 4000)})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return members, k.LoadGroups(context.WithoutCancel(ctx)) // it is changed, whether or not the caller stays
+}
+
+func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string) error {
+	err := k.DB.Update(ctx, func(tx *store.Tx) error {
+		err := tx.DeleteGroup(ctx, name)
+		if errors.Is(err, store.ErrNotFound) {
+			return call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
+		}
+		if err != nil {
+			return err
+		}
+		if err := tx.DropPrimary(ctx, name, func(string) bool { return false }); err != nil {
+			return err
+		}
+		_, err = tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.delete", Subject: name})
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return k.LoadGroups(context.WithoutCancel(ctx)) // as above
+}
+
+// LiveGroup is a group whose members are found at each use.
+type LiveGroup struct {
+	store.Group
+	Expr *target.Expr
+}
+
+func ErrLive(g store.Group) error {
+	return call.Errorf(call.Invalid, "group %s is live (%s); change it with: dominion group set %[1]s EXPRESSION --live", g.Name, g.Live)
+}
+
+// LiveGroup returns nil if no live group has the name.
+func (k *Storage) LiveGroup(name string) *LiveGroup { return (*k.Live.Load())[name] }
+
+// PatternOf returns a live group for the policy. A group that asks for facts is unknown there:
+// a machine must not choose by its facts who commands it.
+func (k *Storage) PatternOf(name string) *target.Expr {
+	if g := k.LiveGroup(name); g != nil && g.Where == "" {
+		return g.Expr
+	}
+	return nil
+}
+
+// metaListed and a group name the members, folded, that are in the group for another reason than
+// being nodes with this primary group. They stay when their primary group changes.
+const metaListed = "listed/"
+
+// ListedMembers returns those members of a group.
+func ListedMembers(ctx context.Context, tx *store.Tx, group string) ([]string, error) {
+	folded, err := tx.Meta(ctx, metaListed+group)
+	if err != nil && !errors.Is(err, store.ErrNotFound) {
+		return nil, err
+	}
+	return target.Unfold(folded)
+}
+
+// ChangeListed takes names out of the listed members of a group, and then adds others.
+func ChangeListed(ctx context.Context, tx *store.Tx, group string, out, in []string) error {
+	names, err := ListedMembers(ctx, tx, group)
+	if err != nil {
+		return err
+	}
+	names = append(Without(names, out), in...)
+	slices.Sort(names)
+	return tx.SetMeta(ctx, metaListed+group, target.Fold(slices.Compact(names)))
+}
+
+// Without takes names out of others. Both may be many, and the store's one writer waits.
+func Without(names, gone []string) []string {
+	is := make(map[string]struct{}, len(gone))
+	for _, n := range gone {
+		is[n] = struct{}{}
+	}
+	return slices.DeleteFunc(names, func(n string) bool { _, yes := is[n]; return yes })
+}

@@ -1,0 +1,163 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"dominion/api/auditpb"
+	"dominion/api/fleetpb"
+	"dominion/audit"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/store"
+	"dominion/rollout"
+	"dominion/target"
+)
+
+// storedRollout returns a roll-out as the store has it.
+func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
+	lines := make([]string, len(ro.Stages))
+	for i, s := range ro.Stages {
+		lines[i] = s.Key + "\t" + target.Fold(s.Names)
+	}
+	s := ro.State
+	return store.Rollout{
+		Job: id, Rules: ro.Rules.String(), Stages: strings.Join(lines, "\n"), Begun: s.Begun, Since: s.Since, Rested: s.Rested, Confirmed: s.Confirmed, PausedBy: s.PausedBy,
+	}
+}
+
+// Rollout returns the stages of a stored job; nil: it has none.
+func (k *Storage) Rollout(ctx context.Context, id call.JobID) (*job.Rollout, error) {
+	row, err := k.DB.Rollout(ctx, id)
+	if errors.Is(err, store.ErrNotFound) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	ro := &job.Rollout{State: rollout.State{Begun: row.Begun, Since: row.Since, Rested: row.Rested, Confirmed: row.Confirmed, PausedBy: row.PausedBy}}
+	if ro.Rules, err = rollout.Parse(row.Rules); err != nil {
+		return nil, err
+	}
+	for line := range strings.SplitSeq(row.Stages, "\n") {
+		key, folded, _ := strings.Cut(line, "\t")
+		names, err := target.Unfold(folded)
+		if err != nil {
+			return nil, err
+		}
+		ro.Stages = append(ro.Stages, rollout.Stage{Names: names, Key: key})
+	}
+	return ro, nil
+}
+
+// KeepStage implements job's keeper.
+func (k *Storage) KeepStage(ctx context.Context, id call.JobID, s rollout.State) error {
+	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetStage(ctx, id, s.Begun, s.Since, s.Rested) })
+}
+
+// SteerRollout stores who holds a roll-out up, or that nobody does, and the stage that is confirmed.
+func (k *Storage) SteerRollout(ctx context.Context, c caller.Caller, action string, id call.JobID, pausedBy string, confirmed int) error {
+	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		if err := tx.SteerRollout(ctx, id, pausedBy, confirmed); err != nil {
+			return err
+		}
+		rec := &auditpb.Record{Actor: c.Actor(), Action: action, Subject: id.String()}
+		if confirmed > 0 {
+			rec.Detail = fmt.Sprintf("stage %d", confirmed)
+		}
+		_, err := tx.Audit(rec)
+		return err
+	})
+}
+
+// BeginJob makes a job durable, its audit record with it, and who cannot be sent its order yet.
+func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record, note audit.Note, unsent []string) error {
+	names, delegated := rec.Order.Names, []byte(nil)
+	if p.Reach != nil {
+		d := &fleetpb.Delegate{Reach: p.Reach, NominalMs: uint64(p.Nominal.Milliseconds()), Via: p.Via}
+		if p.Part {
+			d.Names = names
+		}
+		var err error
+		if delegated, err = proto.Marshal(d); err != nil {
+			return fmt.Errorf("encode the ways of job %s: %w", p.ID, err)
+		}
+	}
+	if rec.Order.Reach != "" {
+		names = rec.Order.Reach
+	}
+	var stages store.Rollout
+	if p.Rollout != nil {
+		stages = storedRollout(p.ID, p.Rollout)
+	}
+	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		index, err := tx.AuditNoted(rec, note)
+		if err != nil {
+			return err
+		}
+		if p.Rollout != nil {
+			if err := tx.AddRollout(ctx, stages); err != nil {
+				return err
+			}
+		}
+		if len(unsent) > 0 {
+			if err := tx.SetUnsent(ctx, p.ID, target.Fold(unsent)); err != nil {
+				return err
+			}
+		}
+		return tx.AddJob(ctx, store.Job{
+			ID: p.ID, Record: index, Operator: p.Operator, Method: p.Order.Method, Order: p.Signed.Order, Signature: p.Signed.Signature,
+			OperatorCert: p.Signed.Cert, Args: p.Args, Salt: p.Salt, Target: p.Target, Names: names, Unknown: rec.Order.Unknown,
+			Created: p.Created, Expires: p.Order.Expiry, Timeout: p.Timeout, Wait: p.Wait, Counts: call.Counts{Targeted: len(p.Machines()) + len(p.Unknown)},
+			Delegated: delegated,
+		})
+	})
+}
+
+// KeepResults implements job's keeper.
+func (k *Storage) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
+	rows := make([]store.ResultGroup, len(groups))
+	for i, g := range groups {
+		rows[i] = store.ResultGroup{
+			Number: g.Number, Names: g.Folded, Count: len(g.Names), Status: g.Status, Code: g.Code, Detail: g.Detail,
+			Output: g.Output, Cut: g.Cut, SentSum: g.Sum, Took: g.Took,
+		}
+	}
+	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		if err := tx.AddResults(ctx, id, rows); err != nil || end == nil {
+			return err
+		}
+		return tx.CloseJob(ctx, id, time.Now(), end.Counts, end.Reason)
+	})
+}
+
+// CancelJob withdraws an open job; the error has code NotFound when it is closed.
+func (k *Storage) CancelJob(ctx context.Context, c caller.Caller, id call.JobID) error {
+	return k.DB.Update(ctx, func(tx *store.Tx) error {
+		open, err := tx.CancelJob(ctx, id, time.Now())
+		if err != nil {
+			return err
+		}
+		if !open {
+			return call.Errorf(call.NotFound, "no job %s is running", id)
+		}
+		_, err = tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "job.cancel", Subject: id.String()})
+		return err
+	})
+}
+
+// CloseJob implements job's keeper.
+func (k *Storage) CloseJob(ctx context.Context, id call.JobID, end job.End) error {
+	return k.EndJob(ctx, id, end.Counts, end.Reason)
+}
+
+// EndJob closes a job, if it is open.
+func (k *Storage) EndJob(ctx context.Context, id call.JobID, c call.Counts, reason string) error {
+	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.CloseJob(ctx, id, time.Now(), c, reason) })
+}

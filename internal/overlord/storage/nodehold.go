@@ -1,0 +1,58 @@
+package storage
+
+import (
+	"context"
+	"time"
+
+	"dominion/internal/pki"
+	"dominion/internal/store"
+)
+
+// MetaHeld and a MAC address mark a node that lost its approval by a revocation. The mark outlives
+// the node, or deleting the node would let a rule approve it again.
+const MetaHeld = "held/"
+
+// Approvals implements enrol.NodeTx.
+func (t EnrolTx) Approvals(id pki.Identity) (names []string, err error) {
+	switch id.Role {
+	case pki.Minion:
+		n, ok, err := Found(t.Tx.Node(t.Ctx, id.Name))
+		if ok && !n.Approved.IsZero() {
+			names = []string{n.Name}
+		}
+		return names, err
+	case pki.Operator:
+		return t.Tx.UnusedApprovals(t.Ctx, id.String())
+	}
+	return nil, nil
+}
+
+// HoldNode implements enrol.NodeTx.
+func (t EnrolTx) HoldNode(name string) error {
+	n, err := t.Tx.Node(t.Ctx, name)
+	if err != nil {
+		return err
+	}
+	n.Approved, n.ApprovedBy = time.Time{}, ""
+	if err := t.Tx.SaveNode(t.Ctx, n); err != nil {
+		return err
+	}
+	if err := t.Tx.SetMeta(t.Ctx, MetaHeld+n.HWAddr, name); err != nil {
+		return err
+	}
+	return EndBoot(t.Ctx, t.Tx, name)
+}
+
+// EndBoot deletes the nonce of a node, and its join token unless that was used.
+func EndBoot(ctx context.Context, tx *store.Tx, node string) error {
+	n, ok, err := Found(tx.NonceOf(ctx, node))
+	if err != nil || !ok {
+		return err
+	}
+	if n.Token != "" && n.Used.IsZero() {
+		if err := tx.DeleteToken(ctx, n.Token); err != nil {
+			return err
+		}
+	}
+	return tx.DeleteNonce(ctx, node)
+}

@@ -1,0 +1,123 @@
+package targets
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/policy"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+// Groups implements FleetServiceHandler.
+func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
+	out := &apipb.GroupsResponse{}
+	if _, _, ok := target.Source(r.Msg.Name); ok {
+		name, err := target.GroupRef(r.Msg.Name)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+		groups, err := tr.Lookup(ctx, []string{name})
+		if err != nil {
+			return nil, err
+		}
+		members, _ := groups.Get(name)
+		out.Groups = append(out.Groups, tr.groupPB(name, members))
+		return connect.NewResponse(out), nil
+	}
+	all, err := tr.AllGroups(ctx, tr.Fleet.Names())
+	if err != nil {
+		return nil, err
+	}
+	for name, members := range all {
+		if r.Msg.Name == "" || r.Msg.Name == name {
+			out.Groups = append(out.Groups, tr.groupPB(name, members))
+		}
+	}
+	if r.Msg.Name != "" && len(out.Groups) == 0 {
+		return nil, call.Errorf(call.NotFound, "no group %q; dominion group list shows them", r.Msg.Name)
+	}
+	slices.SortFunc(out.Groups, func(a, b *apipb.Group) int { return strings.Compare(a.Name, b.Name) })
+	if r.Msg.Sources && r.Msg.Name == "" {
+		list, err := tr.sources.List(ctx)
+		if err != nil {
+			return nil, call.Errorf(call.Failed, "%v", err)
+		}
+		for _, s := range list {
+			src := &apipb.GroupSource{Name: s.Name, File: s.File, Groups: s.Groups}
+			if s.Err != nil {
+				src.Problem = s.Err.Error()
+			}
+			out.Sources = append(out.Sources, src)
+		}
+	}
+	return connect.NewResponse(out), nil
+}
+
+func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {
+	out := &apipb.Group{Name: name, Members: target.Fold(members), Count: uint64(len(members))}
+	if g := tr.Storage.LiveGroup(name); g != nil {
+		out.Live, out.Where = g.Live, g.Where
+	}
+	return out
+}
+
+// SetGroup implements FleetServiceHandler.
+func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGroupRequest]) (*connect.Response[apipb.SetGroupResponse], error) {
+	name, err := target.GroupName(r.Msg.Name)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	e, err := target.Parse(r.Msg.Members)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if e.UsesGroups() {
+		return nil, call.Errorf(call.Invalid, "a group's members are names, ranges and globs; %q names a group", r.Msg.Members)
+	}
+	known, err := tr.machinesAndNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res, err := e.Resolve(target.Env{Known: known})
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	c, err := tr.access.Admit(ctx, policy.GroupsSet, name)
+	if err != nil {
+		return nil, err
+	}
+	var members []string
+	switch m := r.Msg; {
+	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
+		members, err = tr.setLiveGroup(ctx, c, &storage.LiveGroup{store.Group{Name: name, Live: m.Members, Where: m.Where}, e})
+	case m.Live || m.Where != "":
+		err = call.Errorf(call.Invalid, "a condition needs --live, and a live group is set as a whole")
+	default:
+		members, err = tr.Storage.SetGroup(ctx, c, name, slices.Concat(res.Names, res.Unknown), m.Mode)
+	}
+	if err != nil {
+		return nil, err
+	}
+	tr.OnGroupChange()
+	return connect.NewResponse(&apipb.SetGroupResponse{Group: tr.groupPB(name, members), Unknown: target.Fold(res.Unknown)}), nil
+}
+
+// DeleteGroup implements FleetServiceHandler.
+func (tr *Resolver) DeleteGroup(ctx context.Context, r *connect.Request[apipb.DeleteGroupRequest]) (*connect.Response[apipb.DeleteGroupResponse], error) {
+	c, err := tr.access.Admit(ctx, policy.GroupsDelete, r.Msg.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := tr.Storage.DeleteGroup(ctx, c, r.Msg.Name); err != nil {
+		return nil, err
+	}
+	tr.OnGroupChange()
+	return connect.NewResponse(&apipb.DeleteGroupResponse{}), nil
+}

@@ -1,0 +1,73 @@
+package targets
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"strings"
+
+	"dominion/api/auditpb"
+	"dominion/call"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
+	"dominion/internal/store"
+	"dominion/internal/truncate"
+	"dominion/target"
+)
+
+// maxLive bounds the expression of a live group, in bytes.
+const maxLive = 2000
+
+// LiveMembers returns those of some machines, which are sorted, that are in a live group now.
+func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among []string) ([]string, error) {
+	res, err := g.Expr.Resolve(target.Env{Known: among})
+	if err != nil || g.Where == "" {
+		return res.Names, err
+	}
+	cond, err := tr.Conditions.Compile(g.Where)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if named, all := cond.Groups(); all || len(named) > 0 {
+		return nil, call.Errorf(call.Invalid, "the condition of a group cannot ask for groups")
+	}
+	fit, _, err := tr.Judge(ctx, cond, res.Names, nil)
+	return fit, err
+}
+
+// AllGroups returns the members of all groups. Those of live groups are among some sorted machines.
+func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[string][]string, err error) {
+	all = maps.Clone(*tr.Storage.Groups.Load())
+	for name, g := range *tr.Storage.Live.Load() {
+		if all[name], err = tr.LiveMembers(ctx, g, among); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
+}
+
+// setLiveGroup makes a live group, in place of any group of its name, and returns its members.
+func (tr *Resolver) setLiveGroup(ctx context.Context, c caller.Caller, g *storage.LiveGroup) ([]string, error) {
+	if len(g.Live) > maxLive {
+		return nil, call.Errorf(call.Invalid, "the expression of a live group has at most %d bytes", maxLive)
+	}
+	members, err := tr.LiveMembers(ctx, g, tr.Fleet.Names())
+	if err != nil {
+		return nil, err
+	}
+	err = tr.Storage.DB.Update(ctx, func(tx *store.Tx) error {
+		node := ""
+		if err := tx.DropPrimary(ctx, g.Name, func(name string) bool { node = name; return true }); err != nil {
+			return err
+		}
+		if node != "" {
+			return call.Errorf(call.Conflict, "%s is the primary group of node %s, so it cannot be live", g.Name, node)
+		}
+		_, err := tx.Audit(&auditpb.Record{Actor: c.Actor(), Action: "groups.set", Subject: g.Name, Detail: truncate.Bytes(strings.TrimSpace("live: "+g.Live+" "+g.Where), 4000)})
+		return errors.Join(err, tx.PutGroup(ctx, g.Group))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return members, tr.Storage.LoadGroups(context.WithoutCancel(ctx))
+}

@@ -1,0 +1,338 @@
+// Package targets resolves targets, groups and conditions among this overlord's own machines.
+package targets
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/groupsource"
+	"dominion/internal/modules/facts"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/core"
+	"dominion/internal/where"
+	"dominion/target"
+)
+
+// Resolver finds the machines of a target. It serves the group methods of dominion.v1.FleetService.
+type Resolver struct {
+	*core.Core
+	Conditions    *where.Language // of --where
+	OnGroupChange func()          // runs after an operator has changed a group
+
+	access  *access.Control
+	sources *groupsource.Sources
+}
+
+// New returns a Resolver. The caller sets OnGroupChange.
+func New(co *core.Core, ac *access.Control) *Resolver {
+	g := co.Config.Groups
+	return &Resolver{
+		Core: co, Conditions: where.New(facts.Schema()), access: ac,
+		sources: groupsource.New(groupsource.Options{Dir: g.Dir, Life: time.Duration(g.Life), Timeout: time.Duration(g.Timeout)}),
+	}
+}
+
+// ParseTarget reads a target and what is taken out of it, if anything is.
+func ParseTarget(expr, exclude string) (*target.Expr, error) {
+	e, err := target.Parse(expr)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	if exclude == "" {
+		return e, nil
+	}
+	x, err := target.Parse(exclude)
+	if err != nil {
+		return nil, call.Errorf(call.Invalid, "exclude: %v", err)
+	}
+	return e.Without(x), nil
+}
+
+// CheckLimit refuses more machines than the caller's limit; zero: there is none.
+func CheckLimit(limit uint64, machines int) error {
+	if n := uint64(machines); limit > 0 && n > limit {
+		return call.Errorf(call.TooMany, "the target names %d machines, more than the limit of %d", n, limit)
+	}
+	return nil
+}
+
+// machinesAndNodes returns all names that a group may have: those of enrolled machines,
+// and of nodes that have not enrolled yet.
+func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
+	known := tr.Fleet.Names()
+	if !tr.Config.Provision.Enabled {
+		return known, nil
+	}
+	nodes, err := tr.Storage.DB.NodeNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	known = slices.Concat(known, nodes)
+	slices.Sort(known)
+	return slices.Compact(known), nil
+}
+
+const judgeTime = 10 * time.Second // for judging all machines by one condition
+
+// query names machines: those that target names and exclude does not, of among
+// if it is to be narrow, and that fit the condition where if it is not empty.
+type query struct {
+	Target, exclude, where string
+	Narrow                 bool
+	among                  string // folded
+}
+
+// asker is a request with what every question about machines has.
+type asker interface {
+	GetTarget() string
+	GetExclude() string
+	GetNarrow() bool
+	GetAmong() string
+}
+
+func QueryOf(r asker) query {
+	q := query{Target: r.GetTarget(), exclude: r.GetExclude(), Narrow: r.GetNarrow(), among: r.GetAmong()}
+	if w, ok := r.(interface{ GetWhere() string }); ok { // a ping has no condition
+		q.where = w.GetWhere()
+	}
+	return q
+}
+
+// Parse reads a query; the condition is nil when there is none.
+func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
+	e, err := ParseTarget(q.Target, q.exclude)
+	if err != nil {
+		return nil, nil, err
+	}
+	if q.Narrow {
+		names, err := target.Unfold(q.among)
+		if err != nil {
+			return nil, nil, call.Errorf(call.Invalid, "among: %v", err)
+		}
+		e = e.Among(names)
+	}
+	if q.where == "" {
+		return e, nil, nil
+	}
+	cond, err := tr.Conditions.Compile(q.where)
+	if err != nil {
+		return nil, nil, call.Errorf(call.Invalid, "%v", err)
+	}
+	return e, cond, nil
+}
+
+// Selection is what a query names.
+type Selection struct {
+	target.Result
+	Unjudged []string // known, and nobody can say whether they fit the condition; sorted
+}
+
+// Select says which machines a query names now.
+func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selection, error) {
+	e, cond, err := tr.Parse(q)
+	if err != nil {
+		return Selection{}, err
+	}
+	groups, err := tr.Lookup(ctx, e.Groups())
+	if err != nil {
+		return Selection{}, err
+	}
+	res, err := e.Resolve(target.Env{Known: tr.Fleet.Names(), Group: groups.Get})
+	if err != nil {
+		return Selection{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	out := Selection{Result: res}
+	if cond != nil {
+		members, err := tr.membersFor(ctx, cond)
+		if err != nil {
+			return Selection{}, err
+		}
+		_, all := cond.Groups()
+		out.UsedGroups = out.UsedGroups || all || len(members) > 0
+		if out.Names, out.Unjudged, err = tr.Judge(ctx, cond, res.Names, members); err != nil {
+			return Selection{}, err
+		}
+	}
+	return out, CheckLimit(limit, len(out.Names))
+}
+
+// Groups are the groups of an overlord, and those of sources that were asked for.
+type Groups struct {
+	own     func(name string) ([]string, bool)
+	sourced map[string][]string
+}
+
+func (g Groups) Get(name string) ([]string, bool) {
+	if members, ok := g.sourced[name]; ok {
+		return members, true
+	}
+	return g.own(name)
+}
+
+// Lookup asks the sources for those of some groups that are theirs.
+func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
+	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string)}
+	for _, name := range names {
+		if g := tr.Storage.LiveGroup(name); g != nil {
+			var err error
+			if out.sourced[name], err = tr.LiveMembers(ctx, g, tr.Fleet.Names()); err != nil {
+				return out, err
+			}
+		}
+		source, group, ok := target.Source(name)
+		if !ok {
+			continue
+		}
+		members, err := tr.sources.Members(ctx, source, group)
+		switch {
+		case errors.Is(err, groupsource.ErrNoGroup):
+			return out, call.Errorf(call.Invalid, "%v; groups of sources: dominion group list --sources", err)
+		case err != nil:
+			return out, call.Errorf(call.Failed, "%v", err)
+		}
+		out.sourced[name] = members
+	}
+	return out, nil
+}
+
+// GroupRefs returns the groups that a condition asks for, as they are known here.
+func GroupRefs(cond *where.Expr) (map[string]string, error) {
+	texts, _ := cond.Groups()
+	out := make(map[string]string, len(texts))
+	for _, text := range texts {
+		ref, err := target.GroupRef(text)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "--where: %v", err)
+		}
+		out[text] = ref
+	}
+	return out, nil
+}
+
+// membersFor returns the members of the groups that a condition asks for by name,
+// by the text in it.
+func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[string][]string, error) {
+	texts, err := GroupRefs(cond)
+	if err != nil {
+		return nil, err
+	}
+	out := make(map[string][]string, len(texts))
+	for text, ref := range texts {
+		groups, err := tr.Lookup(ctx, []string{ref})
+		if err != nil {
+			return nil, err
+		}
+		members, ok := groups.Get(ref)
+		if !ok {
+			return nil, call.Errorf(call.Invalid, "--where: there is no group %q; groups: dominion group list", ref)
+		}
+		out[text] = members
+	}
+	return out, nil
+}
+
+// Judge says which of some machines of ours, sorted, fit a condition, and of which
+// nobody can say it. members are those of the groups that it names.
+func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (fit, unjudged []string, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
+		call.Errorf(call.TooMany, "--where: judging %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
+	defer cancel()
+	groups, err := tr.groupsByMachine(ctx, cond, names, members)
+	if err != nil {
+		return nil, nil, err
+	}
+	left := make(map[string]struct{}, len(names))
+	for _, n := range names {
+		left[n] = struct{}{}
+	}
+	take := func(name string, facts []byte) error {
+		ok, lacks, err := cond.Judge(ctx, where.Machine{Name: name, Groups: groups[name], Facts: facts})
+		switch {
+		case err != nil:
+			return err
+		case lacks != nil:
+			unjudged = append(unjudged, name)
+		case ok:
+			fit = append(fit, name)
+		}
+		return nil
+	}
+	for m, err := range tr.Storage.DB.Facts(ctx) {
+		if err != nil {
+			return nil, nil, causeOf(ctx, fmt.Errorf("read the facts: %w", err))
+		}
+		if _, asked := left[m.Name]; !asked {
+			continue
+		}
+		delete(left, m.Name)
+		if err := take(m.Name, m.Facts); err != nil {
+			return nil, nil, err
+		}
+	}
+	for name := range left { // enrolled, and never seen
+		if err := take(name, nil); err != nil {
+			return nil, nil, err
+		}
+	}
+	slices.Sort(fit)
+	slices.Sort(unjudged)
+	return fit, unjudged, nil
+}
+
+// causeOf gives why ctx ended instead of an error that follows from it.
+func causeOf(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// groupsByMachine returns the groups of some machines as far as a condition looks at them.
+func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
+	out := make(map[string][]string)
+	add := func(group string, members []string) {
+		for _, m := range members {
+			if _, ok := slices.BinarySearch(names, m); ok {
+				out[m] = append(out[m], group)
+			}
+		}
+	}
+	if _, all := cond.Groups(); all {
+		groups, err := tr.AllGroups(ctx, names)
+		if err != nil {
+			return nil, err
+		}
+		for name, own := range groups {
+			if _, is := members[name]; !is {
+				add(name, own)
+			}
+		}
+	}
+	for text, of := range members {
+		add(text, of)
+	}
+	for _, g := range out {
+		slices.Sort(g)
+	}
+	return out, nil
+}
+
+// Members returns the members of a group of our own or of a source; an error that
+// wraps groupsource.ErrNoGroup says that there is no such group.
+func (tr *Resolver) Members(ctx context.Context, ref string) ([]string, error) {
+	if source, group, ok := target.Source(ref); ok {
+		return tr.sources.Members(ctx, source, group)
+	}
+	if g := tr.Storage.LiveGroup(ref); g != nil {
+		return tr.LiveMembers(ctx, g, tr.Fleet.Names())
+	}
+	members, ok := tr.Storage.Group(ref)
+	if !ok {
+		return nil, groupsource.ErrNoGroup
+	}
+	return members, nil
+}

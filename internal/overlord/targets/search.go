@@ -1,0 +1,79 @@
+package targets
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+const (
+	maxSearch = 256     // bytes of the text of a search
+	maxJudged = 1 << 14 // lists of machines whose outcome one search remembers
+)
+
+// SearchOf checks a search; nil stays nil.
+func (tr *Resolver) SearchOf(ctx context.Context, m *apipb.Search) (s *store.Search, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	s = &store.Search{Operator: strings.TrimPrefix(strings.ToLower(m.Operator), "operator/"), Since: time.UnixMilli(m.SinceMs)}
+	if m.Machine != "" {
+		if s.Machines, err = tr.machineFilter(ctx, m.Machine); err != nil {
+			return nil, err
+		}
+	}
+	if m.Method != "" {
+		glob, err := target.Glob(m.Method)
+		if err != nil {
+			return nil, call.Errorf(call.Invalid, "--method: %v", err)
+		}
+		s.Method = func(name string) bool { return glob.Match(name) || strings.HasPrefix(name, m.Method+".") }
+	}
+	if len(m.Text) > maxSearch {
+		return nil, call.Errorf(call.Invalid, "--grep takes at most %d bytes", maxSearch)
+	}
+	if m.Text != "" {
+		if s.Text, err = regexp.Compile("(?i)" + m.Text); err != nil {
+			return nil, call.Errorf(call.Invalid, "--grep: %s", strings.Replace(err.Error(), "(?i)", "", 1))
+		}
+	}
+	return s, nil
+}
+
+// machineFilter returns a function that reports whether a folded list has a machine of a target.
+// A pattern also matches machines that were removed. A group means its present members.
+func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded string) bool, error) {
+	if name, err := call.ParseName(text); err == nil {
+		return func(folded string) bool { return target.Contains(folded, name) }, nil
+	}
+	expr, err := target.Parse(text)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := tr.Lookup(ctx, expr.Groups())
+	if err != nil {
+		return nil, err
+	}
+	env := target.Env{Group: groups.Get}
+	if _, err := expr.Resolve(env); err != nil { // names a group that is not there
+		return nil, err
+	}
+	judged := make(map[string]bool) // a search meets the same lists again and again
+	return func(folded string) bool {
+		fits, ok := judged[folded]
+		if !ok {
+			env.Known, _ = target.Expand(folded) // a subject that is no list of names has no machine
+			found, _ := expr.Resolve(env)        // its groups are there
+			if fits = len(found.Names) > 0; len(judged) < maxJudged && len(folded) <= maxSearch {
+				judged[folded] = fits
+			}
+		}
+		return fits
+	}, nil
+}

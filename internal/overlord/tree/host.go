@@ -1,0 +1,68 @@
+package tree
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/delegation"
+	"dominion/internal/minion"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+)
+
+// parentHandler answers what the parent asks of this overlord, through the agent that is
+// embedded in it.
+type parentHandler struct{ l *Link }
+
+// Answer implements minion.Host.
+func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (any, error) {
+	switch method {
+	case session.MethodMap:
+		return h.l.Routes.MapBelow(ctx, args)
+	case session.MethodLate:
+		return h.l.Jobs.LateForParent(ctx, args)
+	case session.MethodRules:
+		return struct{}{}, h.l.Rules.Inherit(ctx, args)
+	case session.MethodGroups:
+		return h.l.Routes.GroupsBelow(ctx, args)
+	}
+	return nil, call.Errorf(call.NotFound, "a sub-overlord has no method %q", method)
+}
+
+// Map returns the machines below, as methods with Func's shapes show them.
+func (h parentHandler) Map(ctx context.Context, alive bool) (delegation.Map, error) {
+	m, err := delegation.Build(ctx, h.l.Routes.Probe, delegation.Options{Name: h.l.Config.Name, Fingerprint: pki.FingerprintOf(h.l.Keys.Server.Load().Leaf)})
+	if err == nil && alive {
+		m = delegation.OnlyAlive(m)
+	}
+	return m, err
+}
+
+// Waiting names the machines that ask for a certificate.
+func (h parentHandler) Waiting(ctx context.Context) ([]string, error) {
+	all, err := h.l.Registrar.PendingAll(ctx)
+	var names []string
+	for _, p := range all {
+		if !p.Rejected && p.Identity.Role == pki.Minion {
+			names = append(names, p.Identity.Name)
+		}
+	}
+	return names, err
+}
+
+// Enrolled names the machines that have one.
+func (h parentHandler) Enrolled(ctx context.Context) ([]string, error) {
+	certs, err := h.l.Storage.Members(ctx)
+	return slices.Sorted(maps.Keys(certs)), err
+}
+
+// Delegate implements minion.Host.
+func (h parentHandler) Delegate(ctx context.Context, d minion.Delegation) *fleetpb.Result {
+	return h.l.delegated(ctx, d)
+}
+
+// Opened implements minion.Host.
+func (h parentHandler) Opened() { h.l.Background.Go(h.l.askWhatIsOver) }

@@ -1,0 +1,192 @@
+package tree
+
+import (
+	"context"
+	"crypto"
+	"crypto/ed25519"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"dominion/internal/enrol"
+	"dominion/internal/minion"
+	"dominion/internal/overlord/statedir"
+	"dominion/internal/pki"
+)
+
+// subRequest asks the root for everything that a sub-overlord needs from it.
+func (l *Link) subRequest() (pki.OverlordRequest, error) {
+	pub, _ := l.Keys.LogKey.Public().(ed25519.PublicKey)
+	return pki.NewOverlordRequest(l.Config.Name, l.Keys.Sub.TLS, l.Keys.Sub.Issuing, pub, l.Storage.LogID())
+}
+
+// Enrol gets this sub-overlord's certificates from its parent, unless it has them.
+// It waits as long as that takes.
+func (l *Link) Enrol(ctx context.Context) error {
+	if len(l.Config.Names) > 0 {
+		l.Log.Warn("the certificate of a sub-overlord has its name alone; names: of the configuration do nothing", "name", l.Config.Name)
+	}
+	if l.Keys.RootCert == nil {
+		if err := l.enrolWithParent(ctx); err != nil {
+			return err
+		}
+	}
+	cert, err := l.Dir.ReadFile(statedir.LogCert)
+	if err != nil {
+		return err
+	}
+	k, err := pki.OpenLogKey(l.Keys.RootCert, cert)
+	if err != nil {
+		return fmt.Errorf("read %s: %w", statedir.LogCert, err)
+	}
+	if k.LogID != l.Storage.LogID() || !k.PublicKey.Equal(l.Keys.LogKey.Public()) {
+		return fmt.Errorf("read %s: it is about another log (%s); restore store.db, log.key and log.crt together", statedir.LogCert, k.LogID)
+	}
+	l.Storage.LogKeyCert.Store(&cert)
+	return nil
+}
+
+func (l *Link) enrolWithParent(ctx context.Context) error {
+	token, err := l.Config.JoinToken()
+	if err != nil {
+		return err
+	}
+	req, err := l.subRequest()
+	if err != nil {
+		return err
+	}
+	var said string
+	l.Log.Info("asking the parent for this overlord's certificates", "parent", l.Parent.Address, "name", l.Config.Name,
+		"fingerprint", pki.Fingerprint(l.Keys.Sub.TLS.Public()), "with_token", token != "")
+	g, err := enrol.Ask(ctx, enrol.Options{
+		Address: l.Parent.Address, Pin: l.Parent.Pin, Identity: pki.Identity{Role: pki.Overlord, Name: l.Config.Name},
+		Key: crypto.Signer(l.Keys.Sub.TLS), Token: token, Overlord: &req,
+		Progress: func(p enrol.Progress) { said = l.tellJoining(p, said) },
+	})
+	if err != nil {
+		return err
+	}
+	l.Parent.Name, l.Parent.RootHost = g.Overlord, g.RootHost
+	if err := l.Parent.Save(l.Dir); err != nil {
+		return err
+	}
+	if len(g.Revocations) > 0 {
+		list, err := pki.ParseRevocations(g.Root, g.Revocations)
+		if err != nil {
+			return err
+		}
+		if _, err := l.storeList(ctx, g.Root, g.Revocations, list, "overlord/"+g.Overlord); err != nil {
+			return err
+		}
+	}
+	err = l.Keys.SaveGrant(pki.OverlordGrant{Leaf: g.Chain[0], Issuing: g.Issuing, Root: g.Root, LogKey: g.LogKey})
+	if err != nil {
+		return err
+	}
+	l.Log.Info("enrolled", "parent", g.Overlord, "root_host", g.RootHost, "until", g.Chain[0].NotAfter)
+	return nil
+}
+
+// tellJoining logs a step of enrolment when it says something new.
+func (l *Link) tellJoining(p enrol.Progress, said string) string {
+	text := p.Detail
+	if p.Err != nil {
+		text = p.Err.Error()
+	}
+	switch {
+	case text == said:
+	case p.Err != nil:
+		l.Log.Warn("parent not reached; asking again", "parent", l.Parent.Address, "error", p.Err)
+	default:
+		l.Log.Info("waiting for an operator to sign", "parent", l.Parent.Address, "detail", p.Detail, "fingerprint", p.Fingerprint)
+	}
+	return text
+}
+
+// StartAgent makes this overlord's own agent, which is a machine of the parent, and
+// gives each the newer of their revocation lists.
+func (l *Link) StartAgent(ctx context.Context) error {
+	p := l.Parent
+	agent, err := minion.NewEmbedded(minion.Embed{ //nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
+		Name: l.Config.Name, State: filepath.Join(l.Dir.Path(), statedir.Agent), Parent: p.Name, Addresses: strings.Split(p.Address, ","), Trust: l.Trust, Key: l.Keys.Sub.TLS,
+		Certificate: l.Keys.Server.Load, OnRevocations: l.onParentList, Host: parentHandler{l}, Fleet: parentHandler{l}, Events: l.Events.ParentFeed(), Confd: l.Config.Confd,
+		ModulesDir: l.Config.ModulesDir, ModulesPush: l.Config.ModulesPush, ModulesMemory: l.Config.ModulesMemory, Version: l.Config.Version, Reload: l.agentReload, Log: l.Log.With("part", "agent"),
+	})
+	if err != nil {
+		return err
+	}
+	p.Agent = agent
+	if signed := agent.Revocations(); len(signed) > 0 {
+		list, err := pki.ParseRevocations(l.Keys.RootCert, signed)
+		if err != nil {
+			return fmt.Errorf("read the agent's revocation list: %w", err)
+		}
+		if list.Number() > l.Access.Revocations().Number() {
+			l.storeListOrLog(ctx, signed, list) // a log that is damaged takes nothing, and has to be looked at
+			l.Access.SetRevocations(signed, list)
+		}
+	}
+	if signed := l.Access.SignedRevocations(); len(signed) > 0 {
+		if err := agent.TakeRevocations(signed); err != nil {
+			return fmt.Errorf("give the agent the revocation list: %w", err)
+		}
+	}
+	return nil
+}
+
+// Times of a sub-overlord's renewals.
+const (
+	renewLook  = 15 * time.Second // whether it is due by now
+	renewAgain = 10 * time.Minute // after one that did not succeed
+	renewTime  = time.Minute      // for the answer
+)
+
+// KeepRenewed asks the root, through the parent, for fresh certificates after two
+// thirds of their lives.
+func (l *Link) KeepRenewed(ctx context.Context) error {
+	whenDue(ctx, l.Keys.RenewAt, func() error {
+		err := l.Renew(ctx)
+		if err != nil && l.Keys.RenewAt().IsZero() { // nobody gives us a session with that
+			err = l.Rejoin(ctx)
+		}
+		if err != nil && ctx.Err() == nil {
+			l.Log.Warn("certificates of this overlord not renewed; trying again", "until", l.Keys.Server.Load().Leaf.NotAfter, "error", err)
+		}
+		return err
+	})
+	return nil
+}
+
+// whenDue renews when it is due until ctx ends, and again after renewAgain when that
+// did not succeed. It looks once in renewLook: the clock may have jumped. The zero time is
+// due, and so urgent that it is tried again at each look.
+func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
+	for wait := time.Duration(0); ; {
+		timer := time.NewTimer(wait)
+		select {
+		case <-ctx.Done():
+			timer.Stop()
+			return
+		case now := <-timer.C:
+			at := due()
+			switch {
+			case now.Before(at):
+				wait = min(renewLook, at.Sub(now))
+			case renew() != nil && !at.IsZero():
+				wait = renewAgain
+			default:
+				wait = renewLook
+			}
+		}
+	}
+}
+
+// ReloadAgent makes the embedded agent, if there is one, read its policy again.
+func (l *Link) ReloadAgent() {
+	select {
+	case l.agentReload <- os.Interrupt: // any signal will do
+	default:
+	}
+}

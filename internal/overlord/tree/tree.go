@@ -1,0 +1,50 @@
+// Package tree is what an overlord does as a sub-overlord, or for the sub-overlords below it.
+package tree
+
+import (
+	"os"
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/certs"
+	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
+	"dominion/internal/overlord/hosts"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/overlord/methods"
+	"dominion/internal/overlord/routes"
+	"dominion/internal/overlord/rules"
+)
+
+// Link connects this overlord to its parent, and passes the requests of sub-overlords on to it.
+type Link struct {
+	*core.Core
+	Parts
+
+	relayed     relayLimit
+	taking      *semaphore.Weighted // orders of the parent that are being read
+	agentReload chan os.Signal      // of one
+
+	renewing sync.Mutex // held while certificates are requested and saved
+	adopting sync.Mutex // held while a revocation list is taken from the agent
+	unstored bool       // the list in force is not in the store; covered by adopting
+}
+
+// Parts are the parts of the overlord that a parent's requests concern. All are required.
+type Parts struct {
+	Access  *access.Control
+	Certs   *certs.Manager
+	Events  *events.Keeper
+	Hosts   *hosts.Host
+	Jobs    *jobs.Manager
+	Methods *methods.Catalogue
+	Routes  *routes.Router
+	Rules   *rules.Keeper
+}
+
+// New returns a Link, also for an overlord without a parent.
+func New(co *core.Core, parts Parts) *Link {
+	return &Link{Core: co, Parts: parts, taking: semaphore.NewWeighted(maxTaking), agentReload: make(chan os.Signal, 1)}
+}

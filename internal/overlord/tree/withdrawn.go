@@ -1,0 +1,86 @@
+package tree
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/overlord/jobs"
+	"dominion/internal/pki"
+	"dominion/internal/session"
+	"dominion/internal/store"
+)
+
+const overTime = 30 * time.Second // for the parent to say which orders are over
+
+// askWhatIsOver withdraws the orders of the parent that it withdrew, or gave up,
+// while there was no session with it: it awaits a sub-overlord for some time only, and
+// calls that wait for their machines would begin long after.
+func (l *Link) askWhatIsOver() {
+	open := slices.DeleteFunc(l.Jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Part })
+	for page := range slices.Chunk(open, session.MaxOrders) {
+		args := session.OrdersArgs{Jobs: make([]string, len(page))}
+		for i, r := range page {
+			args.Jobs[i] = r.Run.Plan.Order.Job.String()
+		}
+		ctx, cancel := context.WithTimeout(l.Life, overTime)
+		var out session.OrdersResult
+		err := l.Parent.Agent.Ask(ctx, session.MethodOrders, args, &out)
+		cancel()
+		if err != nil { // the next session asks again; a parent of an older program cannot be asked
+			l.Log.Debug("not known which orders are over", "parent", l.Parent.Name, "error", err)
+			return
+		}
+		for _, r := range page {
+			if slices.Contains(out.Over, r.Run.Plan.Order.Job.String()) {
+				l.Log.Info("order withdrawn: it is over at the parent", "job", r.Run.Plan.ID.String(), "parent", l.Parent.Name)
+				l.Jobs.Withdraw(r, l.Parent.Name)
+			}
+		}
+	}
+}
+
+// OrdersOver answers session.orders.
+func (l *Link) OrdersOver(ctx context.Context, s *session.Session, args []byte) (session.OrdersResult, error) {
+	var in session.OrdersArgs
+	var out session.OrdersResult
+	if s.Peer().Role != pki.Overlord {
+		return out, call.Errorf(call.NotFound, "minions may not call %q", session.MethodOrders)
+	}
+	if err := json.Unmarshal(args, &in); err != nil {
+		return out, call.Errorf(call.Invalid, "arguments: %v", err)
+	}
+	if len(in.Jobs) > session.MaxOrders {
+		return out, call.Errorf(call.Invalid, "%d orders; at most %d are allowed", len(in.Jobs), session.MaxOrders)
+	}
+	for _, text := range in.Jobs {
+		id, err := call.ParseJobID(text)
+		if err != nil {
+			return out, call.Errorf(call.Invalid, "%v", err)
+		}
+		over, err := l.isOver(ctx, id)
+		if err != nil {
+			return out, err
+		}
+		if over {
+			out.Over = append(out.Over, text)
+		}
+	}
+	return out, nil
+}
+
+// isOver reports whether nobody here awaits results of an order any more. Of an order that
+// is not known here nothing is said: the store may be an older one.
+func (l *Link) isOver(ctx context.Context, order call.JobID) (bool, error) {
+	if open := l.Jobs.Table.Of(order); len(open) > 0 {
+		return !slices.ContainsFunc(open, func(r *jobs.Running) bool { return !r.Run.Cancelled() }), nil
+	}
+	j, err := l.Storage.DB.Job(ctx, order)
+	if errors.Is(err, store.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil && !j.Closed.IsZero(), err
+}
