@@ -18,24 +18,23 @@ import (
 // MaxNote is the length of the longest signed checkpoint in bytes.
 const MaxNote = 2048
 
-// ErrCheckpoint is wrapped by every error about a checkpoint that is malformed
-// or not signed by the key it should be.
+// ErrCheckpoint is wrapped by every error about a malformed or wrongly signed checkpoint.
 var ErrCheckpoint = errors.New("bad audit checkpoint")
 
-// Checkpoint says what a log held at one moment.
+// Checkpoint identifies the contents of a log at one moment.
 type Checkpoint struct {
 	LogID string
-	Epoch uint64 // 0 until the first recovery from a back-up
+	Epoch uint64 // 0 until the first recovery from a backup
 	Size  int64  // leaves
 	Root  Hash
 }
 
-// Text returns the bytes that are signed: four lines, see the package.
+// Text returns the four lines that are signed. The package doc describes them.
 func (c Checkpoint) Text() string {
 	return fmt.Sprintf("%s\n%d\n%s\nepoch %d\n", c.LogID, c.Size, base64.StdEncoding.EncodeToString(c.Root[:]), c.Epoch)
 }
 
-// String is for messages: "1042 records, epoch 0, root 5f3c2a19…".
+// String returns a summary for messages: "1042 records, epoch 0, root 5f3c2a19…".
 func (c Checkpoint) String() string {
 	return fmt.Sprintf("%d records, epoch %d, root %x…", c.Size, c.Epoch, c.Root[:4])
 }
@@ -68,8 +67,8 @@ func ParseCheckpoint(text string) (Checkpoint, error) {
 	return c, nil
 }
 
-// CheckLogID refuses what cannot name a log: 1 to 64 lower-case letters,
-// digits and hyphens. The error wraps ErrCheckpoint.
+// CheckLogID checks that id has 1 to 64 lower-case letters, digits and hyphens. The error wraps
+// ErrCheckpoint.
 func CheckLogID(id string) error {
 	for i := range len(id) {
 		if c := id[i]; c != '-' && (c < 'a' || c > 'z') && (c < '0' || c > '9') {
@@ -85,7 +84,7 @@ func CheckLogID(id string) error {
 // LogKey is a key that may sign checkpoints of one log.
 type LogKey struct {
 	LogID    string
-	Overlord string // whose key it is
+	Overlord string // the key's owner
 	Public   ed25519.PublicKey
 }
 
@@ -117,7 +116,7 @@ type Signer struct {
 	private  ed25519.PrivateKey
 }
 
-// NewSigner makes a signer; the overlord's name goes into the note.
+// NewSigner returns a Signer that puts the overlord's name into each note.
 func NewSigner(logID, overlord string, private ed25519.PrivateKey) (*Signer, error) {
 	if len(private) != ed25519.PrivateKeySize {
 		return nil, fmt.Errorf("%w: log key of %d bytes", ErrCheckpoint, len(private))
@@ -131,7 +130,7 @@ func NewSigner(logID, overlord string, private ed25519.PrivateKey) (*Signer, err
 	return s, nil
 }
 
-// Key is the public half.
+// Key returns the public key.
 func (s *Signer) Key() LogKey { return s.key }
 
 // Sign returns the note of c, whose LogID must be the signer's.
@@ -145,8 +144,8 @@ func (s *Signer) Sign(c Checkpoint) ([]byte, error) {
 	return fmt.Appendf(nil, "%s\n— %s %s\n", text, s.verifier.Name(), base64.StdEncoding.EncodeToString(sig)), nil
 }
 
-// OpenCheckpoint reads a note that holds one signature, which is key's. It
-// accepts exactly what Sign writes; errors wrap ErrCheckpoint.
+// OpenCheckpoint verifies and parses a note with exactly one signature, made by key. It accepts exactly
+// what Sign writes; errors wrap ErrCheckpoint.
 func OpenCheckpoint(msg []byte, key LogKey) (Checkpoint, error) {
 	c, sig, err := splitNote(msg)
 	if err != nil {
@@ -168,8 +167,7 @@ func OpenCheckpoint(msg []byte, key LogKey) (Checkpoint, error) {
 	return c, nil
 }
 
-// PeekCheckpoint reads a note without checking its signature; errors wrap
-// ErrCheckpoint.
+// PeekCheckpoint parses a note without checking its signature; errors wrap ErrCheckpoint.
 func PeekCheckpoint(msg []byte) (Checkpoint, error) {
 	c, _, err := splitNote(msg)
 	return c, err

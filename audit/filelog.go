@@ -14,26 +14,24 @@ import (
 
 // FileLogOptions are the limits of a FileLog.
 type FileLogOptions struct {
-	Segment  int64        // bytes after which a new file is begun; 0: 16 MiB
-	Keep     int64        // bytes of all files, after which the oldest is removed; 0: 256 MiB
-	SetAside bool         // a damaged log is moved to a folder beside and a new one begun; false: opening it is an error
+	Segment  int64        // bytes after which a new file starts; 0: 16 MiB
+	Keep     int64        // total bytes above which the oldest file is removed; 0: 256 MiB
+	SetAside bool         // move a damaged log to a subdirectory and start a new one, instead of failing
 	Log      *slog.Logger // nil: discarded
 }
 
-// FileLog is a minion's log of what it ran, in a directory of its own. Its
-// leaves are MinionRecords. Append returns when a leaf is on the disk; what
-// several goroutines append meanwhile shares one fsync. It starts no goroutine
-// and is safe for concurrent use.
+// FileLog is a minion's log of the calls it ran, in a directory of its own. Its leaves are MinionRecords.
+// Append returns once the leaf is on disk, and concurrent appends share one fsync. A FileLog starts no
+// goroutine and is safe for concurrent use.
 //
-// A file is named by its first leaf, 20 digits, and begins with the tree before
-// it, so that removing older files leaves the tree whole. See filelog_file.go
-// for the format.
+// Each file is named after the index of its first leaf, in 20 digits. It begins with the tree of all
+// earlier leaves, so older files can be removed. See filelog_file.go for the format.
 type FileLog struct {
 	opt  FileLogOptions
 	dir  *os.Root
-	turn chan struct{} // of one: held by who writes
+	turn chan struct{} // the write lock; capacity 1
 
-	// Owned by who holds turn.
+	// Guarded by turn.
 	file   *os.File
 	offset int64 // in file
 
@@ -42,16 +40,16 @@ type FileLog struct {
 	tree   *Tree
 	files  []segment // oldest first
 	next   *batch    // waits to be written; nil: none
-	broken error     // the disk lost data: nothing is written until restart
+	broken error     // set after data loss; blocks all writes until restart
 	notes  []string
 }
 
 type segment struct {
-	first int64 // leaf
-	size  int64 // bytes; of the last one, what is durable
+	first int64 // index of its first leaf
+	size  int64 // bytes; for the last file, only the durable ones
 }
 
-// batch is what one fsync makes durable.
+// batch holds the leaves that share one fsync.
 type batch struct {
 	payload []byte
 	hashes  []Hash
@@ -60,9 +58,9 @@ type batch struct {
 	done    chan struct{}
 }
 
-// OpenFileLog opens or begins the log in the directory path, which it makes
-// with mode 0700. What a crash left unfinished at the end is cut off and said
-// in the log and in Notes. Damage elsewhere is a *DamageError, unless SetAside.
+// OpenFileLog opens or creates the log in the directory path, which it creates with mode 0700. It cuts off
+// a write that a crash left unfinished, and reports that to opt.Log and in Notes. Any other damage is a
+// *DamageError, unless SetAside is set.
 func OpenFileLog(path string, opt FileLogOptions) (*FileLog, error) {
 	if opt.Segment == 0 {
 		opt.Segment = 16 << 20
@@ -86,15 +84,15 @@ func OpenFileLog(path string, opt FileLogOptions) (*FileLog, error) {
 		err = l.setAside(damage)
 	}
 	if err != nil {
-		_ = dir.Close() // err says more
+		_ = dir.Close() // err matters more
 		return nil, fmt.Errorf("open audit log %s: %w", path, err)
 	}
 	return l, nil
 }
 
-// Append adds a leaf and returns its index when it is on the disk. A full disk
-// is an error of code Unavailable, and a later Append may succeed; after an
-// fsync error every Append fails until the log is opened again.
+// Append adds a leaf and returns its index once it is on disk. On a full disk the error has code
+// Unavailable, and a later Append may succeed. After an fsync error every Append fails until the log is
+// reopened.
 func (l *FileLog) Append(r *MinionRecord) (int64, error) {
 	leaf, err := EncodeMinion(r)
 	if err != nil {
@@ -127,7 +125,7 @@ func (l *FileLog) Append(r *MinionRecord) (int64, error) {
 	}
 }
 
-// wait returns when b is written, by this goroutine if nobody else does it.
+// wait blocks until b is written. It writes b itself if no other goroutine has.
 func (l *FileLog) wait(b *batch) {
 	select {
 	case <-b.done:
@@ -143,7 +141,7 @@ func (l *FileLog) wait(b *batch) {
 		close(take.done)
 	}
 	<-l.turn
-	<-b.done // it was the one taken, or an earlier turn's
+	<-b.done // either we or an earlier holder of turn wrote b
 }
 
 // write makes a batch durable; the caller holds turn.
@@ -191,27 +189,27 @@ func (l *FileLog) breakDown(cause error) error {
 	return err
 }
 
-// Size is the number of leaves ever appended.
+// Size returns the number of leaves ever appended.
 func (l *FileLog) Size() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.tree.Size()
 }
 
-// First is the oldest leaf that is still kept.
+// First returns the index of the oldest leaf that is still kept.
 func (l *FileLog) First() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.files[0].first
 }
 
-// LogID names the log; it changes when a damaged log was set aside.
+// LogID returns the log's id, which changes when a damaged log is set aside.
 func (l *FileLog) LogID() string { return l.id }
 
-// Notes says what was repaired when the log was opened, for people.
+// Notes returns readable descriptions of the repairs made when the log was opened.
 func (l *FileLog) Notes() []string { return l.notes }
 
-// Checkpoint returns id, size and root as of now; the epoch is always 0.
+// Checkpoint returns the current id, size and root. The epoch is always 0.
 func (l *FileLog) Checkpoint() Checkpoint {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"slices"
 )
 
-// A file of a FileLog is a header, then frames, each what one fsync wrote.
+// A FileLog file is a header followed by frames, one for each fsync.
 // Numbers are big-endian, CRCs are CRC-32C.
 //
 //	header: "DOMLOG1\n" | u32 length of body | u32 CRC of body | body: u8 length of log id, log id, tree before the first leaf (Tree.AppendBinary)
@@ -46,8 +46,8 @@ func frameCRC(head, payload []byte) uint32 {
 	return crc32.Update(crc32.Checksum(head, castagnoli()), castagnoli(), payload)
 }
 
-// parseFrame reads the frame that b begins with: its first leaf's index, its
-// leaves, which alias b, and its length. Errors wrap ErrFile.
+// parseFrame parses the frame at the start of b. It returns the index of the first leaf, the leaves, which
+// alias b, and the frame's length. Errors wrap ErrFile.
 func parseFrame(b []byte) (first int64, leaves [][]byte, n int, err error) {
 	if len(b) < frameHeader || string(b[:4]) != frameMagic {
 		return 0, nil, 0, fmt.Errorf("%w: no frame", ErrFile)
@@ -83,7 +83,7 @@ func appendHeader(b []byte, id string, t *Tree) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// parseHeader reads the header that b begins with. Errors wrap ErrFile.
+// parseHeader parses the header at the start of b. Errors wrap ErrFile.
 func parseHeader(b []byte) (id string, t *Tree, n int, err error) {
 	if len(b) < 16 || string(b[:8]) != fileMagic {
 		return "", nil, 0, fmt.Errorf("%w: no header", ErrFile)
@@ -106,7 +106,7 @@ func parseHeader(b []byte) (id string, t *Tree, n int, err error) {
 	return id, t, 16 + int(size), nil
 }
 
-// DamageError names what is wrong with a log that cannot be a crash's doing.
+// DamageError describes damage to a log that a crash cannot have caused.
 type DamageError struct {
 	File   string // in the log's directory
 	Offset int64  // in the file
@@ -118,16 +118,15 @@ func (e *DamageError) Error() string {
 	return fmt.Sprintf("%s is damaged at byte %d, from record %d on: %s", e.File, e.Offset, e.Index, e.What)
 }
 
-// scanned is what a walk through one file found.
 type scanned struct {
 	id   string
 	tree *Tree // after the last good frame
-	end  int64 // offset after it
-	bad  error // why the walk stopped before the end of the file; nil: it did not
+	end  int64 // offset of that frame's end
+	bad  error // why the scan stopped before the end of the file, or nil
 }
 
-// scan walks through a file of size bytes and visits the leaves of each good
-// frame; first is the index of the first of them. visit may end it with an error.
+// scan calls visit with the leaves of each good frame in a file of size bytes, and with the tree of the
+// leaves before them. An error from visit ends the scan.
 func scan(f io.ReaderAt, size int64, visit func(t *Tree, leaves [][]byte) error) (scanned, error) {
 	head := make([]byte, min(size, 16+maxHeader))
 	if _, err := f.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
@@ -165,7 +164,7 @@ func scan(f io.ReaderAt, size int64, visit func(t *Tree, leaves [][]byte) error)
 	return s, nil
 }
 
-// readFrame reads the bytes of the frame at offset, as far as its header tells.
+// readFrame reads the frame at offset, or only its header if the length in it is impossible.
 func readFrame(f io.ReaderAt, offset, size int64, buf []byte) ([]byte, error) {
 	buf = slices.Grow(buf[:0], frameHeader)[:min(frameHeader, size-offset)]
 	if _, err := f.ReadAt(buf, offset); err != nil && !errors.Is(err, io.EOF) {
@@ -185,8 +184,8 @@ func readFrame(f io.ReaderAt, offset, size int64, buf []byte) ([]byte, error) {
 	return buf, nil
 }
 
-// frameAfter finds the first good frame at or after offset whose leaf comes
-// after index, to tell damage from what a crash left unfinished.
+// frameAfter finds the first good frame at or after offset whose first leaf comes after index. Such a
+// frame distinguishes damage from a write that a crash left unfinished.
 func frameAfter(f io.ReaderAt, offset, size, index int64) (at int64, found bool, err error) {
 	rest := make([]byte, size-offset)
 	if _, err := f.ReadAt(rest, offset); err != nil && !errors.Is(err, io.EOF) {

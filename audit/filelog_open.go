@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 )
 
-// load finds the files, and reads the last one to its end.
+// load lists the files and scans the newest one.
 func (l *FileLog) load() error {
 	if err := l.list(); err != nil {
 		return err
@@ -24,7 +24,7 @@ func (l *FileLog) load() error {
 		if err != nil || begun {
 			return err
 		}
-		// The crash came while the file was begun: it has not even a header.
+		// A crash interrupted the creation of this file: it has no header.
 		l.note("the newest file of the audit log was never finished and is removed", fileName(last.first), 0, last.size)
 		if err := l.dir.Remove(fileName(last.first)); err != nil {
 			return err
@@ -65,7 +65,7 @@ func (l *FileLog) list() error {
 	return nil
 }
 
-// loadLast opens the newest file for writing; false when it never got a header.
+// loadLast opens the newest file for writing. It returns false if the file has no header.
 func (l *FileLog) loadLast(last segment) (bool, error) {
 	name := fileName(last.first)
 	f, err := l.dir.OpenFile(name, os.O_RDWR, 0)
@@ -91,7 +91,7 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 	return true, nil
 }
 
-// headless says whether a file without a header may be removed.
+// headless returns nil if a file without a header may be removed: it has no good frame.
 func (l *FileLog) headless(f *os.File, last segment, bad error) error {
 	at, found, err := frameAfter(f, 0, last.size, -1)
 	if err != nil {
@@ -103,8 +103,8 @@ func (l *FileLog) headless(f *os.File, last segment, bad error) error {
 	return nil
 }
 
-// cutTail removes what a crash left unfinished, and refuses to when a good
-// frame follows: then it was no crash.
+// cutTail truncates a write that a crash left unfinished. It fails if a good frame follows, because a
+// crash cannot cause that.
 func (l *FileLog) cutTail(f *os.File, last segment, s scanned) error {
 	at, found, err := frameAfter(f, s.end, last.size, s.tree.Size())
 	if err != nil {
@@ -125,8 +125,7 @@ func (l *FileLog) note(what, file string, offset, bytes int64) {
 	l.notes = append(l.notes, fmt.Sprintf("%s: %s at byte %d, %d bytes", what, file, offset, bytes))
 }
 
-// begin starts a new file after the leaves of t; the caller holds turn, or
-// nobody else knows l.
+// begin starts a new file after the leaves of t. The caller holds turn, unless l is not shared yet.
 func (l *FileLog) begin(t *Tree) error {
 	header, err := appendHeader(nil, l.id, t)
 	if err != nil {
@@ -153,7 +152,7 @@ func (l *FileLog) begin(t *Tree) error {
 	return nil
 }
 
-// rotate begins a new file and removes the oldest ones beyond Keep.
+// rotate starts a new file and removes the oldest ones beyond Keep.
 func (l *FileLog) rotate(t *Tree) error {
 	old := l.file
 	if err := l.begin(t); err != nil {
@@ -180,7 +179,7 @@ func (l *FileLog) rotate(t *Tree) error {
 	return nil
 }
 
-// setAside moves a damaged log away and begins a new one, with an id of its own.
+// setAside moves a damaged log away and starts a new one with a new id.
 func (l *FileLog) setAside(damage *DamageError) error {
 	folder := "damaged-" + time.Now().UTC().Format("20060102T150405.000")
 	if err := l.dir.Mkdir(folder, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {

@@ -13,10 +13,10 @@ import (
 	"dominion/call"
 )
 
-// MinionHeadPrefix is signed before a minion's checkpoint text.
+// MinionHeadPrefix precedes a minion's checkpoint text in the signed bytes.
 const MinionHeadPrefix = "dominion-minionlog-v1"
 
-// MinionHead is the checkpoint of a minion's log with the signature of its key.
+// MinionHead is the checkpoint of a minion's log, signed with the minion's key.
 type MinionHead struct {
 	Text      string // Checkpoint.Text, epoch 0
 	Signature []byte // ECDSA P-256, ASN.1, over SHA-256(MinionHeadPrefix || Text)
@@ -57,10 +57,9 @@ type Page struct {
 	Leaves [][]byte // encoded MinionRecords
 }
 
-// Check appends the page to the tree of the pages before it. An empty tree
-// takes what the page says of the leaves before it: what is older may have
-// been removed. Errors wrap ErrTree. After the last page, size and root must
-// be the signed head's.
+// Check appends the page to t, the tree of the earlier pages. If t is empty, Check trusts p.Before,
+// because older leaves may have been removed. Errors wrap ErrTree. After the last page, the caller must
+// compare size and root with the signed head.
 func (p Page) Check(t *Tree) error {
 	before, err := ParseTree(p.Before)
 	if err != nil {
@@ -77,12 +76,11 @@ func (p Page) Check(t *Tree) error {
 	return nil
 }
 
-// errEnough ends a scan that has what it wanted.
+// errEnough ends a scan early.
 var errEnough = errors.New("enough")
 
-// Read returns up to n leaves (at least 1, at most 10,000 or 4 MiB) from index on. When
-// index was removed already, the page begins at the oldest leaf kept; beyond
-// the end it is empty.
+// Read returns up to n leaves (at least 1, at most 10,000 or 4 MiB), starting at index. If that leaf was
+// removed, the page starts at the oldest one kept. Beyond the end the page is empty.
 func (l *FileLog) Read(index int64, n int) (Page, error) {
 	l.mu.Lock()
 	files, size := append([]segment(nil), l.files...), l.tree.Size()
@@ -125,16 +123,16 @@ func (l *FileLog) Read(index int64, n int) (Page, error) {
 
 func (p *Page) begin(t *Tree) {
 	if p.Before == nil {
-		p.Before, _ = t.AppendBinary(nil) // has no error
+		p.Before, _ = t.AppendBinary(nil) // never fails
 	}
 }
 
-// emptyPage is the page after the newest leaf.
+// emptyPage returns the page after the newest leaf.
 func (l *FileLog) emptyPage(index int64) (Page, error) {
 	l.mu.Lock()
 	t := l.tree.Clone()
 	l.mu.Unlock()
-	if t.Size() != index { // somebody appended
+	if t.Size() != index { // a concurrent Append
 		return Page{}, call.Errorf(call.Busy, "the audit log grew while it was read; ask again")
 	}
 	p := Page{From: index}
@@ -142,7 +140,7 @@ func (l *FileLog) emptyPage(index int64) (Page, error) {
 	return p, nil
 }
 
-// visit walks through one file as far as it is durable; damage is a *DamageError.
+// visit scans the durable part of one file. Damage is a *DamageError.
 func (l *FileLog) visit(s segment, visit func(*Tree, [][]byte) error) error {
 	f, err := l.dir.Open(fileName(s.first))
 	if errors.Is(err, os.ErrNotExist) {

@@ -11,7 +11,7 @@ import (
 	"dominion/call"
 )
 
-// Trust opens the statements of the root key; package pki provides both.
+// Trust verifies statements signed by the root key. Package pki provides both functions.
 type Trust struct {
 	// LogKey opens a signed fleetpb.LogKey. Required.
 	LogKey func(signed []byte) (logID, overlord string, pub ed25519.PublicKey, err error)
@@ -19,11 +19,10 @@ type Trust struct {
 	Recovery func(signed []byte) (*fleetpb.Recovery, error)
 }
 
-// Memory is what a minion remembers of one log: its newest checkpoint. The
-// zero Memory remembers nothing.
+// Memory is the newest checkpoint that a minion has seen of one log. The zero Memory is empty.
 type Memory struct {
 	Checkpoint Checkpoint
-	Note       []byte // the signed checkpoint; nil: nothing
+	Note       []byte // the signed checkpoint; nil if empty
 }
 
 const (
@@ -31,13 +30,11 @@ const (
 	maxMemories   = 64 // logs that a minion remembers
 )
 
-// Accept decides whether a log head continues what is remembered, and gives
-// what to remember from now on. It has no side effects. The rule: the
-// checkpoint is signed by a log key that the root certified, of the same log,
-// and at least as large, with a proof that it begins with the remembered tree;
-// or its epoch is higher, and statements of the root name, for each epoch in
-// between, an abandoned checkpoint that is the remembered one or a later one.
-// The error is a *call.Error with code AuditRefused that explains.
+// Accept checks that a log head continues the remembered checkpoint, and returns the new Memory. It has no
+// side effects. The head must be of the same log, and signed by a log key that the root certified. In the
+// same epoch, it must prove that it extends the remembered tree. In a higher epoch, it needs a root
+// statement for each epoch in between, which abandons the remembered checkpoint or a later one. The error
+// is a *call.Error with code AuditRefused and the reason.
 func (m Memory) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	if head == nil {
 		return Memory{}, call.Errorf(call.AuditRefused, "the overlord shows no audit checkpoint")
@@ -68,7 +65,7 @@ func (m Memory) check(c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	case c.Epoch > old.Epoch:
 		return checkRecovered(old, c, head, t)
 	case c.Size == old.Size && c.Root == old.Root:
-		return nil // two sessions told of it at once, and the proof is from before
+		return nil // two sessions delivered it at once, so the proof is stale
 	case c.Size < old.Size:
 		return call.Errorf(call.AuditRefused, "the overlord's audit log was cut or is an older copy: it shows %d records and this machine remembers %d; after a restore from a back-up: dominion audit recover", c.Size, old.Size)
 	}
@@ -111,8 +108,8 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	return nil
 }
 
-// recovered returns the checkpoint from which the log goes on after r, when r
-// abandons old or something later.
+// recovered returns the checkpoint from which the log continues after r. It fails unless r abandons old or
+// a later checkpoint.
 func recovered(old Checkpoint, r *fleetpb.Recovery) (Checkpoint, error) {
 	abandoned, restored := r.GetAbandonedSize(), r.GetRestoredSize()
 	if len(r.GetAbandonedRoot()) != len(Hash{}) || len(r.GetRestoredRoot()) != len(Hash{}) || abandoned > maxSize || restored > maxSize {
@@ -127,11 +124,11 @@ func recovered(old Checkpoint, r *fleetpb.Recovery) (Checkpoint, error) {
 	return Checkpoint{LogID: old.LogID, Epoch: r.GetEpoch(), Size: int64(restored), Root: Hash(r.GetRestoredRoot())}, nil
 }
 
-// Memories is what a minion remembers of every log it has met, by log id.
+// Memories holds a minion's Memory of every log it has seen, by log id.
 type Memories map[string]Memory
 
-// Accept decides about a head of any log, as Memory.Accept does; the caller
-// stores the result under its log id when it has it on disk.
+// Accept is Memory.Accept for a head of any log. The caller writes the result to disk, and then stores it
+// under its log id.
 func (ms Memories) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	c, err := PeekCheckpoint(head.GetCheckpoint())
 	if err != nil {
@@ -144,7 +141,7 @@ func (ms Memories) Accept(head *fleetpb.LogHead, t Trust) (Memory, error) {
 	return m.Accept(head, t)
 }
 
-// Notes returns the signed checkpoints, sorted by log id, as HELLO shows them.
+// Notes returns the signed checkpoints for HELLO, sorted by log id.
 func (ms Memories) Notes() [][]byte {
 	var out [][]byte
 	for _, id := range slices.Sorted(maps.Keys(ms)) {
@@ -153,11 +150,11 @@ func (ms Memories) Notes() [][]byte {
 	return out
 }
 
-// Marshal returns the notes one after another, to be kept on disk.
+// Marshal concatenates the notes for storage on disk.
 func (ms Memories) Marshal() []byte { return bytes.Join(ms.Notes(), nil) }
 
-// ParseMemories reads exactly what Marshal wrote. Signatures are not checked
-// again: it is the machine's own file. Errors wrap ErrCheckpoint.
+// ParseMemories reads exactly what Marshal wrote. It does not check signatures again, because the file is
+// the machine's own. Errors wrap ErrCheckpoint.
 func ParseMemories(b []byte) (Memories, error) {
 	if len(b) > maxMemories*MaxNote {
 		return nil, fmt.Errorf("%w: %d bytes of checkpoints", ErrCheckpoint, len(b))
@@ -181,8 +178,7 @@ func ParseMemories(b []byte) (Memories, error) {
 	return ms, nil
 }
 
-// noteLen is the length of the note that b begins with: text, an empty line,
-// one line of signature.
+// noteLen returns the length of the first note in b: text, an empty line, a signature line.
 func noteLen(b []byte) (int, error) {
 	i := bytes.Index(b, []byte("\n\n"))
 	if i < 0 {

@@ -5,24 +5,23 @@ import (
 	"time"
 )
 
-// refusalsPerMinute bounds what those who are refused can write into a log.
 const refusalsPerMinute = 60
 
-// Meter lets 60 records through in each minute and counts the rest, so that
-// who is refused again and again cannot fill a disk.
+// Meter is a rate limiter that passes 60 records a minute and counts the rest, so that repeated refusals
+// cannot fill a disk.
 type Meter struct {
 	now func() time.Time
 
 	mu     sync.Mutex
 	minute time.Time
 	passed int
-	kept   int // not let through since the last that was
+	kept   int // records suppressed since the last one that passed
 }
 
-// NewMeter makes a meter that reads the time from now.
+// NewMeter returns a Meter that uses now as its clock.
 func NewMeter(now func() time.Time) *Meter { return &Meter{now: now} }
 
-// Take reports whether one more may pass, and how many did not before it.
+// Take reports whether a record may pass, and how many were suppressed since the last one did.
 func (m *Meter) Take() (suppressed int, ok bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,25 +11,25 @@ import (
 
 // Actions of records about orders.
 const (
-	ActionLate   = "results.late" // a result came after its machine was given up
-	ActionRedact = "audit.redact" // the note of the record whose index is the subject was removed
+	ActionLate   = "results.late" // a result arrived after the overlord gave up on its machine
+	ActionRedact = "audit.redact" // a note was removed; the subject is its record's index
 )
 
-// A Note says what an order does. It lies beside the order's record, whose digest binds it, so it
-// can be removed without a change of the log. It has 16 random bytes, the line, a line end, and
-// the comment. A removed note has 8 bytes: the big-endian index of the record of its removal.
+// A Note describes an order. It is stored beside the order's record, which holds only its digest, so
+// removing it does not change the log. It consists of 16 random bytes, the line, a newline and the
+// comment. A removed note has 8 bytes: the big-endian index of the record of its removal.
 type Note []byte
 
 const noteSalt = 16
 
-// NewNote makes a note of two texts without line ends.
+// NewNote builds a note. Neither text may contain a newline.
 func NewNote(line, comment string) Note {
 	n := make(Note, noteSalt, noteSalt+len(line)+1+len(comment))
 	rand.Read(n) // never fails (crypto/rand since Go 1.24)
 	return append(append(append(n, line...), '\n'), comment...)
 }
 
-// RedactedNote returns what replaces a note that the record at index has removed.
+// RedactedNote returns the placeholder for a note that the record at index removed.
 func RedactedNote(index int64) Note { return binary.BigEndian.AppendUint64(nil, uint64(index)) }
 
 // Redacted returns the index of the record that removed the note, if one did.
@@ -46,7 +46,7 @@ func (n Note) Text() (line, comment string) {
 	return line, comment
 }
 
-// Digest is Record.digest of an order: SHA-256 over "dominion-note-v1" and the note.
+// Digest returns Record.digest of an order: SHA-256 over "dominion-note-v1" and the note.
 func (n Note) Digest() []byte {
 	sum := sha256.Sum256(append([]byte("dominion-note-v1"), n...))
 	return sum[:]

@@ -17,33 +17,30 @@ type Record = auditpb.Record
 // MinionRecord is one leaf of a minion's own log.
 type MinionRecord = auditpb.MinionRecord
 
-// Limits of an encoded leaf. An order's record holds the folded names of up to
-// call.MaxMachines machines, therefore the size.
+// Limits of an encoded leaf. MaxRecord is large because an order's record holds the folded names of up to
+// call.MaxMachines machines.
 const (
 	MaxRecord       = 16 << 20 // bytes of an overlord's leaf
 	MaxMinionRecord = 64 << 10 // bytes of a minion's leaf
 )
 
-// ActionDropped is the action of the record which says that the outputs of a
-// closed job, its subject, were removed to make room.
+// ActionDropped records that the outputs of a closed job, the subject, were removed to free space.
 const ActionDropped = "results.dropped"
 
-// The actions of records with Pruned: of jobs that were removed, and of records
-// whose content was.
+// The actions of records with Pruned: jobs were removed, or the content of records was.
 const (
 	ActionPrunedJobs    = "jobs.pruned"
 	ActionPrunedRecords = "audit.pruned"
 )
 
-// ActionClosed is the action of the record which says with which counts the job
-// that is its subject was closed; its digest is that of ClosedJob.
+// ActionClosed records the final counts of a job, the subject. The digest is ClosedJob.Digest.
 const ActionClosed = "closed"
 
-// ErrRecord is wrapped by every error about a leaf that is malformed.
+// ErrRecord is wrapped by every error about a malformed leaf.
 var ErrRecord = errors.New("malformed audit record")
 
-// Encode returns the bytes of a leaf: ascending field numbers, nothing unknown.
-// The error wraps ErrRecord: too large, or a text that is not UTF-8.
+// Encode returns the bytes of a leaf, with fields in ascending order. The error wraps ErrRecord: the
+// record is too large, or has unknown fields or invalid UTF-8.
 func Encode(r *Record) ([]byte, error) { return encode(r, MaxRecord) }
 
 // Decode reads a leaf. It accepts exactly what Encode writes; every error
@@ -92,7 +89,7 @@ func decode(b []byte, m proto.Message, limit int) error {
 	return nil
 }
 
-// unknown reports whether m or a message in it holds fields of another version.
+// unknown reports whether m or a message in it has unknown fields.
 func unknown(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return true

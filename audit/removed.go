@@ -7,10 +7,10 @@ import (
 	"dominion/call"
 )
 
-// maxGone is VerifyOptions.MaxGone unless it is set: some 50 MB.
+// maxGone is the default of VerifyOptions.MaxGone. It takes about 50 MB.
 const maxGone = 1 << 20
 
-// miss notes that something of a job is not there, which a later record has to explain.
+// miss notes that a job, or one of its results, is missing. A later record has to explain that.
 func (v *verifier) miss(i int64, job call.JobID) error {
 	if _, known := v.gone[job]; known {
 		return nil
@@ -22,7 +22,7 @@ func (v *verifier) miss(i int64, job call.JobID) error {
 	return v.explained()
 }
 
-// explained reports what was removed without a record that says so.
+// explained returns a problem if anything was removed and no record explains it.
 func (v *verifier) explained() error {
 	if len(v.dropped) == 0 && len(v.gone) == 0 && v.emptied < v.below {
 		return nil
@@ -34,7 +34,7 @@ func (v *verifier) explained() error {
 		if v.emptied < v.below {
 			break
 		}
-		if v.emptied == seen { // otherwise the content went while we read, and a later record says so
+		if v.emptied == seen { // otherwise content was pruned while we read, and a later record explains it
 			return v.firstEmptied()
 		}
 	}
@@ -49,9 +49,8 @@ func (v *verifier) explained() error {
 	return nil
 }
 
-// lookAhead takes what the records that were not checked yet say of things that were
-// removed, to the end of the log as it is now: that may have happened since the
-// verification began. They count as far as they are signed.
+// lookAhead reads the unchecked records up to the current end of the log, because they may explain
+// removals since the verification began. The newest checkpoint must cover them.
 func (v *verifier) lookAhead() error {
 	note, size, err := v.log.LogHead(v.ctx)
 	if err != nil {
@@ -82,7 +81,7 @@ func (v *verifier) lookAhead() error {
 	return nil
 }
 
-// explain takes what a record says of things that were removed.
+// explain marks the removals that r records as explained.
 func (v *verifier) explain(r *Record) {
 	if r.GetAction() == ActionDropped {
 		delete(v.dropped, r.GetSubject())
@@ -95,7 +94,7 @@ func (v *verifier) explain(r *Record) {
 	v.below = max(v.below, int64(min(r.GetPruned().GetRecords(), maxSize)))
 }
 
-// firstEmptied names the first record without content that should have it.
+// firstEmptied returns a problem for the first record whose missing content is unexplained.
 func (v *verifier) firstEmptied() error {
 	for row, err := range v.log.LogRows(v.ctx, v.below, v.emptied+1) {
 		if err != nil {
@@ -105,11 +104,11 @@ func (v *verifier) firstEmptied() error {
 			return bad(row.Index, "record %d: its content was removed, and no record says so", row.Index)
 		}
 	}
-	return nil // it came back meanwhile
+	return nil // the content has reappeared
 }
 
-// first returns the job with the lowest index from below on; -1: there is none. The
-// content of a record before that, and what explained it, may have gone meanwhile.
+// first returns the job with the lowest index that is at least below, or index -1. It skips earlier
+// records: they, and the records that explained them, may have been pruned meanwhile.
 func first[J comparable](jobs map[J]int64, below int64) (job J, index int64) {
 	index = -1
 	for j, i := range jobs {

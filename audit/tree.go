@@ -13,37 +13,35 @@ import (
 // Hash is a node of the tree, SHA-256.
 type Hash = tlog.Hash
 
-// NodeLevel is the lowest level of the tree above the leaves whose nodes are
-// stored. A node of level L and number N covers the leaves N<<L to (N+1)<<L-1;
-// leaves are level 0. Storing every node would double the rows of a log;
-// 256 leaf hashes are read and folded in 60 µs when a lower one is needed.
+// NodeLevel is the lowest level above the leaves whose nodes are stored. Node N of level L covers the
+// leaves N<<L to (N+1)<<L-1; leaves are level 0. Storing every node would double the rows of a log, and
+// computing a lower node from 256 leaf hashes takes 60 µs.
 const NodeLevel = 8
 
 // maxSize bounds the leaves of a log, so that no index overflows.
 const maxSize = 1 << 48
 
-// ErrTree is wrapped by errors about hashes and proofs that do not fit.
+// ErrTree is wrapped by errors about hashes and proofs that do not match.
 var ErrTree = errors.New("audit tree does not fit")
 
-// LeafHash is the hash of a leaf's bytes.
+// LeafHash returns the hash of a leaf's bytes.
 func LeafHash(leaf []byte) Hash { return tlog.RecordHash(leaf) }
 
-// Tree is the right edge of a log: all that is needed to append to it and to
-// know its root. The zero Tree is empty. It is not safe for concurrent use.
+// Tree is the right edge of a log, which is enough to append to it and to compute its root. The zero Tree
+// is empty. It is not safe for concurrent use.
 type Tree struct {
 	size int64
 	edge []Hash // roots of the complete subtrees, the largest first: one per bit of size
 }
 
-// Size is the number of leaves.
+// Size returns the number of leaves.
 func (t *Tree) Size() int64 { return t.size }
 
 // Clone returns an independent copy.
 func (t *Tree) Clone() *Tree { return &Tree{size: t.size, edge: slices.Clone(t.edge)} }
 
-// Append adds a leaf and appends to buf the nodes that it completes: the leaf
-// itself, level 0, then its parents, level 1 and so on. The node of level L is
-// number (Size()-1)>>L there.
+// Append adds a leaf and appends to buf the nodes that it completes: the leaf itself at level 0, then its
+// ancestors from level 1 up. The node of level L has the number (Size()-1)>>L.
 func (t *Tree) Append(buf []Hash, leaf Hash) []Hash {
 	buf = append(buf, leaf)
 	h := leaf
@@ -57,7 +55,7 @@ func (t *Tree) Append(buf []Hash, leaf Hash) []Hash {
 	return buf
 }
 
-// Root is the tree hash of RFC 6962; of an empty tree, SHA-256 of nothing.
+// Root returns the tree hash of RFC 6962. For an empty tree, that is the SHA-256 of no bytes.
 func (t *Tree) Root() Hash {
 	if t.size == 0 {
 		return emptyRoot()
@@ -80,8 +78,7 @@ func emptyRoot() Hash {
 	return h
 }
 
-// AppendBinary appends size and edge: u64 big-endian, then 32 bytes for each
-// bit that is set in it.
+// AppendBinary appends the size as a big-endian u64, then a 32-byte hash for each bit set in it.
 func (t *Tree) AppendBinary(b []byte) ([]byte, error) {
 	b = binary.BigEndian.AppendUint64(b, uint64(t.size))
 	for _, h := range t.edge {
@@ -106,11 +103,11 @@ func ParseTree(b []byte) (*Tree, error) {
 	return t, nil
 }
 
-// Hashes reads what a log keeps of its tree.
+// Hashes reads the stored hashes of a log's tree.
 type Hashes struct {
-	// Leaves gives the n leaf hashes from index first on; required.
+	// Leaves returns n leaf hashes, starting at index first. Required.
 	Leaves func(first int64, n int) ([]Hash, error)
-	// Node gives the stored node of a level of at least NodeLevel; required.
+	// Node returns a stored node; level is at least NodeLevel. Required.
 	Node func(level int, number int64) (Hash, error)
 }
 
@@ -176,8 +173,8 @@ func RootAt(size int64, r Hashes) (Hash, error) {
 	return h, nil
 }
 
-// ProveConsistency proves that the tree of size leaves begins with that of old
-// leaves (RFC 6962, section 2.1.2). The proof is empty when old is 0 or size.
+// ProveConsistency proves that the tree of size leaves extends the tree of old leaves (RFC 6962, section
+// 2.1.2). The proof is empty if old is 0 or size.
 func ProveConsistency(old, size int64, r Hashes) ([][]byte, error) {
 	if old < 0 || size < old {
 		return nil, fmt.Errorf("%w: a log of %d records cannot continue one of %d", ErrTree, size, old)
@@ -196,7 +193,7 @@ func ProveConsistency(old, size int64, r Hashes) ([][]byte, error) {
 	return out, nil
 }
 
-// CheckConsistency checks such a proof; errors wrap ErrTree.
+// CheckConsistency checks a proof from ProveConsistency; errors wrap ErrTree.
 func CheckConsistency(proof [][]byte, old int64, oldRoot Hash, size int64, root Hash) error {
 	switch {
 	case old < 0 || size < old || size > maxSize:

@@ -21,7 +21,7 @@ type Row struct {
 	Note  Note   // of an order; empty: none
 }
 
-// StoredResult is a stored group of results, as far as its record vouches for it.
+// StoredResult holds the fields of a stored group of results that its record vouches for.
 type StoredResult struct {
 	Names   string // folded
 	Count   int
@@ -29,17 +29,16 @@ type StoredResult struct {
 	Code    uint32
 	Detail  string
 	Output  []byte // as stored
-	Dropped bool   // the output was removed to make room; OutputSum is what it was
-	Sum     Hash   // SHA-256 of the output as stored at first
+	Dropped bool   // the output was removed to free space; Sum remains
+	Sum     Hash   // SHA-256 of the output as first stored
 	Cut     uint64
 	Took    []time.Duration
 }
 
-// Digest vouches for the whole row, but for the job and number of its group,
-// which the record names: it is Record.digest of a "results" record. It is
-// SHA-256 over "dominion-result-v1", the names and the detail each after its
-// length, then count, status, code, cut, the number of durations and each of
-// them in microseconds, all u64 big-endian, and the sum of the output.
+// Digest returns Record.digest of a "results" record. It covers the whole row except the job and the group
+// number, which the record names. It is SHA-256 over: "dominion-result-v1"; the names and the detail, each
+// prefixed with its length; count, status, code, cut, the number of durations and each duration in
+// microseconds; and Sum. All numbers are u64 big-endian.
 func (s StoredResult) Digest() Hash {
 	b := make([]byte, 0, 128+len(s.Names)+len(s.Detail)+8*len(s.Took))
 	b = append(b, "dominion-result-v1"...)
@@ -57,15 +56,14 @@ func (s StoredResult) Digest() Hash {
 // ErrNoResult is returned by a resultSource that has no such row.
 var ErrNoResult = errors.New("no such result")
 
-// ClosedJob is how a job ended, as its record vouches for it.
+// ClosedJob holds the outcome of a job that its record vouches for.
 type ClosedJob struct {
 	Counts call.Counts
 	Reason string // why it ended early; empty: it did not
 }
 
-// Digest is Record.digest of a "closed" record: SHA-256 over
-// "dominion-closed-v1", then targeted, answered, failed, unreachable and
-// skipped, all u64 big-endian, and the reason.
+// Digest returns Record.digest of a "closed" record: SHA-256 over "dominion-closed-v1", then targeted,
+// answered, failed, unreachable and skipped, all u64 big-endian, and the reason.
 func (j ClosedJob) Digest() Hash {
 	b := append(make([]byte, 0, 64+len(j.Reason)), "dominion-closed-v1"...)
 	c := j.Counts
@@ -77,59 +75,55 @@ func (j ClosedJob) Digest() Hash {
 
 // A logSource reads a stored log. *store.DB is the real one.
 type logSource interface {
-	// LogHead gives, as of one moment, the newest stored checkpoint (nil: none)
-	// and one more than the highest index of a record.
+	// LogHead returns the newest stored checkpoint (nil if none) and the highest record index plus one,
+	// both from the same snapshot.
 	LogHead(ctx context.Context) (note []byte, size int64, err error)
-	// LogRows gives the rows with from <= index < to in their order.
+	// LogRows returns the rows with from <= index < to, in order.
 	LogRows(ctx context.Context, from, to int64) iter.Seq2[Row, error]
-	// LogCheckpoints gives the stored checkpoints of at most size records, the
-	// smallest first.
+	// LogCheckpoints returns the stored checkpoints of at most size records, smallest first.
 	LogCheckpoints(ctx context.Context, size int64) iter.Seq2[[]byte, error]
-	// LogNode gives a stored node, level at least NodeLevel.
+	// LogNode returns a stored node; level is at least NodeLevel.
 	LogNode(ctx context.Context, level int, number int64) (Hash, error)
 }
 
-// A resultSource reads the stored results.
 type resultSource interface {
-	// StoredResult gives one group; the error wraps ErrNoResult when it has none.
+	// StoredResult returns one group. The error wraps ErrNoResult if it does not exist.
 	StoredResult(ctx context.Context, job []byte, group uint64) (StoredResult, error)
 	// StoredResults counts the groups whose records come before index size.
 	StoredResults(ctx context.Context, size int64) (int64, error)
-	// ClosedJob gives how a job ended; the error wraps ErrNoResult when there is
-	// no such job, or it is open.
+	// ClosedJob returns a job's outcome. The error wraps ErrNoResult if the job is missing or open.
 	ClosedJob(ctx context.Context, job string) (ClosedJob, error)
 }
 
-// VerifyOptions say what a log must agree with.
+// VerifyOptions configure Verify.
 type VerifyOptions struct {
-	Keys     []LogKey                     // that may have signed checkpoints; at least one
+	Keys     []LogKey                     // keys that may have signed checkpoints; at least one
 	Outside  []byte                       // the newest checkpoint kept outside the database; nil: none is known
-	Progress func(done, total int64)      // called now and then; nil: not wanted
-	Each     func(index int64, r *Record) // sees every good record; nil: not wanted
-	MaxGone  int                          // missing jobs after which the rest of the log is searched for who explains them; 0: a million
+	Progress func(done, total int64)      // called periodically; may be nil
+	Each     func(index int64, r *Record) // called for every good record; may be nil
+	MaxGone  int                          // missing jobs after which Verify reads ahead for explanations; 0: a million
 }
 
-// Problem is the first thing found wrong.
+// Problem is the first fault that Verify found.
 type Problem struct {
-	Index int64  // of the first bad record; -1: not one record
-	What  string // for people, names the record
+	Index int64  // of the first bad record; -1: no particular record
+	What  string // readable text that names the record
 }
 
-// Report is what Verify found.
+// Report is the result of Verify.
 type Report struct {
 	Size    int64 // records checked
-	Root    Hash  // of them
+	Root    Hash  // of those records
 	Results int64 // stored groups of results compared
-	Dropped int64 // of which the output was removed to make room
+	Dropped int64 // groups whose output was removed to free space
 	Pruned  int64 // records of which only the hash is left
 	Problem *Problem
 }
 
-// Verify recomputes a whole log: each leaf, the stored nodes of the tree, every
-// stored checkpoint and its signature, the checkpoint outside the database, and
-// each group of results, and the end of each job. What is missing has to be named by
-// a later record. It reports the first bad record. An error means that the log could
-// not be read.
+// Verify checks a whole log: each leaf, the stored tree nodes, every stored checkpoint and its signature,
+// the checkpoint outside the database, each group of results, and each job's outcome. A later record must
+// account for anything that is missing. The Report names the first bad record. An error means that the log
+// could not be read.
 func Verify(ctx context.Context, log logSource, results resultSource, opt VerifyOptions) (*Report, error) {
 	v := &verifier{ctx: ctx, log: log, results: results, opt: opt, report: &Report{}, dropped: make(map[string]int64), gone: make(map[call.JobID]int64), emptied: -1}
 	err := v.run()
@@ -160,16 +154,16 @@ type verifier struct {
 	report  *Report
 
 	tree    Tree
-	good    int64 // records under the newest checkpoint that agreed
-	signed  int64 // records under the stored checkpoint read last
+	good    int64 // size of the newest checkpoint that matched
+	signed  int64 // size of the stored checkpoint read last
 	buf     []Hash
-	total   int64            // records that there must be
-	cut     string           // why
-	dropped map[string]int64 // jobs with an output that was removed, and the record of the first one
+	total   int64            // records expected
+	cut     string           // the reason for total, for messages
+	dropped map[string]int64 // jobs with a removed output, and the first such record
 
-	gone    map[call.JobID]int64 // jobs of which something is missing, and the first record that wants it
-	emptied int64                // the last record without content; -1: none
-	below   int64                // where such records end, as later ones say
+	gone    map[call.JobID]int64 // jobs with missing data, and the first record that refers to it
+	emptied int64                // index of the last record without content; -1: none
+	below   int64                // records before this index may lack content, according to later ones
 }
 
 func (v *verifier) run() error {
@@ -199,7 +193,7 @@ func (v *verifier) run() error {
 	return err
 }
 
-// heads reads the newest checkpoints, and finds how many records there must be.
+// heads reads the newest checkpoints and sets the number of records to expect.
 func (v *verifier) heads(newest []byte, size int64) (outside *Checkpoint, err error) {
 	if newest == nil {
 		if size > 0 {
@@ -238,7 +232,7 @@ func (v *verifier) open(note []byte) (Checkpoint, error) {
 	return Checkpoint{}, err
 }
 
-// walk reads the rows, and beside them the checkpoints in the same order.
+// walk reads the rows and the checkpoints in step.
 func (v *verifier) walk(size int64, outside *Checkpoint, next func() ([]byte, error, bool)) error {
 	pending, err := v.checkpoint(next)
 	if err != nil {
@@ -273,7 +267,7 @@ func (v *verifier) walk(size int64, outside *Checkpoint, next func() ([]byte, er
 			return err
 		}
 		if v.tree.Size() == before {
-			return nil // the rest is missing; run says so
+			return nil // the rest is missing; run reports that
 		}
 	}
 }
@@ -356,7 +350,7 @@ func (v *verifier) row(row Row) error {
 	return v.content(i, r)
 }
 
-// content compares what a record vouches for.
+// content checks the data that a record vouches for.
 func (v *verifier) content(i int64, r *Record) error {
 	if n := r.GetPruned().GetRecords(); n > uint64(i) {
 		return bad(i, "record %d says that the content of %d records before it was removed", i, n)
@@ -405,7 +399,7 @@ func (v *verifier) result(i int64, rec *Record) error {
 	return nil
 }
 
-// closed compares the end of a job with its record.
+// closed compares a job's outcome with its record.
 func (v *verifier) closed(i int64, rec *Record) error {
 	j, err := v.results.ClosedJob(v.ctx, rec.GetSubject())
 	if errors.Is(err, ErrNoResult) {

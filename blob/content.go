@@ -12,7 +12,7 @@ import (
 	"syscall"
 )
 
-// maxBuffered bounds a file whose size is wrong, in bytes. Some files in /proc have no end.
+// maxBuffered limits the bytes read from a file whose stat size is wrong. Some in /proc never end.
 const maxBuffered = 64 << 20
 
 // ErrChanged reports that a file no longer has the bytes that were read from it.
@@ -22,8 +22,8 @@ var ErrChanged = errors.New("it changed while it was read")
 // even where stat is wrong, as in /proc and /sys.
 type Content struct {
 	*io.SectionReader
-	// Buffered reports that stat was wrong, so the bytes are in memory. The time of such
-	// a file does not tell whether its bytes have changed.
+	// Buffered reports that stat was wrong, so the bytes are in memory. The modification time of such a
+	// file does not show whether its bytes have changed.
 	Buffered bool
 
 	file *os.File
@@ -56,14 +56,14 @@ func sizeHolds(f *os.File, size int64) bool {
 	if size == 0 {
 		return false
 	}
-	if n, _ := f.ReadAt(make([]byte, 2), size-1); n == 1 { // a lasting error returns with the next read
+	if n, _ := f.ReadAt(make([]byte, 2), size-1); n == 1 { // a persistent error shows up in the next read
 		return true
 	}
 	now, err := f.Stat()
 	return err == nil && now.Size() != size
 }
 
-// nonblocking ends a file where its reader would have to wait, as in /proc/kmsg.
+// nonblocking returns io.EOF where a read would block, as in /proc/kmsg.
 type nonblocking struct{ file *os.File }
 
 // Read implements io.Reader.
@@ -84,9 +84,9 @@ func (r nonblocking) Read(b []byte) (n int, err error) {
 	return max(n, 0), err
 }
 
-// Verify returns ErrChanged unless the file still begins with the bytes whose digest is
-// read. It reads a modified file again, because stat cannot tell a log that grew from a
-// log that was truncated and then grew beyond its old size.
+// Verify returns ErrChanged unless the file still begins with the bytes that hash to read. It rereads a
+// modified file, because stat cannot tell a log that grew from one that was truncated and then grew beyond
+// its old size.
 func (c *Content) Verify(ctx context.Context, read Digest) error {
 	if c.Buffered {
 		return nil

@@ -1,18 +1,16 @@
-// Package blob keeps files by their SHA-256, for as long as there is room: what an
-// overlord was given to pass on, and what it got from the one above.
+// Package blob caches files by their SHA-256: those uploaded to an overlord for distribution, and
+// those it fetched from its parent.
 //
-// A file comes from a source that can be asked again from any offset. It is fetched
-// once, however many want it, and they read it while it grows. It counts as whole
-// when its bytes have the digest that it is called by: until then its last byte is
-// not given to anybody, and when they have another one it is removed, and who reads
-// it is told. What was fetched before the source, or this process, went away is not
-// fetched again.
+// A file comes from a source that can resume at any offset. It is downloaded once for all its
+// readers, who read it while it grows. A file is whole once its bytes match its digest; until then
+// no reader gets the last byte. On a mismatch the file is removed and its readers get an error. An
+// interrupted download resumes where it stopped, even after a restart.
 //
 // In the directory:
 //
 //	HEX       a whole file, by the SHA-256 of its bytes in hexadecimal
-//	HEX.part  the beginning of one
-//	HEX.up    what somebody sends, by a number of his choice until its digest is known
+//	HEX.part  a partial download
+//	HEX.up    an upload, by its UploadID until its digest is known
 package blob
 
 import (
@@ -28,11 +26,10 @@ type Digest [sha256.Size]byte
 
 const digestPrefix = "sha256:"
 
-// ErrDigest is wrapped by the error of a text that is no digest.
+// ErrDigest is wrapped by every error about a malformed digest.
 var ErrDigest = errors.New("not a digest")
 
-// ParseDigest reads "sha256:" and 64 hexadecimal digits in lower case. Errors wrap
-// ErrDigest.
+// ParseDigest parses "sha256:" and 64 lower-case hexadecimal digits. Errors wrap ErrDigest.
 func ParseDigest(text string) (d Digest, err error) {
 	digits, ok := strings.CutPrefix(text, digestPrefix)
 	if !ok || len(digits) != hex.EncodedLen(len(d)) || strings.ToLower(digits) != digits {
@@ -44,7 +41,7 @@ func ParseDigest(text string) (d Digest, err error) {
 	return d, nil
 }
 
-// String is what ParseDigest reads.
+// String returns the form that ParseDigest accepts.
 func (d Digest) String() string { return digestPrefix + d.hex() }
 
 func (d Digest) hex() string { return hex.EncodeToString(d[:]) }

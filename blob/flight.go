@@ -14,16 +14,16 @@ import (
 	"dominion/call"
 )
 
-// Waits between questions to a source that gives nothing.
+// Backoff between retries of a source.
 const (
 	firstWait = 50 * time.Millisecond
 	mostWait  = 2 * time.Second
 )
 
-// piece is how much is read, hashed and written at a time.
+// piece is the buffer size for reading, hashing and writing.
 const piece = 128 << 10
 
-// flight is one file on its way.
+// flight is a download in progress.
 type flight struct {
 	s      *Store
 	f      *file
@@ -31,18 +31,18 @@ type flight struct {
 	from   From
 	cancel context.CancelCauseFunc
 
-	// Of the goroutine that runs it.
+	// Owned by the download's goroutine.
 	file *os.File
 	have int64
 	sum  hash.Hash
 }
 
-// launch begins to fetch a file of that size; mu is held.
+// launch starts to download a file. The caller holds mu.
 func (s *Store) launch(ctx context.Context, f *file, size int64, from From) error {
 	if size > s.opt.Max {
 		return call.Errorf(call.Busy, "a file of %d bytes is larger than all that is kept here: %d", size, s.opt.Max)
 	}
-	if f.have > size { // of another file: the digest cannot be both's
+	if f.have > size { // the partial file is too long to belong to this digest
 		s.used -= f.have
 		f.have = 0
 	}
@@ -65,10 +65,9 @@ func (s *Store) launch(ctx context.Context, f *file, size int64, from From) erro
 	return nil
 }
 
-// errBytes says that the source has other bytes than those of the digest.
 var errBytes = errors.New("the bytes that came are not those of the digest")
 
-// run fetches until the file is whole on the disk.
+// run downloads the file, checks its digest and makes it durable.
 func (fl *flight) run(ctx context.Context) error {
 	defer fl.file.Close()
 	if err := fl.file.Truncate(fl.have); err != nil {
@@ -85,7 +84,7 @@ func (fl *flight) run(ctx context.Context) error {
 		return call.Errorf(call.Failed, "%v: they have %s, not %s", errBytes, d, fl.f.digest)
 	}
 	fl.arrived(fl.have, true)
-	// Who reads need not wait for the disk.
+	// Readers need not wait for the fsync.
 	if err := fl.file.Sync(); err != nil {
 		return err
 	}
@@ -98,10 +97,10 @@ func (fl *flight) run(ctx context.Context) error {
 	return nil
 }
 
-// onlyReader hides that a file could copy itself, so that our buffer is used.
+// onlyReader hides WriteTo, so that io.CopyBuffer uses our buffer.
 type onlyReader struct{ io.Reader }
 
-// fill asks the source until all bytes are there.
+// fill retries the source until all bytes have arrived.
 func (fl *flight) fill(ctx context.Context, buf []byte) error {
 	wait, last := firstWait, time.Now()
 	for fl.have < fl.size {
@@ -134,7 +133,7 @@ func (fl *flight) fill(ctx context.Context, buf []byte) error {
 	return nil
 }
 
-// final reports whether an answer will not become another one.
+// final reports whether a retry is pointless after err.
 func final(err error) bool {
 	if _, ok := errors.AsType[*writeError](err); ok {
 		return true
@@ -142,8 +141,7 @@ func final(err error) bool {
 	return Lasting(err)
 }
 
-// Lasting reports whether a source that refuses so will not give the bytes later: it is of
-// no use to ask it again.
+// Lasting reports whether a source's error is permanent, so that a retry is pointless.
 func Lasting(err error) bool {
 	switch call.CodeOf(err) {
 	case call.NotFound, call.Denied, call.Invalid, call.Conflict, call.Failed, call.Revoked:
@@ -152,13 +150,13 @@ func Lasting(err error) bool {
 	return false
 }
 
-// writeError is trouble with our own disk.
+// writeError is an error of the local disk, not of the source.
 type writeError struct{ error }
 
-// Unwrap gives the disk's.
+// Unwrap returns the disk's error.
 func (w *writeError) Unwrap() error { return w.error }
 
-// ask takes what the source gives in answer to one question.
+// ask makes one request to the source and writes the response to the file.
 func (fl *flight) ask(ctx context.Context, buf []byte) error {
 	src, err := fl.from(ctx, fl.have)
 	if err != nil {
@@ -166,14 +164,14 @@ func (fl *flight) ask(ctx context.Context, buf []byte) error {
 	}
 	defer src.Close()
 	defer context.AfterFunc(ctx, func() { src.Close() })()
-	late := time.AfterFunc(fl.s.opt.Patience, func() { src.Close() }) // a source that is silent does not end by itself
+	late := time.AfterFunc(fl.s.opt.Patience, func() { src.Close() }) // a stalled source would block forever
 	defer late.Stop()
 	for fl.have < fl.size {
 		late.Reset(fl.s.opt.Patience)
 		n, err := src.Read(buf[:min(int64(len(buf)), fl.size-fl.have)])
-		late.Stop() // our disk may take its time
+		late.Stop() // a slow disk does not count against the source
 		if n > 0 {
-			if disk := fl.s.opt.Disk; disk != nil && disk.Spare() < int64(n) { // others have written since launch looked
+			if disk := fl.s.opt.Disk; disk != nil && disk.Spare() < int64(n) { // the disk has filled up since launch checked
 				return &writeError{noRoom("the rest of the disk stays free")}
 			}
 			if err := WriteSparse(fl.file, buf[:n], fl.have); err != nil {
@@ -193,7 +191,7 @@ func (fl *flight) ask(ctx context.Context, buf []byte) error {
 	return nil
 }
 
-// arrived lets readers have what came.
+// arrived makes the downloaded bytes available to readers.
 func (fl *flight) arrived(have int64, whole bool) {
 	fl.s.mu.Lock()
 	defer fl.s.mu.Unlock()
@@ -204,7 +202,7 @@ func (fl *flight) arrived(have int64, whole bool) {
 	fl.f.news()
 }
 
-// end tells who waits how it went.
+// end records the outcome and wakes the readers.
 func (fl *flight) end(ctx context.Context, err error) {
 	s, f := fl.s, fl.f
 	s.mu.Lock()
@@ -212,7 +210,7 @@ func (fl *flight) end(ctx context.Context, err error) {
 	f.flight = nil
 	s.used -= fl.size - f.have
 	if err != nil {
-		useless := f.have == fl.size // all came, and were others, or the disk does not keep them
+		useless := f.have == fl.size // all bytes arrived, but they are wrong or could not be stored
 		f.whole, f.err = false, err
 		level := slog.LevelWarn
 		if useless {

@@ -18,15 +18,15 @@ const (
 	MaxEntries  = 100_000
 	maxPath     = 4096 // bytes of an entry's path
 	maxName     = 255  // bytes of one component
-	maxTarget   = 4095 // bytes of where a link leads
+	maxTarget   = 4095 // bytes of a link's target
 	maxOwner    = 64   // bytes of a user's or a group's name
 	maxLine     = 64 << 10
 )
 
-// ErrManifest is wrapped by every error about what a manifest says.
+// ErrManifest is wrapped by every error about a manifest's content.
 var ErrManifest = errors.New("malformed manifest")
 
-// Type is what an entry is.
+// Type is the kind of an entry.
 type Type string
 
 // The types of entries.
@@ -38,20 +38,19 @@ const (
 
 // Entry is one file of a manifest.
 type Entry struct {
-	// Path is slash-separated and relative; "." for what the manifest is about itself.
+	// Path is slash-separated and relative. The root of the manifest is ".".
 	Path   string  `json:"path"`
 	Type   Type    `json:"type"`
-	Mode   uint32  `json:"mode,omitempty"`     // permissions and 04000, 02000, 01000; not of links
-	Mtime  int64   `json:"mtime_ns,omitempty"` // Unix time in nanoseconds; not of links
-	Owner  *Owner  `json:"owner,omitempty"`    // nil: that of who writes it
+	Mode   uint32  `json:"mode,omitempty"`     // permissions and 04000, 02000, 01000; not for links
+	Mtime  int64   `json:"mtime_ns,omitempty"` // Unix time in nanoseconds; not for links
+	Owner  *Owner  `json:"owner,omitempty"`    // nil: the user who writes the file
 	Size   int64   `json:"size,omitempty"`     // bytes of a file
 	Digest *Digest `json:"digest,omitempty"`   // of a file
 	Sparse bool    `json:"sparse,omitempty"`   // a file with holes
 	Target string  `json:"target,omitempty"`   // of a link
 }
 
-// Owner is a user and a group, which are meant by their names where those are known,
-// and by their numbers elsewhere.
+// Owner is a user and a group. The names apply on machines that know them, the numbers elsewhere.
 type Owner struct {
 	User  string `json:"user,omitempty"`
 	UID   uint32 `json:"uid"`
@@ -59,9 +58,8 @@ type Owner struct {
 	GID   uint32 `json:"gid"`
 }
 
-// Manifest lists the files of a tree, each directory before what is in it: by their
-// paths, component by component. A manifest of a single file, or link, has one entry,
-// whose path is ".".
+// Manifest lists the files of a tree, sorted by path, component by component, so a directory precedes its
+// contents. The manifest of a single file or link has one entry, with the path ".".
 type Manifest struct {
 	Entries []Entry
 	Bytes   int64 // of all files
@@ -74,7 +72,7 @@ type header struct {
 	Bytes   int64 `json:"bytes"`
 }
 
-// wireEntry is an Entry as it is encoded: see EscapeName.
+// wireEntry is the encoded form of an Entry; see EscapeName.
 type wireEntry struct {
 	Entry
 	Escaped       bool `json:"escaped,omitempty"`
@@ -103,7 +101,7 @@ func readEntry(in *bufio.Reader) (e Entry, err error) {
 	return e, nil
 }
 
-// version returns 2 only if a name needs escapes, because older programs read version 1 alone.
+// version returns 2 only if a name needs escapes, because older programs read only version 1.
 func (m *Manifest) version() int {
 	for i := range m.Entries {
 		if e := &m.Entries[i]; !utf8.ValidString(e.Path) || !utf8.ValidString(e.Target) {
@@ -113,8 +111,8 @@ func (m *Manifest) version() int {
 	return 1
 }
 
-// Append appends the encoded manifest: lines of JSON, a header and each entry. The
-// same manifest has one encoding. The error wraps ErrManifest.
+// Append appends the encoded manifest: a JSON line for the header and one for each entry. The encoding is
+// canonical. The error wraps ErrManifest.
 func (m *Manifest) Append(b []byte) ([]byte, error) {
 	h := header{Version: m.version(), Entries: len(m.Entries)}
 	c := checker{}
@@ -145,8 +143,8 @@ func appendLine(b []byte, v any) ([]byte, error) {
 	return append(b, buf.Bytes()...), nil
 }
 
-// ReadManifest reads an encoded manifest; every error of what it says wraps
-// ErrManifest. What it accepts Append encodes to the same bytes.
+// ReadManifest reads an encoded manifest. It accepts only what Append writes. Every error about the
+// content wraps ErrManifest.
 func ReadManifest(r io.Reader) (*Manifest, error) {
 	in := bufio.NewReaderSize(io.LimitReader(r, MaxManifest+1), maxLine)
 	var h header
@@ -187,7 +185,7 @@ func noEOF(err error) error {
 	return err
 }
 
-// readLine reads one line that is what appendLine writes of v.
+// readLine decodes one line into v, and fails unless appendLine would write the same bytes.
 func readLine(in *bufio.Reader, v any) error {
 	line, err := in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
@@ -206,13 +204,13 @@ func readLine(in *bufio.Reader, v any) error {
 	return nil
 }
 
-// checker holds entries against each other, in their order.
+// checker validates each entry against those before it.
 type checker struct {
 	n     int
 	bytes int64
 	last  string
-	dirs  []string // that the last entry lies in, or is
-	only  bool     // the first is no directory
+	dirs  []string // the last entry's ancestors, and itself if it is a directory
+	only  bool     // the first entry is not a directory
 }
 
 // Compare orders paths as in a manifest: component by component.
@@ -288,7 +286,7 @@ func (e *Entry) check() error {
 	return nil
 }
 
-// CheckPath says whether a path is one that an entry can have.
+// CheckPath returns an error unless p is a valid path for an entry.
 func CheckPath(p string) error {
 	if p == "." {
 		return nil

@@ -7,8 +7,8 @@ import (
 	"unicode/utf8"
 )
 
-// EscapeName makes a file name fit for JSON. A name in UTF-8 stays as it is. In any other
-// name, each invalid byte and each percent sign becomes %XX, and escaped is true.
+// EscapeName makes a file name safe for JSON. A name in UTF-8 stays as it is. In any other name, each
+// invalid byte and each percent sign becomes %XX, and escaped is true.
 func EscapeName(name string) (text string, escaped bool) {
 	if utf8.ValidString(name) {
 		return name, false

@@ -11,9 +11,8 @@ import (
 	"time"
 )
 
-// Reader reads one file, also while it is fetched: Read waits for what has not come
-// yet. One goroutine at a time reads and seeks; Close may come from any, and ends a
-// Read that waits.
+// Reader reads one file, even during its download: Read waits for bytes that have not arrived. Only one
+// goroutine at a time may read or seek. Any goroutine may call Close, which unblocks Read.
 type Reader struct {
 	s    *Store
 	f    *file
@@ -21,15 +20,15 @@ type Reader struct {
 	size int64
 
 	offset int64
-	err    error // what Read gave besides io.EOF
+	err    error // see Err
 	closed chan struct{}
 	once   sync.Once
 }
 
-// reader makes a Reader; mu is held.
+// reader opens f. The caller holds mu.
 func (s *Store) reader(f *file) (*Reader, error) {
 	h, err := s.root.OpenFile(f.name(), os.O_RDONLY, 0)
-	if errors.Is(err, fs.ErrNotExist) && f.flight == nil { // somebody removed it
+	if errors.Is(err, fs.ErrNotExist) && f.flight == nil { // removed from outside
 		s.drop(f)
 	}
 	if err != nil {
@@ -40,15 +39,14 @@ func (s *Store) reader(f *file) (*Reader, error) {
 	return &Reader{s: s, f: f, file: h, size: f.size, closed: make(chan struct{})}, nil
 }
 
-// Size is how many bytes the whole file has.
+// Size returns the size of the whole file in bytes.
 func (r *Reader) Size() int64 { return r.size }
 
-// Err is what Read gave last if that was an error, and not the end: why the file
-// cannot be read to its end.
+// Err returns the last error of Read other than io.EOF and fs.ErrClosed.
 func (r *Reader) Err() error { return r.err }
 
-// Read implements io.Reader. The last byte comes when the file is whole. The error is
-// fs.ErrClosed after Close, or why the file is not fetched on.
+// Read implements io.Reader. It withholds the last byte until the digest is verified. The error is
+// fs.ErrClosed after Close, or the reason why the download stopped.
 func (r *Reader) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -64,10 +62,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 			return n, nil
 		}
 		if errors.Is(err, io.EOF) {
-			err = io.ErrUnexpectedEOF // somebody cut it
+			err = io.ErrUnexpectedEOF // truncated from outside
 		}
 	}
-	if err == nil { // it is whole, and empty
+	if err == nil { // the file is whole and empty
 		return 0, io.EOF
 	}
 	if !errors.Is(err, fs.ErrClosed) {
@@ -76,10 +74,10 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return 0, err
 }
 
-// most is what one Read gives at most.
+// most limits the bytes of one Read.
 const most = 1 << 30
 
-// wait returns how many bytes are there from the offset on; none only of an empty file.
+// wait blocks until bytes are readable at the offset and returns their count, 0 for an empty file.
 func (r *Reader) wait() (int, error) {
 	for {
 		r.s.mu.Lock()
@@ -109,7 +107,7 @@ func (r *Reader) wait() (int, error) {
 	}
 }
 
-// Seek implements io.Seeker. It waits for nothing.
+// Seek implements io.Seeker. It never blocks.
 func (r *Reader) Seek(offset int64, whence int) (int64, error) {
 	switch whence {
 	case io.SeekCurrent:
@@ -124,7 +122,7 @@ func (r *Reader) Seek(offset int64, whence int) (int64, error) {
 	return offset, nil
 }
 
-// Whole waits until the file is whole, and gives why it will not be.
+// Whole waits until the file is complete and verified, or returns the error that prevents that.
 func (r *Reader) Whole(ctx context.Context) error {
 	for {
 		r.s.mu.Lock()
@@ -146,7 +144,7 @@ func (r *Reader) Whole(ctx context.Context) error {
 	}
 }
 
-// Close gives the file back. It never fails.
+// Close releases the file. It never fails.
 func (r *Reader) Close() error {
 	r.once.Do(func() {
 		close(r.closed)
@@ -156,7 +154,7 @@ func (r *Reader) Close() error {
 	return nil
 }
 
-// left notes that a reader is gone.
+// left records that a reader has closed.
 func (s *Store) left(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -170,11 +168,11 @@ func (s *Store) left(f *file) {
 	}
 	if f.kept && f.at.Sub(f.noted) > touchEvery && s.files[f.digest] == f {
 		f.noted = f.at
-		_ = s.root.Chtimes(f.name(), f.at, f.at) // it only decides what goes first
+		_ = s.root.Chtimes(f.name(), f.at, f.at) // the time only affects the order of eviction
 	}
 }
 
-// abandon ends a flight that nobody has come for.
+// abandon cancels a download that still has no readers.
 func (s *Store) abandon(f *file, fl *flight) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

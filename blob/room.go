@@ -9,19 +9,19 @@ import (
 
 // Disk is the file system under a Store.
 type Disk interface {
-	// Spare returns how many more bytes it may take; less than 0 if it has too many.
+	// Spare returns how many more bytes may be written. It is negative if the disk is too full.
 	Spare() int64
 }
 
-// ErrNoRoom is wrapped, beside a *call.Error with code Busy, when a limit is met and nothing more
-// can be removed.
+// ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also
+// wraps a *call.Error with code Busy.
 var ErrNoRoom = errors.New("no room for files")
 
 func noRoom(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrNoRoom, call.Errorf(call.Busy, format, args...))
 }
 
-// count notes that there are n bytes more; mu is held.
+// count adds n bytes to the total and to the owner's usage. The caller holds mu.
 func (s *Store) count(owner string, n int64) {
 	s.used += n
 	if owner != "" {
@@ -29,8 +29,8 @@ func (s *Store) count(owner string, n int64) {
 	}
 }
 
-// room makes room for more bytes by removing what was not used for the longest time, but not keep.
-// An owner has three quarters of the room, and beyond that only his own files go. mu is held.
+// room frees space for more bytes by evicting the least recently used files, except keep. An owner may use
+// three quarters of the space; beyond that, it evicts only its own files. The caller holds mu.
 func (s *Store) room(more int64, keep *file, owner string) error {
 	s.oldUploads(uploadLife)
 	most, bound := s.opt.Max, ""
@@ -56,8 +56,8 @@ func (s *Store) room(more int64, keep *file, owner string) error {
 	return nil
 }
 
-// evict removes the oldest file that nobody needs, of one owner or (empty) of anybody, or else idle
-// uploads. It reports whether it removed anything; mu is held.
+// evict removes the owner's oldest unneeded file (anybody's, if owner is empty), or else the idle uploads.
+// It reports whether it removed anything. The caller holds mu.
 func (s *Store) evict(keep *file, owner string) bool {
 	var oldest *file
 	for _, f := range s.files {
@@ -74,7 +74,7 @@ func (s *Store) evict(keep *file, owner string) bool {
 	return true
 }
 
-// mayBegin reports whether an owner may begin another upload; mu is held.
+// mayBegin reports whether an owner may begin another upload. The caller holds mu.
 func (s *Store) mayBegin(owner string) bool {
 	his := 0
 	for _, u := range s.uploads {

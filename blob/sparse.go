@@ -7,14 +7,13 @@ import (
 	"syscall"
 )
 
-// block is the size of the zeros that are not written.
+// block is the unit in which zeros become holes.
 const block = 4096
 
 var zeros [block]byte
 
-// WriteSparse writes a piece at the end of a file, behind which it has nothing, but the
-// zeros that make up a block, or what is in the piece of one: they are holes then, read
-// the same, and take no room on the disk.
+// WriteSparse writes b at offset, which must be the end of the file. It skips each block, or the part of a
+// block within b, that is all zeros. These become holes, which take no disk space.
 func WriteSparse(f *os.File, b []byte, offset int64) error {
 	hole := false
 	for len(b) > 0 {
@@ -26,13 +25,13 @@ func WriteSparse(f *os.File, b []byte, offset int64) error {
 		}
 		b, offset = b[n:], offset+int64(n)
 	}
-	if hole { // so that its size says how much is there
+	if hole { // the file's size must include the trailing hole
 		return f.Truncate(offset)
 	}
 	return nil
 }
 
-// run returns how many bytes from the beginning on are to be treated alike: as zeros or not.
+// run returns the length of the leading blocks of b that are all zero, or all not zero.
 func run(b []byte, offset int64) (zero bool, n int) {
 	for n < len(b) {
 		end := min(n+block-int((offset+int64(n))%block), len(b))

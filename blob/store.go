@@ -16,66 +16,62 @@ import (
 	"dominion/call"
 )
 
-// DefaultMax is how much a Store keeps when it is not told.
+// DefaultMax is the default of Options.Max.
 const DefaultMax = 20 << 30
 
-// Times of fetching.
 const (
 	defaultPatience = time.Minute
-	linger          = 5 * time.Second // that a file is fetched on when nobody reads it any more
-	touchEvery      = time.Minute     // between notes on the disk that a file was used
+	linger          = 5 * time.Second // how long a download continues without readers
+	touchEvery      = time.Minute     // between updates of a file's mtime, which records its last use
 )
 
-// Options are what a Store is made of. The zero value works.
+// Options configure a Store. The zero value works.
 type Options struct {
-	// Max is how many bytes are kept; 0: DefaultMax. What was not used for the longest
-	// time goes first, and what is being read or fetched stays.
+	// Max limits the stored bytes; 0: DefaultMax. The least recently used files are evicted first, but
+	// never while they are being read or fetched.
 	Max int64
-	// Disk bounds them too. Nil: it takes any number.
+	// Disk also limits the stored bytes. It may be nil.
 	Disk Disk
-	// Patience is how long a source may give nothing before who waits for it is told;
-	// 0: a minute.
+	// Patience is how long a source may send nothing before the download fails; 0: a minute.
 	Patience time.Duration
 	Log      *slog.Logger // nil: silent
 }
 
-// From asks a source for the bytes of a file from an offset on. The Store reads what
-// it gives in one goroutine and closes it, also from another one, to end that. An
-// error, or an end that is too early, makes the Store ask again, unless its code is
-// one of those that say that there is no use: see call.Error.
+// From requests a file's bytes from a source, starting at offset. The Store reads the result in one
+// goroutine, and may close it from another to interrupt the read. The Store retries after an early end,
+// and after any error for which Lasting is false.
 type From func(ctx context.Context, offset int64) (io.ReadCloser, error)
 
-// Store is a directory of files. Its methods are safe for concurrent use. Nobody
-// else writes to the directory.
+// Store is a directory of files, which nothing else may write to. It is safe for concurrent use.
 type Store struct {
 	opt     Options
 	root    *os.Root
 	flights sync.WaitGroup
 
-	mu      sync.Mutex // covers what follows, and every file
+	mu      sync.Mutex // guards the fields below and every file
 	files   map[Digest]*file
 	uploads map[UploadID]*upload
 	pins    map[Digest]int
-	used    int64            // bytes of all files, with those that are still to come of what is fetched
-	owned   map[string]int64 // bytes of files and uploads, by who sent them to this process
+	used    int64            // bytes of all files, including those reserved for downloads
+	owned   map[string]int64 // bytes of files and uploads sent to this process, by owner
 	closed  bool
 }
 
-// file is one file; Store.mu covers it.
+// file is the state of one blob. Store.mu guards it.
 type file struct {
 	digest Digest
-	owner  string // who sent it; empty: it counts against no share
+	owner  string // the uploader; empty: it counts against no share
 	size   int64  // -1: an earlier process began to fetch it
 	have   int64  // bytes on the disk
-	whole  bool   // they have the digest
-	kept   bool   // and their name
+	whole  bool   // the bytes match the digest
+	kept   bool   // the file has its final name
 	at     time.Time
-	noted  time.Time // at, on the disk
+	noted  time.Time // the value of at that was last written to disk
 
 	readers int
-	flight  *flight       // nil: nobody fetches it
-	err     error         // why it is not fetched on
-	change  chan struct{} // closed and made anew when any of the above changes that a reader may wait for
+	flight  *flight       // nil: no download is running
+	err     error         // why the download stopped
+	change  chan struct{} // closed and replaced to wake readers when a field above changes
 }
 
 const partSuffix = ".part"
@@ -93,8 +89,7 @@ func (f *file) news() {
 	f.change = make(chan struct{})
 }
 
-// Open opens a directory, which it makes with mode 0700 if it is missing. The caller
-// closes the Store.
+// Open opens the Store in dir, which it creates with mode 0700 if missing. The caller closes it.
 func Open(dir string, opt Options) (*Store, error) {
 	if opt.Max == 0 {
 		opt.Max = DefaultMax
@@ -119,11 +114,11 @@ func Open(dir string, opt Options) (*Store, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.room(0, nil, "") // what is over the limit and cannot go was logged
+	_ = s.room(0, nil, "") // room logs an excess that it cannot evict
 	return s, nil
 }
 
-// load finds what an earlier process kept.
+// load indexes the files of an earlier process.
 func (s *Store) load() error {
 	list, err := fs.ReadDir(s.root.FS(), ".")
 	if err != nil {
@@ -146,7 +141,7 @@ func (s *Store) load() error {
 		f := &file{digest: d, size: st.Size(), have: st.Size(), whole: !part, kept: !part, at: st.ModTime(), noted: st.ModTime(), change: make(chan struct{})}
 		if part {
 			f.size = -1
-			if s.files[d] != nil { // the whole one, whose name sorts before
+			if s.files[d] != nil { // the whole file exists too, and its name sorts first
 				s.remove(f)
 				continue
 			}
@@ -157,7 +152,7 @@ func (s *Store) load() error {
 	return nil
 }
 
-// loadUpload reports whether something in the directory is an upload.
+// loadUpload registers e if it is an upload, and reports whether it did.
 func (s *Store) loadUpload(e fs.DirEntry) bool {
 	digits, ok := strings.CutSuffix(e.Name(), uploadSuffix)
 	b, err := hex.DecodeString(digits)
@@ -174,7 +169,7 @@ func (s *Store) loadUpload(e fs.DirEntry) bool {
 	return true
 }
 
-// Close ends what is fetched and waits for it. Readers stay for their owners to close.
+// Close cancels the downloads and waits for them. Callers still have to close their Readers.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -205,11 +200,10 @@ func (s *Store) Open(d Digest) (*Reader, error) {
 	return s.reader(f)
 }
 
-// Fetch returns a reader of a file of that size, and begins to fetch it unless it is
-// here or being fetched. It does not wait for the source. ctx gives from its values;
-// it does not end the fetching, which goes on while somebody reads the file and some
-// seconds longer. The caller closes the reader. Errors: code Busy when there is no
-// room, Conflict when the file is here with another size.
+// Fetch returns a reader of a file, and starts a download unless the file is here or being fetched. It
+// does not wait for the source. ctx only passes its values to from: the download continues while the file
+// has readers, and a few seconds longer. The caller closes the reader. The error has code Busy if there is
+// no room, and Conflict if the file is here with another size.
 func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Reader, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -231,13 +225,13 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 		}
 	}
 	r, err := s.reader(f)
-	if err != nil && f.readers == 0 && f.flight != nil { // nobody would be there to give it up
+	if err != nil && f.readers == 0 && f.flight != nil { // no reader's Close would ever cancel it
 		f.flight.cancel(err)
 	}
 	return r, err
 }
 
-// drop forgets a file and removes it; mu is held.
+// drop removes a file from the index and the disk. The caller holds mu.
 func (s *Store) drop(f *file) {
 	if s.files[f.digest] == f {
 		delete(s.files, f.digest)
@@ -252,7 +246,7 @@ func (s *Store) remove(f *file) {
 	}
 }
 
-// Used returns how many bytes are kept, and how many files.
+// Used returns the number of stored bytes and files.
 func (s *Store) Used() (bytes int64, files int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

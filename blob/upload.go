@@ -16,25 +16,25 @@ import (
 
 const (
 	uploadSuffix = ".up"
-	uploadLife   = 24 * time.Hour // of one that nobody goes on with
-	uploadIdle   = time.Minute    // and that may go when there is no room
+	uploadLife   = 24 * time.Hour // an idle upload is removed after this time
+	uploadIdle   = time.Minute    // or after this one, if space runs out
 )
 
-// UploadID names a file that is being sent here, before its digest is known.
+// UploadID names a file during its upload, before its digest is known.
 type UploadID [16]byte
 
 func (id UploadID) name() string { return hex.EncodeToString(id[:]) + uploadSuffix }
 
-// upload is one; Store.mu covers it but for sum, which belongs to who is at it.
+// upload is an upload in progress. Store.mu guards it, except sum, which belongs to grab's caller.
 type upload struct {
 	owner string
 	have  int64
 	at    time.Time
 	busy  bool
-	sum   hash.Hash // of what is there; nil: to be made
+	sum   hash.Hash // of the bytes so far; nil: not computed yet
 }
 
-// Received says how much of an upload is here: 0 when it was never begun, or is gone.
+// Received returns the bytes received for an upload, or 0 if the upload is unknown.
 func (s *Store) Received(id UploadID) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,15 +44,15 @@ func (s *Store) Received(id UploadID) int64 {
 	return 0
 }
 
-// Receive appends to an upload what comes at an offset, which must be Received, and
-// gives how much is here then. One caller at a time may be at an upload: the error
-// has the code Busy. Other codes: Conflict for another offset, Busy without room.
+// Receive appends from to an upload and returns the upload's new size. The error has code Conflict unless
+// offset equals Received. It has code Busy if there is no room, or if another caller is writing to the
+// upload.
 func (s *Store) Receive(ctx context.Context, id UploadID, offset int64, from io.Reader) (int64, error) {
 	return s.ReceiveFrom(ctx, "", id, offset, from)
 }
 
-// ReceiveFrom is Receive within the share of an owner. An upload that finds no room is dropped at
-// once, and the error wraps ErrNoRoom.
+// ReceiveFrom is Receive, charged to an owner's share. If there is no room, it drops the upload at once,
+// and the error wraps ErrNoRoom.
 func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offset int64, from io.Reader) (int64, error) {
 	u, err := s.grab(id, owner, true)
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 		return u.have, fmt.Errorf("keep what is sent: %w", err)
 	}
 	defer f.Close()
-	if err := f.Truncate(u.have); err != nil { // what failed half-way
+	if err := f.Truncate(u.have); err != nil { // drops the remains of a failed write
 		return u.have, fmt.Errorf("keep what is sent: %w", err)
 	}
 	buf := make([]byte, piece)
@@ -92,7 +92,6 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 	return u.have, context.Cause(ctx)
 }
 
-// append writes a piece.
 func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	s.mu.Lock()
 	err := s.room(int64(len(b)), nil, u.owner)
@@ -116,7 +115,7 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	return nil
 }
 
-// summed makes the sum of what an earlier process took.
+// summed hashes the bytes that an earlier process received, if sum is nil.
 func (u *upload) summed(f *os.File, buf []byte) error {
 	if u.sum != nil {
 		return nil
@@ -129,8 +128,8 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 	return nil
 }
 
-// Commit makes of an upload the file of a digest and a size. When that is not what was
-// sent the upload is gone, and the error has the code Failed.
+// Commit turns an upload into the file with digest d. If the digest or the size does not match, it drops
+// the upload, and the error has code Failed.
 func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	u, err := s.grab(id, "", size == 0)
 	if err != nil {
@@ -154,7 +153,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	}
 	s.mu.Lock()
 	old := s.files[d]
-	if old != nil && (old.whole || old.flight != nil) { // it is here by another way
+	if old != nil && (old.whole || old.flight != nil) { // the file arrived by another route
 		old.at = time.Now()
 		s.mu.Unlock()
 		s.forget(id, u)
@@ -173,7 +172,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	return nil
 }
 
-// grab takes an upload for one caller.
+// grab reserves an upload for one caller until release. If begin is set, it creates a missing one.
 func (s *Store) grab(id UploadID, owner string, begin bool) (*upload, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -203,7 +202,6 @@ func (s *Store) release(u *upload) {
 	u.busy, u.at = false, time.Now()
 }
 
-// forget removes an upload.
 func (s *Store) forget(id UploadID, u *upload) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,7 +219,7 @@ func (s *Store) forgetLocked(id UploadID, u *upload) {
 	}
 }
 
-// oldUploads removes what nobody goes on with for that long; mu is held.
+// oldUploads removes the uploads that have been idle for longer than life. The caller holds mu.
 func (s *Store) oldUploads(life time.Duration) (any bool) {
 	for id, u := range s.uploads {
 		if !u.busy && time.Since(u.at) > life {
@@ -232,7 +230,7 @@ func (s *Store) oldUploads(life time.Duration) (any bool) {
 	return any
 }
 
-// Has reports whether a file is here, whole.
+// Has reports whether the whole file is here.
 func (s *Store) Has(d Digest) (size int64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -244,8 +242,8 @@ func (s *Store) Has(d Digest) (size int64, ok bool) {
 	return f.size, true
 }
 
-// HasSize reports whether a whole file of that size is here, so that it is worth knowing
-// the digest of another one before it is sent.
+// HasSize reports whether a whole file of that size is here. Only then is it worth hashing a file before
+// uploading it.
 func (s *Store) HasSize(size int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -257,8 +255,7 @@ func (s *Store) HasSize(size int64) bool {
 	return false
 }
 
-// Pin keeps files, which may be here or not, from being removed to make room, until
-// release is called.
+// Pin protects files from eviction until release is called. The files need not be here yet.
 func (s *Store) Pin(list []Digest) (release func()) {
 	add := func(n int) {
 		s.mu.Lock()
@@ -273,8 +270,7 @@ func (s *Store) Pin(list []Digest) (release func()) {
 	return func() { add(-1) }
 }
 
-// UploadOf returns the number of an upload that somebody chose, which is another one for
-// everybody else.
+// UploadOf derives an UploadID from a sender's name and chosen number, so senders cannot collide.
 func UploadOf(who string, number []byte) UploadID {
 	sum := sha256.Sum256(append([]byte(who+"\x00"), number...))
 	return UploadID(sum[:len(UploadID{})])

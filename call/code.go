@@ -12,7 +12,7 @@ type Code uint32
 // The codes. A zero Code is success.
 const (
 	OK           Code = 0
-	Internal     Code = 1  // a bug or a fault of ours; details are in the log of whoever raised it
+	Internal     Code = 1  // a bug or fault in Dominion; the program that raised it logs the details
 	Invalid      Code = 2  // arguments or request malformed
 	NotFound     Code = 3  // no such method, job, machine, token …
 	Denied       Code = 4  // policy, role or missing certificate
@@ -21,23 +21,23 @@ const (
 	ClockSkew    Code = 7  // the order's times do not fit the minion's clock
 	Expired      Code = 8  // the order may not start any more
 	Repeated     Code = 9  // the job already ran, or runs, on this machine
-	Busy         Code = 10 // a limit of the peer is reached; ask again later
+	Busy         Code = 10 // the peer has reached a limit; retry later
 	Cancelled    Code = 11 // the operator withdrew it
 	NoSession    Code = 12 // the machine is not connected
-	NoAnswer     Code = 13 // connected, and nothing came within the time
+	NoAnswer     Code = 13 // connected, but no answer came before the timeout
 	UnknownName  Code = 14 // a literal name that nobody knows
-	Unknown      Code = 15 // the machine went down between start and end: whether it ran is not known
+	Unknown      Code = 15 // the machine went down during the call, so it is not known whether the method ran
 	Revoked      Code = 16 // a certificate on the revocation list
-	BadOrder     Code = 17 // signature, proof or encoding of the order does not hold
+	BadOrder     Code = 17 // the order's signature, proof or encoding is invalid
 	TooYoung     Code = 18 // the order is older than the machine's journal
 	SessionLost  Code = 19 // the connection ended after the call was sent
 	Unavailable  Code = 20 // the store or a peer refuses work for now
-	Conflict     Code = 21 // the name, or the state, is taken by another
+	Conflict     Code = 21 // the name is taken, or the state conflicts
 	AuditRefused Code = 22 // the minion does not accept the overlord's audit log
 	TooMany      Code = 23 // more machines than --limit allows
 	NoMatch      Code = 24 // the target names no machine
-	Unconfirmed  Code = 25 // a method that destroys, or changes many machines, and nobody confirmed the count
-	Stopped      Code = 26 // the roll-out stopped before this machine's turn
+	Unconfirmed  Code = 25 // the method is destructive or changes many machines, and the count is unconfirmed
+	Stopped      Code = 26 // the rollout stopped before this machine's turn
 )
 
 var codeNames = [...]string{
@@ -67,8 +67,8 @@ func ParseCode(s string) (Code, bool) {
 // Error is an error that keeps its meaning across a hop.
 type Error struct {
 	Code   Code
-	Node   string // the machine it is about; empty: none
-	Detail string // for people, no secrets
+	Node   string // the machine concerned, or empty
+	Detail string // readable text without secrets
 }
 
 // Error returns "web1: denied: …".
@@ -100,5 +100,5 @@ func CodeOf(err error) Code {
 	return Internal
 }
 
-// Unheard reports whether an overlord gave up a machine that may have run the call.
+// Unheard reports whether an overlord gave up on a machine that may have run the call.
 func (c Code) Unheard() bool { return c == NoAnswer || c == SessionLost }

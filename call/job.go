@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// JobID is a UUIDv7 (RFC 9562, section 5.7): it sorts by the time it was made.
+// JobID is a UUIDv7 (RFC 9562, section 5.7), so ids sort by creation time.
 type JobID [16]byte
 
 // NewJobID makes an id for a job ordered now.
@@ -25,7 +25,7 @@ func NewJobID(now time.Time) JobID {
 	return id
 }
 
-// Time is when the id was made, by the clock of who did.
+// Time returns when the id was created, by its creator's clock.
 func (id JobID) Time() time.Time {
 	return time.UnixMilli(int64(binary.BigEndian.Uint64(append([]byte{0, 0}, id[:6]...))))
 }
@@ -36,7 +36,7 @@ func (id JobID) String() string {
 	return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:]
 }
 
-// LogValue implements slog.LogValuer with String: sixteen numbers tell nobody anything.
+// LogValue implements slog.LogValuer, so that logs show String instead of sixteen numbers.
 func (id JobID) LogValue() slog.Value { return slog.StringValue(id.String()) }
 
 // IsZero reports whether id was never set.

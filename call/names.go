@@ -8,22 +8,19 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 )
 
-// MaxHops is how many overlords may pass on an order, or a question about the map,
-// on its way to a machine.
+// MaxHops limits the overlords that may forward an order or a map query on its way to a machine.
 const MaxHops = 16
 
-// Names is the Merkle tree over an order's machines, hashed as in RFC 6962
-// with the sorted names as leaves. It is not changed after it is made.
+// Names is the Merkle tree over an order's machines, hashed as in RFC 6962 with the sorted names as
+// leaves. It is immutable.
 type Names struct {
 	names []string
-	// levels of the tree, the leaves first. In each, neighbours are hashed in
-	// pairs and an odd last one moves up as it is, which is the tree of RFC 6962:
-	// so a proof is looked up and nothing is hashed for it.
+	// levels holds the whole tree, leaves first, so a proof needs no hashing. Each level hashes neighbours
+	// in pairs and moves an odd last node up unchanged, which yields the RFC 6962 tree.
 	levels [][]tlog.Hash
 }
 
-// NewNames builds the tree over names, which it sorts in a copy. Names must be
-// valid and differ.
+// NewNames builds the tree over a sorted copy of names, which must be valid and distinct.
 func NewNames(names []string) (*Names, error) {
 	if len(names) == 0 || len(names) > MaxMachines {
 		return nil, fmt.Errorf("%w: %d machines", ErrOrder, len(names))
@@ -31,7 +28,7 @@ func NewNames(names []string) (*Names, error) {
 	n := &Names{names: slices.Clone(names)}
 	slices.Sort(n.names)
 	level := make([]tlog.Hash, len(n.names))
-	// As tlog.RecordHash and tlog.NodeHash hash, which allocate for each.
+	// These are the hashes of tlog.RecordHash and tlog.NodeHash, without their allocations.
 	buf := make([]byte, 0, 256)
 	for i, name := range n.names {
 		if i > 0 && n.names[i-1] == name {
@@ -53,20 +50,20 @@ func NewNames(names []string) (*Names, error) {
 	return n, nil
 }
 
-// Len is the number of machines.
+// Len returns the number of machines.
 func (n *Names) Len() int { return len(n.names) }
 
 // All returns the sorted names; the caller must not change them.
 func (n *Names) All() []string { return n.names }
 
-// Root is what the order signs.
+// Root returns the tree hash, which the order contains.
 func (n *Names) Root() [sha256.Size]byte { return n.levels[len(n.levels)-1][0] }
 
 // Index returns the position of a machine, or false.
 func (n *Names) Index(name string) (int, bool) { return slices.BinarySearch(n.names, name) }
 
-// Proof appends the inclusion proof of the machine at position i, hashes of
-// 32 bytes from the leaf upward. They are the tree's own and must not be changed.
+// Proof appends the inclusion proof of the machine at position i: 32-byte hashes from the leaf upward.
+// They alias the tree and must not be changed.
 func (n *Names) Proof(proof [][]byte, i int) [][]byte {
 	for _, level := range n.levels[:len(n.levels)-1] {
 		if beside := i ^ 1; beside < len(level) {

@@ -18,7 +18,7 @@ import (
 
 // Limits of an order. Source: the protocol document, docs/protocol/session.md.
 const (
-	OrderPrefix = "dominion-order-v1" // signed before the order's bytes
+	OrderPrefix = "dominion-order-v1" // precedes the order in the signed bytes
 	MaxOrder    = 1024                // bytes of an encoded order
 	MaxArgs     = 512 << 10           // bytes of JSON arguments
 	SaltSize    = 16                  // bytes
@@ -28,11 +28,11 @@ const (
 	Tolerance   = 5 * time.Minute     // between the clocks of operator and minion
 )
 
-// ErrOrder is wrapped by every error about an order that does not hold.
+// ErrOrder is wrapped by every error about an invalid order.
 var ErrOrder = errors.New("bad order")
 
-// Order is what an operator signs: one method with its arguments' digest, for
-// exactly the machines under Root, within a time.
+// Order is what an operator signs: one method and the digest of its arguments, for exactly the machines
+// under Root, valid for a limited time.
 type Order struct {
 	Job        JobID
 	Method     string            // "module.method"
@@ -41,11 +41,11 @@ type Order struct {
 	NotBefore  time.Time
 	Expiry     time.Time // a call must start before it
 	Count      int       // machines
-	Confirmed  int       // machines that the operator confirmed knowingly: Count, or zero when not asked
+	Confirmed  int       // machines that the operator confirmed: Count, or zero if not asked
 	Root       [sha256.Size]byte
 }
 
-// Digest binds arguments to an order without telling them: SHA-256(salt || args).
+// Digest binds arguments to an order without revealing them: SHA-256(salt || args).
 func Digest(salt, args []byte) [sha256.Size]byte {
 	h := sha256.New()
 	h.Write(salt)
@@ -61,7 +61,7 @@ func (o *Order) Marshal() []byte {
 		Count: uint64(o.Count), Root: o.Root[:], Confirmed: uint64(o.Confirmed),
 	})
 	if err != nil {
-		panic(err) // only a method that is not UTF-8, which Sign refuses
+		panic(err) // only for a method that is not UTF-8, which Sign refuses
 	}
 	return b
 }
@@ -91,7 +91,7 @@ func ParseOrder(b []byte) (*Order, error) {
 	if count == 0 || count > MaxMachines {
 		return nil, fmt.Errorf("%w: %d machines", ErrOrder, count)
 	}
-	if confirmed > MaxMachines { // what an int may not hold
+	if confirmed > MaxMachines { // it might overflow an int
 		return nil, fmt.Errorf("%w: %d machines confirmed", ErrOrder, confirmed)
 	}
 	o.Count, o.Confirmed = int(count), int(confirmed)
@@ -101,15 +101,14 @@ func ParseOrder(b []byte) (*Order, error) {
 	return o, nil
 }
 
-// fields reads a protobuf message in the one way in which it is written: fields
-// in ascending order, each at most once, none with its zero value, numbers in as
-// few bytes as they need.
+// fields parses a protobuf message in canonical form: fields in ascending order, each at most once, no
+// zero values, and minimal varints.
 type fields struct {
 	rest []byte
 	bad  bool
 }
 
-// next reports whether the next field is this one; it is behind it then.
+// next consumes the tag of this field if it comes next, and reports whether it did.
 func (f *fields) next(num protowire.Number, t protowire.Type) bool {
 	if tag := byte(num)<<3 | byte(t); len(f.rest) == 0 || f.rest[0] != tag { // for numbers up to 15
 		return false
@@ -128,7 +127,7 @@ func (f *fields) number() uint64 {
 	return v
 }
 
-// varint returns zero for a field that is not there.
+// varint returns zero for a missing field.
 func (f *fields) varint(num protowire.Number) uint64 {
 	if !f.next(num, protowire.VarintType) {
 		return 0
@@ -136,7 +135,7 @@ func (f *fields) varint(num protowire.Number) uint64 {
 	return f.number()
 }
 
-// bytes returns nil for a field that is not there; they alias the message.
+// bytes returns nil for a missing field. The result aliases the message.
 func (f *fields) bytes(num protowire.Number) []byte {
 	if !f.next(num, protowire.BytesType) {
 		return nil
@@ -164,8 +163,7 @@ func (o *Order) check() error {
 	return nil
 }
 
-// CheckMethod refuses what is not "module.method" in lower-case letters,
-// digits and underscores.
+// CheckMethod checks that s is "module.method" in lower-case letters, digits and underscores.
 func CheckMethod(s string) error {
 	module, method, ok := strings.Cut(s, ".")
 	if !ok || len(s) > MaxMethod || !word(module) || !word(method) {
@@ -183,9 +181,8 @@ func word(s string) bool {
 	return s != ""
 }
 
-// CheckTime says whether a call may start at now on a machine whose clock is
-// allowed to differ by Tolerance. The error is an *Error: ClockSkew names the
-// difference, Expired that the time is over.
+// CheckTime checks that a call may start at now, allowing the clock to differ by Tolerance. The error is
+// an *Error: ClockSkew if now is too early, Expired if it is too late.
 func (o *Order) CheckTime(now time.Time) error {
 	if early := o.NotBefore.Sub(now); early > Tolerance {
 		return Errorf(ClockSkew, "the order is valid from %s and this clock shows %s: it is %s behind the operator's; at most %s is allowed",
@@ -202,14 +199,14 @@ func (o *Order) CheckTime(now time.Time) error {
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// Signed is an order with what proves whose it is.
+// Signed is an order with its signature and the signer's certificate.
 type Signed struct {
 	Order     []byte // Order.Marshal
 	Signature []byte // ECDSA P-256, ASN.1
 	Cert      []byte // the operator's certificate, DER
 }
 
-// Sign signs an order with an operator's key, whose certificate (DER) travels along.
+// Sign signs an order with an operator's key and attaches the certificate (DER).
 func Sign(o *Order, key crypto.Signer, cert []byte) (Signed, error) {
 	if err := o.check(); err != nil {
 		return Signed{}, err
@@ -223,7 +220,7 @@ func Sign(o *Order, key crypto.Signer, cert []byte) (Signed, error) {
 	return Signed{Order: b, Signature: sig, Cert: cert}, nil
 }
 
-// VerifySignature checks the signature alone; whose key it is, is for pki to say.
+// VerifySignature checks only the signature. Package pki checks who owns the key.
 func VerifySignature(pub *ecdsa.PublicKey, order, signature []byte) error {
 	sum := signedSum(order)
 	if !ecdsa.VerifyASN1(pub, sum[:], signature) {

@@ -5,16 +5,15 @@ import (
 	"time"
 )
 
-// Status is what became of one call when its job is closed: each targeted
-// machine has exactly one.
+// Status is the outcome of one call in a closed job. Each targeted machine has exactly one.
 type Status uint32
 
 // The statuses, in the order of the accounting identity
 // answered + failed + unreachable + skipped = targeted.
 const (
 	Answered    Status = 1 // the method succeeded
-	DidFail     Status = 2 // the method's error, denied, clock skew, unknown, time-out after start
-	Unreachable Status = 3 // no session, no answer, a name nobody knows
+	DidFail     Status = 2 // the method's error, denied, clock skew, unknown, timeout after start
+	Unreachable Status = 3 // no session, no answer, unknown name
 	Skipped     Status = 4 // it never ran: cancelled, expired, stage not started
 )
 
@@ -33,7 +32,7 @@ func (s Status) String() string {
 	return fmt.Sprintf("status %d", uint32(s))
 }
 
-// StatusOf says how a call that ended with c is counted.
+// StatusOf returns the status of a call that ended with c.
 func StatusOf(c Code) Status {
 	switch c {
 	case OK:
@@ -47,7 +46,7 @@ func StatusOf(c Code) Status {
 	}
 }
 
-// State is how far one call has come. It only moves forward.
+// State is the progress of one call. It only moves forward.
 type State uint32
 
 // The states of a call at the overlord.
@@ -57,10 +56,10 @@ const (
 	Received State = 3 // the minion has it and will decide
 	Started  State = 4 // the method runs
 	Finished State = 5 // its result, or the reason for its absence, is known
-	Stored   State = 6 // and durable
+	Stored   State = 6 // the result is durable
 )
 
-// Result is what one machine answered, or why it did not.
+// Result is one machine's answer, or the reason why there is none.
 type Result struct {
 	Machine string
 	Code    Code
@@ -70,7 +69,7 @@ type Result struct {
 	Took    time.Duration // at the minion; zero when it never ran
 }
 
-// Status is how the result is counted. A call that ran is neither skipped nor unreachable.
+// Status returns how the result is counted. A call that ran is neither skipped nor unreachable.
 func (r Result) Status() Status {
 	if r.Took > 0 && (r.Code == Cancelled || r.Code == Busy || r.Code == Unavailable) {
 		return DidFail
@@ -97,5 +96,5 @@ func (c *Counts) Add(s Status, n int) {
 	}
 }
 
-// Done is the number of machines whose status is known.
+// Done returns the number of machines whose status is known.
 func (c Counts) Done() int { return c.Answered + c.Failed + c.Unreachable + c.Skipped }
