@@ -20,7 +20,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// checkpointsFile is beside the contexts: what this user has seen of each audit log.
+// checkpointsFile, beside the contexts, holds this user's newest checkpoint of each audit log.
 const checkpointsFile = "checkpoints"
 
 // Root returns the root certificate of the fleet: the context's, or the one in
@@ -40,12 +40,10 @@ func (c *Conn) Root() (*x509.Certificate, error) {
 	return certs[0], nil
 }
 
-// AuditHead asks for the newest checkpoint of the audit log, checks that it is
-// signed by a log key that the fleet's root certified, and that it continues
-// the one that this user has seen before; then it is remembered, beside the
-// contexts in dir. before is what was remembered, with size 0 when nothing
-// was. An overlord that was rolled back, or shows different logs to different
-// people, is an error with the code AuditRefused.
+// AuditHead fetches the newest checkpoint of the audit log and stores it in dir, beside the contexts. The
+// checkpoint must be signed by a log key that the fleet's root certified, and must continue before, the
+// one that this user saw last (size 0 if none). If the overlord was rolled back, or shows different logs
+// to different people, the error has the code AuditRefused.
 func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Checkpoint, err error) {
 	root, err := c.Root()
 	if err != nil {
@@ -106,7 +104,7 @@ func readMemories(d *pki.Dir) (audit.Memories, error) {
 	return m, nil
 }
 
-// auditTrust opens the statements of a root as package audit wants them.
+// auditTrust returns an audit.Trust that verifies statements against root.
 func auditTrust(root *x509.Certificate) audit.Trust {
 	return audit.Trust{
 		LogKey: func(signed []byte) (string, string, ed25519.PublicKey, error) {

@@ -20,80 +20,72 @@ import (
 )
 
 const (
-	// DefaultTimeout is how long a method may run when neither the caller nor
-	// the method's schema says.
+	// DefaultTimeout applies to a method if neither the caller nor its schema sets a timeout.
 	DefaultTimeout = time.Minute
-	// OrderLife is how long after its making an order may still start.
+	// OrderLife is how long after its creation an order may still start.
 	OrderLife = time.Hour
 	// DefaultPing is how long Ping waits for answers.
 	DefaultPing = 5 * time.Second
 )
 
-// Options say how a client reaches the overlord and what it asks for.
+// Options configure how a client reaches the overlord and gives its orders.
 type Options struct {
-	Endpoint // where the overlord is; zero: found as Dial says
+	Endpoint // the overlord's location; zero: the defaults of Dial
 
 	Exclude string        // expression of machines to leave out; empty: none
-	Limit   int           // refuse more machines than this, after all that narrows the target; zero: no limit
+	Limit   int           // refuse more machines than this, counted after all filters; zero: no limit
 	Timeout time.Duration // of each call once it runs, and of a ping; zero: the method's own, else DefaultTimeout; negative: none
-	Stream  bool          // live output is wanted as events of the job
+	Stream  bool          // deliver live output as events of the job
 
-	// Where is a condition in CEL over facts, groups and name (package where): of
-	// the target's machines only those that fit count. Empty: none.
+	// Where is a CEL condition over facts, groups and name (package where). Only the target's machines
+	// that match it count. Empty: no condition.
 	Where string
-	// Narrow makes only machines of Among count: names, in any order, of which
-	// one that the target covers, be it by a glob, and that nobody knows is
-	// reported.
+	// Narrow restricts the target to the names in Among, which need not be sorted. An unknown name in
+	// Among is reported if the target covers it, even by a glob.
 	Narrow bool
 	Among  []string
-	// Rerun is a job's id, or enough of its beginning or end: only machines count that
-	// did not answer it. The job must be closed. Empty: none.
+	// Rerun restricts the target to the machines that did not answer a closed job. It is the job's id, or
+	// a unique prefix or suffix. Empty: no restriction.
 	Rerun string
-	// Sample takes only some of the machines that are left after all of these; its
-	// zero value takes all.
+	// Sample picks some of the machines that pass the filters above. The zero value picks all.
 	Sample Sample
 
-	// Delegate gives orders by the map: the target names machines below any number
-	// of sub-overlords as if they were directly below the overlord, and no other
-	// ones. There is no ping by the map.
+	// Delegate routes orders by the map. The target then matches only machines in the map, however many
+	// sub-overlords they are behind. Ping does not support it.
 	Delegate bool
-	// MapFile is a map's file of this machine (dominion map build --map FILE) to go
-	// by, read for each order; its names travel along. Only with Delegate; empty:
-	// the overlord's own map.
+	// MapFile is a local map file (dominion map build --map FILE) to route by. It is read for each order
+	// and sent with it. It requires Delegate. Empty: the overlord's own map.
 	MapFile string
-	// OnResolve is told what the target names, before anything is signed. Nil: nobody is.
+	// OnResolve receives the resolved target before anything is signed. It may be nil.
 	OnResolve func(Resolved)
 
-	// Wait makes machines that are away get the call when they are back, until
-	// the order expires after that time, at most call.MaxLife. Zero: machines
-	// that are away are unreachable at once, and the order expires after OrderLife.
+	// Wait is how long the order waits for offline machines to come back, at most call.MaxLife. Then it
+	// expires. Zero: offline machines are unreachable at once, and the order expires after OrderLife.
 	Wait time.Duration
-	// Rollout divides the machines into stages (package rollout); its zero value has all
-	// of them called at once. It excludes Wait, and the order expires after rollout.Life.
+	// Rollout divides the machines into stages (package rollout); the zero value calls all at once. It
+	// cannot be combined with Wait. An order with stages expires after rollout.Life.
 	Rollout rollout.Rules
-	// Reconnect is how long a job's broken connection is tried again without
-	// news; zero means DefaultReconnect, negative not at all.
+	// Reconnect is how long a job retries a broken connection without progress. Zero means
+	// DefaultReconnect; a negative value disables retries.
 	Reconnect time.Duration
 
-	// Confirmed is the number of machines that the user knowingly orders
-	// something of. Another number than the target's is an error with the code
-	// Unconfirmed, and nothing is sent. Zero: nobody was asked.
+	// Confirmed is the number of machines that the user confirmed; zero: the user was not asked. If it
+	// differs from the target's count, nothing is sent, and the error has the code Unconfirmed.
 	Confirmed int
-	// Confirm is asked for that number when the overlord's guard wants it and
-	// Confirmed is zero. Nil: the order is refused with the code Unconfirmed.
+	// Confirm supplies that number if the overlord's guard requires it and Confirmed is zero. If Confirm
+	// is nil, such an order is refused with the code Unconfirmed.
 	Confirm func(context.Context, Guarded) (int, error)
 
-	// Comment stands beside the order in jobs and logs; at most call.MaxComment bytes.
+	// Comment appears with the order in jobs and logs; at most call.MaxComment bytes.
 	Comment string
 	// Private keeps the arguments out of jobs and logs. Only their digest stays.
 	Private bool
-	// At is when the order starts, at most call.MaxAhead from now; zero: at once. Machines that
-	// are away then may start it within Wait, or within OrderLife.
+	// At is when the order starts, at most call.MaxAhead from now; zero: at once. Machines that are
+	// offline then may start it within Wait, or within OrderLife.
 	At time.Time
 }
 
-// Client gives orders to one target through one overlord. It may be used by
-// several goroutines.
+// Client gives orders to one target through one overlord. It is safe for concurrent use.
 type Client struct {
 	conn   *Conn
 	owned  bool
@@ -120,8 +112,8 @@ func New(ctx context.Context, target string, opt Options) (*Client, error) {
 	return c, nil
 }
 
-// Target makes a client on a connection that is already there; the endpoint in
-// opt is not looked at, and closing the client leaves the connection open.
+// Target returns a client on an existing connection. It ignores opt.Endpoint, and closing the client
+// leaves the connection open.
 func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	cl := &Client{conn: c, target: expr, opt: opt}
 	var err error
@@ -159,7 +151,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	return cl, nil
 }
 
-// Close lets go of the connection if New made it. Jobs being read end.
+// Close closes the connection if New opened it. That ends the jobs being read.
 func (c *Client) Close() error {
 	if !c.owned {
 		return nil
@@ -167,33 +159,33 @@ func (c *Client) Close() error {
 	return c.conn.Close()
 }
 
-// Resolved is what a target names now.
+// Resolved lists the machines that a target currently matches.
 type Resolved struct {
-	Names      []string // machines that are known, sorted
-	Unknown    []string // names written out in the target that nobody knows, sorted
-	UsesGroups bool     // a group was named, or there is a condition: nobody but the overlord can check Names
-	Guard      int      // a change on more machines than this must be confirmed, as every destroy must
+	Names      []string // known machines, sorted
+	Unknown    []string // literal names in the target that the overlord does not know, sorted
+	UsesGroups bool     // there is a group or a condition, so only the overlord can check Names
+	Guard      int      // a change on more machines than this needs confirmation; a destroy always does
 
-	// With Options.Delegate alone, both sorted: machines that the target names and
-	// that are not routed, because others with another key bear their names; and
-	// sub-overlords that did not say who is in the groups that the target names.
+	// Set only with Options.Delegate, and sorted. Conflicts are matching machines that are not routed,
+	// because a machine with another key has the same name. Silent are the sub-overlords that did not
+	// report their members of the target's groups.
 	Conflicts, Silent []string
 
-	// Unjudged are the machines that the target names and of which nobody could say
-	// whether they fit Options.Where, mostly for want of facts; sorted. They are left out.
+	// Unjudged are matching machines for which Options.Where could not be evaluated, usually because facts
+	// are missing. They are sorted, and left out of Names.
 	Unjudged []string
-	// Drawn is how many machines Options.Sample was drawn from; zero: there was none.
+	// Drawn is how many machines Options.Sample was drawn from; zero without a sample.
 	Drawn int
 
-	// Hints say for people what unknown names may mean, and what the target leaves out.
+	// Hints are readable notes on what unknown names may mean, and on what the target leaves out.
 	Hints []string
 
 	plan plan
 }
 
-// Resolve asks the overlord which machines the target names and checks the
-// answer as far as the expression alone allows. It is an error with the code
-// NoMatch when there is neither a machine nor an unknown name.
+// Resolve asks the overlord which machines the target matches, and checks the answer as far as the
+// expression alone allows. If there is neither a machine nor an unknown name, the error has the code
+// NoMatch.
 func (c *Client) Resolve(ctx context.Context) (Resolved, error) {
 	p, err := c.plan()
 	if err != nil {
@@ -256,9 +248,8 @@ func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
 	}
 }
 
-// check holds the overlord's answer against the expression: no machine is
-// signed for that the operator did not name. Only the parts without groups can
-// be checked here.
+// check compares the overlord's answer with the expression, so that no order is signed for a machine that
+// the operator did not name. It can check only expressions without groups.
 func (c *Client) check(names []string, n narrowing) error {
 	if n.on {
 		if extra := without(names, n.names); len(extra) > 0 {
@@ -286,7 +277,7 @@ func (c *Client) check(names []string, n narrowing) error {
 	return nil
 }
 
-// without returns the sorted names that are not in the sorted some.
+// without returns the names that are not in some. Both lists must be sorted.
 func without(names, some []string) []string {
 	var out []string
 	for _, n := range names {
@@ -297,18 +288,16 @@ func without(names, some []string) []string {
 	return out
 }
 
-// Call orders method with args of every machine the target names now, and
-// returns when the overlord has taken the job over. args is a value that
-// encoding/json makes an object of; nil is the object without fields, and
-// json.RawMessage is sent as it is, at most 512 KiB. The arguments are checked
-// against the method's schema before anything is sent; then the error has the
-// code Invalid, or NotFound when there is no such method.
+// Call runs method on every machine that the target currently matches, and returns once the overlord has
+// accepted the job. args must encode to a JSON object of at most 512 KiB; nil means {}, and a
+// json.RawMessage is sent as it is. Call checks args against the method's schema before it sends anything.
+// The error has the code Invalid if they do not fit, and NotFound if there is no such method.
 //
-// When the guard wants a confirmed number of machines, Options.Confirm gives it.
+// If the guard requires a confirmed number of machines, Call asks Options.Confirm.
 //
-// When ctx ends the job's events end, and the job goes on; Job.Cancel stops it.
-// When the connection breaks before the overlord has taken the order, the job is
-// returned all the same: its events send the very same order again.
+// The end of ctx ends the job's events, but not the job; Job.Cancel stops it. If the connection breaks
+// before the overlord has accepted the order, Call still returns the job, and reading its events resends
+// the same order.
 func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error) {
 	raw, err := encodeArgs(args)
 	if err != nil {
@@ -361,7 +350,6 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	return job, nil
 }
 
-// newJob makes a job that awaits these machines.
 func newJob(conn *Conn, names, unknown []string) *Job {
 	j := &Job{Names: names, Unknown: unknown, conn: conn, awaited: make(map[string]struct{}, len(names)+len(unknown))}
 	for _, list := range [][]string{names, unknown} {
@@ -373,7 +361,7 @@ func newJob(conn *Conn, names, unknown []string) *Job {
 	return j
 }
 
-// order signs for exactly the resolved machines.
+// order signs an order for exactly the resolved machines.
 func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*apipb.CallRequest, call.JobID, error) {
 	key, cert, err := c.conn.Signer()
 	if err != nil {
@@ -405,8 +393,8 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	}, o.Job, nil
 }
 
-// outlives refuses to let machines wait for an order that they would refuse: the certificate
-// that signed it has to be valid when it starts. One that is renewed in time always is.
+// outlives returns an error if the certificate expires before until. Machines would wait for the order and
+// then refuse it, because the certificate must be valid when a call starts. Timely renewal prevents this.
 func outlives(cert []byte, until time.Time) error {
 	leaf, err := x509.ParseCertificate(cert)
 	if err != nil {
@@ -419,7 +407,7 @@ func outlives(cert []byte, until time.Time) error {
 	return nil
 }
 
-// timeout is how long each call may run; zero: without limit.
+// timeout returns how long each call may run; zero means no limit.
 func (c *Client) timeout(s module.Schema) time.Duration {
 	switch {
 	case c.opt.Timeout < 0:

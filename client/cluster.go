@@ -13,27 +13,24 @@ import (
 	"dominion/call"
 )
 
-// maxClusterFile is the size of the largest configuration that is sent or taken,
-// in bytes.
+// maxClusterFile limits the size of an imported or exported configuration, in bytes.
 const maxClusterFile = 64 << 20
 
-// ImportOptions are for ImportCluster; every zero value is usable.
+// ImportOptions configure ImportCluster. The zero value works.
 type ImportOptions struct {
-	Replace bool   // what is there
-	Key     []byte // HMAC key of confd, at most 4 KiB, every byte of its file; empty: the one that is there, or a new one
+	Replace bool   // overwrite an existing cluster
+	Key     []byte // confd's HMAC key, the whole file, at most 4 KiB; empty: keep the current key, or create one
 }
 
-// ClusterVersion says which version of the cluster data is in force after a
-// change.
+// ClusterVersion identifies the version of the cluster data after a change.
 type ClusterVersion struct {
 	Serial  uint64
-	Changed bool   // it is a new one
-	Note    string // for people; empty: nothing to add
+	Changed bool   // the change created a new version
+	Note    string // readable remark, or empty
 }
 
-// ImportCluster makes a Ganeti config.data the cluster data. A cluster that is
-// there is only replaced when opt says so; otherwise the error has the code
-// Conflict.
+// ImportCluster imports a Ganeti config.data as the cluster data. If a cluster exists and opt.Replace is
+// not set, the error has the code Conflict.
 func (c *Conn) ImportCluster(ctx context.Context, config []byte, opt ImportOptions) (ClusterVersion, error) {
 	if len(config) > maxClusterFile {
 		return ClusterVersion{}, call.Errorf(call.Invalid, "a configuration of %d bytes; at most %d are taken", len(config), maxClusterFile)
@@ -54,8 +51,7 @@ func (c *Conn) ImportCluster(ctx context.Context, config []byte, opt ImportOptio
 	return ClusterVersion{Serial: m.GetSerial(), Changed: m.GetChanged(), Note: m.GetNote()}, nil
 }
 
-// ExportCluster returns the cluster data as a Ganeti config.data, and their serial.
-// DRBD secrets are in it.
+// ExportCluster returns the cluster data as a Ganeti config.data, including DRBD secrets, and its serial.
 func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64, err error) {
 	resp, err := c.Cluster.Export(ctx, connect.NewRequest(&apipb.ClusterExportRequest{}))
 	if err != nil {
@@ -75,8 +71,7 @@ func (c *Conn) ExportCluster(ctx context.Context) (config []byte, serial uint64,
 	return config, resp.Msg.GetSerial(), nil
 }
 
-// ClusterKey returns the HMAC key of confd: every byte counts. Who has it can ask,
-// and can forge answers.
+// ClusterKey returns confd's HMAC key; do not trim it. Anyone with the key can query and forge answers.
 func (c *Conn) ClusterKey(ctx context.Context) ([]byte, error) {
 	resp, err := c.Cluster.ShowKey(ctx, connect.NewRequest(&apipb.ClusterShowKeyRequest{}))
 	if err != nil {

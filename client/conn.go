@@ -27,40 +27,39 @@ import (
 )
 
 const (
-	// DefaultState is the state directory of an overlord that names none.
+	// DefaultState is an overlord's default state directory.
 	DefaultState = "/var/lib/dominion/overlord"
 	// Socket is the name of the overlord's socket in its state directory.
 	Socket = "overlord.sock"
 
-	maxMessage = 64 << 20 // bytes of one message of the overlord; a million names fold to less
-	maxURL     = 8 << 10  // bytes of a question that is asked with GET; a longer one is a POST
+	maxMessage = 64 << 20 // bytes of one message from the overlord; a million names fold to less
+	maxURL     = 8 << 10  // bytes of a GET request's URL; a longer request uses POST
 	dialWait   = 10 * time.Second
-	alertWait  = 2 * time.Second // for a server to say why it refuses us
+	alertWait  = 2 * time.Second // for the TLS alert of a server that refuses us
 
-	pingAfter = 20 * time.Second // of silence on a TLS connection, then it is asked for a sign of life
-	pingWait  = 15 * time.Second // for that sign
+	pingAfter = 20 * time.Second // idle time before an HTTP/2 ping
+	pingWait  = 15 * time.Second // for the ping's reply
 )
 
-// Endpoint says where an overlord is. With State the overlord is on this host;
-// with Overlord or Context it is reached with an operator's context; with none
-// of them Dial takes the socket in DefaultState if this user can see it, and
+// Endpoint locates an overlord. State selects one on this host. Overlord or Context selects one through an
+// operator's context. With none of them, Dial uses the socket in DefaultState if this user can see it, and
 // otherwise the current context.
 type Endpoint struct {
 	State    string // state directory of an overlord on this host
-	Overlord string // host:port; the context is the one for that address unless Context names it
+	Overlord string // host:port; also selects the context, unless Context is set
 	Context  string // name of an operator's context
 	Contexts string // directory of the contexts; empty: ContextsDir()
 }
 
-// Conn is a connection to an overlord's API. The services answer with
-// *call.Error. It may be used by several goroutines.
+// Conn is a connection to an overlord's API. The services return *call.Error. It is safe for concurrent
+// use.
 type Conn struct {
 	Fleet apipbconnect.FleetServiceClient
 	Admin apipbconnect.AdminServiceClient
 	Audit apipbconnect.AuditServiceClient
 	Maps  apipbconnect.MapServiceClient
-	// Cluster changes the data that candidates answer confd queries from;
-	// ImportCluster, ExportCluster and ClusterKey are easier for what they do.
+	// Cluster changes the data from which candidates answer confd queries. ImportCluster, ExportCluster
+	// and ClusterKey wrap some of its methods.
 	Cluster apipbconnect.ClusterServiceClient
 	Nodes   apipbconnect.NodeServiceClient
 	Events  apipbconnect.EventServiceClient
@@ -68,29 +67,28 @@ type Conn struct {
 	History apipbconnect.HistoryServiceClient
 
 	where   string
-	state   string     // not empty: over the socket in it
-	context *Context   // not nil: with an operator's context
+	state   string     // set if connected through the socket in this directory
+	context *Context   // set if connected with an operator's context
 	trust   *pki.Trust // of the context
 	renewal renewal    // of the context's certificate
 
 	transports *transports
-	client     *http.Client // for what is no service
-	base       string       // of its requests
+	client     *http.Client // for plain HTTP requests
+	base       string       // base URL of those requests
 
 	timeouts *timeouts // not changed once the connection is used
 
 	mu         sync.Mutex
 	warning    string
-	prefetched *prefetched                // nil: there is none
-	learnt     map[string]bool            // modules and methods whose schemas were asked for
+	prefetched *prefetched                // may be nil
+	learnt     map[string]bool            // modules and methods whose schemas were requested
 	schemas    map[string]module.Schema   // by method
-	versions   map[string][]module.Schema // of the methods of sites, those that most machines have first
+	versions   map[string][]module.Schema // of site methods, the most common version first
 }
 
-// Dial finds the overlord and prepares to speak to it. Over a context it
-// renews the operator's certificate when two thirds of its life are over, then and
-// for as long as the connection lives; that the overlord answers is otherwise known
-// only with the first question.
+// Dial finds the overlord and prepares a connection. With an operator's context, it renews the certificate
+// once two thirds of its life are over, now and until Close. Unless a renewal is due, Dial sends nothing,
+// so only the first request shows whether the overlord answers.
 func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 	c, err := open(e)
 	if err != nil {
@@ -106,7 +104,7 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 	return c, nil
 }
 
-// open decides between socket and context.
+// open chooses between the socket and a context.
 func open(e Endpoint) (*Conn, error) {
 	if e.State != "" && (e.Overlord != "" || e.Context != "") {
 		return nil, call.Errorf(call.Invalid, "a state directory and an overlord's address were both given; the socket in the state directory needs no address")
@@ -126,7 +124,7 @@ func open(e Endpoint) (*Conn, error) {
 	oc, err := FindContext(dir, e.Context, e.Overlord)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && e.Overlord == "" && e.Context == "":
-		return openSocket(DefaultState), nil // its error names the socket that is missing
+		return openSocket(DefaultState), nil // its error names the missing socket
 	case err != nil:
 		return nil, err
 	}
@@ -140,8 +138,8 @@ func (e Endpoint) contexts() (string, error) {
 	return ContextsDir()
 }
 
-// openSocket speaks HTTP/1.1 over the overlord's socket: calls only stream
-// towards us, and every stream has a connection to itself.
+// openSocket uses HTTP/1.1 over the overlord's socket. That is enough, because only responses stream, and
+// each stream gets its own connection.
 func openSocket(state string) *Conn {
 	path := filepath.Join(state, Socket)
 	var d net.Dialer
@@ -170,8 +168,8 @@ func socketError(path string, err error) error {
 	return call.Errorf(call.Unavailable, "no overlord answers at %s (%v); start it with: dominion overlord", path, err)
 }
 
-// openContext speaks TLS 1.3 with the operator's certificate. Host names are
-// not looked at: the server is an overlord under the pinned root or refused.
+// openContext uses TLS 1.3 with the operator's certificate. It ignores host names: the server must be an
+// overlord under the pinned root.
 func openContext(oc *Context) (*Conn, error) {
 	trust, err := oc.load()
 	if err != nil {
@@ -193,7 +191,7 @@ func openContext(oc *Context) (*Conn, error) {
 		TLSHandshakeTimeout: dialWait,
 		ForceAttemptHTTP2:   true,
 		DisableCompression:  true,
-		// An overlord whose process is stopped keeps its connections.
+		// The connections of a stopped process stay open, so only a ping detects it.
 		HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait},
 	}
 	first, _, several := strings.Cut(oc.Overlord, ",")
@@ -207,9 +205,8 @@ func openContext(oc *Context) (*Conn, error) {
 	}), nil
 }
 
-// readAlert connects and sends nothing, so that what the server says about our
-// certificate is not lost: with HTTP/2 a server speaks first. Its error is nil
-// when the server is content, or slow.
+// readAlert connects and sends nothing, so that the server's TLS alert about our certificate is not lost.
+// In HTTP/2 the server speaks first. It returns nil if the server accepts us, or is slow.
 func readAlert(ctx context.Context, addr string, cfg *tls.Config) error {
 	ctx, cancel := context.WithTimeout(ctx, alertWait)
 	defer cancel()
@@ -254,7 +251,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	return c
 }
 
-// Where names the overlord for people: the path of its socket, or its address.
+// Where returns the overlord's socket path or address, for messages.
 func (c *Conn) Where() string { return c.where }
 
 // Local reports whether the overlord is on this host and reached by its socket.
@@ -269,8 +266,8 @@ func (c *Conn) Close() error {
 	return nil
 }
 
-// Warning says what did not work and can wait, such as the renewal of a
-// certificate that is still valid; empty: nothing.
+// Warning describes a failure that is not urgent, such as that of renewing a certificate that is still
+// valid. It is empty if there is none.
 func (c *Conn) Warning() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -298,7 +295,7 @@ func (c *Conn) Signer() (crypto.Signer, []byte, error) {
 		if try == lockTries {
 			return nil, nil, fmt.Errorf("the local operator's key in %s does not belong to its certificate", c.state)
 		}
-		time.Sleep(lockWait) // the overlord writes one after the other when it renews them
+		time.Sleep(lockWait) // a renewal writes the two files one after the other
 	}
 }
 

@@ -25,31 +25,30 @@ import (
 	"dominion/internal/pki"
 )
 
-// DefaultPort is the overlord's port when an address names none.
+// DefaultPort is the overlord's port if an address has none.
 const DefaultPort = "51235"
 
 // The files of a context's directory.
 const (
 	keyFile     = "key.pem"     // PKCS#8, 0600
-	newKeyFile  = "key.new.pem" // of a login that is not finished
+	newKeyFile  = "key.new.pem" // of an unfinished login
 	certFile    = "cert.pem"    // the operator's certificate, then the root's
 	rootFile    = "root.crt"
 	configFile  = "config.yaml"
-	currentFile = "current" // beside the contexts: the name of the one in use
+	currentFile = "current" // beside the contexts; names the current one
 )
 
-// Context is an operator's identity towards one fleet, kept in a directory of
-// its own below ContextsDir.
+// Context is an operator's identity in one fleet. Each has its own directory below ContextsDir.
 type Context struct {
 	Name     string // of the directory
 	Overlord string // host:port
 	Pin      string // of the fleet's root
 	Operator string // name in the certificate
 
-	dir  string // its directory
-	home string // host:port that its directory names: where its certificate is renewed
+	dir  string
+	home string // host:port from config.yaml, where the certificate is renewed
 
-	mu   sync.Mutex // covers cert
+	mu   sync.Mutex // guards cert
 	cert tls.Certificate
 }
 
@@ -60,8 +59,8 @@ type contextConfig struct {
 	Operator string `yaml:"operator"` // name in the operator's certificate
 }
 
-// ContextsDir is where contexts live unless an Endpoint says otherwise:
-// "dominion" in the user's configuration directory, ~/.config by default.
+// ContextsDir returns the default directory of contexts: "dominion" in the user's configuration directory,
+// usually ~/.config. An Endpoint can override it.
 func ContextsDir() (string, error) {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -70,8 +69,8 @@ func ContextsDir() (string, error) {
 	return filepath.Join(dir, "dominion"), nil
 }
 
-// Address completes an overlord's address with the default port and checks it. Those of an
-// overlord with several hosts have commas between them.
+// Address checks an overlord's address and adds the default port. Commas separate the addresses of an
+// overlord with several hosts.
 func Address(s string) (string, error) {
 	addrs := strings.Split(s, ",")
 	for i, a := range addrs {
@@ -94,7 +93,7 @@ func address(s string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// hostOK takes IP addresses and what may be a host's name.
+// hostOK accepts IP addresses and plausible host names.
 func hostOK(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
@@ -105,10 +104,9 @@ func hostOK(host string) bool {
 	return host != "" && strings.IndexFunc(host, odd) < 0
 }
 
-// FindContext reads the context called name; without a name the one whose
-// overlord is at addr, and without either the current one. addr beside a name
-// stands for the address that the context keeps. The error wraps
-// fs.ErrNotExist when there is no such context.
+// FindContext reads the context called name. Without a name, it finds the context whose overlord is at
+// addr; without either, the current one. With both, addr overrides the context's address. The error wraps
+// fs.ErrNotExist if there is no such context.
 func FindContext(dir, name, addr string) (*Context, error) {
 	if addr != "" {
 		var err error
@@ -141,13 +139,13 @@ type missingError struct{ err *call.Error }
 func (e *missingError) Error() string   { return e.err.Error() }
 func (e *missingError) Unwrap() []error { return []error{e.err, fs.ErrNotExist} }
 
-// contextFor finds the context of an address, the current one first.
+// contextFor finds a context for an address, and prefers the current one.
 func contextFor(dir, current, addr string) (*Context, error) {
 	names, err := Contexts(dir)
 	if err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(names, func(a, b string) int { // the current one first
+	slices.SortStableFunc(names, func(a, b string) int {
 		return cmp.Compare(fmt.Sprint(a != current), fmt.Sprint(b != current))
 	})
 	for _, n := range names {
@@ -159,8 +157,7 @@ func contextFor(dir, current, addr string) (*Context, error) {
 		"no context in %s is for the overlord at %s; make one with: dominion login --overlord %s --pin PIN NAME; with --context NAME one of another overlord of the same fleet is used", dir, addr, addr)}
 }
 
-// Contexts lists the names of the contexts in dir, sorted; none when there is
-// no such directory.
+// Contexts returns the sorted names of the contexts in dir, or none if dir does not exist.
 func Contexts(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -226,8 +223,8 @@ func readContext(dir, name string) (*Context, error) {
 	return c, nil
 }
 
-// load reads key and certificate and checks that they belong together and to
-// the context. The trust it gives is held to the context's root.
+// load reads the key and certificate, and checks that they belong together and to the context. The
+// returned trust accepts only the context's root.
 func (c *Context) load() (*pki.Trust, error) {
 	wrap := func(err error) error {
 		return fmt.Errorf("read context %s: %w; dominion login makes it anew", c.Name, err)
@@ -262,9 +259,9 @@ func (c *Context) load() (*pki.Trust, error) {
 	return trust, nil
 }
 
-// set takes a chain for the context's key into use.
+// set verifies a chain for the context's key and starts to use it.
 func (c *Context) set(trust *pki.Trust, key *ecdsa.PrivateKey, chain []*x509.Certificate) error {
-	v, err := trust.Verify(chain, time.Time{}) // dates are looked at by fresh, which can say what to do
+	v, err := trust.Verify(chain, time.Time{}) // fresh checks the dates, and gives better advice
 	if err != nil {
 		return err
 	}
@@ -307,7 +304,7 @@ func readCerts(d *pki.Dir, name string) ([]*x509.Certificate, error) {
 	return certs, nil
 }
 
-// readFile reads one file of a directory that may not be there.
+// readFile reads one file of a directory that may not exist.
 func readFile(dir, name string) ([]byte, error) {
 	if _, err := os.Stat(dir); err != nil { // OpenDir would make it
 		return nil, err
@@ -320,7 +317,6 @@ func readFile(dir, name string) ([]byte, error) {
 	return d.ReadFile(name)
 }
 
-// writeFile replaces one file of a directory.
 func writeFile(dir, name string, data []byte) error {
 	d, err := pki.OpenDir(dir)
 	if err != nil {

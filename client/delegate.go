@@ -14,13 +14,13 @@ import (
 	"dominion/target"
 )
 
-// plan is what an order goes by. The zero plan is the overlord's.
+// plan is the map that routes an order. The zero plan means the overlord's own map.
 type plan struct {
-	text []byte         // the map that travels along
-	m    delegation.Map // of text
+	text []byte         // the encoded map, sent with the order
+	m    delegation.Map // the same map, parsed
 }
 
-// plan reads the map's file that the options name.
+// plan reads Options.MapFile.
 func (c *Client) plan() (plan, error) {
 	if c.opt.MapFile == "" {
 		return plan{}, nil
@@ -39,8 +39,8 @@ func (c *Client) plan() (plan, error) {
 	return plan{text: text, m: m}, nil
 }
 
-// checkMapped holds the overlord's answer against the map's file: no machine is
-// signed for that the operator's own map does not know.
+// checkMapped compares the overlord's answer with the map file, so that no order is signed for a machine
+// that the operator's own map lacks.
 func (c *Client) checkMapped(r Resolved) error {
 	if r.plan.text == nil {
 		return nil
@@ -51,7 +51,7 @@ func (c *Client) checkMapped(r Resolved) error {
 	return nil
 }
 
-// kind is what a target names.
+// kind returns the noun that messages use for the target's machines.
 func (c *Client) kind() string {
 	if c.opt.Delegate {
 		return "machine of the map"
@@ -59,7 +59,7 @@ func (c *Client) kind() string {
 	return "minion"
 }
 
-// unreached returns the names that the target names and the order does not, sorted.
+// unreached returns the sorted names that the target matches but the order leaves out.
 func (r Resolved) unreached() []string {
 	if len(r.Conflicts) == 0 {
 		return r.Unknown
@@ -69,8 +69,7 @@ func (r Resolved) unreached() []string {
 	return slices.Compact(all)
 }
 
-// nobody returns the results of an order that is not given, since all that the
-// target names is unreachable.
+// nobody returns the results of an order that is not sent, because its whole target is unreachable.
 func (c *Client) nobody(r Resolved) []Event {
 	why := "no minion of this name is enrolled"
 	if c.opt.Delegate {
@@ -89,9 +88,9 @@ func (c *Client) nobody(r Resolved) []Event {
 	return out
 }
 
-// Routes returns the way of each of those machines by the map that the client's
-// orders go by. A sub-overlord that is away when an order is given is avoided, if
-// the map knows another way. Without a map the error has the code NotFound.
+// Routes returns the route to each machine, by the map that the client's orders use. An actual order
+// avoids an offline sub-overlord if the map has another route. Without a map the error has the code
+// NotFound.
 func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing, error) {
 	p, err := c.plan()
 	if err != nil {
@@ -107,8 +106,8 @@ func (c *Client) Routes(ctx context.Context, names []string) (delegation.Routing
 	return m.Index().Routes(names, nil), nil
 }
 
-// Delegates reports whether the overlord's configuration makes delegation the default
-// of the commands that give orders. Options are not changed by it.
+// Delegates reports whether the overlord's configuration makes commands delegate by default. That setting
+// does not affect Options.
 func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	c.mu.Lock()
 	p := c.prefetched

@@ -14,50 +14,41 @@
 //
 // # Where the overlord is
 //
-// On the overlord's own host root speaks through the socket in the overlord's
-// state directory and signs with the key kept there. From anywhere else an
-// operator uses a context, made by "dominion login": a key and certificate of
-// the operator's own, the overlord's address, and the root it is held to. The
-// server must present an overlord's certificate signed directly by that root;
-// a minion's certificate is refused.
+// On the overlord's own host, root uses the socket in the state directory and signs with the key
+// kept there. From anywhere else an operator uses a context, which "dominion login" creates. It
+// holds the operator's key and certificate, the overlord's address, and the pinned root. The server
+// must present an overlord's certificate signed directly by that root; a minion's is refused.
 //
 // # What is signed
 //
-// A target is resolved by the overlord first. The client then checks, for
-// every target without groups, that each machine the overlord named is one the
-// target names, and signs an order for exactly those machines. Names that the
-// operator wrote out and nobody knows are not signed; they are reported as
-// unreachable.
+// The overlord resolves the target first. If the target has no groups, the client checks that it
+// matches each machine in the answer. Then the client signs an order for exactly those machines.
+// Unknown literal names are not signed; they are reported as unreachable.
 //
 // # Machines behind sub-overlords
 //
-// With Options.Delegate the target names machines of the overlord's map (dominion map
-// build), or of the map in Options.MapFile, under however many overlords: the order
-// is signed once for all of them, goes down the tree, and its results come up as
-// they do without. Machines that are not in the map are not reached: one that the
-// target names is unreachable, and so is one whose name another machine bears, too
-// (Resolved.Conflicts). Groups are those of the overlord and of all below it; who of
-// them did not answer is in Resolved.Silent.
+// With Options.Delegate the target matches machines at any depth of the overlord's map (dominion
+// map build), or of the map in Options.MapFile. The order is signed once for all of them and goes
+// down the tree, and the results come back as usual. A named machine is unreachable if it is not in
+// the map, or if another machine has the same name (Resolved.Conflicts). Groups include those of
+// all sub-overlords; Resolved.Silent lists the sub-overlords that did not answer.
 //
-// # Jobs that go on
+// # Jobs outlive the client
 //
-// A job goes on at the overlord whatever becomes of the client. When the
-// connection breaks, the job's events wait until the overlord can be reached
-// again and go on where they were; an order that never arrived is sent again, the
-// same bytes, so that no machine can run it twice. Conn.Jobs lists jobs,
-// Conn.Watch follows one that was ordered before, Conn.CancelJob stops one.
+// A job continues at the overlord whatever happens to the client. If the connection breaks, the
+// events resume where they stopped once the overlord is reachable. An order that never arrived is
+// resent with the same bytes, so no machine can run it twice. Conn.Jobs lists jobs, Conn.Watch
+// follows an existing one, and Conn.CancelJob stops one.
 //
-// An order of a method that destroys, or changes many machines, must carry the
-// number of its machines, confirmed by a person: Options.Confirmed or
-// Options.Confirm.
+// If a method destroys, or changes many machines, a person must confirm the number of machines: see
+// Options.Confirmed and Options.Confirm.
 //
 // # Errors
 //
-// What the overlord refuses is a *call.Error; ask with call.CodeOf. A job that
-// some machines failed is not an error: its results say so.
+// A refusal by the overlord is a *call.Error; use call.CodeOf. A failure on some machines is not an
+// error: the job's results report it.
 //
-// An overlord that says nothing counts as a broken connection, with the code
-// Unavailable: after 45 s in which a job, a list or a verification waits for its
-// next message, 10 s after a ping's own time-out, and 30 s after a question whose
-// context has no deadline (30 minutes for audit recover, which reads the whole log).
+// A silent overlord counts as a broken connection, with the code Unavailable. A job, a list or a
+// verification waits 45 s for its next message, and a ping 10 s beyond its own timeout. A request
+// whose context has no deadline waits 30 s, or 30 minutes for audit recover, which reads the whole log.
 package client

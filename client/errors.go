@@ -15,14 +15,13 @@ import (
 	"dominion/internal/session"
 )
 
-// errorMapper turns what Connect reports into errors that keep their meaning.
+// errorMapper converts Connect's errors to *call.Error.
 type errorMapper struct {
-	where string // names the overlord, for people
-	// alert asks once more why a connection broke: what a server says when it
-	// refuses our certificate is lost when we were writing already. Nil: nobody
-	// is asked.
+	where string // the overlord, as messages name it
+	// alert reconnects to learn why a connection broke. A server's TLS alert about our certificate is lost
+	// if we were already writing. It may be nil.
 	alert func(context.Context) error
-	// timeouts are the connection's, so that a test can shorten it. Required.
+	// timeouts is shared with the Conn, so that a test can shorten them. Required.
 	timeouts *timeouts
 }
 
@@ -66,8 +65,8 @@ func (m errorMapper) WrapStreamingHandler(next connect.StreamingHandlerFunc) con
 	return next
 }
 
-// error gives the *call.Error that the overlord sent, or one that says why it
-// could not be asked. The context's own end stays what it is.
+// error returns the *call.Error that the overlord sent, or one that explains why the request failed. If
+// ctx has ended, it returns the cause unchanged.
 func (m errorMapper) error(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause
@@ -81,32 +80,30 @@ func (m errorMapper) error(ctx context.Context, err error) error {
 	return err
 }
 
-// lostPing is what net/http says when an HTTP/2 ping was not answered; the error
-// has no other mark.
+// lostPing is net/http's message for an unanswered HTTP/2 ping. Only its text identifies that error.
 const lostPing = "http2: client connection lost"
 
-// brokenError marks an error that says nothing about what was asked: the way to
-// the overlord broke, or nobody was there. Asking again may help.
+// brokenError marks a failure of the connection, not of the request. A retry may help.
 type brokenError struct{ err *call.Error }
 
 // Error returns the error's own text.
 func (e *brokenError) Error() string { return e.err.Error() }
 
-// Unwrap gives the error.
+// Unwrap returns the cause.
 func (e *brokenError) Unwrap() error { return e.err }
 
-// IsBroken reports whether the way to the overlord broke, so that asking again may help.
+// IsBroken reports whether the connection to the overlord failed, so that a retry may help.
 func IsBroken(err error) bool {
 	_, ok := errors.AsType[*brokenError](err)
 	return ok
 }
 
-// local explains an error that arose on this side: nothing listens, the
-// connection broke, the server's certificate is not an overlord's.
+// local explains a client-side error, such as a refused or broken connection, or a server certificate that
+// is not an overlord's.
 func (m errorMapper) local(ctx context.Context, ce *connect.Error) error {
 	e := m.explain(ctx, ce)
 	if e.Code == call.Denied || e.Code == call.Invalid || errors.Is(ce, pki.ErrUntrusted) {
-		return e // it would be the same the next time
+		return e // a retry would fail too
 	}
 	return &brokenError{e}
 }

@@ -28,48 +28,45 @@ import (
 	"dominion/internal/await"
 )
 
-// pathFiles is where an overlord takes files: see docs/files.md.
+// pathFiles is the overlord's upload endpoint; see docs/files.md.
 const pathFiles = "/files/v1/"
 
-// smallFile is the size up to which a file is read before it is sent, so that one
-// request is enough.
+// smallFile is the size up to which a file is always hashed before it is sent, which saves a request.
 const smallFile = 1 << 20
 
-// SendOptions say how a file, or a directory, is sent.
+// SendOptions configure Send.
 type SendOptions struct {
 	// Owner gives the copies the owners and modes of the source. Otherwise an existing file
 	// keeps both, a new file belongs to the agent's user, and none becomes setuid or setgid.
 	Owner bool
-	// Progress is told, from the goroutine that sends, how many bytes of how many are
-	// at the overlord. Nil: nobody is.
+	// Progress receives the bytes that the overlord has, and the total. The sending goroutine calls it. It
+	// may be nil.
 	Progress func(sent, all int64)
-	// Reconnect is how long a broken connection is tried again without a byte more;
-	// zero: DefaultReconnect.
+	// Reconnect is how long Send retries a broken connection without progress; zero: DefaultReconnect.
 	Reconnect time.Duration
 	// Unreadable receives the error of each file below a directory that cannot be read or
 	// keeps changing; Send leaves that file out. Nil: the first such error ends Send.
 	Unreadable func(error)
 }
 
-// Sent is a file, or a directory, that the overlord has, for an order of copy.put.
+// Sent is a file or directory uploaded to the overlord, ready for a copy.put order.
 type Sent struct {
 	Manifest     blob.Digest
 	ManifestSize int64
 	Files        int      // entries of the manifest
 	Bytes        int64    // of the files
-	LeftOut      []string // devices, sockets and the like, which are not sent, by their paths
+	LeftOut      []string // paths of the devices, sockets and the like that were skipped
 }
 
-// Send gives the overlord a file or what is in a directory, which is read once, and
-// goes on where it was when the connection broke. A file whose bytes the overlord has
-// already is not sent, but read; the overlord keeps them as long as there is room.
-// A file that grows is sent as it was when Send opened it.
+// Send uploads a file or a directory tree to the overlord, and resumes if the connection breaks. A file
+// that the overlord already has is only read, not sent; the overlord keeps files as long as it has room. A
+// file that grows is sent as it was when Send opened it.
 func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, error) {
 	if opt.Reconnect == 0 {
 		opt.Reconnect = DefaultReconnect
 	}
 	s := &sender{c: c, opt: opt, out: &Sent{}}
-	path, err := filepath.EvalSymlinks(path) // of what is named itself, a link is followed
+	path, err := filepath.EvalSymlinks(path) // only the top path may be a link that is followed
 	if err != nil {
 		return nil, err
 	}
@@ -152,7 +149,7 @@ func (s *sender) walk(top string) error {
 	})
 }
 
-// dress notes mode, time and, if wanted, owner.
+// dress sets the entry's mode, time and, with opt.Owner, its owner.
 func (s *sender) dress(e *blob.Entry, info fs.FileInfo) {
 	e.Mode, e.Mtime = uint32(info.Mode().Perm()), info.ModTime().UnixNano()
 	if info.Mode()&fs.ModeSticky != 0 {
@@ -176,15 +173,15 @@ func (s *sender) dress(e *blob.Entry, info fs.FileInfo) {
 	}
 }
 
-// source is what is sent.
+// source is the content of one upload.
 type source struct {
 	at   io.ReaderAt
 	size int64
-	sum  hash.Hash // of the bytes before summed
+	sum  hash.Hash // of the bytes before read
 	read int64
 }
 
-// section returns the bytes from an offset on; those that were not read before are summed.
+// section returns a reader from offset on. It adds bytes to sum the first time they are read.
 func (s *source) section(offset int64) io.Reader {
 	return &section{s: s, at: offset}
 }
@@ -214,7 +211,7 @@ func (r *section) Read(p []byte) (int, error) {
 	return 0, &sourceError{err}
 }
 
-// content sends bytes and gives their digest.
+// content uploads src unless the overlord has it, and returns its digest.
 func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err error) {
 	src.sum = sha256.New()
 	if src.size > smallFile {
@@ -226,7 +223,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 			return s.upload(ctx, src)
 		}
 	}
-	// It may be there: reading it costs less than sending it.
+	// The overlord may have it, and hashing costs less than sending.
 	if _, err := io.Copy(struct{ io.Writer }{io.Discard}, src.section(0)); err != nil {
 		return d, err
 	}
@@ -243,7 +240,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 	return s.upload(ctx, src)
 }
 
-// upload sends bytes, over breaks of the connection.
+// upload sends src, and resumes after a broken connection.
 func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err error) {
 	var number [16]byte
 	rand.Read(number[:])
@@ -276,7 +273,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 	return d, s.commit(ctx, at, d, src.size)
 }
 
-// rest sends what is missing from have on.
+// rest sends the bytes from offset have on.
 func (s *sender) rest(ctx context.Context, at string, src *source, have int64) error {
 	if have >= src.size && src.size > 0 {
 		return nil
@@ -287,12 +284,12 @@ func (s *sender) rest(ctx context.Context, at string, src *source, have int64) e
 		err = &brokenError{call.Errorf(call.Unavailable, "the overlord has %d of %d bytes", got.Have, src.size)}
 	}
 	if body.err != nil {
-		return body.err // ours
+		return body.err // a local read error
 	}
 	return err
 }
 
-// commit says what was sent; the answer to a first try may have been lost.
+// commit finishes an upload. After an error it looks for the blob, because only the reply may be lost.
 func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int64) error {
 	var err error
 	for try := range 5 {
@@ -315,14 +312,14 @@ func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int6
 	return err
 }
 
-// progress tells how much of the file at hand is there.
+// progress reports that n bytes of the current file have arrived.
 func (s *sender) progress(n int64) {
 	if s.opt.Progress != nil {
 		s.opt.Progress(s.done+n, s.all)
 	}
 }
 
-// counted counts what is read.
+// counted is a reader that reports its progress and remembers its error.
 type counted struct {
 	r    io.Reader
 	n    int64
@@ -341,18 +338,18 @@ func (c *counted) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// haveFile is what an overlord says of a file.
+// haveFile is the overlord's reply about a file.
 type haveFile struct {
 	Have int64 `json:"have"`
 	All  bool  `json:"all"`
 	Some bool  `json:"some"`
 }
 
-// maxAnswer is the size of such an answer in bytes.
+// maxAnswer limits that reply, in bytes.
 const maxAnswer = 16 << 10
 
-// ask makes one request about files. An error is a *call.Error of the overlord, or says
-// that the way to it broke.
+// ask makes one request to the upload endpoint. The error is the overlord's *call.Error, or a
+// *brokenError.
 func (c *Conn) ask(ctx context.Context, method, what string, query url.Values, body io.Reader) (have haveFile, err error) {
 	where := c.base + pathFiles + what
 	if len(query) > 0 {
@@ -368,7 +365,7 @@ func (c *Conn) ask(ctx context.Context, method, what string, query url.Values, b
 			return have, context.Cause(ctx)
 		}
 		if e, ok := errors.AsType[*call.Error](err); ok && e.Code == call.Denied {
-			return have, e // it would be the same the next time
+			return have, e // a retry would fail too
 		} else if ok {
 			return have, &brokenError{e}
 		}
@@ -394,7 +391,7 @@ func (c *Conn) ask(ctx context.Context, method, what string, query url.Values, b
 	return have, &call.Error{Code: call.Code(e.Code), Detail: e.Detail}
 }
 
-// LeftOutText names what was left out, for people; empty: nothing.
+// LeftOutText lists LeftOut for a message. It is empty if nothing was left out.
 func (s *Sent) LeftOutText() string {
 	if len(s.LeftOut) == 0 {
 		return ""

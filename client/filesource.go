@@ -12,10 +12,10 @@ import (
 	"dominion/blob"
 )
 
-// maxReads is how often Send reads a file that changes meanwhile.
+// maxReads limits how often Send reads a file that keeps changing.
 const maxReads = 3
 
-// sourceError is trouble with one local file, not with the overlord.
+// sourceError is an error of one local file, not of the overlord.
 type sourceError struct{ error }
 
 // Unwrap returns the cause.
@@ -75,7 +75,7 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	}
 	s.all += content.Size() - e.Size
 	e.Size, e.Mtime = content.Size(), info.ModTime().UnixNano()
-	if content.Buffered { // machines take a file of the same size and time for unchanged
+	if content.Buffered { // machines treat a file with the same size and time as unchanged
 		e.Mtime = time.Now().UnixNano()
 	}
 	d, err := s.content(ctx, &source{at: content, size: e.Size})

@@ -9,15 +9,13 @@ import (
 	"dominion/call"
 )
 
-// Folder joins groups with equal results, whenever they came. The zero Folder
-// is ready.
+// Folder merges groups with equal results, in any order of arrival. The zero Folder is ready to use.
 type Folder struct {
 	groups []*Group
 	byKey  map[[sha256.Size]byte]*Group
 }
 
-// Add takes g's machines; g itself is not kept. How long each machine took is
-// not kept either.
+// Add adds g's machines. It keeps neither g itself nor its durations.
 func (f *Folder) Add(g *Group) {
 	key := g.key()
 	if have, ok := f.byKey[key]; ok {
@@ -33,8 +31,8 @@ func (f *Folder) Add(g *Group) {
 	f.groups = append(f.groups, &c)
 }
 
-// Groups returns what was added: sorted names in each group, answers before
-// failures, then the largest group first, then by name.
+// Groups returns the merged groups, each with sorted names. They are ordered by status, answers first,
+// then largest first, then by name.
 func (f *Folder) Groups() []*Group {
 	for _, g := range f.groups {
 		slices.Sort(g.Names)
@@ -45,7 +43,7 @@ func (f *Folder) Groups() []*Group {
 	return f.groups
 }
 
-// key is the digest of everything in which equal results are equal.
+// key hashes the fields that make two results equal.
 func (g *Group) key() [sha256.Size]byte {
 	h := sha256.New()
 	var n [8]byte
@@ -62,7 +60,7 @@ func (g *Group) key() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Failures is the number of machines in groups that did not answer.
+// Failures counts the machines whose status is not Answered.
 func Failures(groups []*Group) int {
 	n := 0
 	for _, g := range groups {

@@ -8,15 +8,15 @@ import (
 	"dominion/module"
 )
 
-// DefaultGuard is the guard of an overlord that tells none.
+// DefaultGuard applies if the overlord does not report a guard.
 const DefaultGuard = 100
 
-// Guarded is an order that the overlord takes only with the number of its
-// machines confirmed: its method destroys, or changes more than Guard machines.
+// Guarded is an order that needs its number of machines confirmed, because its method destroys, or changes
+// more than Guard machines.
 type Guarded struct {
 	Method string
 	Effect module.Effect
-	Names  []string // the order's machines, sorted. Not to be changed.
+	Names  []string // the order's machines, sorted; read-only
 	Guard  int
 }
 
@@ -27,8 +27,7 @@ func guardOf(r *apipb.ResolveResponse) int {
 	return DefaultGuard
 }
 
-// Guards reports whether an order of a method with this effect for the machines
-// of r needs their number confirmed.
+// Guards reports whether a method with this effect needs the number of r's machines confirmed.
 func (r Resolved) Guards(effect module.Effect) bool {
 	switch effect {
 	case module.Read:
@@ -36,10 +35,10 @@ func (r Resolved) Guards(effect module.Effect) bool {
 	case module.Change:
 		return len(r.Names) > r.Guard
 	}
-	return true // destroys, or does what this version has no word for
+	return true // Destroy, or an effect that this version does not know
 }
 
-// confirm returns the confirmed number of machines for an order; zero: none is needed.
+// confirm returns the confirmed number of machines for an order, or zero if none is needed.
 func (c *Client) confirm(ctx context.Context, s module.Schema, r Resolved) (int, error) {
 	n := c.opt.Confirmed
 	if n == 0 {

@@ -9,8 +9,8 @@ import (
 	"dominion/call"
 )
 
-// Needs returns an error if the overlord runs the first release, which ignores newer fields of a
-// request without a word. what names the options that need them.
+// Needs returns an error if the overlord runs the first release, which silently ignores newer request
+// fields. what names the options that need those fields.
 func (c *Conn) Needs(ctx context.Context, what string) error {
 	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err == nil && resp.Msg.GetLevel() == 0 {
@@ -19,10 +19,11 @@ func (c *Conn) Needs(ctx context.Context, what string) error {
 	return err
 }
 
-// LateResults returns the results of a job that came after it gave their machines up, one group
-// for each machine. They change neither the job's counts nor its other results.
+// LateResults returns the results that arrived after the job gave up on their machines, one group for each
+// machine. They change neither the job's counts nor its other results.
 func (c *Conn) LateResults(ctx context.Context, info *JobInfo) (late []*Group, err error) {
-	// Those below sub-overlords are not counted before somebody asks. An overlord that gives no digest keeps none.
+	// Late results below sub-overlords are counted only on request. An overlord that sends no digest keeps
+	// none.
 	if info.Late == 0 && (!info.Delegate || info.Counts.Unreachable == 0 || info.Digest == "") {
 		return nil, nil
 	}

@@ -12,26 +12,26 @@ import (
 	"dominion/internal/session"
 )
 
-const hostWait = 3 * time.Second // for one of several hosts
+const hostWait = 3 * time.Second // dial timeout for one of several hosts
 
-// hosts dials the active one of the hosts of an overlord.
+// hosts dials the active host of an overlord that has several.
 type hosts struct {
 	addrs []string
 	cfg   *tls.Config
-	good  atomic.Int64 // the place of the one that was active
+	good  atomic.Int64 // index of the host that was last active
 }
 
-// newHosts is for the addresses that Address gave.
+// newHosts takes addresses in the form that Address returns.
 func newHosts(addrs string, cfg *tls.Config) *hosts {
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{"h2", "http/1.1", session.ALPNStandby}
 	return &hosts{addrs: strings.Split(addrs, ","), cfg: cfg}
 }
 
-// dial implements http.Transport's DialTLSContext, whatever address that asks for.
+// dial implements http.Transport's DialTLSContext. It ignores the requested address.
 func (h *hosts) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	var why []string
-	first := int(h.good.Load()) // others dial, too
+	first := int(h.good.Load()) // read once, because concurrent dials change it
 	for i := range h.addrs {
 		at := (first + i) % len(h.addrs)
 		conn, err := h.one(ctx, h.addrs[at])

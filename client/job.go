@@ -21,13 +21,12 @@ import (
 // Reconnecting and Resumed.
 type Event interface{ event() }
 
-// Output is live output of one machine, as it was produced. It comes only when
-// Options.Stream was set.
+// Output is live output of one machine, as it was produced. It requires Options.Stream.
 type Output struct {
 	Machine string
 	Stream  string // "stdout" or "stderr"
 	Data    []byte // at most 32 KiB; valid until the next event
-	Dropped uint64 // bytes that were left out before Data
+	Dropped uint64 // bytes dropped before Data
 }
 
 // Group is a set of machines whose results are equal.
@@ -35,13 +34,13 @@ type Group struct {
 	Names  []string // sorted
 	Status call.Status
 	Code   call.Code
-	Detail string          // for people; empty when Code is OK
+	Detail string          // readable text; empty when Code is OK
 	Output []byte          // JSON; nil when there is none
 	Cut    uint64          // bytes of output that were not kept
 	Took   []time.Duration // of each machine, in the order of Names; empty when not known
 }
 
-// Progress says how far a job is.
+// Progress reports how far a job has come.
 type Progress struct {
 	Counts  call.Counts
 	Waiting string            // folded; at most 64 of the machines still awaited
@@ -52,19 +51,19 @@ type Progress struct {
 // Closed is the last event of a job.
 type Closed struct {
 	Counts call.Counts
-	Reason string // empty, or what is to be told of the job: why it ended early, or which sub-overlord answered for machines that it was not sent
+	Reason string // usually empty; why the job ended early, or which sub-overlord answered for machines it was not sent
 }
 
-// Reconnecting says that the connection to the overlord broke. The job goes on
-// there, and the events go on when the overlord can be reached again.
+// Reconnecting reports that the connection to the overlord broke. The job continues there, and the events
+// resume once the overlord is reachable.
 type Reconnecting struct {
 	Err error // how it broke
-	// OutputLost says that live output was wanted, and that what the machines
-	// write from now on is not shown: it is not kept on its way. It is said once.
+	// OutputLost reports that the requested live output ends here, because nothing stores it in
+	// transit. It is set only once.
 	OutputLost bool
 }
 
-// Resumed says that the overlord can be reached again and has the job.
+// Resumed reports that the overlord is reachable again and has the job.
 type Resumed struct{}
 
 func (*Output) event()       {}
@@ -74,45 +73,42 @@ func (*Closed) event()       {}
 func (*Reconnecting) event() {}
 func (*Resumed) event()      {}
 
-// Job is an order being carried out. Its events, results or groups are read
-// once, by one goroutine; Cancel may be called beside it.
+// Job is an order being carried out. One goroutine reads its events, results or groups, and only once.
+// Cancel may be called concurrently.
 type Job struct {
-	// ID is what the order is known by; zero when no machine of the target is
-	// known, because then nothing was ordered.
+	// ID identifies the order. It is zero if nothing was ordered, because the target has no known machine.
 	ID call.JobID
 	// Names are the machines of the order, sorted. The caller must not change them.
 	Names []string
-	// Unknown are the names written out in the target that nobody knows, sorted;
-	// of a delegated order those that the map does not know, and Conflicts.
+	// Unknown are the target's literal names that the overlord does not know, sorted. For a delegated
+	// order, they are the names missing from the map, plus Conflicts.
 	Unknown []string
-	// UsesGroups says that the target named a group, or had a condition, so that only
-	// the overlord knows whether Names is what was meant.
+	// UsesGroups reports that the target had a group or a condition, so the client could not check Names.
 	UsesGroups bool
 	// Conflicts and Silent are as in Resolved; empty when the job is only watched.
 	Conflicts, Silent []string
 
 	conn    *Conn
-	line    line        // not used when nothing was sent
-	stream  eventStream // nil: none at the moment
+	line    line        // unused if nothing was sent
+	stream  eventStream // nil while disconnected
 	live    bool        // live output is wanted, and was not lost
-	now     bool        // only what is known now is wanted
+	now     bool        // WatchOptions.Now
 	counts  call.Counts
 	awaited map[string]struct{}
-	first   []Event // to be given before the stream's, and counted
+	first   []Event // already counted; delivered before the stream's events
 
 	accepted  atomic.Bool // the overlord has the job
 	withdrawn atomic.Bool // Cancel was called
 }
 
-// Ordering is JobError.What when the overlord refuses the order, or the caller leaves before
-// it has accepted the order.
+// Ordering is JobError.What if the overlord refuses the order, or the caller leaves before it is accepted.
 const Ordering = "order"
 
 // JobError is an error about one job, which the overlord may know.
 type JobError struct {
 	ID   call.JobID
-	What string // what we were doing: Ordering, "cancel", or "lost sight of it after 1 of 2 machines, it may go on"; may be empty
-	Lost bool   // the job may go on without us; Conn.Watch shows it again. False, and What is Ordering: nobody has the order
+	What string // the failed step: Ordering, "cancel", or "lost sight of it after 1 of 2 machines, it may go on"; may be empty
+	Lost bool   // the job may still run, see Conn.Watch; if false and What is Ordering, the overlord does not have it
 	Err  error
 }
 
@@ -124,31 +120,29 @@ func (e *JobError) Error() string {
 	return fmt.Sprintf("job %s: %s: %v", e.ID, e.What, e.Err)
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e *JobError) Unwrap() error { return e.Err }
 
-// Targeted is the number of machines that the job accounts for.
+// Targeted returns the number of machines that the job accounts for.
 func (j *Job) Targeted() int { return len(j.Names) + len(j.Unknown) }
 
-// Awaited are the machines whose results did not come yet, sorted. It belongs
-// to the goroutine that reads the job.
+// Awaited returns the machines without a result yet, sorted. Only the job's reader may call it.
 func (j *Job) Awaited() []string {
 	names := slices.AppendSeq(make([]string, 0, len(j.awaited)), maps.Keys(j.awaited))
 	slices.Sort(names)
 	return names
 }
 
-// Counts returns what is known so far of
-// answered + failed + unreachable + skipped = targeted. It belongs to the
-// goroutine that reads the job.
+// Counts returns the current terms of answered + failed + unreachable + skipped = targeted. Only the job's
+// reader may call it.
 func (j *Job) Counts() call.Counts { return j.counts }
 
-// Accepted reports whether the overlord has said that it carries the job out. It
-// is so when Call returns, unless the connection broke; then the events say it.
+// Accepted reports whether the overlord has accepted the job. That is true when Call returns, unless the
+// connection broke; then it becomes true while the events are read.
 func (j *Job) Accepted() bool { return j.accepted.Load() }
 
-// Close lets go of the job without waiting for its end. The job itself goes on
-// at the overlord; Cancel stops it.
+// Close stops reading the job without waiting for its end. The job continues at the overlord; Cancel stops
+// it.
 func (j *Job) Close() error {
 	s := j.stream
 	if j.stream = nil; s == nil {
@@ -160,13 +154,12 @@ func (j *Job) Close() error {
 	return nil
 }
 
-// Events returns what happens until the job is closed. The last event is a
-// *Closed, or else the last pair holds the error that kept it from coming.
+// Events yields the job's events. The last one is a *Closed, unless an error ends the sequence.
 //
-// When the connection breaks a *Reconnecting comes, and the events go on where
-// they were, after a *Resumed, as soon as the overlord can be reached again. When
-// it has been tried for Options.Reconnect without news the error names the job,
-// which goes on without us; the end of the caller's context ends the trying at once.
+// If the connection breaks, it yields a *Reconnecting. Once the overlord is reachable, it yields a
+// *Resumed and continues where it stopped. After Options.Reconnect without progress it gives up with an
+// error that names the job, which keeps running. The end of the caller's context stops the retries at
+// once.
 func (j *Job) Events() iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		if j.ID.IsZero() && len(j.first) == 0 {
@@ -197,7 +190,6 @@ func (j *Job) Events() iter.Seq2[Event, error] {
 	}
 }
 
-// isLast reports whether no event comes after e.
 func (j *Job) isLast(e Event) bool {
 	switch e.(type) {
 	case *Closed:
@@ -208,8 +200,8 @@ func (j *Job) isLast(e Event) bool {
 	return false
 }
 
-// broken explains why the events end before the job does. An order that was refused when it
-// was sent again was never taken.
+// broken explains why the events end before the job does. If a resent order was refused, the overlord
+// never had the job.
 func (j *Job) broken(err error) error {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
 		return &JobError{ID: j.ID, What: Ordering, Err: refused.err}
@@ -227,7 +219,7 @@ func (j *Job) lostSight() string {
 	return fmt.Sprintf("lost sight of it after %d of %d machines, it may go on", j.counts.Done(), j.counts.Targeted)
 }
 
-// take checks one event of the overlord and counts it.
+// take checks and counts one event from the overlord.
 func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 	fresh := !j.accepted.Swap(true)
 	if fresh || m.GetAccepted() == nil {
@@ -263,7 +255,7 @@ func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 	}
 }
 
-// closed holds the overlord's account against our own.
+// closed compares the overlord's counts with ours.
 func (j *Job) closed(c *apipb.Closed) (Event, error) {
 	theirs := countsOf(c.GetCounts())
 	if len(j.awaited) > 0 || theirs != j.counts {
@@ -273,8 +265,8 @@ func (j *Job) closed(c *apipb.Closed) (Event, error) {
 	return &Closed{Counts: theirs, Reason: c.GetReason()}, nil
 }
 
-// Results returns one result per machine as they come: those of machines, and one
-// for each name that nobody knows. A pair with an error is the last.
+// Results yields results as they arrive, one for each machine and each unknown name. An error ends the
+// sequence.
 func (j *Job) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
 		for e, err := range j.Events() {
@@ -295,9 +287,8 @@ func (j *Job) Results() iter.Seq2[call.Result, error] {
 	}
 }
 
-// ByMachine waits for the end and gives the result of each machine, and of each
-// name that nobody knows. When an error ends the job early, the results known until
-// then come with it.
+// ByMachine waits for the job's end and returns the result of each machine and each unknown name. After an
+// error it also returns the results so far.
 func (j *Job) ByMachine() (map[string]call.Result, error) {
 	out := make(map[string]call.Result, j.Targeted())
 	for r, err := range j.Results() {
@@ -324,9 +315,8 @@ func (g *Group) Results() iter.Seq[call.Result] {
 	}
 }
 
-// Groups waits for the end and gives all results folded: machines with equal
-// results are one group, the largest first. When an error ends the job early,
-// the groups known until then come with it.
+// Groups waits for the job's end and returns the results merged by a Folder: machines with equal results
+// form one group. After an error it also returns the groups so far.
 func (j *Job) Groups() ([]*Group, error) {
 	var f Folder
 	for e, err := range j.Events() {
@@ -340,15 +330,14 @@ func (j *Job) Groups() ([]*Group, error) {
 	return f.Groups(), nil
 }
 
-// Cancelled is what a cancelled job leaves.
+// Cancelled lists the machines that a cancellation affected.
 type Cancelled struct {
-	Running []string // calls that had started; they are asked to end
-	Skipped []string // calls that never will start
+	Running []string // their calls had started, and are asked to stop
+	Skipped []string // their calls will never start
 }
 
-// Cancel withdraws what has not started and asks what runs to end. The job's
-// events go on until it is closed. While the overlord cannot be reached Cancel
-// tries again, as the events do.
+// Cancel withdraws the calls that have not started and asks the running ones to stop. Events continue
+// until the job is closed. Like Events, Cancel retries while the overlord is unreachable.
 func (j *Job) Cancel(ctx context.Context) (Cancelled, error) {
 	if j.ID.IsZero() {
 		return Cancelled{}, nil
@@ -359,7 +348,7 @@ func (j *Job) Cancel(ctx context.Context) (Cancelled, error) {
 		c, err := j.conn.CancelJob(ctx, j.ID)
 		switch {
 		case call.CodeOf(err) == call.NotFound && !j.accepted.Load():
-			return Cancelled{}, nil // it is not sent again, or withdrawn as soon as it is there
+			return Cancelled{}, nil // open will not resend the order, or will cancel it on arrival
 		case err == nil || !IsBroken(err) || j.line.limit < 0 || time.Since(begun) > j.line.limit:
 			return c, err
 		}
@@ -369,7 +358,7 @@ func (j *Job) Cancel(ctx context.Context) (Cancelled, error) {
 	}
 }
 
-// groupOf reads a group of results, all of it from outside.
+// groupOf converts a group of results, which is untrusted input.
 func groupOf(p *apipb.ResultGroup) (*Group, error) {
 	names, err := expand(p.GetNames())
 	if err != nil {
@@ -388,8 +377,7 @@ func groupOf(p *apipb.ResultGroup) (*Group, error) {
 	return g, nil
 }
 
-// statusOf takes the overlord's word for how a result counts; a status of a
-// later version is derived from the code.
+// statusOf returns the status that the overlord sent, or derives one from code if it is unknown.
 func statusOf(status, code uint32) call.Status {
 	if s := call.Status(status); s >= call.Answered && s <= call.Skipped {
 		return s
@@ -404,7 +392,7 @@ func countsOf(c *apipb.Counts) call.Counts {
 	}
 }
 
-// expand reads a folded list that the overlord sent, and sorts it by bytes.
+// expand expands a folded list from the overlord, and sorts it bytewise.
 func expand(folded string) ([]string, error) {
 	if folded == "" {
 		return nil, nil

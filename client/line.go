@@ -13,10 +13,10 @@ import (
 	"dominion/internal/await"
 )
 
-// DefaultReconnect is how long a job's broken connection is tried again.
+// DefaultReconnect is how long a job retries a broken connection.
 const DefaultReconnect = 10 * time.Minute
 
-// eventStream is what a job reads from; connect's client stream is the real one.
+// eventStream is the part of Connect's client stream that a job reads.
 type eventStream interface {
 	Receive() bool
 	Msg() *apipb.CallEvent
@@ -24,27 +24,24 @@ type eventStream interface {
 	Close() error
 }
 
-// line is a job's way to the overlord: it opens the job's stream, and opens it
-// again when the connection broke. It belongs to the goroutine that reads the
-// job.
+// line opens a job's stream, and reopens it after the connection breaks. The job's reader owns it.
 type line struct {
-	order func() (eventStream, error)            // sends the order; nil: somebody else did
-	watch func(seen uint64) (eventStream, error) // of what comes after so many groups
-	pause func(time.Duration) error              // waits; its error is the end of the caller's context
-	// cancel withdraws the job.
+	order  func() (eventStream, error)            // sends the order; nil for a watched job
+	watch  func(seen uint64) (eventStream, error) // opens the stream after the first seen groups
+	pause  func(time.Duration) error              // sleeps; fails once the caller's context has ended
 	cancel func() (Cancelled, error)
 
-	limit       time.Duration // for which a broken connection is tried again; negative: it is not
-	first, most time.Duration // between two tries
+	limit       time.Duration // how long to retry; negative: never
+	first, most time.Duration // shortest and longest backoff
 
-	seen    uint64        // groups of results that came
-	since   time.Time     // when the connection broke and nothing new came since; zero: it is there
-	wait    time.Duration // before the next try
-	resumed bool          // Resumed was given since
-	cause   error         // of the newest break
+	seen    uint64        // groups of results received
+	since   time.Time     // start of the outage; zero once there is progress
+	wait    time.Duration // current backoff
+	resumed bool          // Resumed was delivered for this outage
+	cause   error         // of the latest break
 }
 
-// newLine makes the way to a job; the job's events end with ctx.
+// newLine returns the line of a job. The job's events end with ctx.
 func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, now bool) line {
 	if limit == 0 {
 		limit = DefaultReconnect
@@ -59,7 +56,7 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 	}
 }
 
-// news says that the connection told something that was not known.
+// news records progress, which ends the outage and resets the backoff.
 func (l *line) news() {
 	l.since, l.wait, l.resumed = time.Time{}, l.first, false
 }
@@ -75,12 +72,12 @@ func begun(s eventStream, err error) (eventStream, *apipb.CallEvent, error) {
 	if err = s.Err(); err == nil {
 		err = call.Errorf(call.Internal, "the overlord ended the answer before it accepted the order")
 	}
-	_ = s.Close() // the error before it says more
+	_ = s.Close() // err matters more
 	return nil, nil, err
 }
 
-// start opens the stream for the first time. A connection that breaks
-// meanwhile is no error unless reconnecting is off: the events go on with it.
+// start opens the stream for the first time. A broken connection is left to Events to retry, unless
+// reconnecting is disabled.
 func (j *Job) start(open func() (eventStream, error)) error {
 	stream, m, err := begun(open())
 	switch {
@@ -95,7 +92,7 @@ func (j *Job) start(open func() (eventStream, error)) error {
 	return j.queue(m)
 }
 
-// queue takes a stream's first message, for Events to give.
+// queue queues a stream's first message for Events.
 func (j *Job) queue(m *apipb.CallEvent) error {
 	e, err := j.take(m)
 	if err != nil {
@@ -108,15 +105,14 @@ func (j *Job) queue(m *apipb.CallEvent) error {
 	return nil
 }
 
-// drop lets go of the stream.
 func (j *Job) drop() {
 	if j.stream != nil {
-		_ = j.stream.Close() // it has ended, or is given up
+		_ = j.stream.Close() // it has ended, or we abandon it
 		j.stream = nil
 	}
 }
 
-// next returns the next event; nil for what says nothing. Its error is the last.
+// next returns the next event, or nil if there is nothing to report. An error is final.
 func (j *Job) next() (Event, error) {
 	if j.stream == nil {
 		return j.reopen()
@@ -136,9 +132,8 @@ func (j *Job) next() (Event, error) {
 	return j.lost(err), nil
 }
 
-// transient says of the error that ended a stream, or kept it from beginning,
-// whether the job can be seen again later: the connection broke, or the
-// overlord is being stopped or started.
+// transient reports whether a stream may be reopened after err: the connection broke, or the overlord is
+// stopping or starting.
 func transient(err error) bool {
 	if IsBroken(err) {
 		return true
@@ -150,8 +145,7 @@ func transient(err error) bool {
 	return ok && (e.Code == call.Unavailable || e.Code == call.Cancelled || e.Code == call.Busy)
 }
 
-// lost notes that the connection broke. It gives a *Reconnecting the first
-// time since something new came, then nil.
+// lost records that the connection broke. It returns a *Reconnecting once per outage, and otherwise nil.
 func (j *Job) lost(err error) Event {
 	l := &j.line
 	l.cause = err
@@ -160,12 +154,11 @@ func (j *Job) lost(err error) Event {
 	}
 	l.since = time.Now()
 	e := &Reconnecting{Err: err, OutputLost: j.live}
-	j.live = false // it is said once
+	j.live = false // report it only once
 	return e
 }
 
-// reopen waits, tries to open the stream, and so on until it is there or has
-// been tried for too long.
+// reopen retries the stream with backoff until it opens or the limit is reached.
 func (j *Job) reopen() (Event, error) {
 	l := &j.line
 	if l.since.IsZero() {
@@ -200,20 +193,18 @@ func (j *Job) giveUp() error {
 	return &JobError{ID: j.ID, What: j.lostSight(), Lost: true, Err: fmt.Errorf("gave up after %s: %w", j.line.limit, err)}
 }
 
-// resumed returns a *Resumed the first time since the connection broke. What the
-// first message told follows it.
+// resumed returns a *Resumed once per outage. The event of the stream's first message follows it.
 func (j *Job) resumed() Event {
 	l := &j.line
 	if l.resumed {
 		return nil
 	}
-	l.resumed = !l.since.IsZero() // no news yet: a further break is the same one
+	l.resumed = !l.since.IsZero() // without progress, a further break is the same outage
 	return &Resumed{}
 }
 
-// open tries once to see the job again. When the overlord does not know it,
-// because the order never arrived, the very same order is sent again: no
-// machine runs a job twice.
+// open makes one attempt to watch the job. If the order never reached the overlord, open resends the same
+// bytes, which is safe because no machine runs a job twice.
 func (j *Job) open() (*apipb.CallEvent, error) {
 	l := &j.line
 	stream, m, err := begun(l.watch(l.seen))
@@ -224,9 +215,9 @@ func (j *Job) open() (*apipb.CallEvent, error) {
 		stream, m, err = j.sendAgain()
 	}
 	if err == nil && !j.accepted.Load() && j.withdrawn.Load() {
-		// It was cancelled when the overlord did not have it yet.
+		// Cancel was called before the overlord had the job.
 		if _, cerr := l.cancel(); cerr != nil && call.CodeOf(cerr) != call.NotFound {
-			_ = stream.Close() // the error says more
+			_ = stream.Close() // cerr matters more
 			err = cerr
 		}
 	}
@@ -238,14 +229,14 @@ func (j *Job) open() (*apipb.CallEvent, error) {
 	return m, nil
 }
 
-// refusedError is about an order sent again, or not sent again; it is
-// final whatever its code, as it would be the first time.
+// refusedError means that a resent order was refused, or was cancelled before it could be resent. It is
+// final whatever its code, as it would be on the first attempt.
 type refusedError struct{ err error }
 
 // Error returns the error's own text.
 func (e *refusedError) Error() string { return e.err.Error() }
 
-// Unwrap gives the error.
+// Unwrap returns the cause.
 func (e *refusedError) Unwrap() error { return e.err }
 
 func (j *Job) sendAgain() (eventStream, *apipb.CallEvent, error) {
@@ -253,7 +244,7 @@ func (j *Job) sendAgain() (eventStream, *apipb.CallEvent, error) {
 	switch {
 	case err == nil, IsBroken(err), call.CodeOf(err) == call.Cancelled:
 		return stream, m, err
-	case call.CodeOf(err) == call.Repeated: // it had arrived after all: the next try watches it
+	case call.CodeOf(err) == call.Repeated: // the order had arrived after all; the next attempt watches it
 		return nil, nil, &brokenError{call.Errorf(call.Unavailable, "%v", err)}
 	}
 	return nil, nil, &refusedError{err}

@@ -12,9 +12,8 @@ import (
 	"dominion/internal/pki"
 )
 
-// PrepareLogin makes the directory of a context and the key that its
-// certificate will be asked for. A login that was not finished goes on with
-// the key it had, so that a request that waits for its signature is not lost.
+// PrepareLogin creates a context's directory and the key for its certificate request. An unfinished login
+// keeps its key, so that a request that awaits signing stays usable.
 func PrepareLogin(dir, name string) (*ecdsa.PrivateKey, error) {
 	path, err := contextPath(dir, name)
 	if err != nil {
@@ -36,9 +35,8 @@ func PrepareLogin(dir, name string) (*ecdsa.PrivateKey, error) {
 	return key, nil
 }
 
-// FinishLogin writes the context that PrepareLogin began, with the chain that
-// was granted for its key (leaf first, root last), and makes it the current
-// one. oc's Name, Overlord, Pin and Operator must be set.
+// FinishLogin writes the context that PrepareLogin began, and makes it the current one. chain is the chain
+// issued for its key, leaf first and root last. oc's Name, Overlord, Pin and Operator must be set.
 func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	path, err := contextPath(dir, oc.Name)
 	if err != nil {
@@ -49,7 +47,7 @@ func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	if err != nil {
 		return wrap(err)
 	}
-	d, err := lockContext(path) // a program that uses the context may just be renewing its certificate
+	d, err := lockContext(path) // another process may be renewing the certificate
 	if err != nil {
 		return wrap(err)
 	}
@@ -73,7 +71,7 @@ func FinishLogin(dir string, oc *Context, chain []*x509.Certificate) error {
 	if err := oc.set(trust, key, chain); err != nil {
 		return wrap(err)
 	}
-	// The certificate goes last: a context is whole when it fits its key.
+	// Write the certificate last: a context is complete once its certificate matches its key.
 	for _, f := range []struct {
 		name string
 		data []byte

@@ -15,20 +15,19 @@ import (
 	"dominion/delegation"
 )
 
-// FleetMap is the tree below an overlord, with what its building found.
+// FleetMap is the tree below an overlord, with the findings of its build.
 type FleetMap struct {
 	delegation.Map
-	// Conflicts are names that machines with different keys bear; they are not
-	// routed.
+	// Conflicts are names shared by machines with different keys. They are not routed.
 	Conflicts []MapConflict
-	Cut       []string  // what was left out and why, for people
+	Cut       []string  // readable notes on what was left out and why
 	Built     time.Time // zero: the overlord has not built it, or it was changed since
 }
 
-// MapConflict is a name of several machines.
+// MapConflict is a name that several machines share.
 type MapConflict struct {
 	Name   string
-	Places []string // path and key, for people
+	Places []string // path and key of each, as readable text
 }
 
 // Barred returns the names that are not routed.
@@ -40,11 +39,10 @@ func (m FleetMap) Barred() []string {
 	return out
 }
 
-// Index answers which way machines are reached by the map.
+// Index returns the map's routing index, which bars the conflicting names.
 func (m FleetMap) Index() *delegation.Index { return m.Map.Index(m.Barred()...) }
 
-// Unambiguous returns the map without machines of conflicting names, which is
-// what a file holds.
+// Unambiguous returns the map without the conflicting names, as a map file stores it.
 func (m FleetMap) Unambiguous() delegation.Map {
 	return delegation.Unambiguous(m.Map, m.Barred()...)
 }
@@ -61,8 +59,7 @@ func fleetMapOf(pb *apipb.FleetMap) (FleetMap, error) {
 	return out, nil
 }
 
-// Map returns the map that the overlord has. When it has none the error has the
-// code NotFound.
+// Map returns the overlord's map. If there is none, the error has the code NotFound.
 func (c *Conn) Map(ctx context.Context) (FleetMap, error) {
 	resp, err := c.Maps.Map(ctx, connect.NewRequest(&apipb.MapRequest{}))
 	if err != nil {
@@ -75,17 +72,15 @@ func (c *Conn) Map(ctx context.Context) (FleetMap, error) {
 	return m, err
 }
 
-// MapOptions are for BuildMap; every zero value is usable.
+// MapOptions configure BuildMap. The zero value works.
 type MapOptions struct {
-	Append    bool          // keep what only the map that is there knows
-	OnlyAlive bool          // leave out what does not answer, at every level
-	Timeout   time.Duration // of the question to each overlord; zero: 60 s
-	// File is a map's file of this machine, to be merged with (Append) and
-	// written, instead of the overlord's own. Empty: the overlord's.
+	Append    bool          // keep the entries that only the existing map has
+	OnlyAlive bool          // leave out machines that do not answer, at every level
+	Timeout   time.Duration // of the query to each overlord; zero: 60 s
+	// File is a local map file to write, and with Append to merge with. Empty: the overlord's own map.
 	File string
 	Dry  bool // write nothing
-	// Observe is told each step, in words; warning: something went wrong. Nil:
-	// nobody.
+	// Observe receives a line of text for each step; warning marks a failure. It may be nil.
 	Observe func(line string, warning bool)
 }
 
@@ -95,10 +90,9 @@ func (o *MapOptions) tell(warning bool, format string, args ...any) {
 	}
 }
 
-// BuildMap lets the overlord ask all sub-overlords below it who is below them,
-// write the map, and gives it. When it is not built to its end, by an error or
-// because ctx ends, the old map stays. The overlord builds one at a time;
-// meanwhile the error has the code Conflict.
+// BuildMap makes the overlord query all its sub-overlords for their machines, then writes the map and
+// returns it. If the build fails or ctx ends, the old map stays. While another build runs, the error has
+// the code Conflict.
 func (c *Conn) BuildMap(ctx context.Context, opt MapOptions) (FleetMap, error) {
 	here := opt.File != ""
 	m, err := c.buildMap(ctx, &apipb.BuildMapRequest{
@@ -133,13 +127,13 @@ func (c *Conn) BuildMap(ctx context.Context, opt MapOptions) (FleetMap, error) {
 	return m, nil
 }
 
-// buildMap reads the steps of a building up to the map.
+// buildMap reads the progress lines of a build, and then the map.
 func (c *Conn) buildMap(ctx context.Context, req *apipb.BuildMapRequest, opt *MapOptions) (FleetMap, error) {
 	stream, err := c.Maps.Build(ctx, connect.NewRequest(req))
 	if err != nil {
 		return FleetMap{}, fmt.Errorf("build the map: %w", err)
 	}
-	defer func() { _ = stream.Close() }() // it was read to its end, or is given up
+	defer func() { _ = stream.Close() }() // it has ended, or we abandon it
 	var pb *apipb.FleetMap
 	for stream.Receive() {
 		e := stream.Msg()

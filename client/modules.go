@@ -15,16 +15,14 @@ import (
 	"dominion/module"
 )
 
-// Catalogue is what can be called on the machines of an overlord.
+// Catalogue lists the methods of an overlord's machines.
 type Catalogue struct {
-	// Schemas of the methods, sorted by name. Of a site's method that machines have in
-	// several versions it is the one that most have, with the gravest effect and the
-	// longest time-out of all.
+	// Schemas of the methods, sorted by name. For a site method with several versions, it holds the most
+	// common version, with the gravest effect and the longest timeout of any version.
 	Schemas []module.Schema
-	// Offered says which machines have the methods of sites, in which versions: by
-	// name, and those that most have first.
+	// Offered lists each version of each site method with its machines: by name, the most common first.
 	Offered []OfferedMethod
-	// Disabled are modules of sites that cannot be called, and why.
+	// Disabled lists the site modules that cannot be called, with the reasons.
 	Disabled []DisabledModule
 }
 
@@ -32,10 +30,10 @@ type Catalogue struct {
 type OfferedMethod struct {
 	Schema   module.Schema
 	Names    string // folded; machines directly below the overlord
-	Machines int    // all that have it, those below sub-overlords included
+	Machines int    // count, including those below sub-overlords
 }
 
-// DisabledModule is a module of a site that machines have and cannot use.
+// DisabledModule is a site module that machines have but cannot use.
 type DisabledModule struct {
 	Name     string `json:"name"` // of its file; "*": all of them
 	Reason   string `json:"reason"`
@@ -43,8 +41,7 @@ type DisabledModule struct {
 	Machines int    `json:"count"`
 }
 
-// Catalogue asks what can be called. name is a module, a module.method, or empty for
-// all.
+// Catalogue fetches the catalogue. name is a module, a module.method, or empty for all.
 func (c *Conn) Catalogue(ctx context.Context, name string) (Catalogue, error) {
 	resp, err := c.Fleet.Modules(ctx, connect.NewRequest(&apipb.ModulesRequest{Name: name}))
 	if err != nil {
@@ -77,9 +74,8 @@ func (c *Conn) Modules(ctx context.Context, name string) ([]module.Schema, error
 	return cat.Schemas, err
 }
 
-// Schema returns the schema of "module.method", from the second time on out of
-// memory. When there is none, the error has the code NotFound and names the
-// methods of that module.
+// Schema returns the schema of "module.method" and caches it. If there is no such method, the error has
+// the code NotFound and lists the module's methods.
 func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error) {
 	if err := call.CheckMethod(method); err != nil {
 		return module.Schema{}, call.Errorf(call.Invalid, "%v", err)
@@ -98,8 +94,7 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	return s, nil
 }
 
-// Schemas returns the schemas of all methods, sorted by name, from the second time on out
-// of memory.
+// Schemas returns the schemas of all methods, sorted by name, and caches them.
 func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,8 +104,8 @@ func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	return slices.SortedFunc(maps.Values(c.schemas), func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// learn asks once for the schemas of a module; empty means all. Reading all of them would take half
-// of the processor time of a command. c.mu is held.
+// learn fetches the schemas of a module once; an empty name means all modules. Parsing all of them would
+// take half of a command's CPU time. The caller holds c.mu.
 func (c *Conn) learn(ctx context.Context, name string) error {
 	if c.learnt[""] || c.learnt[name] {
 		return nil
@@ -123,7 +118,7 @@ func (c *Conn) learn(ctx context.Context, name string) error {
 	return nil
 }
 
-// remember keeps the schemas of a module or a method. The caller holds c.mu.
+// remember caches the schemas of a module or a method. The caller holds c.mu.
 func (c *Conn) remember(name string, all Catalogue) {
 	if c.learnt == nil {
 		c.learnt, c.schemas, c.versions = make(map[string]bool), make(map[string]module.Schema), make(map[string][]module.Schema)
@@ -138,9 +133,8 @@ func (c *Conn) remember(name string, all Catalogue) {
 	}
 }
 
-// Versions returns every version of a method that machines have, the one that most
-// have first; of a method that comes with agents its schema. Errors are those of
-// Schema.
+// Versions returns every version of a method that machines have, the most common first. A built-in method
+// has only its schema. The errors are those of Schema.
 func (c *Conn) Versions(ctx context.Context, method string) ([]module.Schema, error) {
 	s, err := c.Schema(ctx, method)
 	if err != nil {
@@ -154,8 +148,7 @@ func (c *Conn) Versions(ctx context.Context, method string) ([]module.Schema, er
 	return []module.Schema{s}, nil
 }
 
-// ParseArgs turns the words of a command line into the arguments of a method: see
-// module.ParseArgsOf.
+// ParseArgs converts command-line words to a method's arguments; see module.ParseArgsOf.
 func (c *Conn) ParseArgs(ctx context.Context, method string, words []string) ([]byte, error) {
 	versions, err := c.Versions(ctx, method)
 	if err != nil {
@@ -164,8 +157,7 @@ func (c *Conn) ParseArgs(ctx context.Context, method string, words []string) ([]
 	return module.ParseArgsOf(versions, words)
 }
 
-// Validate checks the arguments of a method, a JSON object: they have to fit one of
-// the versions that machines have.
+// Validate checks that args, a JSON object, fits at least one version of the method.
 func (c *Conn) Validate(ctx context.Context, method string, args []byte) error {
 	versions, err := c.Versions(ctx, method)
 	if err != nil {
@@ -174,7 +166,7 @@ func (c *Conn) Validate(ctx context.Context, method string, args []byte) error {
 	return module.ValidateAny(versions, args)
 }
 
-// hint names what is near a method that does not exist.
+// hint suggests alternatives to a method that does not exist.
 func (c *Conn) hint(method string) string {
 	prefix := method[:strings.IndexByte(method, '.')+1]
 	var near []string

@@ -10,7 +10,7 @@ import (
 	"dominion/target"
 )
 
-// settle checks what narrows the target.
+// settle validates Options.Where and Options.Sample.
 func (c *Client) settle() error {
 	if c.opt.Where != "" && strings.TrimSpace(c.opt.Where) == "" {
 		return call.Errorf(call.Invalid, "--where: the condition is empty")
@@ -18,17 +18,17 @@ func (c *Client) settle() error {
 	return c.opt.Sample.check()
 }
 
-// narrows reports whether the target alone does not say who is meant.
+// narrows reports whether an option filters the target's machines.
 func (c *Client) narrows() bool {
 	return c.opt.Where != "" || c.opt.Narrow || c.opt.Rerun != "" || c.opt.Sample.on()
 }
 
-// usesGroups reports whether what is asked for cannot be checked without the overlord.
+// usesGroups reports whether only the overlord can evaluate the selection.
 func (c *Client) usesGroups() bool {
 	return c.opt.Where != "" || c.expr.UsesGroups() || c.except != nil && c.except.UsesGroups()
 }
 
-// askLimit is the limit that the overlord may hold the target against.
+// askLimit returns the limit for the overlord to enforce: none if the client still has to draw a sample.
 func (c *Client) askLimit() uint64 {
 	if c.opt.Sample.on() {
 		return 0
@@ -36,14 +36,14 @@ func (c *Client) askLimit() uint64 {
 	return uint64(c.opt.Limit)
 }
 
-// narrowing are the names that alone count.
+// narrowing restricts a target to a list of names.
 type narrowing struct {
 	on     bool
-	names  []string // sorted, each once
+	names  []string // sorted and unique
 	folded string
 }
 
-// narrowed returns what Options.Among and Options.Rerun leave.
+// narrowed returns the restriction that Options.Among and Options.Rerun impose together.
 func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 	n := narrowing{on: c.opt.Narrow || c.opt.Rerun != ""}
 	if !n.on {
@@ -75,7 +75,7 @@ func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 	return n, nil
 }
 
-// asked says in words what was asked for: the target and what narrows it.
+// asked describes the target and its filters for messages.
 func (c *Client) asked() string {
 	words := []string{fmt.Sprintf("%q", c.target)}
 	if c.opt.Where != "" {
@@ -92,7 +92,7 @@ func (c *Client) asked() string {
 
 const maxDescribed = 60 << 10 // bytes
 
-// described is the target as the job keeps it, with what narrowed it.
+// described returns the target with its filters as flags, as the job stores it.
 func (c *Client) described() string {
 	text := c.target
 	if c.opt.Exclude != "" {
@@ -116,7 +116,7 @@ func (c *Client) described() string {
 	return text
 }
 
-// quoted puts a text into quotes of a shell.
+// quoted quotes s for a shell.
 func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 func unjudgedWords(r Resolved) string {
@@ -126,8 +126,8 @@ func unjudgedWords(r Resolved) string {
 	return fmt.Sprintf("; %d could not be judged, as facts are missing: %s", len(r.Unjudged), target.Fold(r.Unjudged))
 }
 
-// Unanswered returns the machines that did not answer a closed job, known by its id or
-// enough of its beginning or end: those that failed in it, were unreachable or skipped; sorted.
+// Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted.
+// word is the job's id, or a unique prefix or suffix.
 func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 	info, err := c.FindJob(ctx, word)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer job.Close() // it is closed
+	defer job.Close() // the job has ended
 	var names []string
 	for e, err := range job.Events() {
 		if err != nil {
@@ -163,12 +163,12 @@ func (c *Conn) Unanswered(ctx context.Context, word string) ([]string, error) {
 }
 
 const (
-	recentJobs = 1000 // among which a part of an id is looked up
-	leastID    = 6    // characters of that part
+	recentJobs = 1000 // searched for a partial id
+	leastID    = 6    // shortest partial id
 )
 
-// FindJob returns the job of an id, or of the beginning or end of one, at least 6
-// characters, that only a single one of the newest 1,000 jobs has.
+// FindJob returns the job with an id. It also accepts a prefix or suffix of at least 6 characters that
+// matches exactly one of the newest 1,000 jobs.
 func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	if id, err := call.ParseJobID(word); err == nil {
 		return c.Job(ctx, id)

@@ -14,16 +14,15 @@ import (
 	"dominion/target"
 )
 
-// Pings are the answers to one ping of a target. They are read once.
+// Pings are the answers to one ping of a target. They can be read only once.
 type Pings struct {
 	target string
 	stream *connect.ServerStreamForClient[apipb.PingEvent]
 	counts call.Counts
 }
 
-// Ping asks every machine of the target for a sign of life on its session: no
-// order is signed and no job is made. Options.Timeout is how long it waits;
-// zero means DefaultPing. Close the pings when done.
+// Ping pings every machine of the target over its session, without an order or a job. It waits for
+// Options.Timeout; zero means DefaultPing. Close the Pings when done.
 func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 	if c.opt.Delegate {
 		return nil, call.Errorf(call.Invalid, "a ping goes to the machines of one overlord; by the map call test.ping")
@@ -57,11 +56,11 @@ func (p *Pings) Close() error {
 	return nil
 }
 
-// Counts returns what is known so far; Targeted is known at the end.
+// Counts returns the counts so far. Targeted is set only at the end.
 func (p *Pings) Counts() call.Counts { return p.counts }
 
-// Results returns one result per machine as they come; Took is the round trip
-// between overlord and minion. A pair with an error is the last.
+// Results yields one result per machine as they arrive. Took is the round trip between overlord and
+// minion. An error ends the sequence.
 func (p *Pings) Results() iter.Seq2[call.Result, error] {
 	return func(yield func(call.Result, error) bool) {
 		for p.stream.Receive() {
@@ -87,7 +86,7 @@ func (p *Pings) Results() iter.Seq2[call.Result, error] {
 	}
 }
 
-// take reads one answer, all of it from outside, and counts it.
+// take converts and counts one answer, which is untrusted input.
 func (p *Pings) take(m *apipb.Pong) (call.Result, error) {
 	name, err := call.ParseName(m.GetMachine())
 	if err != nil {

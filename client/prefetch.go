@@ -16,17 +16,17 @@ import (
 // terminal, or sending a file, may come between Prefetch and Call.
 const prefetchLife = 2 * time.Second
 
-// prefetched is an answer to Resolve that nobody has used yet.
+// prefetched is a Resolve response that has not been used yet.
 type prefetched struct {
 	req  *apipb.ResolveRequest
 	resp *connect.Response[apipb.ResolveResponse]
 	at   time.Time
 }
 
-// Prefetch asks in one request for all that an order of a method needs: the machines, the method's
-// schema, and whether the overlord delegates by default. The next Resolve or Call with the same
-// target and options, Conn.Schema and Conn.Delegates then ask nothing. It only saves time: it
-// returns an error if the overlord cannot be asked, and leaves other errors to those functions.
+// Prefetch fetches in one request everything that an order needs: the machines, the method's schema, and
+// whether the overlord delegates by default. Conn.Schema, Conn.Delegates, and the next Resolve or Call
+// with the same target and options then need no request for them. Prefetch only saves time. It returns an
+// error if the overlord cannot be asked, and leaves other errors to those functions.
 func (c *Client) Prefetch(ctx context.Context, method string) error {
 	if c.opt.MapFile != "" || c.opt.Rerun != "" || c.opt.Narrow { // these requests are costly to make twice
 		return nil

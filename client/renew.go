@@ -18,10 +18,9 @@ import (
 	"dominion/internal/pki"
 )
 
-// Times of renewal.
 const (
-	renewLook  = time.Hour        // between two looks at the certificate while nothing is asked
-	renewAgain = 10 * time.Minute // after a renewal that did not succeed
+	renewLook  = time.Hour        // between checks of the certificate on an idle connection
+	renewAgain = 10 * time.Minute // before a failed renewal is retried
 
 	lockTries, lockWait = 50, 100 * time.Millisecond // for another process that writes the context
 )
@@ -29,14 +28,14 @@ const (
 // renewal keeps the certificate of a context fresh for as long as a connection lives.
 type renewal struct {
 	clock func() time.Time
-	stop  func() // ends the looks, and returns when none goes on; nil: there are none
+	stop  func() // stops the periodic checks and waits for them; nil: none run
 
-	mu    sync.Mutex // held while the certificate is renewed; covers tried
-	tried time.Time  // when a renewal last did not succeed
+	mu    sync.Mutex // held during a renewal; guards tried
+	tried time.Time  // time of the last failed renewal
 }
 
-// keepLooking has the certificate looked at until the connection is closed: a program may only
-// read one stream for months. A connection that nobody has any more is not kept by it.
+// keepLooking checks the certificate periodically until Close, because a program may only read one stream
+// for months. It holds c weakly, so an abandoned Conn can be garbage collected.
 func (c *Conn) keepLooking(ctx context.Context) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	done, kept := make(chan struct{}), weak.Make(c)
@@ -55,7 +54,7 @@ func (c *Conn) keepLooking(ctx context.Context) {
 			if c == nil {
 				return
 			}
-			_ = c.fresh(life) // an error is for whoever asks next
+			_ = c.fresh(life) // the next request reports the error
 		}
 	}()
 }
@@ -63,8 +62,8 @@ func (c *Conn) keepLooking(ctx context.Context) {
 // renewalKey marks the context of the request that renews a certificate.
 type renewalKey struct{}
 
-// fresh renews the certificate when two thirds of its life are over. While it is valid, a
-// renewal that does not work is only worth a warning.
+// fresh renews the certificate once two thirds of its life are over. While the certificate is valid, a
+// failed renewal only sets a warning.
 func (c *Conn) fresh(ctx context.Context) error {
 	if c.context == nil || ctx.Value(renewalKey{}) != nil || !pki.Due(c.context.certificate().Leaf, c.renewal.clock()) {
 		return nil
@@ -107,8 +106,8 @@ func (c *Conn) warn(text string) {
 	c.warning = text
 }
 
-// reload takes key and certificate of the context's directory into use when they are
-// fresher. What cannot be read, as while somebody logs in, changes nothing.
+// reload switches to the key and certificate on disk if they are fresher. It ignores unreadable files,
+// which a concurrent login can cause.
 func (c *Conn) reload() {
 	kept := &Context{Name: c.context.Name, Pin: c.context.Pin, Operator: c.context.Operator, dir: c.context.dir}
 	if _, err := kept.load(); err != nil {
@@ -120,8 +119,8 @@ func (c *Conn) reload() {
 	}
 }
 
-// fresher reports whether a certificate is to be used in the place of another. One that is not
-// valid yet, since a clock was ahead when it was made, may end later than a good one.
+// fresher reports whether cert should replace than. The expiry alone cannot decide: a certificate issued
+// by a fast clock may end later than a good one, but not be valid yet.
 func fresher(cert, than *x509.Certificate, now time.Time) bool {
 	if due := pki.Due(cert, now); due != pki.Due(than, now) {
 		return !due
@@ -129,7 +128,7 @@ func fresher(cert, than *x509.Certificate, now time.Time) bool {
 	return cert.NotAfter.After(than.NotAfter)
 }
 
-// renewNow gets a fresh certificate for the key at hand.
+// renewNow gets a new certificate for the current key.
 func (c *Conn) renewNow(ctx context.Context) error {
 	cert := c.context.certificate()
 	key, ok := cert.PrivateKey.(*ecdsa.PrivateKey)
@@ -143,7 +142,7 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, dialWait, fmt.Errorf("no answer within %s", dialWait))
 	defer cancel()
 	at := c
-	if c.context.home != c.context.Overlord { // a sub-overlord, which renews nobody
+	if c.context.home != c.context.Overlord { // a sub-overlord cannot renew certificates
 		if at, err = openContext(&Context{Name: c.context.Name, Overlord: c.context.home, Pin: c.context.Pin, Operator: c.context.Operator, dir: c.context.dir}); err != nil {
 			return err
 		}
@@ -169,9 +168,9 @@ func (c *Conn) renewNow(ctx context.Context) error {
 	return c.context.keep(key, chain, c.trust.Root(), c.renewal.clock())
 }
 
-// keep writes a renewed certificate, unless the directory has another key by now, because
-// somebody logged in again, or a fresher certificate. The root is the newest that the
-// overlord has shown: it is signed anew now and then, with its key.
+// keep writes a renewed certificate, unless the directory has a fresher one, or another key from a new
+// login. It also writes the newest root seen, because the root is periodically re-signed with the same
+// key.
 func (c *Context) keep(key *ecdsa.PrivateKey, chain []*x509.Certificate, root *x509.Certificate, now time.Time) error {
 	d, err := lockContext(c.dir)
 	if err != nil {
@@ -191,7 +190,7 @@ func (c *Context) keep(key *ecdsa.PrivateKey, chain []*x509.Certificate, root *x
 	return errors.Join(d.WriteFile(rootFile, pki.MarshalCerts(root)), d.WriteFile(certFile, pki.MarshalCerts(chain...)))
 }
 
-// lockContext opens a context's directory to write there. Close it soon: others wait.
+// lockContext opens and locks a context's directory for writing. Close it soon: other processes wait.
 func lockContext(dir string) (*pki.Dir, error) {
 	d, err := pki.OpenDir(dir)
 	if err != nil {
@@ -208,15 +207,15 @@ func lockContext(dir string) (*pki.Dir, error) {
 	}
 }
 
-// transports sends requests over connections that began with the newest certificate. One
-// that is there already keeps its own, and HTTP/2 would use it as long as a stream is read
-// from it: everything else would be refused when that certificate ends.
+// transports sends requests over connections opened with the newest certificate. An open connection keeps
+// its certificate, and HTTP/2 would reuse it for as long as it carries a stream. Once that certificate
+// expired, every other request would be refused.
 type transports struct {
-	fresh func(context.Context) error // sees to the certificate first; nil: there is none
+	fresh func(context.Context) error // renews the certificate if due; nil without a certificate
 
 	mu     sync.Mutex
 	newest *http.Transport
-	former []*http.Transport // a stream may be read from them
+	former []*http.Transport // these may still carry streams
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -235,7 +234,7 @@ func (t *transports) RoundTrip(r *http.Request) (*http.Response, error) {
 	return newest.RoundTrip(r)
 }
 
-// renew lets new requests have new connections.
+// renew makes later requests use new connections.
 func (t *transports) renew() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -246,7 +245,7 @@ func (t *transports) renew() {
 	}
 }
 
-// CloseIdleConnections closes those that no stream is read from.
+// CloseIdleConnections closes the connections that carry no stream.
 func (t *transports) CloseIdleConnections() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

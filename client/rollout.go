@@ -10,17 +10,17 @@ import (
 	"dominion/rollout"
 )
 
-// Rollout is how a job goes over its machines in stages.
+// Rollout describes the stages of a job.
 type Rollout struct {
 	Rules  string // as flags: "--canary 1,25% --max-failures 1"
 	Stages []Stage
 	Now    rollout.Progress
 }
 
-// Stage is one stage of a job, and what became of its machines. All lists are folded.
+// Stage is one stage of a job, with the outcomes of its machines. All lists are folded.
 type Stage struct {
 	Names       string
-	Key         string // the rack, or group, that it is of; empty: none, or none is known
+	Key         string // its rack or group; empty if there is none or it is unknown
 	Machines    int
 	Answered    int
 	Failed      string
@@ -28,16 +28,15 @@ type Stage struct {
 	Skipped     string
 }
 
-// PauseJob keeps the next stage of a job from beginning. What has begun goes on. The
-// error has the code Invalid when the job has no stages, and Conflict when it is paused
-// already or its last stage has begun.
+// PauseJob holds back the next stage of a job; running calls continue. The error has the code Invalid if
+// the job has no stages, and Conflict if it is already paused or its last stage has begun.
 func (c *Conn) PauseJob(ctx context.Context, id call.JobID) (rollout.Progress, error) {
 	return c.steer(ctx, &apipb.SteerRequest{Job: id.String(), Pause: true})
 }
 
-// ResumeJob lets a job go on that is paused, or that waits for a confirmation: of the
-// stage that is given, or with 0 of whichever is next. The error has the code Conflict
-// when nothing holds the job up, or when it waits before another stage.
+// ResumeJob resumes a job that is paused or awaits confirmation. stage is the stage to confirm; 0 means
+// whichever is next. The error has the code Conflict if the job is not waiting, or waits before another
+// stage.
 func (c *Conn) ResumeJob(ctx context.Context, id call.JobID, stage int) (rollout.Progress, error) {
 	return c.steer(ctx, &apipb.SteerRequest{Job: id.String(), Stage: uint64(max(stage, 0))})
 }

@@ -11,15 +11,14 @@ import (
 	"dominion/call"
 )
 
-// Sample says how many of some machines to take, and which.
+// Sample selects a reproducible subset of machines.
 //
-// Each name is given the SHA-256 of the text "dominion-sample-v1", a space, the seed in
-// decimal digits, a space and the name; the names with the smallest digests, compared
-// as bytes, are taken. So the same seed takes the same machines of the same ones, whoever
-// asks and in whatever version; a machine that is added or removed changes at most one
-// other; and a larger sample holds every smaller one of the same seed.
+// Each name is hashed as SHA-256 of "dominion-sample-v1", a space, the decimal seed, a space and the name.
+// The names with the smallest digests, compared bytewise, are selected. So the same seed and machines
+// yield the same sample for every user and version. Adding or removing a machine affects at most one
+// other, and a larger sample contains every smaller one with the same seed.
 //
-// The zero Sample takes all.
+// The zero Sample selects all.
 type Sample struct {
 	Count      int // of machines; zero: Hundredths decides
 	Hundredths int // of a percent of the machines, rounded up: 1000 are 10 %; at most 10000
@@ -49,7 +48,7 @@ func ParseSample(s string) (Sample, error) {
 	return Sample{Hundredths: int(n*100 + p)}, nil
 }
 
-// String returns what ParseSample reads; empty for all.
+// String returns the form that ParseSample accepts, or "" for all.
 func (s Sample) String() string {
 	switch {
 	case s.Count > 0:
@@ -69,7 +68,7 @@ func (s Sample) check() error {
 	return nil
 }
 
-// Of takes its part of some names and gives it sorted. It does not change them.
+// Of returns the sample of names, sorted. It does not modify names.
 func (s Sample) Of(names []string) []string {
 	n := len(names)
 	switch {

@@ -13,15 +13,15 @@ import (
 	"dominion/call"
 )
 
-// timeouts say how long we wait for an overlord that says nothing: its process
-// may be stopped, or its host gone, while the connection stays.
+// timeouts limit the wait for a silent overlord. The connection can stay open although the overlord's
+// process is stopped or its host is gone.
 type timeouts struct {
-	stream time.Duration // for the next message of a stream; job, list and verification send one at least every few seconds
-	ping   time.Duration // for a ping's end after its own time-out
-	answer time.Duration // for an answer, when the caller's context has no deadline
-	whole  time.Duration // for an answer that needs the whole audit log read
-	first  time.Duration // before a job's broken connection is tried again, doubled each time
-	most   time.Duration // of that
+	stream time.Duration // for a stream's next message; jobs, lists and verifications send one every few seconds
+	ping   time.Duration // for a ping's end after its own timeout
+	answer time.Duration // for a response, if the caller's context has no deadline
+	whole  time.Duration // for a response that requires reading the whole audit log
+	first  time.Duration // first backoff after a broken connection; it doubles each time
+	most   time.Duration // longest backoff
 }
 
 func defaultTimeouts() *timeouts {
@@ -31,7 +31,7 @@ func defaultTimeouts() *timeouts {
 	}
 }
 
-// unary is the limit of a question with one answer.
+// unary returns the timeout of a unary request.
 func (p *timeouts) unary(procedure string) time.Duration {
 	if procedure == apipbconnect.AuditServiceRecoverProcedure {
 		return p.whole
@@ -39,7 +39,7 @@ func (p *timeouts) unary(procedure string) time.Duration {
 	return p.answer
 }
 
-// silent says that nothing came for so long.
+// silent returns the error for an overlord that sent nothing for limit.
 func (m errorMapper) silent(limit time.Duration) *call.Error {
 	if limit > time.Second {
 		limit = limit.Round(time.Second)
@@ -47,21 +47,19 @@ func (m errorMapper) silent(limit time.Duration) *call.Error {
 	return call.Errorf(call.Unavailable, "the overlord at %s says nothing for %s", m.where, limit)
 }
 
-// mappedConn is a stream of the overlord whose errors are mapped, and which
-// ends when the overlord says nothing for too long while we wait for it. A
-// reader that takes its time does not count.
+// mappedConn is a stream with mapped errors and an idle timeout. Only the time spent waiting for the
+// overlord counts, so a slow reader does not trigger the timeout.
 type mappedConn struct {
 	connect.StreamingClientConn
 	mapper errorMapper
 	cause  func(error) error       // explains an error
-	end    context.CancelCauseFunc // of the stream
+	end    context.CancelCauseFunc // cancels the stream
 
-	heard   bool      // a message came
-	pingEnd time.Time // when the end of a ping must have come; zero: it is no ping
+	heard   bool      // a message has arrived
+	pingEnd time.Time // deadline of a ping; zero for other streams
 }
 
-// Send implements connect.StreamingClientConn; it waits for the beginning of
-// the answer.
+// Send implements connect.StreamingClientConn. It waits for the response to begin.
 func (c *mappedConn) Send(m any) error {
 	if ping, ok := m.(*apipb.PingRequest); ok {
 		wait := time.Duration(ping.GetTimeoutMs()) * time.Millisecond
@@ -73,8 +71,7 @@ func (c *mappedConn) Send(m any) error {
 	return c.watch(func() error { return c.StreamingClientConn.Send(m) })
 }
 
-// Receive implements connect.StreamingClientConn. Mere signs of life of a list
-// are left out.
+// Receive implements connect.StreamingClientConn. It skips the heartbeats in a list of audit records.
 func (c *mappedConn) Receive(m any) error {
 	for {
 		if err := c.watch(func() error { return c.StreamingClientConn.Receive(m) }); err != nil {
@@ -93,7 +90,7 @@ func (c *mappedConn) CloseResponse() error {
 	return c.StreamingClientConn.CloseResponse()
 }
 
-// watch ends the stream when do takes too long, and explains its error.
+// watch cancels the stream if do takes too long, and maps do's error.
 func (c *mappedConn) watch(do func() error) error {
 	limit, begun := c.limit(), c.heard
 	late := time.AfterFunc(limit, func() {

@@ -21,7 +21,7 @@ func (o *Options) checkNotes() error {
 	return nil
 }
 
-// times returns from when until when an order may start.
+// times returns the interval in which an order may start.
 func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, err error) {
 	start, life := now, OrderLife
 	if at := o.At.Truncate(time.Millisecond); at.After(now) {

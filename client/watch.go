@@ -11,14 +11,14 @@ import (
 	"dominion/call"
 )
 
-// JobInfo is what the overlord knows of a job.
+// JobInfo is the overlord's summary of a job.
 type JobInfo struct {
 	ID        call.JobID
 	Operator  string
 	Method    string
 	Target    string // as the operator wrote it; in a list its first 1,000 characters
 	Names     string // folded; the order's machines; empty in a list
-	Unknown   string // folded; names of the target that nobody knew; empty in a list
+	Unknown   string // folded; the target's unknown names; empty in a list
 	Created   time.Time
 	Expires   time.Time // no call starts after it
 	Closed    time.Time // zero: it is open
@@ -26,30 +26,30 @@ type JobInfo struct {
 	Counts    call.Counts
 	Reason    string        // as in Closed
 	Timeout   time.Duration // of each call; zero: none
-	Wait      bool          // machines that are away get it when they are back
+	Wait      bool          // offline machines get the order when they come back
 	Waiting   string        // folded; at most 64 machines still awaited, while it is open
-	Dropped   bool          // its outputs were removed to make room
+	Dropped   bool          // its outputs were removed to free space
 	Bare      bool          // its arguments were {}
 	Record    uint64        // index of its audit record
-	Delegate  bool          // it goes by the map
+	Delegate  bool          // it is routed by the map
 	Rollout   *Rollout      // nil: it has no stages; nil in a list
-	Line      string        // what was ordered, secrets masked; empty: it is not kept
+	Line      string        // the order as readable text, secrets masked; empty if not kept
 	Comment   string
 	Digest    string    // of salt and arguments, in hex
-	Late      int       // results that came after their machines were given up
+	Late      int       // results that arrived after the job gave up on their machines
 	Starts    time.Time // zero: at once
-	Held      string    // folded; who gets the order only at Starts; empty in a list
+	Held      string    // folded; machines that get the order only at Starts; empty in a list
 }
 
-// Open says that the job is not closed.
+// Open reports whether the job is still open.
 func (i *JobInfo) Open() bool { return i.Closed.IsZero() }
 
-// JobFilter says which jobs to list. Zero: the newest 100.
+// JobFilter selects the jobs to list. The zero value selects the newest 100.
 type JobFilter struct {
-	Before   call.JobID    // only older ones: the last of the page before; zero: from the newest
-	Limit    int           // at most so many, at most 1,000; zero: 100
-	Open     bool          // only those that are not closed
-	Operator string        // only hers; empty: everybody's
+	Before   call.JobID    // the last job of the previous page; zero: start at the newest
+	Limit    int           // page size, at most 1,000; zero: 100
+	Open     bool          // only open jobs
+	Operator string        // only this operator's jobs; empty: all
 	Search   *apipb.Search // by machine, method, text or time; nil: all
 }
 
@@ -86,8 +86,7 @@ func (c *Conn) jobs(ctx context.Context, req *apipb.JobsRequest) ([]JobInfo, err
 	return out, nil
 }
 
-// Job returns what the overlord knows of one job. When it knows none of that id
-// the error has the code NotFound.
+// Job returns the summary of one job. If the id is unknown, the error has the code NotFound.
 func (c *Conn) Job(ctx context.Context, id call.JobID) (JobInfo, error) {
 	jobs, err := c.jobs(ctx, &apipb.JobsRequest{Job: id.String()})
 	if err != nil {
@@ -114,7 +113,7 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 	}, nil
 }
 
-// timeOf returns a time of the overlord; 0 is the zero time.
+// timeOf converts Unix milliseconds; 0 becomes the zero time.
 func timeOf(ms int64) time.Time {
 	if ms == 0 {
 		return time.Time{}
@@ -122,18 +121,16 @@ func timeOf(ms int64) time.Time {
 	return time.UnixMilli(ms)
 }
 
-// WatchOptions say how a job is watched. The zero value watches it to its end.
+// WatchOptions configure Watch. The zero value watches a job to its end.
 type WatchOptions struct {
-	// Now gives what is known now, and then ends, with *Closed or, when the job
-	// is open, with *Progress.
+	// Now delivers only the events so far. The last is *Closed, or *Progress if the job is open.
 	Now bool
 	// Reconnect is as in Options.
 	Reconnect time.Duration
 }
 
-// Watch shows a job that was ordered before, from its first result on. When
-// there is no such job the error has the code NotFound. Live output does not
-// come. When ctx ends, or the job is closed with Close, the job itself goes on.
+// Watch follows an existing job from its first result on, without live output. If there is no such job,
+// the error has the code NotFound. Neither the end of ctx nor Job.Close stops the job itself.
 func (c *Conn) Watch(ctx context.Context, id call.JobID, opt WatchOptions) (*Job, error) {
 	info, err := c.Job(ctx, id)
 	if err != nil {
@@ -157,8 +154,8 @@ func (c *Conn) Watch(ctx context.Context, id call.JobID, opt WatchOptions) (*Job
 	return j, nil
 }
 
-// CancelJob withdraws what has not started of a job and asks what runs to end.
-// It may end before they do.
+// CancelJob withdraws a job's calls that have not started and asks the running ones to stop. It may return
+// before they do.
 func (c *Conn) CancelJob(ctx context.Context, id call.JobID) (Cancelled, error) {
 	resp, err := c.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: id.String()}))
 	if err != nil {
