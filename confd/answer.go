@@ -30,8 +30,7 @@ func (r Role) String() string {
 	return "role " + strconv.Itoa(int(r))
 }
 
-// prepared is an inner message that is written already, as it is signed and as
-// it stands in the datagram.
+// prepared is a pre-encoded inner message: msg as it is signed, escaped as it appears in the datagram.
 type prepared struct{ msg, escaped []byte }
 
 func prepare(r Reply) prepared {
@@ -46,26 +45,24 @@ func success(answer []byte, serial int64) prepared {
 
 func failure(answer []byte) prepared { return prepare(Reply{Status: StatusError, Answer: answer}) }
 
-// failureText is failure with a text.
 func failureText(s string) prepared { return failure(appendText(nil, s)) }
 
-// answerer answers requests from one version of the data at a time. It belongs
-// to one goroutine.
+// answerer answers requests from one version of the data at a time. One goroutine owns it.
 type answerer struct {
 	parser
 	msg, escaped []byte
 	part         []byte
 }
 
-// answer appends the reply to what was parsed last to dst: a datagram. It
-// appends nothing where the original falls silent.
+// answer appends the reply datagram for the last parsed request to dst. It appends nothing where Ganeti
+// sends no reply.
 func (a *answerer) answer(dst []byte, s *state) []byte {
 	p := a.look(s)
 	if p == nil {
 		return dst
 	}
 	if len(p.escaped) > MaxReply {
-		p = new(tooLarge()) // not signed first: that is what costs
+		p = new(tooLarge()) // check before signing, which is the expensive step
 	}
 	from := len(dst)
 	dst = a.seal(dst, p.msg, p.escaped, a.rsalt)
@@ -83,7 +80,7 @@ func tooLarge() prepared {
 	return failureText("The answer is too large for a datagram, which holds " + strconv.Itoa(MaxReply) + " bytes")
 }
 
-// look finds the answer; nil is silence.
+// look finds the answer; nil means no reply.
 func (a *answerer) look(s *state) *prepared {
 	c := s.cluster
 	if c == nil {
@@ -165,7 +162,7 @@ func (a *answerer) pipByIP(c *Cluster) *prepared {
 	return a.pipList(c, find)
 }
 
-// pipList answers for each address on its own: [status, answer, serial].
+// pipList answers each address separately, as [status, answer, serial].
 func (a *answerer) pipList(c *Cluster, find func(ip []byte) *prepared) *prepared {
 	out := append(a.part[:0], '[')
 	for i, ip := range a.ips {
@@ -187,7 +184,7 @@ func (a *answerer) pipList(c *Cluster, find func(ip []byte) *prepared) *prepared
 	return a.write(a.part, c.serial)
 }
 
-// answer takes the answer out of a prepared reply again; false for an error.
+// answer extracts the answer from a prepared reply. It returns false for an error reply.
 func (p *prepared) answer() ([]byte, bool) {
 	const head, errHead = `{"protocol":1,"status":0,"answer":`, `{"protocol":1,"status":1,"answer":`
 	if len(p.msg) < len(head) || string(p.msg[:len(head)]) == errHead {
@@ -302,7 +299,7 @@ func (a *answerer) instanceDisks(c *Cluster) *prepared {
 		return new(failureText("Instance not found in the configuration: " + prereqError("Instance", "name", string(a.text), at)))
 	}
 	e := &c.instances[at]
-	// The disks are those of the instance that the uuid inside the object leads to.
+	// Like Ganeti, look the instance up again by the uuid inside the object.
 	if at = c.instIndex.find(e.uuid); at < 0 {
 		return new(failureText("Could not retrieve disks: " + prereqError("Instance", "name", e.uuid, at)))
 	}
@@ -341,7 +338,7 @@ func (a *answerer) configAt(c *Cluster) *prepared {
 	return a.write(a.part, c.serial)
 }
 
-// write makes a good answer that is not prepared; it is good until the next one.
+// write encodes a successful answer. The result is valid until the next call.
 func (a *answerer) write(answer []byte, serial int64) *prepared {
 	r := Reply{Protocol: ProtocolVersion, Answer: answer, Serial: serial}
 	a.msg = r.message(a.msg[:0])
@@ -353,8 +350,7 @@ func argument() *prepared { return new(failure(strconv.AppendInt(nil, ErrorArgum
 
 func unknownEntry() *prepared { return new(failure(strconv.AppendInt(nil, ErrorUnknownEntry, 10))) }
 
-// state is what a server answers from: data, or, without any, the same answer
-// to everything.
+// state is the source of a server's answers: a cluster, or else one fixed reply to every request.
 type state struct {
 	cluster *Cluster
 	none    prepared

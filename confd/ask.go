@@ -12,9 +12,8 @@ type Ask[A any] struct {
 	read func([]byte) (A, error)
 }
 
-// Answer reads the answer to the request. A reply with another status than
-// StatusOK gives an *AnswerError; an answer of the wrong form an error that wraps
-// ErrMalformed.
+// Answer decodes the reply's answer. A status other than StatusOK yields an *AnswerError. If the answer
+// has the wrong form, the error wraps ErrMalformed.
 func (a *Ask[A]) Answer(r *Reply) (A, error) {
 	var none A
 	if r.Status != StatusOK {
@@ -27,11 +26,11 @@ func (a *Ask[A]) Answer(r *Reply) (A, error) {
 	return v, nil
 }
 
-// AnswerError is what a server says is wrong with a request.
+// AnswerError is a server's error reply.
 type AnswerError struct {
 	Status Status
-	// Code is ErrorUnknownEntry, ErrorInternal, ErrorArgument or another number;
-	// -1 where the server gave a text.
+	// Code is ErrorUnknownEntry, ErrorInternal, ErrorArgument or another number; -1 if the server sent a
+	// text.
 	Code int
 	Text string
 }
@@ -61,7 +60,6 @@ func answerError(r *Reply) *AnswerError {
 	return e
 }
 
-// reads makes a reader of JSON of A's form.
 func reads[A any](b []byte) (A, error) {
 	var v A
 	err := json.Unmarshal(b, &v)
@@ -75,13 +73,12 @@ func ask[A any](t Type, q Query) Ask[A] {
 // Ping asks for the version number of the configuration's format.
 func Ping() Ask[int64] { return ask[int64](TypePing, Query{}) }
 
-// NodeRole asks for the role of a node, by its name, the beginning of its name
-// up to a dot, or its UUID. Only by its full name the master is told from other
-// candidates.
+// NodeRole asks for the role of a node, given its name, a prefix of its name up to a dot, or its UUID. The
+// master is reported as RoleMaster only if asked for by its full name.
 func NodeRole(node string) Ask[Role] { return ask[Role](TypeNodeRole, Text(node)) }
 
-// PipByInstanceIP asks for the primary address of the node that an instance runs
-// on, by the instance's address on a link; nil is the cluster's default link.
+// PipByInstanceIP asks for the primary address of an instance's node, given the instance's address on a
+// link. A nil link is the cluster's default link.
 func PipByInstanceIP(ip string, link *string) Ask[string] {
 	return ask[string](TypePipByInstanceIP, Of(Set{IP: &ip, Link: link}))
 }
@@ -113,7 +110,7 @@ func PipsByInstanceIPs(ips []string, link *string) Ask[[]Pip] {
 // Master asks for the name of the master node.
 func Master() Ask[string] { return ask[string](TypeMaster, Query{}) }
 
-// MasterFields asks for several things about the master, in that order.
+// MasterFields asks for several fields of the master, answered in order.
 func MasterFields(fields ...Field) Ask[[]string] {
 	return ask[[]string](TypeMaster, Of(Set{Fields: fields}))
 }
@@ -144,7 +141,7 @@ type Minor struct {
 	Peer     string // the other node
 }
 
-// UnmarshalJSON reads the six in their order.
+// UnmarshalJSON reads an array of the six fields, in order.
 func (m *Minor) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &[]any{&m.Node, &m.Minor, &m.Instance, &m.Disk, &m.Role, &m.Peer})
 }
@@ -152,7 +149,7 @@ func (m *Minor) UnmarshalJSON(b []byte) error {
 // NodeDRBD asks for the DRBD minors of a node.
 func NodeDRBD(node string) Ask[[]Minor] { return ask[[]Minor](TypeNodeDRBD, Text(node)) }
 
-// Instance is what an answer says of an instance; more is in the JSON.
+// Instance holds the main fields of an instance. The JSON answer has more.
 type Instance struct {
 	Name        string   `json:"name"`
 	UUID        string   `json:"uuid"`
@@ -164,7 +161,7 @@ type Instance struct {
 	Serial      int64    `json:"serial_no"`
 }
 
-// Instances are those of a node.
+// Instances are the instances of one node.
 type Instances struct{ Primary, Secondary []Instance }
 
 // UnmarshalJSON reads [primary, secondary].
@@ -172,12 +169,12 @@ func (i *Instances) UnmarshalJSON(b []byte) error {
 	return json.Unmarshal(b, &[]any{&i.Primary, &i.Secondary})
 }
 
-// NodeInstances asks for the instances whose primary or secondary node a node is.
+// NodeInstances asks for the instances that have node as their primary or secondary node.
 func NodeInstances(node string) Ask[Instances] {
 	return ask[Instances](TypeNodeInstances, Text(node))
 }
 
-// Disk is what an answer says of a disk; more is in the JSON.
+// Disk holds the main fields of a disk. The JSON answer has more.
 type Disk struct {
 	UUID     string `json:"uuid"`
 	Name     string `json:"name"`
@@ -211,7 +208,7 @@ func Collectors() Ask[map[string]Collector] {
 	return ask[map[string]Collector](TypeCollectors, Query{})
 }
 
-// UnmarshalJSON reads a role that there is.
+// UnmarshalJSON reads a role's number, and rejects unknown ones.
 func (r *Role) UnmarshalJSON(b []byte) error {
 	var n int
 	if err := json.Unmarshal(b, &n); err != nil {

@@ -7,7 +7,7 @@ import (
 	"sync"
 )
 
-// UpcallKind says what a callback is told.
+// UpcallKind is the reason for an Upcall.
 type UpcallKind int
 
 // The kinds of upcalls.
@@ -16,24 +16,23 @@ const (
 	Expired                       // a request was outstanding for too long; there is no reply
 )
 
-// Upcall is what a callback is told. It must not be changed.
+// Upcall is the argument of a Callback. It must not be changed.
 type Upcall struct {
 	Salt       string // the rsalt of the request
 	Kind       UpcallKind
 	Request    Request
-	Reply      Reply      // of Replied
-	ServerIP   netip.Addr // of Replied
-	ServerPort uint16     // of Replied
-	Args       any        // those of SendRequest
+	Reply      Reply      // only with Replied
+	ServerIP   netip.Addr // only with Replied
+	ServerPort uint16     // only with Replied
+	Args       any        // as passed to SendRequest
 	Client     *Client
 }
 
-// Callback is told of replies and of requests that expired.
+// Callback receives replies and expired requests.
 type Callback func(*Upcall)
 
-// Filter passes on what a callback needs to know: the first answer to a
-// request, an answer that differs and has a higher serial, and that it expired.
-// Its method Upcall is the callback. It is safe for concurrent use.
+// Filter forwards only the upcalls that matter: a request's first answer, a different answer with a higher
+// serial, and its expiry. Use its Upcall method as the callback. It is safe for concurrent use.
 type Filter struct {
 	next Callback
 	log  *slog.Logger
@@ -43,7 +42,7 @@ type Filter struct {
 	agree   map[string]bool
 }
 
-// NewFilter makes a filter before next, which is required. log may be nil.
+// NewFilter returns a Filter that forwards to next, which is required. log may be nil.
 func NewFilter(next Callback, log *slog.Logger) (*Filter, error) {
 	if next == nil {
 		return nil, ErrCallback
@@ -54,8 +53,8 @@ func NewFilter(next Callback, log *slog.Logger) (*Filter, error) {
 	return &Filter{next: next, log: log, replies: make(map[string]Reply), agree: make(map[string]bool)}, nil
 }
 
-// Consistent reports whether all answers to a request that had the same serial
-// were the same so far; known is false for a request without any answer.
+// Consistent reports whether a request's answers with the same serial have all been equal so far. known is
+// false if the request has no answer.
 func (f *Filter) Consistent(rsalt string) (consistent, known bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -63,7 +62,7 @@ func (f *Filter) Consistent(rsalt string) (consistent, known bool) {
 	return consistent, known
 }
 
-// Upcall takes an upcall and passes it on, or not.
+// Upcall forwards up if it passes the filter.
 func (f *Filter) Upcall(up *Upcall) {
 	if f.take(up) {
 		f.next(up)
@@ -101,8 +100,8 @@ func (f *Filter) take(up *Upcall) bool {
 	return false
 }
 
-// Counter counts the answers to requests that it was told of. Its method Upcall
-// is the callback; it passes everything on. It is safe for concurrent use.
+// Counter counts the answers to registered requests, and forwards every upcall. Use its Upcall method as
+// the callback. It is safe for concurrent use.
 type Counter struct {
 	next Callback
 
@@ -110,7 +109,7 @@ type Counter struct {
 	counts map[string]int
 }
 
-// NewCounter makes a counter before next, which is required.
+// NewCounter returns a Counter that forwards to next, which is required.
 func NewCounter(next Callback) (*Counter, error) {
 	if next == nil {
 		return nil, ErrCallback
@@ -118,8 +117,7 @@ func NewCounter(next Callback) (*Counter, error) {
 	return &Counter{next: next, counts: make(map[string]int)}, nil
 }
 
-// Register begins to count the answers to a request; ErrDuplicateRsalt when
-// that is so already.
+// Register starts to count a request's answers. It returns ErrDuplicateRsalt if it already does.
 func (n *Counter) Register(rsalt string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -130,8 +128,8 @@ func (n *Counter) Register(rsalt string) error {
 	return nil
 }
 
-// AllAnswered reports whether each registered request has an answer. One that
-// expired is not registered any more; with none registered it is true.
+// AllAnswered reports whether each registered request has an answer; true if there are none. An expired
+// request is no longer registered.
 func (n *Counter) AllAnswered() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -143,7 +141,7 @@ func (n *Counter) AllAnswered() bool {
 	return true
 }
 
-// Upcall counts, and passes on.
+// Upcall counts up and forwards it.
 func (n *Counter) Upcall(up *Upcall) {
 	n.mu.Lock()
 	switch count, ok := n.counts[up.Salt]; {
@@ -157,9 +155,8 @@ func (n *Counter) Upcall(up *Upcall) {
 	n.next(up)
 }
 
-// Store keeps the last answer to each request, whatever its serial, until
-// Forget. Its method Upcall is the callback. The zero value is ready; it is safe for
-// concurrent use.
+// Store keeps the last answer to each request, whatever its serial, until Forget. Use its Upcall method as
+// the callback. The zero value is ready to use, and safe for concurrent use.
 type Store struct {
 	mu   sync.Mutex
 	last map[string]*Upcall
@@ -173,7 +170,7 @@ func (s *Store) Response(rsalt string) (*Upcall, bool) {
 	return up, ok
 }
 
-// Forget drops the answer to a request: nothing else does.
+// Forget drops the answer to a request. Answers never expire otherwise.
 func (s *Store) Forget(rsalt string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The errors of a client. What wraps them says more.
+// The errors of a client. They may be wrapped with details.
 var (
 	ErrCallback       = errors.New("callback is required")
 	ErrNoPeers        = errors.New("peer list is empty")
@@ -27,35 +27,30 @@ var (
 	ErrClosed         = errors.New("client is closed")
 )
 
-// maxWaiting is how many datagrams a client holds that nobody has received yet;
-// more wait in the socket.
+// maxWaiting is how many unread datagrams a client buffers; more wait in the socket.
 const maxWaiting = 64
 
-// ClientConfig is what a client needs.
+// ClientConfig configures a Client.
 type ClientConfig struct {
-	// Key signs requests and verifies replies: the bytes of the key file, its
-	// newline included.
+	// Key signs requests and verifies replies. It is the whole key file, including its newline.
 	Key []byte
 	// Peers are the candidates' addresses, all IPv4 or all IPv6, no host names.
 	// Required.
 	Peers []string
-	// Callback is told of every reply and of every request that expired.
-	// Required for SendRequest; Query does without. It is called by whoever
-	// receives or expires, never with a lock held, and may be called from
-	// several goroutines at a time.
+	// Callback receives every reply and every expired request. SendRequest requires it; Query does not. It
+	// runs on the goroutine that receives or expires, with no lock held, and may run concurrently.
 	Callback Callback
 	// Port of the peers; 0: that of ganeti-confd/udp in the services database, else 1814.
 	Port int
 	// Coverage is how many peers Query asks at first: 0: at most 6, -1: all.
 	Coverage int
-	// Log; nil: nothing is logged.
+	// Log may be nil.
 	Log *slog.Logger
-	// Now is the clock; nil: the system's.
+	// Now is the clock; nil: time.Now.
 	Now func() time.Time
 }
 
-// Client asks candidates and takes their answers. Its methods are safe for
-// concurrent use.
+// Client queries candidates and receives their answers. It is safe for concurrent use.
 type Client struct {
 	cfg  ClientConfig
 	log  *slog.Logger
@@ -87,15 +82,15 @@ type outstanding struct {
 	request  Request
 	args     any
 	expiry   time.Time
-	sent     map[netip.Addr]bool // whom it went to
+	sent     map[netip.Addr]bool
 	received map[netip.Addr]bool
 	changed  chan struct{} // closed when received grows, or the request ends
 	callback Callback
-	// anywhere: its rsalt says which peer replies, not the address.
+	// anywhere accepts a reply from any address, because the rsalt identifies the peer.
 	anywhere bool
 }
 
-// NewClient makes a client and opens its socket. Close closes it.
+// NewClient returns a client with an open socket. The caller closes it.
 func NewClient(cfg ClientConfig) (*Client, error) {
 	peers, err := parsePeers(cfg.Peers)
 	if err != nil {
@@ -126,7 +121,7 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	return c, nil
 }
 
-// defaultPort is that of the services database, or the usual one.
+// defaultPort returns the port from the services database, or else DefaultPort.
 func defaultPort() int {
 	if p, err := net.LookupPort("udp", "ganeti-confd"); err == nil {
 		return p
@@ -151,8 +146,8 @@ func parsePeers(list []string) ([]netip.Addr, error) {
 	return peers, nil
 }
 
-// Close closes the socket, forgets what is outstanding, and waits for what the
-// client started. Who waits for a reply is told that it timed out.
+// Close closes the socket, drops the outstanding requests, and waits for the client's goroutine. A pending
+// WaitForReply reports a timeout.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	if c.closed {
@@ -170,7 +165,7 @@ func (c *Client) Close() error {
 	return err
 }
 
-// read hands datagrams from the socket to whoever receives.
+// read moves datagrams from the socket to c.in.
 func (c *Client) read() {
 	b := make([]byte, 1<<16)
 	for {
@@ -195,8 +190,8 @@ func (c *Client) read() {
 	}
 }
 
-// UpdatePeerList replaces the peers, by the rules of NewClient; their family
-// must be that of the socket. What is outstanding stays as it was sent.
+// UpdatePeerList replaces the peers, by the rules of NewClient. They must have the socket's address
+// family. Outstanding requests are not affected.
 func (c *Client) UpdatePeerList(list []string) error {
 	peers, err := parsePeers(list)
 	if err != nil {
@@ -211,7 +206,7 @@ func (c *Client) UpdatePeerList(list []string) error {
 	return nil
 }
 
-// NewRsalt draws the rsalt of a request: a random UUID.
+// NewRsalt returns a random UUID to use as a request's rsalt.
 func NewRsalt() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails
@@ -219,13 +214,11 @@ func NewRsalt() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
-// SendRequest sends a request to peers chosen at random: coverage of them, at
-// most 6 when it is 0, all when it is -1. args is handed to the callback. With
-// async nothing is sent until FlushSendQueue. All get the same bytes.
+// SendRequest sends the same bytes to coverage randomly chosen peers; 0 means at most 6, and -1 all. args
+// is passed to the callback. With async, nothing is sent until FlushSendQueue.
 //
-// The errors are, in this order, ErrCallback, ErrCoverage, ErrNoRsalt,
-// ErrDuplicateRsalt, ErrType and ErrTooBig; then nothing is outstanding. One
-// of sending leaves the request outstanding.
+// It checks for ErrCallback, ErrCoverage, ErrNoRsalt, ErrDuplicateRsalt, ErrType and ErrTooBig, in this
+// order. After these errors the request is not outstanding; after a send error it is.
 func (c *Client) SendRequest(r *Request, args any, coverage int, async bool) error {
 	if c.cfg.Callback == nil {
 		return ErrCallback
@@ -300,9 +293,7 @@ func (c *Client) pack(o *outstanding, targets []netip.Addr, now time.Time) error
 	return nil
 }
 
-// FlushSendQueue sends all that is queued, in order. A peer that cannot be sent
-// to does not keep the others from their datagrams; the error is about all of
-// those.
+// FlushSendQueue sends the queued datagrams in order. It continues after a failure, and joins all errors.
 func (c *Client) FlushSendQueue() error {
 	c.mu.Lock()
 	queue := c.queue
@@ -317,7 +308,7 @@ func (c *Client) FlushSendQueue() error {
 	return errors.Join(errs...)
 }
 
-// ExpireRequests forgets the requests that are overdue, and tells the callback.
+// ExpireRequests drops the overdue requests and notifies the callback.
 func (c *Client) ExpireRequests() {
 	now := c.cfg.Now()
 	var gone []*outstanding
@@ -334,17 +325,16 @@ func (c *Client) ExpireRequests() {
 	}
 }
 
-// drop forgets a request. The lock is held.
+// drop removes a request. The caller holds mu.
 func (c *Client) drop(salt string) {
 	close(c.requests[salt].changed)
 	delete(c.requests, salt)
 }
 
-// HandleResponse takes a datagram that came from ip and port. What is no reply,
-// is not signed with the key, answers nothing outstanding, or comes from a peer
-// that was not asked is dropped, with a line in the debug log. A peer's second
-// reply counts only once, but is passed to the callback. A reply counts when the
-// callback has returned. Overdue requests expire.
+// HandleResponse processes a datagram from ip and port, and then expires overdue requests. It drops the
+// datagram, with a debug log line, unless it is a correctly signed reply to an outstanding request from a
+// peer that was asked. A peer counts once, after the callback has returned; the callback also gets its
+// further replies.
 func (c *Client) HandleResponse(payload []byte, ip netip.Addr, port uint16) {
 	c.handle(payload, ip, port)
 	c.ExpireRequests()
@@ -367,7 +357,7 @@ func (c *Client) handle(payload []byte, ip netip.Addr, port uint16) {
 	}
 	c.mu.Unlock()
 	o.callback(&Upcall{Salt: salt, Kind: Replied, Request: o.request, Reply: reply, ServerIP: ip, ServerPort: port, Args: o.args, Client: c})
-	// Only now: who waits for the reply may rely on what the callback did.
+	// Count the reply only now, so that a waiter can rely on the callback's effects.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.requests[salt] == o && !o.received[ip] {
@@ -377,8 +367,8 @@ func (c *Client) handle(payload []byte, ip netip.Addr, port uint16) {
 	}
 }
 
-// ReceiveReply waits for one datagram, at most that long, and hands it to
-// HandleResponse. True means that one came, whatever it was.
+// ReceiveReply waits up to timeout for one datagram and passes it to HandleResponse. It reports whether
+// one arrived, valid or not.
 func (c *Client) ReceiveReply(timeout time.Duration) bool {
 	t := time.NewTimer(timeout)
 	defer t.Stop()
@@ -392,8 +382,8 @@ func (c *Client) ReceiveReply(timeout time.Duration) bool {
 	return false
 }
 
-// NeededReplies is how many of so many peers must answer: all of fewer than
-// three, all but one of fewer than five, else half of them and one.
+// NeededReplies returns the quorum: all of one or two peers, all but one of three or four, and otherwise a
+// majority.
 func NeededReplies(peers int) int {
 	switch {
 	case peers < 3:
@@ -404,11 +394,9 @@ func NeededReplies(peers int) int {
 	return peers/2 + 1
 }
 
-// WaitForReply waits until enough of the peers that a request went to have
-// replied, and receives meanwhile. It gives whether that took longer than
-// timeout, how many peers were sent the request and how many replied; for a
-// request that is not known, or is not any more, true, 0 and 0. The request does
-// not expire before that.
+// WaitForReply receives datagrams until a quorum of the request's peers has replied. It returns whether it
+// timed out, how many peers were sent the request, and how many replied; for an unknown or expired
+// request, true, 0 and 0. It extends the request's expiry by timeout.
 func (c *Client) WaitForReply(rsalt string, timeout time.Duration) (timedOut bool, sent, received int) {
 	c.mu.Lock()
 	if o := c.requests[rsalt]; o != nil {

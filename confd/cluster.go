@@ -10,11 +10,11 @@ import (
 // MaxConfig is the largest configuration that ParseConfig reads, in bytes.
 const MaxConfig = 256 << 20
 
-// ErrConfig is wrapped by every error about a configuration that is none.
+// ErrConfig is wrapped by every error about an invalid configuration.
 var ErrConfig = errors.New("parsing configuration")
 
-// Cluster is one version of the cluster data, with indexes over it and answers
-// that are written already. It never changes, and is safe for concurrent use.
+// Cluster is one version of the cluster data, with indexes and pre-encoded answers. It is immutable and
+// safe for concurrent use.
 type Cluster struct {
 	config    value
 	cluster   *value
@@ -29,13 +29,12 @@ type Cluster struct {
 	roles      [5]prepared
 	ping       prepared
 	masterName prepared
-	noMaster   *prepared // instead of any role or master's name
+	noMaster   *prepared // if set, the error reply to every query for a role or the master's name
 	pips       prepared
 	mcPips     prepared
 	collectors prepared
 	links      map[string]*link
-	// defaultLink is the link of NICs that name none; without one, questions
-	// about links have no answer at all.
+	// defaultLink is the link of NICs that name none. Without one, queries about links get no reply.
 	defaultLink string
 	hasLinks    bool
 }
@@ -52,26 +51,25 @@ type instanceEntry struct {
 	uuid, name, primary string
 	serial              int64
 	object              *value
-	disks               []*value // those that there are
-	missing             string   // the first disk that there is not
+	disks               []*value // those that exist
+	missing             string   // the first disk that does not exist
 	hasMissing          bool
 }
 
-// link is what is known of one link.
+// link holds the answers about one network link.
 type link struct {
 	byIP map[string]*prepared // primary address of the instance's node
 	ips  prepared
 }
 
-// Serial is the cluster's serial number, that of most replies.
+// Serial returns the cluster's serial number, which most replies carry.
 func (c *Cluster) Serial() int64 { return c.serial }
 
-// Nodes is how many nodes there are.
+// Nodes returns the number of nodes.
 func (c *Cluster) Nodes() int { return len(c.nodes) }
 
-// ParseConfig reads a configuration as Ganeti 3.0 writes it (config.data), as
-// strictly as its daemon: what that would refuse is an error that wraps
-// ErrConfig, and so is more than MaxConfig.
+// ParseConfig parses a Ganeti 3.0 config.data as strictly as Ganeti's daemon does, up to MaxConfig bytes.
+// Errors wrap ErrConfig.
 func ParseConfig(data []byte) (*Cluster, error) {
 	if len(data) > MaxConfig {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrConfig, len(data), MaxConfig)
@@ -91,8 +89,7 @@ func ParseConfig(data []byte) (*Cluster, error) {
 	return build(v), nil
 }
 
-// member returns the text of a member: of a string, of a number, of a boolean.
-// What is left out is empty.
+// member returns the text of a string, number or boolean member, or "" if it is missing.
 func (v *value) member(key string) string {
 	if m := v.get(key); m != nil {
 		return m.text
@@ -101,7 +98,7 @@ func (v *value) member(key string) string {
 }
 
 func (v *value) integer(key string) int64 {
-	n, _ := strconv.ParseInt(v.member(key), 10, 64) // the shape has seen to it
+	n, _ := strconv.ParseInt(v.member(key), 10, 64) // the schema has validated it
 	return n
 }
 
@@ -112,7 +109,7 @@ func (v *value) list(key string) []value {
 	return nil
 }
 
-// build makes the indexes of a configuration that has its shape.
+// build indexes a configuration that has passed the schema.
 func build(config value) *Cluster {
 	c := &Cluster{config: config}
 	c.cluster = c.config.get("cluster")
@@ -168,7 +165,7 @@ func (c *Cluster) buildInstances() {
 	}
 }
 
-// findDisks follows an instance's list of disks.
+// findDisks resolves an instance's disk UUIDs.
 func (c *Cluster) findDisks(e *instanceEntry) {
 	for _, d := range e.object.list("disks") {
 		v := c.disks.get(d.text)
@@ -181,8 +178,8 @@ func (c *Cluster) findDisks(e *instanceEntry) {
 	}
 }
 
-// ownDisks returns the disks as the original finds them for its lists of minors: by
-// the uuid inside the object, and none at all when one is missing.
+// ownDisks returns the disks that Ganeti uses for its lists of minors. It looks the instance up by the
+// uuid inside the object, and returns none if one is missing.
 func (c *Cluster) ownDisks(e *instanceEntry) []*value {
 	if at := c.instIndex.find(e.uuid); at >= 0 && !c.instances[at].hasMissing {
 		return c.instances[at].disks
@@ -190,7 +187,7 @@ func (c *Cluster) ownDisks(e *instanceEntry) []*value {
 	return nil
 }
 
-// buildMaster prepares what depends on who the master is.
+// buildMaster prepares the answers that depend on the master node.
 func (c *Cluster) buildMaster() {
 	uuid := c.cluster.member("master_node")
 	at := c.nodeIndex.find(uuid)
@@ -219,7 +216,7 @@ func (c *Cluster) buildLists() {
 	c.collectors = success(c.appendCollectors(nil), c.serial)
 }
 
-// appendCollectors writes the six data collectors that there are.
+// appendCollectors writes Ganeti's six data collectors.
 func (c *Cluster) appendCollectors(dst []byte) []byte {
 	known := c.cluster.get("data_collectors")
 	xen := slices.ContainsFunc(c.cluster.list("enabled_hypervisors"), func(v value) bool { return v.text == "xen-pvm" || v.text == "xen-hvm" })
@@ -240,7 +237,7 @@ func (c *Cluster) appendCollectors(dst []byte) []byte {
 	return out.append(dst)
 }
 
-// buildLinks finds out which address on which link belongs to which instance.
+// buildLinks indexes the instances by link and address.
 func (c *Cluster) buildLinks() {
 	fallback := c.cluster.get("nicparams").get("default")
 	if fallback == nil {

@@ -1,8 +1,7 @@
-// Package confd asks and answers facts about a cluster with the protocol of
-// Ganeti's confd: one signed UDP datagram asks, one answers, and what enough
-// candidates agree on is believed. It is compatible with Ganeti 3.0 in both
-// directions, byte for byte where that matters. Programs of others may import it;
-// it needs nothing but the standard library.
+// Package confd is a client and server for Ganeti's confd protocol, which serves facts about a cluster.
+// A request and a reply are each one signed UDP datagram, and a client trusts an answer once enough
+// candidates agree on it. It is compatible with Ganeti 3.0 in both directions, byte for byte where that
+// matters. Other programs may import it; it needs only the standard library.
 //
 // A datagram is the four bytes of Magic and a JSON object:
 //
@@ -14,7 +13,7 @@
 // The inner message of a request:
 //
 //	member    type                     meaning
-//	protocol  number                   1; not looked at
+//	protocol  number                   1; not checked
 //	type      integer                  what is asked for: a Type
 //	query     absent, null, string     its argument; the members of an object
 //	          or object                are "0" link, "1" address, "2" list of
@@ -24,15 +23,14 @@
 // The inner message of a reply:
 //
 //	member    type     meaning
-//	protocol  integer  1; not looked at
+//	protocol  integer  1; not checked
 //	status    integer  0 good, 1 error
 //	answer    any      of an error: a number or a text
 //	serial    integer  version of the data; 0 for pings and errors
 //
-// The HMAC's key is all bytes of a file; whoever has it can ask, and can forge
-// answers. There is no protection against a request that is sent again within
-// MaxSkew. docs/protocol/confd.md has the exchange, the answers and the limits.
+// The HMAC key is the whole content of a file. Anyone with it can query and forge answers. A request can
+// be replayed within MaxSkew. docs/protocol/confd.md has the exchange, the answers and the limits.
 //
-// Client does what Ganeti's ConfdClient does, and Client.Query, above it, waits for
-// a quorum. Server answers from a Cluster, which ParseConfig makes of a config.data.
+// Client corresponds to Ganeti's ConfdClient, and Client.Query builds on it to wait for a quorum. Server
+// answers from a Cluster, which ParseConfig builds from a config.data.
 package confd

@@ -5,19 +5,17 @@ import (
 	"strconv"
 )
 
-// drbdList is what a node has of DRBD: the entries of its answer, with commas
-// between them.
+// drbdList holds the comma-separated entries of a node's DRBD answer.
 type drbdList struct {
 	entries []byte
-	// spoilt: a peer cannot be found, so that there is no answer; lost is the
-	// first one, and why it cannot.
+	// spoilt is set if the lookup of a node failed, which makes the answer an error. lost is the first
+	// such node, and why is the lookup's result.
 	spoilt bool
 	lost   string
 	why    int
 }
 
-// buildDRBD finds the DRBD minors of each node, and which instances it is the
-// primary or a secondary node of.
+// buildDRBD finds each node's DRBD minors, and its primary and secondary instances.
 func (c *Cluster) buildDRBD() {
 	byUUID := make(map[string][]int, len(c.nodes))
 	for i := range c.nodes {
@@ -31,7 +29,7 @@ func (c *Cluster) buildDRBD() {
 			case !ok:
 			case a == e.primary:
 				nodes = append(nodes, b)
-			default: // whether or not b is the primary node: so the original has it
+			default: // even if b is not the primary node, as in Ganeti
 				nodes = append(nodes, a)
 			}
 		}
@@ -62,7 +60,7 @@ func drbdNodes(d *value) (a, b string, ok bool) {
 	return id.items[0].text, id.items[1].text, true
 }
 
-// addMinors notes the minors of a disk and of its children.
+// addMinors adds the minors of a disk and of its children.
 func (c *Cluster) addMinors(byUUID map[string][]int, e *instanceEntry, name string, d *value) {
 	if a, b, ok := drbdNodes(d); ok {
 		id := d.get("logical_id").items

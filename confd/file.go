@@ -14,31 +14,28 @@ import (
 )
 
 const (
-	// pollEvery is how often a file is looked at.
 	pollEvery = 100 * time.Millisecond
-	// settled is how old a file's change must be before its time stamp is
-	// believed to tell it from a later one.
+	// settled is how old a file's timestamp must be before we trust a later change to alter it.
 	settled = 2 * time.Second
-	// goneAfter is how many looks in a row must miss the file before its data
-	// are dropped: whoever replaces it may remove it first.
+	// goneAfter is how many consecutive polls must miss the file before its data is dropped. A program
+	// that replaces the file may remove it first.
 	goneAfter = 3
 )
 
-// Follower keeps a server's data those of a file.
+// Follower keeps a server's data in sync with a file.
 type Follower struct{ follower }
 
-// Load reads a file for a server. Follow, of what it gives, goes on from there.
-// There is no error: without good data the server answers why.
+// Load loads a file into the server and returns a Follower for later changes. It returns no error: without
+// valid data, the server answers with the reason.
 func (s *Server) Load(path string) *Follower {
 	f := &Follower{follower{s: s, path: path}}
 	f.look()
 	return f
 }
 
-// Follow reads the file again whenever it is replaced or rewritten, which is
-// seen within 0.1 s, until ctx ends. A new version that is broken does not
-// replace good data; the log says so. A file that is removed takes the data with
-// it, as in the original: a machine that is no candidate any more loses it.
+// Follow reloads the file within 0.1 s of each change, until ctx ends. A broken version is logged and does
+// not replace good data. Removing the file drops the data, as in Ganeti, where a machine loses the file
+// when it stops being a candidate.
 func (f *Follower) Follow(ctx context.Context) {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()
@@ -57,14 +54,14 @@ type follower struct {
 	path string
 
 	seen   version
-	young  bool // the file may have changed since without showing it
+	young  bool // the timestamp is too recent to reveal another change
 	sum    [sha256.Size]byte
-	have   bool // sum is that of something
+	have   bool // sum is set
 	misses int
-	last   string // the last error in the log
+	last   string // the last error logged
 }
 
-// version tells one state of a file from another.
+// version identifies one state of a file.
 type version struct {
 	dev, inode   uint64
 	size         int64
@@ -104,7 +101,7 @@ func (f *follower) look() {
 	f.take(b)
 }
 
-// take makes new data of the file's content.
+// take parses the file's content and gives it to the server.
 func (f *follower) take(b []byte) {
 	c, err := ParseConfig(b)
 	if err == nil {
@@ -125,7 +122,7 @@ func (f *follower) take(b []byte) {
 	}
 }
 
-// missing notes that the file cannot be read.
+// missing handles a file that cannot be read.
 func (f *follower) missing(err error) {
 	if f.misses++; f.misses < goneAfter && f.s.Data() != nil {
 		return
@@ -146,14 +143,14 @@ func (f *follower) missing(err error) {
 	}
 }
 
-// told reports whether an error was the last one in the log already, and notes it.
+// told reports whether err repeats the last logged error, and remembers it.
 func (f *follower) told(err error) bool {
 	before := f.last
 	f.last = err.Error()
 	return f.last == before
 }
 
-// readVersion reads a file and says which version of it that was.
+// readVersion returns a file's content and version.
 func readVersion(path string) ([]byte, version, error) {
 	file, err := os.Open(path)
 	if err != nil {

@@ -5,8 +5,7 @@ import (
 	"strings"
 )
 
-// The original's texts about errors are what Haskell shows of its values. They
-// are kept, so that whoever reads them finds what he is used to.
+// Ganeti's error texts are the output of Haskell's show. We reproduce them, because users know them.
 
 // reason says why a lookup failed.
 func reason(why int) string {
@@ -16,23 +15,22 @@ func reason(why int) string {
 	return "not found"
 }
 
-// prereqError is how an OpPrereqError is shown.
+// prereqError formats an OpPrereqError as Haskell's show does.
 func prereqError(what, by, name string, why int) string {
 	return "OpPrereqError " + showString(what+" "+by+" "+name+" "+reason(why)) + " ECodeNoEnt"
 }
 
-// prerequisites is how an OpPrereqError is told to people.
+// prerequisites formats an OpPrereqError as Ganeti does for users.
 func prerequisites(what, name string, why int) string {
 	return "Failure: prerequisites not met for this operation:\nerror type: ECodeNoEnt, error details:\n" + what + " name " + name + " " + reason(why)
 }
 
-// nodeFailure is the answer where a node of the configuration itself is not
-// there.
+// nodeFailure returns the answer for a node that the configuration refers to but lacks.
 func (c *Cluster) nodeFailure(name string, why int) []byte {
 	return appendText(nil, prerequisites("Node", name, why))
 }
 
-// noText answers a request that wants a text as its query and has none.
+// noText answers a request whose query should be a string and is not.
 func (a *answerer) noText() *prepared {
 	if a.kind == null {
 		return new(failureText("Invalid query type EmptyQuery"))
@@ -60,7 +58,7 @@ func showMaybe(s []byte, ok bool) string {
 // controls are Haskell's names of the first 32 characters.
 const controls = "NUL SOH STX ETX EOT ENQ ACK a b t n v f r SO SI DLE DC1 DC2 DC3 DC4 NAK SYN ETB CAN EM SUB ESC FS GS RS US"
 
-// showString shows a string as Haskell does.
+// showString quotes a string as Haskell's show does.
 func showString(s string) string {
 	names := strings.Fields(controls)
 	var b strings.Builder

@@ -1,15 +1,14 @@
 package confd
 
-// index finds nodes or instances by what a request may call them: the key in
-// the configuration; else the exact name; else the beginning of exactly one
-// name, up to a dot.
+// index finds nodes or instances by their key in the configuration, else by exact name, else by a unique
+// prefix of a name up to a dot.
 type index struct {
-	at     map[string]int // a position; or ambiguous
+	at     map[string]int // a position, or ambiguous
 	keys   map[string]int
 	byName map[string]int
 }
 
-// What find gives where there is no position.
+// Results of find that are not a position.
 const (
 	unknown   = -1
 	ambiguous = -2
@@ -19,15 +18,14 @@ func newIndex() index {
 	return index{keys: make(map[string]int), byName: make(map[string]int)}
 }
 
-// add notes one entry. Of two with the same name the later one has it.
+// add adds one entry. If two have the same name, the later one wins.
 func (x *index) add(key, name string, at int) {
 	x.keys[key], x.byName[name] = at, at
 }
 
-// forget takes a name out.
 func (x *index) forget(name string) { delete(x.byName, name) }
 
-// finish makes one table of everything.
+// finish merges prefixes, names and keys into one table.
 func (x *index) finish() {
 	x.at = make(map[string]int, 4*len(x.keys))
 	for name, at := range x.byName {

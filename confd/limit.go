@@ -5,20 +5,18 @@ import (
 	"time"
 )
 
-// maxSources is how many sources a limiter keeps apart. A source that owes
-// nothing is forgotten when room is needed.
+// maxSources is how many sources a limiter tracks. When it is full, it drops those without debt.
 const maxSources = 1 << 16
 
-// limiter keeps each source from being sent much more than it sent. It belongs
-// to one goroutine.
+// limiter limits amplification: how many more bytes a source is sent than it sent. One goroutine owns it.
 type limiter struct {
 	rate     float64 // bytes per second; 0: no limit
-	loopback bool    // limited, too
+	loopback bool    // loopback is limited too
 	debts    map[netip.Addr]debt
 	swept    time.Time
 }
 
-// debt is how many bytes too many a source had been sent at a time.
+// debt is the excess bytes that a source had been sent at a given time.
 type debt struct {
 	bytes float64
 	at    time.Time
@@ -35,15 +33,15 @@ func newLimiter(limit int) limiter {
 	return l
 }
 
-// allow reports whether a source may be sent that many bytes more than came from
-// it, and notes them. What is not more is always allowed, and costs nothing.
+// allow reports whether a source may be sent extra more bytes than it sent, and charges them. A reply that
+// is no larger than its request is always allowed, and free.
 func (l *limiter) allow(from netip.Addr, extra int, now time.Time) bool {
 	from = from.Unmap().WithZone("")
 	if extra <= 0 || l.rate == 0 || !l.loopback && from.IsLoopback() {
 		return true
 	}
 	if from.Is6() {
-		p, _ := from.Prefix(64) // 64 is a length that there is
+		p, _ := from.Prefix(64) // 64 is always a valid length
 		from = p.Addr()
 	}
 	d, known := l.debts[from]
@@ -58,7 +56,7 @@ func (l *limiter) allow(from netip.Addr, extra int, now time.Time) bool {
 	return true
 }
 
-// sweep forgets who owes nothing any more, at most once a second.
+// sweep drops the sources without debt, at most once a second, and reports whether there is room.
 func (l *limiter) sweep(now time.Time) bool {
 	if d := now.Sub(l.swept); d >= 0 && d < time.Second {
 		return len(l.debts) < maxSources

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// parser reads requests, one after the other, without garbage. What it read is
-// good until the next one.
+// parser parses requests without allocating. Its fields are valid until the next request.
 type parser struct {
 	signer
 
@@ -23,8 +22,7 @@ type parser struct {
 	scratch []byte
 }
 
-// parse reads a request. Its errors are few and prepared: garbage is to cost
-// little.
+// parse parses a request. Its errors are preallocated, so that junk datagrams cost little.
 func (p *parser) parse(datagram []byte, now time.Time) error {
 	e, err := p.open(datagram)
 	if err != nil {
@@ -36,8 +34,7 @@ func (p *parser) parse(datagram []byte, now time.Time) error {
 	return inWindow(e.salt, now)
 }
 
-// inWindow reads the salt of a request: the sender's Unix time in decimal
-// digits.
+// inWindow checks that a request's salt, the sender's Unix time in decimal, is within MaxSkew of now.
 func inWindow(salt []byte, now time.Time) error {
 	if len(salt) == 0 {
 		return errSalt
@@ -60,7 +57,7 @@ func inWindow(salt []byte, now time.Time) error {
 // message reads the inner message.
 func (p *parser) message(msg []byte) error {
 	p.typ, p.kind, p.rsalt, p.text = 0, null, nil, nil
-	// No string is longer decoded than it was, so nothing below moves the buffer.
+	// Decoding never makes a string longer, so the buffer is not reallocated below.
 	p.scratch = slices.Grow(p.scratch[:0], len(msg))
 	seen, ok := p.members(msg, requestMembers, p.member)
 	if !ok || seen&0b1011 != 0b1011 { // all but the query
@@ -85,7 +82,7 @@ func (p *parser) member(sc *scanner, i int) bool {
 	return ok
 }
 
-// readType takes an integer that is a type; "1." and "1e0" are none.
+// readType reads the type, which must be an integer; "1." and "1e0" are not.
 func (p *parser) readType(sc *scanner) bool {
 	n, ok := sc.number()
 	if !ok || sc.b[sc.i-1] == '.' || len(n) > 2 {
@@ -104,7 +101,7 @@ func (p *parser) readType(sc *scanner) bool {
 	return p.typ < types
 }
 
-// string reads a string, or the array of its characters, into the scratch.
+// string reads a string, or an array of its characters, into scratch.
 func (p *parser) string(sc *scanner) ([]byte, bool) {
 	from := len(p.scratch)
 	var ok bool
@@ -127,7 +124,7 @@ func (p *parser) readQuery(sc *scanner) bool {
 	return false
 }
 
-// readSet reads the members of a query; null is as good as absent.
+// readSet reads the members of a query; null counts as absent.
 func (p *parser) readSet(sc *scanner) bool {
 	p.kind, p.hasLink, p.hasIP = object, false, false
 	p.ips, p.fields = p.ips[:0], p.fields[:0]
@@ -165,7 +162,7 @@ func (p *parser) readSet(sc *scanner) bool {
 	})
 }
 
-// readField takes a number that, rounded, is a field.
+// readField reads a number that rounds to a Field.
 func (p *parser) readField(sc *scanner) bool {
 	n, ok := sc.number()
 	if !ok {

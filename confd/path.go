@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// walk follows a path such as /cluster/tags/0; nil when it leads nowhere.
+// walk follows a path such as /cluster/tags/0, and returns nil if nothing is there.
 //
-// The original takes the longest beginning that is a path and leaves the rest
-// alone: so "/version~9" is "/version", and "/cluster/tags//x" is "/cluster/tags".
+// Ganeti uses the longest prefix that is a path and ignores the rest, so "/version~9" is "/version", and
+// "/cluster/tags//x" is "/cluster/tags".
 func (v *value) walk(path string) *value {
 	parts, ok := split(path)
 	if !ok {
@@ -23,7 +23,6 @@ func (v *value) walk(path string) *value {
 	return v
 }
 
-// step goes one part down.
 func (v *value) step(part string) *value {
 	switch v.kind {
 	case object:
@@ -39,7 +38,7 @@ func (v *value) step(part string) *value {
 	return nil
 }
 
-// split returns the parts of the longest beginning of a text that is a path.
+// split returns the parts of the longest prefix that is a valid path.
 func split(path string) ([]string, bool) {
 	var parts []string
 	for strings.HasPrefix(path, "/") {
@@ -52,8 +51,7 @@ func split(path string) ([]string, bool) {
 	return slices.Clip(parts), len(parts) > 0
 }
 
-// token takes one part, in which ~1 is a slash and ~0 a tilde. Only at the very
-// end a part may be empty.
+// token reads one part, in which ~1 is a slash and ~0 a tilde. Only the last part may be empty.
 func token(s string) (part, rest string, ok bool) {
 	if s == "" {
 		return "", "", true

@@ -12,33 +12,32 @@ import (
 	"time"
 )
 
-// What a peer that does not answer is given: the request again after this
-// long, then after twice that, and so on up to the last.
+// Backoff for resending a request to a silent peer. It doubles from retryFirst up to retryLast.
 const (
 	retryFirst = 300 * time.Millisecond
 	retryLast  = 2 * time.Second
 )
 
-// Result is what a query came to.
+// Result is the outcome of a query.
 type Result struct {
 	// Reply is the answer, with the highest serial that came with it. Its status
 	// may be StatusError.
 	Reply Reply
 	// Agreed is how many peers gave this answer, Needed how many had to.
 	Agreed, Needed int
-	// Peers is all that were asked, in the order of their addresses.
+	// Peers lists every peer that was asked, sorted by address.
 	Peers []PeerReply
 }
 
-// PeerReply is what one peer said.
+// PeerReply is one peer's reply.
 type PeerReply struct {
 	Peer netip.Addr
-	// Replied: it did. Its answer with the highest serial is the one that counts.
+	// Replied reports whether the peer replied. Reply is its reply with the highest serial.
 	Replied bool
 	Reply   Reply
 }
 
-// String shows who said what.
+// String returns the peer's address and answer.
 func (p PeerReply) String() string {
 	if !p.Replied {
 		return p.Peer.String() + ": no answer"
@@ -53,12 +52,10 @@ func (p PeerReply) String() string {
 	return fmt.Sprintf("%s: %s, serial %d", p.Peer, answer, p.Reply.Serial)
 }
 
-// NoQuorumError says that too few peers gave the same answer, and what each of
-// them said.
+// NoQuorumError reports that too few peers gave the same answer, and lists each peer's reply.
 type NoQuorumError struct {
-	// Result holds the best answer there was: a good one before an error, then
-	// that with the highest serial, then that of most peers. Agreed is 0 when
-	// nobody answered.
+	// Result holds the best answer: success before an error, then the highest serial, then the most peers.
+	// Agreed is 0 if no peer answered.
 	Result Result
 }
 
@@ -71,15 +68,13 @@ func (e *NoQuorumError) Error() string {
 		e.Result.Agreed, len(e.Result.Peers), e.Result.Needed, strings.Join(all, "; "))
 }
 
-// Query asks as many peers as the client's coverage says and gives the answer
-// that NeededReplies of that number agree on, whatever its status; of several
-// such answers the one with the highest serial. Serials of equal answers may
-// differ. Peers that are silent are asked again, and others in their place.
+// Query asks ClientConfig.Coverage peers and returns the answer on which NeededReplies of that number
+// agree, whatever its status. If several answers qualify, the highest serial wins. Equal answers may have
+// different serials. Query retries silent peers, and asks others in their place.
 //
-// It ends when there is a quorum, when there can be none any more, or with ctx,
-// after ExpireTimeout at the latest. Then the error is a *NoQuorumError; it wraps
-// nothing. The request's Rsalt is not used: each peer gets one of its own, so that
-// the reply of one cannot be passed off as another's.
+// It returns once there is a quorum. It fails with a *NoQuorumError, which wraps nothing, once a quorum is
+// impossible, ctx ends, or ExpireTimeout has passed. It ignores r.Rsalt: each peer gets its own, so that
+// one peer's reply cannot be passed off as another's.
 func (c *Client) Query(ctx context.Context, r Request) (Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, ExpireTimeout, context.DeadlineExceeded)
 	defer cancel()
@@ -103,7 +98,7 @@ func (c *Client) Query(ctx context.Context, r Request) (Result, error) {
 	return p.run(ctx)
 }
 
-// distinct leaves out what stands in the list already.
+// distinct removes duplicates and keeps the order.
 func distinct(list []netip.Addr) []netip.Addr {
 	seen := make(map[netip.Addr]bool, len(list))
 	return slices.DeleteFunc(list, func(a netip.Addr) bool {
@@ -115,26 +110,26 @@ func distinct(list []netip.Addr) []netip.Addr {
 	})
 }
 
-// poll is one query under way.
+// poll is one query in progress.
 type poll struct {
 	c       *Client
 	request Request
 	waiting []netip.Addr // candidates that were not asked yet
 	needed  int
-	news    chan struct{} // one entry: a reply came
+	news    chan struct{} // signals a new reply; capacity 1
 
 	mu    sync.Mutex
 	asked map[netip.Addr]*asked
 }
 
-// asked is one peer that was asked.
+// asked is the state of one queried peer.
 type asked struct {
 	rsalt string
 	reply *Reply
-	key   string // of the answer: equal for equal answers
+	key   string // canonical form of the answer, for comparison
 }
 
-// ask asks n peers more.
+// ask asks n more peers.
 func (p *poll) ask(n int) error {
 	n = min(n, len(p.waiting))
 	for _, a := range p.waiting[:n] {
@@ -153,15 +148,15 @@ func (p *poll) ask(n int) error {
 	return nil
 }
 
-// flush sends. Whoever cannot be sent to is a peer that does not answer.
+// flush sends the queue. A peer that cannot be sent to simply counts as silent.
 func (p *poll) flush() {
 	if err := p.c.FlushSendQueue(); err != nil {
 		p.c.log.Debug("query not sent to all peers", "error", err)
 	}
 }
 
-// take notes a peer's reply: of several the first with the highest serial. A peer
-// with several addresses may send it from another.
+// take records a peer's reply, and keeps the first one with the highest serial. A multihomed peer may
+// reply from another address.
 func (p *poll) take(peer netip.Addr, up *Upcall) {
 	if up.Kind != Replied {
 		return
@@ -193,7 +188,7 @@ func (p *poll) run(ctx context.Context) (Result, error) {
 			p.c.HandleResponse(d.payload, d.from.Addr(), d.from.Port())
 		case <-p.news:
 		case <-retry.C:
-			if res.Agreed >= res.Needed { // nothing newer has found its quorum meanwhile
+			if res.Agreed >= res.Needed { // no newer answer has reached a quorum meanwhile
 				return res, nil
 			}
 			p.again()
@@ -214,7 +209,7 @@ func verdict(res Result) (Result, error) {
 	return res, nil
 }
 
-// again asks the silent ones once more, and as many others.
+// again retries the silent peers, and asks as many new ones.
 func (p *poll) again() {
 	var silent []netip.Addr
 	p.mu.Lock()
@@ -236,16 +231,16 @@ func (p *poll) again() {
 	}
 }
 
-// resend queues an outstanding request again for all that it was sent to.
+// resend queues an outstanding request again for all its peers.
 func (c *Client) resend(rsalt string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if o := c.requests[rsalt]; o != nil {
-		_ = c.pack(o, slices.Collect(maps.Keys(o.sent)), c.cfg.Now()) // it was not too big before
+		_ = c.pack(o, slices.Collect(maps.Keys(o.sent)), c.cfg.Now()) // it fit the first time
 	}
 }
 
-// end forgets what the query has outstanding.
+// end drops the query's outstanding requests.
 func (p *poll) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -264,8 +259,7 @@ type voters struct {
 	reply Reply // the one with the highest serial
 }
 
-// result returns what is known now, and whether nothing that may still come can
-// change it.
+// result returns the current result, and whether it is final.
 func (p *poll) result() (Result, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -295,7 +289,7 @@ func (p *poll) result() (Result, bool) {
 		return res, silent == 0
 	}
 	res.Reply, res.Agreed = best.reply, best.size
-	// An answer that is ahead of the best one may still reach the quorum.
+	// A better answer may still reach the quorum.
 	hope := false
 	for _, g := range byAnswer {
 		if g != best && g.size < p.needed && g.size+silent >= p.needed && (best.size < p.needed || better(g, best)) {
@@ -308,8 +302,7 @@ func (p *poll) result() (Result, bool) {
 	return res, !hope
 }
 
-// best returns the answer of those that have a quorum, or, if none has, of all,
-// that counts most.
+// best returns the best answer that has a quorum, or the best of all if none has.
 func (p *poll) best(byAnswer map[string]*voters) *voters {
 	var best *voters
 	for _, key := range slices.Sorted(maps.Keys(byAnswer)) {
@@ -322,8 +315,7 @@ func (p *poll) best(byAnswer map[string]*voters) *voters {
 	return best
 }
 
-// better reports whether an answer counts more: a good one more than an error, then
-// by serial, then by the number of peers.
+// better ranks answers: success before an error, then by serial, then by the number of peers.
 func better(a, b *voters) bool {
 	if ok := a.reply.Status == StatusOK; ok != (b.reply.Status == StatusOK) {
 		return ok

@@ -27,14 +27,13 @@ const (
 	types               = iota
 )
 
-// Request is one request as it stands on the wire. The functions NodeRole,
-// Master and so on make them.
+// Request is one request in its wire form. NodeRole, Master and the like build them.
 type Request struct {
 	// Protocol is sent as it is; 0 stands for ProtocolVersion. Servers do not check it.
 	Protocol int
 	Type     Type
 	Query    Query
-	// Rsalt comes back as the salt of the reply. Empty: a client draws a new one.
+	// Rsalt comes back as the salt of the reply. SendRequest requires it; Query generates its own.
 	Rsalt string
 }
 
@@ -53,7 +52,7 @@ type Set struct {
 	Fields   []Field
 }
 
-// Field is one thing to know about the master.
+// Field selects one property of the master.
 type Field int
 
 // The fields of the master.
@@ -64,15 +63,14 @@ const (
 	fields = iota
 )
 
-// Text is a query by a name, a link or a path.
+// Text returns a query by a name, a link or a path.
 func Text(s string) Query { return Query{kind: text, text: s} }
 
-// Of is a query by several members.
+// Of returns a query by several members.
 func Of(s Set) Query { return Query{kind: object, set: s} }
 
-// ParseRequest reads and verifies a request. All errors wrap ErrMalformed. now
-// is the receiver's clock; a request that was signed more than MaxSkew before
-// or after it is malformed, too.
+// ParseRequest parses and verifies a request. It must be signed within MaxSkew of now, the receiver's
+// clock. All errors wrap ErrMalformed.
 func ParseRequest(datagram, key []byte, now time.Time) (Request, error) {
 	p := parser{signer: *newSigner(key)}
 	if err := p.parse(datagram, now); err != nil {
@@ -95,8 +93,7 @@ func ParseRequest(datagram, key []byte, now time.Time) (Request, error) {
 	return r, nil
 }
 
-// Append appends the request, signed at the time now, to dst: a datagram. It
-// fails when that is larger than MaxRequest.
+// Append appends the request's datagram, signed at now, to dst. It fails if that exceeds MaxRequest.
 func (r *Request) Append(dst, key []byte, now time.Time) ([]byte, error) {
 	from := len(dst)
 	dst = newSigner(key).sealRequest(dst, r.message(nil), now)

@@ -5,30 +5,27 @@ import (
 	"unicode/utf8"
 )
 
-// maxDepth is how deep JSON may be nested anywhere. Ganeti has no such limit
-// and nothing that comes near it.
+// maxDepth limits the nesting of JSON. Ganeti has no such limit, but its data never comes near it.
 const maxDepth = 100
 
-// scanner reads JSON as Ganeti's daemon does, which differs from the standard
-// in what it takes for white space and in "1.": a number may end in a dot.
-// Its methods report false when the text is not what was asked for; the
-// position is then of no use any more.
+// scanner reads JSON as Ganeti's daemon does. It differs from the standard in its white space, and in that
+// a number may end in a dot ("1."). Its methods return false on unexpected input, and the position is then
+// undefined.
 type scanner struct {
 	b []byte
 	i int
-	// latin1: a byte is a character. That is how the original reads datagrams,
-	// so that only escapes bring anything but ASCII through the signature.
+	// latin1 makes each byte one character. Ganeti reads datagrams that way, so non-ASCII text passes the
+	// signature check only if it is escaped.
 	latin1 bool
 	// key holds the name of the member that is being read.
 	key []byte
 }
 
-// reset begins another text.
 func (s *scanner) reset(b []byte, latin1 bool) {
 	s.b, s.i, s.latin1 = b, 0, latin1
 }
 
-// space skips white space: what Haskell's isSpace says.
+// space skips white space, as Haskell's isSpace defines it.
 func (s *scanner) space() {
 	for s.i < len(s.b) {
 		c := s.b[s.i]
@@ -52,7 +49,7 @@ func (s *scanner) space() {
 	}
 }
 
-// next takes the byte c, after white space.
+// next skips white space and consumes the byte c.
 func (s *scanner) next(c byte) bool {
 	s.space()
 	if s.i < len(s.b) && s.b[s.i] == c {
@@ -77,7 +74,7 @@ func (s *scanner) end() bool {
 	return s.i == len(s.b)
 }
 
-// word takes the letters of a literal.
+// word consumes the literal w.
 func (s *scanner) word(w string) bool {
 	if len(s.b)-s.i < len(w) || string(s.b[s.i:s.i+len(w)]) != w {
 		return false
@@ -86,8 +83,8 @@ func (s *scanner) word(w string) bool {
 	return true
 }
 
-// str appends the next string, decoded to UTF-8. A surrogate that stands alone
-// becomes the three bytes that UTF-8 would have for it, so that nothing is lost.
+// str appends the next string, decoded to UTF-8. It encodes a lone surrogate in three bytes like any other
+// code point, so that nothing is lost.
 func (s *scanner) str(dst []byte) ([]byte, bool) {
 	if !s.next('"') {
 		return dst, false
@@ -144,7 +141,7 @@ func surrogate(b []byte) (rune, bool) {
 	return 0xd000 | rune(b[1]&0x3f)<<6 | rune(b[2]&0x3f), true
 }
 
-// escape appends the character of an escape sequence, whose backslash is taken.
+// escape appends the character of an escape sequence whose backslash was already consumed.
 func (s *scanner) escape(dst []byte) ([]byte, bool) {
 	if s.i == len(s.b) {
 		return dst, false
@@ -174,8 +171,8 @@ func (s *scanner) escape(dst []byte) ([]byte, bool) {
 	return dst, false
 }
 
-// unit appends one unit of UTF-16, joined with the one before it where the two
-// are a pair: that one is then the last three bytes of dst.
+// unit appends one UTF-16 code unit. It joins a low surrogate with a high one in the last three bytes of
+// dst.
 func (s *scanner) unit(dst []byte, r rune) []byte {
 	switch {
 	case r >= 0xdc00 && r <= 0xdfff && len(dst) >= 3:
@@ -218,8 +215,7 @@ func unhex(c byte) int {
 	return -1
 }
 
-// text is str for what the original reads as a list of characters: an array
-// of strings of one character each is a string, too.
+// text is like str, but also accepts an array of one-character strings, as Haskell's String type does.
 func (s *scanner) text(dst []byte) ([]byte, bool) {
 	if s.peek() != '[' {
 		return s.str(dst)
@@ -252,7 +248,7 @@ func single(b []byte) bool {
 	return ok && n == len(b)
 }
 
-// number takes a number and gives its text, without the dot of "1.".
+// number consumes a number and returns its text, without the dot of "1.".
 func (s *scanner) number() ([]byte, bool) {
 	s.space()
 	from := s.i
@@ -293,7 +289,7 @@ func (s *scanner) digits() int {
 	return s.i - from
 }
 
-// skip takes any value.
+// skip consumes any value.
 func (s *scanner) skip(depth int) bool {
 	if depth > maxDepth {
 		return false
@@ -318,8 +314,7 @@ func (s *scanner) skip(depth int) bool {
 	}
 }
 
-// members takes an object, f each of its values. f must have done with the key
-// when it reads on.
+// members consumes an object and calls f to consume each value. key is valid only until f reads on.
 func (s *scanner) members(f func(key []byte) bool) bool {
 	if !s.next('{') {
 		return false
@@ -342,7 +337,7 @@ func (s *scanner) members(f func(key []byte) bool) bool {
 	}
 }
 
-// elements takes an array, f each of its values.
+// elements consumes an array and calls f to consume each value.
 func (s *scanner) elements(f func() bool) bool {
 	if !s.next('[') {
 		return false

@@ -7,10 +7,9 @@ import (
 	"strings"
 )
 
-// The tables of this file are Ganeti 3.0's configuration: which members each
-// object has, in the order in which its daemon writes them, and what it takes
-// for each. They were read off the daemon itself, which names the members that
-// it allows when it meets another.
+// These tables describe Ganeti 3.0's configuration: each object's members and their types, in the order in
+// which its daemon writes them. They come from the daemon itself, which lists the allowed members when it
+// meets an unknown one.
 
 func must(name string, s shape) member { return member{name: name, shape: s} }
 
@@ -28,8 +27,8 @@ func partly(members []member) shape {
 	return record(members...)
 }
 
-// forthcoming reads an object that may be marked as only planned: then it may lack
-// anything but its number and its id. Any other mark than true says nothing.
+// forthcoming reads an object that may be marked as only planned. Such an object needs only uuid and
+// serial_no. Any mark other than true is ignored.
 func forthcoming(members []member) shape {
 	planned := append([]member{must("forthcoming", flag)}, members...)
 	return func(v value) (value, error) {
@@ -41,8 +40,8 @@ func forthcoming(members []member) shape {
 	}
 }
 
-// schema holds the shapes of a configuration. It is built anew by newSchema
-// where it is needed, which is cheap beside reading a file.
+// schema holds the shapes of a configuration. newSchema rebuilds it for each use, which is cheap compared
+// with reading a file.
 type schema struct{ config shape }
 
 func stamps() []member {
@@ -53,7 +52,7 @@ func numbered() []member { return []member{must("uuid", id), must("serial_no", w
 
 func tags() member { return or(value{kind: array}, "tags", setOfText) }
 
-// tail is how most objects end.
+// tail returns the last members of most objects.
 func tail() []member { return slices.Concat(stamps(), numbered(), []member{tags()}) }
 
 func emptyMap() value  { return value{kind: object, sorted: true} }
@@ -174,7 +173,7 @@ func network() shape {
 	}, numbered()[:1], stamps(), numbered()[1:], []member{tags()})...)
 }
 
-// disk is a disk with its children, at most as deep as JSON may be.
+// disk is a disk with its children. maxDepth limits the recursion.
 func disk(free shape) shape {
 	logical := map[string]shape{
 		"plain": tuple(str, str), "drbd": tuple(str, str, whole, whole, whole, str), "file": tuple(driver(), str),

@@ -10,34 +10,29 @@ import (
 	"time"
 )
 
-// DefaultLimit is how many bytes per second a source may be sent beyond what
-// came from it, where a server's configuration says nothing.
+// DefaultLimit is the default of ServerConfig.Limit, in bytes per second.
 const DefaultLimit = 4 << 20
 
-// readBuffer is what a server asks for as its socket's buffer, in bytes, so
-// that a burst from many clients waits there; the system may give less.
+// readBuffer is the socket buffer that a server requests, in bytes, to absorb a burst from many clients.
+// The system may grant less.
 const readBuffer = 4 << 20
 
-// ServerConfig is what a server needs.
+// ServerConfig configures a Server.
 type ServerConfig struct {
-	// Key signs; whoever has it can ask, and can forge answers. Required, but
-	// may be empty, as in the original.
+	// Key signs messages. Anyone with it can query and forge answers. It may be empty, as in Ganeti.
 	Key []byte
-	// Log; nil: nothing is logged.
+	// Log may be nil.
 	Log *slog.Logger
-	// Limit is how many bytes per second a source address (of IPv6: its /64)
-	// may be sent beyond those that came from it, with as many saved up for a
-	// burst. It is there because a request that was overheard can be sent again
-	// with a forged source, and most answers to small requests are small.
-	// Zero: DefaultLimit, but for loopback, which nobody can forge from
-	// elsewhere, none. Negative: no limit for anybody.
+	// Limit is how many more bytes per second a source address (for IPv6, its /64) may be sent than it
+	// sent, with a burst of the same size. It limits amplification: a captured request can be replayed
+	// with a forged source, while most legitimate answers are small. Zero: DefaultLimit, and no limit for
+	// loopback, which cannot be forged remotely. Negative: no limit at all.
 	Limit int
-	// Now is the clock; nil: the system's.
+	// Now is the clock; nil: time.Now.
 	Now func() time.Time
 }
 
-// Server answers requests from the data it was given last. It is safe for
-// concurrent use.
+// Server answers requests from its latest data. It is safe for concurrent use.
 type Server struct {
 	cfg   ServerConfig
 	log   *slog.Logger
@@ -47,11 +42,11 @@ type Server struct {
 
 type serverStats struct{ received, answered, refused, limited atomic.Uint64 }
 
-// Stats counts what became of datagrams since the start.
+// Stats counts datagrams by outcome since the start.
 type Stats struct {
 	Received uint64
 	Answered uint64
-	Refused  uint64 // garbage, other keys, other times: no reply
+	Refused  uint64 // malformed, wrong key or wrong time; no reply
 	Limited  uint64 // a reply was withheld from a source over its limit
 }
 
@@ -72,14 +67,13 @@ func NewServer(cfg ServerConfig) *Server {
 // SetData makes the server answer from c from now on.
 func (s *Server) SetData(c *Cluster) { s.state.Store(&state{cluster: c}) }
 
-// SetError takes the server's data away: from now on the answer to everything is
-// an error with this text.
+// SetError drops the server's data. Every request then gets an error with this text.
 func (s *Server) SetError(why string) { s.state.Store(&state{none: failureText(why)}) }
 
-// Data returns what the server answers from; nil when it has no data.
+// Data returns the server's data, or nil if it has none.
 func (s *Server) Data() *Cluster { return s.state.Load().cluster }
 
-// Stats returns the counts until now.
+// Stats returns the counts so far.
 func (s *Server) Stats() Stats {
 	return Stats{
 		Received: s.stats.received.Load(), Answered: s.stats.answered.Load(),
@@ -87,14 +81,13 @@ func (s *Server) Stats() Stats {
 	}
 }
 
-// Serve answers on a socket until ctx ends, and closes it. An error other than
-// nil means that the socket failed. On a socket for all addresses replies leave from
-// the one that was asked.
+// Serve answers on a socket until ctx ends, and closes it. An error means that the socket failed. On a
+// wildcard socket, each reply comes from the address that was queried.
 func (s *Server) Serve(ctx context.Context, conn *net.UDPConn) error {
-	_ = conn.SetReadBuffer(readBuffer) // what the system gives is enough to work with
+	_ = conn.SetReadBuffer(readBuffer) // a smaller buffer works too
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
-	defer func() { _ = conn.Close() }() // nothing is written that must arrive
+	defer func() { _ = conn.Close() }() // UDP has nothing to flush
 	w := s.newWorker()
 	sock := newSocket(conn)
 	in := make([]byte, 1<<16)
@@ -106,7 +99,7 @@ func (s *Server) Serve(ctx context.Context, conn *net.UDPConn) error {
 			return nil
 		}
 		if err != nil {
-			// What an earlier reply met on its way may be reported here.
+			// This may be the delivery error of an earlier reply.
 			if failures++; errors.Is(err, net.ErrClosed) || failures > 100 {
 				return err
 			}
@@ -114,7 +107,7 @@ func (s *Server) Serve(ctx context.Context, conn *net.UDPConn) error {
 		}
 		failures = 0
 		out = w.answer(out[:0], in[:n], from.Addr())
-		if w.refused != nil && s.log.Enabled(ctx, slog.LevelDebug) { // garbage makes no garbage
+		if w.refused != nil && s.log.Enabled(ctx, slog.LevelDebug) { // avoids allocating for junk datagrams
 			s.log.Debug("datagram refused", "from", from, "error", w.refused)
 		}
 		if len(out) == 0 {
@@ -131,15 +124,14 @@ type worker struct {
 	s *Server
 	answerer
 	limiter limiter
-	refused error // why the last datagram was no request; nil: it was one
+	refused error // why the last datagram was refused, or nil
 }
 
 func (s *Server) newWorker() *worker {
 	return &worker{s: s, answerer: answerer{parser: parser{signer: *newSigner(s.cfg.Key)}}, limiter: newLimiter(s.cfg.Limit)}
 }
 
-// answer appends the reply to one datagram to dst; nothing where there is none.
-// It does no input or output.
+// answer appends the reply to one datagram, if there is one, to dst. It does no I/O.
 func (w *worker) answer(dst, datagram []byte, from netip.Addr) []byte {
 	now := w.s.cfg.Now()
 	w.s.stats.received.Add(1)

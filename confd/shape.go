@@ -12,16 +12,16 @@ import (
 	"strings"
 )
 
-// shape reads a value of Ganeti's configuration as its daemon does, and gives
-// it as the daemon would write it. The tables of what there is are in schema.go.
+// shape validates a value of Ganeti's configuration as its daemon does, and returns it as the daemon would
+// write it. The tables are in schema.go.
 type shape func(value) (value, error)
 
-// presence says what becomes of a member that is missing or null.
+// presence selects how a missing or null member is treated.
 type presence byte
 
 const (
 	required presence = iota // missing or null is an error
-	optional                 // left out of what is written
+	optional                 // omitted from the output
 	defaults                 // written with the member's default
 	sparse                   // an object that is written unless it is empty
 )
@@ -36,7 +36,7 @@ type member struct {
 
 func wrong(v value, want string) error { return fmt.Errorf("%s is no %s", v.brief(), want) }
 
-// brief shows a value in an error.
+// brief abbreviates a value for an error message.
 func (v value) brief() string {
 	switch v.kind {
 	case array:
@@ -53,7 +53,7 @@ func (v value) brief() string {
 
 func at(where string, err error) error { return fmt.Errorf("%s: %w", where, err) }
 
-// anything is a value that the daemon does not look into.
+// anything is a value that the daemon does not interpret.
 func anything(v value) (value, error) {
 	switch v.kind {
 	case numeral:
@@ -129,7 +129,7 @@ func whole(v value) (value, error) {
 
 func integer(n int64) value { return value{kind: numeral, text: strconv.FormatInt(n, 10)} }
 
-// natural is an integer of any size, not negative.
+// natural is a non-negative integer.
 func natural(v value) (value, error) {
 	v, err := whole(v)
 	if err == nil && v.text[0] == '-' {
@@ -162,8 +162,8 @@ func double(v value) (float64, error) {
 	return f, nil
 }
 
-// stamp is a time in seconds. The original keeps it in picoseconds, computed in
-// floating point, and that is how it comes out again.
+// stamp is a time in seconds. Ganeti converts it to picoseconds and back in floating point, and stamp
+// reproduces that rounding.
 func stamp(v value) (value, error) {
 	f, err := double(v)
 	if err != nil {
@@ -205,7 +205,7 @@ func oneNumberOf(numbers ...int64) shape {
 	}
 }
 
-// listOf is an array of equal shapes.
+// listOf is an array whose elements all have the shape s.
 func listOf(s shape) shape {
 	return func(v value) (value, error) {
 		if v.kind != array {
@@ -250,8 +250,7 @@ func setOfText(v value) (value, error) {
 	return v, nil
 }
 
-// mapOf is an object with keys of the site's own, written sorted. Of keys that
-// are equal the last counts.
+// mapOf is an object with free keys, or only those listed, written sorted. The last duplicate wins.
 func mapOf(s shape, keys ...string) shape {
 	return func(v value) (value, error) {
 		if v.kind != object {
@@ -285,7 +284,7 @@ func record(members ...member) shape {
 	return func(v value) (value, error) { return read(v, members, false) }
 }
 
-// without returns an object less its members of one name.
+// without returns an object without the members called key.
 func (v value) without(key string) value {
 	if v.kind != object || v.get(key) == nil {
 		return v
@@ -299,8 +298,7 @@ func (v value) without(key string) value {
 	return out
 }
 
-// read reads a record. In one that is forthcoming only an id, a number and the
-// mark itself are required.
+// read reads a record. A forthcoming record requires only uuid and serial_no.
 func read(v value, members []member, forthcoming bool) (value, error) {
 	if v.kind != object {
 		return v, wrong(v, "object")
@@ -352,7 +350,7 @@ func size(v value) (value, error) {
 
 var sizeText = regexp.MustCompile(`^ *(-?[0-9]+) *(?:([MmGgTt])(?:[Ii]?[Bb])?)?$`)
 
-// jobID is a number or the text of one, not negative.
+// jobID is a non-negative integer, as a number or a string.
 func jobID(v value) (value, error) {
 	if v.kind == text {
 		n, err := strconv.ParseInt(v.text, 10, 64)

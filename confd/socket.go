@@ -9,10 +9,9 @@ import (
 	"syscall"
 )
 
-// socket reads datagrams and writes replies. One that listens on all addresses
-// learns with each datagram which of them was asked, and replies from that: of
-// itself the system would choose, and a client that asked another would not know
-// who replies.
+// socket reads datagrams and writes replies. A wildcard socket learns each datagram's destination address
+// and replies from it. Otherwise the kernel would choose the source, and the client might not recognize
+// the peer.
 type socket struct {
 	conn *net.UDPConn
 	info bool
@@ -20,26 +19,26 @@ type socket struct {
 	n    int // bytes of oob that came with the last datagram
 }
 
-// Listen opens a UDP socket for Serve: HOST:PORT, and without HOST all addresses of
-// both families. Any socket will do; one for all addresses that was opened otherwise
-// may answer what comes before Serve from another address than was asked.
+// Listen opens a UDP socket for Serve on HOST:PORT; without HOST, on all addresses of both families. Serve
+// accepts any socket, but another wildcard socket may reply from the wrong address to datagrams that
+// arrive before Serve starts.
 func Listen(ctx context.Context, addr string) (*net.UDPConn, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
-		_ = askInfo(raw) // without it the system chooses
+		_ = askInfo(raw) // without it the kernel chooses the source address
 		return nil
 	}}
 	conn, err := lc.ListenPacket(ctx, "udp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for confd queries: %w", err)
 	}
-	return conn.(*net.UDPConn), nil // that is what udp gives
+	return conn.(*net.UDPConn), nil // always so for udp
 }
 
-// askInfo makes a socket tell the address that was asked.
+// askInfo makes a socket report each datagram's destination address.
 func askInfo(raw syscall.RawConn) error {
 	var failed error
 	err := raw.Control(func(fd uintptr) {
-		// A socket of IPv6 tells of both families; one of IPv4 does not know the first option.
+		// An IPv6 socket reports both families; an IPv4 socket rejects the first option.
 		failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IPV6, syscall.IPV6_RECVPKTINFO, 1)
 		if failed != nil {
 			failed = syscall.SetsockoptInt(int(fd), syscall.IPPROTO_IP, syscall.IP_PKTINFO, 1)
@@ -48,7 +47,7 @@ func askInfo(raw syscall.RawConn) error {
 	return errors.Join(err, failed)
 }
 
-// newSocket looks at what a socket is for.
+// newSocket wraps conn, and enables packet info if it is a wildcard socket.
 func newSocket(conn *net.UDPConn) *socket {
 	s := &socket{conn: conn}
 	local, ok := conn.LocalAddr().(*net.UDPAddr)
@@ -80,11 +79,10 @@ func (s *socket) write(b []byte, to netip.AddrPort) error {
 	return err
 }
 
-// anyInterface leaves to the routes through which interface a reply goes, unless
-// its address means something on one interface only. What came with a datagram is,
-// but for that, what is to go with the reply: struct in_pktinfo {int ifindex;
-// in_addr spec_dst, addr} or struct in6_pktinfo {in6_addr addr; int ifindex}, behind
-// a header that begins with its length in a machine word.
+// anyInterface clears the interface index in a received control message, so that routing chooses the
+// reply's interface. It keeps the index for a link-local address. The rest of the message suits the reply
+// as it is. After the cmsghdr it holds struct in_pktinfo {int ifindex; in_addr spec_dst, addr} or struct
+// in6_pktinfo {in6_addr addr; int ifindex}.
 func anyInterface(oob []byte) {
 	const head = syscall.SizeofCmsghdr
 	if len(oob) < head+syscall.SizeofInet4Pktinfo {

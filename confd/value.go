@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// kind is what a JSON value is.
+// kind is the type of a JSON value.
 type kind byte
 
 const (
@@ -21,20 +21,18 @@ const (
 	object
 )
 
-// value is one JSON value. A program that serves thousands of nodes keeps all
-// of them as values, so it is small.
+// value is one JSON value. It is kept small, because a server holds thousands of nodes as values.
 type value struct {
 	kind kind
-	// sorted: the keys of this object ascend, each once.
+	// sorted is set if the object's keys are ascending and unique.
 	sorted bool
-	// text is the characters of a string in UTF-8, the literal of a number or
-	// of a boolean.
+	// text is a string's characters in UTF-8, or the literal of a number or boolean.
 	text  string
 	keys  []string // of an object, in their order
 	items []value  // of an array or an object
 }
 
-// get returns a member: the first of that name, as the original does.
+// get returns the first member of that name, as Ganeti does.
 func (v *value) get(key string) *value {
 	if v.sorted {
 		if i, ok := slices.BinarySearch(v.keys, key); ok {
@@ -90,7 +88,7 @@ func (s *scanner) value(depth int) (value, bool) {
 	}
 }
 
-// append writes the value as the original does: no blanks, no line end.
+// append writes the value as Ganeti does, without spaces or newline.
 func (v *value) append(dst []byte) []byte {
 	switch v.kind {
 	case text:
@@ -120,8 +118,7 @@ func (v *value) append(dst []byte) []byte {
 	return append(dst, v.text...)
 }
 
-// appendUpTo is append that gives up, with false, when more than limit bytes
-// are in dst.
+// appendUpTo is like append, but stops and returns false once dst exceeds limit bytes.
 func (v *value) appendUpTo(dst []byte, limit int) ([]byte, bool) {
 	if v.kind != array && v.kind != object || len(v.items) == 0 {
 		dst = v.append(dst)
@@ -189,8 +186,8 @@ func appendInner[T string | []byte](dst []byte, s T) []byte {
 	return append(dst, s[from:]...)
 }
 
-// appendUnits writes the first character of b as \uXXXX, twice for one beyond
-// the first 65,536, and gives how many bytes it has.
+// appendUnits writes the first character of b as \uXXXX, or as a surrogate pair, and returns its length in
+// b.
 func appendUnits(dst, b []byte) ([]byte, int) {
 	if r, ok := surrogate(b); ok {
 		return appendUnit(dst, r), 3
@@ -207,13 +204,13 @@ func appendUnit(dst []byte, r rune) []byte {
 	return append(dst, '\\', 'u', hexDigits[r>>12&0xf], hexDigits[r>>8&0xf], hexDigits[r>>4&0xf], hexDigits[r&0xf])
 }
 
-// maxExponent bounds the exponents of numbers, which are computed with exactly.
+// maxExponent bounds a number's exponent, because the arithmetic is exact.
 const maxExponent = 400
 
-// maxDigits bounds the length of a number that is computed with.
+// maxDigits bounds a number's length, for the same reason.
 const maxDigits = 1000
 
-// rational returns a number's exact value; false when its size is absurd.
+// rational returns a number's exact value, or false if it exceeds these limits.
 func rational(literal string) (*big.Rat, bool) {
 	if len(literal) > maxDigits {
 		return nil, false
@@ -230,8 +227,7 @@ func rational(literal string) (*big.Rat, bool) {
 // integral reports whether a number is written as an integer.
 func integral(literal string) bool { return !strings.ContainsAny(literal, ".eE") }
 
-// rounded returns a number as the original reads an integer: rounded, halves to
-// the even neighbour; false when it does not fit.
+// rounded reads an integer as Ganeti does, rounding half to even. It returns false on overflow.
 func rounded(literal string) (int64, bool) {
 	if integral(literal) {
 		n, err := strconv.ParseInt(literal, 10, 64)
@@ -243,7 +239,7 @@ func rounded(literal string) (int64, bool) {
 	}
 	two := new(big.Int).Lsh(r.Denom(), 1)
 	twice := new(big.Int).Lsh(r.Num(), 1)
-	// floor(x + 1/2), less one where x + 1/2 is an odd integer.
+	// floor(x + 1/2), minus one if x + 1/2 is an odd integer.
 	n, rest := new(big.Int).DivMod(twice.Add(twice, r.Denom()), two, new(big.Int))
 	if rest.Sign() == 0 && n.Bit(0) == 1 {
 		n.Sub(n, big.NewInt(1))
@@ -251,8 +247,8 @@ func rounded(literal string) (int64, bool) {
 	return n.Int64(), n.IsInt64()
 }
 
-// exact returns a number as the original writes one that it does not interpret:
-// integers in full, others as Haskell shows a Double.
+// exact formats an uninterpreted number as Ganeti does: integers in full, others as Haskell shows a
+// Double.
 func exact(literal string) (string, bool) {
 	if integral(literal) {
 		if literal == "-0" {
@@ -285,12 +281,12 @@ func showDouble(f float64) string {
 	if !strings.Contains(digits, ".") {
 		digits += ".0"
 	}
-	n, _ := strconv.Atoi(e) // of our own making
+	n, _ := strconv.Atoi(e) // FormatFloat wrote it
 	return digits + "e" + strconv.Itoa(n)
 }
 
-// canonical returns the same text for equal JSON: members sorted, no blanks,
-// numbers by their value. What is no JSON stays as it is.
+// canonical returns the same text for equal JSON: members sorted, no spaces, numbers normalized. It
+// returns invalid JSON unchanged.
 func canonical(b []byte) string {
 	sc := scanner{b: b}
 	v, ok := sc.value(0)
@@ -301,7 +297,7 @@ func canonical(b []byte) string {
 	return string(v.append(nil))
 }
 
-// sort puts a value that belongs to the caller alone into canonical form.
+// sort puts v into canonical form in place, so v must not be shared.
 func (v *value) sort() {
 	if v.kind == numeral {
 		if s, ok := exact(v.text); ok {

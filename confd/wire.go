@@ -13,33 +13,31 @@ import (
 	"time"
 )
 
-// Numbers of the protocol.
+// Constants of the protocol.
 const (
-	// Magic stands in front of every datagram.
+	// Magic begins every datagram.
 	Magic = "plj0"
-	// ProtocolVersion is the only one there is.
+	// ProtocolVersion is the only version of the protocol.
 	ProtocolVersion = 1
-	// DefaultPort is ganeti-confd/udp where the services database has no other.
+	// DefaultPort applies if the services database has no entry for ganeti-confd/udp.
 	DefaultPort = 1814
 	// MaxRequest is the largest datagram that a client sends, in bytes.
 	MaxRequest = 61440
 	// MaxReply is the largest datagram that UDP over IPv4 carries, in bytes.
 	MaxReply = 65507
-	// MaxSkew is how far the clocks of client and server may be apart, the
-	// edge included, counted in whole seconds.
+	// MaxSkew is the largest allowed difference between the client's and the server's clock, in whole
+	// seconds.
 	MaxSkew = 300 * time.Second
-	// DefaultCoverage is how many peers a request goes to at most by default.
+	// DefaultCoverage is the default limit on the peers that a request goes to.
 	DefaultCoverage = 6
 	// ExpireTimeout is how long a client waits for replies.
 	ExpireTimeout = 10 * time.Second
 )
 
-// ErrMalformed is wrapped by every error about bytes that are no message of
-// this protocol, whatever is wrong with them, the signature included.
+// ErrMalformed is wrapped by every error about an invalid message, including a wrong signature.
 var ErrMalformed = errors.New("malformed confd message")
 
-// The errors of messages. They are made once: a server meets them at the pace of
-// whoever sends garbage.
+// These errors are preallocated, because anyone who sends junk can trigger them at a high rate.
 var (
 	errMagic     = fmt.Errorf("%w: it does not begin with %s and an object", ErrMalformed, Magic)
 	errEnvelope  = fmt.Errorf("%w: the outer object is not msg, salt and hmac", ErrMalformed)
@@ -56,7 +54,7 @@ var (
 	replyMembers   = []string{"protocol", "status", "answer", "serial"}
 )
 
-// Status says what a reply's answer is.
+// Status tells whether a reply's answer is a result or an error.
 type Status int
 
 // The statuses.
@@ -66,25 +64,25 @@ const (
 	StatusNotImplemented Status = 2 // never sent
 )
 
-// Numbers that stand for errors, as the answer of a reply with StatusError.
+// Error numbers, sent as the answer of a reply with StatusError.
 const (
 	ErrorUnknownEntry = 0
 	ErrorInternal     = 1 // never sent
 	ErrorArgument     = 2
 )
 
-// Reply is what a server says to a request.
+// Reply is a server's response to a request.
 type Reply struct {
 	// Protocol is ProtocolVersion; receivers do not check it.
 	Protocol int
 	Status   Status
 	// Answer is JSON. With StatusError it is a number or a text.
 	Answer []byte
-	// Serial numbers the version of the data that answered; 0 for a ping and for errors.
+	// Serial is the version of the data behind the answer; 0 for pings and errors.
 	Serial int64
 }
 
-// signer signs with one key. It belongs to one goroutine.
+// signer signs with one key. It is not safe for concurrent use.
 type signer struct {
 	mac   hash.Hash
 	sum   [sha1.Size]byte
@@ -95,7 +93,7 @@ type signer struct {
 
 func newSigner(key []byte) *signer { return &signer{mac: hmac.New(sha1.New, key)} }
 
-// sign returns the signature of a salt and a message, good until the next call.
+// sign returns the signature of a salt and a message, valid until the next call.
 func (s *signer) sign(salt, msg []byte) *[sha1.Size]byte {
 	s.mac.Reset()
 	s.mac.Write(salt)
@@ -119,8 +117,8 @@ func (s *signer) verify(sent, salt, msg []byte) bool {
 // envelope is the outer message. Its parts share one buffer.
 type envelope struct{ msg, salt, mac []byte }
 
-// open reads the outer message of a datagram and checks its signature. The
-// parts are good until the next call.
+// open parses a datagram's outer message and checks its signature. The parts are valid until the next
+// call.
 func (s *signer) open(datagram []byte) (envelope, error) {
 	var e envelope
 	if len(datagram) <= len(Magic) || string(datagram[:len(Magic)]) != Magic || datagram[len(Magic)] != '{' {
@@ -166,8 +164,8 @@ func (s *signer) open(datagram []byte) (envelope, error) {
 	return e, nil
 }
 
-// seal appends a signed message as the daemon writes it: hmac, msg, salt, no
-// blanks. escaped is msg as the inside of a JSON string.
+// seal appends a signed message as the daemon writes it: hmac, msg, salt, no spaces. escaped is msg,
+// JSON-escaped without quotes.
 func (s *signer) seal(dst, msg, escaped, salt []byte) []byte {
 	dst = append(dst, Magic+`{"hmac":"`...)
 	dst = hex.AppendEncode(dst, s.sign(salt, msg)[:])
@@ -190,8 +188,7 @@ func (s *signer) sealRequest(dst, msg []byte, now time.Time) []byte {
 	return append(dst, "\"}\n"...)
 }
 
-// members reads those of an inner message: each is handed to f once, the
-// first of its name. Further ones count for nothing.
+// members reads an inner message and calls f for the first member of each name. It skips duplicates.
 func (s *signer) members(msg []byte, names []string, f func(sc *scanner, i int) bool) (seen uint, ok bool) {
 	if len(msg) == 0 || msg[0] != '{' {
 		return 0, false
@@ -214,9 +211,8 @@ func (s *signer) members(msg []byte, names []string, f func(sc *scanner, i int) 
 	return seen, ok && sc.end()
 }
 
-// ParseReply reads and verifies a reply and gives its salt: the Rsalt of the
-// request it is for. All errors wrap ErrMalformed. Member order, white space
-// and the protocol's number are not looked at.
+// ParseReply parses and verifies a reply, and returns its salt, which is the Rsalt of its request. All
+// errors wrap ErrMalformed. It ignores member order, white space and the protocol number.
 func ParseReply(datagram, key []byte) (Reply, string, error) {
 	return parseReply(newSigner(key), datagram)
 }
@@ -256,8 +252,7 @@ func parseReply(s *signer, datagram []byte) (Reply, string, error) {
 	return r, string(e.salt), nil
 }
 
-// Append appends the reply, signed, to dst: the datagram that answers the
-// request with this rsalt.
+// Append appends to dst the signed datagram that answers the request with this rsalt.
 func (r *Reply) Append(dst []byte, rsalt string, key []byte) []byte {
 	msg := r.message(nil)
 	return newSigner(key).seal(dst, msg, appendInner(nil, msg), []byte(rsalt))

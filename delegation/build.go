@@ -20,61 +20,58 @@ const (
 
 	maxTimeout = 24 * time.Hour
 	maxWidth   = 1 << 16
-	// branchTimeouts is how many time-outs a branch has in all: levels of it
-	// wait one after the other, and what it invents must end.
+	// branchTimeouts is a branch's total time, in probe timeouts. Its levels are probed one after another,
+	// and a branch that invents machines must end.
 	branchTimeouts = 4
-	// branchNodes is what a branch can fill of a map, so that one that invents
-	// machines leaves room for the others.
+	// branchNodes limits a branch's share of the map, so that one that invents machines leaves room for
+	// the others.
 	branchNodes = MaxNodes / 2
-	// samePlaces is at how many places of a branch the same sub-overlord is
-	// asked. Each place is asked for itself, since an overlord on the way could
-	// answer in its stead; but layers that all know each other would multiply.
+	// samePlaces limits the places in a branch at which one sub-overlord is probed. Each place needs its
+	// own probe, because an overlord on the path could fake the answer. Without a limit, fully connected
+	// layers would multiply the probes.
 	samePlaces = 4
 
 	maxFingerprint = 128
 	maxProblem     = 256
 )
 
-// Machine is what an overlord says of one of its direct minions.
+// Machine is an overlord's report on one of its direct minions.
 type Machine struct {
 	Name        string
 	Fingerprint string // of its public key; empty: not known
-	Alive       bool   // there is a session with it
-	Overlord    bool   // it is a sub-overlord, and can be asked
+	Alive       bool   // it has a session
+	Overlord    bool   // it is a sub-overlord, and can be probed
 	Problem     string // why there is no session; empty: not known
 }
 
-// Answer is what an overlord says of those directly below it, in any order.
-// Names must be valid and differ, fingerprints printable and at most 128
-// bytes; an answer that breaks this counts as none.
+// Answer lists an overlord's direct minions, in any order. Names must be valid and distinct, and
+// fingerprints printable and at most 128 bytes. Otherwise the probe counts as failed.
 type Answer struct{ Machines []Machine }
 
-// Probe asks the overlord at a path; the empty path is that of the caller
-// itself. It is called from many goroutines at once, must return soon after
-// ctx ends, and should then return ctx's cause. An error's text is shown.
+// Probe queries the overlord at a path; the empty path is the caller itself. It is called concurrently. It
+// must return soon after ctx ends, and should then return ctx's cause. Users see the error's text.
 type Probe func(ctx context.Context, path Path) (Answer, error)
 
-// Options are for Build; every zero value is usable.
+// Options configure Build. The zero value works.
 type Options struct {
-	Name        string        // of the overlord at the top, which is cut where it stands below itself
+	Name        string        // of the top overlord, which is cut wherever it appears below itself
 	Fingerprint string        // of its key
-	Timeout     time.Duration // of one probe; zero: DefaultTimeout; at most 24 h. A direct sub-overlord and all behind it have four times that together
-	Width       int           // probes at a time; zero: DefaultWidth; at most 65,536. One branch uses at most half of them
-	// Observe is told what happens, from the goroutine that called Build, which
-	// waits for it. Nil: nobody.
+	Timeout     time.Duration // of one probe; zero: DefaultTimeout; at most 24 h. A whole branch gets four times that
+	Width       int           // concurrent probes; zero: DefaultWidth; at most 65,536. One branch uses at most half
+	// Observe receives each Event on Build's goroutine, and blocks the build meanwhile. It may be nil.
 	Observe func(Event)
 }
 
-// EventKind says what happened.
+// EventKind is the type of an Event.
 type EventKind uint8
 
 // The kinds.
 const (
-	Probing  EventKind = iota // the overlord at Path is being asked
-	Answered                  // it answered, with so many Machines, after Took
-	Failed                    // it did not, for Problem; it stays in the map with nobody below it
-	CutOff                    // the machine at Path was cut, for Problem
-	Merged                    // all behind the direct sub-overlord at Path is in the map, at so many places: Machines
+	Probing  EventKind = iota // the overlord at Path is being probed
+	Answered                  // it reported Machines machines, after Took
+	Failed                    // it failed with Problem; it stays in the map without children
+	CutOff                    // the machine at Path was cut; Problem says why
+	Merged                    // the branch at Path is complete, with Machines places
 )
 
 // Event is a step of Build.
@@ -109,16 +106,15 @@ func (e Event) String() string {
 	return fmt.Sprintf("merged %s: %d places behind it", who, e.Machines)
 }
 
-// Build asks the overlord at the top, and then all sub-overlords below it, in
-// parallel, and makes the map of what they say. A sub-overlord that does not
-// answer, and one without a session, is in the map with its Problem and nobody
-// below it. A machine that stands above itself is cut, and listed in Map.Cuts.
+// Build probes the top overlord, then all sub-overlords below it in parallel, and returns the map of their
+// answers. A sub-overlord that does not answer, or has no session, stays in the map with its Problem and
+// no children. A machine that is its own ancestor is cut, and listed in Map.Cuts.
 //
-// A slow branch costs nothing but its own time-out: the others go on.
-// Answers that would exceed a limit of the map count as none.
+// A slow branch does not delay the others. An answer that would exceed a limit of the map counts as
+// failed.
 //
-// The only errors are that the overlord at the top did not answer, and that
-// ctx ended, whose cause the error wraps. No goroutine is left then.
+// Build fails only if the top overlord does not answer, or if ctx ends; then the error wraps ctx's cause.
+// It leaves no goroutine behind.
 func Build(ctx context.Context, probe Probe, opts Options) (Map, error) {
 	b := &builder{probe: probe, opts: opts}
 	if b.opts.Timeout <= 0 {
@@ -130,7 +126,7 @@ func Build(ctx context.Context, probe Probe, opts Options) (Map, error) {
 	b.opts.Timeout = min(b.opts.Timeout, maxTimeout)
 	b.opts.Width = min(b.opts.Width, maxWidth)
 	b.share = max(1, b.opts.Width/2)
-	b.results = make(chan result, b.opts.Width) // one for each probe that runs: none ever waits
+	b.results = make(chan result, b.opts.Width) // one slot for each running probe, so none blocks
 	defer b.end()
 	if err := b.ask(ctx); err != nil {
 		return Map{}, fmt.Errorf("build the map: %w", err)
@@ -142,30 +138,30 @@ func Build(ctx context.Context, probe Probe, opts Options) (Map, error) {
 type builder struct {
 	probe    Probe
 	opts     Options
-	share    int // probes of one branch at a time
+	share    int // limit on one branch's concurrent probes
 	results  chan result
 	workers  sync.WaitGroup
 	inFlight int
 	branches []*branch
-	ready    []*branch // those that may begin a probe, whose turn is next first
+	ready    []*branch // round-robin queue of the branches that may start a probe
 	top      *site
 	cuts     []Cut
 	nodes    int
 }
 
-// branch is a direct sub-overlord and all behind it.
+// branch is a direct sub-overlord and its subtree.
 type branch struct {
 	name     string
 	ctx      context.Context //nolint:containedctx // the time that the branch has, from its first probe
 	cancel   context.CancelFunc
-	queue    []*site // to be asked, those nearer to the top first
+	queue    []*site // sites to probe, breadth first
 	inFlight int
 	nodes    int
-	asked    map[string]int // fingerprint -> places at which it was asked
+	asked    map[string]int // fingerprint -> number of places probed
 	waiting  bool           // it is in ready
 }
 
-// site is a place of the map that is being made.
+// site is a place in the map under construction.
 type site struct {
 	node   Node
 	above  *site
@@ -186,7 +182,7 @@ var (
 	errBranchTime = errors.New("its branch was not done within")
 )
 
-// ask asks everybody.
+// ask probes the whole tree.
 func (b *builder) ask(ctx context.Context) error {
 	self := strings.ToLower(b.opts.Name)
 	b.top = &site{node: Node{Name: self, Fingerprint: b.opts.Fingerprint, Life: Alive, Overlord: true}}
@@ -205,7 +201,7 @@ func (b *builder) ask(ctx context.Context) error {
 	for {
 		b.start(ctx)
 		if b.inFlight == 0 {
-			return context.Cause(ctx) // nil, unless it ended all that ran
+			return context.Cause(ctx) // nil, unless ctx ended the remaining probes
 		}
 		select {
 		case r := <-b.results:
@@ -216,7 +212,7 @@ func (b *builder) ask(ctx context.Context) error {
 	}
 }
 
-// end stops what still runs and waits for it.
+// end cancels the running probes and waits for them.
 func (b *builder) end() {
 	for _, br := range b.branches {
 		if br.cancel != nil {
@@ -232,7 +228,7 @@ func (b *builder) observe(e Event) {
 	}
 }
 
-// start begins as many probes as may run, a branch after the other.
+// start starts as many probes as the limits allow, taking the branches in turn.
 func (b *builder) start(ctx context.Context) {
 	for b.inFlight < b.opts.Width && len(b.ready) > 0 {
 		br := b.ready[0]
@@ -256,8 +252,7 @@ func (b *builder) start(ctx context.Context) {
 	}
 }
 
-// turn puts a branch at the end of those that may begin a probe, if it may, or
-// ends it when it is done.
+// turn appends a branch to ready if it may start a probe, or ends it if it is done.
 func (b *builder) turn(br *branch) {
 	switch {
 	case br.waiting:
@@ -270,14 +265,14 @@ func (b *builder) turn(br *branch) {
 	}
 }
 
-// once asks one overlord.
+// once runs one probe.
 func (b *builder) once(ctx context.Context, s *site, path Path) result {
 	ctx, cancel := context.WithTimeoutCause(ctx, b.opts.Timeout, fmt.Errorf("%w %v", errProbeTime, b.opts.Timeout))
 	defer cancel()
 	start := time.Now()
 	answer, err := b.probe(ctx, slices.Clone(path))
 	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // whose time it was
+		err = context.Cause(ctx) // tells which timeout expired
 	}
 	return result{s, answer, err, time.Since(start)}
 }
@@ -298,7 +293,7 @@ func (b *builder) take(r result) {
 	b.turn(br)
 }
 
-// fail notes that an overlord did not answer.
+// fail records a failed probe.
 func (b *builder) fail(s *site, path Path, err error, took time.Duration) {
 	s.node.Problem = clean(err.Error())
 	if !answered(err) {
@@ -307,8 +302,7 @@ func (b *builder) fail(s *site, path Path, err error, took time.Duration) {
 	b.observe(Event{Kind: Failed, Path: path, Problem: s.node.Problem, Took: took})
 }
 
-// answered reports whether an error is an answer: the overlord is there, and
-// refuses.
+// answered reports whether err is a refusal, which shows that the overlord is alive.
 func answered(err error) bool {
 	e, ok := errors.AsType[*call.Error](err)
 	if !ok {
@@ -321,7 +315,7 @@ func answered(err error) bool {
 	return true
 }
 
-// clean makes a text from outside fit for a terminal and short.
+// clean makes untrusted text short and safe for a terminal.
 func clean(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r >= 0x7f && r < 0xa0 || r == 0xfffd {
@@ -335,8 +329,7 @@ func clean(s string) string {
 	return s
 }
 
-// settle puts a checked answer below its site, and into the queue who is to be
-// asked.
+// settle adds a checked answer below its site, and queues the sub-overlords in it.
 func (b *builder) settle(r result, path Path) {
 	b.observe(Event{Kind: Answered, Path: path, Machines: len(r.answer.Machines), Took: r.took})
 	s := r.site
@@ -357,7 +350,7 @@ func (b *builder) settle(r result, path Path) {
 	}
 }
 
-// consider says whether a machine is to be asked, and if not, why.
+// consider queues a sub-overlord for a probe, or records why a machine is silent or not probed.
 func (b *builder) consider(s *site, m Machine) {
 	switch {
 	case !m.Alive:
@@ -389,7 +382,7 @@ func (b *builder) consider(s *site, m Machine) {
 	}
 }
 
-// check holds an answer against the rules of Answer and the limits.
+// check validates an answer against the rules of Answer and the limits.
 func (b *builder) check(r result) error {
 	list := r.answer.Machines
 	if b.nodes+len(list) > MaxNodes || r.site.branch != nil && r.site.branch.nodes+len(list) > branchNodes {
@@ -412,7 +405,7 @@ func (b *builder) check(r result) error {
 	return nil
 }
 
-// cycle reports whether a machine that is said to be below s stands above it.
+// cycle reports whether m, reported below s, is s itself or one of its ancestors.
 func (s *site) cycle(m Machine) (Cut, bool) {
 	for a := s; a != nil; a = a.above {
 		if (ancestor{a.node.Name, a.node.Fingerprint}).is(m.Name, m.Fingerprint) {
@@ -430,7 +423,7 @@ func (s *site) path() Path {
 	return path
 }
 
-// freeze makes the node of a site and of all below it.
+// freeze converts a site and its subtree to a Node.
 func (s *site) freeze() Node {
 	n := s.node
 	if len(s.below) > 0 {

@@ -5,21 +5,20 @@ import (
 	"strings"
 )
 
-// Difference is what Diff found.
+// Difference is the result of Diff.
 type Difference struct {
 	Added   []Path // places that only the new map has
 	Removed []Path // places that only the old map has
-	Moved   []Move // a place of the old map, and one of the new, of the same name
+	Moved   []Move // a name's place in the old map, and its place in the new one
 }
 
 // Move is a machine that changed its place.
 type Move struct{ From, To Path }
 
-// Diff compares the places of two maps; what else is known of the machines
-// does not count. Each place that only one map has is listed once: in Moved,
-// when the other map alone has another place of that name (the shortest of
-// both sides first), and otherwise in Added or Removed. All three are in the
-// order of Path.Compare, Moved by To.
+// Diff compares the places of two maps, and ignores all other facts. It lists each place that only one map
+// has, once. If the other map alone has another place of that name, the pair is in Moved, with the
+// shortest paths paired first. Otherwise the place is in Added or Removed. All three are sorted by
+// Path.Compare, Moved by To.
 func Diff(old, new Map) Difference {
 	var d differ
 	d.level(make(Path, 0, MaxDepth), old.Self.Below, new.Self.Below)
@@ -41,7 +40,7 @@ func Diff(old, new Map) Difference {
 		out.Added = append(out.Added, p)
 	}
 	for _, p := range d.gone {
-		// Those that moved were taken from the front, so what is left is behind.
+		// Moves consumed the front of each list, so the rest was removed.
 		name := p[len(p)-1]
 		if left := from[name]; len(left) > 0 && left[0].Compare(p) == 0 {
 			out.Removed = append(out.Removed, p)
@@ -51,7 +50,7 @@ func Diff(old, new Map) Difference {
 	return out
 }
 
-// differ collects the places that one of two trees has.
+// differ collects the places that only one of two trees has.
 type differ struct{ gone, come []Path }
 
 func (d *differ) level(path Path, old, new []Node) {
@@ -78,20 +77,20 @@ func collect(to []Path, path Path, nodes []Node) []Path {
 	return to
 }
 
-// Conflict is a name that machines with different keys bear. It is not routed.
+// Conflict is a name shared by machines with different keys. It is not routed.
 type Conflict struct {
 	Name   string
-	Places []Place // all places of the name of which the key is known, as Path.Compare orders them
+	Places []Place // the name's places with a known key, sorted by Path.Compare
 }
 
-// Place is where a machine with a key stands. An empty path is the top itself.
+// Place is the position and key of a machine. An empty path is the top itself.
 type Place struct {
 	Path        Path
 	Fingerprint string
 }
 
-// Conflicts returns the names with different keys, sorted. A machine that bears
-// an ancestor's name with another key was cut, and is listed here too.
+// Conflicts returns the names with different keys, sorted. That includes a machine that was cut because it
+// has an ancestor's name, if its key differs.
 func Conflicts(m Map) []Conflict {
 	first := make(map[string]string) // the first key of each name
 	clash := make(map[string]bool)
@@ -120,7 +119,7 @@ func Conflicts(m Map) []Conflict {
 	return out
 }
 
-// places gives every place of which the name and the key are known.
+// places visits every place whose name and key are known.
 func places(m Map, visit func(path Path, name, fingerprint string)) {
 	if m.Self.Name != "" && m.Self.Fingerprint != "" {
 		visit(nil, m.Self.Name, m.Self.Fingerprint)
@@ -137,11 +136,10 @@ func places(m Map, visit func(path Path, name, fingerprint string)) {
 	}
 }
 
-// Unambiguous returns the map without the machines of conflicting names that
-// have nobody below them, which is what to save: a file holds no keys, so a
-// conflict in it would be forgotten. A conflicting hop stays, since those
-// behind it need it; give its name to Index as barred. More conflicting names
-// may be given, for a map that does not hold all keys any more.
+// Unambiguous returns the map without the childless machines whose names conflict. Save this version,
+// because a file holds no keys and would lose the conflict. A conflicting hop stays, because its subtree
+// needs it; pass its name to Index as barred. more lists further conflicting names, for a map that no
+// longer holds all keys.
 func Unambiguous(m Map, more ...string) Map {
 	clash := make(map[string]bool)
 	for _, name := range more {

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	fileMode = 0o644 // as Func's: names are no secret, and the state directory is closed anyway
-	// staleAfter is when the rest of an interrupted Save is removed: longer
-	// than any that is still writing.
+	fileMode = 0o644 // as in Func: names are no secret, and the state directory is private anyway
+	// staleAfter is the age at which the temporary file of a Save is removed. No running Save takes that
+	// long.
 	staleAfter = time.Hour
 )
 
-// Load reads a map's file; what Parse says of the text holds. A file that is
-// not there is fs.ErrNotExist, and one that holds something else is ErrMap.
+// Load reads a map file with Parse. The error wraps fs.ErrNotExist if the file is missing, and ErrMap if
+// it holds no valid map.
 func Load(path string) (Map, error) {
 	text, err := read(path)
 	if err != nil {
@@ -34,7 +34,7 @@ func Load(path string) (Map, error) {
 }
 
 func read(path string) ([]byte, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for its writer
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would block
 	if err != nil {
 		return nil, err
 	}
@@ -47,11 +47,9 @@ func read(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, MaxFile+1)) // one more, for Parse to refuse
 }
 
-// Save writes a map's file as a whole or not at all, and returns when it is on
-// the disk: beside it, synced, and then renamed. Whatever interrupts it, the
-// old file stays until the new one takes its place. A link at path is replaced,
-// not followed. A map of more than MaxNodes places is refused with ErrMap,
-// since it could not be read again.
+// Save writes a map file atomically and durably: it writes a temporary file, syncs it and renames it. It
+// replaces a symlink at path instead of following it. It refuses a map of more than MaxNodes places with
+// ErrMap, because Load could not read it.
 func Save(path string, m Map) error {
 	if n := m.Count().Places; n > MaxNodes {
 		return fmt.Errorf("write map %s: %w", path, faultf("%d places of machines are more than %d; build it anew without those that are gone: dominion map build", n, MaxNodes))
@@ -92,7 +90,7 @@ func replace(path string, text []byte) error {
 	return syncDir(dir)
 }
 
-// sweep removes what Saves that were killed left behind. Nothing depends on it.
+// sweep removes the temporary files of killed Saves, on a best-effort basis.
 func sweep(dir, prefix string) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {

@@ -1,22 +1,21 @@
 package delegation
 
-// Groups are paths, sorted by what an overlord does with them.
+// Groups splits paths by how an overlord handles them.
 type Groups struct {
-	Direct []string // its own minions that are to do the work
-	Hops   []Hop    // those that are to pass it on
+	Direct []string // its own minions that run the call
+	Hops   []Hop    // sub-overlords that forward it
 }
 
-// Hop is a sub-overlord and the paths from it on. It does the work itself only
-// when it is in Direct too.
+// Hop is a sub-overlord and the remaining paths below it. It runs the call itself only if it is also in
+// Direct.
 type Hop struct {
 	Name string
 	Rest []Path
 }
 
-// Group splits paths into what is direct, and by the next hop the rest. All
-// keep the order of the paths, hops that of their first path; a path that
-// comes twice is kept twice, and an empty one names nobody. The rests share
-// memory with the paths.
+// Group splits paths into direct ones and the rest, which it groups by next hop. It keeps the order of the
+// paths, and orders hops by their first path. It keeps duplicates and skips empty paths. Each Rest aliases
+// paths.
 func Group(paths []Path) Groups {
 	var g Groups
 	at := make(map[string]int)

@@ -8,11 +8,10 @@ import (
 	"dominion/target"
 )
 
-// Index answers which way a machine is reached. It is made once for a map and
-// safe for concurrent use.
+// Index finds the routes to machines. It is built once for a map, and is safe for concurrent use.
 //
-// The shortest route wins; of equally short ones that whose hops, compared
-// from the top, come first by name. So every process picks the same one.
+// The shortest route wins. A tie goes to the route whose hops sort first by name, from the top, so every
+// process picks the same one.
 type Index struct {
 	places []place  // every place of the map, in the order of Map.All
 	names  []string // every name once, sorted
@@ -23,9 +22,8 @@ type Index struct {
 	direct []string
 }
 
-// place is where a machine stands. In the order of Map.All, of two places with
-// equally many hops that with the lesser path comes first: so places are
-// compared by depth and position, without a look at the names.
+// place is one position of a machine. Map.All yields paths of equal length in sorted order, so places can
+// be compared by depth and index, without their names.
 type place struct {
 	name  string
 	above int32 // place of the hop above; -1: none
@@ -33,10 +31,9 @@ type place struct {
 	depth int32 // names on the path
 }
 
-// Index makes the index. Names whose machines have different keys in the map
-// (Conflicts) are not routed, and neither are barred ones: a map that was read
-// holds no keys, and who saved it may know conflicts. Such a machine is still
-// a hop for those below it.
+// Index builds the index. It routes neither conflicting names (see Conflicts) nor barred ones. barred is
+// for a map read from a file, which holds no keys, if the caller knows its conflicts. Such a machine still
+// serves as a hop for its subtree.
 func (m Map) Index(barred ...string) *Index {
 	ix := &Index{direct: m.Direct()}
 	ix.add(m.Self.Below, -1, -1, 1)
@@ -86,19 +83,18 @@ func (ix *Index) bar(name string) {
 	}
 }
 
-// Names are all machines of the map, sub-overlords among them, sorted and each
-// once. The caller must not change them.
+// Names returns the sorted, unique names of all machines, including sub-overlords. The caller must not
+// change them.
 func (ix *Index) Names() []string { return ix.names }
 
-// Has reports whether the map knows the machine, at whatever place.
+// Has reports whether the machine is anywhere in the map.
 func (ix *Index) Has(name string) bool {
 	_, ok := slices.BinarySearch(ix.names, strings.ToLower(name))
 	return ok
 }
 
-// Match resolves an expression against all machines of the map. A name that
-// the map does not know is in the outcome's Unknown: it cannot be reached by
-// delegation. group is target.Env's; nil: there are no groups.
+// Match resolves an expression against all machines of the map. A name that is not in the map cannot be
+// reached by delegation, and goes to Result.Unknown. group is target.Env.Group; nil means no groups.
 func (ix *Index) Match(e *target.Expr, group func(string) ([]string, bool)) (target.Result, error) {
 	return e.Resolve(target.Env{Known: ix.names, Group: group})
 }
@@ -108,7 +104,7 @@ func (ix *Index) MatchDirect(e *target.Expr, group func(string) ([]string, bool)
 	return e.Resolve(target.Env{Known: ix.direct, Group: group})
 }
 
-// Unrouted returns those of some machines of the map that are not routed.
+// Unrouted returns those of names that are in the map but not routed.
 func (ix *Index) Unrouted(names []string) []string {
 	if !slices.Contains(ix.barred, true) {
 		return nil
@@ -122,8 +118,7 @@ func (ix *Index) Unrouted(names []string) []string {
 	return out
 }
 
-// Ways returns all paths to a machine, the best first, whether or not it is
-// routed; none when the map does not know it.
+// Ways returns all paths to a machine, best first, even if it is not routed; none if it is not in the map.
 func (ix *Index) Ways(name string) []Path {
 	i, ok := slices.BinarySearch(ix.names, strings.ToLower(name))
 	if !ok {
@@ -137,8 +132,7 @@ func (ix *Index) Ways(name string) []Path {
 	return out
 }
 
-// Route returns the path to a machine with the fewest hops; false: the map does
-// not know it, or it is not routed.
+// Route returns the shortest path to a machine, or false if it is not in the map or not routed.
 func (ix *Index) Route(name string) (Path, bool) {
 	i, ok := slices.BinarySearch(ix.names, strings.ToLower(name))
 	if !ok || ix.barred[i] {
@@ -148,7 +142,7 @@ func (ix *Index) Route(name string) (Path, bool) {
 	return path, true
 }
 
-// path writes the path of a place behind slab, and gives it and the rest.
+// path appends the path of a place to slab, and returns the path and the slab for the next call.
 func (ix *Index) path(slab []string, at int32) (path Path, rest []string) {
 	n := int(ix.places[at].depth)
 	if cap(slab)-len(slab) < n {
@@ -163,26 +157,25 @@ func (ix *Index) path(slab []string, at int32) (path Path, rest []string) {
 	return Path(slab[from : from+n : from+n]), slab
 }
 
-// Routing is how machines are reached. Every name that was asked for is in
-// exactly one of its fields, once, in the order of the question.
+// Routing is the result of Routes. Each requested name appears once, in exactly one field, in request
+// order.
 type Routing struct {
-	Paths     []Path   // to those that can be reached
-	Behind    []Behind // the map knows them, and no way whose first hop is usable
-	Conflicts []string // not routed: machines with different keys bear the name
+	Paths     []Path   // to the reachable machines
+	Behind    []Behind // in the map, but no route has a usable first hop
+	Conflicts []string // not routed, because machines with different keys share the name
 	Unknown   []string // not in the map
 }
 
 // Behind is a machine that cannot be reached.
 type Behind struct {
 	Name string
-	Hop  string // the first hop of the best way; Name itself for a direct minion
+	Hop  string // the first hop of the best route; Name itself for a direct minion
 }
 
-// Routes gives each machine the best way among those whose first hop is
-// usable. usable is asked once for each first hop that matters, and for a
-// direct minion too, which is its own first hop: so one that lost its session
-// is reached through another overlord of it. Nil: all are usable. Names may be
-// in any order and case; sorted ones are found faster.
+// Routes picks each machine's best route among those with a usable first hop. It calls usable once for
+// each first hop that matters; nil means that all are usable. A direct minion is its own first hop, so if
+// it has lost its session, it can be reached through another of its overlords. Names may be in any order
+// and case, but sorted ones are faster.
 func (ix *Index) Routes(names []string, usable func(hop string) bool) Routing {
 	out := Routing{Paths: make([]Path, 0, len(names))}
 	slab := make([]string, 0, 2*len(names))
@@ -231,5 +224,5 @@ func (ix *Index) Routes(names []string, usable func(hop string) bool) Routing {
 	return out
 }
 
-// seek finds a name, looking first right behind position at.
+// seek finds a name, and looks just after position at first.
 func (ix *Index) seek(name string, at int) (int, bool) { return target.Seek(ix.names, name, at) }

@@ -18,8 +18,7 @@ const (
 	MaxNodes = 1 << 20  // places of machines
 )
 
-// ErrMap is wrapped by every error about what a map holds; call.CodeOf gives
-// call.Invalid for them.
+// ErrMap is wrapped by every error about a map's content. call.CodeOf returns call.Invalid for them.
 var ErrMap = errors.New("not a delegation map")
 
 // fault is an error about a map, with a code that crosses hops.
@@ -33,8 +32,8 @@ func (f *fault) Unwrap() []error {
 	return []error{ErrMap, &call.Error{Code: call.Invalid, Detail: f.text}}
 }
 
-// Path names a place in a map: the hops from the top, and at last the machine.
-// A direct minion has a path of one name. The empty path is the top itself.
+// Path names a place in a map: the hops from the top, then the machine. A direct minion has a path of one
+// name. The empty path is the top itself.
 type Path []string
 
 // String returns "dc1/rack1/web1", and "." for the top.
@@ -45,19 +44,18 @@ func (p Path) String() string {
 	return strings.Join(p, "/")
 }
 
-// Compare orders paths as routes are: fewer hops first, and then by the names
-// from the top.
+// Compare orders paths like routes: fewer hops first, then by the names from the top.
 func (p Path) Compare(q Path) int {
 	return cmp.Or(cmp.Compare(len(p), len(q)), slices.Compare(p, q))
 }
 
-// Life says what a probe learnt of a machine.
+// Life is a machine's liveness according to a probe.
 type Life uint8
 
-// The lives. The zero one is that of all machines of a map that was read.
+// The values of Life. In a map read from a file, all machines are Unasked.
 const (
-	Unasked Life = iota // nobody asked since
-	Alive               // it answered, or the overlord above it has a session with it
+	Unasked Life = iota // not probed
+	Alive               // it answered, or has a session with its overlord
 	Silent              // it did not answer, or has no session
 )
 
@@ -72,18 +70,17 @@ func (l Life) String() string {
 	return "unasked"
 }
 
-// Node is a machine at one place of a map. All but Name and Below is known
-// only when a probe told it.
+// Node is a machine at one place of a map. Only a probe sets the fields other than Name and Below.
 type Node struct {
 	Name        string
 	Fingerprint string // of its public key, as package pki writes it; empty: not known
 	Problem     string // why it is silent, or why nothing is known below it; empty: none
 	Below       []Node // sorted by name
 	Life        Life
-	Overlord    bool // it is a sub-overlord, whether or not anything is below it
+	Overlord    bool // it is a sub-overlord, even if nothing is below it
 }
 
-// find returns the child of that name, in lower case.
+// find returns the child with that name, which must be in lower case.
 func (n *Node) find(name string) (*Node, bool) {
 	i, ok := slices.BinarySearchFunc(n.Below, name, func(n Node, name string) int { return strings.Compare(n.Name, name) })
 	if !ok {
@@ -97,16 +94,16 @@ type CutReason uint8
 
 // The reasons.
 const (
-	Cycle   CutReason = iota // it is a machine that stands above itself
-	NotName                  // its key in the file is no machine name
+	Cycle   CutReason = iota // the machine is its own ancestor
+	NotName                  // its key in the file is not a machine name
 )
 
-// Cut is a place that was left out, with all below it.
+// Cut is a place that was left out, with its subtree.
 type Cut struct {
 	Path        Path
 	Reason      CutReason
-	Above       int    // Cycle: so many names of Path lead to the same machine; 0: the top itself
-	Fingerprint string // Cycle: the key that was told for this place, when one was
+	Above       int    // for Cycle: Path[:Above] is the same machine; 0: the top itself
+	Fingerprint string // for Cycle: the key reported for this place, if any
 }
 
 // String says what was cut and why.
@@ -120,19 +117,18 @@ func (c Cut) String() string {
 	return fmt.Sprintf("cut %s: it is %s, which stands above it", c.Path, c.Path[:c.Above])
 }
 
-// Map is the tree below an overlord. The zero Map is that of nobody.
+// Map is the tree below an overlord. The zero Map is empty.
 type Map struct {
-	// Self is the overlord at the top, and Self.Below are its direct minions,
-	// sub-overlords among them. Its name is empty in a map that was read.
+	// Self is the overlord at the top, and Self.Below are its direct minions, including sub-overlords. Its
+	// name is empty in a map read from a file.
 	Self Node
 	// Cuts are the places that were left out when this map was made.
 	Cuts []Cut
 }
 
-// New makes a map of a tree, of which it keeps nothing but the strings: it
-// lower-cases and sorts the names, joins neighbours of the same name (the
-// first one's facts count), and leaves out what Cut describes. The name of
-// self may be empty. Errors wrap ErrMap: a limit.
+// New builds a map from a copy of a tree. It lower-cases and sorts the names, merges siblings with the
+// same name (the first one's facts win), and leaves out what Cut describes. The name of self may be empty.
+// The error wraps ErrMap: that name is invalid, or a limit is exceeded.
 func New(self Node) (Map, error) {
 	mk := maker{path: make(Path, 0, MaxDepth+1), line: []ancestor{{self.Name, self.Fingerprint}}}
 	if self.Name != "" {
@@ -166,7 +162,7 @@ type maker struct {
 	nodes int
 }
 
-// level settles neighbours, in place, and all below them.
+// level normalizes siblings in place, and then their subtrees.
 func (mk *maker) level(nodes []Node) ([]Node, error) {
 	if len(nodes) == 0 {
 		return nil, nil
@@ -217,7 +213,7 @@ func (mk *maker) accept(n *Node) bool {
 	return true
 }
 
-// unite sorts neighbours and joins those of the same name.
+// unite sorts siblings and merges those with the same name.
 func unite(nodes []Node) []Node {
 	byName := func(a, b Node) int { return strings.Compare(a.Name, b.Name) }
 	if !slices.IsSortedFunc(nodes, byName) {
@@ -234,9 +230,8 @@ func unite(nodes []Node) []Node {
 	return out
 }
 
-// Find returns the machine at a place, whatever the case of the names; false:
-// the map has no such place. Without names it is the top. The node must not be
-// changed.
+// Find returns the machine at a place, ignoring case, or false if there is none. An empty path is the top.
+// The node must not be changed.
 func (m Map) Find(path ...string) (*Node, bool) {
 	n := &m.Self
 	for _, name := range path {
@@ -249,9 +244,8 @@ func (m Map) Find(path ...string) (*Node, bool) {
 	return n, true
 }
 
-// All returns every place and its machine, a machine before what is below it and
-// neighbours by name. The path is good until the next one and the node must
-// not be changed.
+// All yields every place and its machine, parents first and siblings by name. The path is valid only until
+// the next iteration, and the node must not be changed.
 func (m Map) All() iter.Seq2[Path, *Node] {
 	return func(yield func(Path, *Node) bool) {
 		walk(make(Path, 0, MaxDepth), m.Self.Below, yield)
@@ -268,7 +262,7 @@ func walk(path Path, nodes []Node, yield func(Path, *Node) bool) bool {
 	return true
 }
 
-// Direct returns the sorted names of the direct minions, sub-overlords among them.
+// Direct returns the sorted names of the direct minions, including sub-overlords.
 func (m Map) Direct() []string {
 	names := make([]string, len(m.Self.Below))
 	for i := range names {
@@ -277,16 +271,16 @@ func (m Map) Direct() []string {
 	return names
 }
 
-// Counts sums a map up.
+// Counts summarizes a map.
 type Counts struct {
-	Machines  int // different names
-	Places    int // at least Machines: a machine may stand at several
-	Overlords int // different names of sub-overlords, and of machines with others below them
-	Silent    int // different names that are silent at every place
+	Machines  int // distinct names
+	Places    int // at least Machines, because a machine may have several
+	Overlords int // distinct names of sub-overlords, and of machines with children
+	Silent    int // distinct names that are silent at every place
 	Depth     int // names on the longest path
 }
 
-// Count sums the map up.
+// Count summarizes the map.
 func (m Map) Count() Counts {
 	const overlord, heard = 1, 2
 	var c Counts

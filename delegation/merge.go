@@ -5,15 +5,13 @@ import (
 	"strings"
 )
 
-// Merge returns new with what only old knows, at every level: nothing that only
-// one of them has is lost, and where both have a machine, new's word counts.
+// Merge returns the union of two maps, at every level. Where both have a machine, new wins.
 //
-// One thing of old is not kept: a machine that moved. That is one which new
-// shows alive elsewhere, below whom old knows nobody whom new does not know,
-// and whose former overlord answered without it. Kept, its former place could
-// be the shorter route, and lead nowhere.
+// It drops only the old place of a machine that moved, because that could be the shorter route and lead
+// nowhere. A machine has moved if new shows it alive elsewhere, new knows all machines that old has below
+// it, and its former overlord answered without it.
 //
-// What only old knows is Unasked in the outcome. Its Cuts are those of both.
+// Machines that only old has are Unasked in the result. The result has the Cuts of both maps.
 func Merge(old, new Map) Map {
 	if self := new.Self.Name; self != "" && old.Self.Name != self {
 		old = old.below(self)
@@ -29,8 +27,8 @@ func Merge(old, new Map) Map {
 	return out
 }
 
-// below returns the map as one of an overlord of this name, which a map that was
-// read does not know: what bears its name is cut.
+// below names the top of the map self, and cuts every machine with that name. A map read from a file does
+// not know the name of its top.
 func (m Map) below(self string) Map {
 	cuts := slices.Clone(m.Cuts)
 	var prune func(path Path, nodes []Node) []Node
@@ -63,7 +61,7 @@ func listed(cuts []Cut, c Cut) bool {
 
 type merger struct {
 	fresh Map
-	lives map[string]Life // the best that fresh says of each name; made when first needed
+	lives map[string]Life // the best Life of each name in fresh; built lazily
 }
 
 // join merges two nodes of the same place.
@@ -86,7 +84,7 @@ func (mg *merger) join(old, new *Node) Node {
 	return out
 }
 
-// joinLevel merges two sorted lists of neighbours.
+// joinLevel merges two sorted lists of siblings.
 func (mg *merger) joinLevel(old, new []Node, answered bool) []Node {
 	if len(old) == 0 {
 		return new
@@ -118,8 +116,7 @@ func (mg *merger) joinLevel(old, new []Node, answered bool) []Node {
 	return out
 }
 
-// moved reports whether a machine is alive elsewhere in the fresh map, and all
-// below it known there.
+// moved reports whether the fresh map has a machine alive elsewhere, and knows its whole subtree.
 func (mg *merger) moved(n *Node) bool {
 	if mg.lives == nil {
 		mg.lives = make(map[string]Life)
@@ -138,7 +135,7 @@ func (mg *merger) moved(n *Node) bool {
 	})
 }
 
-// unasked copies a tree of which nobody heard this time.
+// unasked copies a tree and marks all its nodes Unasked.
 func unasked(n *Node) Node {
 	out := *n
 	out.Life, out.Problem = Unasked, ""
@@ -152,8 +149,7 @@ func unasked(n *Node) Node {
 	return out
 }
 
-// OnlyAlive returns the map without what did not answer, at every level: a
-// machine that is silent, or of which nobody asked, goes with all below it.
+// OnlyAlive returns the map without the silent and unasked machines and their subtrees.
 func OnlyAlive(m Map) Map {
 	m.Self.Below = alive(m.Self.Below)
 	return m

@@ -1,12 +1,11 @@
 package delegation
 
-// Parse reads the text of a map's file, leniently: see the package
-// documentation. Map.Cuts names the places that were left out: a machine
-// standing below itself, a key that is no machine name. Errors wrap ErrMap and
-// name the line.
+// Parse parses a map file leniently; see the package documentation. Map.Cuts lists the places left out:
+// machines that are their own ancestors, and keys that are not machine names. Errors wrap ErrMap and name
+// the line.
 //
-// The text is read by a parser of our own, since a general one makes a tree
-// of everything before it can be counted: 64 MiB of braces become gigabytes.
+// It uses its own parser, because a general one builds the whole tree before anything can be counted: 64
+// MiB of braces would become gigabytes.
 func Parse(text []byte) (Map, error) {
 	if len(text) > MaxFile {
 		return Map{}, faultf("it has more than %d MiB", MaxFile>>20)
@@ -32,12 +31,10 @@ func Parse(text []byte) (Map, error) {
 	return New(Node{Below: top})
 }
 
-// maxKey is how far from its start YAML looks for the colon of a name, in
-// bytes, with a margin.
+// maxKey is YAML's limit on the bytes from the start of a key to its colon, less a margin.
 const maxKey = 1000
 
-// parser reads nested mappings of names. Its functions take the depth of the
-// names that they are to read, 1 for those at the top.
+// parser reads nested mappings of names. Its methods take the depth of the names to read, 1 at the top.
 type parser struct {
 	*scanner
 	names int
@@ -50,7 +47,7 @@ func (p *parser) unexpected(want string) error {
 	return lineErrorf(p.ahead.line, "%q stands where %s should be", p.ahead.shown(), want)
 }
 
-// enter counts a name.
+// enter counts a name and checks the limits.
 func (p *parser) enter(t token, depth int) error {
 	if p.names++; p.names > MaxNodes {
 		return lineErrorf(t.line, "more than %d machines", MaxNodes)
@@ -64,12 +61,12 @@ func (p *parser) enter(t token, depth int) error {
 	return nil
 }
 
-// keyed reports whether the colon of a name is ahead.
+// keyed reports whether the next token is the colon after the name t.
 func (p *parser) keyed(t token) bool {
 	return p.ahead.kind == colon && p.ahead.line == t.line && p.ahead.col-t.col < maxKey
 }
 
-// node reads what stands on lines of its own.
+// node reads a value that starts on its own line.
 func (p *parser) node(depth int) ([]Node, error) {
 	t := p.ahead
 	switch {
@@ -90,7 +87,7 @@ func (p *parser) node(depth int) ([]Node, error) {
 	return p.block(t, depth)
 }
 
-// block reads a mapping that is written one name a line; the first one was read.
+// block reads a block mapping, one name to a line. t is its first name.
 func (p *parser) block(t token, depth int) ([]Node, error) {
 	indent := t.col
 	var nodes []Node
@@ -128,7 +125,7 @@ func (p *parser) block(t token, depth int) ([]Node, error) {
 	}
 }
 
-// value reads what is behind a colon, or on deeper lines after it.
+// value reads the value after a colon, on the same line or on indented ones.
 func (p *parser) value(indent, depth int) ([]Node, error) {
 	t := p.ahead
 	switch {
@@ -185,7 +182,7 @@ func (p *parser) braces(depth int) ([]Node, error) {
 	return nodes, err
 }
 
-// entry reads what is behind a name within braces.
+// entry reads the value after a name within braces.
 func (p *parser) entry(t token, depth int) ([]Node, error) {
 	if !p.keyed(t) {
 		return nil, nil

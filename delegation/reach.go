@@ -8,13 +8,12 @@ import (
 	"dominion/target"
 )
 
-// maxWays is how many ways to one machine are used, the best ones.
+// maxWays limits the routes to one machine; the best ones are used.
 const maxWays = 8
 
-// Reach returns the part of the map that leads to those machines: what an order to
-// them needs on its way, with all ways to each, the longest and those beyond
-// the eighth left out. Names that the map does not know, or does not route, are
-// left out. self is the name of the overlord at the top.
+// Reach returns the part of the map that an order for these machines needs on its way. It holds each
+// machine's eight best routes, except those longer than call.MaxHops. It leaves out unknown and unrouted
+// names. self is the name of the top overlord.
 func (ix *Index) Reach(self string, names []string) *fleetpb.Branch {
 	rc := reach{ix: ix, of: make(map[int32]*branchOf), root: &branchOf{name: self}}
 	at := 0
@@ -34,7 +33,7 @@ func (ix *Index) Reach(self string, names []string) *fleetpb.Branch {
 	return rc.root.message()
 }
 
-// reach makes the branches of those that are on the way.
+// reach builds the branches for the hops on the routes.
 type reach struct {
 	ix   *Index
 	of   map[int32]*branchOf // by place

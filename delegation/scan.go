@@ -7,7 +7,6 @@ import (
 	"unicode/utf8"
 )
 
-// kind is what a token is.
 type kind uint8
 
 const (
@@ -20,24 +19,23 @@ const (
 	comma
 )
 
-// token is a piece of a map's text.
 type token struct {
 	text  string
 	line  int // from 1
 	col   int // from 0, in bytes
 	kind  kind
-	first bool // nothing but blanks is before it on its line
+	first bool // only spaces precede it on its line
 }
 
 // word reports whether the token can be a name.
 func (t token) word() bool { return t.kind == plain || t.kind == quoted }
 
-// null reports whether the token is YAML's word for nothing.
+// null reports whether the token is YAML's null.
 func (t token) null() bool {
 	return t.kind == plain && (t.text == "~" || t.text == "null" || t.text == "Null" || t.text == "NULL")
 }
 
-// shown is the token in a message.
+// shown abbreviates the token for a message.
 func (t token) shown() string {
 	if len(t.text) > 80 {
 		return t.text[:80] + "…"
@@ -45,21 +43,21 @@ func (t token) shown() string {
 	return t.text
 }
 
-// scanner cuts a text into tokens. It knows one of them ahead.
+// scanner splits a text into tokens, with one token of lookahead.
 type scanner struct {
 	text  string
 	at    int
 	line  int
 	start int  // where the line starts
-	fresh bool // nothing but blanks came on this line
-	begun bool // "---" or a token came
-	over  bool // "..." came
+	fresh bool // only spaces so far on this line
+	begun bool // "---" or a token was seen
+	over  bool // "..." was seen
 	flow  int  // open braces
 	ahead token
 	prior kind
 }
 
-// newScanner checks what can be checked of the text as a whole.
+// newScanner checks the text's characters and reads the first token.
 func newScanner(text string) (*scanner, error) {
 	text = strings.TrimPrefix(text, "\ufeff")
 	s := &scanner{text: text, line: 1, fresh: true}
@@ -90,13 +88,13 @@ func lineErrorf(line int, format string, args ...any) error {
 	return faultf("line %d: %s", line, fmt.Sprintf(format, args...))
 }
 
-// next returns the token ahead and moves on.
+// next returns the lookahead token and advances.
 func (s *scanner) next() (token, error) {
 	t := s.ahead
 	return t, s.advance()
 }
 
-// advance finds the token after the one ahead.
+// advance scans the next lookahead token.
 func (s *scanner) advance() error {
 	if err := s.skip(); err != nil {
 		return err
@@ -188,7 +186,7 @@ func wordByte(c byte) bool {
 	return c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '.' || c == '_'
 }
 
-// skip passes blanks, comments, ends of lines and the marks of a document.
+// skip skips spaces, comments, newlines and document markers.
 func (s *scanner) skip() error {
 	for s.at < len(s.text) {
 		if s.at == s.start && s.fresh {
@@ -204,7 +202,7 @@ func (s *scanner) skip() error {
 			s.at++
 		case '\t':
 			return s.errorf("a tab; indent with blanks")
-		case '\r': // and \n, which newScanner saw
+		case '\r': // newScanner checked that a newline follows
 			s.at++
 		case '\n':
 			s.at++

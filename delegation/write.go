@@ -1,8 +1,7 @@
 package delegation
 
-// Append writes the text of the map's file behind b: exactly the form of the
-// package documentation. Parse reads the same tree from it when it has no more
-// than MaxNodes places.
+// Append appends the map's file to b, in exactly the form that the package documentation shows. Parse
+// returns the same tree from it, if the map has at most MaxNodes places.
 func (m Map) Append(b []byte) []byte {
 	if len(m.Self.Below) == 0 {
 		return append(b, "--- {}\n"...)
@@ -33,8 +32,8 @@ func appendLevel(b []byte, nodes []Node, depth int) []byte {
 	return b
 }
 
-// needsQuotes reports whether a name is quoted: when it begins with a digit, as
-// Func writes it, and when YAML 1.1 would read something else than a name.
+// needsQuotes reports whether a name needs quotes: Func quotes names that begin with a digit, and YAML 1.1
+// reads some words as null or booleans.
 func needsQuotes(name string) bool {
 	switch name {
 	case "", "null", "true", "false", "yes", "no", "y", "n", "on", "off":
