@@ -9,12 +9,10 @@ import (
 // ParseArgs turns the words of a command line into a JSON object of arguments
 // that Validate accepts:
 //
-//   - name=VALUE gives the field of that name; a word whose part before "=" is
-//     no declared field is a value like any other. For a list or a map
-//     (env=KEY=VALUE) it may be repeated and adds an entry each time.
-//   - Every other word is the value of the next field, in the schema's order,
-//     that has not been given by name. Maps are skipped. A list takes all the
-//     words that are left.
+//   - name=VALUE sets the field of that name. If no such field is declared, the word is an ordinary
+//     value. For a list or a map (env=KEY=VALUE), each repetition adds an entry.
+//   - Every other word sets the next field, in the schema's order, that was not set by name. Maps are
+//     skipped. A list takes all remaining words.
 //
 // The error is a *call.Error with code Invalid.
 func ParseArgs(schema Schema, words []string) ([]byte, error) {
@@ -74,7 +72,7 @@ func (s *spec) positional(values []any, words []string) error {
 	return nil
 }
 
-// give adds one word to field i.
+// give parses one word and adds it to field i.
 func (s *spec) give(values []any, i int, word string) error {
 	f := &s.fields[i]
 	if f.Type == "map[string]string" {
@@ -106,7 +104,7 @@ func (s *spec) give(values []any, i int, word string) error {
 	return nil
 }
 
-// object writes the values in the schema's order.
+// object encodes the values as a JSON object, in the schema's order.
 func (s *spec) object(values []any) ([]byte, error) {
 	b := []byte{'{'}
 	for i, v := range values {

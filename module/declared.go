@@ -15,13 +15,12 @@ import (
 	"dominion/internal/truncate"
 )
 
-// A RawFunc carries out a method that is no Go function. args is a JSON object
-// that the schema accepts, with the defaults of what was left out. The answer is
-// foreign: Run holds it against the schema's output.
+// A RawFunc runs a method that is not a Go function. args is a JSON object that the schema accepts, with
+// defaults filled in. The answer is untrusted: Run checks it against the schema's output.
 type RawFunc func(ctx context.Context, env *Env, args []byte) (answer []byte, err error)
 
-// Declared makes a method of a schema, whose name is without the module's. As
-// with Func, mistakes are reported by NewTable.
+// Declared builds a method from a schema, whose name lacks the module prefix. As with Func, NewTable
+// reports mistakes.
 func Declared(s Schema, run RawFunc) Method {
 	s = s.clone()
 	m := Method{name: s.Name, doc: s.Doc, effect: s.Effect, declared: &s, raw: run}
@@ -48,7 +47,7 @@ func (m Method) compileDeclared(moduleDoc string) (*compiled, error) {
 	return c, nil
 }
 
-// runDeclared carries out a declared method with values that were decoded.
+// runDeclared runs a declared method with decoded values.
 func (m Method) runDeclared(ctx context.Context, env *Env, c *compiled, values []any) ([]byte, error) {
 	if m.raw == nil {
 		return nil, m.internal(env, "it has nothing to run", nil)
@@ -78,11 +77,10 @@ func (m Method) invokeDeclared(ctx context.Context, env *Env, args []byte) (answ
 	return m.raw(ctx, env, args)
 }
 
-// Answer checks an answer from outside, at most MaxOutput bytes of JSON, against
-// the schema's output and gives it in one form: without spaces, fields in the
-// schema's order, so that equal answers of many machines are equal bytes. No
-// bytes at all count as {} when the output has no fields. The error says what is
-// wrong, and where.
+// Answer checks an untrusted answer, at most MaxOutput bytes of JSON, against the schema's output. It
+// returns the canonical form, without spaces and with fields in the schema's order, so that equal answers
+// are equal bytes. Empty input counts as {} if the output has no fields. The error says what is wrong, and
+// where.
 func (s Schema) Answer(b []byte) ([]byte, error) {
 	b = bytes.TrimSpace(b)
 	if len(b) > MaxOutput {

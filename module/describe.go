@@ -11,7 +11,7 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of what a program says of itself.
+// Limits of a Description.
 const (
 	MaxDescription = 64 << 10 // bytes of JSON
 	maxMethods     = 64       // of one module
@@ -19,19 +19,17 @@ const (
 	maxVersion     = 64       // bytes
 )
 
-// Description is a module as a program describes it, in JSON with these keys. A
-// method's name is without the module's, its time-out may be left out
-// (DefaultTimeout), and of an output field only name, type, doc and fields count.
+// Description is a program's JSON description of its module. Method names lack the module prefix, and a
+// missing timeout means DefaultTimeout. An output field has only name, type, doc and fields.
 type Description struct {
 	Name    string   `json:"name"`
 	Doc     string   `json:"doc"`
-	Version string   `json:"version,omitempty"` // of the module, in the site's own words
+	Version string   `json:"version,omitempty"` // of the module, in free form
 	Methods []Schema `json:"methods"`
 }
 
-// ParseDescription reads what a program says of itself, at most MaxDescription
-// bytes. It is stricter than ParseSchemas, so that a mistake is seen where it was
-// made: keys and types that are not known are refused. Every error wraps ErrSchema.
+// ParseDescription parses a Description of at most MaxDescription bytes. Unlike ParseSchemas, it refuses
+// unknown keys and types, so that a mistake shows up where it was made. Every error wraps ErrSchema.
 func ParseDescription(b []byte) (Description, error) {
 	d, err := parseDescription(b)
 	if err != nil {
@@ -73,20 +71,20 @@ func parseDescription(b []byte) (d Description, err error) {
 			return d, fmt.Errorf("method %s: module_doc is the module's doc", quote(d.Methods[i].Name))
 		}
 	}
-	// What a table asks for beyond that: names once, defaults that hold.
+	// NewTable also checks that names are unique and defaults are valid.
 	_, err = NewTable([]Module{d.Module(nil)})
 	return d, err
 }
 
-// docText reports whether s is a line for people.
+// docText reports whether s is one non-empty line of readable text.
 func docText(s string) bool {
 	return s != "" && len(s) <= maxDocText && !strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f || r == utf8.RuneError })
 }
 
-// keyShape is of the keys of a schema. encoding/json would take "Name" for name.
+// keyShape matches the keys of a schema. encoding/json alone would accept "Name" for name.
 var keyShape = regexp.MustCompile(`^[a-z_]+$`)
 
-// exactKeys refuses objects with a key that is there twice, or not in lower case.
+// exactKeys refuses objects with a duplicate key, a key that is not lower case, or a null value.
 func exactKeys(raw json.RawMessage, depth int) error {
 	raw = bytes.TrimSpace(raw)
 	if depth > 4*maxNesting {
@@ -123,13 +121,12 @@ func exactKeys(raw json.RawMessage, depth int) error {
 	return nil
 }
 
-// inputTypes are the types that an input field may have.
 var inputTypes = []string{"string", "bool", "int", "float", "duration", "bytes", "[]string", "map[string]string"}
 
-// outputTypes are those of an output field, without what makes lists and maps of them.
+// outputTypes are the types of an output field, without the list and map prefixes.
 var outputTypes = []string{"string", "bool", "int", "float", "time", "bytes", "any", "object"}
 
-// checkDeclared holds a schema to what a Go declaration could have said.
+// checkDeclared refuses a schema that no Go declaration could have produced.
 func checkDeclared(s *Schema) error {
 	switch s.Effect {
 	case Read, Change, Destroy:
@@ -187,14 +184,13 @@ func checkOutput(fields []Field, depth int) error {
 	return nil
 }
 
-// equalField compares two fields with the same Fields.
+// equalField compares the attributes that only input fields may have.
 func equalField(a, b Field) bool {
 	return a.Required == b.Required && a.Default == b.Default && a.Min == b.Min && a.Max == b.Max &&
 		a.Pattern == b.Pattern && a.Secret == b.Secret && len(a.Enum) == len(b.Enum)
 }
 
-// elementOf returns what lists and maps of a type hold at last, and how often it is
-// wrapped: int and 2 for "[]map[string]int".
+// elementOf returns a type's innermost element type and its depth: int and 2 for "[]map[string]int".
 func elementOf(t string) (base string, nested int) {
 	for {
 		rest, list := strings.CutPrefix(t, "[]")
@@ -209,8 +205,8 @@ func elementOf(t string) (base string, nested int) {
 	}
 }
 
-// Module makes a module of it. run gives what carries out a method, by its name
-// without the module's; nil makes one that is only looked at.
+// Module builds the described module. run returns the implementation of a method, given its name without
+// the module prefix. If run is nil, the methods can be inspected but not run.
 func (d Description) Module(run func(method string) RawFunc) Module {
 	m := Module{Name: d.Name, Doc: d.Doc}
 	for _, s := range d.Methods {

@@ -1,8 +1,6 @@
-// Package module is the frame in which the methods of a minion are written: a
-// method is a Go function with a typed input and a typed output struct, and
-// what is declared on the fields of those structs becomes the validation of
-// arguments, the schema that operators see, and the meaning of the words on
-// the command line.
+// Package module is the framework for a minion's methods. A method is a Go function with an input
+// struct and an output struct. Their field tags define the validation of arguments, the schema that
+// operators see, and the meaning of command-line words.
 //
 //	var Module = module.Module{Name: "service", Doc: "System services.", Methods: []module.Method{
 //		module.Func("status", "Says whether a service runs.", module.Read, status, module.MethodOptions{}),
@@ -42,8 +40,7 @@
 //
 // # Schema
 //
-// A method's schema is a JSON object. Keys whose value would be empty are
-// left out; a reader ignores keys that it does not know.
+// A method's schema is a JSON object. Empty values are omitted, and readers ignore unknown keys.
 //
 //	name        "service.status"
 //	doc         one line
@@ -53,6 +50,6 @@
 //	fields      the input, in the order of positional words
 //	output      the output
 //
-// and each field an object with the keys name, type, doc, required, default,
+// Each field is an object with the keys name, type, doc, required, default,
 // min, max, enum, pattern, secret, and fields for objects.
 package module

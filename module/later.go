@@ -7,21 +7,19 @@ import (
 	"dominion/call"
 )
 
-// ErrLater is what a method returns whose call ends only when the agent has
-// been started again, such as one that restarts the machine. Before it lets
-// that happen it leaves a note with Env.Keep; afterwards MethodOptions.Resume
-// makes the answer. Until then nobody is answered, and nothing of the call runs.
+// ErrLater is returned by a method whose call finishes only after the agent restarts, such as a reboot.
+// The method first saves a note with Env.Keep. After the restart, MethodOptions.Resume produces the
+// answer. Until then the call is neither answered nor running.
 var ErrLater = errors.New("the call ends when the agent has been started again")
 
-// MaxNote bounds what Env.Keep is given, in bytes.
+// MaxNote limits the note passed to Env.Keep, in bytes.
 const MaxNote = 4 << 10
 
-// Resumes reports whether a call of the method can end after the agent was
-// started again.
+// Resumes reports whether a call of the method can finish after an agent restart.
 func (m Method) Resumes() bool { return m.options.Resume != nil }
 
-// Resume returns the answer of a call whose method returned ErrLater, as Run
-// does. An error that is ErrLater says that it is still to come.
+// Resume returns the answer of a call that returned ErrLater, in the same form as Run. ErrLater again
+// means that the answer is still pending.
 func (m Method) Resume(ctx context.Context, env *Env, note []byte) (output []byte, err error) {
 	if m.options.Resume == nil {
 		return nil, call.Errorf(call.Internal, "%s does not go on after a restart", m.name)

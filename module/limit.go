@@ -2,14 +2,11 @@ package module
 
 import "unicode/utf8"
 
-// Limit is a buffer with an end: it keeps the first bytes written to it and
-// counts the rest, so that memory does not grow with output. It is for one
-// writer at a time. Write never fails.
+// Limit is a bounded buffer. It keeps the first bytes written and only counts the rest, so memory does not
+// grow with output. It is not safe for concurrent use. Write never fails.
 type Limit struct {
-	// Max is what the kept bytes may cost when they are written as a JSON
-	// string, in bytes, the quotes aside: a control character costs six. Data
-	// that is not UTF-8 is better written as base64, which costs at most
-	// Max*4/3+4.
+	// Max limits the size of the kept bytes as a JSON string, without the quotes; a control character
+	// takes six bytes. Data that is not UTF-8 should be written as base64, which takes at most Max*4/3+4.
 	Max int
 
 	kept []byte
@@ -35,7 +32,7 @@ func (l *Limit) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// jsonCost is at least what encoding/json writes for one byte of valid UTF-8.
+// jsonCost is an upper bound on the bytes that encoding/json writes for one byte of valid UTF-8.
 func jsonCost(c byte) int {
 	switch {
 	case c == '\n' || c == '\r' || c == '\t' || c == '"' || c == '\\':
@@ -46,16 +43,15 @@ func jsonCost(c byte) int {
 	return 1
 }
 
-// Bytes returns what was kept, owned by l. When something was cut, half a
-// character at the end is left out too.
+// Bytes returns the kept bytes, which l owns. After a cut, it omits a partial character at the end.
 func (l *Limit) Bytes() []byte {
 	return l.kept[:len(l.kept)-l.half()]
 }
 
-// Cut is the number of bytes written and not in Bytes.
+// Cut returns the number of written bytes that are not in Bytes.
 func (l *Limit) Cut() uint64 { return l.cut + uint64(l.half()) }
 
-// half is the length of an unfinished character at the cut.
+// half returns the length of a partial character at the cut.
 func (l *Limit) half() int {
 	if l.cut == 0 {
 		return 0

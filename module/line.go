@@ -31,8 +31,8 @@ func (m Method) Line(salt, args []byte) string {
 	return m.compiled.schema.Line(salt, args)
 }
 
-// Line says in one line what a call does. It masks secret fields, fields that the schema lacks,
-// and passwords that it recognises. Of a private order it shows only the method.
+// Line describes a call in one line. It masks secret fields, fields that the schema lacks, and
+// passwords that it recognises. For a private order it shows only the method.
 //
 //	service.restart name=nginx
 //	command.run bash -c 'echo hello' (env.PASS=*** user=bob)
@@ -84,7 +84,7 @@ func fieldText(name string, v any, secret, isMap bool) string {
 	return name + "=" + valueText(v, ",")
 }
 
-// funcText shows the arguments of a method of Func: a JSON list inside a string.
+// funcText formats the arguments of a func.* method, which are a JSON list inside a string.
 func funcText(v any) string {
 	text, _ := v.(string)
 	var list []any
@@ -94,7 +94,7 @@ func funcText(v any) string {
 	return valueText(list, " ")
 }
 
-// valueText masks objects: they hold binary data, or an environment.
+// valueText formats a value. It masks objects, because they hold binary data or an environment.
 func valueText(v any, separator string) string {
 	switch v := v.(type) {
 	case string:
@@ -118,8 +118,8 @@ func valueText(v any, separator string) string {
 	return fmt.Sprint(v)
 }
 
-// Secrets inside a word. A match ends where a shell would begin another word or command, so
-// that the mask hides none.
+// Secrets inside a word. A match ends where a shell would begin another word or command, so that the mask
+// cannot hide one.
 var (
 	urlPassword  = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
 	namedSecret  = lazyregexp.New(`(?i)((?:` + secretNames + `|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
@@ -139,7 +139,7 @@ func isSecretValue(option, value any) bool {
 	return strings.HasPrefix(name, "--") && !strings.HasPrefix(word, "-") && secretOption().MatchString(name)
 }
 
-// shellWord writes a word as bash reads it, with all that is not printable as escapes.
+// shellWord masks the secrets in a word and quotes it for bash, escaping unprintable characters.
 func shellWord(word string) string {
 	if strings.Contains(word, "://") {
 		word = urlPassword.ReplaceAllString(word, "${1}"+masked+"@")

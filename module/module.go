@@ -12,11 +12,11 @@ import (
 	"dominion/internal/lazyregexp"
 )
 
-// Limits of what a method says.
+// Limits of a method.
 const (
 	MaxOutput      = 1 << 20          // bytes of JSON in one answer
 	MaxDetail      = 4 << 10          // bytes of an error's text
-	DefaultTimeout = 60 * time.Second // of a method that names none
+	DefaultTimeout = 60 * time.Second // of a method that sets none
 )
 
 // Effect says what a method does to its machine.
@@ -34,18 +34,17 @@ type Module struct {
 	Name    string // lower-case letters, digits, underscores
 	Doc     string // one line
 	Methods []Method
-	// Missing says in a few words what the module lacks on this machine, such as a
-	// program; empty: nothing. It is asked before each call, which then fails with these
-	// words, and now and then for the list of what machines offer, so it must be quick.
-	// Nil: the module lacks nothing anywhere.
+	// Missing returns a few words on what the module lacks on this machine, such as a program, or "". A
+	// call then fails with these words. Missing runs before each call, and periodically for the machine's
+	// Offer, so it must be fast. It may be nil.
 	Missing func() string
 }
 
-// Env is what a method knows besides its arguments. The zero value works.
+// Env is a method's input besides its arguments. The zero value works.
 type Env struct {
-	// Stdout and Stderr take live output; nil when nobody listens. A Write
-	// may block, which slows the method down, and must return when the
-	// call's context ends. A method may use both at the same time.
+	// Stdout and Stderr receive live output; they are nil if it is not wanted. A Write may block, which
+	// slows the method down, but must return when the call's context ends. A method may use both
+	// concurrently.
 	Stdout, Stderr io.Writer
 	Machine        string       // this machine's name
 	Job            call.JobID   // zero: not part of a job
@@ -53,29 +52,26 @@ type Env struct {
 	Version        string       // of the agent
 	Log            *slog.Logger // nil: nothing is logged
 
-	// Keep leaves a note, at most MaxNote bytes, with the call and returns when
-	// it is on the disk: see ErrLater. Nil: the call cannot outlive the agent.
+	// Keep stores a note of at most MaxNote bytes with the call, and returns once it is on disk; see
+	// ErrLater. Nil: the call cannot outlive the agent.
 	Keep func(note []byte) error
-	// Blob asks the overlord that brought the call for the bytes of a file from an
-	// offset on, by its digest, which the call's arguments must name. The caller holds
-	// all of it against the digest, asks again after an error from where it is, and
-	// closes what it gets; Close may come from another goroutine. Nil: there is no overlord.
+	// Blob fetches a file, starting at offset, from the overlord that sent the call. The call's arguments
+	// must name the digest. The caller verifies the whole file against the digest, resumes at its offset
+	// after an error, and closes the reader; another goroutine may close it. Nil: there is no overlord.
 	Blob func(ctx context.Context, digest string, offset int64) (io.ReadCloser, error)
 }
 
-// MethodOptions are what few methods need to say.
+// MethodOptions are settings that few methods need.
 type MethodOptions struct {
-	// Timeout of a call whose order names none. Zero: DefaultTimeout;
-	// negative: none.
+	// Timeout applies to a call whose order sets none. Zero: DefaultTimeout; negative: none.
 	Timeout time.Duration
-	// Resume makes the answer of a call that returned ErrLater, from its note,
-	// when the agent has been started again: a value of the method's output
-	// type, or nil. It must not block for long: no session begins before.
-	// ErrLater says that the answer is still to come. Nil: calls never end later.
+	// Resume runs after an agent restart, with the note of a call that returned ErrLater. It returns the
+	// answer (a value of the method's output type, or nil), or ErrLater if that is still pending. It must
+	// not block for long, because sessions start only afterwards. Nil: calls never finish after a restart.
 	Resume func(ctx context.Context, env *Env, note []byte) (any, error)
 }
 
-// Method is one operation of a module. Func or Declared makes it, NewTable completes it.
+// Method is one operation of a module. Func or Declared creates it, and NewTable completes it.
 type Method struct {
 	name, doc string
 	effect    Effect
@@ -88,18 +84,16 @@ type Method struct {
 	missing   func() string
 }
 
-// A runFunc calls the function behind a method. in points to an In; empty
-// says that out is its zero value.
+// A runFunc calls a method's function. in points to an In; empty reports that out is the zero value.
 type runFunc func(ctx context.Context, env *Env, in any) (out any, empty bool, err error)
 
-// Func declares a method: its name without the module's, one line of
-// documentation, its effect and the function. In and Out are structs as the
-// package documentation describes; mistakes in them are reported by NewTable.
+// Func declares a method: its name without the module prefix, one line of documentation, its effect and
+// its function. In and Out are structs as the package documentation describes; NewTable reports mistakes
+// in them.
 //
-// An error of fn that is a *call.Error keeps its code, one that comes from the
-// end of ctx becomes Timeout or Cancelled, any other becomes Failed with its
-// text. What fn returns beside an error is carried too unless it is the zero
-// value.
+// If fn returns a *call.Error, it keeps its code. An error caused by the end of ctx becomes Timeout or
+// Cancelled, and any other becomes Failed with its text. An Out returned with an error is sent too, unless
+// it is the zero value.
 func Func[In, Out any](name, doc string, effect Effect, fn func(ctx context.Context, env *Env, in In) (Out, error), opt MethodOptions) Method {
 	return Method{
 		name: name, doc: doc, effect: effect, options: opt,
@@ -111,15 +105,14 @@ func Func[In, Out any](name, doc string, effect Effect, fn func(ctx context.Cont
 	}
 }
 
-// Name is "service.status" for a method from a table, "status" for one fresh
-// from Func.
+// Name returns "service.status" for a method from a table, and "status" for one fresh from Func.
 func (m Method) Name() string { return m.name }
 
-// Effect says what the method does to its machine.
+// Effect returns the method's effect on its machine.
 func (m Method) Effect() Effect { return m.effect }
 
-// Timeout is how long a call may run when its order does not say; zero: no
-// limit. The caller of Run applies it.
+// Timeout returns how long a call may run if its order sets no timeout; zero means no limit. The caller of
+// Run enforces it.
 func (m Method) Timeout() time.Duration {
 	switch {
 	case m.options.Timeout == 0:
@@ -130,8 +123,7 @@ func (m Method) Timeout() time.Duration {
 	return m.options.Timeout
 }
 
-// Schema describes the method. It is the zero Schema for a method whose
-// declaration is wrong.
+// Schema returns the method's schema, or the zero Schema if its declaration is invalid.
 func (m Method) Schema() Schema {
 	c, err := m.compile("")
 	if err != nil {
@@ -140,9 +132,8 @@ func (m Method) Schema() Schema {
 	return c.schema.clone()
 }
 
-// Validate checks a JSON object of arguments, at most call.MaxArgs bytes; no
-// bytes at all count as {}. The error is a *call.Error with code Invalid that
-// names the field, what was given and what is wanted.
+// Validate checks a JSON object of arguments, at most call.MaxArgs bytes; empty input counts as {}. The
+// error is a *call.Error with code Invalid that names the field, the given value and the expected one.
 func (m Method) Validate(args []byte) error {
 	c, err := m.compile("")
 	if err != nil {
@@ -152,7 +143,7 @@ func (m Method) Validate(args []byte) error {
 	return err
 }
 
-// compiled is what a method needs at run time, made once by NewTable.
+// compiled holds a method's run-time data, which NewTable builds once.
 type compiled struct {
 	schema Schema
 	spec   *spec

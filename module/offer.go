@@ -10,14 +10,14 @@ import (
 // Limits of an Offer.
 const (
 	MaxOffer    = 256 << 10 // bytes of JSON
-	MaxDisabled = 64        // modules that are named as disabled
-	MaxReason   = 300       // bytes of why
-	maxOffered  = 2048      // methods, those below included
+	MaxDisabled = 64        // modules listed as disabled
+	MaxReason   = 300       // bytes of Disabled.Reason
+	maxOffered  = 2048      // methods, including those in Below
 )
 
-// Offer is what a machine offers beside the methods that come with its agent: the
-// methods of its site, and why some are not there. The agent of a sub-overlord
-// offers also what the machines below it do. Equal offers are equal bytes.
+// Offer lists a machine's methods beyond the built-in ones: its site methods, and why some modules are
+// disabled. A sub-overlord's agent also lists the methods of the machines below it. Equal offers encode to
+// equal bytes.
 type Offer struct {
 	Methods  []Schema   `json:"methods,omitempty"` // sorted by name
 	Disabled []Disabled `json:"disabled,omitempty"`
@@ -30,13 +30,13 @@ type Disabled struct {
 	Reason string `json:"reason"` // at most MaxReason bytes
 }
 
-// Below is a method as a number of machines offer it.
+// Below is a method offered below a sub-overlord, with the number of machines that have it.
 type Below struct {
 	Schema   Schema `json:"schema"`
 	Machines int    `json:"machines"`
 }
 
-// Encode returns the offer in JSON; nil when it offers nothing at all.
+// Encode returns the offer as JSON, or nil if it is empty.
 func (o Offer) Encode() ([]byte, error) {
 	if len(o.Methods)+len(o.Disabled)+len(o.Below) == 0 {
 		return nil, nil
@@ -51,9 +51,8 @@ func (o Offer) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// ParseOffer reads what a machine says that it offers, at most MaxOffer bytes; no
-// bytes are an empty offer. Keys that are not known are ignored. Every error wraps
-// ErrSchema.
+// ParseOffer parses a machine's offer of at most MaxOffer bytes. Empty input is an empty offer. It ignores
+// unknown keys. Every error wraps ErrSchema.
 func ParseOffer(b []byte) (Offer, error) {
 	var o Offer
 	if len(b) == 0 {
@@ -99,7 +98,7 @@ func (o Offer) check() error {
 	return nil
 }
 
-// checkOffered holds a schema to its name, and to what can be used of it.
+// checkOffered checks a schema's name, effect and input fields.
 func checkOffered(s *Schema) error {
 	mod, method, ok := strings.Cut(s.Name, ".")
 	if !ok || !nameShape().MatchString(mod) || !nameShape().MatchString(method) {
@@ -114,7 +113,7 @@ func checkOffered(s *Schema) error {
 	return err
 }
 
-// Graver returns the one of two effects that does more.
+// Graver returns the more severe of two effects.
 func Graver(a, b Effect) Effect {
 	for _, e := range []Effect{Destroy, Change} {
 		if a == e || b == e {
@@ -124,9 +123,8 @@ func Graver(a, b Effect) Effect {
 	return Read
 }
 
-// Reserved reports whether a word begins the names of administrative actions or of
-// the protocol's own calls, so that no site's module may have it as its name: a
-// line of a policy would mean both.
+// Reserved reports whether name is the prefix of administrative actions or of the protocol's own calls. A
+// site module may not have such a name, because a policy line would match both.
 func Reserved(name string) bool {
 	switch name {
 	case "audit", "call", "cert", "cluster", "groups", "job", "map", "minion", "module", "node", "operator", "overlord", "session", "token":

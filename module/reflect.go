@@ -16,8 +16,7 @@ var (
 	rawType      = reflect.TypeFor[json.RawMessage]()
 )
 
-// inputFields reads the fields of an input struct, those of embedded structs
-// among them, and where each lies.
+// inputFields returns the fields of an input struct, including embedded ones, and their index paths.
 func inputFields(t reflect.Type) ([]Field, [][]int, error) {
 	if t.Kind() != reflect.Struct {
 		return nil, nil, fmt.Errorf("%s is not a struct", t)
@@ -41,7 +40,7 @@ func inputFields(t reflect.Type) ([]Field, [][]int, error) {
 	return fields, paths, nil
 }
 
-// flattened says that sf is an embedded struct whose fields stand for it.
+// flattened reports whether sf is an embedded struct whose fields are promoted.
 func flattened(sf reflect.StructField) bool {
 	_, named := sf.Tag.Lookup("json")
 	return sf.Anonymous && !named && sf.Type.Kind() == reflect.Struct
@@ -80,8 +79,7 @@ func describe(sf reflect.StructField) (Field, error) {
 	return f, nil
 }
 
-// inputType names the type of an input field and gives small integers the
-// bounds that their Go type has.
+// inputType sets the schema type of an input field, and bounds integers by the range of their Go type.
 func inputType(f *Field, t reflect.Type) error {
 	switch {
 	case t == durationType:
@@ -196,8 +194,7 @@ func outputType(t reflect.Type, depth int) (string, []Field, error) {
 	return "", nil, fmt.Errorf("type %s cannot be an output", t)
 }
 
-// set fills an In struct. Values are those of spec.decode: nil leaves a field
-// at its default, or its zero value.
+// set fills an In struct with the values from spec.decode. For nil it uses the field's default, if any.
 func (c *compiled) set(in reflect.Value, values []any) {
 	for i, v := range values {
 		if v == nil {

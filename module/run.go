@@ -13,14 +13,13 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Run validates args, runs the method and gives its answer as JSON, at most
-// MaxOutput bytes. The error is nil or a *call.Error with a detail of at most
-// MaxDetail bytes of UTF-8: Invalid for bad arguments, what the method
-// reported (see Func), Internal with a call id for a panic, whose stack goes
-// to env.Log. An answer may come beside an error. A nil env counts as empty.
+// Run validates args, runs the method, and returns its answer as at most MaxOutput bytes of JSON. The
+// error is a *call.Error whose detail is at most MaxDetail bytes of UTF-8. Its code is Invalid for bad
+// arguments, the method's own (see Func), or Internal for a panic; then the detail has the call id, and
+// the stack goes to env.Log. An answer may accompany an error. A nil env counts as empty.
 //
-// Run returns when the method does: a method ends early when ctx does. One that
-// has set MethodOptions.Resume may give ErrLater itself as the error.
+// Run returns only when the method does, so the method must watch ctx. If MethodOptions.Resume is set, the
+// error may be ErrLater itself.
 func (m Method) Run(ctx context.Context, env *Env, args []byte) (output []byte, err error) {
 	c, err := m.compile("")
 	if err != nil {
@@ -46,7 +45,7 @@ func (m Method) Run(ctx context.Context, env *Env, args []byte) (output []byte, 
 	return m.answer(ctx, env, in.Interface())
 }
 
-// answer runs the method and encodes what it gives.
+// answer runs the method and encodes its result.
 func (m Method) answer(ctx context.Context, env *Env, in any) (output []byte, err error) {
 	out, empty, err := m.invoke(ctx, env, in)
 	if errors.Is(err, ErrLater) && m.Resumes() {
@@ -84,15 +83,14 @@ func (m Method) invoke(ctx context.Context, env *Env, in any) (out any, empty bo
 	return m.run(ctx, env, in)
 }
 
-// recovered is deferred: it turns a panic of the method into an error.
+// recovered turns a panic of the method into an error. It must be deferred.
 func (m Method) recovered(env *Env, err *error) {
 	if p := recover(); p != nil {
 		*err = m.internal(env, fmt.Sprintf("panic: %v", p), debug.Stack())
 	}
 }
 
-// internal keeps what went wrong in our log; the operator gets the job's id,
-// by which it is found there.
+// internal logs the details of a failure. The operator gets only the job id to look them up by.
 func (m Method) internal(env *Env, what string, stack []byte) error {
 	if env.Log != nil {
 		env.Log.Error("method broke", "method", m.name, "call_id", env.Job.String(), "error", what, "stack", string(stack))
@@ -103,8 +101,7 @@ func (m Method) internal(env *Env, what string, stack []byte) error {
 func classify(ctx context.Context, err error) *call.Error {
 	e := &call.Error{Code: call.Failed, Detail: err.Error()}
 	if own, ok := errors.AsType[*call.Error](err); ok {
-		// The node is added by whoever knows who asks; a wrapped error's
-		// text already begins with what its wrapper was doing.
+		// The caller, which knows the requester, adds the node. A wrapped error keeps its wrapper's text.
 		e.Code, e.Detail, e.Node = own.Code, own.Detail, own.Node
 		if err != error(own) { //nolint:errorlint // the question is whether it is wrapped
 			e.Detail, e.Node = err.Error(), ""
@@ -122,8 +119,8 @@ func classify(ctx context.Context, err error) *call.Error {
 	return e
 }
 
-// encode writes JSON without the escapes that only HTML needs. The same value
-// gives the same bytes: equal answers of many machines are folded by them.
+// encode writes JSON without HTML escapes. It is deterministic, because equal answers are folded by their
+// bytes.
 func encode(v any) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)

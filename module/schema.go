@@ -18,8 +18,8 @@ type Schema struct {
 	Output    []Field `json:"output,omitempty"`
 }
 
-// Field describes one field of an input or output. Default, Min and Max are
-// in the form a person would type.
+// Field describes one field of an input or output. Default, Min and Max are written as a person would type
+// them.
 type Field struct {
 	Name     string   `json:"name"`
 	Type     string   `json:"type"`
@@ -34,7 +34,7 @@ type Field struct {
 	Fields   []Field  `json:"fields,omitempty"` // of an object, or of the objects in a list or map
 }
 
-// Limits of schemas read from elsewhere.
+// Limits of untrusted schemas.
 const (
 	MaxSchemas = 8 << 20 // bytes of JSON
 	maxFields  = 256     // of one method's input or output
@@ -42,14 +42,12 @@ const (
 	maxNesting = 8       // objects within objects
 )
 
-// ErrSchema is wrapped by every error about schemas that cannot be used.
+// ErrSchema is wrapped by every error about an invalid schema.
 var ErrSchema = errors.New("bad method schema")
 
-// ParseSchemas reads a JSON list of schemas, at most MaxSchemas bytes, as the
-// overlord's API gives it. Unknown keys are ignored and types that this
-// program does not know are kept (their values are checked by the machine
-// alone), so that an older program can use a newer one's schemas. Every error
-// wraps ErrSchema.
+// ParseSchemas parses a JSON list of schemas from the overlord's API, at most MaxSchemas bytes. So that an
+// older program can use a newer one's schemas, it ignores unknown keys and keeps unknown types. Only the
+// machine checks values of those types. Every error wraps ErrSchema.
 func ParseSchemas(b []byte) ([]Schema, error) {
 	if len(b) > MaxSchemas {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrSchema, len(b), MaxSchemas)
@@ -81,8 +79,7 @@ func EncodeSchemas(s []Schema) ([]byte, error) {
 	return b, nil
 }
 
-// Validate checks a JSON object of arguments as Method.Validate does, from
-// the schema alone.
+// Validate checks a JSON object of arguments as Method.Validate does, from the schema alone.
 func (s Schema) Validate(args []byte) error {
 	sp, err := newSpec(&s)
 	if err != nil {

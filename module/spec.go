@@ -41,16 +41,15 @@ func (b *Bytes) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// spec is a schema's input made ready for checking.
+// spec is a schema's input, compiled for validation.
 type spec struct {
 	method string
 	fields []fieldSpec
 	index  map[string]int
 }
 
-// fieldSpec is one field with its texts parsed. A value is a string, bool,
-// int64, float64, time.Duration, Bytes, []string or map[string]string; for a
-// type that we do not know, a json.RawMessage.
+// fieldSpec is a Field with its default, bounds and pattern parsed. A value is a string, bool, int64,
+// float64, time.Duration, Bytes, []string or map[string]string, or a json.RawMessage for an unknown type.
 type fieldSpec struct {
 	Field
 	def, min, max any // nil: none; min and max of texts, lists and maps are int64
@@ -113,7 +112,7 @@ func newFieldSpec(f Field) (fieldSpec, error) {
 	return fs, nil
 }
 
-// texts says that enum and pattern make sense.
+// texts reports whether the field holds strings, so that enum and pattern apply.
 func (f *fieldSpec) texts() bool { return f.Type == "string" || f.Type == "[]string" }
 
 func (f *fieldSpec) bound(which, text string) (any, error) {
@@ -193,7 +192,7 @@ func within[T int64 | float64 | time.Duration](v T, low, high any) bool {
 	return !ok || v <= h
 }
 
-// wants says in words what the field takes.
+// wants describes the values that the field accepts.
 func (f *fieldSpec) wants() string {
 	s := map[string]string{
 		"string": "a text", "bytes": `a text or {"base64": "…"}`, "bool": "true or false", "int": "a whole number",
@@ -221,7 +220,7 @@ func (f *fieldSpec) wants() string {
 	return s
 }
 
-// refuse is the error about one field's value, given as JSON or as a word.
+// refuse returns the error for a field's invalid value, given as JSON or as a word.
 func (s *spec) refuse(f *fieldSpec, given string) error {
 	if f.Secret {
 		given = "a secret value"
@@ -235,7 +234,7 @@ func (s *spec) invalid(format string, args ...any) error {
 	return call.Errorf(call.Invalid, "%s: %s", s.method, truncate.Marked(fmt.Sprintf(format, args...), MaxDetail-call.MaxMethod-2))
 }
 
-// known lists the fields for an error's next step.
+// known lists the fields, as a hint in an error.
 func (s *spec) known() string {
 	if len(s.fields) == 0 {
 		return "it takes none"
@@ -247,7 +246,7 @@ func (s *spec) known() string {
 	return "known: " + strings.Join(names, ", ")
 }
 
-// quote shows what was given, at most about 60 bytes of it.
+// quote quotes at most about 60 bytes of s.
 func quote(s string) string { return strconv.Quote(truncate.Marked(s, 60)) }
 
 // bytesValue reads either form of Bytes.

@@ -12,10 +12,9 @@ import (
 	"dominion/call"
 )
 
-// decode checks a JSON object of arguments and gives one value per field, nil
-// for those left out. It is stricter than encoding/json: unknown and doubled
-// names, null, bytes that are not UTF-8, lone surrogates and anything behind
-// the object are refused, and names are matched exactly.
+// decode checks a JSON object of arguments and returns one value per field, nil if it is missing. Unlike
+// encoding/json, it matches names exactly, and refuses unknown and duplicate names, null, invalid UTF-8,
+// lone surrogates and trailing data.
 func (s *spec) decode(args []byte) ([]any, error) {
 	values := make([]any, len(s.fields))
 	if len(args) > call.MaxArgs {
@@ -80,7 +79,7 @@ func (f *fieldSpec) value(raw json.RawMessage) (any, bool) {
 	case "map[string]string":
 		return mapValue(raw)
 	}
-	return raw, kind != 'n' // the machine knows this type, we do not
+	return raw, kind != 'n' // only the machine knows this type
 }
 
 func listValue(raw []byte) (any, bool) {
@@ -113,8 +112,7 @@ func mapValue(raw []byte) (any, bool) {
 	return out, true
 }
 
-// kindOf tells a valid JSON value by its first byte: { [ " t f n, or 0 for
-// any number.
+// kindOf classifies a valid JSON value by its first byte: { [ " t f n, or 0 for any number.
 func kindOf(raw []byte) byte {
 	if len(raw) == 0 {
 		return 'n'
@@ -131,8 +129,7 @@ type member struct {
 	value json.RawMessage
 }
 
-// members takes an object of valid JSON apart, in its order; problem says
-// what is wrong with it.
+// members splits an object of valid JSON into its members, in order. problem is empty on success.
 func members(raw []byte) (list []member, problem string) {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	if t, err := dec.Token(); err != nil || t != json.Delim('{') {
@@ -158,8 +155,8 @@ func members(raw []byte) (list []member, problem string) {
 	return list, ""
 }
 
-// checkText refuses what encoding/json would repair in silence or report
-// without a place: bad UTF-8, bad syntax, lone surrogates.
+// checkText refuses what encoding/json would silently repair, or report without a position: bad UTF-8, bad
+// syntax, lone surrogates.
 func checkText(b []byte) error {
 	if !utf8.Valid(b) {
 		return errors.New("not UTF-8; bytes that are not text go into a field that takes base64")
@@ -175,8 +172,7 @@ func checkText(b []byte) error {
 	return nil
 }
 
-// loneSurrogate finds an escape \ud800 to \udfff of valid JSON that is not
-// part of a pair; -1: there is none.
+// loneSurrogate returns the offset of an unpaired escape \ud800 to \udfff in valid JSON, or -1.
 func loneSurrogate(b []byte) int {
 	for i := 0; i < len(b); i++ {
 		if b[i] != '\\' {
@@ -198,7 +194,7 @@ func loneSurrogate(b []byte) int {
 	return -1
 }
 
-// escaped returns the number of an escape, \u and four hex digits; 0 for anything else.
+// escaped returns the value of a \uXXXX escape at the start of b, or 0 if there is none.
 func escaped(b []byte) uint64 {
 	if len(b) < 6 || b[0] != '\\' || b[1] != 'u' {
 		return 0

@@ -9,16 +9,15 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Table holds the methods that a minion offers. It does not change after
-// NewTable and may be shared by any number of goroutines.
+// Table holds the methods that a minion offers. It is immutable and safe for concurrent use.
 type Table struct {
 	methods map[string]Method
 	names   []string // sorted
-	partial []Module // those that may lack something
+	partial []Module // modules with a Missing function
 }
 
-// Words that name administrative actions or the protocol's own calls: a
-// module of that name could be confused with them in a policy.
+// reserved are prefixes of administrative actions or of the protocol's own calls. A policy could confuse a
+// module of that name with them.
 var reserved = []string{"cert", "operator", "session", "token"}
 
 // NewTable checks and completes every method: reflection over inputs and
@@ -61,7 +60,7 @@ func (t *Table) add(mod Module, m Method) error {
 	if _, twice := t.methods[m.name]; twice {
 		return fmt.Errorf("method %s is there twice", m.name)
 	}
-	m.compiled = nil // of another table, perhaps under another name
+	m.compiled = nil // it may come from another table, under another name
 	m.missing = mod.Missing
 	c, err := m.compile(mod.Doc)
 	if err != nil {
@@ -88,7 +87,7 @@ func (t *Table) Schemas() []Schema {
 	return out
 }
 
-// Missing names the modules that this machine lacks something for.
+// Missing lists the modules whose requirements this machine does not meet.
 func (t *Table) Missing() []Disabled {
 	var out []Disabled
 	for _, mod := range t.partial {

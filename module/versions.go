@@ -7,14 +7,12 @@ import (
 	"dominion/call"
 )
 
-// The machines of a fleet may have different versions of a module. The functions
-// of this file take all versions of one method, the one that most machines have
-// first.
+// Machines may have different versions of a module. The functions of this file take all versions of one
+// method, the most common first.
 
-// ParseArgsOf is ParseArgs where machines have several versions of a method. A word
-// name=VALUE counts as a field when any version declares it; of the versions that
-// declare all fields given so, the first counts that takes the words. A machine with
-// a version that does not take the outcome refuses it by itself.
+// ParseArgsOf is ParseArgs for a method with several versions. A word name=VALUE counts as a field if any
+// version declares it. The first version that declares all such fields and accepts the words wins. A
+// machine whose version does not accept the result refuses the call itself.
 func ParseArgsOf(versions []Schema, words []string) ([]byte, error) {
 	var given []string
 	for _, w := range words {
@@ -42,8 +40,7 @@ func ParseArgsOf(versions []Schema, words []string) ([]byte, error) {
 	return nil, first
 }
 
-// ValidateAny checks arguments as Schema.Validate does: they must fit one of the
-// versions. The error is about the first.
+// ValidateAny checks that args pass Schema.Validate for at least one version. It returns the first error.
 func ValidateAny(versions []Schema, args []byte) error {
 	var first error
 	for _, s := range versions {

@@ -1,20 +1,17 @@
-// Package rollout decides how an order goes over its machines in stages, and when
-// it stops by itself. It has neither clocks nor connections: package job does what
-// it says, and whoever asks with the same plan, the same results and the same time
-// gets the same answer, before and after a restart.
+// Package rollout divides an order's machines into stages, and decides when to continue or stop. It has
+// no clock and does no I/O: package job carries out its decisions. The same plan, results and time always
+// yield the same decision, even after a restart.
 //
 // The rules:
 //
-//   - Stages are shares of the order's machines, rounded up: those of Canary count
-//     from the first machine on, those of Batch from the end of the stage before.
-//     The last stage is everybody who is left.
-//   - Machines come in the order of their names, numbers by value; with OrderBy one
-//     rack, or group, after the other, and no stage has machines of two.
-//   - A failure is a machine that failed or was unreachable, or, with
-//     IgnoreUnreachable, that failed. Skipped machines are none.
-//   - MaxFailures are tolerated, a share of all machines rounded down; none unless it
-//     is given. With one more nothing else is started, in the running stage either;
-//     what has started is awaited.
-//   - A stage begins when every machine of the one before has its result, Pause is
-//     over and, with Confirm, somebody has said so.
+//   - Stages are shares of the order's machines, rounded up. Canary counts from the first machine, and
+//     Batch from the end of the previous stage. The last stage takes all remaining machines.
+//   - Machines are sorted by name, with numbers compared by value. With OrderBy they are sorted by rack
+//     or group first, and no stage spans two of those.
+//   - A failure is a machine that failed or, unless IgnoreUnreachable is set, was unreachable. Skipped
+//     machines are not failures.
+//   - MaxFailures are tolerated: a share of all machines, rounded down, by default none. After one more,
+//     no further call starts, even in the running stage. Calls that have started are awaited.
+//   - A stage begins once the previous one has all its results, Pause is over and, with Confirm, an
+//     operator has confirmed it.
 package rollout

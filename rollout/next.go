@@ -5,17 +5,16 @@ import (
 	"time"
 )
 
-// State is what must be remembered of a roll-out, because neither its plan nor its
-// results tell it.
+// State is the part of a rollout that must be stored, because neither its plan nor its results imply it.
 type State struct {
 	Begun     int       // stages that have begun
-	Since     time.Time // when the newest of them did
-	Rested    time.Time // when it had all its results, and the pause after it began; zero: it has not
-	Confirmed int       // stages that may begin as far as somebody was asked
-	PausedBy  string    // who holds the roll-out up; empty: nobody
+	Since     time.Time // when the latest one began
+	Rested    time.Time // when it had all its results and the pause began; zero: not yet
+	Confirmed int       // stages that the operator has allowed to begin
+	PausedBy  string    // the operator who paused it; empty: not paused
 }
 
-// Step is what a roll-out does next.
+// Step is a rollout's next action.
 type Step int
 
 // The steps. They travel between versions and are never renumbered.
@@ -23,8 +22,8 @@ const (
 	Begin   Step = 0 // the next stage begins
 	Await   Step = 1 // the running stage has machines without a result
 	Rest    Step = 2 // the pause between two stages
-	Ask     Step = 3 // somebody has to confirm the next stage
-	Paused  Step = 4 // somebody holds it up
+	Ask     Step = 3 // an operator has to confirm the next stage
+	Paused  Step = 4 // an operator paused it
 	Stopped Step = 5 // more machines failed than are tolerated
 	Done    Step = 6 // all stages are over
 )
@@ -39,28 +38,28 @@ func (s Step) String() string {
 	return stepNames[s]
 }
 
-// Position is what the results say of a roll-out.
+// Position summarizes the plan and results of a rollout.
 type Position struct {
-	Stages   int // in all
-	Machines int // in all of them
-	Coming   int // in the stage after those that have begun; 0: there is none
-	Over     int // of the stages that have begun, those whose machines all have a result
+	Stages   int // total
+	Machines int // total
+	Coming   int // machines in the next stage; 0: there is none
+	Over     int // begun stages that have all their results
 	Failures int
 }
 
-// Progress is how far a roll-out is.
+// Progress describes how far a rollout has come.
 type Progress struct {
 	Step      Step
 	Until     time.Time // with Rest: when the next stage begins
-	Stage     int       // the newest that has begun, from 1; 0: none has
+	Stage     int       // the latest one begun, from 1; 0: none
 	Stages    int
-	Coming    int // machines of the stage after it
+	Coming    int // machines in the next stage
 	Failures  int
-	Tolerated int    // of them
-	PausedBy  string // who holds it up; empty: nobody
+	Tolerated int    // failures allowed
+	PausedBy  string // the operator who paused it; empty: not paused
 }
 
-// Progress says how far a roll-out is at a time.
+// Progress returns a rollout's progress at now.
 func (r *Rules) Progress(p Position, s State, now time.Time) Progress {
 	next, until := r.Next(p, s, now)
 	return Progress{
@@ -68,7 +67,7 @@ func (r *Rules) Progress(p Position, s State, now time.Time) Progress {
 	}
 }
 
-// Next says what a roll-out does now. With Rest, until is when it is over.
+// Next returns a rollout's step at now. With Rest, until is the end of the pause.
 func (r *Rules) Next(p Position, s State, now time.Time) (next Step, until time.Time) {
 	switch {
 	case p.Failures > r.Tolerated(p.Machines):

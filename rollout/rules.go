@@ -8,32 +8,31 @@ import (
 )
 
 const (
-	// Life is how long after its making the order of a roll-out may start on a machine.
+	// Life is how long after its creation a rollout's order may start on a machine.
 	Life = 24 * time.Hour
-	// MaxStages is how many stages a roll-out may have: more would not fit into its life.
+	// MaxStages limits a rollout's stages; more would not fit into Life.
 	MaxStages = 10_000
 
-	maxCanary = 100     // stages that are written out
+	maxCanary = 100     // entries of Canary
 	maxWord   = 300     // bytes of OrderBy
-	maxText   = 8 << 10 // bytes of what Parse reads
+	maxText   = 8 << 10 // bytes of Parse's input
 )
 
-// Rules say how an order goes over its machines. The zero Rules are those of an order
-// without stages.
+// Rules divide an order's machines into stages. The zero Rules mean no stages.
 type Rules struct {
-	Canary            []Share       // where the first stages end, counted from the first machine on
-	Batch             Share         // size of each stage after those; none: one, of everybody who is left
-	OrderBy           string        // "group", "group=GLOB", or a fact such as "facts.os"; empty: the names alone
-	MaxFailures       Share         // tolerated
-	IgnoreUnreachable bool          // a machine that is not reached is no failure
+	Canary            []Share       // where the first stages end, counted from the first machine
+	Batch             Share         // size of each later stage; zero: one stage for all the rest
+	OrderBy           string        // "group", "group=GLOB", or a fact such as "facts.os"; empty: by name only
+	MaxFailures       Share         // failures tolerated
+	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
-	Confirm           bool          // somebody has to say that the next stage may begin
+	Confirm           bool          // an operator has to confirm each stage after the first
 }
 
 // On reports whether there are stages.
 func (r *Rules) On() bool { return len(r.Canary) > 0 || !r.Batch.None() || r.OrderBy != "" }
 
-// Check says what is wrong with rules; the error has the code Invalid.
+// Check validates the rules. The error has the code Invalid.
 func (r *Rules) Check() error {
 	bad := func(format string, args ...any) error { return call.Errorf(call.Invalid, format, args...) }
 	if !r.On() {
@@ -67,8 +66,7 @@ func (r *Rules) Check() error {
 	return bad("--order-by %q: give group, group=GLOB, or a fact such as facts.os", r.OrderBy)
 }
 
-// grows reports whether b may come after a: of a number and a part only the number of
-// machines can tell.
+// grows reports whether b may follow a. A count and a percentage cannot be compared without the total.
 func grows(a, b Share) bool {
 	if (a.Count > 0) != (b.Count > 0) {
 		return true
@@ -108,7 +106,7 @@ func (r *Rules) String() string {
 	return strings.Join(words, " ")
 }
 
-// Parse reads what String gives, and checks it. Errors have the code Invalid.
+// Parse parses and checks the output of String. Errors have the code Invalid.
 func Parse(text string) (Rules, error) {
 	var r Rules
 	if len(text) > maxText {
@@ -186,10 +184,10 @@ func ParseFailures(s string) (Share, error) {
 	return f, nil
 }
 
-// Tolerated is how many of n machines may fail.
+// Tolerated returns how many of n machines may fail.
 func (r *Rules) Tolerated(n int) int { return r.MaxFailures.Down(n) }
 
-// Failures is how many of some results are failures.
+// Failures returns how many of the counted results are failures.
 func (r *Rules) Failures(c call.Counts) int {
 	if r.IgnoreUnreachable {
 		return c.Failed

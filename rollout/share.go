@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// Share is a number of machines, or a part of all of them. The zero Share is nobody.
+// Share is a number of machines, or a percentage of all. The zero Share is no machines.
 type Share struct {
 	Count      int // machines; zero: Hundredths decides
 	Hundredths int // of a percent: 1000 are 10 %; at most 10000
@@ -36,7 +36,7 @@ func digits(s string) bool {
 	return s != "" && strings.Trim(s, "0123456789") == ""
 }
 
-// String returns what ParseShare reads.
+// String returns the form that ParseShare accepts.
 func (s Share) String() string {
 	if s.Hundredths > 0 {
 		return strconv.FormatFloat(float64(s.Hundredths)/100, 'f', -1, 64) + "%"
@@ -44,10 +44,10 @@ func (s Share) String() string {
 	return strconv.Itoa(s.Count)
 }
 
-// None reports whether the share is nobody, however many there are.
+// None reports whether the share is zero.
 func (s Share) None() bool { return s == Share{} }
 
-// Up returns the share of n machines, rounded up, at most all.
+// Up returns the share of n machines, rounded up, at most n.
 func (s Share) Up(n int) int {
 	if s.Count > 0 {
 		return min(s.Count, n)

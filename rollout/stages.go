@@ -8,24 +8,24 @@ import (
 	"dominion/call"
 )
 
-// Stage is a set of machines that are given an order at the same time.
+// Stage is a set of machines that receive an order at the same time.
 type Stage struct {
-	Names []string // in their order
-	Key   string   // with OrderBy: the rack, or group, that they all are in; empty: none is known
+	Names []string // in rollout order
+	Key   string   // with OrderBy: their common rack or group; empty: unknown
 }
 
-// Stages fixes who is in which stage. keys gives the rack, or group, of each machine; it
-// may be nil without OrderBy. names is not changed. The error has the code Invalid.
+// Stages assigns machines to stages. keys holds each machine's rack or group, and may be nil without
+// OrderBy. names is not changed. The error has the code Invalid.
 func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) {
 	sorted := slices.Clone(names)
 	slices.SortFunc(sorted, func(a, b string) int {
 		x, y := keys[a], keys[b]
-		if (x == "") != (y == "") { // those of which nothing is known come last
+		if (x == "") != (y == "") { // machines without a key come last
 			return cmp.Compare(y, x)
 		}
 		return cmp.Or(compare(x, y), compare(a, b))
 	})
-	var borders []int // places where another rack begins
+	var borders []int // indexes where the key changes
 	for i := 1; i < len(sorted); i++ {
 		if keys[sorted[i]] != keys[sorted[i-1]] {
 			borders = append(borders, i)
@@ -43,7 +43,7 @@ func (r *Rules) Stages(names []string, keys map[string]string) ([]Stage, error) 
 	return out, nil
 }
 
-// ends returns the place where each stage of n machines ends. No stage goes over a border.
+// ends returns the index at which each stage of n machines ends. No stage crosses a border.
 func (r *Rules) ends(n int, borders []int) []int {
 	var out []int
 	for at := 0; at < n; {
@@ -86,7 +86,7 @@ func compare(a, b string) int {
 
 func isDigit(c rune) bool { return '0' <= c && c <= '9' }
 
-// digitsAt returns where the first digit is, or the length.
+// digitsAt returns the index of the first digit, or len(s).
 func digitsAt(s string) int {
 	if i := strings.IndexFunc(s, isDigit); i >= 0 {
 		return i
@@ -94,7 +94,7 @@ func digitsAt(s string) int {
 	return len(s)
 }
 
-// textAt returns where what is no digit begins, or the length.
+// textAt returns the index of the first non-digit, or len(s).
 func textAt(s string) int {
 	if i := strings.IndexFunc(s, func(c rune) bool { return !isDigit(c) }); i >= 0 {
 		return i

@@ -2,7 +2,7 @@ package target
 
 import "strings"
 
-// Contains reports whether a list that Fold wrote has a name. It does not expand the list.
+// Contains reports whether a list written by Fold contains name, without expanding the list.
 func Contains(folded, name string) bool {
 	start, inside := 0, false
 	for i := range len(folded) {

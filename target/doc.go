@@ -1,5 +1,5 @@
-// Package target reads the expressions that name machines, finds the machines
-// they name, and folds sets of names back into short text.
+// Package target parses the expressions that name machines, resolves them, and folds sets of names
+// back into short text.
 //
 // # Grammar
 //
@@ -12,32 +12,27 @@
 //	bracket    = "[" number [ "-" number ] { "," number [ "-" number ] } "]"
 //	           | "[" [ "!" ] characters "]"
 //
-// Operators apply left to right and all bind alike: "a,b&c" is (a or b) and c.
-// Blanks around a term mean nothing; an empty term is an error. Case never
-// matters. "*" also crosses dots.
+// Operators have equal precedence and apply left to right: "a,b&c" is (a or b) and c. White space around
+// a term is ignored, and an empty term is an error. Case never matters. "*" also matches dots.
 //
-// A bracket is a range of numbers when it holds a comma, or a dash and a
-// number of two or more digits; otherwise it is a class of characters, of
-// which it matches one. So web[1-2] and web[12] are classes, web[1,2], web[1-10]
-// and web[01-02] are ranges. "!" at the start of a class matches what is not in it.
+// A bracket is a range of numbers if it holds a comma, or a dash and a number of two or more digits.
+// Otherwise it is a character class. So web[1-2] and web[12] are classes, while web[1,2], web[1-10] and
+// web[01-02] are ranges. A leading "!" negates a class.
 //
-// A range whose ends begin with a zero is padded, and both ends then have
-// the same width: web1, web01 and web001 are three machines. A number in a
-// bracket has at most 16 digits.
+// A range with leading zeros is padded, and both its ends must have the same width: web1, web01 and
+// web001 are three machines. A number in a bracket has at most 16 digits.
 //
 // # What a term names
 //
-// A name, or a member of a range or of a group, that nobody knows is reported
-// (Result.Unknown). A pattern with "*", "?" or a class names only known
-// machines, and nothing when it matches none. An unknown group is an error.
+// An unknown name is reported in Result.Unknown, and so is an unknown member of a range or group. A
+// pattern with "*", "?" or a class matches only known machines, possibly none. An unknown group is an error.
 //
-// Each name is judged on its own, whether it is known or not: "web[1-9]!web5*"
-// does not report web5. A name that stands only behind "!" is never reported.
+// Operators apply to unknown names too: "web[1-9]!web5*" does not report web5. A name that appears only
+// after "!" is never reported.
 //
 // # Limits
 //
-// An expression or pattern has at most 64 KiB, a folded list 16 MiB; the names
-// and ranges of one text stand for at most call.MaxMachines names and 128 MiB
-// of them; an expression holds at most 1,024 globs, groups and intersections.
-// Nothing is expanded before it was counted.
+// An expression or pattern has at most 64 KiB, and a folded list 16 MiB. One text expands to at most
+// call.MaxMachines names and 128 MiB. An expression holds at most 1,024 globs, groups and intersections.
+// The limits are checked before anything is expanded.
 package target

@@ -7,13 +7,11 @@ import (
 	"dominion/call"
 )
 
-// Expand reads what Fold wrote, "db1,web[01-40,42]": names and ranges
-// separated by commas, nothing else. It gives the names sorted, in lower
-// case, each once; the empty text has none. At most 16 MiB of text that
-// stands for at most call.MaxMachines names, doubles counted; errors wrap
-// ErrSyntax. Parse reads the same set in every text that Expand accepts and
-// that is short enough for it. People write such lists too, so Expand accepts
-// more than the one text that Fold would write for a set.
+// Expand expands a folded list such as "db1,web[01-40,42]", which holds only names, ranges and commas. It
+// returns the names sorted, unique and in lower case; none for an empty text. The limits are 16 MiB of
+// text and call.MaxMachines names, counting duplicates. Errors wrap ErrSyntax. Within its own size limit,
+// Parse reads the same set from any such text. People write these lists too, so Expand accepts more forms
+// than Fold writes.
 func Expand(folded string) ([]string, error) {
 	var out []string
 	ranges, total, err := readFolded(folded, func(name string) { out = append(out, name) })
@@ -30,8 +28,8 @@ func Expand(folded string) ([]string, error) {
 	return slices.Compact(out), nil
 }
 
-// readFolded reads what Fold writes: it hands over the single names, and gives the
-// ranges, and how many names there are in all.
+// readFolded parses a folded list. It calls single for each plain name, and returns the ranges and the
+// total number of names.
 func readFolded(folded string, single func(name string)) (ranges []*pattern, names int, err error) {
 	const what = "names"
 	if len(folded) > maxFolded {

@@ -7,14 +7,13 @@ import (
 	"dominion/call"
 )
 
-// Expr is an expression that was read. It is not changed after that and safe
-// for concurrent use.
+// Expr is a parsed expression. It is immutable and safe for concurrent use.
 type Expr struct {
 	text    string
 	steps   []step
-	without []*Expr  // taken out of what steps name
-	narrow  bool     // only those of among count
-	among   []string // sorted, each once
+	without []*Expr  // subtracted from the result of steps
+	narrow  bool     // only the names in among can match
+	among   []string // sorted and unique
 }
 
 // step is a term and the operator before it.
@@ -24,8 +23,8 @@ type step struct {
 	pat   *pattern // nil: all members of the group
 }
 
-// Parse reads an expression; the grammar and the limits are in the package
-// documentation. Errors wrap ErrSyntax and name the position and the next step.
+// Parse parses an expression; the package documentation has the grammar and the limits. Errors wrap
+// ErrSyntax, and give the position and a remedy.
 func Parse(expr string) (*Expr, error) {
 	const what = "target"
 	if len(expr) > maxText {
@@ -103,10 +102,9 @@ func GroupName(s string) (string, error) {
 	return name, nil
 }
 
-// GroupRef checks what stands after "@" in a target: the name of a group, or
-// SOURCE/GROUP for one that a program at the overlord knows. The name of a
-// source is one of a group, and so is its group's, but that the latter keeps its case and
-// does not begin with a hyphen. Errors wrap ErrSyntax.
+// GroupRef checks the text after "@" in a target: a group name, or SOURCE/GROUP for a group that a program
+// at the overlord supplies. Both parts follow the rules of GroupName, but GROUP keeps its case and may not
+// begin with a hyphen. Errors wrap ErrSyntax.
 func GroupRef(s string) (string, error) {
 	name, bad := parseGroupRef(s)
 	if bad != nil {
@@ -115,8 +113,7 @@ func GroupRef(s string) (string, error) {
 	return name, nil
 }
 
-// Source takes the name of a group apart, as GroupRef or Groups gave it; ok
-// says that it comes from a source.
+// Source splits a group name from GroupRef or Groups. ok reports whether it has a source.
 func Source(group string) (source, name string, ok bool) {
 	source, name, ok = strings.Cut(group, "/")
 	if !ok {
@@ -160,26 +157,24 @@ func parseGroup(s string) (string, *problem) {
 	return strings.ToLower(s), nil
 }
 
-// Without returns e without what x names: both are evaluated for themselves, as
-// with -x. Neither is changed.
+// Without returns e minus the machines that x matches. Each is evaluated separately, as with -x, and
+// neither is changed.
 func (e *Expr) Without(x *Expr) *Expr {
 	out := *e
 	out.without = append(e.without[:len(e.without):len(e.without)], x)
 	return &out
 }
 
-// Among returns e for those of some names alone, which must be valid, in lower
-// case: a machine that is not among them is not named. A name among them that
-// e covers, be it by a glob, and that nobody knows is reported. e is not
-// changed; names must not be, after that. Of several calls the last counts.
+// Among returns a copy of e that matches only machines in names, which must be valid and in lower case. An
+// unknown name in the list is reported if e covers it, even by a glob. The caller must not change names
+// afterwards. A later call replaces the list.
 func (e *Expr) Among(names []string) *Expr {
 	out := *e
 	out.narrow, out.among = true, normal(names)
 	return &out
 }
 
-// Groups returns the groups that e names, those of exclusions included: each
-// once, sorted, as GroupRef gives them.
+// Groups returns the groups in e and its exclusions, sorted and unique, in the form of GroupRef.
 func (e *Expr) Groups() []string {
 	var out []string
 	for _, st := range e.steps {
@@ -203,8 +198,7 @@ func (e *Expr) String() string {
 	return s
 }
 
-// UsesGroups reports whether the outcome depends on groups, those of exclusions
-// included.
+// UsesGroups reports whether e or one of its exclusions names a group.
 func (e *Expr) UsesGroups() bool {
 	for _, st := range e.steps {
 		if st.group != "" {
@@ -219,10 +213,8 @@ func (e *Expr) UsesGroups() bool {
 	return false
 }
 
-// Matches reports whether e names a machine of this name, known or not. It is
-// false for every name when e uses groups, since only Resolve can tell then.
-// To check many names, resolve e with them as Known: the outcome's Names are
-// those that match, and far quicker.
+// Matches reports whether e matches name, known or not. It is always false if e uses groups, which only
+// Resolve can evaluate. To check many names, it is far faster to call Resolve with them as Known.
 func (e *Expr) Matches(name string) bool {
 	name, err := call.ParseName(name)
 	if err != nil || e.UsesGroups() {

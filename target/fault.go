@@ -7,15 +7,15 @@ import (
 	"dominion/call"
 )
 
-// ErrSyntax is wrapped by every error of Parse, Expand, Glob and GroupName;
-// call.CodeOf gives call.Invalid for them.
+// ErrSyntax is wrapped by every error of Parse, Expand, Glob and GroupName. call.CodeOf returns
+// call.Invalid for them.
 var ErrSyntax = errors.New("not a target")
 
-// ErrGroup is wrapped by the errors of Resolve about a group that is not
-// there; call.CodeOf gives call.NotFound for them.
+// ErrGroup is wrapped by Resolve's errors about an unknown group. call.CodeOf returns call.NotFound for
+// them.
 var ErrGroup = errors.New("no such group")
 
-// fault is an error with a kind to ask for and a code that crosses hops.
+// fault is an error with a sentinel for errors.Is and a code that crosses hops.
 type fault struct {
 	kind error
 	code call.Code
@@ -28,17 +28,17 @@ func (f *fault) Unwrap() []error {
 	return []error{f.kind, &call.Error{Code: f.code, Detail: f.text}}
 }
 
-// problem is what is wrong at a byte offset of a text.
+// problem is a syntax error at a byte offset.
 type problem struct {
 	at   int
-	what string // and the next step
+	what string // the message, with a remedy
 }
 
 func problemf(at int, format string, args ...any) *problem {
 	return &problem{at: at, what: fmt.Sprintf(format, args...)}
 }
 
-// shift moves a problem found in a part to its place in the whole.
+// shift converts an offset within a part to an offset within the whole text.
 func (p *problem) shift(by int) *problem {
 	p.at += by
 	return p

@@ -9,20 +9,18 @@ import (
 	"dominion/call"
 )
 
-// maxColumns is how many numbers of a name, the last ones, are folded.
+// maxColumns is how many of a name's last numbers are folded.
 const maxColumns = 8
 
-// hole stands in a skeleton where a name has a number.
+// hole replaces each number of a name in its skeleton.
 const hole = 0
 
-// Fold writes a set of names as short text, "db1,web[01-40,42]": what Expand
-// reads back as the same names, sorted, in lower case and each once. Parse
-// reads it too. Names of several numbers become products,
-// "rack[1-2]-n[01-40]". The order is by text, then by number; no names are
-// the empty text.
+// Fold writes a set of names as short text, such as "db1,web[01-40,42]". Expand and Parse read it back as
+// the same set, in lower case. Names with several numbers become products, such as "rack[1-2]-n[01-40]".
+// The order is by text, then by number. An empty set yields an empty text.
 //
-// The names must be valid (call.ParseName). One that is not is written in
-// quotes, so that Expand refuses the text instead of reading another set.
+// The names must be valid (call.ParseName). Fold quotes an invalid one, so that Expand refuses the text
+// instead of reading another set.
 func Fold(names []string) string {
 	families, odd := sortOut(names)
 	var b []byte
@@ -42,17 +40,17 @@ func comma(b []byte) []byte {
 	return b
 }
 
-// family is the names that differ only in their numbers.
+// family is a set of names that differ only in their numbers.
 type family struct {
 	skeleton string // with holes
 	columns  int
-	rows     []number // columns for each name
+	rows     []number // the numbers, columns of them for each name
 }
 
 // compare orders families as Fold writes them.
 func (f *family) compare(other *family) int { return cmp.Compare(f.skeleton, other.skeleton) }
 
-// sortOut returns the families, sorted by skeleton, and what is no name.
+// sortOut returns the families, sorted by skeleton, and the invalid names.
 func sortOut(names []string) (families []*family, odd []string) {
 	index := make(map[string]*family)
 	var skeleton []byte

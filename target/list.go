@@ -8,11 +8,10 @@ import (
 	"dominion/call"
 )
 
-// ReadList reads a list of names as people and other programs write them: names
-// and ranges, separated by blanks, commas and line ends; "#" begins a comment. It
-// gives the names sorted, in lower case, each once. A class of characters cannot
-// stand there, so a bracket with a dash is always a range: web[1-9], as nodeset
-// writes it, too. Limits are those of Expand; errors wrap ErrSyntax and name the line.
+// ReadList parses a list as people and other programs write it: names and ranges, separated by spaces,
+// commas and newlines, with "#" comments. It returns the names sorted, unique and in lower case. A list
+// has no character classes, so a bracket with a dash is always a range, even nodeset's web[1-9]. The
+// limits are those of Expand. Errors wrap ErrSyntax and name the line.
 func ReadList(text string) ([]string, error) {
 	if len(text) > maxFolded {
 		return nil, problemf(maxFolded, "%d bytes are more than %d; give fewer names at a time", len(text), maxFolded).in("list", text)
@@ -45,7 +44,7 @@ func ReadList(text string) ([]string, error) {
 	return slices.Compact(out), nil
 }
 
-// spaced makes a comma of every blank.
+// spaced replaces white space with commas.
 func spaced(line string) string {
 	return strings.Map(func(r rune) rune {
 		if strings.ContainsRune(blanks, r) {
@@ -55,5 +54,5 @@ func spaced(line string) string {
 	}, line)
 }
 
-// inList is isRange where classes cannot stand.
+// inList is isRange for lists, which have no classes.
 func inList(inner string) bool { return isRange(inner) || strings.Contains(inner, "-") }

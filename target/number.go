@@ -13,9 +13,8 @@ import (
 // maxDigits is the longest number in a bracket; longer ones are only text.
 const maxDigits = 16
 
-// number is a run of digits exactly as it is written: its width in the top
-// byte, its value below. So 7 and 07 differ, numbers of one width that follow
-// each other differ by one, and the order is by width, then by value.
+// number is a run of digits as written: the width in the top byte, the value below it. So 7 and 07 differ,
+// consecutive numbers of one width differ by one, and numbers sort by width, then by value.
 type number uint64
 
 const valueBits = 56 // 10^16 is below 2^54
@@ -25,14 +24,14 @@ func makeNumber(width int, value uint64) number { return number(uint64(width)<<v
 func (n number) width() int    { return int(n >> valueBits) }
 func (n number) value() uint64 { return uint64(n) & (1<<valueBits - 1) }
 
-// padded reports whether n is written with a zero in front.
+// padded reports whether n has a leading zero.
 func (n number) padded() bool { return n.width() > 1 && n.value() < pow10[n.width()-1] }
 
 var pow10 = [maxDigits + 1]uint64{
 	1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9, 1e10, 1e11, 1e12, 1e13, 1e14, 1e15, 1e16,
 }
 
-// append writes n with its zeros.
+// append writes n with its leading zeros.
 func (n number) append(b []byte) []byte {
 	v := n.value()
 	for w := n.width(); w > 1 && v < pow10[w-1]; w-- {
@@ -58,14 +57,13 @@ func readNumber(s string) (number, bool) {
 
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// span is lo to hi, both included and of one width.
+// span is the inclusive range lo to hi. Both have the same width.
 type span struct{ lo, hi number }
 
 // numbers is a set: sorted spans that neither overlap nor touch.
 type numbers []span
 
-// count is the size of the set. It cannot overflow: all numbers together are
-// fewer than 2^54.
+// count returns the size of the set. It cannot overflow: there are fewer than 2^54 numbers.
 func (ns numbers) count() uint64 {
 	var n uint64
 	for _, s := range ns {
@@ -103,7 +101,7 @@ func parseNumbers(s string) (numbers, *problem) {
 		if spans, p = appendItem(spans, item); p != nil {
 			return nil, p.shift(at)
 		}
-		if len(spans) > call.MaxMachines { // bounds the memory; each stands for a name at least
+		if len(spans) > call.MaxMachines { // bounds the memory; each span is at least one name
 			return nil, problemf(at, "the bracket holds more than %d ranges; write fewer", call.MaxMachines)
 		}
 		at += len(item) + 1
@@ -156,8 +154,7 @@ func parseNumber(s string) (number, *problem) {
 	return 0, problemf(0, "%s is not a number; a bracket with a comma, or with a dash and a number of two digits, is a range of numbers such as [01-20,30]", excerpt(s, 0))
 }
 
-// appendSet writes the set so that it reads back the same in a pattern: a
-// lone number bare, anything else as a bracket that is a range.
+// append writes the set so that a pattern reads it back: a single number bare, anything else as a range.
 func (ns numbers) append(b []byte) []byte {
 	if len(ns) == 1 && ns[0].lo == ns[0].hi {
 		return ns[0].lo.append(b)
@@ -185,8 +182,8 @@ func (ns numbers) append(b []byte) []byte {
 	return append(b, ']')
 }
 
-// continues reports whether a run from lo to hi goes on at next with one digit
-// more, as 98-99 does at 100. A padded run does not: 098 is not 98.
+// continues reports whether the run from lo to hi continues at next with one more digit, as 98-99 does at
+// 100. A padded run does not: 098 is not 98.
 func continues(lo, hi, next number) bool {
 	return !lo.padded() && hi.width() < maxDigits && hi.value()+1 == pow10[hi.width()] &&
 		next == makeNumber(hi.width()+1, pow10[hi.width()])

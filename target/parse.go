@@ -18,7 +18,7 @@ const (
 	maxGroup  = 64        // bytes of a group's name
 )
 
-// part is a piece of a text between separators, without blanks around it.
+// part is the text between two separators, trimmed of white space.
 type part struct {
 	op   byte // the separator before it, 0 for the first
 	text string
@@ -56,8 +56,7 @@ func split(s, separators string) iter.Seq[part] {
 	}
 }
 
-// parsePattern reads one pattern. also is a byte that may stand in its text
-// besides those of a name; 0: none.
+// parsePattern parses one pattern. also is an extra byte to allow besides those of a name, or 0.
 func parsePattern(s string, also byte) (*pattern, *problem) {
 	p := &pattern{}
 	return p, p.parse(s, also, isRange)
@@ -112,7 +111,7 @@ func (p *pattern) parse(s string, also byte, isRange func(inner string) bool) *p
 	return nil
 }
 
-// checkText refuses bytes that no name holds.
+// checkText refuses bytes that cannot appear in a name.
 func checkText(s string, also byte) *problem {
 	for i := range len(s) {
 		c := s[i]
@@ -128,7 +127,7 @@ func checkText(s string, also byte) *problem {
 	return nil
 }
 
-// bracket reads the bracket that s begins with and gives its length.
+// bracket parses the bracket at the start of s and returns its length.
 func (p *pattern) bracket(s string, isRange func(inner string) bool) (int, *problem) {
 	end := strings.IndexByte(s, ']')
 	if end < 0 {
@@ -153,8 +152,8 @@ func (p *pattern) bracket(s string, isRange func(inner string) bool) (int, *prob
 	return end + 1, nil
 }
 
-// isRange tells a range of numbers from a class of characters: it holds a
-// comma, or a dash and a number of two or more digits.
+// isRange reports whether a bracket is a range of numbers and not a character class. A range has a comma,
+// or a dash and a number of two or more digits.
 func isRange(inner string) bool {
 	if strings.Contains(inner, ",") {
 		return true
@@ -170,8 +169,8 @@ func isRange(inner string) bool {
 	return false
 }
 
-// parseClass reads the inside of a bracket that is a class: characters and
-// spans of them, after "!" all others. A dash at either end is itself.
+// parseClass parses the inside of a character class: characters and spans, negated by a leading "!". A
+// dash at either end is literal.
 func parseClass(s string) (*[2]uint64, *problem) {
 	set := new([2]uint64)
 	rest, not := strings.CutPrefix(s, "!")
@@ -202,8 +201,7 @@ func parseClass(s string) (*[2]uint64, *problem) {
 	return set, nil
 }
 
-// measure counts the names that p stands for, in numbers that stop growing
-// instead of overflowing.
+// measure counts the names and bytes that p expands to. The counts saturate instead of overflowing.
 func (p *pattern) measure() {
 	p.size = 1
 	var longest uint64
@@ -226,9 +224,8 @@ func (p *pattern) measure() {
 	p.bytes = lo
 }
 
-// checkNames refuses a pattern, read at from s, that stands for something
-// that is no name. All its names are valid when the longest one is: digits
-// may stand anywhere in a name.
+// checkNames refuses a pattern that expands to an invalid name. It is enough to check the longest one,
+// because digits are allowed anywhere in a name.
 func (p *pattern) checkNames() *problem {
 	if p.glob {
 		return nil
@@ -250,7 +247,7 @@ func (p *pattern) checkNames() *problem {
 	return nil
 }
 
-// sum adds up what the patterns of one text stand for, and refuses too much.
+// sum totals the expansions of one text's patterns, and enforces the limits.
 type sum struct{ names, bytes uint64 }
 
 func (s *sum) add(p *pattern) *problem {

@@ -14,7 +14,7 @@ type tokenKind uint8
 const (
 	text  tokenKind = iota // itself
 	any1                   // any one byte
-	star                   // any bytes, none included
+	star                   // any bytes, or none
 	class                  // one byte of a set
 	count                  // a number of a set, in exactly its width
 )
@@ -27,12 +27,12 @@ type token struct {
 	nums numbers
 }
 
-// pattern is one alternative: tokens that must match one after the other.
+// pattern is one alternative: a sequence of tokens.
 type pattern struct {
 	tokens []token
-	glob   bool   // holds "*", "?" or a class: names only what is known
-	size   uint64 // names that it stands for when it is no glob, doubles included
-	bytes  uint64 // and an upper bound of their bytes
+	glob   bool   // has "*", "?" or a class, and so matches only known machines
+	size   uint64 // names that it expands to if it is not a glob, counting duplicates
+	bytes  uint64 // upper bound on their bytes
 }
 
 // prefix is the text that every match begins with.
@@ -52,7 +52,7 @@ type places [4]uint64
 func (s *places) add(i int)      { s[i>>6] |= 1 << (i & 63) }
 func (s *places) has(i int) bool { return s[i>>6]>>(i&63)&1 != 0 }
 
-// each gives the positions in rising order.
+// each yields the positions in ascending order.
 func (s *places) each(yield func(int) bool) {
 	for w, word := range s {
 		for ; word != 0; word &= word - 1 {
@@ -63,9 +63,8 @@ func (s *places) each(yield func(int) bool) {
 	}
 }
 
-// match reports whether the whole of name, in lower case, matches. All positions
-// that the tokens so far can end at are followed at once: the time is bounded
-// by tokens times length, however many stars there are.
+// match reports whether all of name, which is in lower case, matches. Like an NFA, it tracks all possible
+// positions at once, so it takes at most tokens × length steps, however many stars there are.
 func (p *pattern) match(name string) bool {
 	if len(name) > call.MaxName || !strings.HasPrefix(name, p.prefix()) {
 		return false
@@ -89,7 +88,7 @@ func (p *pattern) match(name string) bool {
 	return at.has(len(name))
 }
 
-// step sets in next where the token can end when it begins at one of at.
+// step adds to next every position where the token can end if it starts at a position in at.
 func (t *token) step(name string, at, next *places) {
 	for i := range at.each {
 		switch t.kind {
@@ -124,15 +123,15 @@ func (t *token) step(name string, at, next *places) {
 
 func (t *token) holds(c byte) bool { return c < 128 && t.set[c>>6]>>(c&63)&1 != 0 }
 
-// names returns each name that p stands for, with doubles when two brackets
-// touch. p must not be a glob. The bytes are valid during one step.
+// names yields each name that p expands to; adjacent brackets may cause duplicates. p must not be a glob.
+// The bytes are valid only until the next iteration.
 func (p *pattern) names() iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
 		p.spell(make([]byte, 0, call.MaxName), 0, yield)
 	}
 }
 
-// spell appends the tokens from i on in all ways.
+// spell yields b with every expansion of the tokens from i on.
 func (p *pattern) spell(b []byte, i int, yield func([]byte) bool) bool {
 	if i == len(p.tokens) {
 		return yield(b)
@@ -151,17 +150,16 @@ func (p *pattern) spell(b []byte, i int, yield func([]byte) bool) bool {
 	return true
 }
 
-// Pattern is one or several alternatives that names are matched against. The
-// zero Pattern matches nothing. It is safe for concurrent use.
+// Pattern matches names against one or more alternatives. The zero Pattern matches nothing. It is safe for
+// concurrent use.
 type Pattern struct {
 	text string
 	alts []*pattern
 }
 
-// Glob reads alternatives separated by commas, each of text, "*", "?",
-// classes and ranges as in Parse: "web*,db[01-20]". The text may also hold
-// underscores, so that names of methods can be matched. At most 64 KiB and
-// 1,024 alternatives; errors wrap ErrSyntax.
+// Glob parses comma-separated alternatives, such as "web*,db[01-20]". They consist of text, "*", "?",
+// classes and ranges, as in Parse. The text may also contain underscores, to match method names. The
+// limits are 64 KiB and 1,024 alternatives. Errors wrap ErrSyntax.
 func Glob(s string) (Pattern, error) {
 	if len(s) > maxText {
 		return Pattern{}, tooLong("pattern", s, maxText)
@@ -183,8 +181,8 @@ func Glob(s string) (Pattern, error) {
 	return p, nil
 }
 
-// Match reports whether the whole of name matches an alternative, without regard
-// to case. Names of more than call.MaxName bytes never match.
+// Match reports whether all of name matches an alternative, ignoring case. Names of more than call.MaxName
+// bytes never match.
 func (p Pattern) Match(name string) bool {
 	if len(name) > call.MaxName {
 		return false

@@ -6,14 +6,12 @@ import (
 	"slices"
 )
 
-// Folding names of several numbers. A row is one name: one cell per number.
-// The columns are folded one after the other, the last first: rows that are
-// equal in all other columns become one row whose cell is the set of theirs.
-// Each row stays a product of sets and the rows stay disjoint, so the outcome
-// is exact, though not always the shortest there is. Each column costs one
-// sort, whether much folds or nothing.
+// This file folds names with several numbers. Each name is a row, with one cell per number. Columns are
+// folded from last to first: rows that are equal in all other columns merge into one, whose cell is the
+// set of their numbers. Each row remains a product of sets and the rows remain disjoint, so the result is
+// exact, though not always the shortest. Each column costs one sort, however much it folds.
 
-// cell is a number, or a set of them: setCell and its index.
+// cell is a number, or setCell plus the index of a set of numbers.
 type cell uint64
 
 const setCell cell = 1 << 63 // above every number
@@ -22,9 +20,9 @@ const setCell cell = 1 << 63 // above every number
 type sheet struct {
 	columns int
 	cells   []cell          // row by row
-	sets    []numbers       // what set cells mean
-	index   map[string]cell // sets that are there, by their spans
-	order   []int32         // rows, as sorted last
+	sets    []numbers       // indexed by set cells
+	index   map[string]cell // interns sets by their spans
+	order   []int32         // the remaining rows, in the order of the last sort
 	key     []byte          // scratch
 }
 
@@ -39,7 +37,7 @@ func (f *family) fold() [][]numbers {
 		s.order[i] = int32(i)
 	}
 	for k := s.columns - 1; k >= 0; k-- {
-		if k == s.columns-1 || s.varies(k) { // the first pass also drops doubles
+		if k == s.columns-1 || s.varies(k) { // the first pass also drops duplicates
 			s.foldColumn(k)
 		}
 	}
@@ -60,8 +58,7 @@ func (s *sheet) varies(k int) bool {
 	return false
 }
 
-// foldColumn makes one row of those that differ in column k only. The first
-// of them stays in order.
+// foldColumn merges the rows that differ only in column k. The first of each group remains in s.order.
 func (s *sheet) foldColumn(k int) {
 	slices.SortFunc(s.order, func(a, b int32) int {
 		x, y := s.row(a), s.row(b)
@@ -120,8 +117,8 @@ func (s *sheet) set(rows []int32, k int) cell {
 	return c
 }
 
-// products returns the rows that are left, sorted by the smallest number of
-// each column. No two are equal in all of them: they would share a name.
+// products returns the remaining rows, sorted by the smallest number of each column. There are no ties,
+// because such rows would share a name.
 func (s *sheet) products() [][]numbers {
 	out := make([][]numbers, len(s.order))
 	for i, r := range s.order {

@@ -11,26 +11,23 @@ import (
 
 // Env is what an expression is resolved against.
 type Env struct {
-	// Known are the machines there are: valid names in lower case, best sorted
-	// and each once (otherwise a copy is sorted). It is not changed, and the
-	// Result holds none of its memory but the strings.
+	// Known lists the existing machines: valid names in lower case. If they are not sorted and unique,
+	// Resolve sorts a copy. Resolve does not change the slice, and the Result does not alias it.
 	Known []string
-	// Group gives the members of a group, whose name is in lower case, in any
-	// order; false: there is none. It is asked once for each group that is
-	// named. Nil: there are no groups.
+	// Group returns the members of a group in any order, or false if there is no such group. name is in
+	// the form of GroupRef. It is called once for each group in the expression. Nil: there are no groups.
 	Group func(name string) (members []string, ok bool)
 }
 
-// Result is what an expression names.
+// Result lists the machines that an expression matches.
 type Result struct {
 	Names      []string // known machines, sorted, in lower case
-	Unknown    []string // names, and members of ranges and groups, that nobody knows; sorted
+	Unknown    []string // unknown names, including members of ranges and groups; sorted
 	UsedGroups bool     // the outcome depends on groups
 }
 
-// Resolve finds the machines that e names. Its only errors wrap ErrGroup,
-// those about a group that is not there, and call.ErrName, those about one
-// that holds something that is no name.
+// Resolve finds the machines that e matches. Its errors wrap ErrGroup for an unknown group, or
+// call.ErrName for a group with an invalid member.
 func (e *Expr) Resolve(env Env) (Result, error) {
 	known := normal(env.Known)
 	groups := make(map[string][]string)
@@ -49,7 +46,7 @@ func (e *Expr) Resolve(env Env) (Result, error) {
 	return res, nil
 }
 
-// apart returns the names that are known and those that are not; all are sorted.
+// apart splits names into known and unknown ones. All lists are sorted.
 func apart(names, known []string) (are, not []string) {
 	for _, n := range names {
 		for len(known) > 0 && known[0] < n {
@@ -64,7 +61,7 @@ func apart(names, known []string) (are, not []string) {
 	return are, not
 }
 
-// normal returns names sorted and each once, themselves when they are.
+// normal returns names sorted and unique. It copies them only if necessary.
 func normal(names []string) []string {
 	for i := 1; i < len(names); i++ {
 		if names[i-1] >= names[i] {
@@ -131,7 +128,7 @@ func (e *Expr) fetch(env Env, groups map[string][]string) error {
 	return nil
 }
 
-// over marks which of names, sorted and each once, e names.
+// over marks the names that e matches. names must be sorted and unique.
 func (e *Expr) over(names []string, groups map[string][]string) []bool {
 	in := make([]bool, len(names))
 	if len(names) == 0 {
@@ -162,7 +159,7 @@ func (e *Expr) over(names []string, groups map[string][]string) []bool {
 	return in
 }
 
-// each calls f with the index of every one of names that the term names.
+// each calls f with the index of every name that the term matches.
 func (st *step) each(names []string, groups map[string][]string, f func(int)) {
 	if st.group != "" {
 		for _, m := range groups[st.group] {
@@ -172,7 +169,7 @@ func (st *step) each(names []string, groups map[string][]string, f func(int)) {
 		}
 		return
 	}
-	// Only names that begin as the pattern does come into question.
+	// Only names with the pattern's prefix can match.
 	prefix := st.pat.prefix()
 	from := sort.SearchStrings(names, prefix)
 	to := from + sort.Search(len(names)-from, func(i int) bool { return !strings.HasPrefix(names[from+i], prefix) })
@@ -209,8 +206,8 @@ func search(names []string, name []byte) int {
 	return -1
 }
 
-// strangers returns what e spells out, in names, ranges and groups, and is not
-// known; not what stands behind "!". With doubles, in no order.
+// strangers returns the unknown names that e spells out in names, ranges and groups, except after "!". The
+// result is unsorted and may have duplicates.
 func (e *Expr) strangers(known []string, groups map[string][]string) []string {
 	var out []string
 	for i := range e.steps {

@@ -5,19 +5,18 @@ import (
 	"strings"
 )
 
-// Roster is a list of names together with what is needed to fold parts of it, and
-// to find what folded text names in it, without a look at each letter every time.
-// It is not changed after it is made, and is safe for concurrent use.
+// Roster is a list of pre-parsed names. It folds subsets of them, and looks up folded text, without
+// parsing each name again. It is immutable and safe for concurrent use.
 type Roster struct {
 	names    []string
 	families []family // without rows, by skeleton
 	family   []int32  // of each name
-	row      []int32  // of each name: where its numbers begin in numbers
+	row      []int32  // of each name: the index of its first number in numbers
 	numbers  []number
 }
 
-// NewRoster makes a roster of names that are valid (call.ParseName), in lower
-// case, sorted and each there once. It keeps the list.
+// NewRoster builds a roster and retains names. They must be valid (call.ParseName), in lower case, sorted
+// and unique.
 func NewRoster(names []string) *Roster {
 	r := &Roster{names: names, family: make([]int32, len(names)), row: make([]int32, len(names))}
 	index := make(map[string]int32)
@@ -49,7 +48,7 @@ func NewRoster(names []string) *Roster {
 	return r
 }
 
-// Fold writes the names at some positions, ascending, as the function Fold does.
+// Fold is the function Fold for the names at the given positions, which must be ascending.
 func (r *Roster) Fold(at []int32) string {
 	rows := make([][]number, len(r.families)) // of those with several columns
 	spans := make([][]span, len(r.families))  // of the others
@@ -81,9 +80,8 @@ func (r *Roster) Fold(at []int32) string {
 	return string(b)
 }
 
-// Find returns the positions of the names that a folded text stands for, ascending, and
-// those of them that the roster does not have, sorted. Limits and errors are those of
-// Expand.
+// Find expands a folded text. It returns the ascending positions of the names that the roster has, and the
+// other names, sorted. Limits and errors are those of Expand.
 func (r *Roster) Find(folded string) (at []int32, others []string, err error) {
 	f := finder{r: r}
 	ranges, total, err := readFolded(folded, f.name)
@@ -118,7 +116,6 @@ func (f *finder) ascending() bool {
 	return true
 }
 
-// name looks for one name.
 func (f *finder) name(name string) { f.find(name) }
 
 func (f *finder) find(name string) (found bool) {
@@ -162,8 +159,8 @@ func (f *finder) pattern(p *pattern) {
 	}
 }
 
-// follow takes the names behind the one found last, that of number n of a family with
-// one column, as long as their numbers follow it, up to last; it gives how many.
+// follow continues after the last name found, which has the number n. In a one-column family, it adds the
+// next roster names while their numbers are consecutive, up to last. It returns how many it added.
 func (f *finder) follow(n, last number) (taken number) {
 	r, i := f.r, f.at[len(f.at)-1]
 	of := r.family[i]

@@ -5,9 +5,8 @@ import (
 	"sort"
 )
 
-// Seek finds a name among sorted ones, looking first right behind position at, in
-// growing steps: names that are asked for in their order are found in a few each.
-// It gives the position, or where the name would stand, and whether it is there.
+// Seek finds name in sorted with an exponential search from position at, so lookups in ascending order
+// take few steps each. It returns the position or insertion point, and whether name is there.
 func Seek(sorted []string, name string, at int) (int, bool) {
 	if at >= len(sorted) || sorted[at] > name {
 		return slices.BinarySearch(sorted, name)

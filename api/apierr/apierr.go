@@ -1,5 +1,5 @@
-// Package apierr carries our error codes through Connect: its own are fewer,
-// so each error has ours beside it, as metadata.
+// Package apierr carries our error codes through Connect. Connect has fewer codes, so each error also
+// carries ours as metadata.
 package apierr
 
 import (
@@ -12,16 +12,16 @@ import (
 	"dominion/call"
 )
 
-// Header is the metadata that holds the call.Code, in decimal.
+// Header is the metadata key of the call.Code, in decimal.
 const Header = "dominion-code"
 
-// ToPeer gives an error the form that travels. What is no *call.Error is
-// internal: its text is not told, and internal says so, for the caller's log.
+// ToPeer converts an error to its wire form. It hides the text of any error that is not a *call.Error.
+// internal reports that the code is Internal, so that the caller can log the error.
 func ToPeer(err error) (out *connect.Error, internal bool) {
 	e, ok := errors.AsType[*call.Error](err)
 	switch {
 	case ok:
-	case errors.Is(err, context.Canceled), connect.CodeOf(err) == connect.CodeCanceled: // the latter when a write finds nobody
+	case errors.Is(err, context.Canceled), connect.CodeOf(err) == connect.CodeCanceled: // the latter if a write finds the peer gone
 		e = call.Errorf(call.Cancelled, "the caller left")
 	case errors.Is(err, context.DeadlineExceeded):
 		e = call.Errorf(call.Timeout, "the overlord did not finish in time")
@@ -33,8 +33,7 @@ func ToPeer(err error) (out *connect.Error, internal bool) {
 	return out, e.Code == call.Internal
 }
 
-// FromPeer returns the *call.Error that a peer sent, or nil when err is none of
-// a peer's.
+// FromPeer returns the *call.Error that a peer sent, or nil if err did not come from a peer.
 func FromPeer(err error) *call.Error {
 	ce, ok := errors.AsType[*connect.Error](err)
 	if !ok {

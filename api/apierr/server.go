@@ -6,8 +6,7 @@ import (
 	"connectrpc.com/connect"
 )
 
-// Interceptor turns handlers' errors into what travels. Internal, if not nil,
-// gets those whose text is not told.
+// Interceptor converts handlers' errors with ToPeer. Internal, if not nil, receives the internal ones.
 type Interceptor struct {
 	Internal func(procedure string, err error)
 }

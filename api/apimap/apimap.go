@@ -10,9 +10,8 @@ import (
 	"dominion/delegation"
 )
 
-// Encode gives a map the form that travels, with its conflicts and cuts in
-// words; more are those that m does not show. It shares nothing with m but
-// strings.
+// Encode converts a map to its wire form, with conflicts and cuts as text. more adds conflicts that m does
+// not show. The result shares only strings with m.
 func Encode(m delegation.Map, more ...delegation.Conflict) *apipb.FleetMap {
 	out := &apipb.FleetMap{Root: encode(&m.Self)}
 	byName := func(a, b delegation.Conflict) int { return strings.Compare(a.Name, b.Name) }
@@ -48,9 +47,8 @@ func encode(n *delegation.Node) *apipb.MapNode {
 	return out
 }
 
-// Decode returns the map of what came, held to the rules and limits of package
-// delegation; errors wrap delegation.ErrMap. Cuts and conflicts stay behind:
-// they came in words.
+// Decode converts a received map, and enforces the rules and limits of package delegation. Errors wrap
+// delegation.ErrMap. It leaves out cuts and conflicts, which arrive only as text.
 func Decode(pb *apipb.FleetMap) (delegation.Map, error) {
 	top, err := decode(pb.GetRoot(), 0)
 	if err != nil {

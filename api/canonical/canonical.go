@@ -1,5 +1,5 @@
-// Package canonical gives messages that are signed or hashed one encoding:
-// fields in ascending order, nothing that this version does not know.
+// Package canonical defines one encoding for messages that are signed or hashed: fields in ascending
+// order, and no unknown fields.
 package canonical
 
 import (
@@ -9,19 +9,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// ErrForm says that bytes decode, but are not what Marshal writes.
+// ErrForm means that the bytes decode, but differ from Marshal's output.
 var ErrForm = errors.New("not in canonical form")
 
-// Marshal encodes a message. One that holds fields of another version gets an
-// encoding that Unmarshal refuses.
+// Marshal encodes a message. If it has unknown fields, Unmarshal refuses the result.
 func Marshal(m proto.Message) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(m)
 }
 
-// Unmarshal accepts exactly what Marshal writes; the error is ErrForm or that of
-// protobuf.
+// Unmarshal accepts exactly what Marshal writes. The error is ErrForm or a protobuf error.
 func Unmarshal(b []byte, m proto.Message) error {
-	// What is unknown is dropped, and then missing from the encoding below.
+	// Dropping unknown fields makes the comparison below fail.
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(b, m); err != nil {
 		return err
 	}
