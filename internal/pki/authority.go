@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// How long certificates live, and how far their beginning lies in the past, so
-// that a machine whose clock is late can use them.
+// Lifetimes of certificates. Each starts Backdate in the past, so that a machine whose clock is behind can
+// use it.
 const (
 	RootLife     = 10 * 365 * day
 	OverlordLife = 2 * 365 * day // of overlords and issuing CAs
@@ -31,12 +31,11 @@ const (
 	day = 24 * time.Hour
 )
 
-// maxCN is the longest common name in bytes (RFC 5280, appendix A.1,
-// ub-common-name). A longer machine name stands in the URI alone.
+// maxCN is the longest common name in bytes (RFC 5280, appendix A.1, ub-common-name). A longer machine
+// name appears only in the URI.
 const maxCN = 64
 
-// ErrRole is wrapped by the error of an authority that is asked to sign what
-// it may not.
+// ErrRole is wrapped when an authority is asked to sign something that its role does not allow.
 var ErrRole = errors.New("the authority may not sign this")
 
 // Authority is a certificate authority with its key: the root, or the issuing
@@ -46,13 +45,13 @@ type Authority struct {
 	Key  crypto.Signer
 }
 
-// Template is what a leaf is made of.
+// Template describes a leaf to be signed.
 type Template struct {
 	Identity  Identity
 	PublicKey crypto.PublicKey // *ecdsa.PublicKey on P-256
 	DNS       []string         // SANs, decided by the overlord and never taken from a request
 	IPs       []net.IP
-	Life      time.Duration // zero: as long as the role's certificates live
+	Life      time.Duration // zero: the default lifetime of the role
 }
 
 // NewRoot makes the root of a new fleet with a key of its own.
@@ -78,10 +77,9 @@ func NewRoot(now time.Time) (*Authority, error) {
 	return &Authority{Cert: cert, Key: key}, nil
 }
 
-// RenewRoot signs a root anew with the same key and name: whoever pins the key believes
-// the new one, and certificates under the old one hold under it. It begins no later than
-// the old one, so that what was signed long ago can still be checked, and always ends
-// later, which is how a Trust tells the newer of the two.
+// RenewRoot signs a new root certificate with the same key and name. Clients that pin the key trust it,
+// and certificates under the old root stay valid. It starts no later than the old one, so that old
+// signatures can still be checked. It always ends later, which is how a Trust recognises the newer root.
 func (a *Authority) RenewRoot(now time.Time) (*Authority, error) {
 	old := a.Cert
 	if err := checkRoot(old); err != nil {
@@ -94,7 +92,7 @@ func (a *Authority) RenewRoot(now time.Time) (*Authority, error) {
 	t := &x509.Certificate{
 		SerialNumber:          newSerial(),
 		RawSubject:            old.RawSubject,
-		SubjectKeyId:          old.SubjectKeyId, // other releases of Go would make another one of the same key
+		SubjectKeyId:          old.SubjectKeyId, // other releases of Go derive a different id from the same key
 		NotBefore:             earlier(old.NotBefore, now.Add(-Backdate)),
 		NotAfter:              end,
 		KeyUsage:              old.KeyUsage,
@@ -109,9 +107,9 @@ func (a *Authority) RenewRoot(now time.Time) (*Authority, error) {
 	return &Authority{Cert: cert, Key: a.Key}, nil
 }
 
-// NewIssuing certifies pub as the issuing CA of an overlord: it can sign
-// minions, and nothing else. Only a root may; the error wraps ErrRole. Signed again for the
-// same key, it stands for what the one before has signed.
+// NewIssuing certifies pub as the issuing CA of an overlord, which can sign only minions. Unless a is a
+// root, the error wraps ErrRole. A new certificate for the same key also verifies the leaves that were
+// signed under the previous one.
 func (a *Authority) NewIssuing(overlord string, pub crypto.PublicKey, now time.Time) (*x509.Certificate, error) {
 	if err := checkRoot(a.Cert); err != nil {
 		return nil, fmt.Errorf("make issuing CA of %q: %w: %v", overlord, ErrRole, err)
@@ -137,7 +135,7 @@ func (a *Authority) NewIssuing(overlord string, pub crypto.PublicKey, now time.T
 		IsCA:                        true,
 		MaxPathLenZero:              true,
 		PermittedURIDomains:         []string{string(Minion)},
-		PermittedDNSDomainsCritical: true, // of the name constraints as a whole
+		PermittedDNSDomainsCritical: true, // applies to all name constraints
 	}, a.Cert, pub, a.Key)
 	if err != nil {
 		return nil, fmt.Errorf("make issuing CA of %q: %w", overlord, err)
@@ -145,11 +143,11 @@ func (a *Authority) NewIssuing(overlord string, pub crypto.PublicKey, now time.T
 	return cert, nil
 }
 
-// keyID names a key on P-256 (RFC 7093, section 2, method 1). What crypto/x509 takes where
-// nothing is said has changed between releases of Go, and leaves name their issuer by it.
+// keyID returns the identifier of a P-256 key (RFC 7093, section 2, method 1). Leaves name their issuer by
+// it, and the default of crypto/x509 differs between releases of Go.
 func keyID(pub crypto.PublicKey) []byte {
 	point, err := pub.(*ecdsa.PublicKey).Bytes()
-	if err != nil { // checkKey has seen the curve
+	if err != nil { // checkKey has checked the curve
 		return nil
 	}
 	sum := sha256.Sum256(point)
@@ -200,8 +198,7 @@ func (a *Authority) Sign(t Template, now time.Time) (*x509.Certificate, error) {
 	return cert, nil
 }
 
-// LeafSubject is the distinguished name of the leaves of a name: the name as CN, and
-// nothing at all when it is too long for one.
+// LeafSubject returns the subject of a leaf: the name as CN, or nothing if it is too long for a CN.
 func LeafSubject(name string) (subject pkix.Name) {
 	if len(name) <= maxCN {
 		subject.CommonName = name
@@ -222,9 +219,9 @@ func (a *Authority) maySign(role Role) error {
 	return nil
 }
 
-// RenewAt returns the moment at which a certificate should be renewed: two
-// thirds of its life, counted without the backdating. A root that was signed anew keeps
-// its first beginning: its last third is that of RootLife.
+// RenewAt returns the time at which a certificate should be renewed: after two thirds of its life, not
+// counting Backdate. A renewed root keeps its first start date, so a root is due RootLife/3 before its
+// end.
 func RenewAt(cert *x509.Certificate) time.Time {
 	if cert.IsCA && cert.MaxPathLen == 1 {
 		return cert.NotAfter.Add(-RootLife / 3)
@@ -233,9 +230,9 @@ func RenewAt(cert *x509.Certificate) time.Time {
 	return from.Add(cert.NotAfter.Sub(from) * 2 / 3)
 }
 
-// SpreadAt returns the moment at which whoever holds a certificate renews it: between two
-// thirds and five sixths of its life, and for one certificate always the same. So
-// certificates that were granted together are not renewed together.
+// SpreadAt returns the time at which the holder renews a certificate: between two thirds and five sixths
+// of its life, and always the same for one certificate. So certificates that were granted together are not
+// renewed together.
 func SpreadAt(cert *x509.Certificate) time.Time {
 	window := cert.NotAfter.Sub(cert.NotBefore.Add(Backdate)) / 6
 	if window <= 0 {
@@ -245,13 +242,12 @@ func SpreadAt(cert *x509.Certificate) time.Time {
 	return RenewAt(cert).Add(time.Duration(binary.BigEndian.Uint64(sum[:]) % uint64(window)))
 }
 
-// Due reports whether a certificate is to be renewed now: its time for that has come, or
-// it is not valid yet, because the clock was ahead when it was made.
+// Due reports whether a certificate must be renewed: RenewAt has passed, or the certificate is not valid
+// yet because the clock was ahead when it was made.
 func Due(cert *x509.Certificate, now time.Time) bool {
 	return now.Before(cert.NotBefore) || !now.Before(RenewAt(cert))
 }
 
-// create signs a certificate and reads it back.
 func create(t, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {
 	der, err := x509.CreateCertificate(rand.Reader, t, parent, pub, key)
 	if err != nil {
@@ -260,7 +256,7 @@ func create(t, parent *x509.Certificate, pub crypto.PublicKey, key crypto.Signer
 	return x509.ParseCertificate(der)
 }
 
-// checkRoot says why cert cannot be the root of a fleet.
+// checkRoot returns an error if cert cannot be the root of a fleet.
 func checkRoot(cert *x509.Certificate) error {
 	if !cert.BasicConstraintsValid || !cert.IsCA || cert.MaxPathLen != 1 {
 		return errors.New("the certificate is not a root's")
@@ -277,8 +273,7 @@ func checkRoot(cert *x509.Certificate) error {
 	return nil
 }
 
-// checkIssuing says why cert cannot be an issuing CA. It does not check who
-// signed it.
+// checkIssuing returns an error if cert cannot be an issuing CA. It does not check the signature.
 func checkIssuing(cert *x509.Certificate) error {
 	switch {
 	case !cert.BasicConstraintsValid || !cert.IsCA || cert.MaxPathLen != 0 || !cert.MaxPathLenZero:

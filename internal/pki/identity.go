@@ -28,7 +28,7 @@ var ErrIdentity = errors.New("not an identity")
 // Valid reports whether r is one of the roles.
 func (r Role) Valid() bool { return r == Minion || r == Operator || r == Overlord }
 
-// Identity is who a certificate belongs to.
+// Identity is the owner of a certificate.
 type Identity struct {
 	Role Role
 	Name string // valid by call.ParseName, lower case
@@ -58,7 +58,7 @@ func (id Identity) Check() error {
 	return nil
 }
 
-// ParseIdentity reads what String wrote. The error wraps ErrIdentity.
+// ParseIdentity parses the result of String. The error wraps ErrIdentity.
 func ParseIdentity(s string) (Identity, error) {
 	role, name, ok := strings.Cut(s, "/")
 	if !ok {
@@ -71,8 +71,8 @@ func ParseIdentity(s string) (Identity, error) {
 	return id, nil
 }
 
-// IdentityOf gives the identity a leaf was issued to: its only URI SAN. It
-// checks neither signatures nor dates. The error wraps ErrIdentity.
+// IdentityOf returns the identity in a leaf's only URI SAN. It checks neither signatures nor dates. The
+// error wraps ErrIdentity.
 func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	if len(cert.URIs) != 1 {
 		return Identity{}, fmt.Errorf("%w: the certificate has %d URIs, not one", ErrIdentity, len(cert.URIs))

@@ -18,12 +18,11 @@ var ErrName = errors.New("malformed distinguished name")
 // maxName is the size of the largest name that is hashed, in bytes.
 const maxName = 16 << 10
 
-// NameHash is OpenSSL's hash of a distinguished name, as versions from 1.0 on
-// compute it (X509_NAME_hash; openssl x509 -subject_hash prints it in hexadecimal):
-// the first four bytes, little endian, of the SHA-1 of the name in a canonical
-// form. raw is the name's DER, such as x509.Certificate.RawSubject. Func writes it
-// in decimal behind a CN. It tells names apart and proves nothing: not the key,
-// and not who signed. The error wraps ErrName.
+// NameHash returns OpenSSL's hash of a distinguished name, as versions from 1.0 on compute it
+// (X509_NAME_hash; openssl x509 -subject_hash prints it in hexadecimal): the first four bytes, little
+// endian, of the SHA-1 of the name in canonical form. raw is the name's DER, such as
+// x509.Certificate.RawSubject. Func appends the hash in decimal to a CN. The hash tells names apart, but
+// proves nothing about the key or the signer. The error wraps ErrName.
 func NameHash(raw []byte) (uint32, error) {
 	canonical, err := canonicalName(raw)
 	if err != nil {
@@ -33,9 +32,8 @@ func NameHash(raw []byte) (uint32, error) {
 	return binary.LittleEndian.Uint32(sum[:4]), nil
 }
 
-// canonicalName is x509_name_canon of OpenSSL's crypto/x509/x_name.c: the sets
-// of the name, one behind the other, every text of them in UTF-8, in lower case and
-// with single blanks.
+// canonicalName is x509_name_canon of OpenSSL's crypto/x509/x_name.c. It concatenates the sets of the
+// name, with every string in UTF-8, in lower case and with single spaces.
 func canonicalName(raw []byte) ([]byte, error) {
 	if len(raw) > maxName {
 		return nil, fmt.Errorf("%d bytes are more than %d", len(raw), maxName)
@@ -69,7 +67,7 @@ func canonicalName(raw []byte) ([]byte, error) {
 	return out, err
 }
 
-// canonicalPart is one attribute: SEQUENCE { OBJECT IDENTIFIER, value }.
+// canonicalPart returns the canonical form of one attribute: SEQUENCE { OBJECT IDENTIFIER, value }.
 func canonicalPart(v asn1.RawValue) ([]byte, error) {
 	if !is(v, asn1.TagSequence, true) {
 		return nil, errors.New("an attribute is no sequence")
@@ -92,8 +90,8 @@ func canonicalPart(v asn1.RawValue) ([]byte, error) {
 	return tlv(0x30, append(slices.Clone(in[0].FullBytes), value...)), nil
 }
 
-// textOf returns a text of one of the types that OpenSSL makes canonical, in UTF-8;
-// false for any other value, which stays as it is.
+// textOf returns v in UTF-8 if it has a string type that OpenSSL canonicalises. It returns false for any
+// other value, which stays unchanged.
 func textOf(v asn1.RawValue) ([]byte, bool, error) {
 	const tagUniversal, tagVisible = 28, 26
 	if v.Class != asn1.ClassUniversal || v.IsCompound {
@@ -139,8 +137,7 @@ func textOf(v asn1.RawValue) ([]byte, bool, error) {
 	return nil, false, nil
 }
 
-// squeeze takes blanks from both ends, makes one of several within, and lower case
-// of ASCII letters; other letters stay.
+// squeeze trims white space, collapses each inner run to one space, and lower-cases ASCII letters.
 func squeeze(s []byte) []byte {
 	out := make([]byte, 0, len(s))
 	for _, word := range bytes.FieldsFunc(s, func(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }) {
@@ -161,7 +158,7 @@ func is(v asn1.RawValue, tag int, compound bool) bool {
 	return v.Class == asn1.ClassUniversal && v.Tag == tag && v.IsCompound == compound
 }
 
-// each visits the values that stand one behind the other in b.
+// each visits the concatenated DER values in b.
 func each(b []byte, visit func(asn1.RawValue) error) error {
 	for len(b) > 0 {
 		var v asn1.RawValue
@@ -177,7 +174,7 @@ func each(b []byte, visit func(asn1.RawValue) error) error {
 	return nil
 }
 
-// tlv is DER: tag, length, content.
+// tlv encodes a DER value: tag, length, content.
 func tlv(tag byte, content []byte) []byte {
 	n := len(content)
 	var head []byte

@@ -15,17 +15,16 @@ import (
 	"time"
 )
 
-// Issuing is the role under which an overlord's issuing CA is listed beside its
-// leaf. No leaf has it: it is not Valid.
+// Issuing is the role under which an overlord's issuing CA is listed beside its leaf. No leaf has this
+// role, and it is not Valid.
 const Issuing Role = "issuing"
 
-// OverlordPrefix keeps the signature of an overlord's request from being taken
-// for another.
+// OverlordPrefix separates the signature of an OverlordRequest from all other signatures.
 const OverlordPrefix = "dominion-overlord-request-v1"
 
-// OverlordRequest is what a new overlord asks the root for: its certificate, its
-// issuing CA, and the root's word for its log key. The key of CSR signs all of
-// it, so that whoever passes it on can change nothing.
+// OverlordRequest asks the root for a new overlord's certificate, its issuing CA, and a statement that
+// certifies its log key. The key of CSR signs all fields, so that an overlord that forwards the request
+// cannot change it.
 type OverlordRequest struct {
 	CSR        []byte            // PKCS#10, DER, of overlord/NAME
 	IssuingCSR []byte            // PKCS#10, DER, of overlord/NAME with the issuing CA's key
@@ -61,7 +60,7 @@ func (r *OverlordRequest) sum() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// writeSized hashes a field after its length, so that no two requests read alike.
+// writeSized hashes a field with a length prefix, so that different requests never hash alike.
 func writeSized(h hash.Hash, b []byte) {
 	var n [4]byte
 	binary.BigEndian.PutUint32(n[:], uint32(len(b)))
@@ -69,9 +68,8 @@ func writeSized(h hash.Hash, b []byte) {
 	h.Write(b)
 }
 
-// Check reads a request that came from elsewhere: both certificate requests are
-// of one overlord, with two keys, and the first of them signed all of it. Errors
-// wrap ErrRequest.
+// Check verifies a received request. Both certificate requests must name the same overlord and have
+// different keys, and the key of CSR must have signed all fields. Errors wrap ErrRequest.
 func (r *OverlordRequest) Check() (leaf, issuing Request, err error) {
 	if leaf, err = ParseRequest(r.CSR); err != nil {
 		return leaf, issuing, err
@@ -100,16 +98,15 @@ func (r *OverlordRequest) Check() (leaf, issuing Request, err error) {
 	return leaf, issuing, err
 }
 
-// OverlordGrant is the answer to an OverlordRequest, verified.
+// OverlordGrant is the verified answer to an OverlordRequest.
 type OverlordGrant struct {
 	Leaf, Issuing, Root *x509.Certificate
-	LogKey              []byte // the root's statement, as it came
+	LogKey              []byte // the root's statement, as received
 }
 
-// VerifyGrant checks that an answer gives what r asks for and nothing wider: a
-// leaf of the same name and key that the root signed, an issuing CA for r's other
-// key that can sign minions alone, and the root's statement about r's log key.
-// At the zero time dates are not looked at. Errors wrap ErrUntrusted.
+// VerifyGrant checks that an answer grants exactly what r asks for: a leaf of the same name and key that
+// the root signed, an issuing CA for r's other key that can sign only minions, and the root's statement
+// about r's log key. If now is zero, dates are ignored. Errors wrap ErrUntrusted.
 func (r *OverlordRequest) VerifyGrant(t *Trust, chain [][]byte, issuing, logKey []byte, now time.Time) (g OverlordGrant, err error) {
 	leaf, ca, err := r.Check()
 	if err != nil {
@@ -145,8 +142,8 @@ func (r *OverlordRequest) VerifyGrant(t *Trust, chain [][]byte, issuing, logKey 
 	return OverlordGrant{Leaf: v.Leaf, Issuing: cert, Root: v.Root, LogKey: slices.Clone(logKey)}, nil
 }
 
-// VerifyIssuing checks that root itself signed an issuing CA that can sign
-// minions and nothing else. Dates are not looked at. Errors wrap ErrUntrusted.
+// VerifyIssuing checks that root itself signed an issuing CA that can sign only minions. It ignores dates.
+// Errors wrap ErrUntrusted.
 func VerifyIssuing(root, cert *x509.Certificate) error {
 	if err := checkIssuing(cert); err != nil {
 		return fmt.Errorf("%w: %v", ErrUntrusted, err)

@@ -16,7 +16,7 @@ import (
 	"strings"
 )
 
-// Limits of what is read from files and peers.
+// Limits on input from files and peers.
 const (
 	MaxCert  = 16 << 10 // bytes of one certificate, DER
 	maxCerts = 16       // certificates in one file
@@ -24,7 +24,7 @@ const (
 	maxKey   = 4 << 10  // bytes of a key file
 )
 
-// Sentinels of the decoders of this file.
+// Errors that the decoders in this file wrap.
 var (
 	ErrKey   = errors.New("not a usable key")
 	ErrCerts = errors.New("not a list of certificates")
@@ -51,8 +51,8 @@ func MarshalKey(key crypto.Signer) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// ParseKey reads an ECDSA P-256 key from PKCS#8 PEM with nothing before or
-// after it. The error wraps ErrKey and holds nothing of the key.
+// ParseKey reads an ECDSA P-256 key from one PKCS#8 PEM block with nothing after it. The error wraps
+// ErrKey and contains no part of the key.
 func ParseKey(b []byte) (*ecdsa.PrivateKey, error) {
 	k, err := parsePKCS8(b)
 	if err != nil {
@@ -175,11 +175,10 @@ func fingerprint(spki []byte) string {
 	return pinPrefix + hex.EncodeToString(sum[:])
 }
 
-// Pin returns what a client must know of a fleet beforehand: the fingerprint of
-// its root's key.
+// Pin returns the fingerprint of a root's key, which a client must know before it connects.
 func Pin(root *x509.Certificate) string { return FingerprintOf(root) }
 
-// CheckPin refuses what Pin does not write. The error wraps ErrPin.
+// CheckPin checks that pin has the format of Pin's result. The error wraps ErrPin.
 func CheckPin(pin string) error {
 	digits, ok := strings.CutPrefix(pin, pinPrefix)
 	if b, err := hex.DecodeString(digits); !ok || err != nil || len(b) != sha256.Size || strings.ToLower(digits) != digits {

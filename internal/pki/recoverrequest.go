@@ -12,24 +12,24 @@ import (
 	"dominion/internal/truncate"
 )
 
-// RecoverPrefix keeps the signature of a RecoverRequest from being taken for another.
+// RecoverPrefix separates the signature of a RecoverRequest from all other signatures.
 const RecoverPrefix = "dominion-recover-request-v1"
 
 // maxRecovery is the size of the largest encoded fleetpb.Recovery in bytes.
 const maxRecovery = 1 << 10
 
-// RecoverRequest asks the root to explain the audit log of a sub-overlord that was
-// restored from a back-up. The overlord's key signs it, the token too, so that
-// whoever passes it on can change nothing.
+// RecoverRequest asks the root for a recovery statement about the audit log of a sub-overlord that was
+// restored from a backup. The overlord's key signs all fields, including the token, so that an overlord
+// that forwards the request cannot change it.
 type RecoverRequest struct {
-	Overlord  string // whose log it is
-	Recovery  []byte // an encoded fleetpb.Recovery, without time: what is to be signed
-	Actor     string // who asks, as the overlord says
+	Overlord  string // owner of the log
+	Recovery  []byte // the encoded fleetpb.Recovery to sign, without its time
+	Actor     string // the requester, according to the overlord
 	Token     string // of role overlord for that name
 	Signature []byte // ECDSA, ASN.1, over SHA-256 of RecoverPrefix and Overlord, Recovery, Actor and Token, each after its length (32 bits, big endian)
 }
 
-// NewRecoverRequest asks for r to be signed.
+// NewRecoverRequest returns a signed request for the root to sign r.
 func NewRecoverRequest(overlord string, r *fleetpb.Recovery, actor, token string, key crypto.Signer) (RecoverRequest, error) {
 	body, err := canonical.Marshal(&fleetpb.Recovery{
 		LogId: r.LogId, Epoch: r.Epoch, AbandonedSize: r.AbandonedSize, AbandonedRoot: r.AbandonedRoot, RestoredSize: r.RestoredSize, RestoredRoot: r.RestoredRoot,
@@ -59,8 +59,8 @@ func (r *RecoverRequest) sum() [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// Check says whether the request is within its limits and signed by that key, and
-// gives what is to be signed, whose time is zero. Errors wrap ErrRequest.
+// Check verifies the request's limits and its signature by key. It returns the recovery to sign, whose
+// time is zero. Errors wrap ErrRequest.
 func (r *RecoverRequest) Check(key crypto.PublicKey) (*fleetpb.Recovery, error) {
 	sum := r.sum()
 	pub, ok := key.(*ecdsa.PublicKey)

@@ -22,8 +22,7 @@ const MaxRequest = 8 << 10
 // ErrRequest is wrapped by every error about a malformed certificate request.
 var ErrRequest = errors.New("bad certificate request")
 
-// Request is what is taken from a certificate request; nothing else of it
-// reaches a certificate.
+// Request holds the only parts of a certificate request that can reach a certificate.
 type Request struct {
 	Identity  Identity
 	PublicKey *ecdsa.PublicKey // on P-256; the request proves that its sender holds the key
@@ -49,10 +48,9 @@ func NewRequest(id Identity, key crypto.Signer) ([]byte, error) {
 	return der, nil
 }
 
-// ParseRequest reads a certificate request and checks its signature. The name
-// is lower-cased. It refuses more than 8 KiB, keys that are not on P-256, any
-// extension but one SAN with one URI, and a CN that says something else than
-// the URI. Every error wraps ErrRequest.
+// ParseRequest reads a certificate request and checks its signature. The name is lower-cased. It refuses
+// more than 8 KiB, keys that are not on P-256, any extension but one SAN with one URI, and a CN that
+// differs from the name in the URI. Every error wraps ErrRequest.
 func ParseRequest(der []byte) (Request, error) {
 	if len(der) > MaxRequest {
 		return Request{}, fmt.Errorf("%w: %d bytes are more than %d", ErrRequest, len(der), MaxRequest)
@@ -79,8 +77,7 @@ func ParseRequest(der []byte) (Request, error) {
 	return Request{Identity: id, PublicKey: csr.PublicKey.(*ecdsa.PublicKey), Raw: csr.Raw}, nil
 }
 
-// requestIdentity returns whom the request is for, after checking that it asks
-// for nothing more.
+// requestIdentity returns the identity in a request, and checks that it asks for nothing more.
 func requestIdentity(csr *x509.CertificateRequest) (Identity, error) {
 	san, err := onlySAN(csr.Extensions)
 	if err != nil {

@@ -22,19 +22,18 @@ const (
 	MaxReason      = 256       // bytes of the reason of one entry
 	maxSerial      = 20        // bytes (RFC 5280, section 4.1.2.2)
 
-	// RevokedKept is how long an entry is kept after the end of its certificate:
-	// whose clock is late takes the certificate for valid until then.
+	// RevokedKept is how long an entry is kept after its certificate expires. A machine whose clock is
+	// behind may still accept the certificate during that time.
 	RevokedKept = day
 )
 
-// Replaced is the reason given for an entry that has none: another certificate
-// took its place.
+// Replaced is the reason of an entry that has none: another certificate replaced this one.
 const Replaced = "replaced"
 
 var (
 	// ErrRevocations is wrapped by every error about a malformed revocation list.
 	ErrRevocations = errors.New("bad revocation list")
-	// ErrOlder is wrapped when a list is older than the one at hand.
+	// ErrOlder is wrapped when a list is older than the current one.
 	ErrOlder = errors.New("an older revocation list")
 	// ErrFull is wrapped when a list would be larger than MaxRevocations.
 	ErrFull = errors.New("the revocation list is full")
@@ -66,8 +65,7 @@ func RevokeSerial(cert *x509.Certificate) Revoked {
 	return Revoked{Serial: cert.SerialNumber.Bytes(), NotAfter: cert.NotAfter}
 }
 
-// RevocationList says which certificates count no more. It is not changed
-// after it is made, so it may be shared. A nil list is empty.
+// RevocationList lists revoked certificates. It is immutable, so it may be shared. A nil list is empty.
 type RevocationList struct {
 	number  uint64
 	issued  time.Time
@@ -87,7 +85,7 @@ func (l *RevocationList) Number() uint64 {
 	return l.number
 }
 
-// Issued is when the list was made.
+// Issued returns the time at which the list was made.
 func (l *RevocationList) Issued() time.Time {
 	if l == nil {
 		return time.Time{}
@@ -103,8 +101,8 @@ func (l *RevocationList) Entries() []Revoked {
 	return l.entries
 }
 
-// Add returns the next list: entries added, a serial that was there replaced, the number
-// one higher. Nothing goes: see Prune.
+// Add returns a list with the next number and the entries added. An entry replaces an existing one of the
+// same serial. Only Prune removes entries.
 func (l *RevocationList) Add(now time.Time, entries ...Revoked) *RevocationList {
 	all := slices.Concat(entries, l.Entries())
 	slices.SortStableFunc(all, func(a, b Revoked) int { return bytes.Compare(a.Serial, b.Serial) })
@@ -114,9 +112,8 @@ func (l *RevocationList) Add(now time.Time, entries ...Revoked) *RevocationList 
 	return next
 }
 
-// Prune is Add without what is over at now; it gives l itself when that changes nothing.
-// By a clock that is ahead it lets everybody in again who was revoked: whoever calls it is
-// sure of now.
+// Prune is Add, but also drops the entries that have expired at now. It returns l itself if nothing
+// changes. The caller must be sure of now: a clock that is ahead would readmit every revoked certificate.
 func (l *RevocationList) Prune(now time.Time, entries ...Revoked) *RevocationList {
 	if len(entries) == 0 && !slices.ContainsFunc(l.Entries(), func(r Revoked) bool { return r.over(now) }) {
 		return l
@@ -127,7 +124,7 @@ func (l *RevocationList) Prune(now time.Time, entries ...Revoked) *RevocationLis
 	return next
 }
 
-// over says that nobody takes the certificate for valid any more.
+// over reports whether the certificate has expired even for a clock that is behind.
 func (r *Revoked) over(now time.Time) bool { return r.NotAfter.Add(RevokedKept).Before(now) }
 
 func (l *RevocationList) index() {
@@ -141,8 +138,8 @@ func (l *RevocationList) index() {
 	}
 }
 
-// Revoked reports whether one of the certificates is on the list, and why. Give
-// it the issuing CA too: a revoked one takes its minions along.
+// Revoked reports whether one of the certificates is on the list, and why. Pass the issuing CA too:
+// revoking it revokes its minions.
 func (l *RevocationList) Revoked(certs ...*x509.Certificate) (reason string, revoked bool) {
 	if l == nil || len(l.entries) == 0 {
 		return "", false
@@ -159,7 +156,7 @@ func (l *RevocationList) Revoked(certs ...*x509.Certificate) (reason string, rev
 	return "", false
 }
 
-// Names reports whether one certificate is on the list itself, not only its key.
+// Names reports whether the list has this serial. It does not consider revoked keys.
 func (l *RevocationList) Names(serial []byte) bool {
 	if l == nil {
 		return false
@@ -168,8 +165,8 @@ func (l *RevocationList) Names(serial []byte) bool {
 	return ok
 }
 
-// Accept reads a newer list in place of l. It gives l itself for a list of the
-// same number, and an error that wraps ErrOlder for an older one.
+// Accept parses a signed list and returns it if it is newer than l. It returns l for a list of the same
+// number, and an error that wraps ErrOlder for an older one.
 func (l *RevocationList) Accept(root *x509.Certificate, signed []byte) (*RevocationList, error) {
 	got, err := ParseRevocations(root, signed)
 	if err != nil {

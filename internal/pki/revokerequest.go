@@ -8,20 +8,19 @@ import (
 	"fmt"
 )
 
-// RevokePrefix keeps the signature of a RevokeRequest from being taken for another.
+// RevokePrefix separates the signature of a RevokeRequest from all other signatures.
 const RevokePrefix = "dominion-revoke-request-v1"
 
 // MaxRevokeCerts is how many certificates one RevokeRequest may name.
 const MaxRevokeCerts = 8
 
-// RevokeRequest asks the root to revoke certificates that the issuing CA of a
-// sub-overlord has signed. Its overlord's key signs it, so that it does not matter
-// who passes it on.
+// RevokeRequest asks the root to revoke certificates that the issuing CA of a sub-overlord has signed. The
+// sub-overlord signs the request, so the overlords that forward it need no trust.
 type RevokeRequest struct {
-	Overlord  string   // whose issuing CA it was
+	Overlord  string   // owner of the issuing CA
 	Leaves    [][]byte // DER, of machines; 1 to 8
 	Reason    string   // at most 256 bytes
-	Actor     string   // who revokes, as the overlord says
+	Actor     string   // the requester, according to the overlord
 	Signature []byte   // ECDSA, ASN.1, over SHA-256 of RevokePrefix and Overlord, Reason, Actor and each of Leaves after its length (32 bits, big endian)
 }
 
@@ -43,8 +42,7 @@ func (r *RevokeRequest) Sign(key crypto.Signer) (err error) {
 	return nil
 }
 
-// Check says whether the request is within its limits and signed by that key.
-// Errors wrap ErrRequest.
+// Check verifies the request's limits and its signature by key. Errors wrap ErrRequest.
 func (r *RevokeRequest) Check(key crypto.PublicKey) error {
 	sum := r.sum()
 	pub, ok := key.(*ecdsa.PublicKey)

@@ -19,7 +19,7 @@ import (
 const (
 	lockName    = "lock"
 	tempPrefix  = ".tmp-"
-	maxDirFile  = 16 << 20 // bytes of a file that ReadFile gives
+	maxDirFile  = 16 << 20 // bytes of a file that ReadFile returns
 	dirMode     = 0o700
 	secretMode  = 0o600
 	othersModes = 0o077
@@ -28,8 +28,7 @@ const (
 // ErrLocked is wrapped when another process holds the lock of a state directory.
 var ErrLocked = errors.New("the state directory is in use by another process")
 
-// Dir is a state directory: 0700, its files 0600, nothing outside of it ever
-// opened through it.
+// Dir is a state directory of mode 0700 with files of mode 0600. It never opens a file outside itself.
 type Dir struct {
 	path string
 	root *os.Root
@@ -56,7 +55,7 @@ func OpenDir(name string) (*Dir, error) {
 	return &Dir{path: name, root: root}, nil
 }
 
-// checkPrivate refuses what others may open.
+// checkPrivate refuses a file that another user owns or may open.
 func checkPrivate(info fs.FileInfo, name string) error {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
 		return fmt.Errorf("%q belongs to user %d, not to %d, who runs this", name, st.Uid, os.Geteuid())
@@ -67,14 +66,13 @@ func checkPrivate(info fs.FileInfo, name string) error {
 	return nil
 }
 
-// Path gives the name the directory was opened with.
+// Path returns the name that the directory was opened with.
 func (d *Dir) Path() string { return d.path }
 
-// Root returns the directory for what Dir does not offer. It is closed by Close.
+// Root returns the directory for operations that Dir lacks. Close closes it.
 func (d *Dir) Root() *os.Root { return d.root }
 
-// Lock keeps other processes out until Close. The error wraps ErrLocked when
-// one is in already.
+// Lock keeps other processes out until Close. The error wraps ErrLocked if another one has the lock.
 func (d *Dir) Lock() error {
 	if d.lock != nil {
 		return nil
@@ -93,7 +91,7 @@ func (d *Dir) Lock() error {
 	return d.clearTemps(".")
 }
 
-// clearTemps removes what a process that died while writing left in dir.
+// clearTemps removes the temporary files that a crashed process left in dir.
 func (d *Dir) clearTemps(dir string) error {
 	names, err := d.list(dir)
 	if err != nil {
@@ -109,7 +107,7 @@ func (d *Dir) clearTemps(dir string) error {
 	return nil
 }
 
-// Close gives the lock back.
+// Close releases the lock and closes the directory.
 func (d *Dir) Close() error {
 	var err error
 	if d.lock != nil {
@@ -148,8 +146,8 @@ func (d *Dir) wrap(what, name string, err error) error {
 	return fmt.Errorf("%s %s: %w", what, path.Join(d.path, name), err)
 }
 
-// WriteFile puts a file in place, 0600, as a whole or not at all, and returns
-// when it is on the disk. Missing directories above it are made, 0700.
+// WriteFile atomically writes a file of mode 0600, and returns when it is on disk. It creates missing
+// parent directories with mode 0700.
 func (d *Dir) WriteFile(name string, data []byte) error {
 	dir := path.Dir(name)
 	if dir != "." {
@@ -160,7 +158,7 @@ func (d *Dir) WriteFile(name string, data []byte) error {
 	if err := d.ReplaceFile(name, data); err != nil {
 		return err
 	}
-	// Every directory up to ours: one of them may be new.
+	// Sync every directory up to ours, because any of them may be new.
 	for {
 		if err := d.syncDir(dir); err != nil {
 			return d.wrap("write", name, err)
@@ -172,9 +170,8 @@ func (d *Dir) WriteFile(name string, data []byte) error {
 	}
 }
 
-// ReplaceFile is WriteFile for what need not be the newest after a power cut: then
-// the file has the new content or one that was there before, whole. The directory must
-// be there.
+// ReplaceFile is WriteFile without syncing the directory, which must exist. After a power cut the file is
+// complete, but may have earlier content.
 func (d *Dir) ReplaceFile(name string, data []byte) error {
 	temp := path.Join(path.Dir(name), tempPrefix+rand.Text())
 	if err := d.writeTemp(temp, data); err != nil {
@@ -210,7 +207,7 @@ func (d *Dir) syncDir(name string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Remove removes a file; one that is not there is no error.
+// Remove removes a file. A missing file is not an error.
 func (d *Dir) Remove(name string) error {
 	if err := d.root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return d.wrap("remove", name, err)
@@ -218,8 +215,7 @@ func (d *Dir) Remove(name string) error {
 	return d.syncDir(path.Dir(name))
 }
 
-// List returns the sorted names in a directory below this one; none when it does
-// not exist.
+// List returns the sorted names in a subdirectory, or none if it does not exist.
 func (d *Dir) List(dir string) ([]string, error) {
 	names, err := d.list(dir)
 	return slices.DeleteFunc(names, func(n string) bool { return strings.HasPrefix(n, tempPrefix) }), err
@@ -247,7 +243,7 @@ func (d *Dir) LoadKey(name string) (*ecdsa.PrivateKey, error) {
 	return loadKey(d, name, ParseKey)
 }
 
-// LoadOrCreateKey is LoadKey, but makes and keeps a key where there is none.
+// LoadOrCreateKey is LoadKey, but creates and stores the key if it is missing.
 func (d *Dir) LoadOrCreateKey(name string) (*ecdsa.PrivateKey, error) {
 	return loadOrCreate(d, name, ParseKey, NewKey)
 }

@@ -15,7 +15,7 @@ import (
 	"dominion/api/fleetpb"
 )
 
-// The prefixes that keep one kind of statement from being taken for another.
+// The prefixes that separate the signatures of different kinds of statement.
 const (
 	RevokedPrefix  = "dominion-revoked-v1"
 	LogKeyPrefix   = "dominion-logkey-v1"
@@ -28,11 +28,11 @@ const MaxStatement = 1 << 20
 // maxSignature is the longest ASN.1 signature of ECDSA on P-256 in bytes.
 const maxSignature = 72
 
-// ErrStatement is wrapped by every error about a statement that does not hold.
+// ErrStatement is wrapped by every error about an invalid statement.
 var ErrStatement = errors.New("bad signed statement")
 
-// SignStatement signs body with the root's key under a prefix, and gives an
-// encoded fleetpb.Signed. Only a root may; the error wraps ErrRole.
+// SignStatement signs body with the root's key under a prefix, and returns an encoded fleetpb.Signed. If
+// the authority is not a root, the error wraps ErrRole.
 func SignStatement(root *Authority, prefix string, body []byte) ([]byte, error) {
 	if err := checkRoot(root.Cert); err != nil {
 		return nil, fmt.Errorf("sign %s: %w: %v", prefix, ErrRole, err)
@@ -52,8 +52,8 @@ func SignStatement(root *Authority, prefix string, body []byte) ([]byte, error) 
 	return signed, nil
 }
 
-// OpenStatement checks what SignStatement wrote, and gives the body, which the
-// caller must still decode. Every error wraps ErrStatement.
+// OpenStatement verifies the result of SignStatement and returns the body, which the caller must still
+// decode. Every error wraps ErrStatement.
 func OpenStatement(root *x509.Certificate, prefix string, signed []byte) ([]byte, error) {
 	if len(signed) > MaxStatement {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrStatement, len(signed), MaxStatement)
@@ -83,7 +83,7 @@ func statementSum(prefix string, body []byte) [sha256.Size]byte {
 // LogKey certifies the key that signs an audit log's checkpoints.
 type LogKey struct {
 	LogID     string            // of the store; at most 64 bytes
-	Overlord  string            // whose key it is
+	Overlord  string            // owner of the key
 	PublicKey ed25519.PublicKey // 32 bytes
 	NotAfter  time.Time         // whole milliseconds
 }
@@ -103,7 +103,7 @@ func (k LogKey) check() error {
 	return nil
 }
 
-// SignLogKey lets the root certify a log key.
+// SignLogKey returns the root's statement that certifies a log key.
 func SignLogKey(root *Authority, k LogKey) ([]byte, error) {
 	if err := k.check(); err != nil {
 		return nil, fmt.Errorf("certify log key: %w", err)
@@ -117,8 +117,8 @@ func SignLogKey(root *Authority, k LogKey) ([]byte, error) {
 	return SignStatement(root, LogKeyPrefix, body)
 }
 
-// OpenLogKey checks what SignLogKey wrote. Whether NotAfter has passed is the
-// caller's to judge. Every error wraps ErrStatement.
+// OpenLogKey verifies and decodes the result of SignLogKey. The caller checks NotAfter. Every error wraps
+// ErrStatement.
 func OpenLogKey(root *x509.Certificate, signed []byte) (LogKey, error) {
 	body, err := OpenStatement(root, LogKeyPrefix, signed)
 	if err != nil {
@@ -135,7 +135,7 @@ func OpenLogKey(root *x509.Certificate, signed []byte) (LogKey, error) {
 	return k, nil
 }
 
-// SignRecovery lets the root explain an audit log that was restored.
+// SignRecovery returns the root's statement that an audit log was restored.
 func SignRecovery(root *Authority, r *fleetpb.Recovery) ([]byte, error) {
 	body, err := canonical.Marshal(r)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// ErrUntrusted is wrapped by every error about a chain that is not believed.
+// ErrUntrusted is wrapped by every error about a chain that is not trusted.
 var ErrUntrusted = errors.New("certificate not trusted")
 
 const (
@@ -19,8 +19,7 @@ const (
 	cacheGen = 512 // verified leaves in each of two generations
 )
 
-// Trust believes certificates under one root. Its methods may be called from
-// any goroutine.
+// Trust verifies certificates under one root. It is safe for concurrent use.
 type Trust struct {
 	pin string // of the root's key
 
@@ -36,8 +35,7 @@ type verdict struct {
 	from, until time.Time
 }
 
-// Verified is what is known of a believed chain. Its certificates are shared
-// and must not be changed.
+// Verified describes a trusted chain. Its certificates are shared and must not be changed.
 type Verified struct {
 	Identity Identity
 	Leaf     *x509.Certificate
@@ -45,7 +43,7 @@ type Verified struct {
 	Root     *x509.Certificate
 }
 
-// NewTrust believes what stands under root.
+// NewTrust returns a Trust for the certificates under root.
 func NewTrust(root *x509.Certificate) (*Trust, error) {
 	if err := checkRoot(root); err != nil {
 		return nil, fmt.Errorf("%w: %v", ErrUntrusted, err)
@@ -53,8 +51,8 @@ func NewTrust(root *x509.Certificate) (*Trust, error) {
 	return &Trust{pin: Pin(root), root: root}, nil
 }
 
-// TrustPin believes what stands under the root whose key has this pin. The
-// root itself is learnt from the first chain that holds.
+// TrustPin returns a Trust for the root whose key has this pin. It learns the root certificate from the
+// first valid chain.
 func TrustPin(pin string) (*Trust, error) {
 	if err := CheckPin(pin); err != nil {
 		return nil, err
@@ -72,10 +70,9 @@ func (t *Trust) Root() *x509.Certificate {
 // Pin returns the pin of the root.
 func (t *Trust) Pin() string { return t.pin }
 
-// Learn takes a root that was signed anew: it has the pinned key, and the name of the one
-// that is known, is signed by itself and ends later. It reports whether it did. Whoever
-// shows a chain with such a root teaches it to Verify: only the holder of the key can
-// make one.
+// Learn adopts a renewed root and reports whether it did. The root must have the pinned key and the name
+// of the known root, be self-signed, and end later. Verify learns such a root from any chain, because only
+// the holder of the key can make one.
 func (t *Trust) Learn(root *x509.Certificate) bool {
 	if !t.newer(root) || checkRoot(root) != nil {
 		return false
@@ -86,19 +83,19 @@ func (t *Trust) Learn(root *x509.Certificate) bool {
 		return false
 	}
 	t.root = root
-	t.young, t.old = nil, nil // their dates are those of the root before
+	t.young, t.old = nil, nil // cached chains have the dates of the previous root
 	return true
 }
 
-// newer reports whether a certificate says that it is a later one of the known root.
+// newer reports whether a certificate claims to be a renewal of the known root.
 func (t *Trust) newer(cert *x509.Certificate) bool {
 	known := t.Root()
 	return known != nil && cert.NotAfter.After(known.NotAfter) && bytes.Equal(cert.RawSubject, known.RawSubject) &&
 		bytes.Equal(cert.RawIssuer, known.RawSubject) && Pin(cert) == t.pin
 }
 
-// VerifyRaw is Verify for a chain in DER. A leaf that was verified lately costs
-// one hash, and a root that is not learnt then is learnt from the next leaf.
+// VerifyRaw is Verify for a chain in DER. A cached leaf costs one hash. It teaches no renewed root; the
+// next uncached leaf does.
 func (t *Trust) VerifyRaw(raw [][]byte, now time.Time) (Verified, error) {
 	if len(raw) == 0 || len(raw) > maxChain {
 		return Verified{}, fmt.Errorf("%w: a chain of %d certificates", ErrUntrusted, len(raw))
@@ -116,17 +113,16 @@ func (t *Trust) VerifyRaw(raw [][]byte, now time.Time) (Verified, error) {
 	return t.verify(certs, now)
 }
 
-// Verify believes a chain (leaf first) when
+// Verify trusts a chain (leaf first) when
 //
 //   - the leaf has exactly one URI SAN, which is an identity,
 //   - an operator's or overlord's leaf is signed by the root itself,
 //   - a minion's leaf is signed by an issuing CA, the second certificate, that
 //     the root signed and constrained to minions,
-//   - all of them are valid at now. With the zero time dates are ignored, and
-//     nothing else is.
+//   - all of them are valid at now. If now is zero, only this check is skipped.
 //
-// The root may end the chain and needs to only while this Trust knows no more
-// than its pin. Revocation is the caller's to check. Errors wrap ErrUntrusted.
+// The chain may end with the root, and must while this Trust knows only the pin. The caller checks
+// revocation. Errors wrap ErrUntrusted.
 func (t *Trust) Verify(certs []*x509.Certificate, now time.Time) (Verified, error) {
 	if len(certs) == 0 || len(certs) > maxChain {
 		return Verified{}, fmt.Errorf("%w: a chain of %d certificates", ErrUntrusted, len(certs))
@@ -164,7 +160,7 @@ func (t *Trust) splitRoot(certs []*x509.Certificate) (*x509.Certificate, []*x509
 	selfIssued := bytes.Equal(last.RawIssuer, last.RawSubject)
 	if len(certs) > 1 && selfIssued && Pin(last) == t.pin {
 		if root == nil {
-			// The pin covers the key alone; the rest of the root is believed because it signed it.
+			// The pin covers only the key. The self-signature vouches for the rest of the root.
 			if err := checkRoot(last); err != nil {
 				return nil, nil, err
 			}
@@ -178,7 +174,7 @@ func (t *Trust) splitRoot(certs []*x509.Certificate) (*x509.Certificate, []*x509
 	return root, certs, nil
 }
 
-// verifyUnder checks a chain without its root, but for dates.
+// verifyUnder checks a chain that does not include its root. It ignores dates.
 func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, error) {
 	leaf := certs[0]
 	id, err := IdentityOf(leaf)
@@ -205,8 +201,8 @@ func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, er
 		opts.Intermediates = x509.NewCertPool()
 	}
 	v.from, v.until = validity(chain)
-	// An authority may be an older or a newer one of its key than that which signed, so
-	// its dates are left to at.
+	// A CA certificate may be older or newer than the one of the same key that signed the leaf, so
+	// verdict.at checks its dates.
 	opts.CurrentTime = leaf.NotBefore
 	if v.Issuer != root {
 		opts.Intermediates.AddCert(undated(v.Issuer, opts.CurrentTime))
@@ -224,7 +220,7 @@ func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, er
 	return verdict{}, fmt.Errorf("%s has a chain of another depth", id)
 }
 
-// undated returns a certificate that is valid at one moment, whatever its dates are.
+// undated returns a copy of cert that is valid at the given time, whatever its dates are.
 func undated(cert *x509.Certificate, at time.Time) *x509.Certificate {
 	c := *cert
 	c.NotBefore, c.NotAfter = at, at
@@ -256,8 +252,8 @@ func (v verdict) at(now time.Time) (Verified, error) {
 
 func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// cached returns what is known of a chain. That of a minion's leaf holds for one certificate of
-// its issuing CA: another one of the same key has other dates.
+// cached looks a chain up in the cache. A minion's entry is valid for only one certificate of its issuing
+// CA, because another certificate of the same key has other dates.
 func (t *Trust) cached(chain [][]byte) (verdict, bool) {
 	key := sha256.Sum256(chain[0])
 	t.mu.Lock()
@@ -274,7 +270,7 @@ func (t *Trust) cached(chain [][]byte) (verdict, bool) {
 	return v, ok
 }
 
-// keep remembers a verified chain, and the root if it was not known.
+// keep caches a verified chain, and adopts its root if none is known.
 func (t *Trust) keep(v verdict) {
 	key := sha256.Sum256(v.Leaf.Raw)
 	t.mu.Lock()
@@ -288,7 +284,7 @@ func (t *Trust) keep(v verdict) {
 	t.put(key, v)
 }
 
-// put needs the lock. What was not asked for during a whole generation goes.
+// put caches v. Entries that go unused for a whole generation are dropped. The caller holds t.mu.
 func (t *Trust) put(key [sha256.Size]byte, v verdict) {
 	if len(t.young) >= cacheGen {
 		t.young, t.old = nil, t.young
@@ -324,7 +320,7 @@ func (t *Trust) verifyOverlord(cs tls.ConnectionState, name string, now time.Tim
 	return v, nil
 }
 
-// describe names a certificate that is not believed, for an error.
+// describe names an untrusted certificate for an error message.
 func describe(cert *x509.Certificate) string {
 	if id, err := IdentityOf(cert); err == nil {
 		return id.String()

@@ -1,15 +1,15 @@
 package policy
 
-// Action is one row of the table of rights in docs/security.md: an administrative action, and
-// the rights of everything that it brings about.
+// Action is one row of the table of rights in docs/security.md: an administrative action, and the rights
+// that all its effects require.
 type Action struct {
 	Name string   // in policies and on the audit log
-	When string   // the case that the row is about; empty: any
+	When string   // the case that the row covers; empty: any
 	Also []string // rights that it needs beside Name
-	Can  string   // what it can bring about
+	Can  string   // its possible effects
 }
 
-// Rights returns all that the action needs.
+// Rights returns all rights that the action needs.
 func (a Action) Rights() []string { return append([]string{a.Name}, a.Also...) }
 
 // The administrative actions.

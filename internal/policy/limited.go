@@ -2,9 +2,9 @@ package policy
 
 import "strings"
 
-// An operator whose name ends in ".only.MODULE.METHOD" may call that method and nothing else,
-// whatever a policy allows. As a part of the name, the limit is in the certificate: it outlives
-// renewals, and each overlord and machine enforces it.
+// limitMark marks a limited operator. One whose name ends in ".only.MODULE.METHOD" may call only that
+// method, whatever a policy allows. The name is in the certificate, so the limit survives renewals, and
+// each overlord and machine enforces it.
 const limitMark = ".only."
 
 // LimitedName returns the name of an operator who is limited to a method.

@@ -23,12 +23,11 @@ const (
 	othersWrite = 0o022
 )
 
-// ErrPolicy is wrapped by every error about what a policy file holds.
+// ErrPolicy is wrapped by every error about the content of a policy file.
 var ErrPolicy = errors.New("bad policy")
 
-// Load reads a policy file. Without a file the policy is nil, which allows
-// everything: see Policy. A link to nothing is not without a file, and what others
-// than root and this user may change is no policy.
+// Load reads a policy file. If there is no file it returns nil, which allows everything: see Policy. A
+// dangling symlink is an error, and so is a file that anyone but root and this user may change.
 func Load(path string) (*Policy, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for its writer
 	if errors.Is(err, fs.ErrNotExist) {
@@ -55,7 +54,7 @@ func Load(path string) (*Policy, error) {
 	return p, nil
 }
 
-// checkOwn refuses a file that somebody may change who is neither root nor us.
+// checkOwn refuses a file that anyone but root and this user may change.
 func checkOwn(f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
@@ -73,10 +72,8 @@ func checkOwn(f *os.File) error {
 	return nil
 }
 
-// Parse reads the text of a policy file, at most MaxFile bytes and MaxLines
-// lines of policy. A text that holds nothing is a policy that denies
-// everything. Every error wraps ErrPolicy and names the line of the file and
-// the key.
+// Parse reads the text of a policy file, at most MaxFile bytes and MaxLines lines of policy. An empty text
+// denies everything. Every error wraps ErrPolicy and names the line of the file and the key.
 func Parse(text []byte) (*Policy, error) {
 	if len(text) > MaxFile {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrPolicy, len(text), MaxFile)
@@ -172,8 +169,8 @@ func (l *line) set(name string, key, value *yaml.Node) error {
 	return nil
 }
 
-// ownGroups refuses groups of programs: who may do what does not hang on what a
-// program answers, or on whether it does.
+// ownGroups refuses groups of programs. Permissions must not depend on a program's answer, or on whether
+// it answers.
 func ownGroups(e *target.Expr) error {
 	for _, g := range e.Groups() {
 		if _, _, is := target.Source(g); is {
@@ -186,7 +183,7 @@ func ownGroups(e *target.Expr) error {
 // parseMethods keeps the alternatives apart: see guarded.
 func parseMethods(text string) ([]method, error) {
 	if _, err := target.Glob(text); err != nil {
-		return nil, err // for its positions in the whole text
+		return nil, err // the error has positions in the whole text
 	}
 	var out []method
 	for _, part := range alternatives(text) {
@@ -199,7 +196,7 @@ func parseMethods(text string) ([]method, error) {
 	return out, nil
 }
 
-// alternatives splits at the commas that stand outside brackets.
+// alternatives splits text at the commas outside brackets.
 func alternatives(text string) []string {
 	var out []string
 	from, inside := 0, false
@@ -217,8 +214,7 @@ func alternatives(text string) []string {
 	return append(out, text[from:])
 }
 
-// scalar returns a text; YAML's other scalars (yes, 1, ~) and references to
-// other places of the file are refused.
+// scalar returns a YAML string. It refuses other scalars (yes, 1, ~) and aliases.
 func scalar(n *yaml.Node) (string, error) {
 	if n.Kind != yaml.ScalarNode || n.ShortTag() != "!!str" {
 		return "", wrong(n, fmt.Sprintf("wants a text; put %.60q in quotes if it is meant as one", n.Value))

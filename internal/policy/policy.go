@@ -1,12 +1,12 @@
 // Package policy decides which operator may call which method on which
-// machine. A policy is a YAML list of lines that allow; what no line allows
+// machine. A policy is a YAML list of allow lines. A call that no line allows
 // is denied:
 //
 //   - {operators: "alice", methods: "*", targets: "*"}
 //   - {operators: "web-*", methods: "service.*,test.*", targets: "web*!web-db1"}
 //   - {operators: "bob", methods: "cert.*,token.create", targets: "*"}
 //
-// Each line has exactly three keys, all texts:
+// Each line has exactly three keys, all strings:
 //
 //	operators  patterns of operator names (target.Glob), separated by commas
 //	methods    patterns of whole method names, likewise
@@ -14,8 +14,8 @@
 //
 // Administrative actions ("cert.sign", "groups.set") concern the fleet and no
 // machine: a line allows them only when its targets are exactly "*". Methods
-// of operator, overlord, cert and token decide who else gets in: a line allows them
-// only by a pattern that begins with that word, so that "*" does not.
+// of operator, overlord, cert and token admit others to the fleet. A line allows them
+// only by a pattern that begins with that word, so "*" does not.
 //
 // A line whose targets name a group (@web) applies only where groups are
 // known, at the overlord (WithGroups). A minion does not know them, and there
@@ -29,20 +29,18 @@ import (
 	"dominion/target"
 )
 
-// guarded are the beginnings, whole words, of the methods that a pattern must
-// name.
+// guarded lists method prefixes, as whole words, that a pattern must spell out to match.
 var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overlord", "token"}
 
-// Policy is a checked policy file. A nil *Policy is that of a machine without
-// a file and allows everything. It does not change after it was made and may
-// be used by any number of goroutines.
+// Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
+// is immutable and safe for concurrent use.
 type Policy struct {
 	lines []line
 	group func(name string) (members []string, ok bool) // nil: groups are not known
 	live  func(name string) *target.Expr                // nil: no group is live
 }
 
-// line allows.
+// line is one allow rule.
 type line struct {
 	number    int    // in the file
 	who       string // operators, as written
@@ -58,9 +56,8 @@ type method struct {
 	pattern target.Pattern
 }
 
-// WithGroups returns the same policy where groups are known. The function gives
-// a group's members, and whether there is such a group; it must not block for
-// long and may be called by several goroutines at once.
+// WithGroups returns a copy of the policy that can resolve groups. The function returns a group's members,
+// and whether the group exists. It must not block for long, and must be safe for concurrent use.
 func (p *Policy) WithGroups(group func(name string) (members []string, ok bool)) *Policy {
 	if p == nil {
 		return nil
@@ -91,8 +88,8 @@ func (p *Policy) Somewhere(operator, method string) bool {
 	return p == nil || slices.ContainsFunc(p.lines, func(l line) bool { return l.covers(operator, method) })
 }
 
-// AllowAll returns those of machines on which operator may not call a method,
-// in their order; nil: none. Machines are valid names in lower case.
+// AllowAll returns, in order, the machines on which operator may not call a method, or nil. The machines
+// must be valid names in lower case.
 func (p *Policy) AllowAll(operator, method string, machines []string) (denied []string) {
 	if !withinLimit(operator, method) {
 		return machines
@@ -121,8 +118,7 @@ func (p *Policy) AllowAll(operator, method string, machines []string) (denied []
 	return denied
 }
 
-// among returns those of machines that e names; none when it names a group that
-// is not known, whatever else it names.
+// among returns the machines that e names. It returns none if e names any unknown group.
 func (p *Policy) among(e *target.Expr, machines []string) []string {
 	if len(machines) == 1 && !e.UsesGroups() {
 		if e.Matches(machines[0]) {
@@ -158,7 +154,7 @@ func (p *Policy) WithLiveGroups(live func(name string) *target.Expr) *Policy {
 	return &Policy{lines: p.lines, group: p.group, live: live}
 }
 
-// groupsAmong returns the groups, of which the live ones have only these machines.
+// groupsAmong returns a group resolver that matches live groups against only these machines.
 func (p *Policy) groupsAmong(machines []string) func(string) ([]string, bool) {
 	if p.live == nil {
 		return p.group

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Power is the most that a built-in method can bring about on a machine, for a caller who means harm.
+// Power is the worst that a malicious caller can do to a machine with a built-in method.
 type Power string
 
-// The powers, the gravest first.
+// The powers, the most dangerous first.
 const (
 	Root    Power = "become root"
 	Secrets Power = "read any file"
@@ -50,7 +50,7 @@ func PowerOf(method string, onlyReads bool) Power {
 	return Root
 }
 
-// Grant is what one line of a policy allows of some methods and machines.
+// Grant lists the methods and machines that one line of a policy allows.
 type Grant struct {
 	Line      int    // in the file
 	Operators string // as written
@@ -58,8 +58,8 @@ type Grant struct {
 	Machines  []string
 }
 
-// Grants returns the lines that allow one of the methods on one of the machines. If groups are not
-// known, or the line's operators may change them, each machine may be in them or not.
+// Grants returns the lines that allow one of the methods on one of the machines. If groups are not known,
+// or the line's operators may change them, it assumes that any machine may or may not be a member.
 func (p *Policy) Grants(methods, machines []string) (out []Grant) {
 	if p == nil {
 		return nil

@@ -7,13 +7,11 @@ import (
 	"dominion/call"
 )
 
-// maxAcks is how many jobs wait to be acknowledged before they no longer wait
-// for the heartbeat.
+// maxAcks is the number of queued acknowledgements that are sent without waiting for the heartbeat.
 const maxAcks = 1000
 
-// Acknowledge tells the peer, sooner or later, that the results of a job are
-// stored: with the next heartbeat, in one write, or with many others. Nobody
-// waits for it: a peer that is not told asks again in its next session.
+// Acknowledge queues an ACK that the results of a job are stored. The queue is sent in one write with the
+// next heartbeat, or when it is full. A peer that misses the ACK asks again in its next session.
 func (s *Session) Acknowledge(job call.JobID) {
 	s.mu.Lock()
 	if s.usable() != nil {
@@ -31,7 +29,7 @@ func (s *Session) Acknowledge(job call.JobID) {
 	}
 }
 
-// ping sends the heartbeat's PING, and with it what waits to be acknowledged.
+// ping sends the heartbeat's PING together with the queued acknowledgements.
 func (s *Session) ping() {
 	s.mu.Lock()
 	acks := s.acks

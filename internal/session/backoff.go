@@ -6,15 +6,14 @@ import (
 	"time"
 )
 
-// Backoff spreads the attempts to connect again, so that the minions of a
-// restarted overlord are no herd. Each wait is uniform from 0 to a limit that
-// grows with the time since the first: 2 s until 2 s have passed, then 4 s until
-// 6 s, 8 s until 14 s, 16 s until 30 s, and 30 s. So whoever draws a few short
-// waits is not sent away for long: after an absence of D nobody stays away for
-// more than about D + 4 s. The zero value is ready; it is used by one goroutine.
+// Backoff spreads reconnection attempts, so that the minions of a restarted overlord do not all return at
+// once. Each wait is uniform from 0 to a limit that grows with the time since the first wait: 2 s until 2
+// s have passed, then 4 s until 6 s, 8 s until 14 s, 16 s until 30 s, and 30 s. A few short waits
+// therefore do not raise the limit: after an outage of D, every minion is back within about D + 4 s. The
+// zero value is ready to use. It is not safe for concurrent use.
 type Backoff struct {
-	Rand  *rand.Rand // nil: the runtime's
-	began time.Time  // of the first wait; zero: there was none
+	Rand  *rand.Rand // nil: the global generator
+	began time.Time  // start of the first wait; zero: none yet
 }
 
 // Next returns the wait before the next attempt.
@@ -34,11 +33,11 @@ func (b *Backoff) Next() time.Duration {
 	return time.Duration(rand.Int64N(int64(limit)))
 }
 
-// Reset begins anew; call it once a session passed HELLO.
+// Reset restores the shortest wait. Call it once a session has passed HELLO.
 func (b *Backoff) Reset() { b.began = time.Time{} }
 
-// Wait sleeps for Next, or for at least as long as the peer's GOAWAY asked, and
-// returns early with the cause when ctx ends.
+// Wait sleeps for Next plus atLeast, the delay that the peer's GOAWAY asked for. If ctx ends first, it
+// returns the cause.
 func (b *Backoff) Wait(ctx context.Context, atLeast time.Duration) error {
 	t := time.NewTimer(atLeast + b.Next())
 	defer t.Stop()

@@ -1,29 +1,26 @@
 package session
 
-// MethodBlob asks an overlord for the bytes of a file, by their digest: BlobArgs,
-// minion's side to overlord. It is answered with a stream of the call's that is named
-// BlobStream, and then without output. See Session.Pull.
+// MethodBlob asks an overlord for the bytes of a file by digest. The minion's side sends BlobArgs. The
+// answer is a stream named BlobStream, then a result without output. See Session.Pull.
 const MethodBlob = "session.blob"
 
 // BlobStream is the name of that stream.
 const BlobStream = "blob"
 
-// BlobArgs names the bytes that are wanted: all from an offset on.
+// BlobArgs names a file and the offset from which to send it.
 type BlobArgs struct {
 	Digest string `json:"digest"`           // "sha256:…"
 	Offset int64  `json:"offset,omitempty"` // bytes
-	// Job is the order that names the digest; empty for a file of
-	// MethodProvisionFile.
+	// Job is the order that names the digest; empty for a file from MethodProvisionFile.
 	Job string `json:"job,omitempty"` // call.JobID.String
 }
 
-// MethodProvisionFile asks the overlord above for a file that nodes may have, by its
-// path: ProvisionFileArgs, sub-overlord to its parent, answered by
-// ProvisionFileResult, or call.NotFound. For some time afterwards MethodBlob
-// gives its bytes.
+// MethodProvisionFile asks the parent overlord, by path, for a file that is served to nodes. A
+// sub-overlord sends ProvisionFileArgs and gets ProvisionFileResult or call.NotFound. For some time
+// afterwards it can fetch the bytes with MethodBlob.
 const MethodProvisionFile = "session.provisionfile"
 
-// MaxProvisionPath is the length of such a path in bytes.
+// MaxProvisionPath is the maximum length of such a path in bytes.
 const MaxProvisionPath = 4096
 
 // ProvisionFileArgs asks for a file below the directory of files.

@@ -10,16 +10,16 @@ import (
 	"dominion/api/fleetpb"
 )
 
-// Limits of what a CALL costs beside the bytes that its receiver counts.
+// Limits on the memory that a CALL holds beyond the bytes that its receiver counts.
 const (
-	maxProof = 64      // nodes: a slice for each empty one is twelve times what it takes in the frame
-	maxExtra = 4 << 10 // bytes of a body that a call may hold without a use for them
+	maxProof = 64      // proof nodes; the slice of an empty one takes twelve times its size in the frame
+	maxExtra = 4 << 10 // unused bytes of a body that a call may keep alive
 )
 
-// decodeCall reads the body of a CALL as proto.Unmarshal would, with a sixth of its
-// allocations: a machine decodes one for every order. What it gives aliases body,
-// unless most of that is of no use: a call may wait for long, and its receiver counts
-// what is in it, not what a peer put beside it. The error wraps ErrProtocol.
+// decodeCall decodes the body of a CALL like proto.Unmarshal, with a sixth of the allocations: a machine
+// decodes one for every order. The result aliases body unless most of body is unused. A call may wait for
+// a long time, and its receiver counts only its fields, not any padding that the peer added. The error
+// wraps ErrProtocol.
 func decodeCall(body []byte) (*fleetpb.Call, error) {
 	c := new(fleetpb.Call)
 	for rest := body; len(rest) > 0; {
@@ -51,7 +51,7 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 			}
 			rest = rest[n:]
 			callNumber(c, num, v)
-		default: // of a field that we do not know
+		default: // an unknown field
 			n := protowire.ConsumeFieldValue(num, t, rest)
 			if n < 0 {
 				return nil, badCall(n)
@@ -63,8 +63,7 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 	return c, nil
 }
 
-// release copies what a call aliases when that is the smaller part of a body of size
-// bytes.
+// release copies the fields of c if they use only the smaller part of a body of size bytes.
 func release(c *fleetpb.Call, size int) {
 	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment}
 	used := 0
@@ -89,7 +88,7 @@ func badCall(n int) error {
 	return fmt.Errorf("%w: %s: %v", ErrProtocol, TypeCall, protowire.ParseError(n))
 }
 
-// callBytes sets a field; false when it does not hold.
+// callBytes sets a length-delimited field and reports whether the value is valid.
 func callBytes(c *fleetpb.Call, num protowire.Number, b []byte) bool {
 	switch num {
 	case 1:
@@ -111,7 +110,7 @@ func callBytes(c *fleetpb.Call, num protowire.Number, b []byte) bool {
 		c.Comment = b
 	case 9:
 		if c.Proof == nil {
-			c.Proof = make([][]byte, 0, 16) // of 65,536 machines
+			c.Proof = make([][]byte, 0, 16) // enough for 65,536 machines
 		}
 		c.Proof = append(c.Proof, b)
 	}

@@ -20,18 +20,17 @@ const (
 	resultStream = "result"
 	// MaxCallOutput is the largest output that Call accepts, in bytes.
 	MaxCallOutput = 4 << 20
-	ownCalls      = 1 << 63 // set in the ids that Call gives itself
+	ownCalls      = 1 << 63 // set in the ids that the session chooses itself
 )
 
-// Start sends a CALL whose body, an encoded fleetpb.Call, is given in parts: they
-// are sent one after the other, and as protobuf messages may be concatenated, what
-// many peers share is encoded once and followed by what is each one's own. The parts
-// are not kept. It never blocks on a slow peer. id is the caller's, may be the same
-// on many sessions, and is not used again on one; at most 1<<63-1, not zero.
+// Start sends a CALL whose body, an encoded fleetpb.Call, is the concatenation of parts. Protobuf messages
+// may be concatenated, so a part that many peers share needs to be encoded only once. Start does not keep
+// the parts and never blocks on a slow peer. The caller chooses id, from 1 to 1<<63-1. Many sessions may
+// use the same id, but each only once.
 //
-// With an error the peer has not heard of the call and w is not called: code
-// NoSession (no session any more), Busy (too many calls unanswered), Invalid (id or
-// size). If the error is nil, w is always called, even when the session breaks during the write.
+// After an error the peer has not heard of the call, and w is not called. The code is NoSession (the
+// session is over), Busy (too many unanswered calls) or Invalid (id or size). If the error is nil, w is
+// always called, even when the session breaks during the write.
 func (s *Session) Start(id uint64, w Waiter, parts ...[]byte) error {
 	if id&ownCalls != 0 {
 		return call.Errorf(call.Invalid, "call id %d is reserved", id)
@@ -39,7 +38,7 @@ func (s *Session) Start(id uint64, w Waiter, parts ...[]byte) error {
 	return s.start(TypeCall, id, w, parts...)
 }
 
-// StartPing is Start for a PING: a PONG is its result, without a body.
+// StartPing is Start for a PING. The result is the PONG, without a body.
 func (s *Session) StartPing(id uint64, w Waiter) error { return s.start(TypePing, id, w) }
 
 func (s *Session) start(t Type, id uint64, w Waiter, parts ...[]byte) error {
@@ -52,7 +51,7 @@ func (s *Session) start(t Type, id uint64, w Waiter, parts ...[]byte) error {
 	if err := s.write(t, id, parts...); errors.Is(err, errTooLarge) && s.Forget(id) {
 		return call.Errorf(call.Invalid, "%v", err)
 	}
-	return nil // with another error the session is over, and w is told so
+	return nil // any other error ends the session, and w.Lost reports it
 }
 
 func (s *Session) wait(id uint64, w waiting) error {
@@ -74,8 +73,8 @@ func (s *Session) wait(id uint64, w waiting) error {
 	return nil
 }
 
-// Forget drops interest in call id: its Waiter is not called any more, and a late
-// answer is dropped. It says whether the Waiter was still to be called.
+// Forget abandons call id: its Waiter is not called, and a late answer is dropped. It reports whether the
+// call was still pending.
 func (s *Session) Forget(id uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -99,10 +98,9 @@ func (s *Session) Ack(id uint64, a *fleetpb.Ack) error {
 	return s.write(TypeAck, id, b)
 }
 
-// Reply answers the peer's call id, once. Its detail is cut to 4 KiB. Output of
-// more than 256 KiB goes as a stream before the RESULT, and Reply blocks until the
-// peer has taken it, so it must not run on the session's reader then. If the peer
-// closes the stream, success becomes Failed, with a detail that says so.
+// Reply answers the peer's call id, once. The detail is cut to 4 KiB. Output of more than 256 KiB is sent
+// as a stream before the RESULT. Reply then blocks until the peer has taken it, so it must not run on the
+// session's reader. If the peer closes the stream, success becomes Failed, with a detail that says so.
 func (s *Session) Reply(id uint64, r *fleetpb.Result) error {
 	s.mu.Lock()
 	_, ok := s.inbound[id]
@@ -144,10 +142,9 @@ func (s *Session) sendOutput(id uint64, output []byte) (stream uint64, err error
 	return st.ID(), st.Close()
 }
 
-// Call makes one call and waits for its answer; for the session's own methods,
-// which need no order. The time that ctx leaves travels along; when ctx ends the peer
-// gets CANCEL. A failure of the method is a *call.Error with the peer's code; the
-// output is at most MaxCallOutput bytes.
+// Call calls one of the session's own methods, which need no order, and waits for the answer. The peer
+// gets the timeout of ctx with the call, and CANCEL when ctx ends. A failure of the method is a
+// *call.Error with the peer's code. The output is at most MaxCallOutput bytes.
 func (s *Session) Call(ctx context.Context, method string, args []byte) ([]byte, error) {
 	c := &fleetpb.Call{Method: method, Args: args}
 	if d, ok := ctx.Deadline(); ok {
@@ -165,7 +162,6 @@ func (s *Session) Call(ctx context.Context, method string, args []byte) ([]byte,
 	return w.wait(ctx, s, id)
 }
 
-// ownID returns the id of a call of the session's own.
 func (s *Session) ownID() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +172,7 @@ func (s *Session) ownID() uint64 {
 // callWaiter is the Waiter of Call.
 type callWaiter struct {
 	answers
-	output chan *Stream // holds one
+	output chan *Stream // capacity 1
 
 	mu   sync.Mutex
 	gone bool // nobody reads output any more
@@ -187,7 +183,7 @@ type answer struct {
 	err    error
 }
 
-// answers is the part of a Waiter that takes the one answer. It holds one.
+// answers is the part of a Waiter that receives the single answer. Its capacity is 1.
 type answers chan answer
 
 // Result implements Waiter.
@@ -202,8 +198,7 @@ func (c answers) Result(s *Session, _ uint64, body []byte) {
 // Lost implements Waiter.
 func (c answers) Lost(_ *Session, _ uint64, err error) { c <- answer{nil, err} }
 
-// open takes the stream with a large output; on the reader's goroutine. A second
-// one, or one that is too late, is not accepted.
+// open accepts the stream of a large output, but not a second or late one. It runs on the reader.
 func (w *callWaiter) open(st *Stream) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -246,7 +241,7 @@ func (w *callWaiter) wait(ctx context.Context, s *Session, id uint64) ([]byte, e
 	}
 }
 
-// leave refuses streams from now on.
+// leave closes an unread stream and refuses later ones.
 func (w *callWaiter) leave() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -258,7 +253,7 @@ func (w *callWaiter) leave() {
 	}
 }
 
-// output is what came in a stream of its own.
+// output is a call's output that arrived as a stream.
 type output struct {
 	stream *Stream
 	bytes  []byte
@@ -270,7 +265,7 @@ func (o *output) read(ctx context.Context, st *Stream) {
 	stop := context.AfterFunc(ctx, func() { st.CloseWithReason(notWaiting) })
 	defer stop()
 	o.bytes, o.err = io.ReadAll(io.LimitReader(st, MaxCallOutput+1))
-	st.CloseWithReason("the output is too large") // nothing, if it was read to its end
+	st.CloseWithReason("the output is too large") // no effect if it was read to its end
 }
 
 func (o *output) finish(ctx context.Context, s *Session, a answer) ([]byte, error) {

@@ -9,28 +9,27 @@ import (
 	"time"
 )
 
-// ErrDead ends a session whose peer was not heard of for too long.
+// ErrDead ends a session whose peer has been silent for too long.
 var ErrDead = errors.New("nothing came from the peer for too long")
 
-// The heartbeat's times.
+// Default times of the heartbeat.
 const (
 	PingEvery = 15 * time.Second
 	DeadAfter = 45 * time.Second
 )
 
-// Clock sends the heartbeats of all sessions of a process from one goroutine:
-// a PING each interval, the first after a random part of it, so that the sessions
-// of a restarted overlord do not ping together. A session from which no frame came
-// for the dead time is ended.
+// Clock sends the heartbeats of all sessions of a process from one goroutine. Each session sends a PING
+// per interval. The first comes after a random delay, so that the sessions of a restarted overlord do not
+// ping together. A session that receives no frame for the dead time is ended.
 type Clock struct {
 	interval, dead time.Duration
 
 	mu   sync.Mutex
-	heap []*beat // the next one due first
+	heap []*beat // ordered by due time
 	wake chan struct{}
 }
 
-// beat is a session's place in the clock; a part of the session.
+// beat is a session's entry in the clock.
 type beat struct {
 	s     *Session
 	due   time.Time
@@ -74,9 +73,8 @@ func (c *Clock) Run(ctx context.Context) error {
 	}
 }
 
-// visit pings a session, or ends it. How late the visit is does not count as silence of
-// the peer: this process, or its whole machine, stood still, and what came meanwhile is not
-// read yet.
+// visit pings a session, or ends it. If the visit is late, the delay does not count as the peer's silence:
+// this process or its machine was suspended and has not yet read the frames that arrived.
 func (c *Clock) visit(b *beat) {
 	now := time.Now()
 	silent := now.Sub(b.s.LastHeard()) - max(0, now.Sub(b.due))
@@ -124,7 +122,7 @@ func (c *Clock) remove(b *beat) {
 	}
 }
 
-// pop takes the first beat that is due.
+// pop removes and returns the first beat that is due, or nil.
 func (c *Clock) pop(now time.Time) *beat {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -136,8 +134,8 @@ func (c *Clock) pop(now time.Time) *beat {
 	return b
 }
 
-// push, drop, up and down are a binary heap; c.mu is held. (container/heap would
-// allocate for every element that passes through its interface.)
+// push, drop, up and down implement a binary heap. The caller holds c.mu. (container/heap would allocate
+// for every element that passes through its interface.)
 func (c *Clock) push(b *beat) {
 	c.heap = append(c.heap, b)
 	b.index = len(c.heap)

@@ -2,6 +2,5 @@
 
 package session
 
-// copies is how often a frame is written: always once, but in the build for
-// fault tests (see faults.go).
+// copies returns how often a frame is written: once, except in fault tests (see faults.go).
 func copies(Type) int { return 1 }

@@ -14,18 +14,18 @@
 //	type     no  id      body           at most   sent by
 //	HELLO    1   0       Hello          1 MiB     both, once; the minion's side first
 //	CALL     2   call    Call           1 MiB     both
-//	RESULT   3   call    Result         264 KiB   who got the CALL
+//	RESULT   3   call    Result         264 KiB   the receiver of CALL
 //	ACK      4   call    Ack            64 KiB    both
 //	OPEN     5   stream  Open           1 KiB     both; the sender of the data
-//	DATA     6   stream  bytes, not 0   32 KiB    who sent OPEN
-//	CREDIT   7   stream  Credit         16 B      who got OPEN
+//	DATA     6   stream  bytes, not 0   32 KiB    the sender of OPEN
+//	CREDIT   7   stream  Credit         16 B      the receiver of OPEN
 //	CLOSE    8   stream  Close          1 KiB     both
-//	CANCEL   9   call    Cancel         1 KiB     who sent the CALL
+//	CANCEL   9   call    Cancel         1 KiB     the sender of CALL
 //	PING     10  any     anything       64 B      both
-//	PONG     11  as PING as PING        64 B      who got the PING
+//	PONG     11  as PING as PING        64 B      the receiver of PING
 //	GOAWAY   12  0       Goaway         1 KiB     both
 //	         128 to 255  anything       64 KiB    nobody yet; read and dropped
 //
 // docs/protocol/session.md adds the exchange, limits and versions; DESIGN.md
-// beside this file says how the package keeps them.
+// beside this file says how the package implements them.
 package session

@@ -10,18 +10,17 @@ import (
 	"sync"
 )
 
-// What the build for fault tests reads from its environment: a seed, and the
-// parts, from 0 to 1, of RESULT and ACK frames that are not sent, and that are
-// sent twice.
+// Environment variables of the build for fault tests: a seed, and the fractions (0 to 1) of RESULT and ACK
+// frames that are dropped and that are sent twice.
 const (
 	faultSeed   = "DOMINION_FAULTS_SEED"
 	faultDrop   = "DOMINION_FAULTS_DROP"
 	faultDouble = "DOMINION_FAULTS_DOUBLE"
 )
 
-// copies is how often a frame is written: answers and acknowledgements get
-// lost, or come twice. TLS over TCP never does that; what must hold when a
-// connection breaks at any moment must hold then too.
+// copies returns how often a frame is written, so that answers and acknowledgements get lost or arrive
+// twice. TLS over TCP never does that, but code that survives a connection that breaks at any moment must
+// survive this too.
 func copies(t Type) int {
 	if t != TypeResult && t != TypeAck {
 		return 1
@@ -32,7 +31,7 @@ func copies(t Type) int {
 var theFaults = sync.OnceValue(func() *faults {
 	f, err := newFaults(os.Getenv)
 	if err != nil {
-		panic(err) // whoever tests faults wants to know that there are none
+		panic(err) // a fault test must not run silently without faults
 	}
 	return f
 })
@@ -67,7 +66,7 @@ func newFaults(getenv func(string) string) (*faults, error) {
 			return nil, fmt.Errorf("%s: %w", faultSeed, err)
 		}
 	}
-	f.rand = rand.New(rand.NewPCG(seed, seed)) // it is to be repeated, not to be secret
+	f.rand = rand.New(rand.NewPCG(seed, seed)) // must be reproducible, not secret
 	return f, nil
 }
 

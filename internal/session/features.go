@@ -13,10 +13,10 @@ func (s *Session) PeerHas(feature string) bool {
 	return slices.Contains(s.hello.GetFeatures(), feature)
 }
 
-// MethodRules gives a machine all rules that the overlord keeps for it: a list of rules.Signed.
+// MethodRules sends a machine all rules that the overlord keeps for it, as a list of rules.Signed.
 const MethodRules = "session.rules"
 
-// MethodLate asks a sub-overlord for the results of machines that its parent gave up.
+// MethodLate asks a sub-overlord for the results of machines that its parent stopped waiting for.
 const MethodLate = "session.late"
 
 // LateArgs are the arguments of MethodLate.
@@ -25,5 +25,5 @@ type LateArgs struct {
 	Machines string `json:"machines"` // folded
 }
 
-// LateResult is the answer of MethodLate, by machine. The parent asks again for what did not fit.
+// LateResult answers MethodLate, by machine. The parent asks again for results that did not fit.
 type LateResult map[string]JobResult

@@ -33,7 +33,7 @@ const (
 	FirstSkipped Type = 0x80
 )
 
-// Limits of the wire, in bytes unless said. Source: docs/protocol/session.md.
+// Limits of the wire format, in bytes. Source: docs/protocol/session.md.
 const (
 	HeaderSize = 13        // u32 length, u8 type, u64 id
 	MaxBody    = 1 << 20   // body of HELLO and CALL
@@ -66,7 +66,7 @@ func (t Type) String() string {
 	return fmt.Sprintf("type %d", uint8(t))
 }
 
-// limit returns the largest body of a type; false if the type is unknown.
+// limit returns the maximum body size of a type, and whether the type is known.
 func (t Type) limit() (int, bool) {
 	switch t {
 	case TypeHello, TypeCall:
@@ -105,9 +105,9 @@ type Header struct {
 	ID     uint64 // of a call or ping, or of a stream; zero where the type has none
 }
 
-// ParseHeader reads the first HeaderSize bytes of b. It refuses unknown types,
-// bodies over the limit of their type and ids that do not fit; every error wraps
-// ErrProtocol. What it accepts, Append writes back to the same bytes.
+// ParseHeader reads the first HeaderSize bytes of b. It refuses unknown types, bodies over the limit of
+// their type and ids that do not fit. Every error wraps ErrProtocol. Append encodes an accepted header as
+// the same bytes.
 func ParseHeader(b []byte) (Header, error) {
 	if len(b) < HeaderSize {
 		return Header{}, fmt.Errorf("%w: header of %d bytes", ErrProtocol, len(b))
@@ -135,15 +135,14 @@ func (h Header) Append(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(b, h.ID)
 }
 
-// Frame buffers: one is taken after a header has come or when a frame is
-// written, and given back at once, so an idle session holds none.
+// bufSize is the size of a pooled frame buffer. A buffer is held only while a body is read or a frame is
+// written, so an idle session holds none.
 const bufSize = MaxData + HeaderSize
 
 var bufPool = sync.Pool{New: func() any { return new([bufSize]byte) }}
 
-// readBody reads n bytes. Up to bufSize they are in a pooled array, which the
-// caller gives back with bufPool.Put. More is allocated as it arrives, so that a
-// length alone costs nothing.
+// readBody reads n bytes. Up to bufSize they are in a pooled array, which the caller returns with
+// bufPool.Put. A larger body is allocated as it arrives, so that a length alone costs no memory.
 func readBody(r io.Reader, n int) (body []byte, pooled *[bufSize]byte, err error) {
 	if n == 0 {
 		return nil, nil, nil

@@ -137,7 +137,7 @@ func (s *Session) hearHello() error {
 	return nil
 }
 
-// refuse ends the session because Options.Hello said so.
+// refuse ends the session with the error from Options.Hello.
 func (s *Session) refuse(err error) error {
 	code, reason := call.CodeOf(err), ""
 	if e, ok := errors.AsType[*call.Error](err); ok {

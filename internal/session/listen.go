@@ -12,39 +12,39 @@ import (
 	"time"
 )
 
-// ListenOptions say what a Listener does with its connections.
+// ListenOptions configure a Listener.
 type ListenOptions struct {
 	// Fleet verifies peers that offer fleet/1. Required.
 	Fleet TLSOptions
-	// Serve gets each of them, verified, on a goroutine of its own; the
-	// connection is closed when it returns. ctx is Run's. Required.
+	// Serve is called for each verified peer on its own goroutine, with the ctx of Run. The connection is
+	// closed when Serve returns. Required.
 	Serve func(ctx context.Context, conn *tls.Conn)
-	// HTTP verifies everybody else, if they give a certificate; they come out
-	// of Listener.HTTP. nil: only fleet/1 is served.
+	// HTTP verifies the other clients, if they present a certificate. Listener.HTTP returns their
+	// connections. nil: only fleet/1 is served.
 	HTTP *TLSOptions
-	// FuncFace makes HTTP that of Func's clients: TLS 1.2 is enough, a certificate
-	// is required, and there is no HTTP/2.
+	// FuncFace adapts HTTP to Func's clients: TLS 1.2 is enough, a certificate is required, and there is
+	// no HTTP/2.
 	FuncFace bool
 
-	// Standby is for a host that stands by: Serve gets connections for Hold alone, and
-	// clients of HTTP that know ALPNStandby are told.
+	// Standby marks a standby host. Serve gets connections only to pass them to Hold, and HTTP clients
+	// that offer ALPNStandby learn that this host is a standby.
 	Standby bool
 
-	// Refused is told when a peer ends a handshake with an alert, as one does that does not
-	// believe our certificate; nil: nobody.
+	// Refused is called when a peer ends a handshake with an alert, as it does if it does not trust our
+	// certificate. May be nil.
 	Refused func()
 
 	Pending int           // unfinished handshakes; zero means 4,096
 	Slots   int           // handshakes that compute at a time; zero means 4 for each core
 	Timeout time.Duration // of one handshake; zero means 10 s
-	Stats   *Stats        // nil: counted and thrown away
+	Stats   *Stats        // nil: counts are discarded
 	Log     *slog.Logger  // nil: silent
 }
 
-// Listener shares one TCP port between fleet/1 and HTTP, by what the client's
-// hello offers. Handshakes are bounded twice: their number, where the one that has
-// waited longest for its peer makes room for a new one, and how many of them
-// compute at a time; one that waits for its peer holds no such slot.
+// Listener shares one TCP port between fleet/1 and HTTP, by the protocols in the client's hello. Two
+// limits apply to handshakes. At the limit on pending ones, a new handshake replaces the one that has
+// waited longest for its peer. Slots limit how many compute at a time; a handshake that waits for its peer
+// holds no slot.
 type Listener struct {
 	ln     net.Listener
 	opt    ListenOptions
@@ -53,10 +53,10 @@ type Listener struct {
 	slots  chan struct{}
 	tasks  sync.WaitGroup
 
-	mu      sync.Mutex // covers what follows
+	mu      sync.Mutex // guards the fields below
 	pending map[*handshake]struct{}
 	waiting list.List     // of *handshake, waiting for their peers, the longest first
-	changed chan struct{} // one signal: a place may be free
+	changed chan struct{} // signals that there may be room for a handshake
 }
 
 // NewListener takes over ln.
@@ -96,15 +96,15 @@ func NewListener(ln net.Listener, opt ListenOptions) *Listener {
 	return l
 }
 
-// Addr is the address that is listened on.
+// Addr returns the listening address.
 func (l *Listener) Addr() net.Addr { return l.ln.Addr() }
 
 // HTTP returns the connections that did not offer fleet/1, as *tls.Conn with their
 // handshake done, for http.Server.Serve.
 func (l *Listener) HTTP() net.Listener { return l.http }
 
-// Run accepts connections until ctx ends; then it closes the port, drops what is
-// in its handshake, and returns when every Serve has returned.
+// Run accepts connections until ctx ends. Then it closes the port, drops pending handshakes, and returns
+// when every Serve has returned.
 func (l *Listener) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, l.shut)
 	defer stop()
@@ -117,7 +117,7 @@ func (l *Listener) Run(ctx context.Context) error {
 	return err
 }
 
-// shut closes everything that is not a session.
+// shut closes the port and the pending handshakes, but no session.
 func (l *Listener) shut() {
 	_ = l.ln.Close()
 	_ = l.http.Close()
@@ -152,8 +152,8 @@ func (l *Listener) accept(ctx context.Context) error {
 	}
 }
 
-// room waits until a handshake may begin. If all places are taken it drops the
-// one that has waited longest for its peer; those that wait for us are not dropped.
+// room waits until a handshake may begin. At the limit it drops the handshake that has waited longest for
+// its peer. Handshakes that wait for us are not dropped.
 func (l *Listener) room(ctx context.Context) bool {
 	for {
 		l.mu.Lock()
@@ -180,7 +180,7 @@ func (l *Listener) room(ctx context.Context) bool {
 	}
 }
 
-// forget frees a handshake's place; l.mu is held.
+// forget removes a handshake from the pending ones. The caller holds l.mu.
 func (l *Listener) forget(h *handshake) {
 	if h.turn != nil {
 		l.waiting.Remove(h.turn)
@@ -205,8 +205,8 @@ type handshake struct {
 	l    *Listener
 	conn net.Conn
 	stop <-chan struct{}
-	slot bool          // held; owned by the handshake's goroutine
-	turn *list.Element // in l.waiting; covered by l.mu
+	slot bool          // it holds a slot; owned by the handshake's goroutine
+	turn *list.Element // in l.waiting; guarded by l.mu
 }
 
 func (l *Listener) admit(ctx context.Context, c net.Conn) {
@@ -222,7 +222,7 @@ func (l *Listener) handshake(ctx context.Context, h *handshake) {
 	_ = h.conn.SetDeadline(time.Now().Add(l.opt.Timeout))
 	w := &wire{Conn: h.conn, gate: &gate{h}}
 	conn := tls.Server(w, l.config)
-	// The deadline and shut end it; a context would cost a goroutine more.
+	// The deadline or shut ends the handshake. A context would cost another goroutine.
 	err := conn.HandshakeContext(context.WithoutCancel(ctx))
 	h.release()
 	w.gate = nil
@@ -255,8 +255,7 @@ func (l *Listener) handshake(ctx context.Context, h *handshake) {
 	})
 }
 
-// gate sits in a handshake's reads: while it waits for its peer it gives the slot
-// to another one.
+// gate wraps a handshake's reads, and releases its slot while it waits for the peer.
 type gate struct{ h *handshake }
 
 func (g *gate) read(c net.Conn, p []byte) (int, error) {
@@ -302,7 +301,7 @@ type httpListener struct {
 	closed chan struct{}
 }
 
-// hand gives c to Accept, or closes it if nobody takes it in time.
+// hand passes c to Accept, or closes it after the timeout.
 func (l *httpListener) hand(c net.Conn, timeout time.Duration) {
 	t := time.NewTimer(timeout)
 	defer t.Stop()

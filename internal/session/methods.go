@@ -11,11 +11,11 @@ import (
 const (
 	MethodFacts       = "session.facts"       // minion to overlord: its facts; overlord to minion, without arguments: send them
 	MethodRenew       = "session.renew"       // minion to overlord: RenewArgs, answered by RenewResult
-	MethodReconnect   = "session.reconnect"   // minion to the overlord that dialled it: connect once more, I have a fresh certificate
+	MethodReconnect   = "session.reconnect"   // minion to the overlord that dialled it: reconnect, the certificate is new
 	MethodRevocations = "session.revocations" // overlord to minion: RevocationsArgs, answered by RevocationsResult
 	MethodJob         = "session.job"         // overlord to minion: JobArgs, answered by JobResult
 	MethodCheckpoint  = "session.checkpoint"  // overlord to minion: CheckpointArgs, whose head may be empty, answered by CheckpointResult
-	MethodRefused     = "session.refused"     // minion to overlord, without arguments: it refuses this overlord's orders, and says why when it is asked with MethodCheckpoint
+	MethodRefused     = "session.refused"     // minion to overlord, without arguments: it refuses this overlord's orders; MethodCheckpoint returns the reason
 )
 
 // RenewArgs asks for a new certificate of the same identity.
@@ -38,39 +38,38 @@ type CheckpointArgs struct {
 	Head []byte `json:"head"` // an encoded fleetpb.LogHead
 }
 
-// RevocationsResult says which list a minion uses now.
+// RevocationsResult holds the number of the list that a minion uses.
 type RevocationsResult struct {
 	Number uint64 `json:"number"`
 }
 
-// CheckpointResult says what a minion remembers now. A head that it does not
-// accept is answered with call.AuditRefused instead.
+// CheckpointResult holds the checkpoints that a minion remembers. If the minion does not accept the head,
+// it answers call.AuditRefused instead.
 type CheckpointResult struct {
 	Checkpoints [][]byte `json:"checkpoints"`       // signed notes, one for each log id
 	TimeMs      int64    `json:"time_ms,omitempty"` // the minion's clock, Unix milliseconds
-	Refuses     string   `json:"refuses,omitempty"` // why it runs no order that changes something; empty: nothing is known
+	Refuses     string   `json:"refuses,omitempty"` // why it refuses orders that change something; empty: no known reason
 }
 
-// JobArgs asks how far a job has come that the overlord, or one that shares its
-// store, has sent.
+// JobArgs asks for the state of a job that this overlord, or one that shares its store, has sent.
 type JobArgs struct {
 	Job string `json:"job"` // call.JobID.String
-	// Cancel withdraws it first: what waits never starts, what runs is told to end.
+	// Cancel withdraws the job first: a waiting job never starts, and a running one is told to stop.
 	Cancel bool `json:"cancel,omitempty"`
 }
 
-// JobState is how far a job has come on a machine.
+// JobState is the state of a job on a machine.
 type JobState string
 
 // The states of a job on a machine.
 const (
-	JobNone     JobState = "none"     // this journal never heard of it
+	JobNone     JobState = "none"     // the journal has no record of it
 	JobRunning  JobState = "running"  // it waits to start, or runs; ask again
 	JobFinished JobState = "finished" // with the result
 )
 
-// JobResult answers JobArgs. Whether a method ran that was started when the
-// machine went down is not known: such a job is finished, with call.Unknown.
+// JobResult answers JobArgs. If the machine went down after it had started a method, the outcome is not
+// known: such a job is finished, with call.Unknown.
 type JobResult struct {
 	State  JobState        `json:"state"`
 	Code   uint32          `json:"code,omitempty"`
@@ -79,18 +78,18 @@ type JobResult struct {
 	Output json.RawMessage `json:"output,omitempty"` // at most 1 MiB
 }
 
-// MethodGrant carries the request of a new overlord up, minion's side to
-// overlord: GrantArgs, answered by GrantResult.
+// MethodGrant passes the request of a new overlord to the parent. The minion's side sends GrantArgs and
+// gets GrantResult.
 const MethodGrant = "session.grant"
 
-// Limits of what is passed on for others.
+// Limits of forwarded requests.
 const (
 	MaxGrant = 32 << 10 // bytes of GrantArgs, encoded
 	MaxVia   = 16       // overlords that may pass one request on
 )
 
-// GrantArgs is the request of a new overlord, or of one that renews, as it goes
-// from overlord to overlord up to the host of the root's key.
+// GrantArgs is the request of an overlord that enrols or renews. Each overlord passes it to its parent
+// until it reaches the host of the root's key.
 type GrantArgs struct {
 	CSR        []byte `json:"csr"`         // PKCS#10, DER
 	IssuingCSR []byte `json:"issuing_csr"` // PKCS#10, DER
@@ -98,24 +97,24 @@ type GrantArgs struct {
 	LogID      string `json:"log_id"`
 	Signature  []byte `json:"signature"` // by the key of CSR, over all of the above
 	Token      string `json:"token,omitempty"`
-	Renew      bool   `json:"renew,omitempty"` // it holds a certificate for the key of CSR
-	// From is where the request came from and Via who passed it on before the one
-	// that sends it: the word of those who did.
+	Renew      bool   `json:"renew,omitempty"` // the requester has a certificate for the key of CSR
+	// From is the origin of the request, and Via lists the overlords that forwarded it before the sender.
+	// Both are only claims of those overlords.
 	From string   `json:"from,omitempty"`
 	Via  []string `json:"via,omitempty"` // at most MaxVia
 }
 
-// GrantState is how such a request fares.
+// GrantState is the state of such a request.
 type GrantState string
 
-// The states.
+// The states of a request.
 const (
 	GrantWaiting  GrantState = "pending"
 	GrantGranted  GrantState = "granted"
 	GrantRejected GrantState = "rejected"
 )
 
-// GrantResult answers GrantArgs. Who asked verifies it.
+// GrantResult answers GrantArgs. The requester verifies it.
 type GrantResult struct {
 	State        GrantState `json:"state"`
 	Chain        [][]byte   `json:"chain,omitempty"`   // DER: leaf, root
@@ -128,14 +127,14 @@ type GrantResult struct {
 	RootHost     string     `json:"root_host,omitempty"` // the overlord that holds the root's key
 }
 
-// MethodRevoke carries a sub-overlord's request to revoke certificates of its
-// machines up, as MethodGrant does: RevokeArgs, answered by RevokeResult.
+// MethodRevoke forwards, like MethodGrant, a sub-overlord's request to revoke certificates of its
+// machines: RevokeArgs, answered by RevokeResult.
 const MethodRevoke = "session.revoke"
 
 // MaxRevoke is the size of the largest RevokeArgs in bytes, encoded.
 const MaxRevoke = 256 << 10
 
-// RevokeArgs is the request, signed by the overlord whose machines they were.
+// RevokeArgs is the request, signed by the overlord that the machines belong to.
 type RevokeArgs struct {
 	Overlord  string   `json:"overlord"`
 	Leaves    [][]byte `json:"leaves"` // DER
@@ -145,20 +144,20 @@ type RevokeArgs struct {
 	Hops      int      `json:"hops,omitempty"` // overlords that have passed it on; at most MaxVia
 }
 
-// RevokeResult holds the list that names them.
+// RevokeResult holds the revocation list that names the certificates.
 type RevokeResult struct {
 	Number uint64 `json:"number"`
 	List   []byte `json:"list"` // an encoded fleetpb.Signed
 }
 
-// MethodRecover carries a sub-overlord's request to explain its restored audit log up,
-// as MethodGrant does: RecoverArgs, answered by RecoverResult.
+// MethodRecover forwards, like MethodGrant, a sub-overlord's request for a recovery statement about its
+// restored audit log: RecoverArgs, answered by RecoverResult.
 const MethodRecover = "session.recover"
 
 // MaxRecover is the size of the largest RecoverArgs in bytes, encoded.
 const MaxRecover = 8 << 10
 
-// RecoverArgs is the request, signed by the overlord whose log it is.
+// RecoverArgs is the request, signed by the overlord that owns the log.
 type RecoverArgs struct {
 	Overlord  string `json:"overlord"`
 	Recovery  []byte `json:"recovery"` // an encoded fleetpb.Recovery
@@ -175,22 +174,20 @@ type RecoverResult struct {
 
 // An overlord calls these at the agent inside a sub-overlord.
 const (
-	// MethodDelegate passes an order on; its arguments are an encoded
-	// fleetpb.Delegate. The receiver opens a stream "events" of apipb.CallEvents, each
-	// behind its length as a varint, and with live output another, "output".
-	// The answer, without output, comes when every machine has a stored result.
+	// MethodDelegate passes an order on. Its arguments are an encoded fleetpb.Delegate. The receiver opens
+	// a stream "events" of apipb.CallEvents, each prefixed with its length as a varint, and a stream
+	// "output" for live output. The answer has no output. It comes when every machine has a stored result.
 	MethodDelegate = "session.delegate"
-	// MethodMap asks for what is directly below: MapArgs, answered by MapResult.
+	// MethodMap asks for the machines directly below: MapArgs, answered by MapResult.
 	MethodMap = "session.map"
-	// MethodGroups asks who is in groups: GroupsArgs, answered by GroupsResult.
+	// MethodGroups asks for the members of groups: GroupsArgs, answered by GroupsResult.
 	MethodGroups = "session.groups"
 )
 
-// MapArgs asks an overlord for the machines directly below it, or below the
-// one that Path leads to from there.
+// MapArgs asks an overlord for the machines directly below it, or below the sub-overlord at Path.
 type MapArgs struct {
-	Path  []string `json:"path,omitempty"`  // at most call.MaxHops; each overlord takes the first off
-	After string   `json:"after,omitempty"` // the last name of the page before; empty: from the first
+	Path  []string `json:"path,omitempty"`  // at most call.MaxHops; each overlord removes the first
+	After string   `json:"after,omitempty"` // last name of the previous page; empty: the first page
 }
 
 // MapResult answers MapArgs.
@@ -211,20 +208,19 @@ type MapMachine struct {
 	Problem     string `json:"problem,omitempty"` // why it has no session
 }
 
-// GroupsArgs asks who is in groups, as an overlord and those below it know them.
+// GroupsArgs asks an overlord and those below it for the members of groups.
 type GroupsArgs struct {
 	Names []string `json:"names"`          // without @; SOURCE/GROUP for those of a program
 	Hops  int      `json:"hops,omitempty"` // overlords that have passed it on; at most call.MaxHops
-	// Where, when it is not empty, is a condition (package where): which machines fit it?
+	// Where, if not empty, is a condition (package where) to match the machines against.
 	Where string `json:"where,omitempty"`
-	// Members are those of the groups in Where, folded, as the overlords above know
-	// them, by the text that stands in Where.
+	// Members maps each group, as written in Where, to the folded members that the overlords above know.
 	Members map[string]string `json:"members,omitempty"`
 }
 
-// GroupsResult answers GroupsArgs. A group that nobody knows is left out. What
-// each overlord said stays apart, so that who asks can hold it against the map:
-// an overlord's word counts for machines below itself alone.
+// GroupsResult answers GroupsArgs. It omits groups that no overlord knows. The answer of each overlord
+// stays separate, so that the caller can check it against the map: an overlord is trusted only about the
+// machines below it.
 type GroupsResult struct {
 	Groups map[string]string       `json:"groups,omitempty"` // name to folded members, as this overlord knows them
 	Below  map[string]GroupsResult `json:"below,omitempty"`  // answers of its sub-overlords, by name
@@ -232,11 +228,11 @@ type GroupsResult struct {
 	Match  *MatchResult            `json:"match,omitempty"`  // when there was a condition
 }
 
-// MatchResult says which machines directly below an overlord fit a condition.
+// MatchResult lists the machines directly below an overlord that match a condition.
 type MatchResult struct {
-	Names    string `json:"names,omitempty"`    // folded; those that do
-	Unjudged string `json:"unjudged,omitempty"` // folded; those of which it cannot say it
-	Problem  string `json:"problem,omitempty"`  // why it can say it of none
+	Names    string `json:"names,omitempty"`    // folded; machines that match
+	Unjudged string `json:"unjudged,omitempty"` // folded; machines for which the overlord cannot decide
+	Problem  string `json:"problem,omitempty"`  // why it can decide for no machine
 }
 
 // Limits of GroupsArgs and GroupsResult.
@@ -245,9 +241,8 @@ const (
 	MaxGroupsAnswer = 3 << 20 // bytes of a GroupsResult, encoded
 )
 
-// MethodOrders is what a sub-overlord asks its parent when their session begins:
-// which of the orders that it has open from there are over. OrdersArgs, answered by
-// OrdersResult.
+// MethodOrders asks which of a sub-overlord's open orders from its parent are over. The sub-overlord sends
+// OrdersArgs when a session with the parent begins, and gets OrdersResult.
 const MethodOrders = "session.orders"
 
 // MaxOrders is how many orders one OrdersArgs may name.
@@ -260,34 +255,33 @@ type OrdersArgs struct {
 
 // OrdersResult answers OrdersArgs.
 type OrdersResult struct {
-	Over []string `json:"over,omitempty"` // those that were withdrawn, or whose results nobody awaits any more
+	Over []string `json:"over,omitempty"` // orders that were withdrawn, or whose results are no longer awaited
 }
 
-// MethodCluster is how an overlord announces a version of the cluster data to a
-// machine, or asks which one it has: ClusterArgs, answered by ClusterResult when the
-// machine has taken it and serves it, or why it does not.
+// MethodCluster announces a version of the cluster data to a machine, or asks which version it has. The
+// overlord sends ClusterArgs. The machine answers ClusterResult once it has taken the version and serves
+// it, or with the reason why it does not.
 const MethodCluster = "session.cluster"
 
-// ClusterArgs announces a version of the cluster data; without a header it asks.
+// ClusterArgs announces a version of the cluster data. Without a header it is only a query.
 type ClusterArgs struct {
 	Header []byte `json:"header,omitempty"` // an encoded fleetpb.ClusterSigned
-	Key    []byte `json:"key,omitempty"`    // the HMAC key; for candidates alone
+	Key    []byte `json:"key,omitempty"`    // the HMAC key; only for candidates
 }
 
-// ClusterResult says what a machine has.
+// ClusterResult describes the cluster data that a machine has.
 type ClusterResult struct {
-	Header  []byte `json:"header,omitempty"`  // of the newest version that it took, as it came
+	Header  []byte `json:"header,omitempty"`  // of the newest accepted version, as received
 	Serving bool   `json:"serving,omitempty"` // it answers queries with that version
-	Listen  string `json:"listen,omitempty"`  // where: the address of its socket
-	Error   string `json:"error,omitempty"`   // why it did not take what was announced, or does not serve
+	Listen  string `json:"listen,omitempty"`  // the address of its socket
+	Error   string `json:"error,omitempty"`   // why it refused the announced version, or does not serve
 }
 
-// MethodClusterData is how a machine gets the data of a version that was announced,
-// piece by piece: ClusterDataArgs, answered by ClusterDataResult.
+// MethodClusterData lets a machine fetch an announced version piece by piece: ClusterDataArgs, answered by
+// ClusterDataResult.
 const MethodClusterData = "session.clusterdata"
 
-// MaxClusterPiece is how many bytes one ClusterDataResult holds: in base64 they fit
-// into one RESULT.
+// MaxClusterPiece is the most bytes in a ClusterDataResult. In base64 they fit into one RESULT.
 const MaxClusterPiece = 180 << 10
 
 // ClusterDataArgs asks for a piece of a compressed document.
@@ -296,30 +290,30 @@ type ClusterDataArgs struct {
 	Offset int64  `json:"offset,omitempty"` // bytes
 }
 
-// ClusterDataResult is a piece: it ends at MaxClusterPiece, or with the document.
+// ClusterDataResult is a piece of MaxClusterPiece bytes, or fewer at the end of the document.
 type ClusterDataResult struct {
 	Data []byte `json:"data"`
 }
 
-// MethodRecords carries what a machine's own log holds of calls on its Func face up:
-// RecordsArgs, answered by RecordsResult.
+// MethodRecords sends the overlord a machine's log records of calls on its Func face: RecordsArgs,
+// answered by RecordsResult.
 const MethodRecords = "session.records"
 
 // Limits of one RecordsArgs.
 const (
 	MaxRecords     = 256       // leaves
-	MaxRecordsSize = 256 << 10 // bytes of them
-	MaxRecordLeaf  = 4 << 10   // bytes of one
+	MaxRecordsSize = 256 << 10 // bytes of all leaves
+	MaxRecordLeaf  = 4 << 10   // bytes of one leaf
 )
 
-// RecordsArgs are leaves of the machine's own log, in their order. Without leaves it
-// asks how far the overlord has them, or says that there are none up to Next.
+// RecordsArgs holds leaves of the machine's own log, in order. Without leaves it asks for the overlord's
+// position, or states that there are none up to Next.
 type RecordsArgs struct {
 	Log    string       `json:"log"`              // id of the machine's own log
 	Leaves []RecordLeaf `json:"leaves,omitempty"` // of calls on the Func face
 	Next   int64        `json:"next,omitempty"`   // index up to which there are no others
-	// Lost is how many leaves, of any kind, were removed before this overlord could be
-	// given what there was among them.
+	// Lost counts the leaves of any kind that were removed before the Func records among them could be
+	// sent to this overlord.
 	Lost int64 `json:"lost,omitempty"`
 }
 
@@ -329,40 +323,40 @@ type RecordLeaf struct {
 	Leaf  []byte `json:"leaf"` // an encoded auditpb.MinionRecord
 }
 
-// RecordsResult says up to which index the overlord's own log durably has them.
+// RecordsResult holds the index up to which the overlord's log has durably stored the leaves.
 type RecordsResult struct {
 	Next int64 `json:"next"`
 }
 
-// MethodEvents carries the events of a machine's rules up, and from a sub-overlord
-// those of the machines below it: EventsArgs, answered by EventsResult.
+// MethodEvents sends the overlord the events of a machine's rules. A sub-overlord also sends those of the
+// machines below it. The arguments are EventsArgs, answered by EventsResult.
 const MethodEvents = "session.events"
 
 // Limits of one EventsArgs.
 const (
 	MaxEvents     = 256       // events
-	MaxEventsSize = 512 << 10 // bytes of it, encoded
+	MaxEventsSize = 512 << 10 // bytes, encoded
 )
 
-// EventsArgs are events of one feed, in the order of their indexes. Without events it
-// asks how far the overlord has the feed.
+// EventsArgs holds events of one feed, ordered by index. Without events it asks for the overlord's
+// position in the feed.
 type EventsArgs struct {
-	Feed   string        `json:"feed"` // what the feed is known by: another one begins at index 0 again
+	Feed   string        `json:"feed"` // id of the feed; a new feed starts at index 0
 	Events []event.Event `json:"events,omitempty"`
 }
 
-// EventsResult says up to which index the overlord durably has a feed.
+// EventsResult holds the index up to which the overlord has durably stored a feed.
 type EventsResult struct {
 	Next int64 `json:"next"`
 }
 
-// MethodOffer tells of the methods that a machine offers beside those of its agent.
-// The overlord asks, without arguments, for the offer whose digest was in HELLO or
-// was told since: answered by OfferResult. The minion tells of another digest:
-// OfferArgs, answered when the overlord has the offer.
+// MethodOffer is about the methods that a machine offers beyond those of its agent. The overlord calls it
+// without arguments to fetch the offer whose digest was in HELLO or announced since, and gets OfferResult.
+// The minion calls it with OfferArgs to announce a new digest, and gets the answer once the overlord has
+// the offer.
 const MethodOffer = "session.offer"
 
-// OfferArgs says what is offered from now on.
+// OfferArgs announces a new offer.
 type OfferArgs struct {
 	Digest []byte `json:"digest,omitempty"` // SHA-256 of the offer; empty: nothing is offered
 }

@@ -10,19 +10,18 @@ import (
 	"time"
 )
 
-// ALPNStandby is what an overlord that stands by chooses of what a client of HTTP offers:
-// another host of it is active. Nothing is spoken on such a connection.
+// ALPNStandby is the protocol that a standby host chooses if an HTTP client offers it. It means that
+// another host of the overlord is active. The connection carries no data.
 const ALPNStandby = "dominion/standby"
 
-// ALPNPark is offered by a machine, beside fleet/1 or alone, that would keep a connection
-// with a host of an overlord that stands by. Once that is active it sends one byte, and the
-// connection is one of fleet/1 from then on. A host that is active does not choose it.
+// ALPNPark is offered, with or without fleet/1, by a machine that is willing to keep a connection to a
+// standby host. When that host becomes active it sends one byte, and the connection then speaks fleet/1.
+// An active host never chooses ALPNPark.
 const ALPNPark = "fleet/1+park"
 
-const goOn = 0x01 // the byte
+const goOn = 0x01 // the byte that ends parking
 
-// ParkTLS is ClientTLS for a machine that takes a connection with a host that stands by,
-// and with alone nothing else.
+// ParkTLS is ClientTLS that also offers ALPNPark. If alone is set, it offers nothing else.
 func ParkTLS(opt TLSOptions, alone bool) *tls.Config {
 	cfg := ClientTLS(opt)
 	if cfg.NextProtos = []string{ALPN, ALPNPark}; alone {
@@ -34,11 +33,11 @@ func ParkTLS(opt TLSOptions, alone bool) *tls.Config {
 // speaksFleet reports whether a protocol is, or becomes, fleet/1.
 func speaksFleet(proto string) bool { return proto == ALPN || proto == ALPNPark }
 
-// Parked reports whether the peer stands by: Await has to return before New.
+// Parked reports whether the connection is to a standby host. If so, Await must return before New.
 func Parked(conn *tls.Conn) bool { return conn.ConnectionState().NegotiatedProtocol == ALPNPark }
 
-// Await waits until the host at the other end of a parked connection is active. When it
-// gives an error, the connection is closed.
+// Await waits until the host at the other end of a parked connection is active. On error it closes the
+// connection.
 func Await(ctx context.Context, conn *tls.Conn) error {
 	stop := context.AfterFunc(ctx, func() { conn.Close() })
 	defer stop()
@@ -54,8 +53,8 @@ func Await(ctx context.Context, conn *tls.Conn) error {
 	return nil
 }
 
-// Hold keeps a machine's connection until this host is active, and tells it then. The
-// error says that the machine has left, or said something.
+// Hold keeps a machine's connection until this host is active, and then tells the machine. It returns an
+// error if the machine leaves or sends data before that.
 func Hold(conn *tls.Conn, active <-chan struct{}) error {
 	if !Parked(conn) {
 		return errors.New("the machine wants a session at once")
@@ -84,7 +83,7 @@ func Hold(conn *tls.Conn, active <-chan struct{}) error {
 	return conn.SetDeadline(time.Time{})
 }
 
-// standbyTLS makes the configurations of an active host those of one that stands by.
+// standbyTLS changes the configurations of an active host into those of a standby.
 func standbyTLS(fleet, http *tls.Config) {
 	fleet.NextProtos = []string{ALPNPark}
 	if http != nil {

@@ -8,15 +8,14 @@ import (
 // Windows of streams, in bytes.
 const (
 	MaxWindow   = 256 << 10 // largest window of one stream
-	MinWindow   = 32 << 10  // what each stream begins with
+	MinWindow   = 32 << 10  // initial window of a stream
 	DefaultPool = 256 << 20 // all windows of a process
 )
 
-// Pool bounds the memory of all streams of a process: a stream that is read
-// holds a part of it, its window, until it ends. Each begins with MinWindow and
-// doubles as it is used, as long as a quarter of the pool stays free for newcomers.
-// When nothing is left a stream waits its turn without a byte of credit, so that its
-// sender waits too; it holds nothing meanwhile, so nobody waits for it.
+// Pool bounds the memory of all streams of a process. An incoming stream holds a part of the pool, its
+// window, until it ends. A window starts at MinWindow and doubles with use, as long as a quarter of the
+// pool stays free for new streams. If the pool is empty, a stream queues without credit, so its sender
+// waits too. A queued stream holds nothing, so it blocks no other stream.
 type Pool struct {
 	mu    sync.Mutex
 	size  int
@@ -40,8 +39,8 @@ func (p *Pool) Free() (bytes, waiting int) {
 	return p.free, p.queue.Len()
 }
 
-// begin takes MinWindow for st and says true, or queues it: its granted method
-// is called later, by whoever gives room back.
+// begin takes MinWindow for st and returns true, or queues st. The goroutine that later frees enough
+// memory calls st.granted.
 func (p *Pool) begin(st *Stream) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -53,7 +52,7 @@ func (p *Pool) begin(st *Stream) bool {
 	return false
 }
 
-// grow takes n bytes more if newcomers keep enough.
+// grow takes n more bytes if enough stay free for new streams.
 func (p *Pool) grow(n int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -64,8 +63,7 @@ func (p *Pool) grow(n int) bool {
 	return true
 }
 
-// end gives back what st held and takes it out of the queue; then the next
-// streams get their turn.
+// end frees the held bytes of st, removes it from the queue, and grants windows to queued streams.
 func (p *Pool) end(st *Stream, held int) {
 	p.mu.Lock()
 	if st.turn != nil {

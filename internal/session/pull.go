@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 )
 
-// handOver gives a stream that the peer opened to who awaits it.
+// handOver passes a stream that the peer opened to the call that awaits it, or to the Handler.
 func (s *Session) handOver(w Waiter, st *Stream) {
 	switch w := w.(type) {
 	case *callWaiter:
@@ -27,26 +27,25 @@ func (s *Session) handOver(w Waiter, st *Stream) {
 	}
 }
 
-// Pulled is what a peer sends in answer to Pull. One goroutine at a time reads; Close
-// may come from any, and ends a Read that waits.
+// Pulled is the peer's answer to Pull. Only one goroutine may read at a time. Any goroutine may call
+// Close, which ends a blocked Read.
 type Pulled struct {
 	s    *Session
 	id   uint64
 	name string
 	answers
-	opened chan *Stream // holds one
-	stream *Stream      // that was opened
+	opened chan *Stream // capacity 1
+	stream *Stream
 	closed chan struct{}
 	once   sync.Once
 
 	mu   sync.Mutex
-	gone bool // no stream is taken any more
+	gone bool // further streams are refused
 }
 
-// Pull makes one call of the session's own methods whose answer is a stream of that
-// name, and returns when the peer has opened it; ctx bounds that, and its time does
-// not travel along. The caller closes what it gives. A refusal is a *call.Error with
-// the peer's code.
+// Pull calls one of the session's own methods that answers with a stream of the given name. It returns
+// when the peer has opened the stream. ctx bounds this wait, but the peer does not get its timeout. The
+// caller closes the result. A refusal is a *call.Error with the peer's code.
 func (s *Session) Pull(ctx context.Context, method string, args []byte, name string) (*Pulled, error) {
 	body, err := proto.Marshal(&fleetpb.Call{Method: method, Args: args})
 	if err != nil {
@@ -61,7 +60,7 @@ func (s *Session) Pull(ctx context.Context, method string, args []byte, name str
 	case p.stream = <-p.opened:
 		return p, nil
 	case a := <-p.answers:
-		select { // it came before the answer
+		select { // the stream may have come before the answer
 		case p.stream = <-p.opened:
 			p.answers <- a
 			return p, nil
@@ -78,8 +77,7 @@ func (s *Session) Pull(ctx context.Context, method string, args []byte, name str
 	}
 }
 
-// open takes the stream; on the reader's goroutine. A second one, or one of another
-// name, is not accepted.
+// open accepts the stream, but not a second one or one of another name. It runs on the reader.
 func (p *Pulled) open(st *Stream) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,7 +89,7 @@ func (p *Pulled) open(st *Stream) {
 	st.Accept()
 }
 
-// failure gives what an answer refuses; nil: nothing.
+// failure returns the error in an answer, or nil.
 func (p *Pulled) failure(a answer) error {
 	switch {
 	case a.err != nil:
@@ -105,8 +103,8 @@ func (p *Pulled) failure(a answer) error {
 // answerTime is how long the answer may take after the end of its stream.
 const answerTime = 10 * time.Second
 
-// Read implements io.Reader: io.EOF when the peer has sent everything and answered
-// that all went well, else its *call.Error. After Close it gives ErrStreamClosed.
+// Read implements io.Reader. It returns io.EOF when the peer has sent everything and reported success, a
+// *call.Error if the call failed, and ErrStreamClosed after Close.
 func (p *Pulled) Read(b []byte) (int, error) {
 	n, err := p.stream.Read(b)
 	if n > 0 || err == nil || errors.Is(err, ErrStreamClosed) {
@@ -131,12 +129,12 @@ func (p *Pulled) Read(b []byte) (int, error) {
 	}
 }
 
-// Close tells the peer that no more is wanted. It never fails.
+// Close tells the peer to stop sending. It never fails.
 func (p *Pulled) Close() error {
 	p.once.Do(func() {
 		close(p.closed)
 		if p.s.Forget(p.id) {
-			_ = p.s.Cancel(p.id, notWaiting) // an error: the session is over
+			_ = p.s.Cancel(p.id, notWaiting) // fails only if the session is over
 		}
 		p.mu.Lock()
 		p.gone = true

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// next reads one frame. The body is in pooled, if that is not nil.
+// next reads one frame. If the returned array is not nil, it holds the body and is from bufPool.
 func (s *Session) next(head []byte) (Header, []byte, *[bufSize]byte, error) {
 	if _, err := io.ReadFull(s.conn, head); err != nil {
 		return Header{}, nil, nil, err
@@ -31,7 +31,6 @@ func (s *Session) next(head []byte) (Header, []byte, *[bufSize]byte, error) {
 	return h, body, pooled, err
 }
 
-// read handles frames until the session ends.
 func (s *Session) read() error {
 	head := make([]byte, HeaderSize)
 	for {
@@ -66,8 +65,8 @@ func (s *Session) readError(err error) error {
 	return fmt.Errorf("read from the peer: %w", err)
 }
 
-// handle acts on one frame. kept says that pooled belongs to a stream now. An
-// error is a breach of the protocol and wraps ErrProtocol.
+// handle acts on one frame. kept reports whether a stream has taken over pooled. An error is a breach of
+// the protocol and wraps ErrProtocol.
 func (s *Session) handle(h Header, body []byte, pooled *[bufSize]byte) (kept bool, err error) {
 	switch h.Type {
 	case TypeResult, TypePong:
@@ -118,7 +117,7 @@ func (s *Session) onAnswer(h Header, body []byte) {
 	s.mu.Unlock()
 	switch {
 	case !ok:
-		if h.ID != 0 { // 0: the heartbeat's
+		if h.ID != 0 { // 0 is the heartbeat's id
 			s.stats.Late.Add(1)
 		}
 	case w.ping:
@@ -177,7 +176,7 @@ func (s *Session) onCancel(id uint64, body []byte) error {
 	return nil
 }
 
-// onGoaway gives the peer's reason as an error.
+// onGoaway records the peer's reason and returns it as an error.
 func (s *Session) onGoaway(body []byte) error {
 	m := new(fleetpb.Goaway)
 	if err := decode(TypeGoaway, body, m); err != nil {
@@ -191,8 +190,8 @@ func (s *Session) onGoaway(body []byte) error {
 	return s.gone
 }
 
-// decode reads a frame's body; the error wraps ErrProtocol. Fields that we do
-// not know are dropped: a HELLO stays in memory as long as its session.
+// decode reads a frame's body. The error wraps ErrProtocol. Unknown fields are dropped, because a HELLO
+// stays in memory as long as its session.
 func decode(t Type, body []byte, m proto.Message) error {
 	if err := (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, m); err != nil {
 		return fmt.Errorf("%w: %s: %v", ErrProtocol, t, err)
@@ -200,8 +199,8 @@ func decode(t Type, body []byte, m proto.Message) error {
 	return nil
 }
 
-// DecodeResult reads the body that a Waiter got. The error wraps ErrProtocol;
-// whoever gets it should end the session with Close(call.Invalid, …).
+// DecodeResult reads the body that a Waiter got. The error wraps ErrProtocol, and the caller should then
+// end the session with Close(call.Invalid, …).
 func DecodeResult(body []byte) (*fleetpb.Result, error) {
 	r := new(fleetpb.Result)
 	if err := decode(TypeResult, body, r); err != nil {

@@ -21,68 +21,63 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Handler is what a peer's frames arrive at. Its methods run on the goroutine
-// that reads the session, so they must not block: what takes time, or writes to a
-// stream, runs elsewhere.
+// Handler receives a peer's frames. Its methods run on the goroutine that reads the session, so they must
+// not block. Slow work and writes to a stream belong on another goroutine.
 type Handler interface {
-	// Call asks for a method. It is answered once, with s.Reply(id, …), from
-	// any goroutine.
+	// Call asks for a method. Answer it once, with s.Reply(id, …), from any goroutine.
 	Call(s *Session, id uint64, c *fleetpb.Call)
-	// Cancel asks to stop call id. It is answered by the call's Reply as ever.
+	// Cancel asks to stop call id. The call still needs its Reply.
 	Cancel(s *Session, id uint64)
-	// Ack says that a call was received or started, or that results are stored.
+	// Ack reports that a call was received or started, or that results are stored.
 	Ack(s *Session, id uint64, a *fleetpb.Ack)
-	// Open tells that the peer opened a stream for call st.CallID(). Unless
-	// st.Accept is called before Open returns, the stream is closed.
+	// Open reports that the peer opened a stream for call st.CallID(). The stream is closed unless Open
+	// calls st.Accept before it returns.
 	Open(s *Session, st *Stream)
-	// Closed ends the session: called once, after every Waiter's Lost, if
-	// HELLO had been exchanged. err is what Err gives.
+	// Closed reports the end of a session that exchanged HELLO. It is called once, after every Waiter's
+	// Lost. err is the result of Err.
 	Closed(s *Session, err error)
 }
 
-// Waiter is told what became of a call or ping that was started. Exactly one
-// of its methods is called, once, unless Forget came first. They run on the
-// goroutine that reads the session and must not block.
+// Waiter receives the outcome of a call or ping. Exactly one of its methods is called, once, unless Forget
+// came first. They run on the goroutine that reads the session and must not block.
 type Waiter interface {
-	// Result gives the undecoded body of a RESULT (see DecodeResult), or nothing
-	// for a PONG. body is valid until Result returns.
+	// Result receives the undecoded body of a RESULT (see DecodeResult), or nil for a PONG. body is valid
+	// until Result returns.
 	Result(s *Session, id uint64, body []byte)
-	// Lost says that the session ended before the answer came. err holds a
-	// *call.Error with code SessionLost.
+	// Lost reports that the session ended before the answer came. err holds a *call.Error with code
+	// SessionLost.
 	Lost(s *Session, id uint64, err error)
 }
 
 // Options are shared by many sessions and must not change while one uses them.
 type Options struct {
-	// Hello makes our HELLO and judges the peer's. Where Answer is set it is
-	// called once, with the peer's, before ours is sent; else twice: with nil, to
-	// make ours, and then with the peer's (its first result is not used then).
-	// An error ends the session with a GOAWAY that carries its code and, if it is
-	// a *call.Error, its detail. nil: an empty HELLO, and any is accepted.
+	// Hello builds our HELLO and checks the peer's. If Answer is set, it is called once, with the peer's
+	// HELLO, before ours is sent. Otherwise it is called twice: with nil to build ours, and then with the
+	// peer's, when only its error is used. An error ends the session with a GOAWAY that carries its code
+	// and, for a *call.Error, its detail. If Hello is nil, our HELLO is empty and any is accepted.
 	Hello func(s *Session, peer *fleetpb.Hello) (*fleetpb.Hello, error)
-	// Answer waits for the peer's HELLO and answers it: the overlord's part.
+	// Answer makes this side wait for the peer's HELLO before it sends its own. Overlords set it.
 	Answer bool
 	// Ready is called once HELLO was exchanged and before any other frame
 	// is read; the session can be used from then on. May be nil.
 	Ready func(s *Session)
-	// Handler. Required.
+	// Handler is required.
 	Handler Handler
 	// Credit is the process's pool of stream windows; nil: one for this session.
 	Credit *Pool
-	// Heartbeat sends the process's pings; nil: none are sent, and a dead peer
-	// is not noticed.
+	// Heartbeat sends the process's pings; nil: no pings, and a dead peer goes unnoticed.
 	Heartbeat *Clock
-	Stats     *Stats       // nil: counted and thrown away
-	Log       *slog.Logger // beginnings and ends, at Debug; nil: silent
+	Stats     *Stats       // nil: counts are discarded
+	Log       *slog.Logger // logs the start and end of sessions at Debug; nil: silent
 	Limits    Limits
 }
 
 // Limits bound what one peer can cost. Zero fields take the default.
 type Limits struct {
 	Hello   time.Duration // until HELLO is exchanged; 10 s
-	Stall   time.Duration // without the peer taking one byte that waits; 45 s
+	Stall   time.Duration // for the peer to take a queued byte; 45 s
 	Linger  time.Duration // for the peer to read our GOAWAY and leave; 1 s
-	Queue   int           // bytes that wait for a full socket; 4 MiB
+	Queue   int           // bytes queued while the socket is full; 4 MiB
 	Calls   int           // unanswered calls in each direction; 1,024
 	Streams int           // open streams in each direction; 1,024
 }
@@ -107,8 +102,7 @@ func (l Limits) withDefaults() Limits {
 	return l
 }
 
-// Session is one connection to a peer. All methods may be used from any
-// goroutine.
+// Session is one connection to a peer. It is safe for concurrent use.
 type Session struct {
 	conn   *tls.Conn
 	wire   *wire
@@ -122,26 +116,26 @@ type Session struct {
 	since  time.Time
 	beat   beat
 	done   chan struct{}
-	last   atomic.Int64 // nanoseconds after since at which the last frame came
+	last   atomic.Int64 // arrival of the last frame, in nanoseconds after since
 
 	closing    atomic.Bool  // no frame is handled any more
-	streamsIn  atomic.Int32 // whose window is not given back
+	streamsIn  atomic.Int32 // incoming streams that have not returned their window
 	streamsOut atomic.Int32
 
-	mu         sync.Mutex // covers what follows
+	mu         sync.Mutex // guards the fields below
 	ready      bool       // HELLO was exchanged
-	leaving    bool       // either side said GOAWAY: no new calls
-	over       bool       // Serve is at its end
+	leaving    bool       // either side sent GOAWAY: no new calls
+	over       bool       // Serve is returning
 	err        error      // why it ended or ends
-	gone       *Goaway    // the peer's
+	gone       *Goaway    // the peer's GOAWAY
 	waiters    map[uint64]waiting
 	inbound    map[uint64]struct{} // unanswered calls of the peer
 	streams    map[uint64]*Stream
 	calls      uint64 // ids used by Call
 	nextStream uint64
-	lastStream uint64 // newest of the peer's
+	lastStream uint64 // id of the peer's newest stream
 
-	acks []byte // job ids to be acknowledged with the next heartbeat, one after the other
+	acks []byte // concatenated job ids to acknowledge with the next heartbeat
 }
 
 type waiting struct {
@@ -184,40 +178,40 @@ func New(conn *tls.Conn, opt *Options) (*Session, error) {
 	return s, nil
 }
 
-// Peer is who the peer's certificate names.
+// Peer returns the identity in the peer's certificate.
 func (s *Session) Peer() pki.Identity { return s.peer }
 
-// PeerCert is the peer's leaf certificate.
+// PeerCert returns the peer's leaf certificate.
 func (s *Session) PeerCert() *x509.Certificate { return s.cert }
 
-// PeerHello is what the peer sent first; valid from Options.Ready on. It must not be changed.
+// PeerHello returns the peer's HELLO, once Options.Ready is called. The caller must not change it.
 func (s *Session) PeerHello() *fleetpb.Hello { return s.hello }
 
-// RemoteAddr is the address of the peer.
+// RemoteAddr returns the address of the peer.
 func (s *Session) RemoteAddr() net.Addr { return s.conn.RemoteAddr() }
 
 // Dialled reports whether this side opened the connection.
 func (s *Session) Dialled() bool { return s.wire.dialled }
 
-// Since is when the session was made.
+// Since returns the time at which the session was created.
 func (s *Session) Since() time.Time { return s.since }
 
-// LastHeard is when the peer's last frame came.
+// LastHeard returns the arrival time of the peer's last frame.
 func (s *Session) LastHeard() time.Time { return s.since.Add(time.Duration(s.last.Load())) }
 
 // Done is closed when the session is over, before the Waiters' Lost are called.
 func (s *Session) Done() <-chan struct{} { return s.done }
 
-// Pending returns the calls that wait for an answer: ours, pings included, and the
-// peer's. When both are zero after Goaway nothing is lost by Close.
+// Pending returns the numbers of unanswered calls: ours, including pings, and the peer's. If both are zero
+// after Goaway, Close loses nothing.
 func (s *Session) Pending() (ours, theirs int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.waiters), len(s.inbound)
 }
 
-// Err gives why the session ended, or is about to; nil while it lives. A *Goaway
-// in its chain is the peer's reason.
+// Err returns why the session ended or is ending, and nil before that. A *Goaway in the error's chain is
+// the peer's reason.
 func (s *Session) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -234,12 +228,12 @@ type Goaway struct {
 // Error implements error.
 func (g *Goaway) Error() string { return "the peer ended the session: " + g.Unwrap().Error() }
 
-// Unwrap gives the *call.Error with the peer's code.
+// Unwrap returns a *call.Error with the peer's code.
 func (g *Goaway) Unwrap() error { return &call.Error{Code: g.Code, Detail: g.Reason} }
 
-// Goaway tells the peer that the session is about to end: neither side starts a
-// call any more, what was started still gets its answer, until Close. retryAfter
-// asks the peer to stay away for so long; zero leaves it to its Backoff.
+// Goaway tells the peer that the session is about to end. Neither side starts a new call, but pending
+// calls are still answered until Close. retryAfter asks the peer to wait that long before it reconnects;
+// zero leaves the wait to its Backoff.
 func (s *Session) Goaway(code call.Code, reason string, retryAfter time.Duration) error {
 	s.mu.Lock()
 	if err := s.usable(); err != nil {
@@ -251,14 +245,13 @@ func (s *Session) Goaway(code call.Code, reason string, retryAfter time.Duration
 	return s.write(TypeGoaway, 0, goawayBody(code, reason, retryAfter))
 }
 
-// Close ends the session: the peer gets GOAWAY with the code and reason, and what
-// waits for an answer is lost. It does not wait for Serve.
+// Close ends the session. The peer gets GOAWAY with the code and reason, and unanswered calls are lost.
+// Close does not wait for Serve.
 func (s *Session) Close(code call.Code, reason string) {
 	s.end(fmt.Errorf("we ended the session: %w", &call.Error{Code: code, Detail: reason}), code, reason)
 }
 
-// end sends GOAWAY and closes our side; the reader leaves when the peer did, or
-// after Linger.
+// end sends GOAWAY and closes our side. The reader returns when the peer closes, or after Linger.
 func (s *Session) end(err error, code call.Code, reason string) {
 	s.mu.Lock()
 	if s.closing.Load() || s.over {
@@ -277,11 +270,11 @@ func (s *Session) end(err error, code call.Code, reason string) {
 	s.wire.finish()
 }
 
-// fail ends the session without a word: the connection is broken already.
+// fail ends the session without GOAWAY, because the connection is already broken.
 func (s *Session) fail(err error) {
 	s.mu.Lock()
 	if s.err == nil && s.gone != nil {
-		s.err = s.gone // the peer had said why
+		s.err = s.gone // the peer gave a reason
 	}
 	if s.err == nil {
 		s.err = err
@@ -294,7 +287,7 @@ func goawayBody(code call.Code, reason string, retryAfter time.Duration) []byte 
 	return encode(&fleetpb.Goaway{Code: uint32(code), Reason: truncate.Bytes(reason, MaxReason), RetryAfterMs: uint64(max(0, retryAfter.Milliseconds()))})
 }
 
-// usable says whether new work can be sent; s.mu is held.
+// usable returns an error if no new work can be sent. The caller holds s.mu.
 func (s *Session) usable() error {
 	switch {
 	case s.err != nil:
@@ -309,17 +302,17 @@ func (s *Session) usable() error {
 	return nil
 }
 
-// Serve exchanges HELLO and reads the session until it is over. It runs on the
-// caller's goroutine, which should be a fresh one: an idle session costs its stack.
-// When ctx ends the peer gets GOAWAY. The error is never nil; it is what Err gives.
+// Serve exchanges HELLO and reads the session until it is over. Call it on a fresh goroutine, because an
+// idle session keeps that goroutine's stack. When ctx ends the peer gets GOAWAY. The error is that of Err,
+// and never nil.
 func (s *Session) Serve(ctx context.Context) error {
 	s.wire.running.Add(1)
 	stop := context.AfterFunc(ctx, func() {
 		defer s.wire.running.Done()
 		s.Close(call.Unavailable, "this side shuts down")
 	})
-	// HELLO goes deep into decoders and callbacks: it gets a stack of its own,
-	// so that this goroutine, which lives as long as the session, keeps a small one.
+	// HELLO needs a deep stack for decoders and callbacks. It runs on its own goroutine, so that this one,
+	// which lives as long as the session, keeps a small stack.
 	greeted := make(chan error, 1)
 	go func() { greeted <- s.greet() }()
 	err := <-greeted
@@ -336,7 +329,7 @@ func (s *Session) Serve(ctx context.Context) error {
 	return s.teardown(err)
 }
 
-// teardown says goodbye to everybody who waits.
+// teardown closes the connection, fails the open streams and calls, and notifies the Handler.
 func (s *Session) teardown(err error) error {
 	s.linger()
 	if cause := s.wire.cause(); cause != nil && !errors.Is(cause, net.ErrClosed) {
@@ -378,8 +371,8 @@ func (s *Session) log(msg string, facts ...any) {
 	}
 }
 
-// linger throws away what still comes after our GOAWAY, so that the peer's
-// kernel has no reason to reset the connection before the peer has read it.
+// linger discards data that arrives after our GOAWAY. Unread data would cause a TCP reset, and the peer
+// could lose the GOAWAY.
 func (s *Session) linger() {
 	if !s.closing.Load() {
 		return
@@ -393,7 +386,7 @@ func (s *Session) linger() {
 	}
 }
 
-// write sends one frame. It does not block; an error means that the session is over.
+// write sends one frame without blocking. Any error but errTooLarge means that the session is over.
 func (s *Session) write(t Type, id uint64, parts ...[]byte) error {
 	err := s.send(t, id, parts...)
 	if err == nil || errors.Is(err, errTooLarge) {
@@ -441,7 +434,7 @@ func (s *Session) send(t Type, id uint64, parts ...[]byte) error {
 func encode(m proto.Message) []byte {
 	b, err := proto.Marshal(m)
 	if err != nil {
-		panic(err) // only a string that is not UTF-8; cut and the callers see to that
+		panic(err) // only for a string that is not UTF-8, which truncate and the callers prevent
 	}
 	return b
 }

@@ -13,11 +13,11 @@ import (
 	"dominion/internal/truncate"
 )
 
-// dataChunk is what a sender puts into one DATA frame: with the header just
-// one TLS record, so one system call.
+// dataChunk is the payload of a DATA frame. With the header it fills exactly one TLS record, so it takes
+// one system call.
 const dataChunk = 16<<10 - HeaderSize
 
-// ErrStreamClosed is what reading and writing give after this side closed a stream.
+// ErrStreamClosed is returned by Read and Write after this side closed the stream.
 var ErrStreamClosed = errors.New("the stream is closed")
 
 // StreamError is the reason with which the peer closed a stream early.
@@ -26,22 +26,22 @@ type StreamError struct{ Reason string }
 // Error implements error.
 func (e *StreamError) Error() string { return "the peer closed the stream: " + e.Reason }
 
-// Stream carries bytes one way, from the side that opened it: that side uses
-// Write and Close, the other one Accept, Read and Close. One goroutine at a time
-// writes or reads; Close and CloseWithReason may come from any.
+// Stream carries bytes one way, from the side that opened it. That side uses Write and Close, the other
+// side Accept, Read and Close. Only one goroutine may write or read at a time. Any goroutine may call
+// Close and CloseWithReason.
 type Stream struct {
 	s      *Session
 	id     uint64
 	callID uint64
 	name   string
 	sender bool
-	wake   chan struct{} // one signal: credit, data or the end has come
+	wake   chan struct{} // signals credit, data or the end
 	done   chan struct{} // closed at the end
-	turn   *list.Element // in the pool's queue; covered by the pool's mutex
+	turn   *list.Element // in the pool's queue; guarded by the pool's mutex
 
-	mu       sync.Mutex // covers what follows
+	mu       sync.Mutex // guards the fields below
 	err      error      // why it ended; io.EOF if orderly
-	credit   int        // sender: may be sent; receiver: may still come
+	credit   int        // bytes that may still be sent or received
 	stop     func() bool
 	accepted bool
 	window   int // receiver: held from the pool
@@ -60,21 +60,21 @@ func newStream(s *Session, id, callID uint64, name string, sender bool) *Stream 
 	return &Stream{s: s, id: id, callID: callID, name: name, sender: sender, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
-// ID is the stream's id in the session: odd if the side that dialled opened it.
+// ID returns the stream's id in the session. It is odd if the dialling side opened the stream.
 func (st *Stream) ID() uint64 { return st.id }
 
-// CallID is the call that the stream belongs to.
+// CallID returns the id of the call that the stream belongs to.
 func (st *Stream) CallID() uint64 { return st.callID }
 
-// Name says what it carries: "stdout", "stderr", "result".
+// Name returns the stream's name, such as "stdout", "stderr" or "result".
 func (st *Stream) Name() string { return st.name }
 
-// Session is the session that carries it.
+// Session returns the session that carries the stream.
 func (st *Stream) Session() *Session { return st.s }
 
-// Open opens a stream for call callID towards the peer. Write then blocks until
-// the peer grants credit; it and the stream end with ctx's cause. The caller must
-// Close it. Errors: code NoSession, or Busy with too many streams open.
+// Open opens a stream to the peer for call callID. Write blocks until the peer grants credit. When ctx
+// ends, the stream and a blocked Write end with its cause. The caller must Close the stream. Errors have
+// code NoSession, or Busy if too many streams are open.
 func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream, error) {
 	if len(name) == 0 || len(name) > MaxName {
 		return nil, call.Errorf(call.Invalid, "stream name %q", name)
@@ -92,7 +92,7 @@ func (s *Session) Open(ctx context.Context, callID uint64, name string) (*Stream
 	s.nextStream += 2
 	s.addStream(st)
 	s.streamsOut.Add(1)
-	// Under the mutex, so that ids reach the peer in their order.
+	// Send under the mutex, so that ids reach the peer in order.
 	err := s.send(TypeOpen, st.id, encode(&fleetpb.Open{CallId: callID, Name: truncate.Bytes(name, MaxName)}))
 	s.mu.Unlock()
 	if err != nil {
@@ -114,7 +114,7 @@ func (s *Session) addStream(st *Stream) {
 	s.streams[st.id] = st
 }
 
-// takeStream removes a stream from the session and says whether it was there.
+// takeStream removes a stream from the session and reports whether it was there.
 func (s *Session) takeStream(id uint64) (*Stream, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -180,8 +180,8 @@ func (s *Session) onOpen(id uint64, body []byte) error {
 	return nil
 }
 
-// Accept takes a stream that the peer opened: its sender gets credit as soon as
-// the pool has a window. The caller must read it to its end or close it.
+// Accept takes a stream that the peer opened. The sender gets credit as soon as the pool has a window. The
+// caller must read the stream to its end or close it.
 func (st *Stream) Accept() {
 	st.mu.Lock()
 	if st.accepted || st.sender || st.err != nil {
@@ -248,15 +248,14 @@ func (s *Session) onData(id uint64, body []byte, pooled *[bufSize]byte) (kept bo
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	if st.err != nil {
-		return false, nil // it ends just now
+		return false, nil // the stream has just ended
 	}
 	if st.sender || len(body) == 0 || len(body) > st.credit {
 		return false, fmt.Errorf("%w: DATA of %d bytes for stream %d with credit for %d", ErrProtocol, len(body), id, st.credit)
 	}
 	st.credit -= len(body)
 	defer st.signal()
-	// Small frames share a buffer, so that a window of single bytes costs no more
-	// than twice a window.
+	// Small frames share a buffer, so that even one-byte frames take at most twice the window.
 	if n := len(st.chunks); n > 0 {
 		if c := &st.chunks[n-1]; bufSize-c.end >= len(body) {
 			c.end += copy(c.buf[c.end:], body)
@@ -267,7 +266,7 @@ func (s *Session) onData(id uint64, body []byte, pooled *[bufSize]byte) (kept bo
 	return true, nil
 }
 
-// signal wakes whoever reads or writes.
+// signal wakes the reader or writer.
 func (st *Stream) signal() {
 	select {
 	case st.wake <- struct{}{}:
@@ -275,9 +274,9 @@ func (st *Stream) signal() {
 	}
 }
 
-// Read implements io.Reader: io.EOF when the peer closed the stream in order, a
-// *StreamError when it gave a reason, a *call.Error (SessionLost) when the session
-// ended. What had come before is read first. Credit is granted as it is read.
+// Read implements io.Reader. It returns buffered data first. Then it returns io.EOF if the peer closed the
+// stream normally, a *StreamError if the peer gave a reason, or a *call.Error (SessionLost) if the session
+// ended. Reading grants the sender more credit.
 func (st *Stream) Read(p []byte) (int, error) {
 	if st.sender {
 		return 0, errors.New("read from a stream that this side opened")
@@ -306,7 +305,7 @@ func (st *Stream) Read(p []byte) (int, error) {
 	return 0, nil
 }
 
-// take copies what is buffered to p; st.mu is held.
+// take moves buffered data to p. The caller holds st.mu.
 func (st *Stream) take(p []byte) int {
 	n := 0
 	for n < len(p) && len(st.chunks) > 0 {
@@ -326,7 +325,7 @@ func (st *Stream) take(p []byte) int {
 	return n
 }
 
-// due returns the credit to grant after n bytes were read; st.mu is held.
+// due returns the credit to grant after n bytes were read. The caller holds st.mu.
 func (st *Stream) due(n int) int {
 	st.consumed += n
 	if n == 0 || st.err != nil || st.consumed < st.window/2 {
@@ -343,8 +342,8 @@ func (st *Stream) due(n int) int {
 	return grant
 }
 
-// leave says, once, that a received stream has ended and is read to its end, and
-// how much of the pool it held; st.mu is held.
+// leave reports, only once, that an incoming stream has ended and is drained, and returns the window that
+// it held. The caller holds st.mu.
 func (st *Stream) leave() (held int, over bool) {
 	if st.sender || st.released || st.err == nil || len(st.chunks) > 0 {
 		return 0, false
@@ -359,9 +358,9 @@ func (st *Stream) release(held int) {
 	st.s.pool.end(st, held)
 }
 
-// Write implements io.Writer: it sends p as credit comes, and waits while the
-// socket is full. Errors: a *StreamError when the peer closed the stream, the cause
-// of Open's context, ErrStreamClosed, or a *call.Error when the session ended.
+// Write implements io.Writer. It sends p as credit arrives, and waits while the socket is full. The error
+// is a *StreamError if the peer closed the stream, the cause of Open's context, ErrStreamClosed, or a
+// *call.Error if the session ended.
 func (st *Stream) Write(p []byte) (int, error) {
 	if !st.sender {
 		return 0, errors.New("write to a stream that the peer opened")
@@ -415,19 +414,19 @@ func (st *Stream) sendData(p []byte) error {
 	}
 }
 
-// Close ends the stream. At the side that opened it the peer reads io.EOF after
-// what was written; at the other side the peer's Write fails. It never fails.
+// Close ends the stream and never fails. If the sender closes, the peer reads the remaining data and then
+// io.EOF. If the receiver closes, the peer's Write fails.
 func (st *Stream) Close() error {
 	st.end(ErrStreamClosed, "")
 	return nil
 }
 
-// CloseWithReason ends the stream early: the peer's Read or Write gives the
-// reason in a *StreamError. Nothing happens if it has ended before.
+// CloseWithReason ends the stream early. The peer's Read or Write returns the reason in a *StreamError. A
+// stream that has already ended sends no reason.
 func (st *Stream) CloseWithReason(reason string) { st.end(ErrStreamClosed, reason) }
 
-// Abandon ends a stream that the peer opened, unless the peer has: what came
-// before can still be read, and then Read gives ErrStreamClosed.
+// Abandon ends an incoming stream, unless the peer already has. Buffered data can still be read, and then
+// Read returns ErrStreamClosed.
 func (st *Stream) Abandon(reason string) {
 	if st.finish(ErrStreamClosed, false) {
 		st.gone(reason)
@@ -448,8 +447,7 @@ func (st *Stream) gone(reason string) {
 	}
 }
 
-// fail ends the stream because the peer or the session did; what was received
-// can still be read.
+// fail ends the stream because the peer closed it or the session ended. Buffered data stays readable.
 func (st *Stream) fail(err error) { st.finish(err, false) }
 
 func (st *Stream) finish(err error, discard bool) (first bool) {

@@ -10,14 +10,13 @@ import (
 	"time"
 )
 
-// TLSOptions are what both ends of fleet/1 need.
+// TLSOptions configure either end of fleet/1.
 type TLSOptions struct {
-	// Certificate gives our own, leaf first; asked at each handshake, so that a
-	// renewed one is used. Required.
+	// Certificate returns our chain, leaf first. It is called at each handshake, so that a renewed
+	// certificate is used. Required.
 	Certificate func() (*tls.Certificate, error)
-	// Verify decides whether the peer is who it may be: its chain, role, name and
-	// revocation. It is the only check there is: crypto/tls proves no more than
-	// that the peer holds the key of PeerCertificates[0]. Required.
+	// Verify checks the peer's chain, role, name and revocation. It is the only check: crypto/tls proves
+	// only that the peer holds the key of PeerCertificates[0]. Required.
 	Verify func(tls.ConnectionState) error
 }
 
@@ -36,14 +35,14 @@ func ServerTLS(opt TLSOptions) *tls.Config {
 	}
 }
 
-// ClientTLS is the configuration of the side that dials. It shows its leaf
-// alone: the peer knows the CA that signed it, and keeps what it is sent in
-// memory for the whole session (measured: 5 KB for each certificate of a chain).
+// ClientTLS is the configuration of the side that dials. It sends only the leaf. The peer knows the CA
+// that signed it, and would keep a chain in memory for the whole session (measured: 5 KB for each
+// certificate).
 func ClientTLS(opt TLSOptions) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{ALPN}, SessionTicketsDisabled: true,
 		DynamicRecordSizingDisabled: true,
-		InsecureSkipVerify:          true, // names are URIs here: VerifyConnection does it
+		InsecureSkipVerify:          true, // names are URIs here; VerifyConnection checks them
 		GetClientCertificate:        func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return leafOf(opt.Certificate()) },
 		VerifyConnection:            verifyFleet(opt.Verify),
 	}
@@ -58,8 +57,8 @@ func leafOf(c *tls.Certificate, err error) (*tls.Certificate, error) {
 	return &leaf, nil
 }
 
-// httpTLS is the configuration for everything that does not offer fleet/1: a
-// client certificate is asked for, and verified if one is given.
+// httpTLS is the configuration for clients that do not offer fleet/1. A client certificate is optional,
+// and verified if present.
 func httpTLS(opt TLSOptions) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13, NextProtos: []string{"h2", "http/1.1"}, SessionTicketsDisabled: true,
@@ -74,9 +73,8 @@ func httpTLS(opt TLSOptions) *tls.Config {
 	}
 }
 
-// funcTLS is the configuration for clients of the Func face. Of TLS 1.2 only what
-// is still good: forward secrecy and authenticated encryption. There is no
-// renegotiation and there are no tickets, so who a connection belongs to never
+// funcTLS is the configuration for clients of the Func face. It allows TLS 1.2 only with forward secrecy
+// and authenticated encryption. Without renegotiation and tickets, the identity of a connection never
 // changes.
 func funcTLS(opt TLSOptions) *tls.Config {
 	return &tls.Config{
@@ -108,7 +106,7 @@ func verifyFleet(verify func(tls.ConnectionState) error) func(tls.ConnectionStat
 	}
 }
 
-// choose picks the configuration by what the client's hello offers.
+// choose picks the configuration by the protocols in the client's hello.
 func choose(fleet, http *tls.Config) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -133,7 +131,7 @@ func Dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.Conn, error) 
 		conn *tls.Conn
 		err  error
 	}
-	// On a stack of its own: the caller's goroutine reads the session afterwards.
+	// Use another goroutine to keep the caller's stack small: it reads the session afterwards.
 	result := make(chan dialled, 1)
 	go func() {
 		c, err := dial(ctx, addr, cfg)
@@ -159,7 +157,7 @@ func dial(ctx context.Context, addr string, cfg *tls.Config) (*tls.Conn, error) 
 	return conn, nil
 }
 
-// orCause prefers the reason for which ctx ended.
+// orCause returns the cause of ctx if ctx has ended, and err otherwise.
 func orCause(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -167,9 +165,9 @@ func orCause(ctx context.Context, err error) error {
 	return err
 }
 
-// Alert gives what the peer said when it ended a handshake, as when it does not believe our
-// certificate; nil: err is about something else. With TLS 1.3 whoever dialled learns it when
-// it reads first.
+// Alert returns the TLS alert with which the peer ended a handshake, for example because it does not trust
+// our certificate. It returns nil for other errors. With TLS 1.3 the dialling side sees the alert at its
+// first read.
 func Alert(err error) error {
 	if e, ok := errors.AsType[*net.OpError](err); ok && e.Op == "remote error" {
 		return e.Err

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// Errors that end a session because of its peer's reading.
+// Errors that end a session because the peer does not read.
 var (
-	// ErrSlow ends a session whose peer reads more slowly than it is called.
+	// ErrSlow ends a session whose peer reads so slowly that the write queue overflows.
 	ErrSlow = errors.New("the peer does not read: too much waits to be sent to it")
-	// ErrStalled ends a session whose peer took not one byte for the stall time.
+	// ErrStalled ends a session whose peer accepted no byte for Limits.Stall.
 	ErrStalled = errors.New("the peer does not read: nothing could be sent to it")
 )
 
@@ -22,23 +22,22 @@ const (
 	softQueue  = 128 << 10 // streams wait while more than this is queued
 )
 
-// wire sits below TLS, because crypto/tls cannot be used any more after a write
-// that timed out. Until queue is called it passes everything through, which is what
-// handshakes and HTTP want. From then on Write never blocks: it tries one write(2),
-// and what the socket does not take waits in a bounded queue, emptied by a
-// goroutine that exists only as long as the queue does.
+// wire sits below TLS, because a crypto/tls connection is unusable after a write timeout. Until queue is
+// called it passes everything through, as handshakes and HTTP need. After that Write never blocks. It
+// tries one write(2) and puts the rest in a bounded queue. A goroutine drains the queue and exits when it
+// is empty.
 type wire struct {
 	net.Conn
 	dialled bool // this side opened the connection
 	gate    *gate
 
-	mu       sync.Mutex // covers what follows
+	mu       sync.Mutex // guards the fields below
 	live     bool       // queue was called
 	draining bool       // the goroutine runs
 	finished bool       // FIN follows the last byte
 	err      error      // why nothing can be written any more
 	backlog  []byte     // not yet taken by the goroutine
-	waiting  int        // bytes in backlog and in the goroutine's hands
+	waiting  int        // bytes in backlog, plus those that the goroutine has taken but not written
 	limit    int
 	stall    time.Duration
 	stats    *Stats
@@ -52,8 +51,8 @@ type wire struct {
 	running  sync.WaitGroup
 }
 
-// Wrap prepares a connection for TLS and New. dialled says that this side
-// opened it. Dial and Listener do it themselves.
+// Wrap prepares a connection for TLS and New. dialled is true if this side opened it. Dial and Listener
+// wrap their own connections.
 func Wrap(c net.Conn, dialled bool) net.Conn { return &wire{Conn: c, dialled: dialled} }
 
 // queue makes Write non-blocking. No write may be in progress.
@@ -140,7 +139,6 @@ func (w *wire) tryWrite(p []byte) (int, error) {
 	return w.tryN, nil
 }
 
-// drain writes the backlog until none is left.
 func (w *wire) drain() {
 	for {
 		w.mu.Lock()
@@ -148,7 +146,7 @@ func (w *wire) drain() {
 		w.backlog = nil
 		if w.err != nil || len(todo) == 0 {
 			w.draining = false
-			_ = w.Conn.SetWriteDeadline(time.Time{}) // else the next try finds an old one
+			_ = w.Conn.SetWriteDeadline(time.Time{}) // or tryWrite would hit the old deadline
 			if w.finished {
 				w.closeWrite()
 			}
@@ -159,7 +157,7 @@ func (w *wire) drain() {
 		for len(todo) > 0 {
 			n, err := w.drainPiece(todo[:min(len(todo), drainPiece)])
 			if err != nil {
-				break // the next turn ends
+				break // the outer loop sees w.err and returns
 			}
 			todo = todo[n:]
 		}
@@ -175,7 +173,7 @@ func (w *wire) drainPiece(p []byte) (int, error) {
 	w.waiting -= n
 	if w.owed && w.waiting < softQueue {
 		w.owed = false
-		w.room <- struct{}{} // has space for the only token
+		w.room <- struct{}{} // never blocks: there is only one token
 	}
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		if n > 0 {
@@ -192,9 +190,8 @@ func (w *wire) drainPiece(p []byte) (int, error) {
 	return n, err
 }
 
-// tokens returns the channel that holds the right to write DATA. Who took the token
-// gives it back with giveRoom, so that streams together never queue more than
-// softQueue and one chunk.
+// tokens returns the channel that holds the right to write DATA. The holder returns the token with
+// giveRoom, so that all streams together queue at most softQueue plus one chunk.
 func (w *wire) tokens() chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -215,7 +212,7 @@ func (w *wire) giveRoom() {
 	w.room <- struct{}{}
 }
 
-// fail ends the connection at once; the first reason stays.
+// fail closes the connection at once. Only the first error is kept.
 func (w *wire) fail(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -231,7 +228,7 @@ func (w *wire) failLocked(err error) {
 	_ = w.Conn.Close()
 }
 
-// cause gives why writing ended; nil while it has not.
+// cause returns the error that ended writing, or nil.
 func (w *wire) cause() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
