@@ -14,11 +14,10 @@ import (
 // Signed is the outcome of Sign.
 type Signed struct {
 	Certs []Cert    // granted; their machines fetch them when they ask again
-	Held  []Pending // matched by the pattern and left alone: see Sign
+	Held  []Pending // matched by the pattern but skipped: see Sign
 }
 
-// PendingAll returns the requests that wait or were rejected, sorted by name.
-// Those past their time are left out.
+// PendingAll returns the waiting and rejected requests that have not expired, sorted by name.
 func (r *Registrar) PendingAll(ctx context.Context) (out []Pending, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
 		out, err = r.pending(tx)
@@ -42,16 +41,14 @@ func (r *Registrar) pending(tx Tx) ([]Pending, error) {
 	return live, nil
 }
 
-// Sign grants requests that wait, in one transaction. name is a minion's name, a
-// pattern of minions' names, or "operator/NAME"; fingerprint is empty, or names
-// one key.
+// Sign grants waiting requests in one transaction. name is a minion's name, a pattern of minions' names,
+// or "operator/NAME". fingerprint is empty, or names one key.
 //
-// A pattern leaves alone what needs a closer look: rejected requests, names that
-// several keys ask for, names in use by another key. A plain name is signed or
-// refused with the reason; with replace the certificates that it has under other
-// keys are revoked. The request of an operator or an overlord is signed only by
-// role, name and fingerprint together: nobody becomes one by waiting beside
-// machines. An overlord fetches its issuing CA when it asks again.
+// A pattern skips the requests that need a closer look: rejected ones, names that several keys ask for,
+// and names in use by another key. A plain name is signed, or refused with the reason. With replace, its
+// certificates under other keys are revoked. An operator or overlord is signed only by role, name and
+// fingerprint together, so that it is never signed along with machines. An overlord fetches its issuing CA
+// when it asks again.
 //
 // Codes: Invalid, NotFound, Conflict, Unavailable.
 func (r *Registrar) Sign(ctx context.Context, actor, name, fingerprint string, replace bool) (Signed, error) {
@@ -82,7 +79,7 @@ func (r *Registrar) Sign(ctx context.Context, actor, name, fingerprint string, r
 	}
 	r.announce(rev)
 	for _, c := range out.Certs {
-		if c.Identity.Role != pki.Overlord { // it is known whose machine it is when it asks again
+		if c.Identity.Role != pki.Overlord { // an overlord's parent is known only when it asks again
 			r.tell(c.Identity)
 		}
 	}
@@ -90,17 +87,17 @@ func (r *Registrar) Sign(ctx context.Context, actor, name, fingerprint string, r
 	return out, nil
 }
 
-// signing is what an operator wants to have signed.
+// signing holds the arguments of Sign.
 type signing struct {
 	actor, name, fingerprint string
 	replace                  bool
 
 	role  pki.Role // of name
-	bare  string   // name without it
+	bare  string   // name without the role
 	exact bool     // bare is a name, not a pattern
 }
 
-// vetSign asks the hooks about what would be signed; nil when there are none.
+// vetSign asks the hooks about the requests to be signed. Without hooks it returns nil.
 func (r *Registrar) vetSign(ctx context.Context, s signing) (*vetting, error) {
 	if !r.hooked(s.role, hookSign) {
 		return nil, nil
@@ -119,7 +116,7 @@ func (r *Registrar) vetSign(ctx context.Context, s signing) (*vetting, error) {
 	return r.vet(ctx, hookSign, about)
 }
 
-// signAll signs what can be and has no veto.
+// signAll signs the signable requests that no hook has vetoed.
 func (r *Registrar) signAll(tx Tx, s signing, v *vetting) (out Signed, rev *revoking, err error) {
 	ready, held, err := r.signable(tx, s)
 	if err != nil {
@@ -129,7 +126,7 @@ func (r *Registrar) signAll(tx Tx, s signing, v *vetting) (out Signed, rev *revo
 	for _, a := range ready {
 		veto, asked := v.said(a.Identity, a.fingerprint)
 		if !asked {
-			continue // it came meanwhile, and waits
+			continue // it arrived after the hooks ran, and keeps waiting
 		}
 		if veto != "" {
 			p, _, err := tx.Pending(a.Identity, a.fingerprint)
@@ -152,7 +149,7 @@ func (r *Registrar) signAll(tx Tx, s signing, v *vetting) (out Signed, rev *revo
 	return out, rev, nil
 }
 
-// signable returns the requests that can be signed, and those that a pattern leaves alone.
+// signable returns the requests that can be signed, and those that a pattern skips.
 func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending, err error) {
 	chosen, held, err := r.choose(tx, s.role, s.bare, s.fingerprint)
 	if err != nil {
@@ -178,7 +175,7 @@ func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending,
 	return ready, held, nil
 }
 
-// asks makes of a held request what it was when it came.
+// asks rebuilds the asking of a held request.
 func (r *Registrar) asks(tx Tx, p Pending) (*asking, error) {
 	csr, err := pki.ParseRequest(p.CSR)
 	if err != nil {
@@ -200,14 +197,14 @@ func (r *Registrar) signOne(tx Tx, a *asking, actor string, replace bool) (c Cer
 	return c, rev, tx.DeletePending(a.Identity, a.fingerprint)
 }
 
-// isName tells a name from a pattern.
+// isName reports whether s is a name rather than a pattern.
 func isName(s string) bool {
 	_, err := call.ParseName(s)
 	return err == nil
 }
 
-// CutRole splits the names that Sign and Reject take: "operator/alice", "overlord/dc1". What has
-// no role is a minion's.
+// CutRole splits a name that Sign and Reject take, such as "operator/alice" or "overlord/dc1". The default
+// role is minion.
 func CutRole(s string) (role pki.Role, name string) {
 	if role, name, ok := strings.Cut(s, "/"); ok && pki.Role(role).Valid() {
 		return pki.Role(role), name
@@ -215,7 +212,7 @@ func CutRole(s string) (role pki.Role, name string) {
 	return pki.Minion, s
 }
 
-// choose returns the requests that are meant, and those that a pattern passes over.
+// choose returns the matching requests to sign, and those that a pattern skips.
 func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chosen, held []Pending, err error) {
 	all, err := r.pending(tx)
 	if err != nil {
@@ -260,7 +257,7 @@ func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chos
 	return chosen, held, nil
 }
 
-// noRequest says that nobody asks for what is to be signed or rejected.
+// noRequest returns the error for a name that matches no waiting request.
 func noRequest(name, fingerprint string) error {
 	key := ""
 	if fingerprint != "" {

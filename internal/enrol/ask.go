@@ -29,34 +29,34 @@ import (
 // Limits of the asking side.
 const (
 	askTime     = 30 * time.Second // of one request
-	hostTime    = 5 * time.Second  // to reach one of several hosts, and as much for its handshake
+	hostTime    = 5 * time.Second  // to connect to one of several hosts, and again for its handshake
 	minRetry    = 200 * time.Millisecond
 	maxRetry    = 5 * time.Minute
 	maxResponse = 1 << 20 // bytes
-	maxDetail   = 1 << 10 // bytes shown of what the overlord says
+	maxDetail   = 1 << 10 // bytes of the overlord's detail that are shown
 )
 
-// Options say what Ask asks for.
+// Options configure Ask.
 type Options struct {
-	Address  string        // host:port of the overlord's API; commas between several hosts of it; required
+	Address  string        // host:port of the overlord's API, or several separated by commas; required
 	Pin      string        // of the fleet's root; required
 	Identity pki.Identity  // required
 	Key      crypto.Signer // ECDSA P-256; required
 	Token    string        // empty: wait for an operator
-	// Overlord is what an overlord asks for beside its certificate; with that role
-	// required. Its CSR is the one that is sent, and must be of Key.
+	// Overlord is required for that role, and holds what an overlord needs beside its certificate. Its CSR
+	// is the one that is sent, and must be for Key.
 	Overlord *pki.OverlordRequest
-	// Attempts bounds failures in a row to reach the overlord or to be let in when
-	// it is busy; zero: no limit. Waiting for an operator is no failure.
+	// Attempts limits consecutive attempts that find the overlord unreachable or busy; zero: no limit.
+	// Waiting for an operator does not count.
 	Attempts int
-	// Progress is told of every answer and failure, from Ask's goroutine. Nil: nobody.
+	// Progress is called on Ask's goroutine before each wait for a retry. May be nil.
 	Progress func(Progress)
 }
 
 // Progress is one step of Ask.
 type Progress struct {
-	Detail      string        // what the overlord said; text from outside
-	Err         error         // the attempt failed and is repeated; nil: the request waits
+	Detail      string        // the overlord's message; untrusted text
+	Err         error         // why the attempt failed; nil: the request is pending
 	Fingerprint string        // of the key, to compare with `dominion cert pending`
 	Retry       time.Duration // until the next attempt
 }
@@ -70,19 +70,17 @@ type Granted struct {
 
 	Issuing  *x509.Certificate // overlords: the issuing CA
 	LogKey   []byte            // overlords: the root's statement about the log key
-	RootHost string            // overlords: who holds the root's key, by the word of the overlord that answered
+	RootHost string            // overlords: the host of the root's key, according to the overlord that answered
 }
 
-// ErrRejected is wrapped when an operator, or the overlord, refuses for good.
+// ErrRejected is wrapped when an operator or the overlord refuses a request permanently.
 var ErrRejected = errors.New("the request was rejected")
 
-// Ask asks for a certificate until it has one. It believes only an overlord
-// whose certificate the pinned root signed itself, without regard to dates,
-// and takes only a certificate for its own key and identity.
+// Ask asks for a certificate until it has one. It trusts only an overlord whose certificate the pinned
+// root signed itself, whatever its dates. It accepts only a certificate for its own key and identity.
 //
-// It ends early when ctx does, when the server is no such overlord
-// (pki.ErrUntrusted), when the request is rejected (ErrRejected), and on errors
-// with a code that asking again cannot change: Invalid, Denied.
+// It returns early when ctx ends, when the server is no such overlord (pki.ErrUntrusted), when the request
+// is rejected (ErrRejected), and on codes that a retry cannot change: Invalid, Denied.
 func Ask(ctx context.Context, o Options) (*Granted, error) {
 	trust, err := pki.TrustPin(o.Pin)
 	if err != nil {
@@ -107,7 +105,7 @@ func Ask(ctx context.Context, o Options) (*Granted, error) {
 	for host := range strings.SplitSeq(o.Address, ",") {
 		a.hosts = append(a.hosts, apipbconnect.NewEnrolServiceClient(hc, hosturl.HTTPS(host), connect.WithReadMaxBytes(maxResponse)))
 	}
-	if len(a.hosts) > 1 { // a silent one is not the last that may be asked
+	if len(a.hosts) > 1 { // a silent host must leave time for the others
 		transport.DialContext, transport.TLSHandshakeTimeout = (&net.Dialer{Timeout: hostTime}).DialContext, hostTime
 	}
 	a.request = &apipb.EnrolRequest{Csr: csr, Role: string(o.Identity.Role), Token: o.Token}
@@ -158,11 +156,11 @@ func (a *asker) run(ctx context.Context) (*Granted, error) {
 	}
 }
 
-// once asks one host after the other until one answers: the others stand by, or are away.
+// once tries each host in turn until one answers. The others are standbys, or down.
 func (a *asker) once(ctx context.Context) (resp *apipb.EnrolResponse, err error) {
 	for _, host := range a.hosts {
 		r, herr := a.ask(ctx, host)
-		if err == nil || !errors.Is(herr, pki.ErrUntrusted) { // somebody else may have that address now
+		if err == nil || !errors.Is(herr, pki.ErrUntrusted) { // an untrusted server may have taken over a host's address
 			resp, err = r, herr
 		}
 		if code := call.CodeOf(herr); code != call.Unavailable && code != call.Internal || ctx.Err() != nil {
@@ -182,7 +180,7 @@ func (a *asker) ask(ctx context.Context, host apipbconnect.EnrolServiceClient) (
 	return resp.Msg, nil
 }
 
-// retry bounds what the overlord asks us to wait.
+// retry clamps the delay that the overlord asks for.
 func retry(ms uint64) time.Duration {
 	if ms == 0 {
 		return DefaultRetry
@@ -190,7 +188,7 @@ func retry(ms uint64) time.Duration {
 	return min(max(time.Duration(min(ms, 1<<31))*time.Millisecond, minRetry), maxRetry)
 }
 
-// final reports whether asking again is of no use.
+// final reports whether a retry is pointless.
 func final(err error) bool {
 	if errors.Is(err, pki.ErrUntrusted) {
 		return true
@@ -199,8 +197,7 @@ func final(err error) bool {
 	return ok && (e.Code == call.Invalid || e.Code == call.Denied)
 }
 
-// fromPeer gives the overlord's error its code back; other failures stay as
-// they are.
+// fromPeer restores the code of the overlord's error. Other failures stay as they are.
 func fromPeer(ctx context.Context, err error) error {
 	if errors.Is(err, pki.ErrUntrusted) {
 		return err
@@ -215,7 +212,7 @@ func fromPeer(ctx context.Context, err error) error {
 	return err
 }
 
-// finish checks what was granted.
+// finish verifies the overlord's final answer.
 func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 	switch resp.State {
 	case apipb.EnrolResponse_REJECTED:
@@ -257,8 +254,8 @@ func (a *asker) finish(resp *apipb.EnrolResponse) (*Granted, error) {
 	return g, nil
 }
 
-// tlsConfig believes overlords under the pin. Host names and dates are not
-// looked at: the pin and the role say more, and the clock may be wrong.
+// tlsConfig trusts overlords under the pin. It ignores host names, because the pin and the role prove
+// more, and dates, because the clock may be wrong.
 func (a *asker) tlsConfig() *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,

@@ -16,22 +16,21 @@ import (
 	"dominion/internal/pki"
 )
 
-// past reports whether a moment is over for good. While the clock is in doubt nothing is.
+// past reports whether t has certainly passed. It is false while the clock is in doubt.
 func (r *Registrar) past(t time.Time) bool {
 	now, sure := r.cfg.Look()
 	return sure && !now.Before(t)
 }
 
-// lapsed reports whether a request that waits, or was rejected, is forgotten.
+// lapsed reports whether a waiting or rejected request has expired.
 func (r *Registrar) lapsed(p Pending) bool { return r.past(p.Last.Add(PendingLife)) }
 
-// mayCount reports whether somebody may believe a certificate, now or later: it has to be
-// revoked to count no more.
+// mayCount reports whether a peer may accept a certificate, now or later, unless it is revoked.
 func (r *Registrar) mayCount(c Cert) bool { return c.Revoked.IsZero() && !r.past(c.NotAfter) }
 
-// unusable reports whether the key of a request has a certificate that counts and that nobody
-// believes: it is not valid yet, since a clock was ahead when it was made, or an issuing CA
-// signed it that is no more, as after a theft of its key. It proves that the key was let in.
+// unusable reports whether the request's key has a live certificate that no peer accepts. Either it is not
+// valid yet, because a clock was ahead, or its issuing CA has been replaced, for example after a theft of
+// the CA's key. Such a certificate still proves that the key was admitted.
 func (r *Registrar) unusable(a *asking, now time.Time) bool {
 	found := false
 	for _, c := range a.certs {
@@ -46,7 +45,7 @@ func (r *Registrar) unusable(a *asking, now time.Time) bool {
 	return found
 }
 
-// instead grants a certificate for the key of a request in place of one that is unusable.
+// instead grants the request's key a certificate in place of an unusable or due one.
 func (r *Registrar) instead(tx Tx, a *asking) (Decision, error) {
 	c, err := r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, "renewal"+a.over.passed(), a.Identity.String(), "renewed")
 	if err != nil {
@@ -55,15 +54,14 @@ func (r *Registrar) instead(tx Tx, a *asking) (Decision, error) {
 	return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, tx.DeletePending(a.Identity, a.fingerprint)
 }
 
-// lost is a certificate that was revoked, has not ended, and is not on the list.
+// lost is a revoked certificate that has not expired and is missing from the list.
 type lost struct {
 	leaf   *x509.Certificate
 	reason string
 }
 
-// Relist puts those on the revocation list again that were revoked here and that it does not
-// name, since a clock that was ahead had dropped them: what the store says of each certificate
-// counts. Below another overlord the host of the root's key is asked to do it.
+// Relist adds the certificates that the store marks as revoked but the revocation list lacks, for example
+// because a clock that was ahead pruned them. A sub-overlord asks the host of the root's key to do it.
 func (r *Registrar) Relist(ctx context.Context) error {
 	if r.cfg.ListAway != nil {
 		_, err := r.listAway(ctx)
@@ -101,8 +99,8 @@ func (r *Registrar) Relist(ctx context.Context) error {
 	return nil
 }
 
-// relistAbove has the host of the root's key put certificates on the list again, those first that
-// were not merely replaced. One that is refused does not keep the others from it.
+// relistAbove asks the host of the root's key to list certificates again, the merely replaced ones last. A
+// refusal does not stop the remaining requests.
 func (r *Registrar) relistAbove(ctx context.Context, all []lost) error {
 	byReason := make(map[string][][]byte)
 	for _, x := range all {
@@ -138,13 +136,13 @@ func (r *Registrar) list(tx Tx) (*pki.RevocationList, error) {
 	return list, nil
 }
 
-// lost finds what is missing on a list.
+// lost returns the revoked certificates that list lacks.
 func (r *Registrar) lost(tx Tx, list *pki.RevocationList) (out []lost, err error) {
 	now, _ := r.cfg.Look()
-	rows, err := tx.RevokedCerts(now.Add(time.Hour - pki.RevokedKept)) // not what is about to be dropped where the list is made
+	rows, err := tx.RevokedCerts(now.Add(time.Hour - pki.RevokedKept)) // skip entries that the signer is about to prune
 	for _, c := range rows {
 		serial, ok := new(big.Int).SetString(c.Serial, 16)
-		if !ok || list.Names(serial.Bytes()) || c.Early(now) { // what is not valid yet was never dropped, or the clock is behind
+		if !ok || list.Names(serial.Bytes()) || c.Early(now) { // an early one was never pruned, or this clock is behind
 			continue
 		}
 		leaf, err := x509.ParseCertificate(c.DER)
@@ -156,8 +154,7 @@ func (r *Registrar) lost(tx Tx, list *pki.RevocationList) (out []lost, err error
 	return out, err
 }
 
-// relist makes the next list with what was lost; without what was only replaced when there is
-// no room for that.
+// relist makes the next list with the lost entries. If they do not fit, it omits the replaced ones.
 func (r *Registrar) relist(tx Tx, all []lost) (*revoking, error) {
 	var entries, revoked []pki.Revoked
 	for _, x := range all {
@@ -188,7 +185,7 @@ func (r *Registrar) recordList(tx Tx, rev *revoking, detail string) error {
 	})
 }
 
-// entry is how a list names a certificate that was revoked for a reason.
+// entry returns the list entry for a revoked certificate.
 func entry(leaf *x509.Certificate, reason string) pki.Revoked {
 	if reason == pki.Replaced {
 		return pki.RevokeSerial(leaf)

@@ -16,17 +16,15 @@ import (
 
 const (
 	maxRequestBody = 48 << 10 // bytes: two requests of 8 KiB in base64, a token, and room
-	// maxDeciding bounds the requests that are being decided; callers need no
-	// certificate, and each costs a signature check and a transaction.
+	// maxDeciding limits concurrent requests. Callers need no certificate, and each request costs a
+	// signature check and a transaction.
 	maxDeciding = 64
-	// maxStoring bounds those of them that are with the store. One costs up to 13 ms
-	// there when 1,000 wait (measured), and whatever the fleet writes waits as long
-	// as all that were there before it.
+	// maxStoring limits how many of them use the store at a time. One takes up to 13 ms there when 1,000
+	// are pending (measured), and the fleet's writes queue behind all of them.
 	maxStoring = 8
 )
 
-// Handler returns the path and the HTTP handler of EnrolService. It needs no
-// certificate of its callers.
+// Handler returns the path and the HTTP handler of EnrolService. Its callers need no certificate.
 func (r *Registrar) Handler() (path string, h http.Handler) {
 	return apipbconnect.NewEnrolServiceHandler(
 		&service{r, make(chan struct{}, maxDeciding)}, connect.WithReadMaxBytes(maxRequestBody),

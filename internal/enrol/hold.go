@@ -19,7 +19,7 @@ func (r *Registrar) hold(tx Tx, a *asking, p Pending, known bool, conflict strin
 	}
 	if !known {
 		p = Pending{Identity: a.Identity, Fingerprint: a.fingerprint, CSR: a.Raw, Source: a.source, First: r.cfg.Now()}
-		if !a.hooks.against(hookRequest) { // nobody makes room for what is refused
+		if !a.hooks.against(hookRequest) { // a vetoed request must not evict another
 			refusal, err = r.makeRoom(tx, a)
 		}
 		if refusal == nil && err == nil {
@@ -30,10 +30,10 @@ func (r *Registrar) hold(tx Tx, a *asking, p Pending, known bool, conflict strin
 		}
 	}
 	if conflict == "" && strings.HasPrefix(p.Conflict, vetoed) {
-		conflict = p.Conflict // an operator is still to see it
+		conflict = p.Conflict // an operator still has to see it
 	}
 	if p.Conflict != conflict {
-		p.Conflict, p.Last = conflict, time.Time{} // to be written
+		p.Conflict, p.Last = conflict, time.Time{} // forces a write
 		if conflict != "" {
 			if err := r.recordConflict(tx, a, conflict); err != nil {
 				return Decision{}, nil, nil, err
@@ -46,7 +46,7 @@ func (r *Registrar) hold(tx Tx, a *asking, p Pending, known bool, conflict strin
 
 func (r *Registrar) recordConflict(tx Tx, a *asking, conflict string) error {
 	action := "conflict"
-	if strings.HasPrefix(conflict, vetoed) { // what a hook says may be another text each time
+	if strings.HasPrefix(conflict, vetoed) { // a hook's message may differ each time
 		action = "vetoed"
 		if r.refused.has(refusalKey(a, action), r.cfg.Now()) {
 			return nil
@@ -64,8 +64,7 @@ func (r *Registrar) recordConflict(tx Tx, a *asking, conflict string) error {
 		fmt.Sprintf("enrolment from %s%s with key %s is held: %s%s", from(a.source), a.over.told(), a.fingerprint, conflict, others(more)))
 }
 
-// waiting answers a request that is held or was rejected, and notes, once a
-// minute at most, that it was asked again.
+// waiting answers a held or rejected request. It updates Pending.Last at most once a minute.
 func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, error) {
 	if now := r.cfg.Now(); !known || now.Sub(p.Last).Abs() >= lastEvery {
 		p.Last, p.Source = now, a.source
@@ -89,8 +88,8 @@ func (r *Registrar) waiting(tx Tx, a *asking, p Pending, known bool) (Decision, 
 	return Decision{State: StateWaiting, Detail: detail, Retry: r.cfg.Retry}, nil
 }
 
-// makeRoom drops what has waited too long and, when too many wait, what may go
-// first. A flood from one source displaces its own requests only.
+// makeRoom drops expired requests and, at a limit, evicts another: a rejected one if possible. A flood
+// from one source displaces only its own requests.
 func (r *Registrar) makeRoom(tx Tx, a *asking) (refusal, err error) {
 	all, err := tx.PendingAll()
 	if err != nil {
@@ -147,7 +146,7 @@ func oldest(all []Pending) Pending {
 	})
 }
 
-// largest returns the requests of the source that holds most.
+// largest returns the requests of the source that has the most.
 func largest(all []Pending) []Pending {
 	by := make(map[netip.Prefix][]Pending)
 	var most []Pending
@@ -161,7 +160,7 @@ func largest(all []Pending) []Pending {
 	return most
 }
 
-// bucket is what counts as one source: whoever has an IPv6 address has 2^64.
+// bucket returns the prefix that counts as one source. An IPv6 host usually controls a whole /64.
 func bucket(a netip.Addr) netip.Prefix {
 	bits := 64
 	if a = a.Unmap(); a.Is4() {

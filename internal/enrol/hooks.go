@@ -13,19 +13,19 @@ import (
 	"dominion/internal/truncate"
 )
 
-// hooks run a site's programs before and after something is done; package hook has the
-// real ones. They are about machines, minions and overlords, and never about operators.
+// hooks runs a site's programs before and after an action; package hook implements it. Hooks run for
+// minions and overlords, never for operators.
 type hooks interface {
-	// Has says whether there may be programs at a point.
+	// Has reports whether there may be programs at a point.
 	Has(point string) bool
 	// Run runs them. At a point that ends in "pre" its error is a veto.
 	Run(ctx context.Context, point string, args, env []string, input []byte) error
 }
 
-// What hooks are asked about; each is a point with "/pre" and one with "/post".
+// The hooked actions. Each has a point with "/pre" and one with "/post".
 const (
 	hookRequest = "request" // a key asks for the first time
-	hookSign    = "sign"    // a certificate is granted, by whatever word
+	hookSign    = "sign"    // a certificate is granted, on any authority
 	hookRemove  = "remove"  // an operator revokes or rejects
 )
 
@@ -39,23 +39,23 @@ func HookPoints() (points []string) {
 
 // Limits of the hooks that requests start.
 const (
-	maxInvited    = 8   // requests with a token that counts, at a time
-	maxStrangers  = 4   // requests without one, at a time
+	maxInvited    = 8   // concurrent requests with a valid token
+	maxStrangers  = 4   // concurrent requests without one
 	strangerPace  = 600 // requests without a token in a minute
 	sourcePace    = 60  // of them from one source
-	maxHookRounds = 8   // of asking hooks about one request: what lets it in may change meanwhile
+	maxHookRounds = 8   // hook rounds per request; the grounds for admitting it may change between rounds
 )
 
-// vetoed begins the note of a held request that a hook is against.
+// vetoed is the prefix of Pending.Conflict for a request that a hook has vetoed.
 const vetoed = "a hook refuses it: "
 
-// subjectOf is what hooks are told.
+// subjectOf describes a machine and an action to the hooks.
 type subjectOf struct {
 	id          pki.Identity
 	fingerprint string
 	source      netip.Addr
 	action, by  string // "sign", "operator/alice"
-	state       string // of a request that was decided; empty: none was
+	state       string // the decision about a request; empty: none
 }
 
 func (s subjectOf) env() []string {
@@ -72,13 +72,13 @@ func (s subjectOf) env() []string {
 	return env
 }
 
-// hooked reports whether hooks are to be asked about something.
+// hooked reports whether an action has hooks for this role.
 func (r *Registrar) hooked(role pki.Role, what string) bool {
 	return r.cfg.Hooks != nil && role != pki.Operator && (r.cfg.Hooks.Has(what+"/pre") || r.cfg.Hooks.Has(what+"/post"))
 }
 
-// before returns why a hook is against something; empty: none is. Whoever asked may have
-// gone: that must not look like a veto.
+// before runs the pre hooks and returns their veto, or "". It ignores the end of ctx, because a caller
+// that hangs up must not look like a veto.
 func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string {
 	err := r.cfg.Hooks.Run(context.WithoutCancel(ctx), what+"/pre", []string{s.id.Name}, s.env(), nil)
 	if err == nil {
@@ -87,7 +87,7 @@ func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string
 	return truncate.Marked(strings.Join(strings.Fields(err.Error()), " "), maxDetail)
 }
 
-// after runs what follows. It has happened, so a failure is only logged.
+// after runs the post hooks. The action is already done, so a failure is only logged.
 func (r *Registrar) after(ctx context.Context, what string, s subjectOf) {
 	if err := r.cfg.Hooks.Run(context.WithoutCancel(ctx), what+"/post", []string{s.id.Name}, s.env(), nil); err != nil {
 		r.cfg.Log.Warn("hook failed", "machine", s.id.Name, "error", err)
@@ -101,15 +101,15 @@ type unheard struct{ what, by string }
 // Error implements error.
 func (u *unheard) Error() string { return "hooks have to be asked first" }
 
-// hearing is what the hooks have said about one request.
+// hearing holds the hooks' answers about one request.
 type hearing struct {
 	on    bool               // there are hooks
-	said  map[unheard]string // vetoes, empty ones too
-	leave func()             // gives the place back; nil: it has none
+	said  map[unheard]string // vetoes; "" if the hooks agreed
+	leave func()             // releases the hook slot; nil: none is held
 }
 
-// hear returns the veto against a step of the request; empty: there is none. With an
-// error the transaction is to be given up.
+// hear returns the veto against a step of the request, or "". After an error the caller must abort the
+// transaction.
 func (h *hearing) hear(what, by string) (veto string, err error) {
 	if !h.on {
 		return "", nil
@@ -121,12 +121,12 @@ func (h *hearing) hear(what, by string) (veto string, err error) {
 	return veto, nil
 }
 
-// heard reports whether hooks were asked about something, and had no veto.
+// heard reports whether the hooks were asked about an action and agreed.
 func (h *hearing) heard(what string) bool {
 	return h.says(what, func(veto string) bool { return veto == "" })
 }
 
-// against reports whether they had one.
+// against reports whether the hooks vetoed an action.
 func (h *hearing) against(what string) bool {
 	return h.says(what, func(veto string) bool { return veto != "" })
 }
@@ -140,9 +140,8 @@ func (h *hearing) says(what string, is func(veto string) bool) bool {
 	return false
 }
 
-// settle decides about a request, in one transaction when there are no hooks for it, and
-// otherwise in one after each answer of theirs: a decision is always made on the store as
-// it is then.
+// settle decides a request. Without hooks this takes one transaction. Otherwise a new transaction follows
+// each answer of the hooks, so that the decision always rests on the current store.
 func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 	if role := a.Identity.Role; r.hooked(role, hookRequest) || r.hooked(role, hookSign) {
 		a.hooks.on, a.hooks.said = true, make(map[unheard]string)
@@ -156,7 +155,7 @@ func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 		if a.hooks.leave == nil && !r.enter(a) {
 			return outcome{decision: Decision{State: StateWaiting, Detail: "the hooks of the overlord are busy", Retry: r.cfg.Retry}}, nil
 		}
-		// Whoever asked may have gone meanwhile, and asks again: the answer is then there.
+		// Finish even if the client has gone, so that its retry finds the decision.
 		ctx = context.WithoutCancel(ctx)
 		a.hooks.said[*u] = r.before(ctx, u.what, a.subject(u.what, u.by))
 	}
@@ -167,8 +166,7 @@ func (a *asking) subject(what, by string) subjectOf {
 	return subjectOf{id: a.Identity, fingerprint: a.fingerprint, source: a.source, action: what, by: by}
 }
 
-// enter takes a place among the requests whose hooks run. One that gets none asks again
-// later, and no others wait for it.
+// enter takes a slot for running hooks, without blocking. A client that gets none retries later.
 func (r *Registrar) enter(a *asking) bool {
 	places := r.invited
 	if a.token == "" {
@@ -186,7 +184,7 @@ func (r *Registrar) enter(a *asking) bool {
 	}
 }
 
-// follow runs the hooks that follow a decision.
+// follow runs the post hooks of a decision.
 func (r *Registrar) follow(ctx context.Context, a *asking, d Decision) {
 	if d.State == StateGranted && a.hooks.heard(hookSign) {
 		r.after(ctx, hookSign, a.subject(hookSign, a.by))
@@ -198,8 +196,8 @@ func (r *Registrar) follow(ctx context.Context, a *asking, d Decision) {
 	}
 }
 
-// mayAsk asks about a request of a key that was not known. A veto is not kept: the
-// machine may ask again, and is asked about again.
+// mayAsk asks the hooks about the request of an unknown key. A veto is not stored, so the hooks run again
+// when the machine retries.
 func (r *Registrar) mayAsk(tx Tx, a *asking) (refusal, err error) {
 	veto, err := a.hooks.hear(hookRequest, a.Identity.String())
 	if veto == "" || err != nil {
@@ -208,8 +206,8 @@ func (r *Registrar) mayAsk(tx Tx, a *asking) (refusal, err error) {
 	return call.Errorf(call.Denied, "a hook of the overlord refuses requests of %s", a.Identity.Name), r.deny(tx, a, "vetoed", veto)
 }
 
-// admit grants a request that somebody's word lets in, unless a hook is against it: then
-// it is held, and the hooks are asked again once a minute. use is done first in the same transaction.
+// admit grants a request that a token or rule allows, unless a hook vetoes it. A vetoed request is held,
+// and the hooks are asked again once a minute. use runs before the grant, in the same transaction.
 func (r *Registrar) admit(tx Tx, a *asking, p Pending, known bool, by string, use func() (*revoking, error)) (d Decision, revoked *revoking, refusal, err error) {
 	if known && strings.HasPrefix(p.Conflict, vetoed) && r.cfg.Now().Sub(p.Last) < lastEvery {
 		d, err = r.waiting(tx, a, p, known)
@@ -236,7 +234,7 @@ func (r *Registrar) admit(tx Tx, a *asking, p Pending, known bool, by string, us
 	return d, revoked, nil, err
 }
 
-// strangers bounds the hooks that are started for whoever has no token.
+// strangers limits the hooks that requests without a token start.
 type strangers struct {
 	places chan struct{}
 

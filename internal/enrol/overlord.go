@@ -17,7 +17,7 @@ import (
 // maxPassed is how many overlords may pass one request on.
 const maxPassed = 16
 
-// overlordAsk is what is different about the request of an overlord.
+// overlordAsk holds the extra fields of an overlord's request.
 type overlordAsk struct {
 	request pki.OverlordRequest
 	issuing pki.Request
@@ -26,7 +26,7 @@ type overlordAsk struct {
 	renew   bool
 }
 
-// passed says for records who passed a request on; empty: nobody.
+// passed names the overlords that forwarded a request, for audit records. It is empty if none did.
 func (o *overlordAsk) passed() string {
 	if o == nil || len(o.via) == 0 {
 		return ""
@@ -34,7 +34,7 @@ func (o *overlordAsk) passed() string {
 	return fmt.Sprintf(" via %s", strings.Join(o.via, ", "))
 }
 
-// told is passed with what the first of them says of where it came from.
+// told is passed plus the origin that the first forwarder claims.
 func (o *overlordAsk) told() string {
 	if o == nil || len(o.via) == 0 || o.from == "" {
 		return o.passed()
@@ -64,8 +64,8 @@ func checkOverlord(req Request) (*asking, error) {
 	}, nil
 }
 
-// taken says why a name cannot be had by anybody: machines, sub-overlords and
-// this overlord share one space of names.
+// taken returns why a name is unavailable, or "". Machines, sub-overlords and this overlord share one
+// namespace.
 func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	other := pki.Overlord
 	switch id.Role {
@@ -92,8 +92,8 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	return fmt.Sprintf("%s belongs to the fleet, and the name can belong to one machine alone; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
 }
 
-// renewOverlord returns a fresh certificate for a key that has one that counts: the
-// key itself signed the request, so it does not matter who brings it.
+// renewOverlord returns a fresh certificate for a key that has a live one. The key itself signed the
+// request, so it does not matter who forwards it.
 func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 	now := r.cfg.Now()
 	for _, c := range a.certs {
@@ -120,8 +120,8 @@ func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it asks for another when it has had no session for some minutes, and that is to be signed", a.Identity)
 }
 
-// complete adds to a granted leaf what an overlord needs besides: its issuing CA
-// and the statement about its log key. What it has is given again.
+// complete adds an overlord's issuing CA and the statement about its log key to a granted leaf. It reuses
+// an existing issuing CA that is not due.
 func (r *Registrar) complete(tx Tx, a *asking, d *Decision) error {
 	name, req := a.Identity.Name, &a.over.request
 	owner, err := tx.LogOwner(req.LogID)
@@ -147,9 +147,8 @@ func (r *Registrar) complete(tx Tx, a *asking, d *Decision) error {
 	return tx.PutSub(name)
 }
 
-// bind holds the key of an overlord to its one log and its one place. Another log
-// would be a history begun anew, which its machines would believe; at another place
-// nobody there has let it in.
+// bind ties an overlord's key to one audit log and one place in the fleet. With another log it could start
+// a new history that its machines would trust. At another place no operator has admitted it.
 func (r *Registrar) bind(tx Tx, a *asking) error {
 	b, ok, err := tx.Bound(a.fingerprint)
 	switch {
@@ -166,7 +165,7 @@ func (r *Registrar) bind(tx Tx, a *asking) error {
 	return nil
 }
 
-// place says where in the fleet an overlord is whose request came that way.
+// place describes an overlord's position in the fleet from the path of its request.
 func place(via []string) string {
 	if len(via) == 0 {
 		return "below the host of the root's key"
@@ -174,15 +173,14 @@ func place(via []string) string {
 	return "below overlord/" + via[0]
 }
 
-// issuingOf returns the issuing CA for a key, a new one when it has none or that is
-// due for renewal.
+// issuingOf returns the issuing CA for a key. It signs a new one if there is none or it is due.
 func (r *Registrar) issuingOf(tx Tx, a *asking) ([]byte, error) {
 	id, now := pki.Identity{Role: pki.Issuing, Name: a.Identity.Name}, r.cfg.Now()
 	certs, err := tx.Certs(id)
 	if err != nil {
 		return nil, err
 	}
-	key, live := pki.Fingerprint(a.over.issuing.PublicKey), make(map[string]bool) // keys
+	key, live := pki.Fingerprint(a.over.issuing.PublicKey), make(map[string]bool) // live is by key fingerprint
 	for _, c := range certs {
 		if c.Fingerprint == key && !c.Revoked.IsZero() {
 			return nil, call.Errorf(call.Revoked, "the issuing CA of %s was revoked: %s", a.Identity, c.Reason)
@@ -215,8 +213,8 @@ func (r *Registrar) issuingOf(tx Tx, a *asking) ([]byte, error) {
 		fmt.Sprintf("serial %s, key %s, until %s; log %s", c.Serial, c.Fingerprint, c.NotAfter.UTC().Format(time.RFC3339), a.over.request.LogID))
 }
 
-// relay passes a request on to where the root's key is, and notes what comes back
-// when it holds: the overlord that asked here is a machine of this one then.
+// relay forwards a request to the host of the root's key and verifies the grant. If the requester asked
+// here directly, relay records it as a machine of this overlord.
 func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision, error) {
 	if r.cfg.Relay == nil {
 		return Decision{}, r.noRoot("only it can grant a certificate to an overlord")
@@ -281,14 +279,14 @@ func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held b
 	return d, held, err
 }
 
-// keepRelayed notes an overlord that has its certificate through this one.
+// keepRelayed records an overlord that got its certificate through this one.
 func (r *Registrar) keepRelayed(ctx context.Context, a *asking, leaf *x509.Certificate) error {
 	c := certRow(a.Identity, leaf, "relay")
 	return r.cfg.Store.Update(ctx, func(tx Tx) error {
 		if err := r.known(tx, a); err != nil {
 			return err
 		}
-		if a.taken != "" && !a.over.renew { // while the request was above
+		if a.taken != "" && !a.over.renew { // taken while the request was at the parent
 			return call.Errorf(call.Conflict, "%s", a.taken)
 		}
 		for _, old := range a.certs {

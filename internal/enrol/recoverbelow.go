@@ -16,11 +16,11 @@ import (
 	"dominion/internal/pki"
 )
 
-// RecoverBelow returns the root's statement that the audit log of a sub-overlord goes on
-// from a back-up, at the word of that overlord and for a token of role overlord for its
-// name: somebody here has to agree that history is given up. What was signed for it
-// last is given again, without a token. source is the address of the session that
-// brought the request. Codes: Invalid, Denied, Conflict, Unavailable.
+// RecoverBelow returns the root's statement that a sub-overlord's audit log continues from a backup. It
+// needs that overlord's signed request and a token of role overlord for its name, because an operator here
+// must agree to give up history. A repeat of the last request gets the same statement without a token.
+// source is the address of the session that brought the request. Codes: Invalid, Denied, Conflict,
+// Unavailable.
 func (r *Registrar) RecoverBelow(ctx context.Context, req pki.RecoverRequest, source netip.Addr) (statement []byte, err error) {
 	if r.cfg.Root == nil {
 		return nil, r.noRoot("only it can explain a restored audit log")
@@ -43,7 +43,7 @@ func (r *Registrar) RecoverBelow(ctx context.Context, req pki.RecoverRequest, so
 	return statement, nil
 }
 
-// recoverBelow returns a refusal, which lets the transaction stand, or an error.
+// recoverBelow is the transaction of RecoverBelow. It commits after a refusal, but not after an error.
 func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest, source netip.Addr) (statement []byte, refusal, err error) {
 	var want *fleetpb.Recovery
 	err = r.vouched(tx, id, func(pub crypto.PublicKey) (err error) {
@@ -88,7 +88,7 @@ func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest,
 	})
 }
 
-// lastRecovery returns what was signed about a log last; nil: nothing.
+// lastRecovery returns the last recovery that was signed for a log, or nil.
 func (r *Registrar) lastRecovery(tx Tx, logID string) (*fleetpb.Recovery, error) {
 	signed, err := tx.Recovered(logID)
 	if err != nil || signed == nil {
@@ -103,7 +103,7 @@ func sameRecovery(want, signed *fleetpb.Recovery) bool {
 	return proto.Equal(timed, signed)
 }
 
-// takeToken takes one use of a token that agrees to something other than a certificate.
+// takeToken spends one use of a token on something other than a certificate.
 func (r *Registrar) takeToken(tx Tx, id pki.Identity, text string, source netip.Addr, what string) (t Token, refusal, err error) {
 	if text == "" {
 		return t, call.Errorf(call.Denied, "it takes a token of this overlord, from overlord/%s: dominion token create --role overlord --name %s", r.rootHost(), id.Name), nil

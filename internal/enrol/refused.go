@@ -8,16 +8,16 @@ import (
 
 const (
 	refusedFor = 24 * time.Hour // between two records of the refusal of one key
-	// maxRefused is how many refusals are remembered. It is more than the meter lets
-	// through in a day, so that a flood of other keys makes none forgotten.
+	// maxRefused is how many refusals are remembered. It is more than the meter allows in a day, so that a
+	// flood of other keys cannot crowd any out.
 	maxRefused = 100_000
 )
 
-// refusals remembers which refusals are on the audit log: a machine that is locked out asks
-// every few seconds, for ever.
+// refusals remembers which refusals are on the audit log, because a machine that is locked out keeps
+// asking every few seconds.
 type refusals struct {
 	mu   sync.Mutex
-	when map[[16]byte]time.Time // by the digest of what was refused
+	when map[[16]byte]time.Time // by the digest of refusalKey
 }
 
 func refusalKey(a *asking, action string) string {

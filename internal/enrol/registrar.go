@@ -32,94 +32,91 @@ const (
 	DefaultTokenLife = time.Hour
 
 	maxPattern  = 32 << 10    // bytes of a pattern of names: some 1,000 names
-	maxFrom     = 1 << 10     // bytes of where a request that was passed on came from
-	maxBrief    = 1 << 10     // bytes of a pattern that is told whole
+	maxFrom     = 1 << 10     // bytes of the origin of a forwarded request
+	maxBrief    = 1 << 10     // bytes of a pattern that is shown in full
 	maxNetworks = 64          // of a token or rule
-	maxLive     = 8           // keys of one identity with valid certificates, of which a renewal may make one more
+	maxLive     = 8           // keys of one identity with valid certificates; at this limit a renewal cannot add one
 	lastEvery   = time.Minute // between writes of Pending.Last
 )
 
-// Rule signs minions at once.
+// Rule is an autosign rule: it grants matching minions a certificate at once.
 type Rule struct {
 	Name     string         // pattern of names
 	Networks []netip.Prefix // of the asking address; empty: any
 }
 
-// Config is what a Registrar needs.
+// Config configures a Registrar.
 type Config struct {
 	Store    Store             // required
 	RootCert *x509.Certificate // required
-	Root     *pki.Authority    // nil where the root's key is not: operators and revocation lists wait
+	Root     *pki.Authority    // nil without the root's key: operators and revocation lists wait
 	Issuing  *pki.Authority    // required
-	Overlord string            // this overlord's own name; empty: not held against those who ask
+	Overlord string            // this overlord's own name; empty: requests are not checked against it
 	LogID    string            // of this overlord's own store; empty: as above
 
-	// Relay passes the request of an overlord on to the overlord above, where the
-	// root's key is not here. Nil: such requests are refused as Unavailable.
+	// Relay forwards an overlord's request to the parent if the root's key is not here. Nil: such requests
+	// are refused as Unavailable.
 	Relay func(ctx context.Context, req Request) (Decision, error)
-	// RootAway says where the root's key is when another host of this very overlord has it,
-	// and what to do; empty: none has.
+	// RootAway is set if another host of this overlord has the root's key. It tells the user which host
+	// that is, and what to do.
 	RootAway string
-	// RenewAway has that host renew an operator's certificate (both DER) as SignRenewal
-	// does, while it stands by. Nil: operators are renewed here, or not at all.
+	// RenewAway asks that standby host to renew an operator's certificate with SignRenewal. All values are
+	// DER. Nil: operators are renewed here, or not at all.
 	RenewAway func(ctx context.Context, cert, csr []byte) (leaf []byte, err error)
-	// ListAway has that host add entries to a signed list as SignList does. Nil: there is no such host.
+	// ListAway asks that host to add entries to a signed list with SignList. Nil: there is no such host.
 	ListAway func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error)
-	// RelayRevoke asks the host of the root's key, through the overlord above, to
-	// revoke certificates of this overlord's machines: it signs the request, passes it
-	// on, and gives the number of the list that names them. Nil: Unavailable.
+	// RelayRevoke asks the host of the root's key, through the parent, to revoke certificates of this
+	// overlord's machines. It signs and forwards the request, and returns the number of the list that
+	// names them. Nil: Unavailable.
 	RelayRevoke func(ctx context.Context, req pki.RevokeRequest) (number uint64, err error)
-	// RootHost names the overlord that holds the root's key, as far as is known;
-	// nil: this one.
+	// RootHost names the overlord that holds the root's key, if known; nil: this one.
 	RootHost func() string
 
 	// Glob compiles a pattern of names; required.
 	Glob func(pattern string) (match func(name string) bool, err error)
-	// OnRevoked is called after certificates were revoked and that is durable:
-	// with the signed list, the list, and whose sessions are to be looked at. It
-	// must not block. Calls may come in another order than the numbers of their
-	// lists. Nil: nobody listens.
+	// OnRevoked is called after a revocation is durable, with the signed list, the parsed list, and the
+	// identities whose sessions need a check. It must not block. Calls may come out of the order of their
+	// list numbers. May be nil.
 	OnRevoked func(signed []byte, list *pki.RevocationList, ids []pki.Identity)
 
-	// OnUnlisted is OnRevoked for certificates that no signed list names yet. The caller has to
-	// refuse them, and to call Relist until a list does. Nil: nobody listens.
+	// OnUnlisted is OnRevoked for certificates that no signed list names yet. The owner of the Registrar
+	// must refuse them, and call Relist until a list names them. May be nil.
 	OnUnlisted func(entries []pki.Revoked, ids []pki.Identity)
-	// OnRemoved is called after a machine or overlord was removed whose certificates had all
-	// ended, and that is durable. Nil: nobody listens.
+	// OnRemoved is called after the durable removal of a machine or overlord whose certificates had all
+	// expired. May be nil.
 	OnRemoved func(id pki.Identity)
 
-	// OnGranted is called after a certificate was granted and that is durable,
-	// and again each time it is fetched. Of overlords only those are told that
-	// asked here themselves. Nil: nobody listens.
+	// OnGranted is called after a grant is durable, and again each time the certificate is fetched. For an
+	// overlord it is called only if that overlord asked here directly. May be nil.
 	OnGranted func(id pki.Identity)
 
-	// Life gives how long the certificate of a minion of that name lives that is granted in
-	// this transaction; nil, or zero: pki.MinionLife.
+	// Life returns the lifetime of a certificate that this transaction grants to the named minion; nil, or
+	// zero: pki.MinionLife.
 	Life func(tx Tx, name string) (time.Duration, error)
 
-	// Hooks are asked and told about machines; see package hook. Nil: there are none.
+	// Hooks runs a site's programs for machines; see package hook. Nil: there are none.
 	Hooks hooks
 
 	Retry time.Duration    // zero: DefaultRetry
 	Now   func() time.Time // nil: time.Now
-	// Look gives the time, and whether the clock is sure enough to decide what is forgotten
-	// for good; nil: it always is.
+	// Look returns the time, and whether the clock is reliable enough to delete expired data; nil: it
+	// always is.
 	Look func() (now time.Time, sure bool)
 	Log  *slog.Logger // nil: none
 }
 
-// Registrar grants certificates. Its methods may be called from any goroutine.
-// Their errors are *call.Error, but for faults of the store.
+// Registrar grants certificates. It is safe for concurrent use. Its errors are *call.Error, except for
+// failures of the store.
 type Registrar struct {
 	cfg     Config
 	denials *audit.Meter
 	refused refusals
 	issuing atomic.Pointer[pki.Authority]
-	root    atomic.Pointer[x509.Certificate] // that of cfg, or the one that was signed anew with its key
-	storing chan struct{}                    // holds one for each Request that is with the store
+	root    atomic.Pointer[x509.Certificate] // cfg.RootCert, or its renewal
+	storing chan struct{}                    // semaphore for requests that use the store
 
-	invited   chan struct{} // holds one for each request with a token whose hooks run
-	strangers strangers     // those without
+	invited   chan struct{} // semaphore for the hooks of requests with a token
+	strangers strangers     // the same for requests without one
 
 	listing sync.Mutex // held while another host signs the next list
 
@@ -165,21 +162,18 @@ func New(cfg Config) (*Registrar, error) {
 	return r, nil
 }
 
-// SetIssuing takes a renewed issuing CA into use. Certificates of the one before
-// stay valid.
+// SetIssuing switches to a renewed issuing CA. Certificates of the previous one stay valid.
 func (r *Registrar) SetIssuing(a *pki.Authority) { r.issuing.Store(a) }
 
-// SetRoot takes a root into use that was signed anew with the same key: what is granted
-// from now on may end as late as it does.
+// SetRoot switches to a renewed root with the same key. Later grants may last until its end.
 func (r *Registrar) SetRoot(cert *x509.Certificate) { r.root.Store(cert) }
 
-// rootAuthority is the root as it signs now, where its key is here.
+// rootAuthority returns the current root with its key. cfg.Root must not be nil.
 func (r *Registrar) rootAuthority() *pki.Authority {
 	return &pki.Authority{Cert: r.root.Load(), Key: r.cfg.Root.Key}
 }
 
-// SetAutosign replaces the rules; on an error, which is Invalid, they stay as
-// they were.
+// SetAutosign replaces the rules. An error has code Invalid and leaves them unchanged.
 func (r *Registrar) SetAutosign(rules []Rule) error {
 	compiled := make([]rule, len(rules))
 	for i, x := range rules {
@@ -212,8 +206,7 @@ func (r *Registrar) compile(pattern string, networks []netip.Prefix) (func(strin
 	return match, nil
 }
 
-// brief is a pattern as records and answers have it: a long one by how it begins and its
-// digest.
+// brief shortens a long pattern to its beginning and its digest, for records and answers.
 func brief(pattern string) string {
 	if len(pattern) <= maxBrief {
 		return pattern
@@ -246,11 +239,11 @@ func within(networks []netip.Prefix, addr netip.Addr) bool {
 	return len(networks) == 0
 }
 
-// authority returns who signs a role.
+// authority returns the CA that signs a role.
 func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 	if role == pki.Minion {
 		a := r.issuing.Load()
-		if r.cfg.Now().After(a.Cert.NotAfter) { // as of a sub-overlord that was away for years
+		if r.cfg.Now().After(a.Cert.NotAfter) { // for example, a sub-overlord that was offline for years
 			return nil, call.Errorf(call.Unavailable, "the issuing CA of this overlord ended on %s; it asks for another: dominion cert pending, on the host of the root's key", day(a.Cert.NotAfter))
 		}
 		return a, nil
@@ -261,7 +254,7 @@ func (r *Registrar) authority(role pki.Role) (*pki.Authority, error) {
 	return r.rootAuthority(), nil
 }
 
-// noRoot says where to go with what only the root's key can do.
+// noRoot returns an error that tells the user where the root's key is.
 func (r *Registrar) noRoot(why string) error {
 	if r.cfg.RootAway != "" {
 		return call.Errorf(call.Unavailable, "the root's key is on %s, and %s", r.cfg.RootAway, why)
@@ -272,7 +265,7 @@ func (r *Registrar) noRoot(why string) error {
 	return call.Errorf(call.Unavailable, "the root's key is not on this overlord, and %s", why)
 }
 
-// rootHost is empty when it is not known.
+// rootHost names the overlord that holds the root's key, or returns "" if that is not known.
 func (r *Registrar) rootHost() string {
 	if r.cfg.RootHost != nil {
 		return r.cfg.RootHost()
@@ -280,7 +273,7 @@ func (r *Registrar) rootHost() string {
 	return r.cfg.Overlord
 }
 
-// chain returns what is served for a leaf: leaf, issuing CA if any, root.
+// chain returns the chain to serve for a leaf: leaf, issuing CA if any, root.
 func (r *Registrar) chain(role pki.Role, leaf []byte) [][]byte {
 	if role == pki.Minion {
 		return [][]byte{leaf, r.issuing.Load().Cert.Raw, r.root.Load().Raw}
@@ -288,7 +281,7 @@ func (r *Registrar) chain(role pki.Role, leaf []byte) [][]byte {
 	return [][]byte{leaf, r.root.Load().Raw}
 }
 
-// grant signs a leaf, keeps it and records it.
+// grant signs a leaf, stores it and writes the audit record.
 func (r *Registrar) grant(tx Tx, t pki.Template, by, actor, action string) (Cert, error) {
 	a, err := r.authority(t.Identity.Role)
 	if err != nil {
@@ -309,7 +302,7 @@ func (r *Registrar) grant(tx Tx, t pki.Template, by, actor, action string) (Cert
 	return r.keepLeaf(tx, t.Identity, leaf, by, actor, action)
 }
 
-// keepLeaf keeps a certificate that was signed, and records it.
+// keepLeaf stores a signed certificate and writes the audit record.
 func (r *Registrar) keepLeaf(tx Tx, id pki.Identity, leaf *x509.Certificate, by, actor, action string) (Cert, error) {
 	c := certRow(id, leaf, by)
 	if err := tx.PutCert(c); err != nil {
@@ -327,14 +320,14 @@ func certRow(id pki.Identity, leaf *x509.Certificate, by string) Cert {
 	}
 }
 
-// record appends to the audit log. Subjects of minions are their bare name.
+// record appends to the audit log.
 func (r *Registrar) record(tx Tx, actor, action string, id pki.Identity, digest []byte, detail string) error {
 	return tx.Audit(&auditpb.Record{
 		TimeMs: r.cfg.Now().UnixMilli(), Actor: actor, Action: action, Subject: subject(id), Digest: digest, Detail: detail,
 	})
 }
 
-// subject is how the audit log names an identity: a machine by its name alone.
+// subject returns an identity as the audit log names it: a minion without its role.
 func subject(id pki.Identity) string {
 	if id.Role == pki.Minion {
 		return id.Name
@@ -342,8 +335,8 @@ func subject(id pki.Identity) string {
 	return id.String()
 }
 
-// Issue signs a leaf for the overlord's own use: its server certificate, its
-// local operator. It gives the chain to serve.
+// Issue signs a leaf for the overlord's own use, such as its server certificate or its local operator. It
+// returns the chain to serve.
 func (r *Registrar) Issue(ctx context.Context, actor string, t pki.Template) (chain [][]byte, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
 		c, err := r.grant(tx, t, actor, actor, "enrolled")
@@ -368,7 +361,7 @@ func (r *Registrar) Revocations(ctx context.Context) (signed []byte, err error) 
 	return signed, nil
 }
 
-// from names where a request came from, in records.
+// from describes the source of a request for audit records.
 func from(a netip.Addr) string {
 	if !a.IsValid() {
 		return "an unknown address"
@@ -376,7 +369,6 @@ func from(a netip.Addr) string {
 	return a.String()
 }
 
-// tell says that an identity has a certificate.
 func (r *Registrar) tell(id pki.Identity) {
 	if r.cfg.OnGranted != nil {
 		r.cfg.OnGranted(id)

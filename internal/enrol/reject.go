@@ -7,10 +7,9 @@ import (
 	"dominion/internal/pki"
 )
 
-// Reject refuses requests that wait, until they have not asked for 7 days. name
-// is a name or a pattern, of any role or as "operator/NAME"; fingerprint is
-// empty, or names one key. A veto of a hook against one of them keeps all as they
-// are. Codes: Invalid, NotFound, Denied.
+// Reject refuses waiting requests until their senders have not asked for 7 days. name is a name or a
+// pattern, of any role or as "operator/NAME". fingerprint is empty, or names one key. If a hook vetoes one
+// rejection, nothing changes. Codes: Invalid, NotFound, Denied.
 func (r *Registrar) Reject(ctx context.Context, actor, name, fingerprint string) (rejected []Pending, err error) {
 	v, err := r.vetReject(ctx, actor, name, fingerprint)
 	if err != nil {
@@ -24,7 +23,7 @@ func (r *Registrar) Reject(ctx context.Context, actor, name, fingerprint string)
 		rejected = nil
 		for _, p := range all {
 			if _, asked := v.said(p.Identity, p.Fingerprint); !asked {
-				continue // it came meanwhile, and waits
+				continue // it arrived after the hooks ran, and keeps waiting
 			}
 			p.Rejected = true
 			if err := tx.PutPending(p); err != nil {
@@ -44,7 +43,7 @@ func (r *Registrar) Reject(ctx context.Context, actor, name, fingerprint string)
 	return rejected, nil
 }
 
-// rejectable returns the requests that are meant and were not rejected yet, at least one.
+// rejectable returns the matching requests that are not rejected yet, or an error if there are none.
 func (r *Registrar) rejectable(tx Tx, name, fingerprint string) (chosen []Pending, err error) {
 	role, bare := CutRole(name)
 	match, err := r.compile(bare, nil)
@@ -66,8 +65,8 @@ func (r *Registrar) rejectable(tx Tx, name, fingerprint string) (chosen []Pendin
 	return chosen, nil
 }
 
-// vetReject asks the hooks about what would be rejected; nil when there are none. A veto
-// is an error.
+// vetReject asks the hooks about the requests to be rejected. Without hooks it returns nil. A veto is an
+// error.
 func (r *Registrar) vetReject(ctx context.Context, actor, name, fingerprint string) (*vetting, error) {
 	if !r.hooked(pki.Minion, hookRemove) {
 		return nil, nil

@@ -7,9 +7,9 @@ import (
 	"dominion/internal/pki"
 )
 
-// remove takes a machine or an overlord out of the fleet whose certificates have all ended.
-// There is nothing to put on the revocation list, so the root's key is not needed. Its key gets
-// no certificate any more, as that of one that was revoked.
+// remove takes a machine or overlord whose certificates have all expired out of the fleet. The revocation
+// list does not change, so the root's key is not needed. Like a revoked key, the removed key never gets
+// another certificate.
 func (r *Registrar) remove(tx Tx, actor string, id pki.Identity, v Revocation, reason string) error {
 	for _, c := range v.Certs {
 		c.Revoked, c.Reason = r.cfg.Now(), reason
@@ -28,7 +28,7 @@ func (r *Registrar) remove(tx Tx, actor string, id pki.Identity, v Revocation, r
 	return r.record(tx, actor, "revoked", id, nil, fmt.Sprintf("removed from the fleet: %s; its certificates had ended, the last on %s", reason, day(lastOf(v.Certs).NotAfter)))
 }
 
-// lastOf returns the certificate that ends last, of at least one.
+// lastOf returns the certificate that expires last. certs must not be empty.
 func lastOf(certs []Cert) Cert {
 	last := certs[0]
 	for _, c := range certs {

@@ -13,16 +13,15 @@ import (
 	"dominion/internal/pki"
 )
 
-// Peer is who asks for a renewal: a verified certificate.
+// Peer is the verified sender of a renewal request.
 type Peer struct {
 	Identity pki.Identity
 	Cert     *x509.Certificate
 }
 
-// Renew gives a fresh certificate to a peer that showed a valid one: same
-// identity, same key or a new one. The caller has verified peer's chain and
-// that the session is peer's. A key whose newest certificate is not due gets
-// that one again. Codes: Invalid, Denied, Revoked, Busy, Unavailable.
+// Renew returns a fresh certificate for a peer that showed a valid one. The identity stays the same; the
+// key may change. The caller has verified peer's chain and that the session is peer's. If the key's newest
+// certificate is not due, Renew returns that one. Codes: Invalid, Denied, Revoked, Busy, Unavailable.
 func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][]byte, err error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil {
@@ -48,7 +47,7 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 	if err = update(grant); errors.Is(err, errAway) {
 		var leaf *x509.Certificate
 		if leaf, err = r.renewAway(ctx, a, peer, csr); err == nil {
-			err = update(func(tx Tx) (Cert, error) { // a revocation meanwhile counts
+			err = update(func(tx Tx) (Cert, error) { // checks again: it may have been revoked meanwhile
 				return r.keepLeaf(tx, a.Identity, leaf, "renewal", a.Identity.String(), "renewed")
 			})
 		}
@@ -59,14 +58,14 @@ func (r *Registrar) Renew(ctx context.Context, peer Peer, csr []byte) (chain [][
 	return r.chain(req.Identity.Role, c.DER), nil
 }
 
-// unrecorded is Cert.GrantedBy of a renewal for a machine of which there was no record. When the
-// issuing CA is another one, such a machine waits for an operator.
+// unrecorded is Cert.GrantedBy of a renewal for a machine that the store had no record of. After a change
+// of the issuing CA, such a machine has to wait for an operator.
 const unrecorded = "renewal of an unrecorded certificate"
 
-// errAway says that a renewal is due which only another host can sign.
+// errAway means that a renewal is due and only another host can sign it.
 var errAway = errors.New("the root's key is on another host")
 
-// renewAway has the host of the root's key sign, and checks what it gives.
+// renewAway asks the host of the root's key to sign, and verifies the result.
 func (r *Registrar) renewAway(ctx context.Context, a *asking, peer Peer, csr []byte) (*x509.Certificate, error) {
 	der, err := r.cfg.RenewAway(ctx, peer.Cert.Raw, csr)
 	if err != nil {
@@ -86,9 +85,9 @@ func (r *Registrar) renewAway(ctx context.Context, a *asking, peer Peer, csr []b
 	return v.Leaf, nil
 }
 
-// SignRenewal renews an operator's certificate (DER) where the root's key is and the store
-// is not. It believes nobody: the certificate must be valid and not revoked, and the request
-// must be for its identity, and signed by its key. Codes: Invalid, Denied, Revoked.
+// SignRenewal renews an operator's certificate (DER) on a host that has the root's key but no store. It
+// does not trust its caller: the certificate must be valid and not revoked, and the request must be for
+// its identity and signed by its key. Codes: Invalid, Denied, Revoked.
 func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []byte, now time.Time) (leaf []byte, err error) {
 	req, err := pki.ParseRequest(csr)
 	if err != nil {
@@ -119,7 +118,7 @@ func SignRenewal(root *pki.Authority, revoked *pki.RevocationList, cert, csr []b
 	return fresh.Raw, nil
 }
 
-// renew returns the certificate that a key has and that is not due, or else what grant gives.
+// renew returns the key's existing certificate if it is not due, and otherwise calls grant.
 func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, error)) (Cert, error) {
 	now := r.cfg.Now()
 	signed, err := tx.Revocations()
@@ -139,7 +138,7 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 		return Cert{}, err
 	}
 	serial := peer.Cert.SerialNumber.Text(16)
-	keys := make(map[string]bool) // that have a certificate which counts
+	keys := make(map[string]bool) // keys with a valid certificate
 	for _, c := range a.certs {
 		switch {
 		case !c.Revoked.IsZero() && c.Serial == serial:
@@ -150,8 +149,8 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 			keys[c.Fingerprint] = true
 		}
 	}
-	// Who stole an issuing key can make a certificate of any machine. After a restore of the
-	// store there is no record of a new machine's either.
+	// An unknown certificate may be forged with a stolen issuing key. It may also belong to a new machine
+	// whose record was lost in a restore of the store.
 	shown := pki.FingerprintOf(peer.Cert)
 	known := slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown })
 	if !known && a.Identity.Role == pki.Minion && len(lasting(a.certs)) > 0 {
@@ -160,8 +159,8 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 	if a.Identity.Role == pki.Minion && (!known || slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown && c.GrantedBy == unrecorded })) {
 		a.by = unrecorded
 	}
-	// A session may outlive its certificate. One that a clock made which was behind has ended
-	// as soon as the clock is right, and the one before it still counts.
+	// A session may outlive its certificate. A certificate made while the clock was behind expires once
+	// the clock is corrected, but the key's previous one is still valid.
 	if now.After(peer.Cert.NotAfter) && !keys[shown] {
 		return Cert{}, call.Errorf(call.Denied, "the certificate of %s expired; enrol again", peer.Identity)
 	}

@@ -16,28 +16,28 @@ import (
 	"dominion/internal/pki"
 )
 
-// Request is what a machine or a person asks.
+// Request is a machine's or a person's request for a certificate.
 type Request struct {
 	CSR    []byte // PKCS#10, DER, at most 8 KiB
 	Role   string // must be the role of the CSR's URI
 	Token  string // empty: none
 	Source netip.Addr
-	// Overlord is what an overlord asks for beside its certificate: its CSR field is
-	// not read. With the role overlord required, otherwise nil.
+	// Overlord holds what an overlord needs beside its certificate. Its CSR field is ignored. It is
+	// required for the role overlord, and nil otherwise.
 	Overlord *pki.OverlordRequest
-	// Via names the overlords that passed the request on, the one nearest to the
-	// asker first; empty: the asker is here itself. Source is then the last one's.
+	// Via names the overlords that forwarded the request, nearest to the requester first. Source is then
+	// the address of the last one. Empty: the request came directly.
 	Via []string
-	// From is where the first of Via says that it came from; text from outside.
+	// From is the origin that the first of Via claims; untrusted text.
 	From string
 	// Renew asks for a fresh certificate for a key that has one; overlords only.
 	Renew bool
 }
 
-// State is how a request fares.
+// State is the state of a request.
 type State int
 
-// The states.
+// The states of a request.
 const (
 	StateWaiting  State = iota + 1 // for an operator; ask again after Decision.Retry
 	StateGranted                   // Decision.Chain is the certificate
@@ -55,7 +55,7 @@ type Decision struct {
 	Fingerprint string // of the request's key
 	Issuing     []byte // overlords: the issuing CA, DER
 	LogKey      []byte // overlords: the root's statement about the log key
-	RootHost    string // overlords: who holds the root's key
+	RootHost    string // overlords: the host of the root's key
 }
 
 // asking is one request while it is being decided.
@@ -65,23 +65,22 @@ type asking struct {
 	token       string
 	source      netip.Addr
 	certs       []Cert // of the identity, newest first
-	taken       string // why nobody may have the name, whatever he shows; empty: nothing
+	taken       string // why the name is unavailable to any request; empty: it is available
 	over        *overlordAsk
 	hooks       hearing
-	by          string // whose word granted it; empty: nobody's, or it was granted before
-	refused     string // the key of a refusal that is recorded; empty: none is
+	by          string // the authority for the grant; empty: not granted, or granted earlier
+	refused     string // refusalKey of a recorded refusal; empty: none
 }
 
-// outcome is what one transaction makes of a request.
+// outcome is the result of one transaction about a request.
 type outcome struct {
 	decision Decision
 	revoked  *revoking // by a token that replaces
-	refusal  error     // said to the asker, after the transaction that records it
+	refusal  error     // returned to the requester after the transaction that records it
 }
 
-// Request decides about a request for a certificate. Codes of its errors:
-// Invalid for a malformed request, Denied for a token that does not fit, Busy
-// when too many wait, Unavailable where the root's key is needed and absent.
+// Request decides a request for a certificate. Codes: Invalid for a malformed request, Denied for a token
+// that does not fit, Busy when too many wait, Unavailable if the root's key is needed and absent.
 func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) {
 	a, err := r.check(req)
 	if err != nil {
@@ -93,7 +92,7 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 		return Decision{}, r.noRoot("only it can grant a certificate to an " + string(a.Identity.Role))
 	case a.over != nil:
 		return r.relay(ctx, a, req)
-	case r.cfg.Relay != nil: // below another overlord: a token that makes an operator must not be seen here
+	case r.cfg.Relay != nil: // a sub-overlord must not see a token that makes an operator
 		return Decision{}, call.Errorf(call.Denied, "operators do not log in at a sub-overlord: the root's key is on overlord/%s; log in there, the certificate is good here too", r.rootHost())
 	}
 	defer func() {
@@ -121,7 +120,7 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	return d, nil
 }
 
-// once decides about a request in one transaction.
+// once decides a request in one transaction.
 func (r *Registrar) once(ctx context.Context, a *asking) (o outcome, err error) {
 	done, err := r.turn(ctx)
 	if err != nil {
@@ -156,7 +155,7 @@ func (r *Registrar) once(ctx context.Context, a *asking) (o outcome, err error) 
 	return o, err
 }
 
-// turn waits for one of the places of those who are with the store.
+// turn waits for one of the maxStoring slots.
 func (r *Registrar) turn(ctx context.Context) (done func(), err error) {
 	select {
 	case r.storing <- struct{}{}:
@@ -166,7 +165,7 @@ func (r *Registrar) turn(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// known looks up what is known of the name.
+// known loads a.certs and a.taken from the store.
 func (r *Registrar) known(tx Tx, a *asking) (err error) {
 	if a.certs, err = tx.Certs(a.Identity); err != nil {
 		return err
@@ -175,7 +174,7 @@ func (r *Registrar) known(tx Tx, a *asking) (err error) {
 	return err
 }
 
-// check reads a request before anything is looked up: the cheapest tests first.
+// check validates a request without the store, the cheapest tests first.
 func (r *Registrar) check(req Request) (*asking, error) {
 	switch role := pki.Role(req.Role); {
 	case len(req.CSR) == 0 || len(req.CSR) > pki.MaxRequest:
@@ -200,8 +199,8 @@ func (r *Registrar) check(req Request) (*asking, error) {
 	return &asking{Request: csr, fingerprint: pki.Fingerprint(csr.PublicKey), token: req.Token, source: req.Source.Unmap().WithZone("")}, nil
 }
 
-// decide is the table in the package's documentation. A refusal is for the
-// asker and lets the transaction stand; an error undoes it.
+// decide implements the table in the package's documentation. A refusal goes to the requester, and the
+// transaction commits. An error rolls it back.
 func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, refusal, err error) {
 	now := r.cfg.Now()
 	for _, c := range a.certs {
@@ -212,7 +211,7 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 			return Decision{State: StateRejected, Detail: fmt.Sprintf("this key was revoked (%s); ask with a new one", c.Reason)}, nil, nil, nil
 		}
 		if c.Live(now) && !c.Early(now) && r.current(c) {
-			// It may have asked for another one while this one seemed to have ended.
+			// Drop any request that it made while this certificate seemed to have expired.
 			return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil, nil, tx.DeletePending(a.Identity, a.fingerprint)
 		}
 	}
@@ -235,7 +234,7 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 		case !a.belongs():
 			return Decision{}, nil, why, r.deny(tx, a, "denied", why.Detail)
 		}
-		a.token = "" // it let the machine in once, and is of no more use
+		a.token = "" // the key is a member already, so ignore its stale token
 	}
 	p, known, err := tx.Pending(a.Identity, a.fingerprint)
 	if err != nil {
@@ -251,18 +250,17 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 	return r.hold(tx, a, p, known, conflict)
 }
 
-// current reports whether a certificate was signed by the authority that signs now.
+// current reports whether the current CA signed a certificate.
 func (r *Registrar) current(c Cert) bool {
 	a, err := r.authority(c.Identity.Role)
 	if err != nil {
-		return c.Identity.Role != pki.Minion // the root's key is elsewhere; it is still the root
+		return c.Identity.Role != pki.Minion // the root's key is elsewhere, but has not changed
 	}
 	leaf, err := x509.ParseCertificate(c.DER)
 	return err == nil && leaf.CheckSignatureFrom(a.Cert) == nil
 }
 
-// conflict says why a request must not be signed without somebody's word;
-// empty: it may.
+// conflict returns why a request must not be signed without explicit approval, or "".
 func (r *Registrar) conflict(a *asking) string {
 	if a.taken != "" {
 		return a.taken
@@ -271,7 +269,7 @@ func (r *Registrar) conflict(a *asking) string {
 	if owner := a.owner(); owner != nil && !owner.Live(now) {
 		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
 	}
-	out := len(lasting(a.certs)) == 0 // certificates of one second come in any order
+	out := len(lasting(a.certs)) == 0 // certificates from the same second come in any order
 	for i, c := range a.certs {
 		switch {
 		case c.Fingerprint == a.fingerprint:
@@ -284,7 +282,7 @@ func (r *Registrar) conflict(a *asking) string {
 	return ""
 }
 
-// granted signs the request and forgets that it waited.
+// granted signs the request and deletes its pending entry.
 func (r *Registrar) granted(tx Tx, a *asking, by string) (Decision, error) {
 	c, err := r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, by+a.over.passed(), a.Identity.String(), "enrolled")
 	if err != nil {
@@ -298,11 +296,11 @@ func (r *Registrar) granted(tx Tx, a *asking, by string) (Decision, error) {
 	return Decision{State: StateGranted, Chain: r.chain(a.Identity.Role, c.DER)}, nil
 }
 
-// errToken does not tell a token that never was from one that is no more.
+// errToken does not distinguish a token that never existed from a withdrawn one.
 var errToken = call.Errorf(call.Denied, "the token is not known; it may have been withdrawn")
 
-// owner returns the certificate of the machine or overlord with another key that has the name,
-// also when it has been away for long; nil: there is none, or the key of the request has it too.
+// owner returns the certificate of the machine or overlord that holds the name with another key, even if
+// it has long expired. It returns nil if there is none, or if the request's key holds the name too.
 func (a *asking) owner() *Cert {
 	if a.Identity.Role == pki.Operator || a.belongs() {
 		return nil
@@ -313,14 +311,13 @@ func (a *asking) owner() *Cert {
 	return nil
 }
 
-// belongs reports whether the key is that of a machine or overlord which was let in under this
-// name before, and which nobody has removed since. Its certificate has ended, as after a
-// long time without power.
+// belongs reports whether the key's machine or overlord was admitted under this name and has not been
+// removed. Its certificate may have expired, for example during a long power cut.
 func (a *asking) belongs() bool {
 	return a.Identity.Role != pki.Operator && slices.ContainsFunc(lasting(a.certs), func(c Cert) bool { return c.Fingerprint == a.fingerprint })
 }
 
-// fitting returns the token that came with a request, or why it does not let it in.
+// fitting returns the request's token, or the reason why it does not admit the request.
 func (r *Registrar) fitting(tx Tx, a *asking) (t Token, why *call.Error, err error) {
 	hash := sha256.Sum256([]byte(a.token))
 	t, ok, err := tx.Token(tokenID(hash))
@@ -336,7 +333,7 @@ func (r *Registrar) fitting(tx Tx, a *asking) (t Token, why *call.Error, err err
 	return t, nil, nil
 }
 
-// byToken uses the token that came with a request, and covers it.
+// byToken decides a request that token t covers.
 func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decision, revoked *revoking, refusal, err error) {
 	p, known, err := tx.Pending(a.Identity, a.fingerprint)
 	if err != nil {
@@ -359,7 +356,7 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 	})
 }
 
-// unfit says why a token that is known does not cover a request.
+// unfit returns why a known token does not cover a request, or "".
 func (r *Registrar) unfit(t Token, a *asking) string {
 	match, err := r.cfg.Glob(t.Name)
 	switch why := r.spent(t); {
@@ -375,8 +372,7 @@ func (r *Registrar) unfit(t Token, a *asking) string {
 	return ""
 }
 
-// deny records a refusal: that of one key and name once a day, and as far as the meter
-// lets it.
+// deny records a refusal, at most once a day for each key and name, and only if the meter allows.
 func (r *Registrar) deny(tx Tx, a *asking, action, why string) error {
 	key := refusalKey(a, action)
 	if r.refused.has(key, r.cfg.Now()) {
@@ -390,7 +386,7 @@ func (r *Registrar) deny(tx Tx, a *asking, action, why string) error {
 	return r.record(tx, a.Identity.String(), action, a.Identity, nil, fmt.Sprintf("enrolment from %s%s with key %s: %s%s", from(a.source), a.over.told(), a.fingerprint, why, others(more)))
 }
 
-// recorded remembers the refusal that a transaction has recorded, which is durable now.
+// recorded remembers a refusal once the transaction that recorded it has committed.
 func (r *Registrar) recorded(a *asking) {
 	if a.refused != "" {
 		r.refused.add(a.refused, r.cfg.Now())
@@ -404,7 +400,7 @@ func others(n int) string {
 	return fmt.Sprintf(" (and %d records of callers without a certificate were left out before)", n)
 }
 
-// TokenID returns the id of a token, which is no secret, by its text.
+// TokenID returns the id for a token's text. The id is not secret.
 func TokenID(text string) string { return tokenID(sha256.Sum256([]byte(text))) }
 
 func tokenID(hash [sha256.Size]byte) string { return hex.EncodeToString(hash[:4]) }

@@ -14,18 +14,16 @@ import (
 	"dominion/internal/pki"
 )
 
-// maxStatementKept is the size of the largest signed list that its record
-// keeps whole, in bytes; of a larger one it keeps the digest.
+// maxStatementKept is the size in bytes of the largest signed list that an audit record holds in full. For
+// a larger list the record holds only the digest.
 const maxStatementKept = 16 << 10
 
-// maxReplaced is the size in bytes of the largest signed list to which
-// replacing still adds. The rest is for certificates that an operator revokes: a
-// token that replaces, in the wrong hands, must not keep him from it.
+// maxReplaced is the size in bytes up to which replacements may fill the signed list. The rest is
+// reserved, so that a stolen replacing token cannot keep operators from revoking.
 const maxReplaced = pki.MaxRevocations * 3 / 4
 
-// maxBelow is likewise the size up to which sub-overlords add certificates of
-// their machines. One of them in the wrong hands signs as many as it likes: it must
-// keep nobody from revoking it.
+// maxBelow is the same limit for the revocations of sub-overlords. A compromised one can sign any number
+// of certificates, and must not be able to block its own revocation.
 const maxBelow = pki.MaxRevocations / 2
 
 // revoking is a revocation that waits to be announced.
@@ -37,7 +35,7 @@ type revoking struct {
 	unlisted []pki.Revoked // in place of a list, if the root's key is out of reach
 }
 
-// announce tells of a revocation that is durable.
+// announce passes a durable revocation to the callbacks.
 func (r *Registrar) announce(rev *revoking) {
 	if rev == nil {
 		return
@@ -52,10 +50,10 @@ func (r *Registrar) announce(rev *revoking) {
 	}
 }
 
-// Revoke refuses certificates of an identity from now on: the one with this serial (hex), or all
-// that have not expired when serial is empty, each together with its key. The same transaction
-// closes the identity's ways back in. A machine or overlord whose certificates have all ended is
-// removed from the fleet. Codes: NotFound, Denied by a hook, Unavailable.
+// Revoke revokes certificates of an identity, each together with its key: the one with this serial (hex),
+// or all unexpired ones if serial is empty. The same transaction closes the identity's ways back in (see
+// Withdrawn). A machine or overlord whose certificates have all expired is removed from the fleet. Codes:
+// NotFound, Denied by a hook, Unavailable.
 func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, serial, reason string) (Revocation, error) {
 	if err := id.Check(); err != nil {
 		return Revocation{}, call.Errorf(call.Invalid, "%v", err)
@@ -81,8 +79,8 @@ func (r *Registrar) Revoke(ctx context.Context, actor string, id pki.Identity, s
 	return v, nil
 }
 
-// vetRevoke asks the hooks about a machine that has certificates; nil when there are none.
-// A veto is an error.
+// vetRevoke asks the hooks about a machine that has certificates. Without hooks it returns nil. A veto is
+// an error.
 func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity, serial string) (*vetting, error) {
 	if !r.hooked(id.Role, hookRemove) {
 		return nil, nil
@@ -95,12 +93,12 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 				s.fingerprint = c.Fingerprint
 			}
 		}
-		if left := lasting(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // it is removed
+		if left := lasting(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // a removal
 			s.fingerprint = lastOf(left).Fingerprint
 		}
 		return err
 	})
-	if err != nil || s.fingerprint == "" { // the rest says that there is nothing to revoke
+	if err != nil || s.fingerprint == "" { // revokeHere reports that there is nothing to revoke
 		return nil, err
 	}
 	return r.vetOrFail(ctx, hookRemove, []subjectOf{s})
@@ -143,10 +141,10 @@ func ofSerial(serial string) string {
 	return fmt.Sprintf(" with serial %.80q", serial)
 }
 
-// replace revokes what the name has under other keys.
+// replace revokes the name's certificates under other keys.
 func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	certs := a.certs
-	if a.Identity.Role == pki.Overlord { // with it goes what it has signed
+	if a.Identity.Role == pki.Overlord { // revoking its issuing CAs revokes its machines too
 		issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: a.Identity.Name})
 		if err != nil {
 			return nil, err
@@ -165,7 +163,7 @@ func (r *Registrar) replace(tx Tx, a *asking, actor string) (*revoking, error) {
 	return r.revoke(tx, actor, a.Identity, chosen, pki.Replaced)
 }
 
-// revoke marks certificates as revoked. Where the root's key is, it makes, signs and keeps the next list.
+// revoke marks certificates as revoked. With the root's key it also signs and stores the next list.
 func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, reason string) (*revoking, error) {
 	if r.cfg.Root == nil && r.cfg.RelayRevoke != nil && id.Role == pki.Minion && reason == pki.Replaced {
 		return nil, replaceAbove(actor, certs)
@@ -210,8 +208,8 @@ func (r *Registrar) revoke(tx Tx, actor string, id pki.Identity, certs []Cert, r
 	return rev, tx.Audit(rec)
 }
 
-// nextList adds entries to the newest list, whose numbers only grow, as long as it
-// has at most limit bytes then. What has ended goes, unless the clock is in doubt.
+// nextList adds entries to the newest list and stores the result under the next number, if it has at most
+// limit bytes. It prunes expired entries unless the clock is in doubt.
 func (r *Registrar) nextList(tx Tx, entries []pki.Revoked, limit int) (*revoking, error) {
 	list, err := r.list(tx)
 	if err != nil {

@@ -15,8 +15,8 @@ import (
 	"dominion/internal/pki"
 )
 
-// A replacing is the error of a transaction that has to replace certificates which
-// only the host of the root's key can revoke: nobody waits for it in a transaction.
+// replacing aborts a transaction that must replace certificates which only the host of the root's key can
+// revoke. No transaction may wait for that host.
 type replacing struct{ request pki.RevokeRequest }
 
 // Error implements error.
@@ -30,9 +30,8 @@ func replaceAbove(actor string, certs []Cert) error {
 	return r
 }
 
-// update is one transaction of the store. When it has to replace certificates below
-// another overlord, these are revoked there, and then it is tried again: they are
-// noted as replaced by then. fn may be called twice.
+// update runs fn in a transaction. If fn fails with replacing, update has the certificates revoked through
+// the parent and calls fn again. The store marks them as replaced by then.
 func (r *Registrar) update(ctx context.Context, fn func(tx Tx) error) error {
 	err := r.cfg.Store.Update(ctx, fn)
 	first, ok := errors.AsType[*replacing](err)
@@ -46,9 +45,8 @@ func (r *Registrar) update(ctx context.Context, fn func(tx Tx) error) error {
 	return r.cfg.Store.Update(ctx, fn)
 }
 
-// RevokeBelow revokes what the issuing CA of a sub-overlord has signed, at the word
-// of that overlord. It gives the list that names all of it. Codes: Invalid, Denied,
-// Busy, Unavailable.
+// RevokeBelow revokes, at a sub-overlord's request, certificates that its issuing CA has signed. It
+// returns a list that names them all. Codes: Invalid, Denied, Busy, Unavailable.
 func (r *Registrar) RevokeBelow(ctx context.Context, req pki.RevokeRequest) (number uint64, signed []byte, err error) {
 	if r.cfg.Root == nil {
 		return 0, nil, r.noRoot("only it can revoke")
@@ -91,14 +89,14 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	var entries []pki.Revoked
 	for _, leaf := range leaves {
 		switch why, listed := list.Revoked(leaf); {
-		case listed && (replaced || why != pki.Replaced): // of one that was replaced the key is not listed
+		case listed && (replaced || why != pki.Replaced): // the entry of a replaced one does not cover its key
 		case replaced:
 			entries = append(entries, pki.RevokeSerial(leaf))
 		default:
 			entries = append(entries, pki.Revoke(leaf, reason))
 		}
 	}
-	if len(entries) == 0 { // it was asked before, and the answer was lost
+	if len(entries) == 0 { // a retry after a lost answer
 		return nil, list.Number(), signed, nil
 	}
 	if rev, err = r.nextList(tx, entries, maxBelow); err != nil {
@@ -111,8 +109,7 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	})
 }
 
-// vouched says whether the key of a certificate of the overlord that counts signed a
-// request.
+// vouched checks that the key of one of the overlord's live certificates signed a request.
 func (r *Registrar) vouched(tx Tx, id pki.Identity, signedBy func(crypto.PublicKey) error) error {
 	certs, err := tx.Certs(id)
 	if err != nil {
@@ -136,8 +133,8 @@ func (r *Registrar) vouched(tx Tx, id pki.Identity, signedBy func(crypto.PublicK
 	return err
 }
 
-// signedBelow reads certificates, each of a machine and signed by an issuing CA of
-// the overlord.
+// signedBelow parses certificates and checks that each is a minion's, signed by an issuing CA of the
+// overlord.
 func (r *Registrar) signedBelow(tx Tx, id pki.Identity, raw [][]byte) ([]*x509.Certificate, error) {
 	rows, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: id.Name})
 	if err != nil {
@@ -160,9 +157,9 @@ func (r *Registrar) signedBelow(tx Tx, id pki.Identity, raw [][]byte) ([]*x509.C
 		if err != nil || who.Role != pki.Minion || !signedByOne(issuing, leaf) {
 			return nil, call.Errorf(call.Denied, "the certificate %s was not signed by an issuing CA of %s", leaf.SerialNumber.Text(16), id)
 		}
-		from := r.cfg.Now() // it would stay on the list for too long
+		from := r.cfg.Now() // too late an end would keep the entry on the list for too long
 		if leaf.NotBefore.After(from) {
-			from = leaf.NotBefore // a clock below was ahead when it was made
+			from = leaf.NotBefore // the sub-overlord's clock was ahead
 		}
 		if leaf.NotAfter.After(from.Add(pki.MinionLife + 48*time.Hour)) {
 			return nil, call.Errorf(call.Denied, "the certificate %s ends later than any machine's", leaf.SerialNumber.Text(16))

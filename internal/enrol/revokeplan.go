@@ -8,16 +8,16 @@ import (
 	"dominion/internal/pki"
 )
 
-// Revocation says what one revocation ends, and what it leaves.
+// Revocation describes what one revocation ends, and what stays valid.
 type Revocation struct {
 	Certs []Cert
 	Withdrawn
-	Removed  bool   // all certificates had ended, so no list has to name them
+	Removed  bool   // all certificates had expired, so no list has to name them
 	Number   uint64 // of the list that names the certificates; 0: there is none
-	Unlisted bool   // this overlord refuses them, and the list follows when the root's key is in reach
+	Unlisted bool   // this overlord refuses them; the list follows when the root's key is reachable
 
 	OtherKeys []Cert  // stay valid, since a serial number was given
-	Shared    []Token // let the machine in, and still enrol other names
+	Shared    []Token // admitted the machine, and can still enrol other names
 }
 
 // Serials returns the serial numbers of the certificates, in hex.
@@ -44,7 +44,7 @@ func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocat
 		return v, err
 	}
 	member := len(lasting(certs)) > 0
-	if id.Role == pki.Overlord { // with it goes what it has signed
+	if id.Role == pki.Overlord { // revoking its issuing CAs revokes its machines too
 		issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: id.Name})
 		if err != nil {
 			return v, err
@@ -53,7 +53,7 @@ func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocat
 	}
 	valid, _ := split(certs, r.mayCount)
 	v.Certs, _ = split(valid, func(c Cert) bool { return serial == "" || c.Serial == serial })
-	// All of one key go together: the entry of an older one ends before a renewed one does.
+	// Revoke all certificates of a key: the entry of an older one expires before its renewal does.
 	v.Certs, v.OtherKeys = split(valid, func(c Cert) bool { return v.hasKey(c.Fingerprint) })
 	if v.Removed = len(valid) == 0 && member && serial == "" && id.Role != pki.Operator; v.Removed {
 		v.Certs, _ = split(certs, func(c Cert) bool { return c.Revoked.IsZero() })

@@ -6,15 +6,15 @@ import (
 	"dominion/internal/pki"
 )
 
-// lapsed reports whether a minion asks whose certificate was a short one that it could not
-// renew in time, as when the overlord was down.
+// lapsed reports whether the request is from a minion that could not renew a short-lived certificate in
+// time, for example because the overlord was down.
 func lapsed(a *asking, conflict string, now time.Time) bool {
 	return conflict == "" && len(a.certs) > 0 && a.certs[0].Fingerprint == a.fingerprint && a.certs[0].returns(now)
 }
 
-// returns reports whether the key of a minion's newest certificate gets another one by
-// itself when that has ended. A short life is for the sake of the revocation list alone:
-// the key is as good as it would be with any other certificate.
+// returns reports whether the key of a minion's newest certificate automatically gets another after
+// expiry. A short life only keeps the revocation list small. The key is as trustworthy as with a normal
+// certificate.
 func (c *Cert) returns(now time.Time) bool {
 	return c.Identity.Role == pki.Minion && c.Revoked.IsZero() && c.GrantedBy != unrecorded && now.Before(c.NotBefore.Add(pki.Backdate+pki.MinionLife))
 }

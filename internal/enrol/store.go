@@ -23,25 +23,24 @@ type Cert struct {
 	Reason      string    // of the revocation
 }
 
-// Live reports whether the certificate counts at now, or will: one that a clock made which was
-// ahead is not valid yet, and has to be revoked like others.
+// Live reports whether the certificate is valid at now, or will be. One that was made while the clock was
+// ahead is not valid yet, but has to be revoked like any other.
 func (c *Cert) Live(now time.Time) bool { return c.Revoked.IsZero() && now.Before(c.NotAfter) }
 
-// Early reports whether the certificate is not valid yet: nobody believes it, so another has to
-// take its place.
+// Early reports whether the certificate is not valid yet. No peer accepts it, so it must be replaced.
 func (c *Cert) Early(now time.Time) bool { return now.Before(c.NotBefore) }
 
-// Membership finds out, from the certificates of one identity, whether it belongs to the
-// fleet. A machine does until somebody removes it, also when its certificates have ended. To
-// remove it revokes all that count, so what had ended before that is no sign of belonging.
+// Membership works out from an identity's certificates whether it belongs to the fleet. A machine belongs
+// until it is removed, even if its certificates have expired. Removal revokes only the live certificates,
+// so one that expired before a removal does not prove membership.
 type Membership struct {
-	last    Cert      // that ends last of those not revoked
-	newest  Cert      // that begins last of those
-	removed time.Time // when one was revoked last, and not replaced
-	begun   time.Time // when the newest of the revoked began: the clock may have been wrong at removed
+	last    Cert      // the unrevoked certificate that ends last
+	newest  Cert      // the unrevoked certificate that starts last
+	removed time.Time // time of the last revocation that was not a replacement
+	begun   time.Time // start of the newest certificate so revoked, in case the clock was wrong at removed
 }
 
-// Add counts a certificate in; they may come in any order.
+// Add takes a certificate into account. The order does not matter.
 func (m *Membership) Add(c Cert) {
 	switch {
 	case !c.Revoked.IsZero():
@@ -57,13 +56,13 @@ func (m *Membership) Add(c Cert) {
 	}
 }
 
-// counts reports whether an identity belongs to the fleet by a certificate that was not revoked.
+// counts reports whether an unrevoked certificate proves membership.
 func (m *Membership) counts(c Cert) bool {
 	return c.NotAfter.After(m.removed) || c.NotBefore.After(m.begun)
 }
 
-// Cert returns the certificate by which it belongs to the fleet, the one that ends last; not
-// ok: it does not.
+// Cert returns the certificate that proves membership, preferably the one that ends last. ok is false if
+// the identity is not a member.
 func (m *Membership) Cert() (c Cert, ok bool) {
 	if m.last.Serial == "" || m.counts(m.last) {
 		return m.last, m.last.Serial != ""
@@ -78,7 +77,7 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// lasting returns all of the certificates by which an identity belongs to the fleet.
+// lasting returns all certificates that prove an identity's membership of the fleet.
 func lasting(certs []Cert) (out []Cert) {
 	var m Membership
 	for _, c := range certs {
@@ -92,7 +91,7 @@ func lasting(certs []Cert) (out []Cert) {
 	return out
 }
 
-// Token is a join token as it is kept: without its secret.
+// Token is a stored join token, without its secret.
 type Token struct {
 	ID        string            // the first 8 hex digits of Hash
 	Hash      [sha256.Size]byte // SHA-256 of the token's text
@@ -107,24 +106,22 @@ type Token struct {
 	Networks  []netip.Prefix // of the asking address; empty: any
 }
 
-// Pending is a request that waits for an operator, or was rejected by one. A
-// name may be asked for by several keys: identity and fingerprint are the key
-// of the row.
+// Pending is a request that waits for an operator, or that an operator rejected. Several keys may ask for
+// one name, so the key of the row is identity and fingerprint.
 type Pending struct {
 	Identity    pki.Identity
 	Fingerprint string
 	CSR         []byte     // DER
 	Source      netip.Addr // invalid: not known
-	First, Last time.Time  // of asking; Last is exact to a minute
-	Conflict    string     // why it needs care; empty: nothing
+	First, Last time.Time  // times of asking; Last is exact to a minute
+	Conflict    string     // why it needs a closer look; empty: no reason
 	Rejected    bool
 }
 
-// Store keeps what a Registrar decides.
+// Store keeps the state of a Registrar.
 type Store interface {
-	// Update runs fn in one transaction: all of its changes are durable when it
-	// returns nil, and none is made when fn returns an error, which it gives back.
-	// fn is called at most once.
+	// Update runs fn in one transaction, at most once. If Update returns nil, all changes are durable. If
+	// fn returns an error, nothing changes and Update returns that error.
 	Update(ctx context.Context, fn func(tx Tx) error) error
 }
 
@@ -143,43 +140,40 @@ type NodeTx interface {
 	// Approvals returns the nodes whose approval ends with an identity: a machine's own node, or
 	// those that an operator approved and that have not booted since.
 	Approvals(id pki.Identity) ([]string, error)
-	// HoldNode takes a node's approval away and ends its boot.
+	// HoldNode withdraws a node's approval and ends its boot.
 	HoldNode(name string) error
 }
 
-// OverlordTx keeps what concerns other overlords.
+// OverlordTx keeps the data about other overlords.
 type OverlordTx interface {
-	// LogOwner gives the overlord that an audit log's id was certified for; empty:
-	// none yet.
+	// LogOwner returns the overlord that an audit log's id was certified for, or "".
 	LogOwner(logID string) (overlord string, err error)
 	SetLogOwner(logID, overlord string) error
-	// Bound gives what an overlord's key, by its fingerprint, was granted first; not
-	// ok: nothing yet.
+	// Bound returns the binding of the overlord's key with this fingerprint, if it has one.
 	Bound(fingerprint string) (b Bound, ok bool, err error)
 	PutBound(fingerprint string, b Bound) error
-	// Recovered gives the newest statement that the root has signed about a restored
-	// audit log; nil: none yet.
+	// Recovered returns the root's newest statement about a restored audit log, or nil.
 	Recovered(logID string) (statement []byte, err error)
 	PutRecovered(logID string, statement []byte) error
-	// PutSub notes an overlord that asked here itself, and so is a machine of this
-	// one. One that is noted already is no error.
+	// PutSub records an overlord that asked here directly, and so is a machine of this one. It is
+	// idempotent.
 	PutSub(name string) error
 }
 
-// Bound is what the key of an overlord holds to from its first certificate on: only
-// the word that let it in covers more.
+// Bound is the audit log and the place that an overlord's key is tied to from its first certificate on. A
+// change needs a new admission.
 type Bound struct {
 	LogID string   `json:"log"`
-	Via   []string `json:"via"` // who passed its request on, the nearest to it first: where in the fleet it is
+	Via   []string `json:"via"` // the forwarders of its request, nearest first: its place in the fleet
 }
 
 // CertTx keeps certificates.
 type CertTx interface {
-	// Certs gives all certificates of an identity, the newest (NotBefore) first. It may
-	// leave out those that expired 90 days ago and more, but for the last one that was not
-	// revoked, and the last one of each key that was revoked and not replaced.
+	// Certs returns all certificates of an identity, the newest (NotBefore) first. It may omit those that
+	// expired at least 90 days ago, except the last unrevoked one, and for each key the last one that was
+	// revoked and not replaced.
 	Certs(id pki.Identity) ([]Cert, error)
-	// RevokedCerts gives all that were revoked and end after a moment, in any order.
+	// RevokedCerts returns the revoked certificates that expire after the given time, in any order.
 	RevokedCerts(after time.Time) ([]Cert, error)
 	// PutCert adds a certificate, or replaces the one of that serial.
 	PutCert(c Cert) error
@@ -191,25 +185,25 @@ type TokenTx interface {
 	Tokens() ([]Token, error)
 	// PutToken adds a token, or replaces the one of that id.
 	PutToken(t Token) error
-	// DeleteToken removes a token; one that is not there is no error.
+	// DeleteToken removes a token. A missing one is not an error.
 	DeleteToken(id string) error
 }
 
 // PendingTx keeps requests that wait.
 type PendingTx interface {
 	Pending(id pki.Identity, fingerprint string) (p Pending, ok bool, err error)
-	// PendingAll gives all of them, at most MaxPending, in any order.
+	// PendingAll returns all requests, at most MaxPending, in any order.
 	PendingAll() ([]Pending, error)
 	// PutPending adds a request, or replaces the one of that identity and fingerprint.
 	PutPending(p Pending) error
-	// DeletePending removes a request; one that is not there is no error.
+	// DeletePending removes a request. A missing one is not an error.
 	DeletePending(id pki.Identity, fingerprint string) error
 }
 
 // RecordTx keeps the audit log and the revocation list.
 type RecordTx interface {
 	Audit(r *auditpb.Record) error
-	// Revocations gives the newest signed list; empty: there was none yet.
+	// Revocations returns the newest signed list; empty: there is none yet.
 	Revocations() ([]byte, error)
 	PutRevocations(number uint64, signed []byte) error
 }

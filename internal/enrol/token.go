@@ -21,18 +21,18 @@ import (
 // tokenLen is the length of a token's text: 256 random bits in hex.
 const tokenLen = 64
 
-// TokenSpec says what a new token enrols.
+// TokenSpec describes a new token.
 type TokenSpec struct {
 	Name     string         // pattern of names; required
-	Role     pki.Role       // empty: minion; or overlord; operators' tokens are AddOperator's
+	Role     pki.Role       // minion (the default) or overlord; for operators see AddOperator
 	Uses     uint64         // 0: 1; at most MaxTokenUses
 	Life     time.Duration  // 0: DefaultTokenLife; at most MaxTokenLife
 	Replace  bool           // revokes the certificates that the name has under other keys
 	Networks []netip.Prefix // of the asking address; empty: any
 }
 
-// CreateToken makes a join token for minions, or for one overlord by its name. Its
-// text is given once and kept nowhere. Codes: Invalid, Busy, Unavailable.
+// CreateToken makes a join token for minions, or for one named overlord. Its text is returned once and
+// never stored. Codes: Invalid, Busy, Unavailable.
 func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpec) (text string, t Token, err error) {
 	switch spec.Role {
 	case "", pki.Minion:
@@ -49,9 +49,8 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 	return r.addToken(ctx, actor, "token.create", spec)
 }
 
-// AddOperator makes a token that enrols one operator once. An operator who has
-// a certificate gets another beside it, for another computer. Codes: Invalid,
-// Busy, Unavailable.
+// AddOperator makes a token that enrols one operator once. An operator who already has a certificate gets
+// an additional one, for another computer. Codes: Invalid, Busy, Unavailable.
 func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life time.Duration) (text string, t Token, err error) {
 	if name, err = call.ParseName(name); err != nil {
 		return "", Token{}, call.Errorf(call.Invalid, "%v", err)
@@ -152,8 +151,7 @@ func newToken() (text string, hash [sha256.Size]byte) {
 	return text, sha256.Sum256([]byte(text))
 }
 
-// Tokens returns all tokens that have not expired, the used up included, the
-// newest first.
+// Tokens returns all unexpired tokens, including used-up ones, the newest first.
 func (r *Registrar) Tokens(ctx context.Context) (out []Token, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
 		out, err = tx.Tokens()
@@ -172,7 +170,7 @@ func (r *Registrar) Tokens(ctx context.Context) (out []Token, err error) {
 	return out, nil
 }
 
-// RevokeToken withdraws a token. What it enrolled stays. Code: NotFound.
+// RevokeToken withdraws a token. Certificates that it granted stay valid. Code: NotFound.
 func (r *Registrar) RevokeToken(ctx context.Context, actor, id string) error {
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		t, ok, err := tx.Token(id)
@@ -199,8 +197,7 @@ func (r *Registrar) recordToken(tx Tx, actor, action string, t Token, detail str
 	})
 }
 
-// Join takes one use of a token that lets another host become one of an overlord's.
-// Code: Denied.
+// Join spends one use of a token that adds a host to an overlord. Code: Denied.
 func (r *Registrar) Join(ctx context.Context, id pki.Identity, text string, source netip.Addr) error {
 	var refusal error
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
@@ -213,12 +210,12 @@ func (r *Registrar) Join(ctx context.Context, id pki.Identity, text string, sour
 	return cmp.Or(err, refusal)
 }
 
-// spent says why a token enrols nobody any more; empty: it still does.
+// spent returns why a token can no longer be used, or "".
 func (r *Registrar) spent(t Token) string {
 	switch now := r.cfg.Now(); {
 	case !now.Before(t.Expires):
 		return fmt.Sprintf("it expired at %s and the overlord's clock shows %s", t.Expires.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
-	case t.Created.Sub(now) > time.Hour: // it would be good for too long
+	case t.Created.Sub(now) > time.Hour: // it would be valid for too long
 		return fmt.Sprintf("it was made at %s, which is still to come by the overlord's clock (%s): that was ahead; make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case t.Used >= t.Uses:
 		return fmt.Sprintf("it is used up (%d of %d)", t.Used, t.Uses)
@@ -226,8 +223,8 @@ func (r *Registrar) spent(t Token) string {
 	return ""
 }
 
-// CheckToken says why a token cannot enrol a machine from an address; empty: it can. It takes no
-// use of the token. An unknown token is an error with the code Denied.
+// CheckToken returns why a token cannot enrol a machine from an address, or "" if it can. It does not
+// spend a use. An unknown token is an error with the code Denied.
 func (r *Registrar) CheckToken(ctx context.Context, text string, source netip.Addr) (why string, err error) {
 	var t Token
 	hash := sha256.Sum256([]byte(text))

@@ -32,7 +32,7 @@ func (r *Registrar) listNow(ctx context.Context, actor string, v *Revocation, re
 	}
 }
 
-// listAbove asks through the parent.
+// listAbove asks the host of the root's key, through the parent, to list certs.
 func (r *Registrar) listAbove(ctx context.Context, actor string, certs []Cert, reason string) (number uint64, err error) {
 	for some := range slices.Chunk(certs, pki.MaxRevokeCerts) {
 		req := pki.RevokeRequest{Overlord: r.cfg.Overlord, Reason: reason, Actor: actor}
@@ -46,7 +46,7 @@ func (r *Registrar) listAbove(ctx context.Context, actor string, certs []Cert, r
 	return number, nil
 }
 
-// Unlisted returns the newest signed list, and what the store marks as revoked beyond it.
+// Unlisted returns the newest signed list, and entries for the revoked certificates that it lacks.
 func (r *Registrar) Unlisted(ctx context.Context) (list *pki.RevocationList, entries []pki.Revoked, err error) {
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
 		if list, err = r.list(tx); err != nil {
@@ -64,7 +64,7 @@ func (r *Registrar) Unlisted(ctx context.Context) (list *pki.RevocationList, ent
 	return list, entries, err
 }
 
-// listAway has the host that stands by with the root's key sign the next list, and keeps it.
+// listAway asks the standby host with the root's key to sign the next list, and stores it.
 func (r *Registrar) listAway(ctx context.Context) (number uint64, err error) {
 	r.listing.Lock()
 	defer r.listing.Unlock()
@@ -96,8 +96,8 @@ func (r *Registrar) listAway(ctx context.Context) (number uint64, err error) {
 	return list.Number(), nil
 }
 
-// SignList adds entries to a list where the root's key is and the store is not. It drops no
-// entry and changes none, and leaves room for what is revoked later. Codes: Invalid, Busy.
+// SignList adds entries to a list on a host that has the root's key but no store. It drops and changes no
+// entry, and leaves room for later revocations. Codes: Invalid, Busy.
 func SignList(root *pki.Authority, list *pki.RevocationList, entries []pki.Revoked, now time.Time) ([]byte, error) {
 	_, fresh := split(entries, func(e pki.Revoked) bool { return list.Names(e.Serial) })
 	signed, err := pki.SignRevocations(root, list.Add(now, fresh...))

@@ -10,17 +10,17 @@ import (
 	"dominion/internal/pki"
 )
 
-// hookWidth is for how many machines of an operator's command hooks run at a time.
-// Commands are not bounded: operators are trusted not to flood.
+// hookWidth is the number of machines whose hooks one operator command runs concurrently. The number of
+// commands is not limited: operators are trusted not to flood.
 const hookWidth = 4
 
-// vetting is what an operator wants to do to some machines, and what the hooks say; nil when
-// there are none, and all methods are good for that.
+// vetting holds an operator's action on some machines and the hooks' answers. It is nil if there are no
+// hooks, and its methods work on nil.
 type vetting struct {
 	r      *Registrar
 	what   string // hookSign, hookRemove
 	about  []subjectOf
-	vetoes map[key]string // of those that were asked about; empty: nothing is against it
+	vetoes map[key]string // for each subject that was asked about; "": no veto
 }
 
 // key is one request, or one name with all of its keys.
@@ -31,7 +31,7 @@ type key struct {
 
 func (s subjectOf) key() key { return key{s.id, s.fingerprint} }
 
-// vet asks the hooks about machines; when ctx ends, about no more of them.
+// vet runs the pre hooks for each machine. It starts no more of them once ctx ends.
 func (r *Registrar) vet(ctx context.Context, what string, about []subjectOf) (*vetting, error) {
 	v := &vetting{r: r, what: what, vetoes: make(map[key]string)}
 	said := make([]string, len(about))
@@ -58,10 +58,10 @@ func (v *vetting) each(about []subjectOf, do func(i int, s subjectOf)) {
 			g.Go(func() error { do(i, s); return nil })
 		}
 	}
-	_ = g.Wait() // none gives an error
+	_ = g.Wait() // no task returns an error
 }
 
-// said returns the veto about one; asked is false for what came after the hooks were asked.
+// said returns the veto for one request. asked is false if the request arrived after the hooks ran.
 func (v *vetting) said(id pki.Identity, fingerprint string) (veto string, asked bool) {
 	if v == nil {
 		return "", true
@@ -70,7 +70,7 @@ func (v *vetting) said(id pki.Identity, fingerprint string) (veto string, asked 
 	return veto, asked
 }
 
-// first returns one that hooks are against.
+// first returns the first vetoed subject and its veto.
 func (v *vetting) first() (s subjectOf, veto string) {
 	if v == nil {
 		return s, ""
@@ -83,7 +83,7 @@ func (v *vetting) first() (s subjectOf, veto string) {
 	return s, ""
 }
 
-// follow runs the hooks that follow for those that were not vetoed.
+// follow runs the post hooks for the subjects that were not vetoed.
 func (v *vetting) follow(ctx context.Context) {
 	if v == nil {
 		return
@@ -97,7 +97,7 @@ func (v *vetting) follow(ctx context.Context) {
 	v.each(done, func(_ int, s subjectOf) { v.r.after(ctx, v.what, s) })
 }
 
-// vetOrFail is vet where a veto against one keeps everything as it is.
+// vetOrFail is vet, but any veto fails the whole command.
 func (r *Registrar) vetOrFail(ctx context.Context, what string, about []subjectOf) (*vetting, error) {
 	v, err := r.vet(ctx, what, about)
 	if err != nil {
@@ -109,7 +109,7 @@ func (r *Registrar) vetOrFail(ctx context.Context, what string, about []subjectO
 	return v, nil
 }
 
-// overrule records that a hook keeps an operator from something, and tells him.
+// overrule records a hook's veto of an operator's action, and returns it as an error.
 func (r *Registrar) overrule(ctx context.Context, s subjectOf, veto string) error {
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error { return r.recordVeto(tx, s, veto) })
 	if err != nil {

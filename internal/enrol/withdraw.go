@@ -17,7 +17,8 @@ type Withdrawn struct {
 
 func (w Withdrawn) empty() bool { return len(w.Tokens)+len(w.Requests)+len(w.Nodes) == 0 }
 
-// waysBack returns what could let an identity in again, or let in somebody on its word.
+// waysBack returns the tokens, requests and approvals that could readmit an identity, or admit others on
+// its authority.
 func (r *Registrar) waysBack(tx Tx, id pki.Identity) (w Withdrawn, err error) {
 	tokens, err := tx.Tokens()
 	if err != nil {
@@ -81,12 +82,12 @@ func (r *Registrar) withdraw(tx Tx, actor string, id pki.Identity, w Withdrawn) 
 	return nil
 }
 
-// revokedSince reports whether an operator revoked the name after the token was made. Such a
-// token is no new decision to let the name in, and the thief may have it.
+// revokedSince reports whether an operator revoked the name after the token was made. Such a token is not
+// a new decision to admit the name, and a thief may have it.
 func (a *asking) revokedSince(t Token, now time.Time) bool {
 	return slices.ContainsFunc(a.certs, func(c Cert) bool {
 		at := c.Revoked
-		if at.After(now) { // the clock was ahead; all that is known is that it came after the grant
+		if at.After(now) { // the clock was ahead; we know only that the revocation followed the grant
 			at = c.NotBefore.Add(pki.Backdate)
 		}
 		return !at.IsZero() && c.Reason != pki.Replaced && (at.After(t.Created) && !at.After(now) || c.GrantedBy == "token/"+t.ID)
