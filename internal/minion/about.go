@@ -19,14 +19,14 @@ import (
 	"dominion/module"
 )
 
-// About is what can be told of a machine's agent without asking it.
+// About describes a machine's agent from its configuration and state directory.
 type About struct {
 	Name    string // of the machine
-	Listen  string // where overlords and programs written for Func reach it; empty: they don't
+	Listen  string // the address for overlords and Func's clients; empty: it does not listen
 	Key     string // file
 	Root    string // file of the fleet's root certificate
 	Certs   []AboutCert
-	Modules []string // by Func's names, sorted; those of the site, too
+	Modules []string // by Func's names, sorted; includes the site's modules
 	ACL     []funcd.Entry
 	Facts   []funcd.Fact
 }
@@ -37,13 +37,12 @@ type AboutCert struct {
 	Hash          string // CN-HASH, as access lists name a machine
 }
 
-// Describe tells what an agent with this configuration has and offers. It only reads,
-// so the agent may run meanwhile or not have been started yet; modules of the site are
-// asked to describe themselves.
+// Describe returns the files and modules of an agent with this configuration. It only reads, so it works
+// whether or not the agent runs. It asks the site's modules to describe themselves.
 func Describe(ctx context.Context, c Config) (About, error) {
 	listen := c.Listen
 	if len(c.Overlords) == 0 && listen == "" {
-		c.Listen = ":0" // one may look before it is said who may give orders
+		c.Listen = ":0" // Describe must work before any overlord is configured
 	}
 	s, err := c.check()
 	if err != nil {
@@ -69,7 +68,7 @@ func Describe(ctx context.Context, c Config) (About, error) {
 	return a, err
 }
 
-// certsIn reads the machine's certificates; there are none before it has enrolled.
+// certsIn reads the machine's certificates. There are none before it has enrolled.
 func certsIn(dir string) ([]AboutCert, error) {
 	list, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -101,7 +100,7 @@ func certsIn(dir string) ([]AboutCert, error) {
 	return out, nil
 }
 
-// moduleNames asks the table of methods that the agent has for its modules.
+// moduleNames builds the agent's table of methods and lists its modules.
 func (s settings) moduleNames(ctx context.Context) ([]string, error) {
 	opt := s.siteOptions()
 	opt.Guest = true

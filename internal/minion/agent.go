@@ -19,55 +19,50 @@ import (
 	"dominion/module"
 )
 
-// cancelTime is longer than command.run needs to kill what does not end by itself.
+// cancelTime is longer than command.run needs to kill a process that does not exit.
 const cancelTime = 10 * time.Second
 
-// Names of what Options.Save is given.
+// File names that Options.Save receives.
 const (
-	FileRevocations = "revoked"     // the root's signed list, as it came
-	FileCheckpoints = "checkpoints" // what is remembered of overlords' audit logs
-	FileSharers     = "sharers"     // JSON: overlords that share a store with those enrolled with
-	FileLater       = "later"       // JSON: notes of calls that end when the agent has been started again
+	FileRevocations = "revoked"     // the root's signed list, as received
+	FileCheckpoints = "checkpoints" // the remembered checkpoints of overlords' audit logs
+	FileSharers     = "sharers"     // JSON: overlords that share a store with the machine's own overlords
+	FileLater       = "later"       // JSON: notes of calls that end after a restart of the agent
 )
 
-// Options say what an Agent is made of. They may be shared by many agents but
-// for Name, Own, Save and what was saved.
+// Options configure an Agent. Many agents may share them, except Name, Own, Save and Saved.
 type Options struct {
 	// Name of the machine, from its certificate. Required.
 	Name string
-	// Trust believes certificates under the fleet's root; while it knows no more
-	// than the pin, nothing may have been saved. Required.
+	// Trust verifies certificates under the fleet's root. If it knows only the pin, Saved must be empty.
+	// Required.
 	Trust *pki.Trust
 	// Table of methods. Required.
 	Table *module.Table
-	// Overlords with which the machine is enrolled, by name: these may have a
-	// session, and those that they name as sharing their store. See AddOverlord.
+	// Overlords names the overlords that the machine is enrolled with. They may have a session, and so may
+	// any that they name as sharing their store. See AddOverlord.
 	Overlords []string
 	// Policy is this machine's own; nil allows everything.
 	Policy *policy.Policy
-	// Own is this machine's log of what it ran; nil: none is kept.
+	// Own is this machine's log of the calls that it ran; nil: none is kept.
 	Own ownLog
-	// Journal keeps on disk which jobs were started and how they ended; nil: that
-	// is known only as long as the Agent lives. Jobs of methods that only read are
-	// never in it. Whoever opened it closes it, after Wait.
+	// Journal records on disk which jobs were started and how they ended; nil: only the Agent's memory
+	// does. Jobs of read-only methods are in it only if they are timed. The caller closes it after Wait.
 	Journal *journal.Journal
-	// Save keeps something on disk and returns when it is durable; nil: nothing
-	// is kept. Names are FileRevocations and so on.
+	// Save writes a file, such as FileRevocations, and returns when it is durable; nil: nothing is saved.
 	Save func(name string, content []byte) error
-	// Saved gives what Save kept earlier, by name; nil: nothing. Content that
-	// does not hold is an error of New.
+	// Saved holds the files that Save wrote earlier, by name. New fails on invalid content.
 	Saved map[string][]byte
-	// OnRevocations is told of each newer list that was taken, after it is in force
-	// here: the list and its signed form. It must not block. Nil: nobody is.
+	// OnRevocations is called with each newer list, signed and parsed, once it is in force here. It must
+	// not block. May be nil.
 	OnRevocations func(signed []byte, list *pki.RevocationList)
 	// Host is the overlord in whose process the agent is embedded; nil: none.
 	Host Host
-	// Replica is this machine's of the cluster data; nil: it can be no candidate.
+	// Replica is this machine's copy of the cluster data; nil: it cannot be a candidate.
 	Replica replica
-	// Forward gives the records of calls on the Func face, which are in Own, to the
-	// overlords; nil: none are.
+	// Forward reads the records of Func calls from Own for the overlords; nil: none are forwarded.
 	Forward forwardLog
-	// Events are told to the overlords, from the first session on; nil: there are none.
+	// Events are sent to the overlords, from the first session on; nil: there are none.
 	Events Feed
 	// Credit is the process's pool of stream windows; nil: one per session.
 	Credit *session.Pool
@@ -75,9 +70,9 @@ type Options struct {
 	Heartbeat *session.Clock
 	// Stats counts for all sessions; nil: nothing is counted.
 	Stats *session.Stats
-	// Now gives this machine's time; nil: time.Now.
+	// Now returns this machine's time; nil: time.Now.
 	Now func() time.Time
-	// Log; nil: silent.
+	// Log may be nil.
 	Log *slog.Logger
 	// Version of the agent; empty: "devel".
 	Version string
@@ -87,25 +82,24 @@ type Options struct {
 	MaxQueued int
 }
 
-// An Agent carries out orders for one machine. It has no goroutine and no timer
-// of its own: those of its sessions are their callers', and each running call
-// has one.
+// An Agent carries out orders for one machine. It has no goroutine or timer of its own. Sessions run on
+// their callers' goroutines, and each running call has one.
 type Agent struct {
 	name         string
 	version      string
 	now          func() time.Time
 	log          *slog.Logger
 	status       func(text string) // see Config.Status; set before the first session
-	opt          session.Options   // without what belongs to one session
+	opt          session.Options   // a template; serve adds the per-session fields
 	trust        *pki.Trust
 	save         func(name string, content []byte) error
-	drainLimit   time.Duration // of Drain with calls that were cancelled
+	drainLimit   time.Duration // how long Drain waits for cancelled calls
 	opened       func()        // called when a session has begun; may be nil
 	onList       func(signed []byte, list *pki.RevocationList)
 	host         Host
 	replica      replica       // may be nil
 	forward      forwardLog    // may be nil
-	forwardEvery time.Duration // between two calls with records, or with events
+	forwardEvery time.Duration // pause between two calls that forward records or events
 	feed         Feed          // may be nil
 
 	// The daemon sets these before the first session.
@@ -121,7 +115,7 @@ type Agent struct {
 	own      recorder
 	heads    heads
 	later    later
-	saving   sync.Mutex // one writer of the saved files
+	saving   sync.Mutex // serialises writes of the saved files
 
 	mu       sync.Mutex
 	enrolled map[string]bool
@@ -129,12 +123,12 @@ type Agent struct {
 	links    map[string]*link    // by overlord: the newest session
 	facts    []byte              // JSON; nil: none yet
 	digest   []byte
-	told     map[string]string // overlord to the digest of the facts it was sent
-	offer    []byte            // JSON: what is offered beside the agent's own methods; nil: nothing
+	told     map[string]string // by overlord: digest of the facts last sent
+	offer    []byte            // JSON: the methods beyond the agent's own; nil: none
 	leaving  bool              // Drain was called: no new sessions
 }
 
-// New makes an agent. The error names what is missing or does not hold.
+// New makes an agent. The error names the missing or invalid option.
 func New(opt Options) (*Agent, error) {
 	name, err := call.ParseName(opt.Name)
 	switch {
@@ -192,21 +186,19 @@ func New(opt Options) (*Agent, error) {
 	return a, nil
 }
 
-// Name is the machine's.
+// Name returns the machine's name.
 func (a *Agent) Name() string { return a.name }
 
-// SetPolicy takes another policy into use; nil allows everything.
+// SetPolicy replaces the policy; nil allows everything.
 func (a *Agent) SetPolicy(p *policy.Policy) {
 	a.verifier.setPolicy(p)
 	a.shared.review()
 }
 
-// SetTable takes another table of methods into use. Calls that were accepted go on
-// with the method that they had.
+// SetTable replaces the table of methods. Accepted calls keep the method that they have.
 func (a *Agent) SetTable(t *module.Table) { a.verifier.setTable(t) }
 
-// AddOverlord lets an overlord, with which the machine has enrolled, have a
-// session from now on.
+// AddOverlord allows sessions with an overlord that the machine has enrolled with.
 func (a *Agent) AddOverlord(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -216,9 +208,8 @@ func (a *Agent) AddOverlord(name string) {
 	a.enrolled[name] = true
 }
 
-// VerifyPeer decides at the end of a handshake whether a peer may have a
-// session: an overlord's certificate, valid now, not revoked, of a name that
-// this machine accepts. It fits session.TLSOptions.
+// VerifyPeer decides at the end of a handshake whether a peer may have a session. It needs a valid,
+// unrevoked certificate of an overlord that this machine accepts. It fits session.TLSOptions.Verify.
 func (a *Agent) VerifyPeer(cs tls.ConnectionState) error {
 	v, err := a.trust.Verify(cs.PeerCertificates, a.now())
 	if err != nil {
@@ -227,7 +218,7 @@ func (a *Agent) VerifyPeer(cs tls.ConnectionState) error {
 	return a.admit(v.Identity, v.Leaf)
 }
 
-// admit says why an overlord may not have a session. The error is a *call.Error.
+// admit returns a *call.Error if an overlord may not have a session.
 func (a *Agent) admit(id pki.Identity, leaf *x509.Certificate) error {
 	if id.Role != pki.Overlord {
 		return call.Errorf(call.Denied, "%s is no overlord", id)
@@ -245,8 +236,8 @@ func (a *Agent) admit(id pki.Identity, leaf *x509.Certificate) error {
 	return call.Errorf(call.Denied, "this machine is not enrolled with %s", id)
 }
 
-// known reports whether an overlord is one that the machine enrolled with, or that
-// such a one named; a.mu is held.
+// known reports whether the machine enrolled with an overlord, or with one that named it as a sharer. The
+// caller holds a.mu.
 func (a *Agent) known(overlord string) bool {
 	if a.enrolled[overlord] {
 		return true
@@ -261,15 +252,14 @@ func (a *Agent) known(overlord string) bool {
 	return false
 }
 
-// Serve runs one session on a connection whose handshake is complete, no matter
-// which side dialled. It returns when the session is over; the error is never
-// nil. Calls that still run go on: see Drain.
+// Serve runs one session on a connection whose handshake is complete, no matter which side dialled. It
+// returns when the session is over, and the error is never nil. Running calls continue: see Drain.
 func (a *Agent) Serve(ctx context.Context, conn *tls.Conn) error {
 	_, err := a.serve(ctx, conn)
 	return err
 }
 
-// serve says also whether HELLO had been exchanged.
+// serve is Serve, and also reports whether HELLO was exchanged.
 func (a *Agent) serve(ctx context.Context, conn *tls.Conn) (opened bool, err error) {
 	l := &link{agent: a, ctx: ctx, answers: make(chan struct{}, maxAnswers), records: make(chan struct{}, 1), events: make(chan struct{}, 1)}
 	opt := a.opt
@@ -288,8 +278,7 @@ func (a *Agent) serve(ctx context.Context, conn *tls.Conn) (opened bool, err err
 // Connected reports whether there is a session with an overlord.
 func (a *Agent) Connected(overlord string) bool { return a.Done(overlord) != nil }
 
-// Done returns a channel that is closed when the newest session with an overlord
-// is over; nil when there is none.
+// Done returns a channel that is closed when the newest session with an overlord ends, or nil.
 func (a *Agent) Done(overlord string) <-chan struct{} {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -299,14 +288,13 @@ func (a *Agent) Done(overlord string) <-chan struct{} {
 	return nil
 }
 
-// link returns the newest session with an overlord; nil when there is none.
+// link returns the newest session with an overlord, or nil.
 func (a *Agent) link(overlord string) *link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.links[overlord]
 }
 
-// allLinks returns every session.
 func (a *Agent) allLinks() []*link {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -346,18 +334,16 @@ func (a *Agent) detach(l *link) {
 	}
 }
 
-// Drain takes no more calls and no more sessions, tells the overlords so, and
-// waits for what runs and waits to run. When ctx ends, what still runs is
-// cancelled, and Drain waits 10 s more for it to end and for the results to be
-// taken. The sessions stay for their callers to end; after that Wait says when
-// the last call has ended.
+// Drain refuses new calls and sessions, sends the overlords GOAWAY, and waits for the running and queued
+// calls. When ctx ends it cancels them, and waits up to 10 s more for them to end and deliver their
+// results. The callers of Serve end the sessions. After that, Wait waits for the last call.
 func (a *Agent) Drain(ctx context.Context) {
 	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent shuts down"))
 	a.mu.Lock()
 	a.leaving = true
 	a.mu.Unlock()
 	for _, l := range a.allLinks() {
-		_ = l.session.Goaway(call.Unavailable, "this machine's agent shuts down", 0) // an error: it is over already
+		_ = l.session.Goaway(call.Unavailable, "this machine's agent shuts down", 0) // fails only if the session is over
 	}
 	if a.workers.wait(ctx) == nil {
 		return
@@ -366,11 +352,10 @@ func (a *Agent) Drain(ctx context.Context) {
 	for _, w := range a.workers.cancelAll(gone) {
 		a.turnAway(w, call.Errorf(call.Unavailable, "this machine's agent shuts down"))
 	}
-	_ = a.Wait(context.WithoutCancel(ctx), a.drainLimit) // an overlord that takes no results does not keep us
+	_ = a.Wait(context.WithoutCancel(ctx), a.drainLimit) // bounded: an overlord may never take the results
 }
 
-// Wait returns when no call runs any more, or with the cause when that takes
-// longer than limit or than ctx. It is for after Drain.
+// Wait returns when no call is running, or an error when limit passes or ctx ends. Call it after Drain.
 func (a *Agent) Wait(ctx context.Context, limit time.Duration) error {
 	ctx, stop := context.WithTimeoutCause(ctx, limit, fmt.Errorf("calls still run after %s", limit))
 	defer stop()

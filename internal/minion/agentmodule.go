@@ -17,26 +17,24 @@ import (
 	"dominion/module"
 )
 
-// maxLogPage bounds the records in one answer of agent.log, in bytes before
-// base64.
+// maxLogPage bounds the records in one answer of agent.log, in bytes before base64.
 const maxLogPage = 512 << 10
 
-// Modules returns every module of a minion: Builtin and the agent's own. own is
-// the log that agent.log shows, signed with key; a table for its schemas alone
-// needs neither.
+// Modules returns every module of a minion: Builtin and the agent's own. agent.log shows own and signs it
+// with key. Both may be nil if only the schemas are needed.
 func Modules(own *audit.FileLog, key crypto.Signer) []module.Module {
 	return modules(parts{own: own, key: key, checks: check.DefaultDir})
 }
 
-// parts are what the agent's own modules need of it; each may be missing in a table
-// for its schemas alone.
+// parts holds the dependencies of the agent's own modules. Any may be missing if only the schemas are
+// needed.
 type parts struct {
 	own    *audit.FileLog
 	key    crypto.Signer
 	site   *site.Set // behind the module "module"
 	checks string    // directory of the plugins that the module "check" runs
 	track  *track.Tracker
-	fleet  oldmodules.Fleet // below an embedded agent
+	fleet  oldmodules.Fleet // the machines below an embedded agent
 	table  func() *module.Table
 	facts  func() []funcd.Fact
 }
@@ -45,7 +43,7 @@ func modules(p parts) []module.Module {
 	m := &agentModule{own: p.own, key: p.key}
 	old, err := funcd.Orders(oldmodules.All(p.fleet), p.table, p.facts)
 	if err != nil {
-		panic(err) // the table of modules is wrong: a bug here
+		panic(err) // a bug in the table of modules
 	}
 	return append(slices.Clone(Builtin), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
@@ -77,9 +75,8 @@ type logIn struct {
 	Limit int   `json:"limit" doc:"most records to give" min:"1" max:"1000" default:"1000"`
 }
 
-// LogOut is the output of agent.log: a page of the log and the head of the
-// whole log as it was at that moment. LogOut.Page and LogOut.SignedHead give them as
-// package audit checks them.
+// LogOut is the output of agent.log: a page of the log, and the head of the whole log at that moment.
+// LogOut.Page and LogOut.SignedHead convert them for the checks of package audit.
 type LogOut struct {
 	From      int64    `json:"from" doc:"index of the first record of this page; later than asked for when older ones are no longer kept"`
 	Before    string   `json:"before" doc:"base64: the Merkle tree of the records before this page"`
@@ -93,7 +90,7 @@ func (m *agentModule) log(_ context.Context, _ *module.Env, in logIn) (LogOut, e
 	if m.own == nil {
 		return LogOut{}, call.Errorf(call.Unavailable, "this agent keeps no log")
 	}
-	// The head first: what is appended meanwhile is cut off the page.
+	// Take the head first. Records that are appended later are cut off the page.
 	at := m.own.Checkpoint()
 	head, err := audit.SignMinionHead(at, m.key)
 	if err != nil {
@@ -127,8 +124,7 @@ func ParseLogOut(b []byte) (LogOut, error) {
 	return o, nil
 }
 
-// Page returns the records as audit.Page.Check wants them. The error is a
-// *call.Error with code Invalid.
+// Page returns the records for audit.Page.Check. The error is a *call.Error with code Invalid.
 func (o LogOut) Page() (audit.Page, error) {
 	p := audit.Page{From: o.From}
 	var err error

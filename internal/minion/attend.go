@@ -9,15 +9,15 @@ import (
 	"dominion/internal/session"
 )
 
-// Times of a session that takes the place of another.
+// Times for replacing a session after a renewal.
 const (
-	quietLook  = time.Second      // between two looks whether calls are under way
-	quietLimit = 10 * time.Minute // after which it begins all the same
+	quietLook  = time.Second      // between checks for pending calls
+	quietLimit = 10 * time.Minute // after this the session is replaced despite pending calls
 )
 
-// attend serves a session with the overlord at an address to its end. When there is a fresh
-// certificate it dials once more, at a moment without calls: the overlord knows the new
-// session before the old one ends, so it reaches this machine all the time.
+// attend serves a session with the overlord at an address until it ends. After a renewal it dials again at
+// a moment without calls. The overlord gets the new session before the old one ends, so the machine stays
+// reachable.
 func (d *daemon) attend(accept, work context.Context, addr, overlord string, renewed <-chan struct{}, conn *tls.Conn) (opened bool, err error) {
 	type end struct {
 		opened bool
@@ -26,7 +26,7 @@ func (d *daemon) attend(accept, work context.Context, addr, overlord string, ren
 	over, sessions := make(chan end), 0
 	serve := func(conn *tls.Conn) {
 		sessions++
-		go func() { // received below
+		go func() { // the loop below waits for it
 			opened, err := d.agent.serve(work, conn)
 			over <- end{opened, err}
 		}()
@@ -79,7 +79,7 @@ func (d *daemon) busy(overlord string) bool {
 	return ours+theirs > 0
 }
 
-// successor makes the connection of a session that takes the place of another.
+// successor dials the connection for a session that replaces the current one.
 func (d *daemon) successor(ctx context.Context, addr, overlord string) (*tls.Conn, error) {
 	conn, err := session.Dial(ctx, addr, session.ParkTLS(d.shown(overlord), false))
 	if err != nil {

@@ -10,11 +10,10 @@ import (
 	"dominion/internal/session"
 )
 
-// blobTime is how long an overlord may take to begin with a file's bytes.
+// blobTime is how long an overlord may take to start sending a file.
 const blobTime = time.Minute
 
-// blob is module.Env.Blob: it asks on the newest session with the overlord that brought
-// the call.
+// blob implements module.Env.Blob on the newest session with the overlord that sent the call.
 func (a *Agent) blob(ctx context.Context, w *work, digest string, offset int64) (io.ReadCloser, error) {
 	args, err := json.Marshal(session.BlobArgs{Digest: digest, Offset: offset, Job: w.verdict.order.Job.String()})
 	if err != nil {

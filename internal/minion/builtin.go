@@ -24,8 +24,7 @@ import (
 	"dominion/module"
 )
 
-// Builtin is the table of the modules that every minion offers. Reading it
-// shows what runs. It is never written.
+// Builtin lists the modules that every minion offers. It is never modified.
 var Builtin = []module.Module{
 	clock.Module,
 	command.Module,

@@ -11,23 +11,21 @@ import (
 	"dominion/internal/session"
 )
 
-// replica is a machine's copy of the cluster data. *candidate.Candidate is the real
-// one.
+// replica is a machine's copy of the cluster data. *candidate.Candidate implements it.
 type replica interface {
-	// Holds says whether there is one, or the header of one.
+	// Holds reports whether the machine has data, or a header.
 	Holds() bool
-	// Take deals with an announcement.
+	// Take processes an announcement.
 	Take(ctx context.Context, in session.ClusterArgs, pull candidate.Pull) session.ClusterResult
 }
 
 // Limits of an announcement.
 const (
-	clusterTime = 2 * time.Minute  // for all of it, when the overlord does not say
+	clusterTime = 2 * time.Minute  // for the whole announcement, if the overlord sets no timeout
 	pieceTime   = 30 * time.Second // for one piece of the data
 )
 
-// cluster answers an announcement of cluster data, which are pulled over the session
-// that it came on.
+// cluster answers an announcement of cluster data. It pulls the data over the same session.
 func (l *link) cluster(in session.ClusterArgs, limit time.Duration) session.ClusterResult {
 	ctx, stop := context.WithTimeout(l.ctx, cmp.Or(limit, clusterTime))
 	defer stop()

@@ -23,24 +23,22 @@ import (
 	"dominion/internal/pki"
 )
 
-// DefaultState is the agent's state directory when nothing else is said.
+// DefaultState is the agent's default state directory.
 const DefaultState = "/var/lib/dominion/minion"
 
-// DefaultConfig is the agent's configuration file when nothing else is said.
+// DefaultConfig is the agent's default configuration file.
 const DefaultConfig = "/etc/dominion/minion.yaml"
 
-// Config says how the agent of one machine runs: the keys of minion.yaml.
-// Every key may be left out; the zero Config with an overlord and a pin is
-// enough.
+// Config holds the keys of minion.yaml, which configures the agent of one machine. Every key has a
+// default: an overlord and a pin are enough.
 type Config struct {
 	// Name of this machine: DNS labels, lower-cased. Empty: the full host name.
 	Name string `yaml:"name"`
 	// State is the directory of keys, certificates and logs, made with mode
 	// 0700. Empty: /var/lib/dominion/minion.
 	State string `yaml:"state"`
-	// Overlords are dialled, host:port (51235 when the port is left out); a
-	// session is kept with each. Empty is allowed only with Listen, for a
-	// machine that has enrolled before.
+	// Overlords are the addresses to dial, host:port (default port 51235). The agent keeps a session with
+	// each. Empty is allowed only with Listen, for a machine that has enrolled before.
 	Overlords []string `yaml:"overlords"`
 	// Pin is the digest of the fleet's root key, "sha256:…", as `dominion pin`
 	// prints it. Needed to enrol; afterwards the root is kept in the state
@@ -52,9 +50,8 @@ type Config struct {
 	// Listen is an address (":51234") on which overlords may dial this machine.
 	// Empty: none may.
 	Listen string `yaml:"listen"`
-	// Policy is a file that says which operators may call what here; it is
-	// final for this machine. Empty: policy.yaml in the state directory, if
-	// there is one. A file named here must exist.
+	// Policy is a file that says which operators may call which methods here. No overlord can override it.
+	// Empty: policy.yaml in the state directory, if there is one. A file named here must exist.
 	Policy string `yaml:"policy"`
 	// LogLevel is debug, info, warn or error. Empty: info.
 	LogLevel string `yaml:"log_level"`
@@ -66,23 +63,19 @@ type Config struct {
 	// Zero: 1,024.
 	MaxQueued int `yaml:"max_queued"`
 
-	// ModulesDir is the directory of the site's own modules (docs/external-modules.md),
-	// absolute. It, and all above it, must not be writable by others than root and the
-	// agent's user. Empty: /etc/dominion/modules.d.
+	// ModulesDir is the absolute path of the site's own modules (docs/external-modules.md). Only root and
+	// the agent's user may be able to write to it and its parents. Empty: /etc/dominion/modules.d.
 	ModulesDir string `yaml:"modules_dir"`
-	// ModulesPush lets operators install and remove those modules by orders
-	// (module.install). False: they come by other means alone.
+	// ModulesPush lets operators install and remove those modules by orders (module.install).
 	ModulesPush bool `yaml:"modules_push"`
 	// ModulesMemory bounds the private memory of each process of such a module, in MiB.
 	// Zero: 512.
 	ModulesMemory int `yaml:"modules_memory_mb"`
-	// ChecksDir is the directory of the plugins that check.run runs, absolute. It, and
-	// all above it, must not be writable by others than root and the agent's user. Empty:
-	// /usr/lib/nagios/plugins.
+	// ChecksDir is the absolute path of the plugins that check.run runs. Only root and the agent's user
+	// may be able to write to it and its parents. Empty: /usr/lib/nagios/plugins.
 	ChecksDir string `yaml:"checks_dir"`
 
-	// Events are rules by which the machine watches itself (docs/events.md). None: it does
-	// not.
+	// Events are the rules by which the machine watches itself (docs/events.md).
 	Events []rules.Rule `yaml:"events"`
 
 	// Confd says how this machine answers confd queries while it is a candidate.
@@ -90,13 +83,13 @@ type Config struct {
 	// Func says whether programs written for Func may call this machine.
 	Func Func `yaml:"func"`
 
-	// Token is a join token given by other means than a file; it wins over TokenFile.
+	// Token is a join token. It takes precedence over TokenFile.
 	Token string `yaml:"-"`
 	// Version of the agent, shown by agent.version and in HELLO. Empty: "devel".
 	Version string `yaml:"-"`
-	// Reload, when not nil, makes Run read the policy again each time it yields.
+	// Reload, when not nil, makes Run read the policy again on each signal.
 	Reload <-chan os.Signal `yaml:"-"`
-	// Status, when not nil, is told in words when a session begins or ends.
+	// Status, when not nil, gets a status line when a session begins or ends.
 	Status func(text string) `yaml:"-"`
 	// Now, when not nil, is this machine's clock.
 	Now func() time.Time `yaml:"-"`
@@ -105,16 +98,15 @@ type Config struct {
 	Ready func(listening net.Addr) `yaml:"-"`
 }
 
-// Confd is the part of a configuration about answering confd queries.
+// Confd configures the answering of confd queries.
 type Confd struct {
-	// Listen is a UDP address, HOST:PORT or HOST with port 1814, or "off": this
-	// machine is then no candidate, whatever the overlord says. Empty: ":1814", all
-	// addresses.
+	// Listen is a UDP address, HOST:PORT or HOST with port 1814. With "off" this machine is never a
+	// candidate, whatever the overlord says. Empty: ":1814", all addresses.
 	Listen string `yaml:"listen"`
 }
 
-// Func is the part of a configuration about the Func face: XML-RPC on the port of
-// Listen, for whom access lists in Func's format name.
+// Func configures the Func face: XML-RPC on the port of Listen, for the callers that access lists in
+// Func's format allow.
 type Func struct {
 	// Enabled turns it on. It needs Listen and ACLDir.
 	Enabled bool `yaml:"enabled"`
@@ -126,7 +118,6 @@ type Func struct {
 	OverlordOverride bool `yaml:"overlord_override"`
 }
 
-// check says what is wrong.
 func (f Func) check(listen string) error {
 	switch {
 	case !f.Enabled:
@@ -157,9 +148,8 @@ func (c Confd) Address() (string, error) {
 	return addr, nil
 }
 
-// LoadConfig reads a configuration file; see package config for its errors.
-// The result has been read, not checked: flags may still change it, and Check
-// or Run then says what is wrong.
+// LoadConfig reads a configuration file; see package config for its errors. It does not validate the
+// result, because flags may still change it. Check and Run do that.
 func LoadConfig(path string) (Config, error) { return config.Load[Config](path) }
 
 // settings is a Config that has been checked.
@@ -188,13 +178,13 @@ type settings struct {
 	now           func() time.Time
 }
 
-// Check says whether the configuration can be run, naming the key at fault.
+// Check validates the configuration. The error names the key at fault.
 func (c Config) Check() error {
 	_, err := c.check()
 	return err
 }
 
-// Level is the log level asked for.
+// Level returns the configured log level.
 func (c Config) Level() (slog.Level, error) { return parseLevel(c.LogLevel) }
 
 func (c Config) check() (settings, error) {
@@ -320,7 +310,7 @@ func bound(key string, v, def, highest int) (int, error) {
 	return v, nil
 }
 
-// withPort returns host:port, adding the usual port when there is none.
+// withPort returns addr as host:port, with port as the default.
 func withPort(addr, port string) (string, error) {
 	host, p, err := net.SplitHostPort(addr)
 	if err != nil {

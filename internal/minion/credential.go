@@ -25,7 +25,7 @@ const (
 	dirCerts      = "certs"     // OVERLORD.crt: leaf, issuing CA, root
 )
 
-// meetTime is for the handshake with an overlord that may be known.
+// meetTime is the timeout of the handshake in meet.
 const meetTime = 10 * time.Second
 
 // credential is a certificate that one overlord granted.
@@ -64,8 +64,8 @@ func (d *daemon) loadTrust() error {
 	return nil
 }
 
-// loadCredentials reads the certificates of earlier enrolments. One that does
-// not hold is set aside and asked for again.
+// loadCredentials reads the certificates of earlier enrolments. It skips an invalid one, so that the agent
+// asks for another.
 func (d *daemon) loadCredentials() error {
 	d.certs, d.overlords = make(map[string]*credential), make(map[string]string)
 	names, err := d.dir.List(dirCerts)
@@ -109,8 +109,7 @@ func (d *daemon) credentialOf(overlord string, b []byte) (*credential, error) {
 	return d.credential(overlord, certs)
 }
 
-// credential checks that a chain is for our name and key under our root; dates
-// are not looked at.
+// credential checks that a chain is for our name and key under our root. It ignores dates.
 func (d *daemon) credential(overlord string, certs []*x509.Certificate) (*credential, error) {
 	v, err := d.trust.Verify(certs, time.Time{})
 	if err != nil {
@@ -130,7 +129,7 @@ func (d *daemon) credential(overlord string, certs []*x509.Certificate) (*creden
 	return c, nil
 }
 
-// keepCredential writes a chain to the disk and takes it into use.
+// keepCredential writes a chain to disk and starts using it.
 func (d *daemon) keepCredential(c *credential) error {
 	if err := d.dir.WriteFile(dirCerts+"/"+c.overlord+".crt", pki.MarshalCerts(c.chain...)); err != nil {
 		return err
@@ -144,7 +143,7 @@ func (d *daemon) keepCredential(c *credential) error {
 	return nil
 }
 
-// keepRoot writes the newest root that overlords have shown, unless it is there.
+// keepRoot saves the newest root that overlords have shown, if it has changed.
 func (d *daemon) keepRoot() error {
 	newest := pki.MarshalCerts(d.trust.Root())
 	if b, err := d.dir.ReadFile(fileRoot); err == nil && bytes.Equal(b, newest) {
@@ -165,7 +164,7 @@ func (d *daemon) keepAddress(addr, overlord string) error {
 	return d.dir.WriteFile(fileOverlords, b)
 }
 
-// enrolledWith returns the overlords whose certificates are at hand, sorted.
+// enrolledWith returns the sorted names of the overlords that this machine has certificates from.
 func (d *daemon) enrolledWith() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -177,16 +176,15 @@ func (d *daemon) enrolledWith() []string {
 	return names
 }
 
-// at returns the overlord of an address and our certificate from it; nil when
-// the machine must enrol there first.
+// at returns our certificate from the overlord at an address, or nil if we must enrol there first.
 func (d *daemon) at(addr string) *credential {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.certs[d.overlords[addr]]
 }
 
-// meet reports whether an address where this machine has never been is another host of an
-// overlord that it is enrolled with, and remembers that.
+// meet reports whether an address is another host of an overlord that this machine is enrolled with. If
+// so, it saves the address.
 func (d *daemon) meet(ctx context.Context, addr string) bool {
 	if len(d.enrolledWith()) == 0 {
 		return false
@@ -199,7 +197,7 @@ func (d *daemon) meet(ctx context.Context, addr string) bool {
 	}
 	conn, err := (&tls.Dialer{Config: cfg}).DialContext(ctx, "tcp", addr)
 	if err != nil {
-		return false // enrolling tells it
+		return false // enrolment will report the error
 	}
 	defer conn.Close()
 	id, err := pki.IdentityOf(conn.(*tls.Conn).ConnectionState().PeerCertificates[0])
@@ -215,9 +213,8 @@ func (d *daemon) meet(ctx context.Context, addr string) bool {
 	return true
 }
 
-// anyCertificate is what this machine shows to an overlord that dials. Who
-// dials is not known yet: a machine that is enrolled with several overlords
-// can be dialled by the first by name only.
+// anyCertificate returns the certificate to show to an overlord that dials. The caller is not known yet,
+// so a machine with several overlords can be dialled only by the first in name order.
 func (d *daemon) anyCertificate() (*tls.Certificate, error) {
 	for _, n := range d.enrolledWith() {
 		d.mu.Lock()

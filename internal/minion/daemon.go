@@ -35,7 +35,7 @@ import (
 	"dominion/module"
 )
 
-const drainTime = 30 * time.Second // for calls that run when the agent is told to end
+const drainTime = 30 * time.Second // for running calls at shutdown
 
 // errStop ends the sessions when the agent ends.
 var errStop = errors.New("the agent ends")
@@ -54,20 +54,20 @@ type daemon struct {
 	face    *funcd.Server // nil: there is none
 	jobs    *journal.Journal
 	ask     asker
-	asked   sync.Map // addresses of which the log says that they are asked for a certificate
+	asked   sync.Map // addresses whose enrolment request has been logged
 	clock   *session.Clock
-	wake    chan struct{} // of one: a session has begun, so a renewal can be tried
-	refused atomic.Uint64 // how often who dialled this machine did not believe its certificate
+	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
+	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 
 	track    *track.Tracker
-	site     *site.Set         // modules of the site's own
-	again    chan struct{}     // of one: the site's modules that are disabled are to be tried again
-	offering sync.Mutex        // held while the table of methods is made
-	below    []module.Below    // what machines below an embedded agent's overlord offer; covered by offering
-	missing  []module.Disabled // modules that lack something here, as it was told; covered by offering
+	site     *site.Set         // the site's own modules
+	again    chan struct{}     // capacity 1: retry the site's disabled modules
+	offering sync.Mutex        // held while the table of methods is built
+	below    []module.Below    // offers of the machines below an embedded agent; guarded by offering
+	missing  []module.Disabled // modules with missing prerequisites, as last offered; guarded by offering
 
 	spool *rules.Spool // events of this machine; nil in a sub-overlord
-	feed  Feed         // what the agent tells the overlords: the spool, or what Embed was given
+	feed  Feed         // events for the overlords: the spool, or Embed.Events
 
 	onList func(signed []byte, list *pki.RevocationList) // see Options.OnRevocations
 	host   Host                                          // see Options.Host
@@ -80,10 +80,9 @@ type daemon struct {
 	fresh     map[string]chan struct{} // by overlord; see renewed
 }
 
-// Run is the agent of one machine: it enrols, keeps its sessions and carries
-// out orders until ctx ends. Then it takes no more calls, lets those that run
-// finish for up to 30 s, and returns nil. Any error it returns is about its
-// configuration or its state directory; what can pass is logged and tried again.
+// Run is the agent of one machine. It enrols, keeps its sessions and carries out orders until ctx ends.
+// Then it refuses new calls, gives running ones up to 30 s, and returns nil. It returns errors only about
+// its configuration or its state directory. Temporary failures are logged and retried.
 func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 	s, err := cfg.check()
 	if err != nil {
@@ -109,7 +108,7 @@ func newDaemon(s settings, log *slog.Logger) *daemon {
 	return &daemon{cfg: s, log: log, ask: enrol.Ask, clock: session.NewClock(0, 0), wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
 }
 
-// open reads the state directory, making what is missing.
+// open reads the state directory and creates any missing parts.
 func (d *daemon) open() error {
 	var err error
 	if d.dir, err = pki.OpenDir(d.cfg.state); err != nil {
@@ -147,7 +146,7 @@ func (d *daemon) openBooks() error {
 	return d.makeAgent(pol)
 }
 
-// modules returns those that come with the agent.
+// modules returns the modules that come with the agent.
 func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir,
@@ -199,7 +198,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	d.agent.opened = func() {
 		notify(d.wake)
 		if d.agent.former != "" {
-			_ = d.dir.Remove(fileFormer) // at worst it is told again
+			_ = d.dir.Remove(fileFormer) // at worst the former name is sent again
 		}
 	}
 	return nil
@@ -224,13 +223,13 @@ func (d *daemon) close() error {
 	return errors.Join(errs...)
 }
 
-// run starts everything, waits for ctx, and ends it in the reverse order.
+// run starts all parts of the daemon, waits for ctx, and stops them in reverse order.
 func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(net.Addr)) error {
 	ln, err := d.listen()
 	if err != nil {
 		return err
 	}
-	// Sessions and calls live longer than ctx: until what runs has finished.
+	// Sessions and calls outlive ctx, until the running calls have finished.
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(errStop)
 	g, accept := errgroup.WithContext(ctx)
@@ -279,11 +278,11 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 		ready(at)
 	}
 	err = g.Wait()
-	// Without sessions nothing holds up what was cancelled.
+	// With the sessions gone, nothing blocks the cancelled calls.
 	return errors.Join(err, d.agent.Wait(context.WithoutCancel(ctx), d.agent.drainLimit))
 }
 
-// ended gives no error for a part that ended because it was told to.
+// ended returns nil for a part that stopped because ctx ended, and err otherwise.
 func ended(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -309,7 +308,7 @@ func (d *daemon) serve(ctx context.Context, conn *tls.Conn) {
 	}
 }
 
-// readPolicy returns nil when there is no file and none was asked for.
+// readPolicy returns nil if the default policy file does not exist.
 func (d *daemon) readPolicy() (*policy.Policy, error) {
 	p, err := policy.Load(d.cfg.policy)
 	if err == nil && p == nil && d.cfg.policyMust {
@@ -318,8 +317,8 @@ func (d *daemon) readPolicy() (*policy.Policy, error) {
 	return p, err
 }
 
-// reloads reads the policy, and the site's modules, again when it is asked to. A file that does not
-// hold leaves the older one in use.
+// reloads reads the policy, the access lists and the site's modules again on each signal. If the policy
+// file is invalid, the old policy stays in use.
 func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 	for {
 		select {
@@ -335,7 +334,7 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 		}
 		select {
 		case d.again <- struct{}{}:
-		default: // they will be
+		default: // a retry is already pending
 		}
 		p, err := d.readPolicy()
 		if err == nil && p == nil && d.agent.verifier.currentPolicy() != nil {
@@ -350,7 +349,7 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 	}
 }
 
-// startStates starts what must be there before the first session.
+// startStates starts the parts that must be ready before the first session.
 func (d *daemon) startStates(ctx context.Context, g *errgroup.Group) {
 	g.Go(d.siteModules(ctx))
 	d.agent.schedule.load()

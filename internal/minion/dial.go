@@ -13,29 +13,29 @@ import (
 	"dominion/internal/session"
 )
 
-// Times of facts.
+// Times for gathering facts.
 const (
 	factsEvery  = 10 * time.Minute // between two gatherings, with up to a tenth of jitter
-	factsGather = 30 * time.Second // for one
+	factsGather = 30 * time.Second // timeout of one gathering
 )
 
-// tries are those of one address.
+// tries is the retry state of one address.
 type tries struct {
 	wait  session.Backoff
 	said  string    // the last reason that was logged
-	asked time.Time // when it was last asked for a certificate in place of one that nobody believes
-	why   string    // it gave none, as logged
+	asked time.Time // the last request to replace a certificate that the overlord rejects
+	why   string    // the last logged failure of such a request
 }
 
-// insteadAgain is the least time between two such requests. A machine whose certificate is not
-// valid yet asks at each attempt: the overlord's clock may have been set right just now.
+// insteadAgain is the minimum time between two such requests. A machine whose certificate is not valid yet
+// asks at each attempt, because the overlord's clock may just have been corrected.
 const insteadAgain = time.Minute
 
 // keep holds a session with the overlord at one address until accept ends, and enrols
 // when there is no certificate.
 func (d *daemon) keep(accept, work context.Context, addr string) {
 	var t tries
-	var told *credential // whose end was logged
+	var told *credential // the certificate whose expiry was logged
 	for accept.Err() == nil {
 		c := d.at(addr)
 		if c == nil && d.meet(accept, addr) {
@@ -48,7 +48,7 @@ func (d *daemon) keep(accept, work context.Context, addr string) {
 			}
 			if err := d.enrol(accept, addr, 1); err != nil {
 				t.said = d.tell(accept, "not enrolled", addr, err, t.said)
-				_ = t.wait.Wait(accept, 0) // the loop looks at accept
+				_ = t.wait.Wait(accept, 0) // the loop checks accept
 				continue
 			}
 			if c = d.at(addr); c == nil {
@@ -59,9 +59,8 @@ func (d *daemon) keep(accept, work context.Context, addr string) {
 	}
 }
 
-// hold dials an overlord at one of its addresses, serves the session to its end, and
-// waits. While there is a session with another host of it, this one may stand by. The
-// sessions themselves live until work ends.
+// hold dials one address of an overlord, serves the session until it ends, and backs off. If another host
+// of that overlord has the session, hold tries to park. Sessions live until work ends.
 func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tries) {
 	if done := d.agent.Done(overlord); done != nil {
 		if d.hosts(overlord) == 1 || !d.park(accept, work, addr, overlord) {
@@ -72,7 +71,7 @@ func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tr
 				return
 			}
 		}
-		t.wait.Reset() // it was there until now
+		t.wait.Reset() // the overlord was reachable until now
 		_ = t.wait.Wait(accept, 0)
 		return
 	}
@@ -93,9 +92,8 @@ func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tr
 	_ = t.wait.Wait(accept, atLeast)
 }
 
-// instead asks for another certificate where that at hand is not believed: an overlord whose
-// clock was ahead has granted it, or one whose issuing CA is another one now. True: there is
-// another.
+// instead asks to replace a certificate that the overlord rejects, and reports whether it got a new one.
+// The old one was granted while a clock was ahead, or by an issuing CA that has been replaced.
 func (d *daemon) instead(ctx context.Context, addr string, t *tries) bool {
 	old := d.at(addr)
 	if d.cert != nil || !t.asked.IsZero() && time.Since(t.asked) < insteadAgain && !d.early(old.overlord) {
@@ -110,7 +108,7 @@ func (d *daemon) instead(ctx context.Context, addr string, t *tries) bool {
 	return !d.at(addr).leaf().Equal(old.leaf())
 }
 
-// tell logs a reason once, and again only when it is another.
+// tell logs err as a warning if it differs from said, and returns the new value for said.
 func (d *daemon) tell(ctx context.Context, what, addr string, err error, said string) string {
 	if ctx.Err() != nil || err == nil {
 		return said
@@ -123,10 +121,10 @@ func (d *daemon) tell(ctx context.Context, what, addr string, err error, said st
 	return err.Error()
 }
 
-// connect dials an overlord and serves its sessions until there is none. One that stands
-// by is waited for.
+// connect dials an overlord and serves its sessions until none is left. It waits for a standby host to
+// become active.
 func (d *daemon) connect(accept, work context.Context, addr, overlord string) (opened bool, err error) {
-	renewed := d.renewed(overlord) // before the certificate is shown
+	renewed := d.renewed(overlord) // before the handshake, so that no renewal is missed
 	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), false))
 	if err != nil {
 		return false, err
@@ -139,7 +137,7 @@ func (d *daemon) connect(accept, work context.Context, addr, overlord string) (o
 	return d.attend(accept, work, addr, overlord, renewed, conn)
 }
 
-// shown is what a machine shows to an overlord, and wants to see of it.
+// shown returns the TLS options for a connection to an overlord.
 func (d *daemon) shown(overlord string) session.TLSOptions {
 	return session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) {
@@ -154,13 +152,13 @@ func (d *daemon) shown(overlord string) session.TLSOptions {
 	}
 }
 
-// parkAgain is how often a host is asked whether it stands by, while there is a session with
-// another one; with up to as much jitter.
+// parkAgain is the interval between attempts to park at a host while another host has the session. Up to
+// the same again is added as jitter.
 const parkAgain = 10 * time.Second
 
-// park keeps a connection with a host of an overlord that stands by, while there is a session
-// with another one. When it takes over, the session is here, at once. False: it does not
-// stand by, or went away.
+// park keeps a connection to a standby host while another host has the session. When the standby takes
+// over, the session starts on this connection at once. park returns false if the host is not a standby, or
+// goes away.
 func (d *daemon) park(accept, work context.Context, addr, overlord string) bool {
 	renewed := d.renewed(overlord)
 	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), true))
@@ -176,7 +174,7 @@ func (d *daemon) park(accept, work context.Context, addr, overlord string) bool 
 	return true
 }
 
-// hosts is at how many addresses an overlord is known to be.
+// hosts returns the number of configured addresses that are known to belong to an overlord.
 func (d *daemon) hosts(overlord string) (n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -188,7 +186,7 @@ func (d *daemon) hosts(overlord string) (n int) {
 	return n
 }
 
-// gatherFacts gathers facts at the start and from time to time.
+// gatherFacts gathers facts at the start and then periodically.
 func (d *daemon) gatherFacts(ctx context.Context) {
 	for {
 		d.lacks(ctx)

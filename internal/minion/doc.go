@@ -6,16 +6,16 @@
 //
 //   - an order is verified by pure checks in a fixed order, each with a code of
 //     its own (verify.go);
-//   - jobStates know which jobs ran here and how far each has come: in memory for
-//     methods that only read, in package journal for all others (states.go); an
-//     overlord that lost a session asks them (resume.go);
-//   - a bounded number of calls runs at a time, the rest waits (run.go);
+//   - jobStates tracks the state of each job: in memory for read-only methods,
+//     in package journal for all others (states.go); an overlord that lost a
+//     session queries it (resume.go);
+//   - a bounded number of calls runs at a time, and the rest wait (run.go);
 //   - an Agent joins these and serves any number of sessions (agent.go, link.go).
-//     It needs no state directory, starts no goroutine and no timer of its own,
-//     so that one process can hold thousands;
+//     It needs no state directory and has no goroutine or timer of its own,
+//     so one process can hold thousands;
 //   - Run adds what a real machine needs: state directory, enrolment, renewal,
 //     dialling and listening, facts (daemon.go and the files beside it).
 //
-// The agent believes nobody but its root certificate: a session gives an
+// The agent trusts only its root certificate. A session gives an
 // overlord the right to deliver orders, not to make them.
 package minion

@@ -18,31 +18,31 @@ import (
 	"dominion/internal/pki"
 )
 
-// Embed says how the agent inside an overlord's process is made. It has the
-// overlord's name, key and certificate, so it neither enrols nor renews.
+// Embed configures the agent inside an overlord's process. The agent has the overlord's name, key and
+// certificate, so it neither enrols nor renews.
 type Embed struct {
 	Name string // of the overlord; required
-	// State is the directory of its journal, log and policy, made with mode 0700;
-	// nobody else uses it. Required.
+	// State is the directory of its journal, log and policy, made with mode 0700. Nothing else may use it.
+	// Required.
 	State  string
 	Parent string // name of the overlord that it keeps a session with; required
-	// Addresses are where that is dialled, host:port: one for each of its hosts. Required.
+	// Addresses holds one host:port for each host of the parent. Required.
 	Addresses []string
 	Trust     *pki.Trust        // with its root; required
 	Key       *ecdsa.PrivateKey // of the certificate; required
-	// Certificate gives the overlord's own; asked at each handshake. Required.
+	// Certificate returns the overlord's own. It is called at each handshake. Required.
 	Certificate func() *tls.Certificate
 	// OnRevocations is as in Options.
 	OnRevocations func(signed []byte, list *pki.RevocationList)
 	Host          Host             // answers the parent; required
 	Events        Feed             // of the machines below; nil: none are passed up
-	Fleet         oldmodules.Fleet // shown by methods with Func's shapes; nil: there is nobody below
+	Fleet         oldmodules.Fleet // for methods with Func's shapes; nil: no machines below
 	Confd         Confd            // as in Config
-	ModulesDir    string           // as in Config, and so the next two
+	ModulesDir    string           // as in Config, like the next two
 	ModulesPush   bool
 	ModulesMemory int
 	Version       string // of the agent; empty: "devel"
-	// Reload, when not nil, makes Run read the agent's policy again each time it yields.
+	// Reload, when not nil, makes Run read the agent's policy again on each signal.
 	Reload <-chan os.Signal
 	Log    *slog.Logger // nil: silent
 }
@@ -86,11 +86,11 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	return m, nil
 }
 
-// Close closes what NewEmbedded opened, after Run.
+// Close releases the agent's state. Call it after Run.
 func (m *Embedded) Close() error { return m.d.close() }
 
-// Run keeps a session with the parent until ctx ends. Then it takes no more
-// calls and lets those that run finish for up to grace.
+// Run keeps a session with the parent until ctx ends. Then it refuses new calls and waits up to grace for
+// running ones.
 func (m *Embedded) Run(ctx context.Context, grace time.Duration) error {
 	d := m.d
 	work, stop := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -143,8 +143,7 @@ func (m *Embedded) Pull(ctx context.Context, method string, args []byte, stream 
 	return m.d.agent.Pull(ctx, m.parent, method, args, stream)
 }
 
-// TakeRevocations gives the agent a list that came by another way; one that is
-// older than its own is no error.
+// TakeRevocations gives the agent a list that arrived by another route. An older list is not an error.
 func (m *Embedded) TakeRevocations(signed []byte) error {
 	if _, err := m.d.agent.takeRevocations(signed); err != nil && call.CodeOf(err) != call.Conflict {
 		return err
@@ -156,10 +155,10 @@ func (m *Embedded) TakeRevocations(signed []byte) error {
 func (m *Embedded) Revocations() []byte {
 	b, err := m.d.dir.ReadFile(FileRevocations)
 	if err != nil {
-		return nil // none yet; what cannot be read was an error at the start
+		return nil // none yet; an unreadable file would have failed at the start
 	}
 	return b
 }
 
-// Reconnect has a session with the newest certificate take the place of the one at hand.
+// Reconnect replaces the current session with one that uses the newest certificate.
 func (m *Embedded) Reconnect(ctx context.Context) { m.d.reconnect(ctx, m.parent) }

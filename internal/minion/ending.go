@@ -8,7 +8,7 @@ import (
 	"dominion/call"
 )
 
-// work runs one call of the worker pool to its end. What cannot be recorded is not run.
+// work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
 func (a *Agent) work(ctx context.Context, w *work) {
 	err := a.begin(ctx, w)
 	if c := call.CodeOf(err); c == call.Unavailable || c == call.Busy {
@@ -24,7 +24,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 		a.label(w)
 		r = a.perform(ctx, w)
 	}
-	if r == nil { // it ends when the agent has been started again
+	if r == nil { // the call ends after a restart of the agent
 		w.link.forget(w.id)
 		a.log.Info("call ends after a restart", "job", w.verdict.order.Job, "method", w.verdict.order.Method)
 		return
@@ -35,7 +35,7 @@ func (a *Agent) work(ctx context.Context, w *work) {
 	a.finish(w, r)
 }
 
-// begin makes everything ready for the method; with an error it must not run.
+// begin makes the last checks and records the start. After an error the method must not run.
 func (a *Agent) begin(ctx context.Context, w *work) error {
 	if err := a.own.ready(); err != nil {
 		return err
@@ -51,7 +51,7 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 		return err
 	}
 	a.schedule.discard(w)
-	if ctx.Err() != nil { // withdrawn while the disk was waited for
+	if ctx.Err() != nil { // withdrawn during the disk write
 		return context.Cause(ctx)
 	}
 	return nil
@@ -68,12 +68,11 @@ func (a *Agent) turnAway(w *work, why error) {
 	w.link.forget(w.id)
 	r := failure(why)
 	a.log.Info("call turned away", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)
-	_ = w.link.session.Reply(w.id, r) // an error: the session is over, and the overlord asks on the next
+	_ = w.link.session.Reply(w.id, r) // if the session is over, the overlord asks on the next
 }
 
-// finish keeps a result and sends it. What the session that brought the call does
-// not take waits to be asked for, and another session with that overlord is told
-// so.
+// finish stores a result and sends it. If the call's session cannot deliver it, the result waits for the
+// overlord to ask, and finish announces it on any newer session.
 func (a *Agent) finish(w *work, r *fleetpb.Result) {
 	o := w.verdict.order
 	a.schedule.discard(w)
@@ -97,7 +96,7 @@ func (a *Agent) finish(w *work, r *fleetpb.Result) {
 
 var errNoSession = errors.New("the session that brought the call is over")
 
-// logOrder writes who ordered what to the agent's log.
+// logOrder writes an order's operator, line and job to the agent's log.
 func (a *Agent) logOrder(what string, w *work, more ...any) {
 	d := w.verdict
 	if d.comment != "" {

@@ -23,20 +23,19 @@ import (
 
 const maxToken = 4 << 10 // bytes of a token file
 
-// errKnown ends asking at another host of an overlord whose certificate is at hand.
+// errKnown ends a request to another host of an overlord that this machine already has a certificate from.
 var errKnown = errors.New("this machine has a certificate of that overlord")
 
-// errToken ends asking with a token, or without one, when there is another.
+// errToken ends a request when a new token appears, so that it is repeated with that token.
 var errToken = errors.New("there is another token")
 
-// An asker asks one overlord for a certificate until it has one, or asking is
-// of no more use. enrol.Ask is the real one.
+// An asker asks one overlord for a certificate until it has one or a retry is pointless. enrol.Ask
+// implements it.
 type asker func(ctx context.Context, o enrol.Options) (*enrol.Granted, error)
 
-// Enrol asks each overlord of a configuration for this machine's certificate, as Run
-// does, and returns when it has them all. One that is there and valid is not
-// asked for again. It ends early with an error that asking again cannot change. While the agent
-// runs, which enrols by itself, the error wraps pki.ErrLocked.
+// Enrol asks each configured overlord for this machine's certificate, as Run does, and returns when it has
+// them all. It skips an overlord whose certificate is still valid, and returns early on an error that a
+// retry cannot change. If the agent is running, which enrols by itself, the error wraps pki.ErrLocked.
 func Enrol(ctx context.Context, cfg Config, log *slog.Logger) error {
 	return enrolling(cfg, log, func(d *daemon) error { //nolint:contextcheck // as in Run
 		g, ctx := errgroup.WithContext(ctx)
@@ -52,9 +51,9 @@ func Enrol(ctx context.Context, cfg Config, log *slog.Logger) error {
 // ErrWaiting is wrapped by the error of EnrolOnce when an operator has to sign the request.
 var ErrWaiting = errors.New("the request waits for an operator")
 
-// EnrolOnce is Enrol for somebody who watches. It asks one address after the other, ends with the
-// first certificate or refusal, and does not wait for an operator. It asks even with a certificate
-// at hand, which may have been revoked.
+// EnrolOnce is Enrol for interactive use. It tries the addresses in turn, stops at the first certificate
+// or refusal, and does not wait for an operator. It asks even if it has a certificate, because that may
+// have been revoked.
 func EnrolOnce(ctx context.Context, cfg Config) error {
 	return enrolling(cfg, nil, func(d *daemon) error { //nolint:contextcheck // as in Run
 		d.ask = askOnce
@@ -95,7 +94,7 @@ func (d *daemon) validAt(ctx context.Context, addr string) bool {
 	return c != nil && d.cfg.now().Before(c.leaf().NotAfter) && !d.early(c.overlord)
 }
 
-// enrolling opens the agent's state for as long as ask runs.
+// enrolling keeps the agent's state open while ask runs.
 func enrolling(cfg Config, log *slog.Logger, ask func(*daemon) error) error {
 	s, err := cfg.check()
 	if err != nil {
@@ -115,8 +114,8 @@ func enrolling(cfg Config, log *slog.Logger, ask func(*daemon) error) error {
 	return errors.Join(ask(d), d.close())
 }
 
-// enrol gets a certificate from the overlord at an address and takes it into use. attempts
-// are how often in a row it may fail to be reached; 0: no limit.
+// enrol gets a certificate from the overlord at an address and starts using it. attempts limits
+// consecutive failures to reach the overlord; 0: no limit.
 func (d *daemon) enrol(ctx context.Context, addr string, attempts int) error {
 	for {
 		g, err := d.request(ctx, addr, attempts)
@@ -132,8 +131,8 @@ func (d *daemon) enrol(ctx context.Context, addr string, attempts int) error {
 	}
 }
 
-// request asks with the token, if there is one. A machine that was enrolled there before, and
-// was away until its certificate had ended, needs none: without one that counts it waits for an operator.
+// request asks with the token, if there is one. A machine that enrolled there before, and whose
+// certificate expired while it was away, needs none. Without a valid token it waits for an operator.
 func (d *daemon) request(ctx context.Context, addr string, attempts int) (*enrol.Granted, error) {
 	token, err := d.token()
 	if err != nil && !d.enrolledAt(addr) {
@@ -154,8 +153,8 @@ func (d *daemon) enrolledAt(addr string) bool {
 	return d.overlords[addr] != ""
 }
 
-// askWith asks until there is an answer, a certificate of that overlord, or another token than
-// the one that was read before.
+// askWith asks until it gets an answer, finds that it already has a certificate from that overlord, or
+// sees a token other than read.
 func (d *daemon) askWith(ctx context.Context, addr, token, read string, attempts int) (*enrol.Granted, error) {
 	var said string
 	asking, end := context.WithCancelCause(ctx)
@@ -182,14 +181,14 @@ func (d *daemon) askWith(ctx context.Context, addr, token, read string, attempts
 	return g, err
 }
 
-// take puts what was granted into use.
+// take stores a granted certificate and starts using it.
 func (d *daemon) take(addr string, g *enrol.Granted) error {
 	c, err := d.credential(g.Overlord, g.Chain)
 	if err != nil {
 		return fmt.Errorf("take certificate from %s: %w", addr, err)
 	}
 	if old := d.at(addr); old != nil && slices.EqualFunc(old.chain, c.chain, (*x509.Certificate).Equal) {
-		return nil // this clock, or the overlord's, is behind: it is asked for again and again
+		return nil // the same certificate again: this clock or the overlord's is wrong
 	}
 	d.asked.Delete(addr)
 	if err := d.keepCredential(c); err != nil {
@@ -212,7 +211,7 @@ func (d *daemon) take(addr string, g *enrol.Granted) error {
 	return nil
 }
 
-// progress logs a step of enrolment when it says something new.
+// progress logs a step of enrolment if it differs from said, and returns the new value for said.
 func (d *daemon) progress(addr string, p enrol.Progress, said string) string {
 	if p.Err != nil {
 		if text := p.Err.Error(); text != said {
@@ -243,12 +242,11 @@ func (d *daemon) token() (string, error) {
 	return token, nil
 }
 
-// enrolsAgain asks for another certificate when the one has ended that this machine got at
-// an address which it does not dial, or is not believed: the overlord dials it, and cannot
-// any more.
+// enrolsAgain serves a machine that only listens. If its certificate from addr expires or is rejected, the
+// overlord can no longer dial it, so the machine asks for another.
 func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 	var t tries
-	var seen uint64 // refusals
+	var seen uint64 // d.refused at the last check
 	for ctx.Err() == nil {
 		c := d.at(addr)
 		switch {
@@ -257,17 +255,17 @@ func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 				seen = n
 				d.instead(ctx, addr, &t)
 			}
-			_ = await.Sleep(ctx, renewLook) // the loop looks at ctx
+			_ = await.Sleep(ctx, renewLook) // the loop checks ctx
 		default:
 			if err := d.enrol(ctx, addr, 1); err != nil {
 				t.said = d.tell(ctx, "not enrolled", addr, err, t.said)
-				_ = t.wait.Wait(ctx, 0) // the loop looks at ctx
+				_ = t.wait.Wait(ctx, 0) // the loop checks ctx
 			}
 		}
 	}
 }
 
-// undialled returns the addresses where this machine has enrolled, when it dials none.
+// undialled returns the addresses where this machine has enrolled, if it is configured to dial none.
 func (d *daemon) undialled() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

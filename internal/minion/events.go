@@ -14,21 +14,21 @@ import (
 	"dominion/internal/session"
 )
 
-// FileEvents is what the machine's events are kept in.
+// FileEvents is the file that holds the machine's events.
 const FileEvents = "events"
 
-// A Feed gives events, each with an index that grows. *rules.Spool is that of a
-// machine, and an overlord's store that of all below it.
+// A Feed is a sequence of events with growing indexes. A machine's feed is a *rules.Spool. An overlord's
+// store is the feed of all machines below it.
 type Feed interface {
-	// Feed says what it is known by, and up to which index there are events.
+	// Feed returns the feed's id and the index of its next event.
 	Feed() (id string, next int64)
-	// Read gives at most n events from an index on.
+	// Read returns at most n events, starting at an index.
 	Read(from int64, n int) ([]event.Event, error)
-	// Renew makes it known by another name: an overlord knows more of this one than there is.
+	// Renew gives the feed a new id. It is called when an overlord's position is beyond the feed's end.
 	Renew() error
 }
 
-// TellEvents says to every session that the feed has more.
+// TellEvents notifies every session that the feed has new events.
 func (a *Agent) TellEvents() {
 	for _, l := range a.allLinks() {
 		select {
@@ -38,8 +38,8 @@ func (a *Agent) TellEvents() {
 	}
 }
 
-// forwardEvents gives the overlord the events of the feed, until the session is over. As
-// with records, the overlord knows how far it has them.
+// forwardEvents sends the feed's events to the overlord until the session ends. As with records, the
+// overlord keeps the position.
 func (l *link) forwardEvents() {
 	next, asked := int64(0), ""
 	l.forward("events", l.events, func(ctx context.Context) (again time.Duration, err error) {
@@ -70,7 +70,7 @@ func (l *link) forwardEvents() {
 	})
 }
 
-// page returns events from an index on, as many as one call holds.
+// page returns as many events as fit into one call, starting at an index.
 func (l *link) page(from int64) ([]event.Event, error) {
 	events, err := l.agent.feed.Read(from, session.MaxEvents)
 	size := 0
@@ -86,7 +86,7 @@ func (l *link) page(from int64) ([]event.Event, error) {
 	return events, err
 }
 
-// sendEvents makes one call, and gives up to where the overlord has the feed.
+// sendEvents makes one call and returns the overlord's position in the feed.
 func (l *link) sendEvents(ctx context.Context, feed string, events []event.Event) (int64, error) {
 	b, err := json.Marshal(session.EventsArgs{Feed: feed, Events: events})
 	if err != nil {
@@ -105,7 +105,7 @@ func (l *link) sendEvents(ctx context.Context, feed string, events []event.Event
 	return r.Next, nil
 }
 
-// openSpool opens what keeps events. The agent of a sub-overlord has its overlord's feed instead.
+// openSpool opens the event spool. The agent of a sub-overlord uses its overlord's feed instead.
 func (d *daemon) openSpool() error {
 	if d.host != nil {
 		return nil
@@ -120,5 +120,5 @@ func (d *daemon) openSpool() error {
 	return nil
 }
 
-// TellEvents says that there are more events to be passed up: see Embed.Events.
+// TellEvents signals that Embed.Events has new events for the parent.
 func (m *Embedded) TellEvents() { m.d.agent.TellEvents() }

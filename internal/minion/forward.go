@@ -15,21 +15,21 @@ import (
 
 // Times of forwarding.
 const (
-	forwardGather = time.Second      // more may come with it
+	forwardGather = time.Second      // delay that lets more records join a batch
 	forwardEvery  = 5 * time.Second  // between two calls: the overlord counts them
 	forwardWait   = 30 * time.Second // for an answer
 	forwardRetry  = time.Minute      // after a call that failed
-	forwardPage   = 10_000           // leaves that are looked at before the overlord is told that they are not for it
+	forwardPage   = 10_000           // leaves read at a time; the overlord's position is advanced after so many, even if none is for it
 )
 
-// A forwardLog is the machine's own log, from which records of calls on the Func
-// face are forwarded. *audit.FileLog is the real one.
+// A forwardLog is the machine's own log, as the source of Func records to forward. *audit.FileLog
+// implements it.
 type forwardLog interface {
 	Checkpoint() audit.Checkpoint
 	Read(index int64, n int) (audit.Page, error)
 }
 
-// tellRecords says to every session that there is something to forward.
+// tellRecords notifies every session that there are records to forward.
 func (a *Agent) tellRecords() {
 	if a.forward == nil {
 		return
@@ -42,10 +42,9 @@ func (a *Agent) tellRecords() {
 	}
 }
 
-// forwardRecords gives the overlord the records of calls on the Func face, until the
-// session is over. What it has is the overlord's to know: it is asked first, so that
-// nothing is lost or doubled whichever side restarts, or loses its store. The records
-// stay in the machine's own log for as long as that keeps them.
+// forwardRecords sends the records of Func calls to the overlord until the session ends. It first asks for
+// the overlord's position, so that no record is lost or duplicated if either side restarts or loses its
+// store. Forwarding does not remove records from the machine's own log.
 func (l *link) forwardRecords() {
 	next, asked := int64(0), false
 	l.forward("records of the func face", l.records, func(ctx context.Context) (again time.Duration, err error) {
@@ -62,12 +61,11 @@ func (l *link) forwardRecords() {
 	})
 }
 
-// waitForNews is what a step of forward gives when it has sent all there is.
+// waitForNews is the delay that a step of forward returns when it has sent everything.
 const waitForNews = -1
 
-// forward repeats a step until the session is over: after the time that it gives, or,
-// when that is waitForNews, when there is news. The overlord may take nothing of the
-// kind; then it ends.
+// forward repeats step until the session ends. Between steps it waits for the returned delay or, if that
+// is waitForNews, for a signal on news. It stops if the overlord does not support the method.
 func (l *link) forward(what string, news <-chan struct{}, step func(context.Context) (again time.Duration, err error)) {
 	ctx, stop := context.WithCancel(l.ctx)
 	defer stop()
@@ -102,8 +100,8 @@ func (l *link) forward(what string, news <-chan struct{}, step func(context.Cont
 	}
 }
 
-// forwardOnce sends what there is from an index on, as much as one call holds, and
-// gives where to go on and whether there is more.
+// forwardOnce sends as many records as fit into one call, starting at an index. It returns the next index
+// and whether more remain.
 func (l *link) forwardOnce(ctx context.Context, from int64) (next int64, more bool, err error) {
 	args, end, err := collect(l.agent.forward, from)
 	if err != nil {
@@ -111,7 +109,7 @@ func (l *link) forwardOnce(ctx context.Context, from int64) (next int64, more bo
 	}
 	more = args.Next < end
 	if len(args.Leaves) == 0 && args.Lost == 0 && args.Next-from < forwardPage {
-		if more { // nothing for the overlord in these
+		if more { // no Func records in this page
 			return args.Next, true, nil
 		}
 		return from, false, nil
@@ -126,8 +124,7 @@ func (l *link) forwardOnce(ctx context.Context, from int64) (next int64, more bo
 	return next, more, nil
 }
 
-// collect reads the records of the Func face from an index on; end is the size of the
-// log.
+// collect reads the records of Func calls, starting at an index. end is the size of the log.
 func collect(log forwardLog, from int64) (args session.RecordsArgs, end int64, err error) {
 	end = log.Checkpoint().Size
 	args.Next = from
@@ -159,7 +156,7 @@ func collect(log forwardLog, from int64) (args session.RecordsArgs, end int64, e
 	return args, end, nil
 }
 
-// sendRecords makes one call, and gives up to where the overlord has the records.
+// sendRecords makes one call and returns the overlord's position in the log.
 func (l *link) sendRecords(ctx context.Context, args session.RecordsArgs) (int64, error) {
 	args.Log = l.agent.forward.Checkpoint().LogID
 	b, err := json.Marshal(args)

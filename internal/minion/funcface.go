@@ -17,15 +17,15 @@ import (
 
 // Stages of a record of a call on the Func face, MinionRecord.stage.
 const (
-	stageWhole = 0 // nothing follows
+	stageWhole = 0 // the call's only record
 	stageBegun = 1
 	stageEnded = 2
 )
 
-// maxFuncDetail bounds a detail in such records: they travel to the overlord.
+// maxFuncDetail limits the detail of such records, because they are sent to the overlord.
 const maxFuncDetail = 512
 
-// openFace makes the Func face of this machine, if there is to be one.
+// openFace creates the Func face, if it is enabled.
 func (d *daemon) openFace() error {
 	if d.cfg.funcACL == "" {
 		return nil
@@ -43,7 +43,7 @@ func (d *daemon) openFace() error {
 	return err
 }
 
-// newList tells those whom a newer list of revocations concerns.
+// newList passes a newer revocation list on to the Func face and the host.
 func (d *daemon) newList(signed []byte, list *pki.RevocationList) {
 	if d.face != nil {
 		d.face.Recheck()
@@ -53,8 +53,7 @@ func (d *daemon) newList(signed []byte, list *pki.RevocationList) {
 	}
 }
 
-// admitAny believes any certificate under the root that was not revoked, and whose
-// issuing CA was not.
+// admitAny accepts any certificate under the root, unless it or its issuing CA is revoked.
 func (a *Agent) admitAny(certs []*x509.Certificate) (pki.Verified, error) {
 	v, err := a.trust.Verify(certs, a.now())
 	if err != nil {
@@ -66,8 +65,7 @@ func (a *Agent) admitAny(certs []*x509.Certificate) (pki.Verified, error) {
 	return v, nil
 }
 
-// isOverlord reports whether an identity is that of an overlord which may have a session
-// with this machine.
+// isOverlord reports whether id is an overlord that may have a session with this machine.
 func (a *Agent) isOverlord(id pki.Identity) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -80,19 +78,18 @@ func (a *Agent) funcFacts() []funcd.Fact {
 	return funcFactsOf(doc)
 }
 
-// funcFactsOf makes them of the facts that were gathered.
+// funcFactsOf converts gathered facts to Func's facts.
 func funcFactsOf(doc []byte) []funcd.Fact {
 	var m map[string]any
 	if json.Unmarshal(doc, &m) != nil { // none have been gathered yet
 		return nil
 	}
-	cpu, _ := hardware.Processors() // without an answer there is no such fact
+	cpu, _ := hardware.Processors() // on error the fact is missing
 	m["runlevel"], m["cpu_vendor"] = oldmodules.RunLevel(), cpu.Vendor
 	return funcd.FactsOf(m)
 }
 
-// funcRecorder writes calls on the Func face to the machine's own log, and lets the
-// overlords know that there is something to be had.
+// funcRecorder writes calls on the Func face to the machine's own log, and triggers their forwarding.
 type funcRecorder struct{ a *Agent }
 
 // Begin implements funcd's recorder.
@@ -117,8 +114,8 @@ func (k funcRecorder) Begin(r funcd.Record) error {
 	return nil
 }
 
-// End implements funcd's recorder. A record that the log does not take is kept, and no
-// call starts before it is written.
+// End implements funcd's recorder. If the log fails, the record is queued, and no call starts until it is
+// written.
 func (k funcRecorder) End(r funcd.Record) {
 	if err := k.a.own.ran(k.record(r, stageEnded)); err != nil {
 		k.a.log.Error("end of a func call not recorded", "call_id", r.ID, "error", err)
@@ -126,7 +123,7 @@ func (k funcRecorder) End(r funcd.Record) {
 	k.a.tellRecords()
 }
 
-// Refused implements funcd's recorder, at the rate of all refusals.
+// Refused implements funcd's recorder. It shares the rate limit of all refusals.
 func (k funcRecorder) Refused(r funcd.Record) {
 	before, ok := k.a.own.wants(k.a.now())
 	if !ok || k.a.own.log == nil {
@@ -147,8 +144,7 @@ func (k funcRecorder) record(r funcd.Record, stage uint32) *auditpb.MinionRecord
 	}
 }
 
-// forwards returns the log from which records go to the overlords; nil without a Func
-// face.
+// forwards returns the log whose records go to the overlords, or nil without a Func face.
 func (d *daemon) forwards() forwardLog {
 	if d.cfg.funcACL == "" {
 		return nil

@@ -12,48 +12,46 @@ import (
 	"dominion/internal/session"
 )
 
-// Host is the overlord in whose process an agent is embedded: what its parent
-// asks of it.
+// Host is the overlord in whose process an agent is embedded. It answers the parent's calls.
 type Host interface {
 	// Answer carries out session.map, .groups, .late or .rules. An error is answered with
 	// its code.
 	Answer(ctx context.Context, method string, args []byte) (result any, err error)
-	// Delegate carries out an order that the parent passes on, and gives the answer
-	// when every machine that it concerns has a stored result. ctx ends with the
-	// session, or with cause ErrWithdrawn when the parent withdraws the order; the
-	// answer is awaited then, too.
+	// Delegate carries out an order that the parent passes on. It returns when every machine of the order
+	// has a stored result. ctx ends with the session, or with cause ErrWithdrawn when the parent withdraws
+	// the order. The parent still awaits the answer in that case.
 	Delegate(ctx context.Context, d Delegation) *fleetpb.Result
-	// Opened is told that a session with the parent has begun. It must not block.
+	// Opened is called when a session with the parent has begun. It must not block.
 	Opened()
 }
 
-// ErrWithdrawn is why the context of a delegation ends when the order is withdrawn.
+// ErrWithdrawn is the cause of a delegation's context when the order is withdrawn.
 var ErrWithdrawn = errors.New("the order was withdrawn")
 
-// Delegation is an order on its way down, as it came.
+// Delegation is an order from the parent, as received.
 type Delegation struct {
 	Parent  string
 	Session *session.Session
 	ID      uint64                 // of the call: the host's streams belong to it
 	Args    []byte                 // an encoded fleetpb.Delegate
-	Order   <-chan *session.Stream // gives the stream "order" if the parent opens one
+	Order   <-chan *session.Stream // receives the stream "order" if the parent opens one
 }
 
-// hostTime is how long a host may take to answer when the parent does not say.
+// hostTime is how long a host may take to answer if the parent sets no timeout.
 const hostTime = time.Minute
 
-// Limits of the orders that one session's overlord has under way here. One is up to
-// 1 MiB, and in memory until it is answered.
+// Limits on the delegations in progress on one session. Each takes up to 1 MiB of memory until it is
+// answered.
 const (
 	maxDelegations = 512
-	maxDelegated   = 64 << 20 // bytes of them
+	maxDelegated   = 64 << 20 // bytes in total
 )
 
-// delegation is what a link keeps of one.
+// delegation is a link's state for one Delegation.
 type delegation struct {
 	size     int // bytes of the call
 	withdraw context.CancelCauseFunc
-	order    chan *session.Stream // holds one
+	order    chan *session.Stream // capacity 1
 }
 
 // delegate hands an order to the host.
@@ -72,7 +70,7 @@ func (l *link) delegate(s *session.Session, id uint64, c *fleetpb.Call) {
 	l.mu.Unlock()
 	if full {
 		withdraw(nil)
-		_ = s.Reply(id, failure(call.Errorf(call.Busy, "%d orders of this overlord, or %d bytes of them, are under way here", maxDelegations, maxDelegated))) // an error: the session is over
+		_ = s.Reply(id, failure(call.Errorf(call.Busy, "%d orders of this overlord, or %d bytes of them, are under way here", maxDelegations, maxDelegated))) // fails only if the session is over
 		return
 	}
 	l.wg.Go(func() {
@@ -92,15 +90,15 @@ func (l *link) delegate(s *session.Session, id uint64, c *fleetpb.Call) {
 		l.delegated -= d.size
 		l.mu.Unlock()
 		select {
-		case st := <-d.order: // nobody took it
+		case st := <-d.order: // the host did not take it
 			st.CloseWithReason("not wanted")
 		default:
 		}
-		_ = s.Reply(id, r) // an error: the session is over, and the order is asked for again
+		_ = s.Reply(id, r) // if the session is over, the parent asks again
 	})
 }
 
-// openedOrder takes the stream "order" of a delegation; on the reader's goroutine.
+// openedOrder accepts the stream "order" of a delegation. It runs on the session's reader.
 func (l *link) openedOrder(st *session.Stream) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -41,9 +41,9 @@ func ResetIdentity(state string) (former string, err error) {
 
 // EnrolledName returns the name in the certificates of a state directory; empty: there are none.
 func EnrolledName(state string) string {
-	files, _ := os.ReadDir(filepath.Join(state, dirCerts)) // none, before the enrolment
+	files, _ := os.ReadDir(filepath.Join(state, dirCerts)) // missing before the enrolment
 	for _, f := range files {
-		b, _ := os.ReadFile(filepath.Join(state, dirCerts, f.Name())) // then it does not parse
+		b, _ := os.ReadFile(filepath.Join(state, dirCerts, f.Name())) // an unreadable file fails to parse
 		if certs, err := pki.ParseCerts(b); err == nil {
 			if id, err := pki.IdentityOf(certs[0]); err == nil {
 				return id.Name
@@ -53,7 +53,8 @@ func EnrolledName(state string) string {
 	return ""
 }
 
-// formerName is told by the first agent after a reset, so the original gets orders again at once.
+// formerName returns the name before a reset. The first agent after the reset sends it in HELLO, so that
+// the original machine gets orders again at once.
 func (d *daemon) formerName() string {
 	b, _ := d.dir.ReadFile(fileFormer) // most machines have none
 	name, _ := call.ParseName(string(b))

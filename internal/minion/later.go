@@ -17,19 +17,19 @@ import (
 	"dominion/module"
 )
 
-// Limits of calls that end when the agent has been started again.
+// Limits of calls that end after a restart of the agent.
 const (
 	maxNotes   = 16               // at a time; there is one way to restart a machine
-	resumeTime = 10 * time.Second // for a method to say what came of it; sessions wait for that
+	resumeTime = 10 * time.Second // for a method to report its outcome; sessions wait meanwhile
 )
 
-// later keeps their notes.
+// later holds the notes of such calls.
 type later struct {
 	mu    sync.Mutex
 	notes map[string]note // by job
 }
 
-// note is what a method left with its call.
+// note is the state that a method saved for its call.
 type note struct {
 	Operator string `json:"operator"`
 	Digest   []byte `json:"digest"` // of the arguments, for the record
@@ -38,7 +38,7 @@ type note struct {
 	kept     bool   // the call is not over
 }
 
-// restore takes what an earlier process of the agent saved.
+// restore loads the notes of an earlier process.
 func (l *later) restore(b []byte) error {
 	if err := json.Unmarshal(b, &l.notes); err != nil {
 		return err
@@ -49,8 +49,7 @@ func (l *later) restore(b []byte) error {
 	return nil
 }
 
-// keeper gives a call what module.Env.Keep is; nil when the call cannot outlive
-// this process.
+// keeper returns module.Env.Keep for a call, or nil if the call cannot outlive this process.
 func (a *Agent) keeper(w *work) func([]byte) error {
 	if a.save == nil || w.states != callStates(a.states.disk) || !w.verdict.method.Resumes() {
 		return nil
@@ -81,7 +80,7 @@ func (a *Agent) keeper(w *work) func([]byte) error {
 	}
 }
 
-// saveNotes is called with the lock of later held.
+// saveNotes writes FileLater. The caller holds a.later.mu.
 func (a *Agent) saveNotes() error {
 	b, err := json.Marshal(a.later.notes)
 	if err != nil {
@@ -95,9 +94,9 @@ func (a *Agent) saveNotes() error {
 	return nil
 }
 
-// resume returns the result of a job that ran when the agent went down, and
-// completes its record: what its method makes of the note that it left, or, when
-// it left none, that it is unknown; nil when the job goes on.
+// resume returns the result of a job that was running when the agent went down, and completes its record
+// m. The method derives the result from its note. Without a note the result is Unknown. resume returns nil
+// if the job is still running.
 func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Result {
 	l := &a.later
 	l.mu.Lock()
@@ -133,8 +132,7 @@ func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Resu
 	return r
 }
 
-// dropNote drops the note of a call that left one and ended all the same: it waits
-// for no restart, and its place is free.
+// dropNote frees the note of a call that ended without a restart.
 func (a *Agent) dropNote(job call.JobID) {
 	l := &a.later
 	l.mu.Lock()

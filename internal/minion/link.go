@@ -17,8 +17,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// link is one session with an overlord: the agent's part of it. It implements
-// session.Handler.
+// link is the agent's side of one session with an overlord. It implements session.Handler.
 type link struct {
 	agent   *Agent
 	ctx     context.Context //nolint:containedctx // of Serve: handlers are given none
@@ -26,43 +25,43 @@ type link struct {
 	peer    string    // the overlord's name, once HELLO was exchanged
 	opened  bool      // HELLO was exchanged; read when Serve has returned
 	since   time.Time // when the overlord's HELLO came
-	birth   time.Time // of this machine's journal, as the overlord told it; zero: it did not
+	birth   time.Time // of this machine's journal, from the overlord's HELLO; zero: none was sent
 	wg      sync.WaitGroup
 	telling sync.Mutex // held while facts are sent, so that none are sent twice
 
-	offering sync.Mutex // held while the overlord is told of an offer
-	offered  string     // digest of the offer that the overlord was told of; covered by offering once HELLO was exchanged
+	offering sync.Mutex // held while an offer is announced
+	offered  string     // digest of the last announced offer; guarded by offering after HELLO
 
-	// answers is held by who makes and sends an answer that may be large.
+	// answers is a semaphore for building and sending answers that may be large.
 	answers chan struct{}
 
-	// records is of one: the Func face has recorded something.
+	// records has capacity 1 and signals new records of the Func face.
 	records chan struct{}
-	// events is of one: there is another event.
+	// events has capacity 1 and signals new events.
 	events chan struct{}
 
 	gate     sync.Mutex // held while a call is accepted
-	doubted  bool       // the birth that was told is not believed; covered by gate once HELLO was exchanged
-	replaced bool       // a newer session has taken this one's place; covered by gate
+	doubted  bool       // birth was refused as implausible; guarded by gate after HELLO
+	replaced bool       // a newer session has replaced this one; guarded by gate
 
 	mu    sync.Mutex
 	calls map[uint64]*work // accepted and not answered
 	asked int              // bytes of the session's own calls that are being answered
 	audit error            // why the overlord's log is not accepted; nil: it is
-	told  audit.Memories   // what the overlord was last told to be remembered; nil: it has not asked since HELLO
+	told  audit.Memories   // the memories last sent to the overlord; nil: it has not asked since HELLO
 	skew  skew
 
 	delegations map[uint64]*delegation // by call; of an embedded agent
-	delegated   int                    // bytes of them
+	delegated   int                    // their total bytes
 }
 
-// skew is what HELLO told of the overlord's clock.
+// skew records the overlord's clock at HELLO.
 type skew struct {
-	theirs time.Time // zero: nothing was told
-	at     time.Time // when it came; its monotonic part is what counts
+	theirs time.Time // zero: HELLO had no time
+	at     time.Time // when HELLO came; only the monotonic reading is used
 }
 
-// of returns this machine's clock less the overlord's as it must show now.
+// of returns how far this machine's clock is ahead of the overlord's estimated clock.
 func (k skew) of(now time.Time) time.Duration {
 	if k.theirs.IsZero() {
 		return 0
@@ -70,7 +69,7 @@ func (k skew) of(now time.Time) time.Duration {
 	return now.Round(0).Sub(k.theirs.Add(time.Since(k.at)))
 }
 
-// hello makes this side's HELLO, and later judges the overlord's.
+// hello builds our HELLO if peer is nil, and otherwise checks the overlord's.
 func (l *link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, error) {
 	if peer == nil {
 		mine := l.agent.hello(l.tellMemories())
@@ -78,7 +77,7 @@ func (l *link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 		return mine, nil
 	}
 	l.peer, l.since = s.Peer().Name, time.Now()
-	// The handshake checked this before; the list may have changed meanwhile.
+	// The handshake checked this too, but the revocation list may have changed since.
 	if err := l.agent.admit(s.Peer(), s.PeerCert()); err != nil {
 		return nil, err
 	}
@@ -100,8 +99,8 @@ func (l *link) hello(s *session.Session, peer *fleetpb.Hello) (*fleetpb.Hello, e
 		l.takeBirth()
 	}
 	l.agent.takeSharers(l.peer, peer.Sharers)
-	_ = l.takeHead(peer.LogHead) // kept for the calls of this session
-	l.told = nil                 // of a machine that remembered nothing any log would do
+	_ = l.takeHead(peer.LogHead) // l.audit keeps the error for this session's calls
+	l.told = nil                 // empty memories would accept any log
 	return nil, nil
 }
 
@@ -111,8 +110,8 @@ func (l *link) ready(s *session.Session) {
 		s.Close(call.CodeOf(err), err.Error())
 		return
 	}
-	// A list that came by another session since HELLO has cut the sessions it
-	// found; this one was not among them yet.
+	// Another session may have brought a revocation list since HELLO. That cut only the sessions that were
+	// attached at the time.
 	if err := l.agent.admit(s.Peer(), s.PeerCert()); err != nil {
 		s.Close(call.CodeOf(err), err.Error())
 		return
@@ -121,7 +120,7 @@ func (l *link) ready(s *session.Session) {
 	l.tellStatus()
 	l.agent.log.Info("session opened", "overlord", l.peer, "address", s.RemoteAddr().String(), "dialled", s.Dialled())
 	l.wg.Go(func() {
-		// Orders that wait are named too: one may have been cancelled while this machine was away.
+		// Announce timed orders too: one may have been cancelled while this machine was away.
 		l.announce(append(l.agent.schedule.jobs(l.peer), l.agent.states.finished(l.peer, maxAnnounced)...))
 	})
 	l.wg.Go(func() { l.sendFacts(l.ctx) })
@@ -141,12 +140,11 @@ func (l *link) ready(s *session.Session) {
 	}
 }
 
-// takeHead judges a head of the overlord's audit log, and remembers the answer for this session.
+// takeHead checks a head of the overlord's audit log, and keeps the outcome for this session.
 //
-// Between what this session was told to be remembered and the head that continues it, another
-// session may have told of a newer one, from which this head proves nothing. So it is enough
-// that it continues what was told. Whoever means harm gains nothing by it, since he need not
-// ask.
+// After this session sent its memories, another session may have brought a newer checkpoint, which the
+// head cannot prove consistency with. So it is enough that the head continues the memories that were sent.
+// A malicious overlord gains nothing from this, because it need not ask at all.
 func (l *link) takeHead(head *fleetpb.LogHead) error {
 	err := l.agent.takeHead(l.peer, head)
 	l.mu.Lock()
@@ -170,7 +168,7 @@ func (l *link) takeHead(head *fleetpb.LogHead) error {
 	return err
 }
 
-// tellMemories gives what is remembered of audit logs, for this session to continue.
+// tellMemories returns the remembered checkpoints, and notes that this session has sent them.
 func (l *link) tellMemories() audit.Memories {
 	told := l.agent.remembered()
 	l.mu.Lock()
@@ -179,8 +177,8 @@ func (l *link) tellMemories() audit.Memories {
 	return told
 }
 
-// tellRefused lets the overlord know that it refuses its orders, if it does. The overlord
-// shows its log again, and perhaps in a better way, and asks why.
+// tellRefused notifies the overlord if this machine refuses its orders. The overlord then shows its log
+// again, perhaps with a better proof, and asks for the reason.
 func (l *link) tellRefused() {
 	if l.view(l.agent.now()).audit == nil && l.agent.states.trouble() == nil {
 		return
@@ -190,15 +188,15 @@ func (l *link) tellRefused() {
 	}
 }
 
-// view is what the verification of one call needs of this session.
+// view returns the session state that the verification of a call needs.
 func (l *link) view(now time.Time) sessionView {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return sessionView{audit: l.audit, skew: l.skew.of(now), peer: l.peer}
 }
 
-// Call implements session.Handler. Verification costs some 60 µs of the reader's
-// time; everything that takes longer runs elsewhere.
+// Call implements session.Handler. Verification costs some 60 µs on the reader. Anything slower runs on
+// another goroutine.
 func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	if c.Method == session.MethodDelegate && l.agent.host != nil {
 		l.delegate(s, id, c)
@@ -236,7 +234,7 @@ func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	if a.schedule != nil && d.order.Early(now) {
 		return a.schedule.accept(l, id, c, d)
 	}
-	// Asked first, so that a busy machine does not use up the job's only try.
+	// Check first, so that a busy machine does not use up the job's only try.
 	if err := a.workers.room(d.operator); err != nil {
 		return err
 	}
@@ -246,7 +244,7 @@ func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	}
 	w := &work{link: l, overlord: l.peer, id: id, verdict: d, states: b, args: c.Args, stream: c.Stream, timeout: millis(c.TimeoutMs)}
 	l.remember(w)
-	if err := a.workers.add(l.ctx, w); err != nil { // only when several sessions raced for the last place
+	if err := a.workers.add(l.ctx, w); err != nil { // only if several sessions raced for the last slot
 		l.forget(id)
 		b.Withdraw(d.order.Job)
 		return err
@@ -254,8 +252,7 @@ func (l *link) accept(id uint64, c *fleetpb.Call, d verdict, now time.Time) erro
 	return nil
 }
 
-// refuse answers a call that does not run, and tells and records it as far as
-// the rate allows.
+// refuse answers a call that does not run, and logs and records it within the rate limit.
 func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now time.Time) {
 	r := failure(err)
 	a := l.agent
@@ -264,7 +261,7 @@ func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 		a.log.Info("call refused", "overlord", l.peer, "operator", d.operator, "line", d.line, "code", codeText(r), "detail", r.Detail, "not_told_before", before)
 	}
 	if !ok || a.own.log == nil {
-		_ = s.Reply(id, r) // an error: the session is over, and nobody asks
+		_ = s.Reply(id, r) // fails only if the session is over
 		return
 	}
 	l.wg.Go(func() { // the record waits for the disk; the reader must not
@@ -275,7 +272,6 @@ func (l *link) refuse(s *session.Session, id uint64, d verdict, err error, now t
 	})
 }
 
-// remember begins the bookkeeping of one call.
 func (l *link) remember(w *work) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -285,7 +281,6 @@ func (l *link) remember(w *work) {
 	l.calls[w.id] = w
 }
 
-// forget ends the bookkeeping of one call.
 func (l *link) forget(id uint64) {
 	if l == nil {
 		return
@@ -328,8 +323,8 @@ func (l *link) Ack(_ *session.Session, _ uint64, m *fleetpb.Ack) {
 	}
 }
 
-// Open implements session.Handler. No overlord opens a stream towards a minion,
-// but for an order to a sub-overlord.
+// Open implements session.Handler. The only stream that an overlord opens carries an order to a
+// sub-overlord.
 func (l *link) Open(_ *session.Session, st *session.Stream) { l.openedOrder(st) }
 
 // Closed implements session.Handler.
@@ -339,8 +334,7 @@ func (l *link) Closed(_ *session.Session, err error) {
 	l.agent.log.Info("session closed", "overlord", l.peer, "reason", err.Error())
 }
 
-// checkpoint judges a head that came after HELLO; without one it only tells
-// what is remembered.
+// checkpoint checks a head that came after HELLO, if there is one, and returns the remembered checkpoints.
 func (l *link) checkpoint(b []byte) (any, error) {
 	if len(b) > 0 {
 		head := new(fleetpb.LogHead)
@@ -358,18 +352,17 @@ func (l *link) checkpoint(b []byte) (any, error) {
 	return out, nil
 }
 
-// maxAsked bounds the bytes of the session's own calls that are being answered:
-// a thousand may be unanswered, each brings up to 1 MiB, and no operator signed
-// it. Thirty of the largest revocation lists fit.
+// maxAsked bounds the bytes of the session's own calls in progress. A thousand may be pending, each of up
+// to 1 MiB and signed by no operator. Thirty of the largest revocation lists fit.
 const maxAsked = 16 << 20
 
-// maxAnswers bounds how many large answers to the session's own calls are in memory
-// at a time, some 3 MiB each until the overlord has taken it.
+// maxAnswers bounds the large answers to the session's own calls that are in memory at a time. Each takes
+// some 3 MiB until the overlord has read it.
 const maxAnswers = 8
 
-// ask answers one of the session's own calls elsewhere than on the reader.
+// ask answers one of the session's own calls on a new goroutine.
 func (l *link) ask(s *session.Session, id uint64, c *fleetpb.Call) {
-	size := proto.Size(c) // all of it: what is not looked at is kept, too
+	size := proto.Size(c) // unused fields take memory too
 	l.mu.Lock()
 	full := l.asked+size > maxAsked
 	if !full {
@@ -377,16 +370,16 @@ func (l *link) ask(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	l.mu.Unlock()
 	if full {
-		_ = s.Reply(id, failure(call.Errorf(call.Busy, "calls of this session with %d bytes are being answered", maxAsked))) // an error: the session is over
+		_ = s.Reply(id, failure(call.Errorf(call.Busy, "calls of this session with %d bytes are being answered", maxAsked))) // fails only if the session is over
 		return
 	}
 	l.wg.Go(func() { l.own(id, c, size) })
 }
 
-// own answers one of the session's own methods, a call of that many bytes.
+// own answers a call of one of the session's own methods. size is its share of l.asked.
 func (l *link) own(id uint64, c *fleetpb.Call, size int) {
 	if c.Method == session.MethodJob {
-		l.withdraw(c.Args) // waits for no answer
+		l.withdraw(c.Args) // a cancellation must not wait for l.answers
 	}
 	if c.Method == session.MethodJob || c.Method == session.MethodFacts || c.Method == session.MethodOffer {
 		l.answers <- struct{}{} // Reply ends with the session at the latest
@@ -403,7 +396,7 @@ func (l *link) own(id uint64, c *fleetpb.Call, size int) {
 	if err != nil {
 		r = failure(err)
 	}
-	_ = l.session.Reply(id, r) // an error: the session is over
+	_ = l.session.Reply(id, r) // fails only if the session is over
 }
 
 func (l *link) answer(c *fleetpb.Call) (any, error) {
@@ -468,12 +461,12 @@ func decodeArgs(b []byte, to any) error {
 	return nil
 }
 
-// millis reads a duration that a peer sent.
+// millis converts a peer's milliseconds, capped at call.MaxLife.
 func millis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(call.MaxLife/time.Millisecond))) * time.Millisecond
 }
 
-// StatusConnected begins the status of an agent that has a session.
+// StatusConnected is the prefix of the status of an agent that has a session.
 const StatusConnected = "connected to "
 
 func (l *link) tellStatus() {

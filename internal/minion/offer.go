@@ -17,22 +17,20 @@ import (
 
 // Times of offers.
 const (
-	offerTimeout = 30 * time.Second // for an overlord to take one
-	offerAgain   = 3 * time.Second  // before one that is busy is told again
+	offerTimeout = 30 * time.Second // for an overlord to accept an offer
+	offerAgain   = 3 * time.Second  // before a retry if the overlord is busy
 	offerTries   = 4
-	siteFirst    = time.Second // that sessions wait at the start for the site's modules to describe themselves
+	siteFirst    = time.Second // how long startup waits for the site's modules to describe themselves
 )
 
-// setOffer says what this machine offers beside its agent's methods, a module.Offer
-// in JSON.
+// setOffer sets this machine's offer beyond its agent's methods, a module.Offer in JSON.
 func (a *Agent) setOffer(offer []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.offer = offer
 }
 
-// tellOffer returns when the overlords with a session know what is offered, or do not
-// take it.
+// tellOffer announces the offer on every session, and returns when each has succeeded or failed.
 func (a *Agent) tellOffer(ctx context.Context) {
 	for _, l := range a.allLinks() {
 		l.tellOffer(ctx)
@@ -45,7 +43,7 @@ func (a *Agent) currentOffer() []byte {
 	return a.offer
 }
 
-// offerDigest is what HELLO tells of the offer; nil: there is none.
+// offerDigest returns the offer's digest for HELLO, or nil if there is no offer.
 func (a *Agent) offerDigest() []byte {
 	offer := a.currentOffer()
 	if len(offer) == 0 {
@@ -55,7 +53,7 @@ func (a *Agent) offerDigest() []byte {
 	return sum[:]
 }
 
-// tellOffer tells the overlord of an offer that it was not told of yet.
+// tellOffer announces the offer to the overlord if it has changed.
 func (l *link) tellOffer(ctx context.Context) {
 	l.offering.Lock()
 	defer l.offering.Unlock()
@@ -90,12 +88,12 @@ func (l *link) sendOffer(ctx context.Context, digest []byte) error {
 	}
 	_, err = l.session.Call(ctx, session.MethodOffer, args)
 	if call.CodeOf(err) == call.NotFound {
-		return nil // an overlord of an earlier version: nobody there can use it
+		return nil // an overlord of an earlier version cannot use offers
 	}
 	return err
 }
 
-// openSite makes the set of the site's modules, which has read nothing yet.
+// openSite creates the set of the site's modules, without loading them.
 func (d *daemon) openSite() {
 	opt := d.cfg.siteOptions()
 	opt.Log, opt.OnChange = d.log, d.offerModules
@@ -110,8 +108,8 @@ func (s settings) siteOptions() site.Options {
 	return site.Options{Dir: s.modulesDir, Push: s.modulesPush, Memory: s.modulesMemory, Taken: func(name string) bool { return taken[name] }}
 }
 
-// siteModules keeps the site's modules as they are on the disk until ctx ends. It
-// waits at most siteFirst for them the first time; the rest is done by what it gives.
+// siteModules starts loading the site's modules and waits at most siteFirst for them. The returned
+// function keeps them in step with the disk until ctx ends.
 func (d *daemon) siteModules(ctx context.Context) (rest func() error) {
 	first := make(chan struct{})
 	go func() { // awaited by rest
@@ -135,12 +133,11 @@ func (d *daemon) siteModules(ctx context.Context) (rest func() error) {
 	}
 }
 
-// offerModules takes the site's modules as they are into the table of methods, and
-// tells the overlords.
+// offerModules rebuilds the table of methods with the site's current modules, and tells the overlords.
 func (d *daemon) offerModules(ctx context.Context) {
 	d.offering.Lock()
 	table, err := module.NewTable(append(d.modules(), d.site.Modules()...))
-	if err != nil { // each was tried by itself
+	if err != nil { // unexpected: each module was validated on its own
 		d.offering.Unlock()
 		d.log.Error("modules of the site are not taken into use", "error", err)
 		return
@@ -163,8 +160,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 	d.agent.tellOffer(ctx)
 }
 
-// lacks tells the overlords when modules that come with the agent have begun, or
-// ceased, to lack something on this machine.
+// lacks updates the offer if the missing prerequisites of the built-in modules have changed.
 func (d *daemon) lacks(ctx context.Context) {
 	d.offering.Lock()
 	same := slices.Equal(d.missing, d.agent.verifier.table().Missing())
@@ -174,8 +170,8 @@ func (d *daemon) lacks(ctx context.Context) {
 	}
 }
 
-// OfferBelow says what machines below the overlord offer, those that most have
-// first; the parent is told.
+// OfferBelow sets the offers of the machines below the overlord, the most common first, and tells the
+// parent.
 func (m *Embedded) OfferBelow(ctx context.Context, below []module.Below) {
 	m.d.offering.Lock()
 	m.d.below = slices.Clone(below)

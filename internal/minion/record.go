@@ -18,34 +18,32 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Refused calls are logged and recorded at most this often, so that nobody
-// fills the disk with garbage. What was run is always recorded.
+// The rate limit for logging and recording refused calls, so that no peer can fill the disk. Calls that
+// ran are always recorded.
 const (
 	refusalRate  = 10  // records per second
 	refusalBurst = 100 // records at once
 )
 
-// An ownLog is the machine's own log of what it ran. *audit.FileLog is the
-// real one.
+// An ownLog is the machine's own log of the calls that it ran. *audit.FileLog implements it.
 type ownLog interface {
-	// Append gives the record's index when it is durable.
+	// Append returns the record's index once it is durable.
 	Append(r *auditpb.MinionRecord) (int64, error)
 }
 
-// recorder writes to the own log; with a nil log it records nothing. A record
-// that the log did not take is kept and tried again before the next call
-// starts: while there is one, no call starts, so that at most as many calls run
-// unrecorded as ran when the log failed.
+// recorder writes to the own log, unless that is nil. If a write fails, the record is queued and retried
+// before the next call starts. No call starts while the queue has a record, so only the calls that were
+// running when the log failed can be unrecorded.
 type recorder struct {
 	log  ownLog
 	tell *slog.Logger // required when there is a log
 
-	retry sync.Mutex // one goroutine writes what was kept
+	retry sync.Mutex // held while queued records are retried
 
 	mu        sync.Mutex
-	refusals  *rate.Limiter           // nil: there was none yet
+	refusals  *rate.Limiter           // nil until the first refusal
 	dropped   uint64                  // refusals since the last recorded one
-	unwritten []*auditpb.MinionRecord // one for each call that ran then, and at most one refusal
+	unwritten []*auditpb.MinionRecord // one for each call that was running at the failure, and at most one refusal
 }
 
 // record makes the leaf of one call.
@@ -63,7 +61,7 @@ func record(now time.Time, d verdict, overlord string, r *fleetpb.Result) *audit
 	return m
 }
 
-// label keeps the operator and the line of a call that starts, for recordLost.
+// label saves the operator and the line of a starting call, for recordLost.
 func (a *Agent) label(w *work) {
 	if w.states != callStates(a.states.disk) {
 		return
@@ -74,10 +72,9 @@ func (a *Agent) label(w *work) {
 	}
 }
 
-// recordLost records the jobs that ran when the machine, or its agent, went down:
-// what they did nobody knows, unless they left a note for now, and that they were
-// begun belongs on the log. Once it is there their end is on the disk, so that
-// this is not done again.
+// recordLost records the jobs that were running when the machine, or its agent, went down. Their outcome
+// is unknown unless they left a note, but the log must show that they started. Each job is then concluded
+// in the journal, so that it is not recorded twice.
 func (a *Agent) recordLost() {
 	if a.states.disk == nil {
 		return
@@ -104,8 +101,8 @@ func (a *Agent) recordLost() {
 	}
 }
 
-// ready says whether a call may start: what the log did not take before, it
-// takes now. The error is a *call.Error with code Unavailable.
+// ready writes the queued records. A call may start only if it succeeds. The error is a *call.Error with
+// code Unavailable.
 func (k *recorder) ready() error {
 	if k.waiting() == nil {
 		return nil
@@ -128,7 +125,7 @@ func (k *recorder) ready() error {
 	return nil
 }
 
-// waiting returns the oldest record that is not written; nil: there is none.
+// waiting returns the oldest unwritten record, or nil.
 func (k *recorder) waiting() *auditpb.MinionRecord {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -139,7 +136,7 @@ func (k *recorder) waiting() *auditpb.MinionRecord {
 	return k.unwritten[0]
 }
 
-// why returns the cause without the words around it.
+// why returns the detail of a *call.Error, or the text of any other error.
 func why(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail
@@ -147,8 +144,8 @@ func why(err error) string {
 	return err.Error()
 }
 
-// ran records a call that was accepted. When the log cannot be written the
-// record is kept for ready; an error is about a record that no log would take.
+// ran records an accepted call. If the log cannot be written, the record is queued for ready. An error
+// means that the record itself is invalid.
 func (k *recorder) ran(m *auditpb.MinionRecord) error {
 	if k.log == nil {
 		return nil
@@ -199,9 +196,9 @@ func (k *recorder) wants(now time.Time) (before uint64, ok bool) {
 	return before, true
 }
 
-// refused records a call that was not accepted; there must be a log. While it
-// cannot be written refusals are counted, but for the first: it keeps calls
-// from starting. An error is about a record that no log would take.
+// refused records a refused call. k.log must not be nil. If the log cannot be written, the first refusal
+// is queued, which keeps calls from starting, and later ones are only counted. An error means that the
+// record itself is invalid.
 func (k *recorder) refused(m *auditpb.MinionRecord, before uint64) error {
 	if before > 0 {
 		m.Detail = truncate.Marked(fmt.Sprintf("%s (%d refusals before it are not recorded)", m.Detail, before), maxDetail)
@@ -216,5 +213,4 @@ func (k *recorder) refused(m *auditpb.MinionRecord, before uint64) error {
 	return nil
 }
 
-// codeText names a result's code for the log.
 func codeText(r *fleetpb.Result) string { return call.Code(r.Code).String() }

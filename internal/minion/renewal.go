@@ -15,15 +15,14 @@ import (
 
 // Times of renewal.
 const (
-	renewLook  = 10 * time.Second // between two looks at the clock, which may have been set
-	renewRetry = 10 * time.Minute // after a renewal that did not succeed, with up to as much jitter
+	renewLook  = 10 * time.Second // between checks of the clock, which may have been set
+	renewRetry = 10 * time.Minute // after a failed renewal, with up to as much jitter
 	renewTime  = time.Minute      // for the overlord to answer
 )
 
-// renewals asks for fresh certificates when they are due, or as soon after it as there is
-// a session.
+// renewals renews each certificate as soon as it is due and there is a session.
 func (d *daemon) renewals(ctx context.Context) {
-	later := make(map[string]time.Time) // when to try again with an overlord; its monotonic part counts
+	later := make(map[string]time.Time) // next retry by overlord, on the monotonic clock
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	clock, busy := wallclock.New(wallclock.Of(d.cfg.now), wallclock.Mark{}), make(map[string]time.Time)
@@ -56,8 +55,8 @@ func (d *daemon) renewals(ctx context.Context) {
 	}
 }
 
-// interrupts reports whether a renewal has to wait, since it would take the session of a call
-// away: an overlord that dials this machine does so again at once. busy has since when it waits.
+// interrupts reports whether a renewal must wait because it would cut a session with pending calls. An
+// overlord that dials this machine redials at once after a renewal. busy holds the start of each wait.
 func (d *daemon) interrupts(overlord string, busy map[string]time.Time) bool {
 	if l := d.agent.link(overlord); l != nil && !l.session.Dialled() && d.busy(overlord) {
 		if busy[overlord].IsZero() {
@@ -79,8 +78,8 @@ func (d *daemon) due(overlord string) bool {
 	return c != nil && dueAt(c.leaf(), d.cfg.now())
 }
 
-// dueAt is pki.Due at a moment that machines do not have in common: those that enrolled
-// together do not renew together.
+// dueAt is pki.Due with a different time for each certificate, so that machines that enrolled together do
+// not renew together.
 func dueAt(leaf *x509.Certificate, now time.Time) bool {
 	return now.Before(leaf.NotBefore) || !now.Before(pki.SpreadAt(leaf))
 }
@@ -94,7 +93,7 @@ func (d *daemon) early(overlord string) bool {
 	return c != nil && d.cfg.now().Before(c.leaf().NotBefore)
 }
 
-// renew gets and keeps a fresh certificate, and has the next session use it.
+// renew gets and stores a fresh certificate, and reconnects with it.
 func (d *daemon) renew(ctx context.Context, overlord string) error {
 	ctx, stop := context.WithTimeoutCause(ctx, renewTime, fmt.Errorf("no answer within %s", renewTime))
 	defer stop()
@@ -114,7 +113,7 @@ func (d *daemon) renew(ctx context.Context, overlord string) error {
 	if err != nil {
 		return fmt.Errorf("renew with overlord/%s: %w", overlord, err)
 	}
-	// The one at hand may end later than a good one: whose clock was ahead has granted it.
+	// Do not compare end dates: the current certificate may come from a clock that was ahead.
 	if leaf, now := c.leaf(), d.cfg.now(); pki.Due(leaf, now) {
 		return fmt.Errorf("renew with overlord/%s: the certificate that it gives is valid from %s until %s, so it is not fresh by this clock, which shows %s; is a clock wrong?",
 			overlord, stamp(leaf.NotBefore), stamp(leaf.NotAfter), stamp(now))
@@ -127,11 +126,11 @@ func (d *daemon) renew(ctx context.Context, overlord string) error {
 	return nil
 }
 
-// reconnect has a session with the newest certificate take the place of the one at hand.
-// Which side dialled does that again.
+// reconnect replaces the current session with one that uses the newest certificate. The side that dialled
+// dials again.
 func (d *daemon) reconnect(ctx context.Context, overlord string) {
 	l := d.agent.link(overlord)
-	if l == nil || l.session.Dialled() { // without one, the next may have begun with the old certificate
+	if l == nil || l.session.Dialled() { // without a session, a dial with the old certificate may be under way
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		if c := d.fresh[overlord]; c != nil {
@@ -141,13 +140,12 @@ func (d *daemon) reconnect(ctx context.Context, overlord string) {
 		return
 	}
 	err := d.agent.Ask(ctx, overlord, session.MethodReconnect, struct{}{}, &struct{}{})
-	if err != nil && d.agent.link(overlord) == l { // an older overlord, or it does not get here; it dials when there is no session
+	if err != nil && d.agent.link(overlord) == l { // an older overlord, or the call was lost; it redials once the session is closed
 		l.session.Close(call.OK, "certificate renewed; connecting again")
 	}
 }
 
-// renewed returns a channel that is closed when there is a fresher certificate for an
-// overlord than now.
+// renewed returns a channel that is closed when the certificate from an overlord is next renewed.
 func (d *daemon) renewed(overlord string) <-chan struct{} {
 	d.mu.Lock()
 	defer d.mu.Unlock()

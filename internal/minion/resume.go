@@ -11,13 +11,13 @@ import (
 	"dominion/internal/session"
 )
 
-// Limits of what a machine says of results that wait.
+// Limits on announcing results that wait for the overlord.
 const (
-	maxAnnounced = 4000 // jobs after HELLO; of more the overlord asks by itself
+	maxAnnounced = 4000 // jobs after HELLO; the overlord asks for any others itself
 	maxAckJobs   = 1000 // in one ACK; 18 KB
 )
 
-// bornMs is the birth of the journal as HELLO tells it.
+// bornMs returns the journal's birth for HELLO, or 0.
 func (a *Agent) bornMs() int64 {
 	if birth := a.states.Birth(); !birth.IsZero() {
 		return birth.UnixMilli()
@@ -25,10 +25,9 @@ func (a *Agent) bornMs() int64 {
 	return 0
 }
 
-// takeBirth keeps what the overlord said of when this machine's journal began,
-// unless another was first. It says the time of its HELLO, so what differs from
-// this clock is not believed: a birth in the past would let an order run twice, and
-// one in the future would refuse all for long.
+// takeBirth stores the overlord's time as the journal's birth, unless one is set. The overlord sends the
+// time of its HELLO, so a time that disagrees with this clock is refused. A birth in the past would let an
+// order run twice, and one in the future would block all orders for a long time.
 func (l *link) takeBirth() {
 	a := l.agent
 	if l.birth.IsZero() || !a.states.Birth().IsZero() {
@@ -50,15 +49,14 @@ func (l *link) takeBirth() {
 	a.log.Info("journal begun", "birth", stamp(l.birth), "overlord", l.peer)
 }
 
-// replace lets no further call of this session be accepted; it waits for one
-// that is just being judged.
+// replace stops this session from accepting calls. It waits for a call that is being verified.
 func (l *link) replace() {
 	l.gate.Lock()
 	defer l.gate.Unlock()
 	l.replaced = true
 }
 
-// announce tells the overlord of results that wait for it to ask.
+// announce tells the overlord which jobs it should ask about.
 func (l *link) announce(jobs []call.JobID) {
 	for len(jobs) > 0 {
 		n := min(len(jobs), maxAckJobs)
@@ -67,14 +65,13 @@ func (l *link) announce(jobs []call.JobID) {
 			ack.Jobs[i] = jobs[i][:]
 		}
 		if err := l.session.Ack(0, ack); err != nil {
-			return // the session is over: the next one hears of it
+			return // the session is over; the next one announces them
 		}
 		jobs = jobs[n:]
 	}
 }
 
-// mine returns the callStates with a job that this overlord, or one that shares its
-// store, has sent; nil when there is none.
+// mine returns the callStates of a job that this overlord, or one that shares its store, has sent, or nil.
 func (l *link) mine(job call.JobID) callStates {
 	k, owner := l.agent.states.holding(job)
 	if k == nil || owner != l.peer && !l.agent.shares(l.peer, owner) {
@@ -83,8 +80,8 @@ func (l *link) mine(job call.JobID) callStates {
 	return k
 }
 
-// brought is mine for jobs, too, that another overlord sent first. Their results
-// are for the other one to release.
+// brought is mine, but also finds jobs that another overlord sent first. Only that other overlord may
+// release their results.
 func (l *link) brought(job call.JobID) callStates {
 	if k := l.mine(job); k != nil {
 		return k
@@ -95,8 +92,7 @@ func (l *link) brought(job call.JobID) callStates {
 	return nil
 }
 
-// withdraw ends a job if that is asked; arguments that do not hold are for job to
-// refuse.
+// withdraw cancels a job if args ask for that. It leaves invalid arguments for job to refuse.
 func (l *link) withdraw(args []byte) {
 	var in session.JobArgs
 	if err := decodeArgs(args, &in); err != nil || !in.Cancel {
@@ -107,7 +103,7 @@ func (l *link) withdraw(args []byte) {
 	}
 }
 
-// job answers how far a job has come; see withdraw.
+// job returns the state of a job; see withdraw.
 func (l *link) job(in session.JobArgs) (session.JobResult, error) {
 	id, err := call.ParseJobID(in.Job)
 	if err != nil {
@@ -121,7 +117,7 @@ func (l *link) job(in session.JobArgs) (session.JobResult, error) {
 	switch {
 	case err != nil:
 		return session.JobResult{}, err
-	case state == 0: // forgotten between the two questions
+	case state == 0: // forgotten since brought found it
 		return session.JobResult{State: session.JobNone}, nil
 	case state != call.Finished:
 		return session.JobResult{State: session.JobRunning}, nil
@@ -129,8 +125,7 @@ func (l *link) job(in session.JobArgs) (session.JobResult, error) {
 	return session.JobResult{State: session.JobFinished, Code: r.Code, Detail: r.Detail, TookUs: r.TookUs, Output: r.Output}, nil
 }
 
-// cancel ends a call that waits or runs; nil is none. One that waited is
-// answered when cancel returns.
+// cancel ends a waiting or running call. w may be nil. A waiting call is answered before cancel returns.
 func (a *Agent) cancel(w *work) {
 	if w == nil {
 		return
@@ -141,7 +136,7 @@ func (a *Agent) cancel(w *work) {
 	}
 }
 
-// encodeAnswer leaves an output inside the answer as its method wrote it.
+// encodeAnswer encodes v without HTML escaping, so that an output stays as its method wrote it.
 func encodeAnswer(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)

@@ -18,8 +18,8 @@ const (
 	fullEvent = rules.OwnPrefix + "disk-full"
 )
 
-// reserveRoom allocates blocks behind the ends of the log and the journal, so that orders still
-// run on a full disk. Unlike room that is freed in need, no other process can take them.
+// reserveRoom preallocates blocks past the ends of the log and the journal, so that orders still run on a
+// full disk. Unlike space that is freed on demand, no other process can take these blocks.
 func (d *daemon) reserveRoom() {
 	files := []string{"journal/journal"}
 	names, _ := d.dir.List("log") // the log reports its own errors

@@ -23,13 +23,13 @@ const (
 	defaultQueued  = 1024
 )
 
-// maxDetail is the length of a result's detail in bytes.
+// maxDetail is the maximum length of a result's detail in bytes.
 const maxDetail = 4 << 10
 
 // work is one accepted call.
 type work struct {
 	link     *link  // nil: an earlier process took the call
-	overlord string // that brought it
+	overlord string // the sender
 	timed    bool   // it went through the schedule
 	id       uint64 // of the call on its session
 	verdict  verdict
@@ -41,11 +41,11 @@ type work struct {
 	cancel context.CancelCauseFunc // set when it runs
 }
 
-// A workerPool runs calls, a bounded number at a time; the rest waits in order. It
-// has a goroutine for each running call and none when idle.
+// A workerPool runs a bounded number of calls at a time and queues the rest. It has one goroutine for each
+// running call and none when idle.
 type workerPool struct {
-	running int // most at a time
-	queued  int // most that wait
+	running int // limit of running calls
+	queued  int // limit of waiting calls
 	do      func(ctx context.Context, w *work)
 
 	mu      sync.Mutex
@@ -55,8 +55,7 @@ type workerPool struct {
 	done    chan struct{}
 }
 
-// add runs w now or later. The error is a *call.Error with Busy, or what stop
-// was given.
+// add runs w now or queues it. The error is a *call.Error with Busy, or the reason given to stop.
 func (c *workerPool) add(ctx context.Context, w *work) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,7 +70,7 @@ func (c *workerPool) add(ctx context.Context, w *work) error {
 	return err
 }
 
-// room says whether add would take another call of an operator now.
+// room returns the error that add would return for another call of an operator.
 func (c *workerPool) room(operator string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -92,8 +91,8 @@ func (c *workerPool) mayStart(operator string) bool {
 	return hasPlace(maps.Keys(c.active), len(c.active), c.running, operator)
 }
 
-// hasPlace reports whether an operator may take one more of most places, of which n are taken. He
-// leaves an eighth of them to the others.
+// hasPlace reports whether an operator may take one of most slots, of which n are taken. Each operator
+// must leave an eighth of them to the others.
 func hasPlace(taken iter.Seq[*work], n, most int, operator string) bool {
 	share := most - most/8
 	if n < share || n >= most {
@@ -124,7 +123,7 @@ func (c *workerPool) start(ctx context.Context, w *work) {
 	}()
 }
 
-// next ends one call and gives the longest waiting one that may start to the same goroutine.
+// next ends one call, and returns the oldest waiting call that may start, for the same goroutine to run.
 func (c *workerPool) next(ctx context.Context, ended *work) (*work, context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -149,8 +148,8 @@ func (c *workerPool) next(ctx context.Context, ended *work) (*work, context.Cont
 	return w, ctx
 }
 
-// withdraw takes w out of the queue, or cancels it when it runs. It says
-// whether w was still waiting, and so never runs.
+// withdraw removes w from the queue, or cancels it if it is running. It reports whether w was still
+// waiting, and so never runs.
 func (c *workerPool) withdraw(w *work, cause error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -166,7 +165,7 @@ func (c *workerPool) withdraw(w *work, cause error) bool {
 	return false
 }
 
-// find returns the call of a job that waits or runs; nil when there is none.
+// find returns the waiting or running call of a job, or nil.
 func (c *workerPool) find(job call.JobID) *work {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -183,15 +182,15 @@ func (c *workerPool) find(job call.JobID) *work {
 	return nil
 }
 
-// stop takes no more calls; add answers with reason. What runs and waits goes on.
+// stop makes add refuse calls with reason. Running and waiting calls continue.
 func (c *workerPool) stop(reason error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.stopped = reason
 }
 
-// wait returns when nothing runs and nothing waits, or when ctx ends. It is
-// called by one goroutine, after stop.
+// wait returns when no call is running or waiting, or when ctx ends. Only one goroutine may call it, after
+// stop.
 func (c *workerPool) wait(ctx context.Context) error {
 	c.mu.Lock()
 	if len(c.active) == 0 {
@@ -209,7 +208,7 @@ func (c *workerPool) wait(ctx context.Context) error {
 	}
 }
 
-// cancelAll ends what runs with cause and gives back what never ran.
+// cancelAll cancels the running calls with cause, and removes and returns the waiting ones.
 func (c *workerPool) cancelAll(cause error) []*work {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -221,20 +220,19 @@ func (c *workerPool) cancelAll(cause error) []*work {
 	return never
 }
 
-// perform runs one method and makes its result; nil when that comes after a
-// restart. Output beyond what is sent is the method's business; here it is bounded
-// once more by the frame's limits.
+// perform runs one method and returns its result, or nil if the result comes after a restart. The method
+// limits its own output; the frame's limits apply on top of that.
 func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 	o := w.verdict.order
 	if w.timeout > 0 {
 		var stop context.CancelFunc
-		// Without a detail: what remained of the time-out is another span on each
-		// machine, and says nothing to the operator. The overlord knows what was given.
+		// No detail: the remaining timeout differs on each machine and means nothing to the operator. The
+		// overlord knows the original one.
 		ctx, stop = context.WithTimeoutCause(ctx, w.timeout, &call.Error{Code: call.Timeout})
 		defer stop()
 		defer context.AfterFunc(ctx, func() {
 			if w.link != nil && call.CodeOf(context.Cause(ctx)) == call.Timeout {
-				_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // an error: the session is over
+				_ = w.link.session.Ack(w.id, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // fails only if the session is over
 			}
 		})()
 	}
@@ -269,7 +267,7 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 	return r
 }
 
-// reason prefers why the context ended to how the method put it.
+// reason returns the cause of an ended ctx if that is a *call.Error, and the method's err otherwise.
 func reason(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
@@ -289,8 +287,8 @@ func failure(err error) *fleetpb.Result {
 	return &fleetpb.Result{Code: uint32(e.Code), Detail: truncate.Marked(e.Detail, maxDetail)}
 }
 
-// live sends output to the overlord while the method runs. The stream is
-// opened with the first byte. When it is lost the method goes on, unheard.
+// live sends output to the overlord while the method runs. It opens the stream at the first write. If the
+// stream is lost, the method continues and further live output is discarded.
 type live struct {
 	ctx  context.Context //nolint:containedctx // io.Writer has no parameter for it; live ends with the call
 	w    *work
@@ -301,8 +299,7 @@ type live struct {
 	lost bool
 }
 
-// Write implements io.Writer. It waits for the reader's credit, which is what
-// slows a method down to its reader's speed.
+// Write implements io.Writer. It waits for credit, which slows the method to its reader's speed.
 func (l *live) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

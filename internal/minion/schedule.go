@@ -22,8 +22,8 @@ import (
 const (
 	dirTimed    = "timed" // one sealed file for each order that waits for its time
 	maxTimed    = 256
-	timedLook   = time.Second      // between looks at the clock, which may be set
-	timedSettle = 15 * time.Second // after a start, in which an overlord may cancel an overdue order
+	timedLook   = time.Second      // between checks of the clock, which may be set
+	timedSettle = 15 * time.Second // delay of overdue orders after a start, so that an overlord can cancel them
 )
 
 // schedule keeps timed orders on disk, and starts them by this machine's clock.
@@ -31,7 +31,7 @@ type schedule struct {
 	agent *Agent
 	dir   *pki.Dir
 	key   seal.Key
-	wake  chan struct{} // of one: an order was added
+	wake  chan struct{} // capacity 1: an order was added
 
 	mu      sync.Mutex
 	waiting map[call.JobID]*work
@@ -55,8 +55,8 @@ func (d *daemon) openSchedule() error {
 
 func timedFile(job call.JobID) string { return dirTimed + "/" + job.String() }
 
-// claim makes the work of a call. Even a method that only reads uses the journal, since its
-// result may wait for an overlord for long.
+// claim claims the job of a call and returns its work. Even a read-only method uses the journal, because
+// its result may wait a long time for an overlord.
 func (s *schedule) claim(overlord string, c *fleetpb.Call, d verdict) (*work, error) {
 	w := &work{overlord: overlord, timed: true, verdict: d, states: s.agent.states.of(module.Change), args: c.Args, timeout: millis(c.TimeoutMs)}
 	return w, w.states.Receive(d.order.Job, d.order.Expiry, overlord, d.order.Method, d.order.IssuedAt)
@@ -90,7 +90,7 @@ func (s *schedule) accept(l *link, id uint64, c *fleetpb.Call, d verdict) error 
 	return nil
 }
 
-// notify signals a channel of one, without waiting.
+// notify signals a channel of capacity 1 without blocking.
 func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -172,7 +172,7 @@ func (s *schedule) run(ctx context.Context) {
 	}
 }
 
-// putBack takes an order again that could not start, and tries it a little later.
+// putBack requeues an order that could not start, and retries it a little later.
 func (s *schedule) putBack(w *work) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -191,7 +191,7 @@ func (s *schedule) find(job call.JobID) *work {
 	return s.waiting[job]
 }
 
-// jobs returns the orders of an overlord that wait.
+// jobs returns the waiting orders of an overlord.
 func (s *schedule) jobs(overlord string) (out []call.JobID) {
 	if s == nil {
 		return nil
@@ -206,7 +206,7 @@ func (s *schedule) jobs(overlord string) (out []call.JobID) {
 	return out
 }
 
-// withdraw reports whether an order still waited; then it never starts.
+// withdraw removes an order and reports whether it was still waiting, and so never starts.
 func (s *schedule) withdraw(w *work) bool {
 	if !w.timed {
 		return false

@@ -23,7 +23,7 @@ const (
 // sharedRules are the rules that overlords keep for this machine.
 type sharedRules struct {
 	agent   *Agent
-	changed chan struct{} // of one
+	changed chan struct{} // capacity 1
 
 	mu    sync.Mutex
 	given map[string][]rules.Signed // by overlord
@@ -44,7 +44,7 @@ func (d *daemon) openSharedRules() {
 	d.agent.shared = s
 }
 
-// review has the rules judged again, after a change of policy or revocations.
+// review triggers a new check of the rules, after a change of policy or revocations.
 func (s *sharedRules) review() {
 	if s != nil {
 		notify(s.changed)
@@ -99,8 +99,8 @@ func (s *sharedRules) open(signed rules.Signed) (rules.Opened, error) {
 	return doc, v.allowed(doc.Signer.Identity.Name, "metric.read")
 }
 
-// inForce returns own with the shared rules that hold, and a text that changes with them. Of two
-// rules with one name, the machine's own wins, and then the first that its overlord gave.
+// inForce returns own plus the valid shared rules, and a version that changes with them. If names collide,
+// the machine's own rule wins, and then the first that an overlord sent.
 func (s *sharedRules) inForce(own rules.Set) (all rules.Set, version string, refused error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -121,7 +121,7 @@ func (s *sharedRules) inForce(own rules.Set) (all rules.Set, version string, ref
 	return own, version, refused
 }
 
-// watchRules watches this machine by its rules until ctx ends, and begins anew when they change.
+// watchRules watches this machine by its rules until ctx ends, and restarts when they change.
 func (d *daemon) watchRules(ctx context.Context) {
 	stop, running := func() {}, "none"
 	defer func() { stop() }()

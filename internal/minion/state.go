@@ -19,14 +19,14 @@ import (
 	"dominion/internal/session"
 )
 
-// Limits of what an overlord may say of others that share its store.
+// Limits on the sharers that an overlord may name.
 const (
 	maxSharers   = 64
 	maxAddresses = 16
 	maxAddress   = 300 // bytes
 )
 
-const factsTimeout = 30 * time.Second // for an overlord to take them
+const factsTimeout = 30 * time.Second // for an overlord to accept the facts
 
 // Sharer is an overlord that serves the same store as one that the machine
 // enrolled with.
@@ -35,13 +35,13 @@ type Sharer struct {
 	Addresses []string `json:"addresses"` // host:port
 }
 
-// heads is what is remembered of overlords' audit logs.
+// heads holds the remembered checkpoints of overlords' audit logs.
 type heads struct {
 	mu       sync.Mutex
 	memories audit.Memories
 }
 
-// restore takes what was saved by an earlier process.
+// restore loads the files that an earlier process saved.
 func (a *Agent) restore(saved map[string][]byte) error {
 	a.heads.memories = audit.Memories{}
 	if b := saved[FileRevocations]; b != nil {
@@ -74,7 +74,7 @@ func (a *Agent) restore(saved map[string][]byte) error {
 	return nil
 }
 
-// keep saves one file; a fault is logged, and what is in memory counts.
+// keep saves one file. A failure is only logged, and the state in memory stays in force.
 func (a *Agent) keep(name string, content []byte) {
 	if a.save == nil {
 		return
@@ -84,7 +84,7 @@ func (a *Agent) keep(name string, content []byte) {
 	}
 }
 
-// hello is what this machine says first in every session.
+// hello builds this machine's HELLO.
 func (a *Agent) hello(remembered audit.Memories) *fleetpb.Hello {
 	_, digest := a.currentFacts()
 	return &fleetpb.Hello{
@@ -95,9 +95,8 @@ func (a *Agent) hello(remembered audit.Memories) *fleetpb.Hello {
 	}
 }
 
-// takeRevocations takes a list into use unless it is older than the one at
-// hand, saves it, and ends the sessions of overlords that are on it. It gives
-// the number of the list that counts then. The error is a *call.Error.
+// takeRevocations adopts a list unless it is older than the current one, saves it, and ends the sessions
+// of revoked overlords. It returns the number of the list in force. The error is a *call.Error.
 func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 	a.saving.Lock()
 	defer a.saving.Unlock()
@@ -130,15 +129,15 @@ func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 // notes returns the remembered checkpoints.
 func (a *Agent) notes() [][]byte { return a.remembered().Notes() }
 
-// remembered returns what is known of audit logs; it is not changed any more.
+// remembered returns the memories of audit logs. The map is never modified.
 func (a *Agent) remembered() audit.Memories {
 	a.heads.mu.Lock()
 	defer a.heads.mu.Unlock()
 	return a.heads.memories
 }
 
-// takeHead decides whether an overlord's audit log continues what is
-// remembered, and remembers its newest checkpoint.
+// takeHead checks that an overlord's audit log continues the remembered checkpoint, and remembers the
+// newest one.
 func (a *Agent) takeHead(overlord string, head *fleetpb.LogHead) error {
 	a.heads.mu.Lock()
 	defer a.heads.mu.Unlock()
@@ -157,9 +156,8 @@ func (a *Agent) takeHead(overlord string, head *fleetpb.LogHead) error {
 	return nil
 }
 
-// auditTrust opens the root's statements about logs. The log key must be that
-// of the overlord itself or of one that shares its store: an overlord does not
-// get away with showing a log that is not its own.
+// auditTrust verifies the root's statements about logs. The log key must belong to the overlord itself or
+// to one that shares its store, so that an overlord cannot show another's log.
 func (a *Agent) auditTrust(overlord string) audit.Trust {
 	return audit.Trust{
 		LogKey: func(signed []byte) (string, string, ed25519.PublicKey, error) {
@@ -190,8 +188,8 @@ func (a *Agent) shares(one, other string) bool {
 	return names(one, other) || names(other, one)
 }
 
-// takeSharers remembers which overlords share the store of one that the
-// machine enrolled with. What others say is not heard.
+// takeSharers remembers which overlords share the store of overlord by. It ignores the claim unless the
+// machine enrolled with by.
 func (a *Agent) takeSharers(by string, named []*fleetpb.OverlordName) {
 	var list []Sharer
 	for _, n := range named {
@@ -241,9 +239,8 @@ func (a *Agent) currentFacts() (doc, digest []byte) {
 	return a.facts, a.digest
 }
 
-// SetFacts gives the agent its machine's facts: a JSON object and the digest of
-// the part that does not change by the second. Overlords that were told others
-// are told at once.
+// SetFacts sets the machine's facts: a JSON object, and the digest of its stable part. It sends them at
+// once to each overlord that last got another digest.
 func (a *Agent) SetFacts(ctx context.Context, doc, digest []byte) {
 	a.mu.Lock()
 	a.facts, a.digest = doc, digest
@@ -253,7 +250,7 @@ func (a *Agent) SetFacts(ctx context.Context, doc, digest []byte) {
 	}
 }
 
-// sendFacts tells the overlord what it was not told yet.
+// sendFacts sends the facts to the overlord if they have changed.
 func (l *link) sendFacts(ctx context.Context) {
 	l.telling.Lock()
 	defer l.telling.Unlock()
@@ -289,9 +286,9 @@ func (a *Agent) Renew(ctx context.Context, overlord string, csr []byte) ([][]byt
 	return r.Chain, nil
 }
 
-// Ask calls one of the session's own methods at an overlord: args and the
-// result, a pointer, are JSON. Errors of the overlord keep their code; without a
-// session it is call.NoSession.
+// Ask calls one of the session's own methods at an overlord. It encodes args as JSON and decodes the
+// answer into result, a pointer. Errors of the overlord keep their code. Without a session the error is
+// call.NoSession.
 func (a *Agent) Ask(ctx context.Context, overlord, method string, args, result any) error {
 	l := a.link(overlord)
 	if l == nil {
@@ -311,9 +308,8 @@ func (a *Agent) Ask(ctx context.Context, overlord, method string, args, result a
 	return nil
 }
 
-// Pull makes one call of the session's own methods at an overlord that is answered
-// with a stream: see session.Session.Pull. Without a session the error is
-// call.NoSession.
+// Pull calls one of the session's own methods at an overlord, and returns the stream that answers it: see
+// session.Session.Pull. Without a session the error is call.NoSession.
 func (a *Agent) Pull(ctx context.Context, overlord, method string, args []byte, stream string) (io.ReadCloser, error) {
 	l := a.link(overlord)
 	if l == nil {

@@ -16,13 +16,13 @@ import (
 const (
 	bookKeep    = 10 * time.Minute // a job id is remembered until its order's expiry plus this
 	bookJobs    = 1_000_000        // job ids; about 120 MB when full
-	bookResults = 16 << 20         // bytes of results that nobody has taken yet
+	bookResults = 16 << 20         // bytes of results that no overlord has stored yet
 )
 
-// A claimer decides that a job id runs at most once on this machine.
+// A claimer ensures that a job id runs at most once on this machine.
 type claimer interface {
-	// Check says without a trace whether the job may be received: the error is
-	// a *call.Error with Repeated or Expired.
+	// Check tests whether the job may be received, without claiming it. The error is a *call.Error with
+	// Repeated or Expired.
 	Check(job call.JobID, expiry, now time.Time) error
 	// Receive claims the job, which an overlord sent: its state is call.Received
 	// from now on. Errors are those of Check, Busy and Unavailable.
@@ -31,63 +31,58 @@ type claimer interface {
 	Withdraw(job call.JobID)
 }
 
-// A runner is told how far a job has come. A state only moves forward.
+// A runner records the progress of a job. A state only moves forward.
 type runner interface {
-	// Start is called before the method begins; with an error it must not.
+	// Start is called before the method runs. After an error the method must not run.
 	Start(job call.JobID) error
-	// Finish is called before the result is sent, and keeps it. An error is
-	// about where it is kept: it is sent all the same.
+	// Finish stores the result before it is sent. An error is about the storage; the result is still sent.
 	Finish(job call.JobID, r *fleetpb.Result) error
 }
 
-// A keeper gives results again to who asks for them.
+// A keeper keeps results for overlords that ask again.
 type keeper interface {
-	// Owner gives the overlord that sent a job; false when it is not known.
+	// Owner returns the overlord that sent a job; false when the job is not known.
 	Owner(job call.JobID) (string, bool)
-	// Find gives how far a job has come, zero when it is not known, and the
-	// result of a finished one.
+	// Find returns a job's state, or zero if it is not known, and the result of a finished job.
 	Find(job call.JobID) (call.State, *fleetpb.Result, error)
-	// Finished gives at most limit jobs of an overlord that have ended and that
-	// were not released.
+	// Finished returns at most limit jobs of an overlord that have ended and are not released.
 	Finished(overlord string, limit int) []call.JobID
-	// Release says that an overlord has stored a job's result.
+	// Release records that an overlord has stored a job's result.
 	Release(job call.JobID)
 }
 
-// callStates knows how far each call on this machine has come: call.Received,
-// call.Started, call.Finished. A job id is forgotten only when its order could
-// not be accepted any more.
+// callStates tracks the state of each call on this machine: call.Received, call.Started, call.Finished. A
+// job id is forgotten only when its order can no longer be accepted.
 type callStates interface {
 	claimer
 	runner
 	keeper
 }
 
-// jobStates are what an agent knows of its jobs: those of methods that only read are
-// in memory, all others in the journal, if there is one.
+// jobStates holds an agent's jobs: those of read-only methods in memory, all others in the journal, if
+// there is one.
 type jobStates struct {
 	memory memoryStates
 	disk   *journal.Journal // nil: everything is in memory
-	id     []byte           // told in HELLO
+	id     []byte           // sent in HELLO
 
 	mu    sync.Mutex
-	birth time.Time // without a journal on disk; zero: not told yet
+	birth time.Time // used without a journal; zero: not set yet
 	also  []second
-	next  int // the oldest of also, when there are maxAlso
+	next  int // index of the oldest in also, once it is full
 }
 
-// maxAlso is how many second senders of jobs are remembered, the latest ones.
+// maxAlso is the number of recent second senders that are remembered.
 const maxAlso = 1024
 
-// second says that an overlord brought an order that another had brought before.
+// second records that an overlord sent an order that another had sent before.
 type second struct {
 	job      call.JobID
 	overlord string
 }
 
-// came notes that an overlord brought an order, whole and verified, that is known
-// here already: it may ask what became of it. Where several ways lead to this
-// machine, the first may have failed behind it.
+// came records that an overlord sent a verified order that is already known here, which entitles it to ask
+// for the outcome. If several routes lead to this machine, the first may have failed after delivery.
 func (b *jobStates) came(job call.JobID, overlord string) {
 	s := second{job, overlord}
 	b.mu.Lock()
@@ -102,7 +97,7 @@ func (b *jobStates) came(job call.JobID, overlord string) {
 	}
 }
 
-// broughtBy reports whether came was told so.
+// broughtBy reports whether came recorded this job and overlord.
 func (b *jobStates) broughtBy(job call.JobID, overlord string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -117,7 +112,6 @@ func (b *jobStates) of(e module.Effect) callStates {
 	return b.disk
 }
 
-// all returns all callStates.
 func (b *jobStates) all() []callStates {
 	if b.disk == nil {
 		return []callStates{&b.memory}
@@ -125,8 +119,7 @@ func (b *jobStates) all() []callStates {
 	return []callStates{b.disk, &b.memory}
 }
 
-// Check says whether a job is new. The error is a *call.Error with Repeated or
-// Expired.
+// Check returns nil if a job is new, and otherwise a *call.Error with Repeated or Expired.
 func (b *jobStates) Check(job call.JobID, expiry, now time.Time) error {
 	for _, k := range b.all() {
 		if err := k.Check(job, expiry, now); err != nil {
@@ -136,8 +129,7 @@ func (b *jobStates) Check(job call.JobID, expiry, now time.Time) error {
 	return nil
 }
 
-// holding returns the callStates that know a job, and the overlord that sent it; nil
-// when none does.
+// holding returns the callStates that has a job, or nil, and the overlord that sent it.
 func (b *jobStates) holding(job call.JobID) (callStates, string) {
 	for _, k := range b.all() {
 		if owner, ok := k.Owner(job); ok {
@@ -156,8 +148,7 @@ func (b *jobStates) finished(overlord string, limit int) []call.JobID {
 	return out
 }
 
-// Birth is when this memory of jobs began, by an overlord's clock; zero when
-// none has told.
+// Birth returns when this memory of jobs began, by an overlord's clock. It is zero until setBirth.
 func (b *jobStates) Birth() time.Time {
 	if b.disk != nil {
 		return b.disk.Birth()
@@ -167,7 +158,7 @@ func (b *jobStates) Birth() time.Time {
 	return b.birth
 }
 
-// trouble says why no order runs here that changes something; nil: none is known.
+// trouble returns the known reason why no order that changes something can run, or nil.
 func (b *jobStates) trouble() error {
 	if b.disk == nil {
 		return nil
@@ -175,7 +166,7 @@ func (b *jobStates) trouble() error {
 	return b.disk.Trouble()
 }
 
-// setBirth keeps what the first overlord says, and returns when it is durable.
+// setBirth stores the birth from the first overlord, and returns when it is durable.
 func (b *jobStates) setBirth(at time.Time) error {
 	if b.disk != nil {
 		return b.disk.SetBirth(at)
@@ -194,17 +185,16 @@ type memoryStates struct {
 	maxJobs int // zero means bookJobs
 
 	mu      sync.Mutex
-	clock   *wallclock.Watch // nil: nothing was to be forgotten yet
+	clock   *wallclock.Watch // nil until the first forget
 	jobs    map[call.JobID]memoryJob
-	byEnd   map[int64][]call.JobID // minute of the end of remembering to jobs
+	byEnd   map[int64][]call.JobID // jobs by the minute in which they are forgotten
 	first   int64                  // no key of byEnd is smaller; meaningless while byEnd is empty
 	floor   time.Time              // newest expiry among forgotten jobs: no order up to it is accepted
 	results map[call.JobID]*fleetpb.Result
-	order   []call.JobID // of results, the oldest first; some are gone
+	order   []call.JobID // keys of results, the oldest first; includes released ones
 	held    int          // bytes in results
 }
 
-// memoryJob is what is remembered of one job.
 type memoryJob struct {
 	overlord string
 	state    call.State
@@ -240,7 +230,7 @@ func (b *memoryStates) Receive(job call.JobID, expiry time.Time, overlord, _ str
 		b.jobs = make(map[call.JobID]memoryJob)
 	}
 	b.jobs[job] = memoryJob{overlord: overlord, state: call.Received}
-	b.forgetAt(job, minuteOf(expiry.Add(bookKeep))+1) // the whole minute has passed when it is forgotten
+	b.forgetAt(job, minuteOf(expiry.Add(bookKeep))+1) // rounded up to the next minute
 	return nil
 }
 
@@ -259,17 +249,16 @@ func (b *memoryStates) check(job call.JobID, expiry time.Time) error {
 		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, stateWord(j.state))
 	}
 	if !b.floor.IsZero() && !expiry.After(b.floor) {
-		// Only a clock that was set back can lead here: what was forgotten had
-		// expired by more than the tolerance, and so had everything older.
+		// Only a clock that was set back leads here: forgotten jobs, and all older ones, had expired by
+		// more than the tolerance.
 		return call.Errorf(call.Expired, "the order expired at %s, and later ones have been forgotten here; was this clock set back?",
 			expiry.UTC().Format(time.RFC3339))
 	}
 	return nil
 }
 
-// forget drops the jobs whose time is over, unless the clock is in doubt: what expires before
-// one that was forgotten is refused. It touches each minute once. What has not ended is asked
-// about again later.
+// forget drops expired jobs. It does nothing while the clock is in doubt, because it raises the floor
+// below which orders are refused. It visits each minute's jobs once, and postpones unfinished ones.
 func (b *memoryStates) forget(now time.Time) {
 	if b.clock == nil {
 		b.clock = wallclock.New(wallclock.Of(time.Now), wallclock.Mark{})
@@ -330,7 +319,7 @@ func (b *memoryStates) Start(job call.JobID) error {
 	return nil
 }
 
-// Finish implements runner. When there is no room for the result, older ones go.
+// Finish implements runner. It evicts the oldest results to make room.
 func (b *memoryStates) Finish(job call.JobID, r *fleetpb.Result) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -354,13 +343,13 @@ func (b *memoryStates) Finish(job call.JobID, r *fleetpb.Result) error {
 	}
 	b.results[job] = r
 	b.held += size
-	if b.order = append(b.order, job); len(b.order) > 16+2*len(b.results) { // most are gone
+	if b.order = append(b.order, job); len(b.order) > 16+2*len(b.results) { // mostly released
 		b.order = slices.DeleteFunc(b.order, func(job call.JobID) bool { return b.results[job] == nil })
 	}
 	return nil
 }
 
-// sizeOf counts what a result costs, about.
+// sizeOf estimates the memory of a result in bytes.
 func sizeOf(r *fleetpb.Result) int { return 100 + len(r.GetOutput()) + len(r.GetDetail()) }
 
 // Release implements keeper.
@@ -376,7 +365,7 @@ func (b *memoryStates) release(job call.JobID) {
 		delete(b.results, job)
 	}
 	if len(b.results) == 0 {
-		b.results, b.order = nil, nil // an idle agent holds no empty table
+		b.results, b.order = nil, nil // an idle agent holds no empty map
 	}
 }
 
@@ -388,7 +377,7 @@ func (b *memoryStates) Owner(job call.JobID) (string, bool) {
 	return j.overlord, ok
 }
 
-// Find implements keeper. Of a result that is not kept any more only that is told.
+// Find implements keeper. A result that is no longer kept is reported as Unknown.
 func (b *memoryStates) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

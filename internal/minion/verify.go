@@ -19,9 +19,8 @@ import (
 // maxOperators bounds the cache of verified operator certificates.
 const maxOperators = 256
 
-// A verifier decides whether this machine carries out a call. The checks run
-// in the order of the methods below, and the first that fails decides the
-// code. Its fields above mu never change.
+// A verifier decides whether this machine carries out a call. The checks run in a fixed order, and the
+// first that fails decides the code. The fields above mu never change.
 type verifier struct {
 	name      string // of this machine, from its certificate
 	trust     *pki.Trust
@@ -32,15 +31,14 @@ type verifier struct {
 	methods   *module.Table
 	policy    *policy.Policy // nil: everything is allowed
 	revoked   *pki.RevocationList
-	operators map[string]*operator // by DER, only those that verified; emptied when revoked changes
+	operators map[string]*operator // cache of verified certificates, by DER; cleared when revoked changes
 }
 
-// memory is what is known of jobs that came before. *jobStates is the real one.
+// memory knows the earlier jobs. *jobStates implements it.
 type memory interface {
-	// Check says whether a job is new: the error is a *call.Error with Repeated
-	// or Expired.
+	// Check returns nil if a job is new, and otherwise a *call.Error with Repeated or Expired.
 	Check(job call.JobID, expiry, now time.Time) error
-	// Birth is when this memory began; zero when no overlord has told.
+	// Birth returns when this memory began. It is zero until an overlord has set it.
 	Birth() time.Time
 }
 
@@ -53,22 +51,20 @@ type operator struct {
 	reason  string // of the revocation
 }
 
-// sessionView is what a verification needs to know of the session on which the
-// call came.
+// sessionView is the state of a call's session that verification needs.
 type sessionView struct {
 	audit error         // why the overlord's audit log is not accepted; nil: it is
-	skew  time.Duration // this machine's clock less the overlord's, as far as known
+	skew  time.Duration // how far this machine's clock is ahead of the overlord's, if known
 	peer  string        // the overlord's name
 }
 
-// verdict is a call that may run, or as much of it as was understood before it
-// was refused.
+// verdict is a call that may run or, after a refusal, the parts that were verified before it.
 type verdict struct {
-	order         *call.Order       // nil: its encoding does not hold
-	operator      string            // empty: the certificate does not hold
+	order         *call.Order       // nil: malformed, or its certificate or signature is invalid
+	operator      string            // empty: the certificate or signature is invalid
 	cert          *x509.Certificate // the operator's; set with operator
 	method        module.Method     // set when all checks passed
-	line, comment string            // what the order does, for people; set when signature and arguments hold
+	line, comment string            // describe the order for people; set when signature and arguments are valid
 	salt          []byte            // it marks a private order
 }
 
@@ -90,7 +86,7 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := call.VerifySignature(op.key, c.Order, c.Signature); err != nil {
 		return d, call.Errorf(call.BadOrder, "%v", err)
 	}
-	// From here on the order is the operator's own word.
+	// From here on the order is authenticated.
 	d.order, d.operator, d.cert = o, op.name, op.leaf
 	if call.Digest(c.Salt, c.Args) != o.ArgsDigest {
 		return d, call.Errorf(call.BadOrder, "the arguments are not those that operator/%s signed", op.name)
@@ -132,8 +128,8 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	return d, nil
 }
 
-// oldEnough refuses an order that is older than this machine's memory of jobs,
-// for such an order may have run under another. What only reads may run twice.
+// oldEnough refuses an order that is older than this machine's memory of jobs, because it may have run
+// under an earlier journal. Read-only methods may run twice.
 func (v *verifier) oldEnough(m module.Method, o *call.Order) error {
 	if m.Effect() == module.Read {
 		return nil
@@ -148,8 +144,8 @@ func (v *verifier) oldEnough(m module.Method, o *call.Order) error {
 	return nil
 }
 
-// still asks again, before a call begins that had to wait, for what may have
-// changed since it was verified. The error is a *call.Error.
+// still checks revocation and policy again just before a call starts, because they may have changed while
+// it waited. The error is a *call.Error.
 func (v *verifier) still(d verdict) error {
 	if reason, revoked := v.revocations().Revoked(d.cert); revoked {
 		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked while the call waited: %s", d.operator, reason)
@@ -157,7 +153,7 @@ func (v *verifier) still(d verdict) error {
 	return v.allowed(d.operator, d.order.Method)
 }
 
-// allowed asks this machine's policy.
+// allowed checks this machine's policy.
 func (v *verifier) allowed(operator, method string) error {
 	if v.currentPolicy().Allow(operator, method, v.name) {
 		return nil
@@ -165,7 +161,7 @@ func (v *verifier) allowed(operator, method string) error {
 	return call.Errorf(call.Denied, "this machine's policy does not let operator/%s call %s", operator, method)
 }
 
-// checkEncoding reads the order and refuses a call that says something else.
+// checkEncoding parses the order and refuses a call that does not match it.
 func checkEncoding(c *fleetpb.Call) (*call.Order, error) {
 	o, err := call.ParseOrder(c.Order)
 	if err != nil {
@@ -189,7 +185,7 @@ func (v *verifier) checkOperator(der []byte, s sessionView, now time.Time) (*ope
 	if err != nil {
 		return nil, call.Errorf(call.BadOrder, "the operator's certificate does not hold: %v", err)
 	}
-	// The beginning is backdated by pki; the tolerance covers the end.
+	// pki backdates the start; the tolerance covers the end.
 	if now.Before(op.leaf.NotBefore.Add(-call.Tolerance)) || now.After(op.leaf.NotAfter.Add(call.Tolerance)) {
 		if skewed(s.skew) {
 			return nil, skewError(s)
@@ -227,7 +223,7 @@ func (v *verifier) operator(der []byte) (*operator, error) {
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if v.revoked != revoked { // replaced meanwhile: do not keep what was decided under the older list
+	if v.revoked != revoked { // the list changed meanwhile: check against the new one
 		if op.reason, op.revoked = v.revoked.Revoked(ver.Leaf); op.revoked {
 			return op, nil
 		}
@@ -235,7 +231,7 @@ func (v *verifier) operator(der []byte) (*operator, error) {
 	if v.operators == nil {
 		v.operators = make(map[string]*operator)
 	}
-	if len(v.operators) >= maxOperators { // any will do: a fleet has fewer operators
+	if len(v.operators) >= maxOperators { // evict any entry: a fleet has fewer operators
 		for der := range maps.Keys(v.operators) {
 			delete(v.operators, der)
 			break
@@ -245,8 +241,7 @@ func (v *verifier) operator(der []byte) (*operator, error) {
 	return op, nil
 }
 
-// setRevoked takes a newer list into use and forgets what was decided under
-// the older.
+// setRevoked adopts a newer list and clears the cache of operators.
 func (v *verifier) setRevoked(l *pki.RevocationList) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -273,7 +268,6 @@ func (v *verifier) setTable(t *module.Table) {
 	v.methods = t
 }
 
-// table returns the methods that this machine has now.
 func (v *verifier) table() *module.Table {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
@@ -286,9 +280,8 @@ func (v *verifier) currentPolicy() *policy.Policy {
 	return v.policy
 }
 
-// checkTime decides by this machine's clock. Where the order's own times do not
-// tell a wrong clock from a late call, the overlord's clock, learnt at HELLO,
-// does; it can only make an order fail.
+// checkTime checks the order's times against this machine's clock. If they cannot tell a wrong clock from
+// a late call, the overlord's clock from HELLO decides. That clock can only make an order fail.
 func checkTime(o *call.Order, s sessionView, now time.Time) error {
 	err := o.CheckTime(now)
 	if call.CodeOf(err) == call.ClockSkew {
@@ -312,7 +305,7 @@ func skewError(s sessionView) error {
 		s.skew.Abs().Round(time.Second), way, s.peer, call.Tolerance)
 }
 
-// leafIndex keeps a number that fits no tree out of the int's sign.
+// leafIndex converts i to an int, or to -1 if it is too large for any tree.
 func leafIndex(i uint64) int {
 	if i > call.MaxMachines {
 		return -1

@@ -1,22 +1,20 @@
 // Package candidate is the part of an agent that keeps a replica of the cluster
 // data and answers confd queries from it.
 //
-// An overlord announces a version by its signed header (cluster.Signed). The
-// replica judges the header, pulls the compressed document piece by piece, holds it
-// against the header, reads it as the daemon would (confd.ParseConfig), writes it to
-// the disk and only then serves it. What is on the disk is served again at the next
-// start, before there is any session and whether there will be one or not.
+// An overlord announces a version by its signed header (cluster.Signed). The replica verifies the
+// header, pulls the compressed document piece by piece, checks it against the header, parses it as the
+// daemon would (confd.ParseConfig), writes it to disk and only then serves it. After a restart it
+// serves the version on disk, without needing a session.
 //
 // Below the state directory:
 //
-//	cluster/header       the newest header that was taken, as it came; written last
+//	cluster/header       the newest accepted header, as received; written last
 //	cluster/data-DIGEST  the compressed document, named by its SHA-256
 //	cluster/key-DIGEST   the HMAC key, named likewise
 //
-// The first header that is taken binds the machine to its cluster and to the name of
-// the overlord that signed it. A machine that a newer version does not name as a
-// candidate drops data and key, and keeps the header: an older version is refused
-// then, too.
+// The first accepted header binds the machine to its cluster and to the name of the overlord that
+// signed it. If a newer version does not name the machine as a candidate, it drops data and key. It
+// keeps the header, so that it still refuses older versions.
 package candidate
 
 import (
@@ -36,33 +34,33 @@ import (
 	"dominion/internal/session"
 )
 
-// Off is what Options.Listen says for a machine that serves nobody.
+// Off is the value of Options.Listen for a machine that answers no queries.
 const Off = "off"
 
 // settleTime is how long an announcement waits for the socket before it is answered.
 const settleTime = 3 * time.Second
 
-// Options are what a Candidate is made of.
+// Options configure a Candidate.
 type Options struct {
 	// Name of the machine, as headers name it. Required.
 	Name string
 	// Dir is the agent's state directory. Required.
 	Dir *pki.Dir
-	// Trust believes overlords' certificates. Required.
+	// Trust verifies overlords' certificates. Required.
 	Trust *pki.Trust
-	// Admit says why an overlord, whose certificate the root signed, may not bring
-	// cluster data to this machine; nil: it may. Required.
+	// Admit returns an error if an overlord, whose certificate the root signed, may not send cluster data
+	// to this machine. Required.
 	Admit func(id pki.Identity, leaf *x509.Certificate) error
-	// Listen is where queries are answered, HOST:PORT over UDP, or Off. Required.
+	// Listen is the UDP address for queries, HOST:PORT, or Off. Required.
 	Listen string
 	// Now is the clock; nil: the system's.
 	Now func() time.Time
-	// Log; nil: silent.
+	// Log may be nil.
 	Log *slog.Logger
 }
 
-// Pull gets the piece of a compressed document that begins at offset, from the
-// overlord that announced it: at most session.MaxClusterPiece bytes.
+// Pull fetches a piece of a compressed document from the overlord that announced it: at most
+// session.MaxClusterPiece bytes, starting at offset.
 type Pull func(ctx context.Context, digest []byte, offset int64) ([]byte, error)
 
 // Candidate is a machine's replica. Its methods are safe for concurrent use.
@@ -71,24 +69,24 @@ type Candidate struct {
 	log   *slog.Logger
 	write func(name string, content []byte) error // Dir.WriteFile
 
-	taking chan struct{} // of one: held while an announcement is dealt with
-	said   string        // why the last one was not taken; covered by taking
-	swap   chan struct{} // of one: server is another; only Run reads it
+	taking chan struct{} // capacity 1: held while an announcement is processed
+	said   string        // the last logged refusal; guarded by taking
+	swap   chan struct{} // capacity 1: signals Run that server has changed
 
-	mu      sync.Mutex      // covers what follows
-	header  []byte          // the newest that was taken; nil: none
-	signed  *cluster.Signed // what is in it
-	broken  string          // why what is on the disk is not served; empty: it is, or there is nothing
-	server  *confd.Server   // nil: nothing is to be served
-	running bool            // Run is there to serve
-	bound   *confd.Server   // the one that has the socket
+	mu      sync.Mutex      // guards the fields below
+	header  []byte          // the newest accepted; nil: none
+	signed  *cluster.Signed // header, decoded
+	broken  string          // why the files on disk are not served; empty: they are, or there are none
+	server  *confd.Server   // nil: nothing to serve
+	running bool            // Run is running
+	bound   *confd.Server   // the server that has the socket
 	address string          // of the socket
-	deaf    string          // why there is no socket; empty: none was tried, or it is there
+	deaf    string          // why the socket cannot be opened; empty: it is open, or was not tried
 	turn    chan struct{}   // closed when bound, deaf or running change
 }
 
-// Open reads what an earlier process kept. What is broken there is told in the log,
-// and is no error: the overlord brings it anew. Nothing is served before Run.
+// Open reads the files of an earlier process. Damage is only logged, because the overlord sends the data
+// again. Nothing is served before Run.
 func Open(opt Options) *Candidate {
 	c := &Candidate{
 		opt: opt, log: opt.Log, write: opt.Dir.WriteFile,
@@ -104,16 +102,16 @@ func Open(opt Options) *Candidate {
 	return c
 }
 
-// Holds reports whether the machine has cluster data, or a header of what it had, so
-// that overlords ask it.
+// Holds reports whether the machine has cluster data, or the header of earlier data. Overlords ask such a
+// machine for its version.
 func (c *Candidate) Holds() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.signed != nil || c.broken != ""
 }
 
-// Take deals with one session.MethodCluster and gives the answer: when it is there,
-// what was announced is on the disk and served, or Error says why not. ctx bounds it.
+// Take answers one session.MethodCluster, within ctx. When it returns, the announced version is on disk
+// and served, or the result's Error says why not.
 func (c *Candidate) Take(ctx context.Context, in session.ClusterArgs, pull Pull) session.ClusterResult {
 	select {
 	case c.taking <- struct{}{}:
@@ -130,8 +128,7 @@ func (c *Candidate) Take(ctx context.Context, in session.ClusterArgs, pull Pull)
 	return c.report(err)
 }
 
-// tell logs why something was not taken, once until it is something else; c.taking
-// is held.
+// tell logs a refusal unless it repeats the last one. The caller holds c.taking.
 func (c *Candidate) tell(err error) {
 	said := c.said
 	if c.said = ""; err != nil {
@@ -142,7 +139,7 @@ func (c *Candidate) tell(err error) {
 	}
 }
 
-// report is the answer to an overlord. Refusals come first, then what is wrong here.
+// report builds the answer to an overlord. A refusal takes precedence over local problems.
 func (c *Candidate) report(err error) session.ClusterResult {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -161,7 +158,7 @@ func (c *Candidate) report(err error) session.ClusterResult {
 	return r
 }
 
-// take carries out one announcement; c.taking is held.
+// take processes one announcement. The caller holds c.taking.
 func (c *Candidate) take(ctx context.Context, in session.ClusterArgs, pull Pull) error {
 	came, err := cluster.Verify(c.opt.Trust, in.Header, c.opt.Now())
 	if err != nil {
@@ -203,8 +200,7 @@ func (c *Candidate) take(ctx context.Context, in session.ClusterArgs, pull Pull)
 	return nil
 }
 
-// refresh takes another signature of the version at hand: the overlord has a fresh
-// certificate.
+// refresh stores a new signature of the current version, made after the overlord renewed its certificate.
 func (c *Candidate) refresh(header []byte, came *cluster.Signed) error {
 	c.mu.Lock()
 	same := bytes.Equal(c.header, header)
@@ -221,18 +217,18 @@ func (c *Candidate) refresh(header []byte, came *cluster.Signed) error {
 	return nil
 }
 
-// have returns the newest header, and whether what belongs to it is at hand.
+// have returns the newest header, and whether its data and key are intact.
 func (c *Candidate) have() (have *cluster.Signed, whole bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.signed, c.broken == ""
 }
 
-// path names the file that binds this machine, for people.
+// path returns the path of the header file, for error messages.
 func (c *Candidate) path() string { return filepath.Join(c.opt.Dir.Path(), fileHeader) }
 
-// judge says why a header cannot follow the one at hand; nil: it can, or is the same
-// again. What is on the disk may be broken all the same.
+// judge returns an error unless a header may follow the current one, or is the same again. It does not
+// check the files on disk.
 func judge(have, came *cluster.Signed, file string) error {
 	switch {
 	case have == nil:
@@ -267,7 +263,7 @@ func (c *Candidate) newServer(key []byte) *confd.Server {
 	return confd.NewServer(confd.ServerConfig{Key: key, Log: c.log, Now: c.opt.Now})
 }
 
-// setServer gives Run another server, nil for none; c.mu is held.
+// setServer hands Run another server, or nil. The caller holds c.mu.
 func (c *Candidate) setServer(s *confd.Server, data *confd.Cluster) {
 	if s != nil && data != nil {
 		s.SetData(data)
@@ -279,7 +275,7 @@ func (c *Candidate) setServer(s *confd.Server, data *confd.Cluster) {
 	}
 }
 
-// drop takes a header that does not name this machine: it serves no more.
+// drop accepts a header that does not name this machine, stops serving, and deletes data and key.
 func (c *Candidate) drop(header []byte, came *cluster.Signed) error {
 	if err := c.keepHeader(header); err != nil {
 		return fmt.Errorf("keep the header of serial %d of the cluster data: %w", came.Serial, err)

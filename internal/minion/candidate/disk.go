@@ -25,8 +25,7 @@ const (
 func dataName(h *cluster.Header) string { return dataPrefix + hex.EncodeToString(h.Digest[:]) }
 func keyName(h *cluster.Header) string  { return keyPrefix + hex.EncodeToString(h.KeyDigest[:]) }
 
-// fetch pulls a compressed document. What it gives has the size that the header
-// tells, and has not been looked at.
+// fetch pulls a compressed document. It checks only that the size matches the header.
 func fetch(ctx context.Context, h *cluster.Header, pull Pull) ([]byte, error) {
 	var b []byte
 	for int64(len(b)) < h.Packed {
@@ -42,7 +41,7 @@ func fetch(ctx context.Context, h *cluster.Header, pull Pull) ([]byte, error) {
 	return b, nil
 }
 
-// read makes cluster data of a compressed document, if it is that of the header.
+// read checks a compressed document against the header and parses it.
 func read(h *cluster.Header, packed []byte) (*confd.Cluster, error) {
 	document, err := h.Unpack(packed)
 	if err != nil {
@@ -58,8 +57,8 @@ func read(h *cluster.Header, packed []byte) (*confd.Cluster, error) {
 	return data, nil
 }
 
-// keep writes a version to the disk. Until its header, the last, is there the one
-// before counts, and nothing of it is touched.
+// keep writes a version to disk, the header last. Until then the previous version stays valid and
+// untouched.
 func (c *Candidate) keep(header []byte, s *cluster.Signed, packed, key []byte) error {
 	if err := c.write(folder+"/"+dataName(&s.Header), packed); err != nil {
 		return err
@@ -78,8 +77,7 @@ func (c *Candidate) keep(header []byte, s *cluster.Signed, packed, key []byte) e
 
 func (c *Candidate) keepHeader(header []byte) error { return c.write(fileHeader, header) }
 
-// clean removes everything but the header and those names, what a process that died
-// left included.
+// clean removes all files except the header and the given names, including leftovers of a crash.
 func (c *Candidate) clean(but ...string) error {
 	entries, err := fs.ReadDir(c.opt.Dir.Root().FS(), folder)
 	if err != nil {
@@ -102,14 +100,13 @@ func (c *Candidate) clean(but ...string) error {
 	return nil
 }
 
-// load takes up what is on the disk. Neither the dates of the signer's certificate
-// nor revocation count here: both were judged when it came, and nothing but this
-// machine's root could have changed it since. So what was taken is served on when
-// its overlord has been gone for years.
+// load reads the files on disk. It ignores the dates and revocation of the signer's certificate. Both were
+// checked on arrival, and only root on this machine could have changed the files since. So the data are
+// still served when their overlord has been gone for years.
 func (c *Candidate) load() {
 	header, err := c.opt.Dir.ReadFile(fileHeader)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := c.clean(); err != nil { // of one that was never whole
+		if err := c.clean(); err != nil { // leftovers of an incomplete version
 			c.log.Warn("cluster data not cleaned up", "error", err)
 		}
 		return
@@ -150,8 +147,8 @@ func (c *Candidate) load() {
 	c.log.Info("cluster data read from the disk", "serial", s.Serial, "overlord", s.Signer, "nodes", data.Nodes(), "cluster", s.Cluster)
 }
 
-// unusable notes what is broken on the disk. With a key every query is answered
-// with an error that says so; without one nobody would believe the answer.
+// unusable records damage on disk. With a key, every query gets an error answer. Without one, no client
+// would accept an answer.
 func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.broken = fmt.Sprintf("the cluster data on the disk of this machine cannot be used (%s): %v", what, err)
 	c.log.Error("cluster data on the disk cannot be used; the overlord is to bring them anew", "what", what, "error", err)
@@ -163,8 +160,8 @@ func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.setServer(s, nil)
 }
 
-// anyKey returns a key that is what its name says, when no header tells which one it
-// is; nil: there is none.
+// anyKey returns a stored key whose digest matches its file name, or nil. It is for when the header is
+// unreadable.
 func (c *Candidate) anyKey() []byte {
 	names, err := c.opt.Dir.List(folder)
 	if err != nil {

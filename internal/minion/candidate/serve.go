@@ -8,18 +8,16 @@ import (
 	"dominion/confd"
 )
 
-// Waits between two tries to open the socket; each is twice the one before. Until
-// listenSoon nobody is told: the socket of the key before is given back by another
-// goroutine, a moment after its server has ended.
+// Waits between attempts to open the socket, doubling each time. Failures are not reported until
+// listenSoon, because another goroutine closes the previous key's socket just after its server ends.
 const (
 	listenFirst = 10 * time.Millisecond
 	listenSoon  = 200 * time.Millisecond
 	listenMost  = 10 * time.Second
 )
 
-// Run answers queries until ctx ends, whenever there is something to serve. A
-// socket that cannot be opened is tried again: a port that is taken does not end the
-// agent.
+// Run answers queries until ctx ends, whenever there is something to serve. It retries a socket that
+// cannot be opened, so a port in use does not stop the agent.
 func (c *Candidate) Run(ctx context.Context) {
 	c.note(func() { c.running = true })
 	defer c.note(func() { c.running, c.bound = false, nil })
@@ -36,7 +34,7 @@ func (c *Candidate) Run(ctx context.Context) {
 		}
 		began := time.Now()
 		served, err := c.serve(ctx, s)
-		if served && (err == nil || time.Since(began) > listenMost) { // not a socket that fails as soon as it is open
+		if served && (err == nil || time.Since(began) > listenMost) { // keep backing off if the socket fails right after opening
 			wait, said = listenFirst, ""
 		}
 		if err == nil {
@@ -51,7 +49,7 @@ func (c *Candidate) Run(ctx context.Context) {
 		select {
 		case <-timer.C:
 			wait = min(2*wait, listenMost)
-		case <-c.swap: // setServer has forgotten why there was no socket
+		case <-c.swap: // setServer has cleared c.deaf
 			said = ""
 		case <-ctx.Done():
 		}
@@ -59,8 +57,8 @@ func (c *Candidate) Run(ctx context.Context) {
 	}
 }
 
-// serve opens the socket and answers until there is another server, and says whether
-// it came to that. Without an error there is one, or ctx has ended.
+// serve opens the socket and answers queries. served reports whether the socket was opened. The error is
+// nil if the server was replaced or ctx has ended.
 func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, err error) {
 	conn, err := confd.Listen(ctx, c.opt.Listen)
 	if err != nil {
@@ -79,7 +77,7 @@ func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, er
 				continue
 			}
 			stop()
-			if err := <-done; err != nil { // nobody is answered any more, whatever it was
+			if err := <-done; err != nil { // harmless: this server has stopped anyway
 				c.log.Debug("confd queries are answered by another server", "error", err)
 			}
 			c.note(func() { c.bound = nil })
@@ -94,14 +92,14 @@ func (c *Candidate) serve(ctx context.Context, s *confd.Server) (served bool, er
 	}
 }
 
-// wanted returns what is to be served; nil: nothing.
+// wanted returns the server that should run, or nil.
 func (c *Candidate) wanted() *confd.Server {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.server
 }
 
-// note changes what settle looks at.
+// note runs change under the lock and wakes settle.
 func (c *Candidate) note(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -110,8 +108,7 @@ func (c *Candidate) note(change func()) {
 	c.turn = make(chan struct{})
 }
 
-// settle waits a little for Run to have a socket for what is to be served, or to
-// know why it has none.
+// settle waits up to settleTime until Run has opened the socket for the current server, or has failed to.
 func (c *Candidate) settle(ctx context.Context) {
 	ctx, stop := context.WithTimeout(ctx, settleTime)
 	defer stop()

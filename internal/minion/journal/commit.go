@@ -7,10 +7,10 @@ import (
 	"dominion/call"
 )
 
-// batch is what one fdatasync makes durable.
+// batch holds the records that one fdatasync makes durable.
 type batch struct {
 	frame   []byte   // with room for its header
-	records []record // in it; results without their bytes
+	records []record // those in frame; of a result only the code
 	places  []int64  // of each record in the frame
 	err     error
 	done    chan struct{}
@@ -25,8 +25,7 @@ func (b *batch) add(r record) {
 	b.records = append(b.records, r)
 }
 
-// join puts a record into the batch that is written next; false when it is full.
-// mu is held.
+// join adds a record to the next batch, or returns false if that is full. The caller holds mu.
 func (j *Journal) join(r record) (*batch, bool) {
 	if j.next == nil {
 		j.next = &batch{frame: beginFrame(nil), done: make(chan struct{})}
@@ -39,11 +38,11 @@ func (j *Journal) join(r record) (*batch, bool) {
 	return b, true
 }
 
-// later writes a record with whatever is written next; mu is held. When there is
-// no room for it, it is left out.
+// later adds a record to the next batch without waiting, or drops it if the batch is full. The caller
+// holds mu.
 func (j *Journal) later(r record) { _, _ = j.join(r) }
 
-// append returns when a record is on the disk.
+// append returns when a record is on disk.
 func (j *Journal) append(r record) error {
 	for {
 		j.mu.Lock()
@@ -60,8 +59,7 @@ func (j *Journal) append(r record) error {
 	}
 }
 
-// write is append for what must not get lost: what the disk does not take is
-// kept for Ready.
+// write is append for records that must not be lost. After a failure it queues the record for Ready.
 func (j *Journal) write(r record) error {
 	err := j.append(r)
 	if err != nil {
@@ -76,8 +74,7 @@ func (j *Journal) write(r record) error {
 	return err
 }
 
-// Ready writes what the disk did not take before; while it does not, no job
-// starts. The error is Unavailable.
+// Ready retries the records whose write failed. No job starts until it succeeds. The error is Unavailable.
 func (j *Journal) Ready() error {
 	if _, ok := j.oldest(); !ok {
 		return nil
@@ -100,8 +97,8 @@ func (j *Journal) Ready() error {
 	return nil
 }
 
-// Trouble says why no job starts, as far as is known without one: the disk lost data, or
-// does not take what waits for it.
+// Trouble returns the known reason why no job can start: the disk has lost data, or queued records still
+// cannot be written.
 func (j *Journal) Trouble() error {
 	j.mu.Lock()
 	err := j.broken
@@ -122,7 +119,7 @@ func (j *Journal) oldest() (record, bool) {
 	return j.unwritten[0], true
 }
 
-// wait returns when b is written, by this goroutine if nobody else does it.
+// wait returns when b is written. It writes b itself unless another goroutine does.
 func (j *Journal) wait(b *batch) {
 	select {
 	case <-b.done:
@@ -131,17 +128,17 @@ func (j *Journal) wait(b *batch) {
 	}
 	j.take()
 	<-j.turn
-	<-b.done // it was the one taken, or an earlier turn's
+	<-b.done // written by this turn or an earlier one
 }
 
-// flush writes what waits for company.
+// flush writes the pending batch.
 func (j *Journal) flush() {
 	j.turn <- struct{}{}
 	j.take()
 	<-j.turn
 }
 
-// take writes the batch that is next; the caller holds turn.
+// take writes the next batch. The caller holds turn.
 func (j *Journal) take() {
 	j.mu.Lock()
 	b := j.next
@@ -157,7 +154,7 @@ func (j *Journal) take() {
 	}
 }
 
-// commit makes a batch durable; the caller holds turn.
+// commit makes a batch durable. The caller holds turn.
 func (j *Journal) commit(b *batch) error {
 	j.mu.Lock()
 	offset, broken := j.offset, j.broken
@@ -189,8 +186,7 @@ func (j *Journal) commit(b *batch) error {
 	return nil
 }
 
-// synced waits for the disk, when it is this journal's turn among those of the
-// process.
+// synced syncs f, after waiting for a slot of Options.Sync.
 func (j *Journal) synced(f *os.File) error {
 	if j.opt.Sync != nil {
 		j.opt.Sync <- struct{}{}
@@ -208,7 +204,7 @@ func (j *Journal) breakDown(cause error) error {
 	return err
 }
 
-// apply notes that a record is in the file; mu is held.
+// apply updates a job's entry once its record is in the file. The caller holds mu.
 func (j *Journal) apply(r record, offset, size int64) {
 	e, ok := j.entries[r.job]
 	if !ok {

@@ -9,11 +9,11 @@ import (
 	"dominion/call"
 )
 
-// smallFile is not written anew: it is not worth two waits for the disk.
+// smallFile is the size up to which compaction is not worth its two syncs.
 const smallFile = 256 << 10
 
-// compact writes the file anew when more of it is dead than alive. Results that
-// an overlord has stored go. The caller holds turn, so nothing else is written.
+// compact rewrites the file when more than half of it is dead. It drops the results that an overlord has
+// stored. The caller holds turn, so nothing else is written.
 func (j *Journal) compact() {
 	j.mu.Lock()
 	size := j.offset
@@ -24,7 +24,7 @@ func (j *Journal) compact() {
 	}
 	j.retrySize = 0
 	if err := j.rewrite(); err != nil {
-		j.retrySize = size + smallFile // not at once again
+		j.retrySize = size + smallFile // do not retry at once
 		j.opt.Log.Warn("journal not written anew; the old file stays in use", "error", err)
 	}
 }
@@ -55,8 +55,7 @@ func (j *Journal) rewrite() error {
 		return errors.Join(err, f.Close(), j.dir.Remove(fileNew))
 	}
 	if err := j.syncDir(); err != nil {
-		// Which of the two files a crash would leave is not known, and only one
-		// gets what is written from now on.
+		// A crash could leave either file, and only one of them would get later writes.
 		_ = f.Close()
 		return j.breakDown(err)
 	}
@@ -64,7 +63,7 @@ func (j *Journal) rewrite() error {
 	defer j.files.Unlock()
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	_ = j.file.Close() // it has no name any more
+	_ = j.file.Close() // already unlinked
 	j.file, j.offset = f, w.offset
 	for job, before := range entries {
 		e, ok := j.entries[job]
@@ -86,7 +85,7 @@ type rewriter struct {
 	offset  int64
 	frame   []byte
 	pending []place
-	moved   map[call.JobID]int64 // finished records to their new place
+	moved   map[call.JobID]int64 // the new offsets of finished records
 	buf     []byte
 }
 
@@ -116,7 +115,7 @@ func (w *rewriter) all(h header, entries map[call.JobID]entry, names []string) e
 	return w.flush()
 }
 
-// end writes how a job ended, if that is in the old file.
+// end writes a job's end, if the old file has it.
 func (w *rewriter) end(job call.JobID, e entry) error {
 	switch {
 	case e.is(cut) && e.is(heard):

@@ -8,9 +8,9 @@ import (
 	"dominion/internal/wallclock"
 )
 
-// forget drops the jobs whose time is over, at most once in a minute; mu is held. By a
-// clock that is ahead for a moment all would be over: results that no overlord has stored
-// would be lost, and orders refused that expire before one that is forgotten.
+// forget drops expired jobs, at most once a minute, and only if the clock is sure. A clock that jumps
+// ahead would expire all jobs: results that no overlord has stored would be lost, and the raised floor
+// would refuse valid orders. The caller holds mu.
 func (j *Journal) forget(now int64) {
 	if now < j.first {
 		return
@@ -29,9 +29,9 @@ func (j *Journal) forget(now int64) {
 	j.first = max(j.first, now+time.Minute.Milliseconds())
 }
 
-// watch begins to watch the clock. When the newest end of a job is not of the last day, the
-// clock may be one that a time server still has to set: all is kept for an hour then, and not
-// for a day, since a machine may run for few hours at a time.
+// watch starts watching the clock. If no job ended within the last day, a time server may still have to
+// set the clock. All jobs are then kept for an hour rather than a day, because a machine may run for only
+// a few hours at a time.
 func (j *Journal) watch() {
 	var last int64
 	for _, e := range j.entries {
@@ -44,7 +44,7 @@ func (j *Journal) watch() {
 	j.clock = wallclock.New(wallclock.Of(j.opt.Now), mark)
 }
 
-// remove forgets one job for good; mu is held.
+// remove forgets one job for good. The caller holds mu.
 func (j *Journal) remove(job call.JobID, e entry) {
 	if r := j.held[job]; r != nil && !e.is(heard) {
 		j.unheard -= weight(r)

@@ -17,13 +17,13 @@ const (
 	frameMagic  = "\xd0JR\n"
 	frameHeader = 12
 	maxPayload  = 1 << 20 // of a frame; one record may exceed it
-	maxOutput   = 1 << 20 // of a result; what methods give is no larger
+	maxOutput   = 1 << 20 // of a result; methods return no more
 	maxDetail   = 1<<16 - 1
 	maxRecord   = 1 + 16 + 4 + 4 + 8 + 8 + 2 + maxDetail + maxOutput
 	maxFrame    = frameHeader + maxPayload + 4 + maxRecord
 )
 
-// ErrFile is wrapped by every error about bytes that no journal wrote.
+// ErrFile is wrapped by every error about malformed journal data.
 var ErrFile = errors.New("malformed journal")
 
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
@@ -43,7 +43,7 @@ func (h header) append(b []byte) []byte {
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[from:], castagnoli()))
 }
 
-// parseHeader reads what b begins with. Errors wrap ErrFile.
+// parseHeader reads the header at the start of b. Errors wrap ErrFile.
 func parseHeader(b []byte) (header, error) {
 	if len(b) < headerSize || string(b[:8]) != fileMagic {
 		return header{}, fmt.Errorf("%w: no header", ErrFile)
@@ -63,7 +63,7 @@ func parseHeader(b []byte) (header, error) {
 // beginFrame makes room for a frame's header.
 func beginFrame(b []byte) []byte { return append(b[:0], make([]byte, frameHeader)...) }
 
-// endFrame fills in the header of the frame that b is, for its place in the file.
+// endFrame fills in the header of frame b for its offset in the file.
 func endFrame(b []byte, id [16]byte, offset int64) []byte {
 	copy(b, frameMagic)
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-frameHeader))
@@ -77,8 +77,8 @@ func frameSum(id [16]byte, offset int64, length, payload []byte) uint32 {
 	return crc32.Update(sum, castagnoli(), payload)
 }
 
-// parseFrame returns the payload of the frame that b begins with, which stands at
-// offset in the file; it aliases b. Errors wrap ErrFile.
+// parseFrame returns the payload of the frame at the start of b, which was read at offset in the file. The
+// payload aliases b. Errors wrap ErrFile.
 func parseFrame(b []byte, id [16]byte, offset int64) ([]byte, error) {
 	if len(b) < frameHeader || string(b[:4]) != frameMagic {
 		return nil, fmt.Errorf("%w: no frame", ErrFile)
@@ -103,17 +103,17 @@ const (
 	kindBirth    = 'B'
 )
 
-// record is one of any kind; only the fields of its kind are set.
+// record is a record of any kind. Only the fields of its kind are set.
 type record struct {
 	kind             byte
 	job              call.JobID
-	expiry           int64 // started; birth: the birth
+	expiry           int64 // started; in a birth record, the time of birth
 	overlord, method string
 	ended            int64 // finished, dropped
 	result           *fleetpb.Result
 }
 
-// append adds the record with its length before it.
+// append encodes the record with a length prefix.
 func (r record) append(b []byte) []byte {
 	from := len(b)
 	b = append(b, 0, 0, 0, 0, r.kind)
@@ -146,7 +146,7 @@ func (r record) append(b []byte) []byte {
 	return b
 }
 
-// size is what append adds.
+// size returns the number of bytes that append adds.
 func (r record) size() int64 {
 	switch r.kind {
 	case kindStarted:
@@ -229,7 +229,7 @@ func (r *record) parseFinished(b []byte) bool {
 	return true
 }
 
-// records gives each record of a payload with its place in it, length excluded.
+// records visits each record of a payload with its offset and size, not counting the length prefix.
 func records(payload []byte, visit func(r record, at, size int64) error) error {
 	for at := int64(0); at < int64(len(payload)); {
 		rest := payload[at:]
@@ -249,10 +249,9 @@ func records(payload []byte, visit func(r record, at, size int64) error) error {
 	return nil
 }
 
-// scan walks through the frames of a file of size bytes and visits each record
-// with its place in the file. It gives the offset after the last good frame, and
-// why it stopped before the end of the file in bad. Frames are whole or not
-// there: of one whose records do not hold none is visited.
+// scan visits each record in a file of size bytes, with its offset. It returns the offset after the last
+// good frame and, in bad, why it stopped before the end of the file. If one record of a frame is
+// malformed, none of that frame's records is visited.
 func scan(f io.ReaderAt, size int64, id [16]byte, visit func(r record, offset, size int64)) (end int64, bad, err error) {
 	end = headerSize
 	var buf []byte
@@ -275,7 +274,7 @@ func scan(f io.ReaderAt, size int64, id [16]byte, visit func(r record, offset, s
 		if bad != nil {
 			return end, bad, nil
 		}
-		_ = records(payload, func(r record, at, n int64) error { // it held just now
+		_ = records(payload, func(r record, at, n int64) error { // validated above
 			visit(r, end+frameHeader+at, n)
 			return nil
 		})
@@ -284,10 +283,10 @@ func scan(f io.ReaderAt, size int64, id [16]byte, visit func(r record, offset, s
 	return end, nil, nil
 }
 
-// frameAfter reports whether a good frame comes after offset, which holds none: then
-// it was no crash that left the bytes there.
+// frameAfter reports whether a good frame follows the bad one at offset. If so, no crash explains the
+// damage.
 func frameAfter(f io.ReaderAt, offset, size int64, id [16]byte) (at int64, found bool, err error) {
-	if size-offset > maxFrame { // more than one frame can be
+	if size-offset > maxFrame { // more bytes than one frame can have
 		return offset + maxFrame, true, nil
 	}
 	rest, err := readAt(f, nil, offset, size-offset)

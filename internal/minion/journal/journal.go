@@ -18,24 +18,22 @@ import (
 const (
 	// Keep is added to the expiry of a job's order.
 	Keep = 10 * time.Minute
-	// KeepUnheard is added to the time at which a job ended, when no overlord has
-	// said that it stored the result: whoever asks for it late must not be told
-	// that it never ran.
+	// KeepUnheard is added to a job's end time if no overlord has confirmed that it stored the result. An
+	// overlord that asks late must not be told that the job never ran.
 	KeepUnheard = 24 * time.Hour
 )
 
-// Options are the bounds of a Journal and what it works with.
+// Options configure a Journal.
 type Options struct {
 	// Entries is the number of jobs that are remembered; 0: 100,000, about 10 MB
 	// of memory. When it is reached new jobs are refused until old ones expire.
 	Entries int
-	// Results bounds the bytes of results that no overlord has said it stored;
-	// 0: 64 MiB. When it is reached new jobs are refused; what runs then may
-	// exceed it.
+	// Results bounds the bytes of results that no overlord has confirmed; 0: 64 MiB. At the limit new jobs
+	// are refused, but running ones may still exceed it.
 	Results int64
 	// Sync bounds how many journals wait for their disk at a time; nil: no bound.
 	Sync Limiter
-	// Now gives this machine's time; nil: time.Now.
+	// Now returns this machine's time; nil: time.Now.
 	Now func() time.Time
 	Log *slog.Logger // nil: silent
 }
@@ -46,43 +44,41 @@ type Limiter chan struct{}
 // NewLimiter makes a Limiter for n at a time.
 func NewLimiter(n int) Limiter { return make(Limiter, n) }
 
-// A Journal is the record of one machine's jobs. It has no goroutine of its own
-// and is safe for concurrent use. What several goroutines write at a time shares
-// one fdatasync.
+// A Journal is the record of one machine's jobs. It has no goroutine of its own and is safe for concurrent
+// use. Concurrent writes share one fdatasync.
 //
-// An error of one of its methods is a *call.Error. Unavailable means that the
-// disk took nothing, and after a failed fdatasync that it takes nothing until
-// the journal is opened again.
+// Its methods return *call.Error. Unavailable means that the write failed. After a failed fdatasync all
+// writes fail until the journal is opened again.
 type Journal struct {
 	opt   Options
 	dir   *os.Root
 	sync  func(*os.File) error
-	turn  chan struct{} // of one: held by who writes
-	retry sync.Mutex    // held by who writes what failed before
+	turn  chan struct{} // capacity 1: the write lock
+	retry sync.Mutex    // held while failed writes are retried
 	id    [16]byte
 	notes []string
 
 	files sync.RWMutex // held for writing while file is replaced; taken before mu
-	file  *os.File     // written by who holds turn
+	file  *os.File     // written by the holder of turn
 
-	retrySize int64 // a file smaller than this is not written anew; owned by who holds turn
+	retrySize int64 // a smaller file is not compacted; guarded by turn
 
 	clock *wallclock.Watch
 
-	mu        sync.Mutex // covers what follows
-	offset    int64      // the file's end; changed by who holds turn
-	births    []int64    // as they were told; see born
+	mu        sync.Mutex // guards the fields below
+	offset    int64      // the file's end; changed by the holder of turn
+	births    []int64    // as overlords reported them; see born
 	floor     int64
 	entries   map[call.JobID]entry
 	names     []string // of overlords and methods
 	index     map[string]uint16
 	held      map[call.JobID]*fleetpb.Result // of finished jobs whose result is not in the file
-	unwritten []record                       // what the disk did not take
+	unwritten []record                       // records whose write failed
 	unheard   int64                          // bytes of results that no overlord has stored
 	live      int64                          // bytes of the file that are needed
-	first     int64                          // no job is forgotten before
+	first     int64                          // no job expires before this time
 	next      *batch                         // waits to be written; nil: none
-	broken    error                          // nothing is written any more
+	broken    error                          // if set, all writes fail
 
 	labels   *os.File     // under mu; nil until the first Label
 	labelled []call.JobID // under mu; by slot
@@ -102,14 +98,14 @@ type entry struct {
 const (
 	written  = 1 << iota // its start is in the file
 	heard                // an overlord has stored the result
-	cut                  // no end was in the file when it was opened
+	cut                  // the file had no end for it when it was opened
 	starting             // its start is being written
-	ending               // its end is being written: nobody is told of it before
+	ending               // its end is being written, and is not reported until then
 )
 
 func (e entry) is(flag uint8) bool { return e.flags&flag != 0 }
 
-// until is when the job may be forgotten.
+// until returns the time at which the job may be forgotten.
 func (e entry) until() int64 {
 	end := e.expiry + Keep.Milliseconds()
 	switch {
@@ -121,14 +117,14 @@ func (e entry) until() int64 {
 	return max(end, e.ended+KeepUnheard.Milliseconds())
 }
 
-// ID names the journal: it changes when a new one was begun.
+// ID identifies the journal. A new journal has a new id.
 func (j *Journal) ID() []byte { return j.id[:] }
 
-// Notes says what was repaired when the journal was opened, for people.
+// Notes describes, for people, the repairs that Open made.
 func (j *Journal) Notes() []string { return j.notes }
 
-// Birth is the overlord's clock when the journal began; the zero Time until it
-// was told. One that is still to come does not count: all clocks were ahead then.
+// Birth returns the time at which the journal began, by an overlord's clock. It is zero until SetBirth. A
+// birth in the future is ignored, because all clocks were ahead when it was set.
 func (j *Journal) Birth() time.Time {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -138,8 +134,8 @@ func (j *Journal) Birth() time.Time {
 	return time.Time{}
 }
 
-// born returns the latest birth that is not to come, since an earlier one may be of a clock
-// that was behind; 0: none. mu is held.
+// born returns the latest birth that is not in the future, or 0. An earlier one may come from a clock that
+// was behind. The caller holds mu.
 func (j *Journal) born() (born int64) {
 	latest := j.opt.Now().Add(call.Tolerance).UnixMilli()
 	for _, b := range j.births {
@@ -150,9 +146,8 @@ func (j *Journal) born() (born int64) {
 	return born
 }
 
-// SetBirth takes the overlord's word for when the journal began, unless another
-// came first, and returns when it is on the disk. When the disk does not take it
-// it is written before the next job starts.
+// SetBirth records an overlord's time for the start of the journal, unless one is already set, and returns
+// when it is on disk. A failed write is retried before the next job starts.
 func (j *Journal) SetBirth(at time.Time) error {
 	ms := at.UnixMilli()
 	j.mu.Lock()
@@ -165,8 +160,8 @@ func (j *Journal) SetBirth(at time.Time) error {
 	return j.write(record{kind: kindBirth, expiry: ms})
 }
 
-// Check says without a trace whether a job may be received: Repeated, or Expired
-// when it may have been forgotten.
+// Check tests whether a job may be received, without claiming it. The error is Repeated, or Expired if the
+// job may have been forgotten.
 func (j *Journal) Check(job call.JobID, expiry, now time.Time) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -224,7 +219,7 @@ func (j *Journal) room() error {
 	return nil
 }
 
-// Withdraw forgets a claim whose job was not started, as if it had never come.
+// Withdraw forgets a claimed job that was not started, as if it had never arrived.
 func (j *Journal) Withdraw(job call.JobID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -233,9 +228,8 @@ func (j *Journal) Withdraw(job call.JobID) {
 	}
 }
 
-// Start returns when the job's start is on the disk, and everything that the
-// disk did not take before. With an error the job was not started, and may be
-// withdrawn.
+// Start returns when the job's start is on disk, along with any records whose write failed earlier. After
+// an error the job is not started, and may be withdrawn.
 func (j *Journal) Start(job call.JobID) error {
 	if err := j.Ready(); err != nil {
 		return err
@@ -266,10 +260,9 @@ func (j *Journal) Start(job call.JobID) error {
 	return err
 }
 
-// Finish keeps a result, which must not change any more, and returns when it is
-// on the disk. With an error it is kept in memory, and written before the next
-// job starts. The result of a job that was not started is never on the disk: it
-// did not run, and nothing is lost when that is forgotten.
+// Finish stores a result, which the caller must not change afterwards, and returns when it is on disk.
+// After an error the result stays in memory, and is written before the next job starts. The result of a
+// job that was not started is never written: the job did not run, so forgetting it is harmless.
 func (j *Journal) Finish(job call.JobID, r *fleetpb.Result) error {
 	r = fit(r)
 	ended := j.opt.Now().UnixMilli()
@@ -292,7 +285,7 @@ func (j *Journal) Finish(job call.JobID, r *fleetpb.Result) error {
 	if j.held == nil {
 		j.held = make(map[call.JobID]*fleetpb.Result)
 	}
-	j.held[job] = r // until the disk has it
+	j.held[job] = r // until it is on disk
 	j.unheard += weight(r)
 	j.mu.Unlock()
 	if !e.is(written) {
@@ -309,7 +302,7 @@ func (j *Journal) Finish(job call.JobID, r *fleetpb.Result) error {
 	return err
 }
 
-// fit returns a result that a record can hold.
+// fit returns a copy of r within the limits of a record.
 func fit(r *fleetpb.Result) *fleetpb.Result {
 	out := &fleetpb.Result{Code: r.Code, Detail: r.Detail[:min(len(r.Detail), maxDetail)], Output: r.Output, TookUs: r.TookUs}
 	if len(r.Output) > maxOutput {
@@ -321,8 +314,8 @@ func fit(r *fleetpb.Result) *fleetpb.Result {
 
 func weight(r *fleetpb.Result) int64 { return int64(len(r.Output) + len(r.Detail)) }
 
-// Release says that an overlord has stored a job's result: it is the first to
-// go when the file is written anew, and its job when its order's time is over.
+// Release records that an overlord has stored a job's result. The next compaction drops the result, and
+// the job is forgotten once Keep has passed after its order's expiry.
 func (j *Journal) Release(job call.JobID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -347,7 +340,7 @@ func (j *Journal) Release(job call.JobID) {
 	}
 }
 
-// drop ends the holding of a result; mu is held.
+// drop removes a result from held. The caller holds mu.
 func (j *Journal) drop(job call.JobID) {
 	delete(j.held, job)
 	if len(j.held) == 0 {
@@ -355,7 +348,7 @@ func (j *Journal) drop(job call.JobID) {
 	}
 }
 
-// intern returns a number for a name; mu is held.
+// intern returns a number for a name. The caller holds mu.
 func (j *Journal) intern(name string) (uint16, bool) {
 	if i, ok := j.index[name]; ok {
 		return i, true
@@ -383,10 +376,10 @@ func (j *Journal) Owner(job call.JobID) (string, bool) {
 	return j.names[e.overlord], true
 }
 
-// Find returns how far a job has come, zero when it is not known, and the result
-// of one that is finished. The error is about reading it from the disk.
+// Find returns a job's state, or zero if it is not known, and the result of a finished job. An error means
+// that the result could not be read from disk.
 func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
-	j.files.RLock() // the file is not replaced meanwhile
+	j.files.RLock() // keeps compaction from replacing the file
 	defer j.files.RUnlock()
 	j.mu.Lock()
 	e, r := j.entries[job], j.held[job]
@@ -420,8 +413,8 @@ func (j *Journal) Find(job call.JobID) (call.State, *fleetpb.Result, error) {
 	return call.Finished, rec.result, nil
 }
 
-// Finished returns the jobs of an overlord that have ended and whose results it
-// has not said it stored; at most limit, in no order.
+// Finished returns at most limit ended jobs of an overlord whose results it has not confirmed, in any
+// order.
 func (j *Journal) Finished(overlord string, limit int) []call.JobID {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -441,21 +434,21 @@ func (j *Journal) Finished(overlord string, limit int) []call.JobID {
 	return out
 }
 
-// Len is the number of jobs that are remembered.
+// Len returns the number of jobs that are remembered.
 func (j *Journal) Len() int {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return len(j.entries)
 }
 
-// Durable is the length of the file of which everything is on the disk.
+// Durable returns the number of bytes of the file that are synced to disk.
 func (j *Journal) Durable() int64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.offset
 }
 
-// Close writes what waits and closes the file. What is written later fails.
+// Close writes pending records and closes the file. Later writes fail.
 func (j *Journal) Close() error {
 	err := j.Ready()
 	j.flush()

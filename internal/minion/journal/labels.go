@@ -11,9 +11,9 @@ import (
 	"dominion/call"
 )
 
-// The file of labels has one slot for each job that runs: a checksum of the rest (4 bytes), the
-// job (16), and the label, padded with zeros. It is not synchronised, so a label costs one write;
-// it survives the agent's death, and may not survive a power cut.
+// The label file has one slot for each running job: a checksum of the rest (4 bytes), the job (16), and
+// the label, padded with zeros. It is not synced, so a label costs one write. It survives a crash of the
+// agent, but maybe not a power cut.
 const (
 	labelFile   = "labels"
 	labelSlot   = 2 << 10
@@ -43,7 +43,7 @@ func (j *Journal) Label(job call.JobID, text string) (err error) {
 	return err
 }
 
-// readLabels returns the labels that are whole.
+// readLabels returns the labels whose checksums match.
 func (j *Journal) readLabels() map[call.JobID]string {
 	f, err := j.dir.Open(labelFile)
 	if err != nil {

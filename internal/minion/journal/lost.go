@@ -5,7 +5,7 @@ import (
 	"dominion/call"
 )
 
-// Lost is a job that ran when the machine, or its agent, went down.
+// Lost is a job that was running when the machine, or its agent, went down.
 type Lost struct {
 	Job              call.JobID
 	Overlord, Method string
@@ -13,8 +13,8 @@ type Lost struct {
 	Label            string          // empty: the job had none, or the disk lost it
 }
 
-// Lost returns the jobs that ran when the journal was last in use and that were not
-// concluded; in no order.
+// Lost returns, in any order, the jobs that were running when the journal was last in use and that have
+// not been concluded.
 func (j *Journal) Lost() []Lost {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -29,9 +29,8 @@ func (j *Journal) Lost() []Lost {
 	return out
 }
 
-// Conclude keeps the end of a lost job on the disk, so that Lost does not give it
-// when the journal is opened again: r is the Result that Lost gave, or another
-// that somebody knows. An error is that of Finish.
+// Conclude writes the end of a lost job to disk, so that Lost does not return it after the next Open. r is
+// the Result from Lost, or the real result if the caller knows it. Errors are those of Finish.
 func (j *Journal) Conclude(job call.JobID, r *fleetpb.Result) error {
 	r = fit(r)
 	j.mu.Lock()
@@ -46,14 +45,13 @@ func (j *Journal) Conclude(job call.JobID, r *fleetpb.Result) error {
 	if j.held == nil {
 		j.held = make(map[call.JobID]*fleetpb.Result)
 	}
-	j.held[job] = r // until the disk has it
+	j.held[job] = r // until it is on disk
 	j.unheard += weight(r)
 	j.mu.Unlock()
 	return j.write(record{kind: kindFinished, job: job, ended: e.ended, result: r})
 }
 
-// Continue says that a lost job goes on: it has not ended, and is lost again
-// when the journal is opened again, unless it was finished.
+// Continue marks a lost job as still running. Unless it finishes, it is lost again at the next Open.
 func (j *Journal) Continue(job call.JobID) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

@@ -17,10 +17,10 @@ import (
 
 const (
 	fileName = "journal"
-	fileNew  = "journal.new" // being written to replace it
+	fileNew  = "journal.new" // the replacement while it is being written
 )
 
-// damageError says what is wrong with a file that no crash explains.
+// damageError describes damage to the file that no crash explains.
 type damageError struct {
 	offset int64
 	what   string
@@ -30,10 +30,9 @@ func (e *damageError) Error() string {
 	return fmt.Sprintf("%s is damaged at byte %d: %s", fileName, e.offset, e.what)
 }
 
-// Open opens or begins the journal in the directory path, which it makes with
-// mode 0700. What a crash left unfinished at the end is cut off; a damaged file is
-// renamed and a new journal begun. Both are said in the log and in Notes. Only
-// one Journal may be open on a directory; the caller sees to that.
+// Open opens or creates the journal in the directory path, which it makes with mode 0700. It cuts off an
+// unfinished write at the end. It renames a damaged file and begins a new journal. Both repairs appear in
+// the log and in Notes. The caller must ensure that only one Journal is open on a directory.
 func Open(path string, opt Options) (*Journal, error) {
 	if opt.Entries == 0 {
 		opt.Entries = 100_000
@@ -55,14 +54,14 @@ func Open(path string, opt Options) (*Journal, error) {
 		return nil, fmt.Errorf("open journal: %w", err)
 	}
 	j := &Journal{opt: opt, dir: dir, sync: datasync, turn: make(chan struct{}, 1)}
-	j.watch() // nothing is known yet
+	j.watch() // no entries yet; settle calls it again
 	err = j.load()
 	if damage, ok := errors.AsType[*damageError](err); ok {
 		err = j.setAside(damage)
 	}
 	if err != nil {
 		if j.file != nil {
-			_ = j.file.Close() // err says more
+			_ = j.file.Close() // err matters more
 		}
 		_ = dir.Close()
 		return nil, fmt.Errorf("open journal %s: %w", path, err)
@@ -93,7 +92,7 @@ func (j *Journal) load() error {
 		return err
 	}
 	h, err := parseHeader(head)
-	if err != nil { // it is renamed into place whole, so no crash leaves it so
+	if err != nil { // no crash explains this: the file is renamed into place with its header
 		return &damageError{what: err.Error()}
 	}
 	j.id, j.floor = h.id, h.floor
@@ -118,24 +117,23 @@ func (j *Journal) load() error {
 	return nil
 }
 
-// whole reports whether the file ended with all bytes of a frame, although it does not
-// hold. A crash can leave that, if the disk took the end of a write before its
-// beginning; but the frame may also have been durable, and have said that jobs began.
+// whole reports whether the bad last frame has all its bytes. A crash can cause that if the disk stored
+// the end of a write before its start. But the frame may also have been durable, and have recorded that
+// jobs started.
 func whole(f io.ReaderAt, end, size int64) bool {
 	b, err := readAt(f, nil, end, min(size-end, frameHeader))
 	return err == nil && len(b) == frameHeader && int64(binary.BigEndian.Uint32(b[4:])) == size-end-frameHeader
 }
 
-// bear writes the file anew without its birth, so that an overlord tells another and
-// no older order is accepted; the jobs that are known stay so.
+// bear rewrites the file without its birth, so that an overlord sets a new one and older orders are
+// refused. Known jobs stay known.
 func (j *Journal) bear() error {
 	j.births = nil
 	return j.rewrite()
 }
 
-// cutTail removes what a crash left unfinished, and refuses to when more follows
-// than one crash leaves. Of a doubtful frame that is left to bear: no crash between
-// the two may make the file look sound.
+// cutTail removes an unfinished write, and fails if more follows than one crash can leave. It leaves a
+// doubtful frame to bear, so that a crash between the two steps cannot make the file look sound.
 func (j *Journal) cutTail(end, size int64, bad error, doubtful bool) error {
 	at, found, err := frameAfter(j.file, end, size, j.id)
 	if err != nil {
@@ -157,7 +155,7 @@ func (j *Journal) note(what string, offset, bytes int64) {
 	j.notes = append(j.notes, fmt.Sprintf("%s at byte %d, %d bytes", what, offset, bytes))
 }
 
-// replay takes one record of the file into memory.
+// replay applies one record of the file to the state in memory.
 func (j *Journal) replay(r record, offset, size int64) {
 	if r.kind == kindBirth {
 		if !slices.Contains(j.births, r.expiry) {
@@ -171,12 +169,12 @@ func (j *Journal) replay(r record, offset, size int64) {
 			return
 		}
 		e = entry{expiry: r.expiry, state: uint8(call.Started), flags: written}
-		// Not more names than were interned when they were written.
+		// These cannot fail: the same names were interned when the records were written.
 		e.overlord, _ = j.intern(r.overlord)
 		e.method, _ = j.intern(r.method)
 		j.live += r.size()
 	} else if !ok {
-		return // a job that was forgotten before the file was written anew
+		return // a job that was forgotten before the last compaction
 	}
 	switch r.kind {
 	case kindFinished:
@@ -194,7 +192,7 @@ func (j *Journal) replay(r record, offset, size int64) {
 	j.entries[r.job] = e
 }
 
-// settle ends the jobs that ran when the machine went down, and counts.
+// settle ends the jobs that were running when the machine went down, and computes the byte counts.
 func (j *Journal) settle() {
 	j.watch()
 	now := j.opt.Now().UnixMilli()
@@ -238,7 +236,7 @@ func (j *Journal) begin() error {
 	return j.replace()
 }
 
-// replace gives the new file its name for good.
+// replace durably renames the new file into place.
 func (j *Journal) replace() error {
 	if err := j.dir.Rename(fileNew, fileName); err != nil {
 		return err
@@ -246,7 +244,7 @@ func (j *Journal) replace() error {
 	return j.syncDir()
 }
 
-// syncDir makes names durable.
+// syncDir makes renames durable.
 func (j *Journal) syncDir() error {
 	d, err := j.dir.Open(".")
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"syscall"
 )
 
-// datasync waits until what was written to f is on the disk.
+// datasync waits until the data written to f is on disk.
 func datasync(f *os.File) error {
 	raw, err := f.SyscallConn()
 	if err != nil {

@@ -4,5 +4,5 @@ package journal
 
 import "os"
 
-// datasync waits until what was written to f is on the disk.
+// datasync waits until the data written to f is on disk.
 func datasync(f *os.File) error { return f.Sync() }

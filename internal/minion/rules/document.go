@@ -16,7 +16,7 @@ import (
 	"dominion/target"
 )
 
-// Everybody stands for all machines where a document names its group.
+// Everybody is the group name that stands for all machines in a document.
 const Everybody = "*"
 
 const (
@@ -26,10 +26,10 @@ const (
 
 // Document has the rules that an overlord keeps for one group.
 type Document struct {
-	Overlord string   `json:"overlord"` // that keeps it; each counts its own serial numbers
+	Overlord string   `json:"overlord"` // the owner; each overlord has its own serial numbers
 	Group    string   `json:"group"`
 	Serial   uint64   `json:"serial"`   // grows with each change, even after the overlord was restored
-	Replaces uint64   `json:"replaces"` // the serial number before
+	Replaces uint64   `json:"replaces"` // the previous serial number
 	Rules    []Shared `json:"rules"`
 }
 
@@ -57,7 +57,7 @@ func (d Document) Compile() (Set, error) {
 	}
 	set, err := Compile(list)
 	if e, ok := errors.AsType[*config.Error](err); ok {
-		err = fmt.Errorf("%s: %w", e.Key, e.Err) // there is no line
+		err = fmt.Errorf("%s: %w", e.Key, e.Err) // a document has no line numbers
 	}
 	return set, err
 }
@@ -67,7 +67,7 @@ type Signed struct {
 	Body      []byte `json:"body"`      // JSON
 	Signature []byte `json:"signature"` // ECDSA, ASN.1
 	Cert      []byte `json:"cert"`      // DER
-	// Members tells a sub-overlord who is in the group above it, as a target. It is not signed.
+	// Members gives a sub-overlord the members of the parent's group, as a target. It is not signed.
 	Members string `json:"members,omitempty"`
 }
 
@@ -85,15 +85,15 @@ func Sign(d Document, key crypto.Signer, cert []byte) (s Signed, err error) {
 	return s, err
 }
 
-// Opened is a document whose signature holds.
+// Opened is a document with a verified signature.
 type Opened struct {
 	Document
 	Signed Signed
 	Signer pki.Verified
 }
 
-// Open verifies that an operator signed the document. Rules outlive the signer's certificate, so
-// its dates do not count; the caller asks about revocation.
+// Open verifies that an operator signed the document. Rules outlive the signer's certificate, so its dates
+// are ignored. The caller checks revocation.
 func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 	if len(s.Body) > maxDocument {
 		return o, fmt.Errorf("the rules have %d bytes; at most %d are allowed", len(s.Body), maxDocument)

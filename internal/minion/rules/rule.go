@@ -1,10 +1,9 @@
-// Package rules watches a machine by its own rules and those that operators signed, and makes an event
-// when what one finds has changed. Without rules nothing of it runs.
+// Package rules watches a machine by its own rules and by those that operators signed. It raises an event
+// when a rule's state changes. Without rules it runs nothing.
 //
-// A rule is a condition over the machine's figures (package where, module metric), or a
-// plugin (module check). Each has a state, which begins as ok; another one counts when it
-// has been found for as long as the rule says. Events wait in a Spool until every
-// overlord has them.
+// A rule is a condition over the machine's figures (package where, module metric), or a plugin (module
+// check). Its state starts as ok, and changes when another has lasted as long as the rule requires. Events
+// wait in a Spool until every overlord has them.
 package rules
 
 import (
@@ -25,7 +24,7 @@ import (
 	"dominion/module"
 )
 
-// Bounds, and what counts when a rule does not say.
+// Limits and defaults of rules.
 const (
 	MaxRules   = 64
 	whenEvery  = 30 * time.Second
@@ -34,9 +33,9 @@ const (
 	mostEvery  = 24 * time.Hour
 )
 
-// Rule is one rule as minion.yaml has it.
+// Rule is one rule of minion.yaml.
 type Rule struct {
-	// Name is what its events are called: letters, digits, dots, underscores and hyphens.
+	// Name is the name of its events: letters, digits, dots, underscores and hyphens.
 	Name config.Text `yaml:"name"`
 	// When is a condition in CEL over the figures of metric.read, such as
 	// disk["/"].percent > 90.
@@ -45,18 +44,18 @@ type Rule struct {
 	Level config.Text `yaml:"level"`
 	// Critical is a second condition: while it holds the event is critical, whatever When says.
 	Critical config.Text `yaml:"critical"`
-	// Check is a plugin and its arguments, in place of conditions; it says itself how bad
-	// things are. Without a shell: what has blanks or quotes in it is written as a list.
+	// Check is a plugin and its arguments, in place of conditions. The plugin reports the level. There is
+	// no shell, so write arguments with spaces or quotes as a list.
 	Check Command `yaml:"check"`
-	// For is how long something has to be so before there is an event. Zero: once is enough.
+	// For is how long a state must last before it raises an event. Zero: one check is enough.
 	For config.Duration `yaml:"for"`
-	// Every is the time between two looks, at least 1s. Zero: 30s, and 1m for a plugin.
+	// Every is the time between two checks, at least 1s. Zero: 30s, and 1m for a plugin.
 	Every config.Duration `yaml:"every"`
-	// Text is what the event says. Empty: the condition, or the plugin's own words.
+	// Text is the event's message. Empty: the condition, or the plugin's output.
 	Text string `yaml:"text"`
 }
 
-// Command is a program and its arguments: a list, or words with blanks between them.
+// Command is a program and its arguments: a list, or words separated by spaces.
 type Command struct {
 	Words []string
 	Line  int
@@ -75,7 +74,7 @@ func (c *Command) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// rule is one that was checked.
+// rule is a compiled Rule.
 type rule struct {
 	name           string
 	when, critical *where.Condition // nil: none
@@ -85,13 +84,13 @@ type rule struct {
 	text           string
 }
 
-// Set is a set of rules that were checked.
+// Set is a set of compiled rules.
 type Set struct{ rules []*rule }
 
-// Len says how many there are.
+// Len returns the number of rules.
 func (s Set) Len() int { return len(s.rules) }
 
-// Compile checks rules. What is wrong is a *config.Error that names line and key.
+// Compile checks rules. An error in a rule is a *config.Error that names line and key.
 func Compile(list []Rule) (Set, error) {
 	if len(list) == 0 {
 		return Set{}, nil
@@ -170,7 +169,7 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	return out, nil
 }
 
-// With returns the set and those rules of another whose names it lacks, at most MaxRules in all.
+// With returns s plus the rules of more whose names s lacks, at most MaxRules in all.
 func (s Set) With(more Set) Set {
 	all := slices.Clone(s.rules)
 	for _, r := range more.rules {

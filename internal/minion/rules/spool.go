@@ -13,12 +13,11 @@ import (
 	"dominion/internal/truncate"
 )
 
-// maxKept is how many events wait for overlords. What is beyond goes, the oldest first, but
-// the newest of a rule stays: so each overlord learns how things stand.
+// maxKept is the number of events that wait for overlords. Beyond it the oldest are dropped, but the
+// newest of each rule stays, so that every overlord learns the current state.
 const maxKept = 256
 
-// Spool keeps the events of this machine on its disk, for overlords to get. It is one
-// feed, which all of them read at their own pace.
+// Spool keeps this machine's events on disk. It is one feed, which each overlord reads at its own pace.
 type Spool struct {
 	save func([]byte) error
 	wake func()
@@ -28,15 +27,15 @@ type Spool struct {
 	book book
 }
 
-// book is what is on the disk.
+// book is the content of the file.
 type book struct {
 	Feed   string        `json:"feed"`
 	Next   int64         `json:"next"` // index of the next event
 	Events []event.Event `json:"events"`
 }
 
-// OpenSpool reads what save kept earlier; nil: nothing. save returns when it is durable;
-// wake is told of each event, and must not block. What cannot be read is dropped.
+// OpenSpool restores a spool from saved, which may be nil, and drops unreadable content. save must return
+// when its data is durable. wake is called for each event and must not block.
 func OpenSpool(saved []byte, save func([]byte) error, wake func(), log *slog.Logger) *Spool {
 	s := &Spool{save: save, wake: wake, log: log}
 	if len(saved) > 0 {
@@ -57,11 +56,11 @@ func OpenSpool(saved []byte, save func([]byte) error, wake func(), log *slog.Log
 	return s
 }
 
-// Raise keeps an event for the overlords. When the disk is full it is in memory alone.
+// Raise stores an event for the overlords. If the disk is full, the event stays only in memory.
 func (s *Spool) Raise(e event.Event) {
 	s.mu.Lock()
 	e.Index = s.book.Next
-	// Overlords have milliseconds, and tell events of one rule by their time.
+	// Overlords store milliseconds, and tell the events of a rule apart by their time.
 	e.Time, e.Since = e.Time.UTC().Truncate(time.Millisecond), e.Since.UTC().Truncate(time.Millisecond)
 	s.book.Next++
 	s.book.Events = trim(append(s.book.Events, e))
@@ -70,7 +69,7 @@ func (s *Spool) Raise(e event.Event) {
 	s.wake()
 }
 
-// keep writes the book; s.mu is held.
+// keep writes the book. The caller holds s.mu.
 func (s *Spool) keep() {
 	b, err := json.Marshal(s.book)
 	if err == nil {
@@ -81,7 +80,7 @@ func (s *Spool) keep() {
 	}
 }
 
-// trim drops the oldest events that are not how things stand.
+// trim drops the oldest superseded events until maxKept are left.
 func trim(events []event.Event) []event.Event {
 	for len(events) > maxKept {
 		later := make(map[string]bool, MaxRules)
@@ -97,7 +96,7 @@ func trim(events []event.Event) []event.Event {
 	return events
 }
 
-// level returns what counts for a rule.
+// level returns a rule's current level.
 func (s *Spool) level(rule string) event.Level {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,7 +108,7 @@ func (s *Spool) level(rule string) event.Level {
 	return event.OK
 }
 
-// retire ends the events of rules that are gone.
+// retire clears the events of rules that no longer exist.
 func (s *Spool) retire(rules map[string]bool) {
 	s.mu.Lock()
 	last := make(map[string]event.Level)
@@ -125,14 +124,14 @@ func (s *Spool) retire(rules map[string]bool) {
 	}
 }
 
-// Feed says what the feed is known by, and the index of its next event.
+// Feed returns the feed's id and the index of its next event.
 func (s *Spool) Feed() (id string, next int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.book.Feed, s.book.Next
 }
 
-// Read returns at most n events from an index on.
+// Read returns at most n events, starting at an index.
 func (s *Spool) Read(from int64, n int) ([]event.Event, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,8 +144,8 @@ func (s *Spool) Read(from int64, n int) ([]event.Event, error) {
 	return out, nil
 }
 
-// Renew begins another feed with the same events: an overlord has more of this one than
-// there is, since the machine's state was put back.
+// Renew starts a new feed with the same events. It is needed when the machine's state was restored from a
+// backup, so that an overlord's position is beyond the feed's end.
 func (s *Spool) Renew() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +160,7 @@ func (s *Spool) Renew() error {
 	return nil
 }
 
-// OwnPrefix begins the names of events that the agent raises without a rule.
+// OwnPrefix is the prefix of the events that the agent raises without a rule.
 const OwnPrefix = "dominion."
 
 // Report raises an event if its level has changed.

@@ -6,30 +6,29 @@ import (
 	"dominion/internal/event"
 )
 
-// A rule whose state changes again and again says so maxChanges times an hour; after that
-// a state counts only when it has lasted for calm.
+// A flapping rule reports maxChanges changes an hour. After that a new state must last for calm.
 const (
 	maxChanges = 6
 	flapTime   = time.Hour
 	calm       = 10 * time.Minute
 )
 
-// state is what a rule has found. It belongs to one goroutine.
+// state tracks the findings of one rule. It belongs to one goroutine.
 type state struct {
-	level   event.Level // that counts
-	next    event.Level // that was found last
-	since   time.Time   // since when next, or another trouble, was found; zero: it is level
+	level   event.Level // the current level
+	next    event.Level // the last finding
+	since   time.Time   // start of the pending change; zero: none
 	changes []time.Time // of the last hour
 }
 
-// see takes what was found now, and says whether there is an event, and since when it is
-// so. hold is how long something has to be so.
+// see records a finding. It reports whether the level has changed, and since when the new state has
+// lasted. hold is how long a state must last.
 func (s *state) see(found event.Level, now time.Time, hold time.Duration) (since time.Time, changed bool) {
 	if found == s.level {
 		s.next, s.since = found, time.Time{}
 		return time.Time{}, false
 	}
-	// Of trouble that grows or shrinks while it is waited for, the beginning counts.
+	// If a problem changes its severity while it is pending, its first start counts.
 	if s.since.IsZero() || found != s.next && (found == event.OK || s.next == event.OK || s.level != event.OK) {
 		s.since = now
 	}

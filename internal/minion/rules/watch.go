@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	firstLook  = 5 * time.Second // within it each rule looks for the first time
-	checkTime  = time.Minute     // of a plugin
+	firstLook  = 5 * time.Second // each rule is first checked within this time
+	checkTime  = time.Minute     // timeout of a plugin
 	checkWidth = 4               // plugins at a time
 )
 
@@ -56,7 +56,7 @@ func (w *Watcher) watch(ctx context.Context, r *rule, slots chan struct{}) {
 		m.Begin()
 		look = func(ctx context.Context) (finding, error) { return r.judge(ctx, m) }
 	}
-	// Not all at once, here and in the whole fleet; rates need some time anyway.
+	// Spread the first checks, here and across the fleet. Rates need some time anyway.
 	first := min(firstLook, r.every)
 	next := time.NewTimer(first/2 + rand.N(first/2))
 	defer next.Stop()
@@ -78,7 +78,7 @@ func (w *Watcher) watch(ctx context.Context, r *rule, slots chan struct{}) {
 	}
 }
 
-// finding is what a rule sees at one moment.
+// finding is the result of one check of a rule.
 type finding struct {
 	level       event.Level
 	text, value string
@@ -93,12 +93,12 @@ func (r *rule) needs() []string {
 		out = append(out, r.critical.Names()...)
 	}
 	if len(out) == 0 {
-		out = []string{"uptime"} // a condition without figures: none would mean all
+		out = []string{"uptime"} // the condition uses no figures, but an empty list would read all
 	}
 	return out
 }
 
-// judge holds the conditions against the figures of now.
+// judge evaluates the conditions on the current figures.
 func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 	sample, err := m.Read(ctx)
 	if err != nil {
@@ -148,7 +148,7 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 	return out, nil
 }
 
-// run asks the plugin.
+// run runs the rule's plugin.
 func (w *Watcher) run(ctx context.Context, r *rule, slots chan struct{}) (finding, error) {
 	select {
 	case slots <- struct{}{}:
