@@ -1,9 +1,8 @@
-// Dominion runs a fleet of Linux machines: the overlord, the agent on each
-// machine, and the commands of operators are all this one program. Names of
-// older programs, by which it may be called, are in names.go.
+// Dominion runs a fleet of Linux machines. This one program is the overlord, the agent on each machine and
+// the operators' commands. It also answers to the older names listed in names.go.
 //
-// Exit codes: 0 done, 1 failed, 2 usage, 3 incomplete (some or all machines
-// failed or did not answer), 4 no machine matched, 130 interrupted.
+// Exit statuses: 0 done, 1 failed, 2 usage, 3 incomplete (some or all machines failed or did not answer),
+// 4 no machine matched, 130 interrupted.
 package main
 
 import (

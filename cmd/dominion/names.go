@@ -10,7 +10,7 @@ import (
 	"dominion/internal/cli/perceus"
 )
 
-// program returns the table of the commands, and of the names by which the program may be called.
+// program returns the program's commands and the other names that it answers to.
 func program() *cli.Program {
 	return &cli.Program{
 		Version: cli.BuildVersion(version),

@@ -1,6 +1,5 @@
-// Provisiond asks an overlord for the script of this node in a state, and runs
-// it: the small program for an initramfs. Called as getfile it fetches files for
-// such a script. "dominion provisiond" is the same.
+// Provisiond asks an overlord for this node's script for a state, and runs it. It is a small build of
+// "dominion provisiond" for an initramfs. Called as getfile, it fetches files for such a script.
 package main
 
 import (

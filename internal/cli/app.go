@@ -16,13 +16,12 @@ import (
 	"dominion/client"
 )
 
-// App is one run of the program: where it reads and writes, and the flags that
-// every command takes.
+// App is one run of the program: its standard streams, and the flags that every command takes.
 type App struct {
 	Program *Program
-	name    string // by which it was called; empty: dominion
+	name    string // the name it was called by; empty means dominion
 	Stdin   *os.File
-	Stdout  *bufio.Writer // flushed at the end, and by whoever wants to be seen
+	Stdout  *bufio.Writer // flushed at exit; flush it to show output earlier
 	Stderr  io.Writer
 	Getenv  func(string) string
 
@@ -30,15 +29,15 @@ type App struct {
 	OutTerm bool       // standard output is a terminal
 	ErrTerm bool       // standard error is a terminal
 	width   func() int // columns of the terminal
-	height  func() int // its lines
+	height  func() int // lines of the terminal
 
-	Reconnect time.Duration // how long a job's broken connection is tried again; zero: as the client does
+	Reconnect time.Duration // how long to retry a job's broken connection; zero means the client's default
 
 	state    string
 	Overlord string
 	Context  string
 	Output   string
-	csv      bool // output is json, and its document is written as CSV
+	csv      bool // Output is json, and the document is written as CSV
 }
 
 // NewApp returns one run of a program, with its standard streams and its environment.
@@ -63,7 +62,7 @@ func NewApp(p *Program, in, out, errs *os.File, getenv func(string) string) *App
 	}
 }
 
-// main runs one command line and gives the exit code.
+// main runs one command line and returns the exit status.
 func (a *App) main(ctx context.Context, args []string) int {
 	root := a.Root() //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
 	if n := a.Program.named(a.name); n.Root != nil {
@@ -86,8 +85,8 @@ func (a *App) main(ctx context.Context, args []string) int {
 	return code
 }
 
-// Action makes a command's function: it ends with Ctrl-C or SIGTERM, and what it
-// reports is told apart from wrong words.
+// Action wraps f as a command's RunE. Ctrl-C and SIGTERM cancel its context, and its errors are marked
+// with [Ran] to tell them from usage errors.
 func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := a.checkOutput(); err != nil {
@@ -106,7 +105,7 @@ func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []stri
 	}
 }
 
-// RawAction is do for commands that handle signals themselves.
+// RawAction is Action for commands that handle signals themselves.
 func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		if err := a.checkOutput(); err != nil {
@@ -119,7 +118,7 @@ func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []s
 	}
 }
 
-// Endpoint says where the overlord is, from flags first, then the environment.
+// Endpoint returns the location of the overlord. Flags override the environment.
 func (a *App) Endpoint() client.Endpoint {
 	e := client.Endpoint{State: a.state, Overlord: a.Overlord, Context: a.Context}
 	if e == (client.Endpoint{}) {
@@ -143,8 +142,8 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 	return conn, nil
 }
 
-// Note tells the user something beside the answer, on standard error.
+// Note prints an escaped message on standard error.
 func (a *App) Note(format string, args ...any) {
-	_ = a.Stdout.Flush() // keeps the order on a terminal; an error comes again at the end
+	_ = a.Stdout.Flush() // keeps the order on a terminal; the last flush reports any error
 	fmt.Fprintln(a.Stderr, EscapeText(fmt.Sprintf(format, args...)))
 }

@@ -60,7 +60,7 @@ whose content is not kept any more are one line together.
 		if err != nil {
 			return err
 		}
-		defer conn.Close() // nothing is asked of it any more
+		defer conn.Close()
 		if req.Search != nil {
 			if err := conn.Needs(ctx, "a search"); err != nil {
 				return err
@@ -83,8 +83,7 @@ whose content is not kept any more are one line together.
 	return cmd
 }
 
-// auditList streams records: they may be many, so nothing is kept but what one
-// JSON document needs.
+// auditList prints records as they arrive, since there may be many. Only -o json buffers them.
 func (a *App) auditList(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest) error {
 	stream, err := conn.Audit.List(ctx, connect.NewRequest(req))
 	if err != nil {
@@ -172,7 +171,7 @@ func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.Audit
 	return nil
 }
 
-// whyRemoved says when and why the content of a record went.
+// whyRemoved describes when and why the content of a record was removed.
 func whyRemoved(ctx context.Context, conn *client.Conn, index uint64) (string, error) {
 	d, err := removal(ctx, conn, index)
 	if err != nil || d == nil {
@@ -181,9 +180,9 @@ func whyRemoved(ctx context.Context, conn *client.Conn, index uint64) (string, e
 	return fmt.Sprintf("the content was removed at %s, the hash is kept; record %d: %s", d.Time.Format(time.RFC3339), d.Index, d.Detail), nil
 }
 
-// removal finds the record which says that the content of another went; nil: there is none.
+// removal finds the record that logs the removal of another record's content, or returns nil.
 func removal(ctx context.Context, conn *client.Conn, index uint64) (*recordDoc, error) {
-	ctx, cancel := context.WithCancel(ctx) // ends the stream with us
+	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 	stream, err := conn.Audit.List(ctx, connect.NewRequest(&apipb.AuditListRequest{From: index + 1, Action: audit.ActionPrunedRecords}))
 	if err != nil {

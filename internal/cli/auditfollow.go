@@ -19,7 +19,7 @@ import (
 type auditFollower struct {
 	follower
 	req    *apipb.AuditListRequest
-	cursor *os.File // nil: there is none
+	cursor *os.File // nil without --cursor
 }
 
 func (a *App) auditFollow(ctx context.Context, req *apipb.AuditListRequest, cursor string) (err error) {
@@ -44,7 +44,7 @@ func (a *App) auditFollow(ctx context.Context, req *apipb.AuditListRequest, curs
 	return f.follow(ctx, f.read)
 }
 
-// cursorSize is fixed, so that one write replaces all of the file.
+// cursorSize is fixed, so that one write replaces the whole file.
 const cursorSize = 21
 
 func (f *auditFollower) read(ctx context.Context) error {
@@ -52,7 +52,7 @@ func (f *auditFollower) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	if err := conn.Needs(ctx, "--follow"); err != nil {
 		return err
 	}

@@ -103,7 +103,7 @@ func (a *App) callCmd() *cobra.Command {
 	return cmd
 }
 
-// bodyOf says how a method's results are shown in text.
+// bodyOf returns the function that renders a method's results as text.
 func bodyOf(method string) func([]byte) []string {
 	if strings.HasPrefix(method, "command.") {
 		return runLines
@@ -111,13 +111,13 @@ func bodyOf(method string) func([]byte) []string {
 	return resultLines
 }
 
-// of makes the view one of a method's results.
+// of sets the view up for the results of a method.
 func (v *JobView) of(method string) {
 	v.method, v.body, v.tabular = method, bodyOf(method), !strings.HasPrefix(method, "command.")
 }
 
-// order makes and sends the order; its arguments are made once the method's
-// schema is known. It gives no job when nothing was to be sent.
+// order builds and sends the order. It calls arguments once the method's schema is known. The job is nil
+// if there was nothing to send.
 func (v *JobView) order(ctx context.Context, opt client.Options, arguments func(module.Schema) ([]byte, error)) (*client.Job, error) {
 	if v.conn == nil {
 		conn, err := v.App.Dial(ctx)
@@ -168,7 +168,7 @@ func (v *JobView) order(ctx context.Context, opt client.Options, arguments func(
 	return job, v.unmatched(err)
 }
 
-// readArgs reads --args.
+// readArgs reads the value of --args: JSON, @FILE, or - for standard input.
 func (a *App) readArgs(s string) ([]byte, error) {
 	b := []byte(s)
 	if file, named := strings.CutPrefix(s, "@"); named || s == "-" {

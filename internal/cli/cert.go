@@ -13,7 +13,7 @@ import (
 	"dominion/client"
 )
 
-// pendingDoc is one request for a certificate in json.
+// pendingDoc is the JSON form of a certificate request.
 type pendingDoc struct {
 	Name        string     `json:"name"`
 	Role        string     `json:"role"`
@@ -25,7 +25,6 @@ type pendingDoc struct {
 	Rejected    bool       `json:"rejected"`
 }
 
-// certDoc is one certificate in json.
 type certDoc struct {
 	Name        string     `json:"name"`
 	Role        string     `json:"role"`

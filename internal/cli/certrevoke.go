@@ -19,12 +19,12 @@ import (
 // takeoverWait is how long cert revoke waits for a standby to take over.
 const takeoverWait = time.Minute
 
-// revocationDoc is what a revocation ends, in json.
+// revocationDoc is the JSON list of everything that a revocation ends.
 type revocationDoc struct {
 	DryRun       bool     `json:"dry_run"`
 	Revoked      []string `json:"revoked"`  // serial numbers
 	List         uint64   `json:"list"`     // 0: there is no new list
-	Unlisted     bool     `json:"unlisted"` // only this overlord refuses the certificates yet
+	Unlisted     bool     `json:"unlisted"` // so far only this overlord refuses the certificates
 	Tokens       []string `json:"tokens"`   // ids
 	Requests     []string `json:"requests"` // fingerprints
 	Nodes        string   `json:"nodes"`    // folded
@@ -33,7 +33,7 @@ type revocationDoc struct {
 	Machines     string   `json:"machines"`      // folded; below a sub-overlord
 	OtherSerials []string `json:"other_serials"` // stay valid
 	SharedTokens []string `json:"shared_tokens"` // stay valid for other names
-	Groups       []string `json:"groups"`        // that lose the machine
+	Groups       []string `json:"groups"`        // groups that lose the machine
 	Rules        []string `json:"rules"`         // groups whose rules end
 }
 

@@ -18,7 +18,7 @@ import (
 	"dominion/module"
 )
 
-// pluginUnknown is the exit status by which a plugin says that it could not check.
+// pluginUnknown is the exit status of a Nagios plugin that could not do its check.
 const pluginUnknown = 3
 
 func (a *App) checkCmd() *cobra.Command {
@@ -77,7 +77,7 @@ func (a *App) runPlugin(ctx context.Context, opt client.Options, way Way, words 
 	if err != nil {
 		return answer, err
 	}
-	a.Reconnect = -1 // the monitoring server asks again
+	a.Reconnect = -1 // the monitoring server retries
 	v := &JobView{App: a, Name: "dominion check", target: machine, method: "check.run", way: way, Bar: a.Bar()}
 	defer v.hangUp()
 	job, err := v.order(ctx, opt, func(module.Schema) ([]byte, error) {
@@ -86,7 +86,7 @@ func (a *App) runPlugin(ctx context.Context, opt client.Options, way Way, words 
 	if err != nil {
 		return answer, err
 	}
-	defer job.Close() // its events tell all
+	defer job.Close()
 	results, err := job.ByMachine()
 	if err != nil {
 		return answer, err

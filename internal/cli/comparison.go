@@ -16,30 +16,29 @@ import (
 	"dominion/target"
 )
 
-// comparison joins the minions' records with the overlord's, by job and machine. What the
-// logs say waits in a spool until both were read; then some of the jobs at a time are
-// looked at.
+// comparison joins the minions' records with the overlord's, by job and machine. It spools the records
+// until all logs have been read, then compares a few jobs at a time.
 type comparison struct {
-	overlord string // whose records of the minions are compared
-	settled  int64  // orders below this index were over before the minions were asked
+	overlord string // only the minions' records about this overlord are compared
+	settled  int64  // orders below this index had finished before the minions were asked
 	spool    *spool
-	err      error // why the spool cannot be used any more
+	err      error // set once the spool is unusable
 	logs     []*minionLog
 	minions  map[string]*minionLog
-	emptied  int64 // time in Unix milliseconds until which the overlord's log has only hashes; 0: it has all
+	emptied  int64 // the overlord's log has only hashes up to this time, in Unix milliseconds; 0: none
 
-	// Of the jobs that are looked at now.
+	// The jobs being compared.
 	ran    map[call.JobID]map[string]*told
 	orders map[call.JobID]*ordered
 
 	compared    int
-	older       int // not compared: their orders may be among those
+	older       int // records not compared because their orders may have been pruned
 	found       []difference
 	more        int
-	differences []string // in the order of the logs, once both are compared
+	differences []string // in log order; set by end
 }
 
-// overlordLog stands in place of a machine's number; what is found at the end comes behind.
+// These stand in for a machine's number, so that differences sort by machines, overlord, then the rest.
 const (
 	overlordLog = 1 << 30
 	atTheEnd    = overlordLog + 1
@@ -56,13 +55,13 @@ type difference struct {
 	text  string
 }
 
-// told is what a minion signed about a job that it ran.
+// told is a minion's signed record of a job that it ran.
 type told struct {
 	rec     *audit.MinionRecord
-	matched bool // by the overlord's log
+	matched bool // the overlord's log has the order
 }
 
-// ordered is what the comparison needs of an order.
+// ordered holds the fields of an order that the comparison needs.
 type ordered struct {
 	index  int64
 	method string
@@ -70,18 +69,18 @@ type ordered struct {
 	at     int64 // Unix milliseconds
 }
 
-// hashPage is where the hashes of some neighbours in a machine's log are in the spool.
+// hashPage locates the hashes of one page of a machine's log in the spool.
 type hashPage struct {
 	from, at int64
 }
 
-// newComparison makes one that has to be closed.
+// newComparison returns a comparison. The caller closes it.
 func newComparison(overlord string, settled int64) (*comparison, error) {
 	s, err := newSpool()
 	return &comparison{overlord: overlord, settled: settled, spool: s, minions: make(map[string]*minionLog)}, err
 }
 
-func (c *comparison) close() { _ = c.spool.close() } // nothing is kept
+func (c *comparison) close() { _ = c.spool.close() } // the spool is temporary
 
 func (c *comparison) differ(at logPlace, format string, args ...any) {
 	if c.found = append(c.found, difference{at, fmt.Sprintf(format, args...)}); len(c.found) >= 2*maxDifferences {
@@ -89,7 +88,7 @@ func (c *comparison) differ(at logPlace, format string, args ...any) {
 	}
 }
 
-// first keeps the differences that come first in the logs, and counts the others.
+// first keeps the first maxDifferences differences in log order, and counts the rest.
 func (c *comparison) first() {
 	slices.SortStableFunc(c.found, func(a, b difference) int {
 		return cmp.Or(cmp.Compare(a.place.log, b.place.log), cmp.Compare(a.place.index, b.place.index))
@@ -101,7 +100,7 @@ func (c *comparison) first() {
 	}
 }
 
-// didRun says that a method was started: a refusal needs no order.
+// didRun reports whether the method was started. A refusal needs no matching order.
 func didRun(code call.Code) bool {
 	switch code {
 	case call.OK, call.Failed, call.Timeout, call.Cancelled, call.Unknown:
@@ -110,18 +109,18 @@ func didRun(code call.Code) bool {
 	return false
 }
 
-// lost says that the machine went down while the method ran: it does not know
-// the end, and its journal held neither operator nor arguments.
+// lost reports whether the machine went down while the method ran. Such a record has no outcome, and the
+// machine's journal held neither operator nor arguments.
 func lost(r *audit.MinionRecord) bool { return call.Code(r.GetCode()) == call.Unknown }
 
-// keep puts a record aside until all that there is of its job can be looked at.
+// keep spools a record until all records of its job can be compared.
 func (c *comparison) keep(r spooled) {
 	if c.err == nil {
 		c.err = c.spool.add(r)
 	}
 }
 
-// page takes a page of a machine's log.
+// page spools a page of a machine's log.
 func (c *comparison) page(l *minionLog, from int64, leaves [][]byte, records []*audit.MinionRecord) {
 	hashes := make([]byte, 0, len(leaves)*len(audit.Hash{}))
 	for i, r := range records {
@@ -140,7 +139,7 @@ func (c *comparison) page(l *minionLog, from int64, leaves [][]byte, records []*
 	}
 }
 
-// minion takes the log of one machine, whose pages have come.
+// minion adds a machine's log after all its pages have been read.
 func (c *comparison) minion(l *minionLog) {
 	if l.problem != "" {
 		c.differ(logPlace{l.number, -1}, "%s: %s", l.name, l.problem)
@@ -149,7 +148,7 @@ func (c *comparison) minion(l *minionLog) {
 	c.minions[l.name] = l
 }
 
-// ranHere looks at what a machine signed of a job.
+// ranHere notes a machine's signed record of a job.
 func (c *comparison) ranHere(s spooled) error {
 	r, err := audit.DecodeMinion(s.leaf)
 	if err != nil || s.log < 0 || s.log >= len(c.logs) {
@@ -160,7 +159,7 @@ func (c *comparison) ranHere(s spooled) error {
 		c.ran[s.job] = make(map[string]*told)
 	}
 	if before := c.ran[s.job][name]; before != nil {
-		if !lost(before.rec) && !lost(r) { // a crash may double the record of a loss
+		if !lost(before.rec) && !lost(r) { // a crash may record a loss twice
 			c.differ(logPlace{s.log, s.index}, "%s ran job %s twice", name, s.job)
 		}
 		return nil
@@ -170,12 +169,12 @@ func (c *comparison) ranHere(s spooled) error {
 	return nil
 }
 
-// record takes one record of the overlord's log, once those of the machines have come.
+// record adds one record of the overlord's log. The machines' logs must have been added first.
 func (c *comparison) record(index int64, r *audit.Record) {
 	at := logPlace{overlordLog, index}
 	c.emptied = max(c.emptied, r.GetPruned().GetUntilMs())
 	var job call.JobID
-	var part *audit.Record // what has to be looked at with the rest of the job
+	var part *audit.Record // the fields to compare with the rest of the job
 	switch p := r.GetResults(); {
 	case r.GetOrder() != nil:
 		o, err := call.ParseOrder(r.GetOrder().GetOrder())
@@ -204,7 +203,7 @@ func (c *comparison) record(index int64, r *audit.Record) {
 	c.keep(spooled{job, overlordLog, index, leaf})
 }
 
-// recorded looks at what the overlord's log has of a job.
+// recorded compares an order or a result in the overlord's log with the machines' records.
 func (c *comparison) recorded(s spooled) error {
 	r, err := audit.Decode(s.leaf)
 	if err != nil {
@@ -233,8 +232,8 @@ func (c *comparison) recorded(s spooled) error {
 	return err
 }
 
-// face compares what the overlord has of a call on a machine's Func face with the
-// machine's own log, as far as that is still the same and has the record.
+// face compares the overlord's record of a call on a machine's Func face with the machine's own record. It
+// does nothing if the machine's log has been replaced or lacks that index.
 func (c *comparison) face(index int64, r *audit.Record) {
 	if c.err != nil {
 		return
@@ -252,7 +251,7 @@ func (c *comparison) face(index int64, r *audit.Record) {
 	}
 }
 
-// hashOf returns the hash of a record of a machine's log that was read.
+// hashOf returns the spooled hash of a record in a machine's log.
 func (c *comparison) hashOf(l *minionLog, index int64) (h audit.Hash, err error) {
 	i, there := slices.BinarySearchFunc(l.hashes, index, func(p hashPage, index int64) int { return cmp.Compare(p.from, index) })
 	if !there {
@@ -265,9 +264,8 @@ func (c *comparison) hashOf(l *minionLog, index int64) (h audit.Hash, err error)
 	return h, err
 }
 
-// result compares one machine's result as the overlord recorded it. Only what
-// the machine must have said itself is compared: that an answer got lost, or
-// that a call was given up, the overlord decides alone.
+// result compares the overlord's record of a result with the machine's own. Only outcomes that the machine
+// reports are compared: the overlord alone decides that an answer is lost or a call given up.
 func (c *comparison) result(at logPlace, job call.JobID, name string, code call.Code, output string) {
 	l := c.minions[name]
 	if l == nil || l.problem != "" {
@@ -291,7 +289,7 @@ func (c *comparison) result(at logPlace, job call.JobID, name string, code call.
 	}
 }
 
-// digestOf returns a digest as text; that of nothing, and none, are the same.
+// digestOf returns a digest in hex. The digest of empty output counts as no digest.
 func digestOf(b []byte) string {
 	nothing := sha256.Sum256(nil)
 	if string(b) == string(nothing[:]) {
@@ -300,14 +298,14 @@ func digestOf(b []byte) string {
 	return hex.EncodeToString(b)
 }
 
-// forgotten reports whether the order of a job may be older than what the overlord's log
-// keeps. The machine's own clock counts as well: an id can be made up.
+// forgotten reports whether a job's order may have been pruned from the overlord's log. It checks the
+// machine's own timestamp too, because a job id can be forged.
 func (c *comparison) forgotten(job call.JobID, r *audit.MinionRecord) bool {
 	until := time.UnixMilli(c.emptied).Add(call.Tolerance)
 	return c.emptied > 0 && job.Time().Before(until) && time.UnixMilli(r.GetTimeMs()).Before(until.Add(call.MaxLife))
 }
 
-// end compares what the logs say, when all has come.
+// end compares the spooled records once all logs have been added.
 func (c *comparison) end() error {
 	c.begin()
 	err := c.err
@@ -329,12 +327,12 @@ func (c *comparison) end() error {
 	return err
 }
 
-// begin forgets the jobs that were looked at.
+// begin resets the state for the next group of jobs.
 func (c *comparison) begin() {
 	c.ran, c.orders = make(map[call.JobID]map[string]*told), make(map[call.JobID]*ordered)
 }
 
-// unordered names what minions ran and the overlord's log does not know.
+// unordered reports the jobs that minions ran but that have no order in the overlord's log.
 func (c *comparison) unordered() {
 	for job, machines := range c.ran {
 		for name, t := range machines {

@@ -12,10 +12,10 @@ import (
 	"dominion/client"
 )
 
-// CompletionWait is how long the overlord may take while somebody presses Tab.
+// CompletionWait is the timeout for asking the overlord during shell completion.
 const CompletionWait = 2 * time.Second
 
-// complete registers what the flags of every command complete to.
+// complete registers the completions of the global flags.
 func (a *App) complete(root *cobra.Command) {
 	completeOutput(root)
 	for flag, f := range map[string]cobra.CompletionFunc{
@@ -32,21 +32,19 @@ func (a *App) complete(root *cobra.Command) {
 		},
 	} {
 		if err := root.RegisterFlagCompletionFunc(flag, f); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 }
 
-// completeOutput registers what --output completes to.
 func completeOutput(cmd *cobra.Command) {
 	f := cobra.FixedCompletions([]string{OutText, outJSON, outJSONL, outCSV}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("output", f); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }
 
-// Ask runs f with a connection while somebody waits for a completion. What
-// goes wrong completes to nothing.
+// Ask connects to the overlord and returns the completions that f finds. An error gives none.
 func (a *App) Ask(cmd *cobra.Command, f func(ctx context.Context, conn *client.Conn) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), CompletionWait)
 	defer cancel()
@@ -54,7 +52,7 @@ func (a *App) Ask(cmd *cobra.Command, f func(ctx context.Context, conn *client.C
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	words, err := f(ctx, conn)
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveError
@@ -62,8 +60,8 @@ func (a *App) Ask(cmd *cobra.Command, f func(ctx context.Context, conn *client.C
 	return completions(words), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-// completions escapes what the overlord says: a shell shows it. A tab stands
-// before what explains a word.
+// completions escapes the overlord's words, since the shell prints them. Tabs stay: they separate a word
+// from its description.
 func completions(words []string) []string {
 	for i, w := range words {
 		words[i] = string(appendEscaped(nil, []byte(w), "\t"))
@@ -108,13 +106,13 @@ func (a *App) completeModule(cmd *cobra.Command, words []string, _ string) ([]st
 	})
 }
 
-// CompleteFlag registers what a flag completes to: what f gets of the overlord.
+// CompleteFlag makes a flag complete to the words that f gets from the overlord.
 func (a *App) CompleteFlag(cmd *cobra.Command, flag string, f func(context.Context, *client.Conn) ([]string, error)) {
 	err := cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return a.Ask(cmd, f)
 	})
 	if err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }
 
@@ -133,7 +131,6 @@ func operatorNames(ctx context.Context, conn *client.Conn) ([]string, error) {
 
 const completedJobs = 50 // the newest
 
-// completeJob completes a job's id.
 func (a *App) completeJob(cmd *cobra.Command, words []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(words) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp

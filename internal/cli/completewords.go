@@ -13,8 +13,8 @@ import (
 	"dominion/module"
 )
 
-// CompleteTarget completes the last term of a target: names, groups, sources of groups,
-// members of a group behind its colon.
+// CompleteTarget completes the last term of a target: a name, a group, a source's group, or a member after
+// "@group:".
 func (a *App) CompleteTarget(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(words) > 0 {
 		return nil, cobra.ShellCompDirectiveDefault
@@ -38,7 +38,7 @@ func (a *App) CompleteTarget(cmd *cobra.Command, words []string, word string) ([
 	})
 }
 
-// withPrefix returns those of some words that begin with what is typed, after head.
+// withPrefix returns the words that begin with typed, in any case, each with head put in front.
 func withPrefix(words []string, head, typed string) []string {
 	var out []string
 	typed = strings.ToLower(typed)
@@ -66,7 +66,7 @@ func membersOf(ctx context.Context, conn *client.Conn, group string) ([]string, 
 	return out, nil
 }
 
-// sourceGroups returns the groups of programs, as far as they answer while somebody waits.
+// sourceGroups returns the groups of external sources, or none if the answer is too slow.
 func sourceGroups(ctx context.Context, conn *client.Conn) []string {
 	ctx, cancel := context.WithTimeout(ctx, CompletionWait/2)
 	defer cancel()
@@ -83,8 +83,7 @@ func sourceGroups(ctx context.Context, conn *client.Conn) []string {
 	return out
 }
 
-// completeTargetFlags registers what the flags of commands that take a target
-// complete to, in all commands below cmd.
+// completeTargetFlags registers completions for the target flags of cmd and all its subcommands.
 func (a *App) completeTargetFlags(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		a.completeTargetFlags(c)
@@ -100,13 +99,13 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 		"sample": cobra.FixedCompletions([]string{"1", "5", "1%", "10%"}, cobra.ShellCompDirectiveNoFileComp),
 	} {
 		if cmd.LocalNonPersistentFlags().Lookup(flag) == nil || cmd.LocalNonPersistentFlags().Lookup("where") == nil {
-			continue // another command's flag of that name
+			continue // an unrelated flag of the same name
 		}
 		if _, have := cmd.GetFlagCompletionFunc(flag); have {
 			continue
 		}
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 }
@@ -117,13 +116,13 @@ func completeWhere(_ *cobra.Command, _ []string, word string) ([]string, cobra.S
 	return withPrefix(append(factPaths(), "groups", "name"), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-// completeFields completes the last of some fields, separated by commas.
+// completeFields completes the last field of a comma-separated list.
 func completeFields(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := word[:strings.LastIndexByte(word, ',')+1]
 	return withPrefix(append(minionFields(), factPaths()...), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-// completeSort completes a field, behind a "-" or not.
+// completeSort completes a field, with or without a leading "-".
 func completeSort(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	typed, down := strings.CutPrefix(word, "-")
 	head := ""
@@ -160,8 +159,8 @@ func (a *App) completeRerun(cmd *cobra.Command, words []string, word string) ([]
 	})
 }
 
-// arguments completes a word of the arguments of a method: "name=" of each field that
-// was not given, its values once the name is there, and those of the field whose turn it is.
+// arguments completes one argument of a method. After "name=" it offers that field's values. Otherwise it
+// offers "name=" for each open field, and the values of the next positional field.
 func arguments(ctx context.Context, conn *client.Conn, method string, given []string, word string) ([]string, error) {
 	s, err := conn.Schema(ctx, method)
 	if err != nil {
@@ -173,7 +172,7 @@ func arguments(ctx context.Context, conn *client.Conn, method string, given []st
 		}
 	}
 	var out []string
-	next := true // no field came yet whose turn it is
+	next := true // the next positional field is still to be found
 	for _, f := range left(s, given) {
 		if next && f.Type != "map[string]string" {
 			next = false
@@ -186,7 +185,7 @@ func arguments(ctx context.Context, conn *client.Conn, method string, given []st
 	return out, nil
 }
 
-// left returns the fields that some words of arguments leave open, in their order.
+// left returns the fields that the given arguments leave open, in schema order.
 func left(s module.Schema, given []string) []module.Field {
 	named := make(map[string]bool)
 	positional := 0
@@ -215,7 +214,7 @@ func left(s module.Schema, given []string) []module.Field {
 	return out
 }
 
-// valuesOf returns the values of a field that has few.
+// valuesOf returns the values of a bool or enum field.
 func valuesOf(f module.Field) []string {
 	if f.Type == "bool" {
 		return []string{"false", "true"}

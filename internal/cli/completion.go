@@ -7,10 +7,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// The scripts ask the program for completions of the words before the cursor, as they are
-// once quotes are taken off. Cobra's own give the program an open quote, with which it
-// finds nothing, and targets are mostly quoted; that for bash breaks words at "@", too,
-// and needs the package bash-completion.
+// These scripts unquote the words before the cursor, then ask the program for completions. Cobra's own
+// scripts pass an open quote on, which matches nothing, and most targets are quoted. Its bash script also
+// breaks words at "@" and needs the package bash-completion.
 var (
 	//go:embed completion.bash
 	bashScript string
@@ -20,7 +19,6 @@ var (
 	fishScript string
 )
 
-// completionCmd prints the scripts with which shells complete words.
 func (a *App) completionCmd() *cobra.Command {
 	script := func(shell, example, text string) *cobra.Command {
 		return &cobra.Command{

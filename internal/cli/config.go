@@ -59,7 +59,6 @@ become root on the host of an overlord.`,
 	return cmd
 }
 
-// checkConfig checks one file.
 func (a *App) checkConfig(kind, file string) error {
 	if kind == "" {
 		base := filepath.Base(file)

@@ -91,7 +91,7 @@ func (a *App) copyCmd() *cobra.Command {
 	return cmd
 }
 
-// targetPath divides TARGET:PATH, whose PATH is absolute.
+// targetPath splits TARGET:PATH. PATH must be absolute.
 func targetPath(s string) (where, to string, err error) {
 	i := strings.Index(s, ":/")
 	if i <= 0 {
@@ -100,7 +100,7 @@ func targetPath(s string) (where, to string, err error) {
 	return s[:i], s[i+1:], nil
 }
 
-// copying is one copy at work.
+// copying is the state of one copy command.
 type copying struct {
 	v     *JobView
 	from  string
@@ -108,13 +108,13 @@ type copying struct {
 	owner bool
 
 	sent   *client.Sent
-	unread int // files here that were left out after an error
+	unread int // local files left out after an error
 	began  time.Time
 	count  int              // machines
 	have   map[string]int64 // bytes, by machine
 }
 
-// setDestination takes TARGET:PATH.
+// setDestination parses TARGET:PATH.
 func (c *copying) setDestination(word string) error {
 	where, to, err := targetPath(word)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *copying) arguments(s module.Schema) ([]byte, error) {
 	return b, overlordKnows(s, b)
 }
 
-// order sends the files, and then orders them to be copied.
+// order uploads the files to the overlord, then orders the copy.
 func (c *copying) order(ctx context.Context, opt client.Options) (*client.Job, error) {
 	v := c.v
 	conn, err := v.App.Dial(ctx)
@@ -155,7 +155,7 @@ func (c *copying) order(ctx context.Context, opt client.Options) (*client.Job, e
 	if err != nil {
 		return nil, err
 	}
-	r, err := target.Resolve(ctx) // before many bytes are sent for nobody
+	r, err := target.Resolve(ctx) // fail before the upload if no machine matches
 	if err != nil {
 		return nil, v.unmatched(err)
 	}
@@ -187,7 +187,7 @@ func (c *copying) order(ctx context.Context, opt client.Options) (*client.Job, e
 	return v.order(ctx, opt, c.arguments)
 }
 
-// Progress takes what machines say of how far they are.
+// progress records the progress that machines report.
 func (c *copying) progress(o *client.Output) error {
 	for line := range bytes.Lines(o.Data) {
 		var p copy.Progress
@@ -198,10 +198,10 @@ func (c *copying) progress(o *client.Output) error {
 	return nil
 }
 
-// meter says how fast something goes on, and when it will be done.
+// meter measures the rate of a transfer and estimates the time left.
 type meter struct {
 	began time.Time
-	first int64 // what was there when it began to be measured
+	first int64 // the byte count when measuring began
 	begun bool
 }
 

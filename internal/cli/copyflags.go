@@ -28,7 +28,7 @@ func (f *copyFlags) register(cmd *cobra.Command) {
 	fl.Lookup("owner").NoOptDefVal = "true"
 }
 
-// set checks the flags and puts them into the copy.
+// set validates the flags and applies them to c.
 func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 	// A dry run shows the diff without the field, which an old agent would refuse.
 	c.in.Checksum, c.in.Diff, c.in.Mode = f.checksum, f.diff && !c.v.dry, f.mode
@@ -67,7 +67,7 @@ var newerFields = []struct{ name, feature string }{
 	{"diff", "--diff"}, {"mode", "--mode"}, {"owner", "--owner=USER:GROUP"}, {"group", "--owner=USER:GROUP"}, {"escaped", escapedNames},
 }
 
-// overlordKnows refuses arguments with a field that the overlord's schema lacks.
+// overlordKnows returns an error if the arguments use a field that the overlord's schema lacks.
 func overlordKnows(s module.Schema, arguments []byte) error {
 	var given map[string]json.RawMessage
 	if err := json.Unmarshal(arguments, &given); err != nil {

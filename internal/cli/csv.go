@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// maxCSVColumns bounds the columns that answers of machines can bring about.
+// maxCSVColumns limits the columns that machines' answers can create.
 const maxCSVColumns = 1024
 
 // sheet is a table whose columns are the keys of JSON objects, nested ones joined by dots.
@@ -20,7 +20,7 @@ type sheet struct {
 	rows    []map[string]string
 }
 
-// columnsOf returns the JSON keys of a row's plain fields, so that the head does not depend on the data.
+// columnsOf returns the JSON keys of a row's flat fields, so the header does not depend on the data.
 func columnsOf(t reflect.Type) (columns []string) {
 	if t.Kind() != reflect.Struct {
 		return nil
@@ -79,7 +79,7 @@ func (a *App) writeCSV(doc any, columns []string) error {
 	return cmp.Or(err, w.Error())
 }
 
-// add makes a row of an object. If a part of it has a list of objects, each of those gets a row.
+// add appends a row for object. If part holds a list of objects, each of those gets its own row.
 func (s *sheet) add(object, part value, prefix string) {
 	each := []value{{empty: true}}
 	if at := slices.IndexFunc(part.items, value.objects); at >= 0 && !part.list {
@@ -115,7 +115,7 @@ func (s *sheet) fill(row map[string]string, column string, v value) {
 	}
 }
 
-// inert keeps a spreadsheet from running a text as a formula, and a terminal from obeying it.
+// inert escapes text so that neither a spreadsheet runs it as a formula nor a terminal acts on it.
 func inert(text string) string {
 	text = EscapeText(text)
 	if first := strings.TrimSpace(text); first != "" && strings.ContainsRune("=+-@", rune(first[0])) {

@@ -12,8 +12,8 @@ import (
 	"dominion/internal/config"
 )
 
-// DaemonLog is the structured log of a daemon on standard error: text for
-// people, JSON for what collects it. level may change while it runs.
+// DaemonLog returns a daemon's logger on standard error. Without a format it writes text to a terminal and
+// JSON elsewhere. level may change while the daemon runs.
 func (a *App) DaemonLog(level *slog.LevelVar, format config.LogFormat) *slog.Logger {
 	opt := &slog.HandlerOptions{Level: level}
 	if format == "text" || format == "" && a.ErrTerm {
@@ -22,22 +22,22 @@ func (a *App) DaemonLog(level *slog.LevelVar, format config.LogFormat) *slog.Log
 	return slog.New(slog.NewJSONHandler(a.Stderr, opt))
 }
 
-// DaemonContext ends with the first SIGINT or SIGTERM; the second has its
-// usual effect, for when the end takes too long.
+// DaemonContext returns a context that ends at the first SIGINT or SIGTERM. A second signal has its
+// default effect, in case the shutdown takes too long.
 func DaemonContext(ctx context.Context) (context.Context, func()) {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop)
 	return ctx, stop
 }
 
-// hangups forwards SIGHUP to a daemon after the log level was read again.
+// hangups forwards SIGHUP to a daemon after the log level has been reloaded.
 type hangups struct {
 	in   chan os.Signal
 	out  chan os.Signal // given to the daemon
 	done chan struct{}
 }
 
-// watchHangups calls reread for each SIGHUP, then lets the daemon know.
+// watchHangups calls reread for each SIGHUP, then forwards the signal.
 func watchHangups(reread func()) *hangups {
 	h := &hangups{in: make(chan os.Signal, 1), out: make(chan os.Signal, 1), done: make(chan struct{})}
 	signal.Notify(h.in, syscall.SIGHUP)
@@ -47,7 +47,7 @@ func watchHangups(reread func()) *hangups {
 			reread()
 			select {
 			case h.out <- s:
-			default: // one is waiting already
+			default: // a signal is already pending
 			}
 		}
 	}()
@@ -60,8 +60,8 @@ func (h *hangups) stop() {
 	<-h.done
 }
 
-// LoadConfig reads the configuration file of a daemon: the one named, or the
-// usual one if it is there. path is empty when there is none.
+// LoadConfig reads a daemon's configuration from the file named, or else from usual if that exists. path
+// is empty if no file was read.
 func LoadConfig[T any](named, usual string, load func(string) (T, error)) (cfg T, path string, err error) {
 	if named != "" {
 		cfg, err = load(named)
@@ -75,9 +75,8 @@ func LoadConfig[T any](named, usual string, load func(string) (T, error)) (cfg T
 	return cfg, usual, badConfig(err)
 }
 
-// badConfig makes an error about what a configuration file says one of usage,
-// as the same words on the command line would be. A file that cannot be read
-// is none.
+// badConfig turns an error in a configuration file into a usage error, as on the command line. An error
+// from opening or reading the file stays as it is.
 func badConfig(err error) error {
 	if _, unread := errors.AsType[*fs.PathError](err); err == nil || unread {
 		return err
@@ -85,7 +84,7 @@ func badConfig(err error) error {
 	return Usagef("%v", err)
 }
 
-// daemonState is --state or DOMINION_STATE; empty: neither.
+// daemonState returns --state, else DOMINION_STATE, else "".
 func (a *App) daemonState() string {
 	if a.state != "" {
 		return a.state

@@ -16,7 +16,7 @@ import (
 	"dominion/target"
 )
 
-// DelegateFlags say whether an order goes by the map.
+// DelegateFlags choose whether an order is routed by the map.
 type DelegateFlags struct {
 	on   bool
 	File string
@@ -28,8 +28,7 @@ func (f *DelegateFlags) Register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.File, "map", "", "by the map in `FILE` on this machine; implies --delegate")
 }
 
-// Way says whether an order goes by the map, as far as the command line
-// decides it.
+// Way records whether the command line asks for routing by the map.
 type Way uint8
 
 const (
@@ -38,7 +37,7 @@ const (
 	WayByMap
 )
 
-// Set checks the flags and puts them into the options of an order.
+// Set validates the flags and applies them to o.
 func (f *DelegateFlags) Set(cmd *cobra.Command, o *client.Options) (Way, error) {
 	given := cmd.Flags().Changed
 	switch {
@@ -57,8 +56,8 @@ func (f *DelegateFlags) Set(cmd *cobra.Command, o *client.Options) (Way, error) 
 	return WayUndecided, nil
 }
 
-// Decide lets the overlord's configuration say what the command line leaves open; an
-// order for those that did not answer a job goes as that job did.
+// Decide sets o.Delegate if the command line left it open. An order with --rerun follows the earlier job;
+// any other follows the overlord's configuration.
 func (d Way) Decide(ctx context.Context, conn *client.Conn, o *client.Options) (err error) {
 	if d == WayUndecided && o.Rerun != "" {
 		info, err := conn.FindJob(ctx, o.Rerun)
@@ -71,7 +70,7 @@ func (d Way) Decide(ctx context.Context, conn *client.Conn, o *client.Options) (
 	return err
 }
 
-// resolved tells what is missing among the machines of an order before it is sent.
+// resolved warns of machines that an order will miss, before it is sent.
 func (v *JobView) resolved(r client.Resolved) {
 	for _, hint := range r.Hints {
 		v.tell("%s", hint)
@@ -84,7 +83,7 @@ func (v *JobView) resolved(r client.Resolved) {
 	}
 }
 
-// unmatched adds what to do to the error of a target that names nobody in the map.
+// unmatched adds a hint to the error for a target that matches no machine in the map.
 func (v *JobView) unmatched(err error) error {
 	if e, ok := errors.AsType[*call.Error](err); ok && v.mapped && e.Code == call.NoMatch {
 		return ExitWith(ExitNoMatch, e.Detail+"; it has: dominion map show")
@@ -92,13 +91,13 @@ func (v *JobView) unmatched(err error) error {
 	return err
 }
 
-// viaDoc is in json a way that a part of an order takes.
+// viaDoc is the JSON form of one route and the machines that it leads to.
 type viaDoc struct {
-	Hops  []string `json:"hops"` // overlords on the way; empty: none
+	Hops  []string `json:"hops"` // overlords on the route; empty if direct
 	Names []string `json:"machines"`
 }
 
-// viaOf groups machines by their ways, the direct ones first.
+// viaOf groups machines by route, direct ones first.
 func viaOf(paths []delegation.Path) []viaDoc {
 	byWay := make(map[string]*viaDoc)
 	var out []*viaDoc
@@ -121,10 +120,10 @@ func viaOf(paths []delegation.Path) []viaDoc {
 	return docs
 }
 
-// TargetNames returns the machines that the target of a command may name: those of the
-// overlord, or of the map when the words so far say so.
+// TargetNames returns the machines that a command's target may name: those of the map with --delegate or
+// --map, otherwise the overlord's own.
 func TargetNames(ctx context.Context, conn *client.Conn, cmd *cobra.Command) ([]string, error) {
-	on, _ := cmd.Flags().GetBool("delegate") // an error: the command has no such flag
+	on, _ := cmd.Flags().GetBool("delegate") // fails only if the command has no such flag
 	file, _ := cmd.Flags().GetString("map")
 	if file != "" {
 		m, err := delegation.Load(file)

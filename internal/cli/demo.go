@@ -23,8 +23,8 @@ import (
 )
 
 const (
-	demoStart = 60 * time.Second // until every process of the demo is up
-	demoGrace = 10 * time.Second // until a process that was asked to end is killed
+	demoStart = 60 * time.Second // timeout for the start of all processes
+	demoGrace = 10 * time.Second // time between asking a process to end and killing it
 )
 
 func (a *App) demoCmd() *cobra.Command {
@@ -61,7 +61,7 @@ type demo struct {
 	exe  string
 	dir  string
 	env  []string // of the daemons
-	kids []*child // in the order of their start
+	kids []*child // in start order
 	died chan *child
 }
 
@@ -69,13 +69,13 @@ type demo struct {
 type child struct {
 	name string
 	cmd  *exec.Cmd
-	log  string // file of its standard error
+	log  string // path of its standard error
 	done chan struct{}
 }
 
 func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
-	// Children are killed when the thread that started them ends, so that they
-	// do not outlive a demo that was killed; the thread must stay.
+	// Pdeathsig kills the children when the thread that started them ends, so that they do not outlive a
+	// killed demo. That thread must therefore stay alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	exe, err := os.Executable()
@@ -130,7 +130,7 @@ The fleet runs until you press Ctrl-C here. In another terminal:
   dominion audit list
 `
 
-// pathHint returns the line that makes dominion mean this program; empty: it does already.
+// pathHint returns a shell line that makes "dominion" run this program, or "" if it already does.
 func (d *demo) pathHint() string {
 	if found, err := exec.LookPath("dominion"); err == nil && SameFile(found, d.exe) {
 		return ""
@@ -141,7 +141,7 @@ func (d *demo) pathHint() string {
 	return "  export PATH=" + install.Quote(filepath.Dir(d.exe)) + ":\"$PATH\"\n"
 }
 
-// demoEnv is our environment without what would lead commands elsewhere.
+// demoEnv returns the environment without the variables that point commands at another overlord.
 func demoEnv() []string {
 	var env []string
 	for _, kv := range os.Environ() {
@@ -169,7 +169,7 @@ func demoNames(n int) []string {
 
 // start brings the fleet up and returns when every minion is connected.
 func (d *demo) start(ctx context.Context, minions int) error {
-	empty := filepath.Join(d.dir, "empty.yaml") // the daemons shall not read this machine's own configuration
+	empty := filepath.Join(d.dir, "empty.yaml") // keeps the daemons from reading this machine's configuration
 	if err := os.WriteFile(empty, nil, 0o600); err != nil {
 		return fmt.Errorf("write the demo's configuration: %w", err)
 	}
@@ -187,7 +187,7 @@ func (d *demo) start(ctx context.Context, minions int) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	status, err := d.status(ctx, conn, func(*apipb.StatusResponse) bool { return true })
 	if err != nil {
 		return err
@@ -226,9 +226,8 @@ func (d *demo) start(ctx context.Context, minions int) error {
 	return nil
 }
 
-// minionConfig writes the configuration of one minion: all are on this machine, and
-// each answers confd queries, once it is a candidate, at a loopback address of its
-// own.
+// minionConfig writes one minion's configuration. All minions share this machine, so each gets its own
+// loopback address for the confd queries that it answers as a candidate.
 func (d *demo) minionConfig(name string, i int) (path string, err error) {
 	path = filepath.Join(d.dir, name+".yaml")
 	text := fmt.Sprintf("confd: {listen: 127.0.%d.%d}\n", 1+i/250, 1+i%250)
@@ -245,31 +244,31 @@ func (d *demo) say(format string, args ...any) error {
 	return d.a.Flush()
 }
 
-// spawn starts a daemon; its log goes to a file of its name.
+// spawn starts a daemon that logs to the file name.log.
 func (d *demo) spawn(name string, args ...string) error {
 	c := &child{name: name, log: filepath.Join(d.dir, name+".log"), done: make(chan struct{})}
 	log, err := os.OpenFile(c.log, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
-	defer log.Close()                    // the child has its own
+	defer log.Close()                    // the child has its own descriptor
 	c.cmd = exec.Command(d.exe, args...) //nolint:gosec,noctx // this very program; stop ends it, in order
 	c.cmd.Env, c.cmd.Stderr, c.cmd.Dir = d.env, log, d.dir
-	// Their own process groups: Ctrl-C is for us, who end them in order.
+	// A separate process group keeps Ctrl-C from the children, so that stop can end them in order.
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := c.cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}
 	d.kids = append(d.kids, c)
-	go func() { // ends with the child, for which stop waits
-		_ = c.cmd.Wait() // that it ended is what matters
+	go func() { // ends with the child; stop waits for that
+		_ = c.cmd.Wait() // the exit status does not matter
 		close(c.done)
 		d.died <- c
 	}()
 	return nil
 }
 
-// address waits until the overlord has written where it listens.
+// address waits for the overlord to write its listen address, and returns it.
 func (d *demo) address(ctx context.Context) (string, error) {
 	var addr string
 	err := d.poll(ctx, "the overlord's address", func() (bool, error) {
@@ -293,8 +292,8 @@ func (d *demo) status(ctx context.Context, conn *client.Conn, enough func(*apipb
 	return s, err
 }
 
-// poll asks again every 50 ms until it is so; the last error is told when it
-// never is. A child that ends meanwhile is an error.
+// poll calls so every 50 ms until it succeeds. It fails if a child exits, or with the last error if ctx
+// ends.
 func (d *demo) poll(ctx context.Context, what string, so func() (bool, error)) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -313,12 +312,12 @@ func (d *demo) poll(ctx context.Context, what string, so func() (bool, error)) e
 	}
 }
 
-// childError says that a daemon of the demo ended.
+// childError reports that a daemon of the demo has exited.
 type childError struct{ c *child }
 
 func (e *childError) Error() string { return e.c.name + " ended by itself" }
 
-// explain adds the end of the log of the child that an error is about.
+// explain adds the tail of the log of the child that err concerns; by default that is the overlord.
 func (d *demo) explain(err error) error {
 	c := d.kids
 	name := "overlord"

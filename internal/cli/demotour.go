@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// tour shows a few commands and what they answer.
+// tour runs a few commands and shows their output.
 func (d *demo) tour(ctx context.Context) error {
 	for _, s := range []struct {
 		why  string
@@ -54,7 +54,7 @@ func (d *demo) show(ctx context.Context, why string, args []string) error {
 	return nil
 }
 
-// shellLine writes words as one would type them.
+// shellLine joins args, quoted for a shell.
 func shellLine(args []string) string {
 	out := make([]string, len(args))
 	for i, a := range args {

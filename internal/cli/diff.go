@@ -6,7 +6,7 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 )
 
-// unified shows what differs between two texts, as diff -u does, without its head.
+// unified returns the lines of diff -u for two texts, without the header.
 func unified(a, b []string, p painter) []string {
 	text := func(lines []string) []byte {
 		if len(lines) == 0 {
@@ -15,7 +15,7 @@ func unified(a, b []string, p painter) []string {
 		return []byte(strings.Join(lines, "\n") + "\n")
 	}
 	out := strings.Split(strings.TrimSuffix(string(diff.Diff("", text(a), "", text(b))), "\n"), "\n")
-	if len(out) <= 3 { // its head
+	if len(out) <= 3 { // only the header
 		return nil
 	}
 	out = out[3:]

@@ -8,13 +8,12 @@ import (
 
 const hexDigits = "0123456789abcdef"
 
-// EscapeText makes text from elsewhere safe to show: control characters,
-// terminal escapes, characters that reorder or hide text, and bytes that are
-// not UTF-8 become visible escapes (\x1b, \u202e, \xff). Line ends and tabs stay.
+// EscapeText makes untrusted text safe to show. Control characters, terminal escapes, characters that
+// reorder or hide text, and invalid UTF-8 become visible escapes (\x1b, \u202e, \xff). Line ends and tabs
+// stay.
 func EscapeText(s string) string { return string(appendEscaped(nil, []byte(s), "\n\t")) }
 
-// EscapeLine is escapeText for what must stay on one line: line ends and tabs
-// become \n and \t.
+// EscapeLine is EscapeText for text that must stay on one line: it also escapes line ends and tabs.
 func EscapeLine(s string) string { return string(appendEscaped(nil, []byte(s), "")) }
 
 // appendEscaped appends b to dst, escaped; the bytes in keep stay as they are.
@@ -46,8 +45,8 @@ func appendEscaped(dst, b []byte, keep string) []byte {
 	return dst
 }
 
-// visible says that a terminal shows r as it is: letters, marks, digits,
-// punctuation, symbols and spaces, and nothing that moves, hides or reorders.
+// visible reports whether r is a letter, mark, digit, punctuation, symbol or space. None of these moves,
+// hides or reorders text on a terminal.
 func visible(r rune) bool { return unicode.IsPrint(r) || unicode.Is(unicode.Zs, r) }
 
 func appendHex(dst []byte, r rune, digits int) []byte {
@@ -57,9 +56,8 @@ func appendHex(dst []byte, r rune, digits int) []byte {
 	return dst
 }
 
-// escapeJSON makes a valid JSON text safe to show without changing what it
-// says: what a terminal could act on stands as \u escapes, and bytes that are
-// not UTF-8 as \ufffd, as every JSON reader would read them.
+// escapeJSON makes valid JSON safe to show without changing its meaning. Characters that a terminal could
+// act on become \u escapes. Invalid UTF-8 becomes \ufffd, as in any JSON reader.
 func escapeJSON(b []byte) []byte {
 	dst := make([]byte, 0, len(b))
 	for len(b) > 0 {
@@ -67,7 +65,7 @@ func escapeJSON(b []byte) []byte {
 		switch {
 		case r == utf8.RuneError && n == 1:
 			dst = append(dst, `\ufffd`...)
-		case visible(r), r == '\n', r == '\t', r == '\r': // outside strings only: a string holds no raw control
+		case visible(r), r == '\n', r == '\t', r == '\r': // valid JSON has raw controls only outside strings
 			dst = append(dst, b[:n]...)
 		case r <= 0xffff:
 			dst = append(dst, '\\', 'u')

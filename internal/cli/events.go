@@ -66,12 +66,11 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 	f.Uint64Var(&req.Limit, "limit", 100, "the newest `N` events, at most 10000")
 	ExcludeFlag(f, &req.Exclude, "machines")
 	if err := cmd.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(event.Levels()[1:], cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	return cmd
 }
 
-// eventDoc is an event in JSON.
 type eventDoc struct {
 	ID       uint64      `json:"id"`
 	Machine  string      `json:"machine"`
@@ -84,7 +83,7 @@ type eventDoc struct {
 	Time     *time.Time  `json:"time"`
 	Since    *time.Time  `json:"since"`
 	Received *time.Time  `json:"received"`
-	Machines string      `json:"machines,omitempty"` // folded; set if it tells of several
+	Machines string      `json:"machines,omitempty"` // folded; set if the event concerns several machines
 }
 
 func eventDocOf(e *apipb.Event) eventDoc {
@@ -94,7 +93,7 @@ func eventDocOf(e *apipb.Event) eventDoc {
 	}
 }
 
-// cells are those of a row.
+// cells returns the event as a table row.
 func (d eventDoc) cells() []string {
 	where := cmp.Or(ShortTarget(d.Machines), d.Machine)
 	if d.Way != "" {
@@ -107,7 +106,7 @@ func (d eventDoc) cells() []string {
 	return []string{stampOf(d.Time), d.Level.String(), where, d.Name, text}
 }
 
-// events shows what there is, and with follow goes on when the overlord was away.
+// events lists the events. With --follow it goes on, and reconnects if the overlord goes away.
 func (a *App) events(ctx context.Context, req *apipb.EventsRequest) error {
 	v := eventView{follower: follower{a: a, name: "dominion events"}, req: req}
 	if !req.Follow {
@@ -120,7 +119,7 @@ func (a *App) events(ctx context.Context, req *apipb.EventsRequest) error {
 type eventView struct {
 	follower
 	req  *apipb.EventsRequest
-	docs []eventDoc // until all that there was has come
+	docs []eventDoc // buffered until the initial list is complete
 }
 
 func (v *eventView) read(ctx context.Context) error {
@@ -128,7 +127,7 @@ func (v *eventView) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	stream, err := conn.Events.Events(ctx, connect.NewRequest(v.req))
 	if err != nil {
 		return err
@@ -166,7 +165,7 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 	}
 	if m.GetListed() && !v.listed {
 		v.listed = true
-		v.req.SinceMs, v.req.Open, v.req.Limit = 0, false, 0 // when it is asked again: what came meanwhile
+		v.req.SinceMs, v.req.Open, v.req.Limit = 0, false, 0 // after a reconnect, ask for all missed events
 		docs := v.docs
 		v.docs = nil
 		if !v.req.Follow {
@@ -185,7 +184,6 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 	return v.a.Flush()
 }
 
-// show writes one line.
 func (v *eventView) show(d eventDoc) error {
 	if v.a.Output != OutText {
 		return v.a.line(d)

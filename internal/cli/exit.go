@@ -19,8 +19,7 @@ const (
 	exitInterrupted = 130
 )
 
-// ranError marks what a command itself reported; any other error of cobra is
-// about the words on the command line.
+// ranError marks an error from a running command. Any other error from cobra is a usage error.
 type ranError struct{ err error }
 
 func (e *ranError) Error() string { return e.err.Error() }
@@ -29,7 +28,7 @@ func (e *ranError) Unwrap() error { return e.err }
 // Ran marks an error as one that a command reported while it ran.
 func Ran(err error) error { return &ranError{err} }
 
-// ExitError asks for an exit status of its own. An empty text prints nothing.
+// ExitError ends the program with a specific exit status. An empty text prints nothing.
 type ExitError struct {
 	Code int
 	text string
@@ -43,7 +42,7 @@ func ExitWith(code int, text string) error { return &ExitError{code, text} }
 // QuietExit returns an error that ends the program with a status and prints nothing.
 func QuietExit(code int) error { return ExitWith(code, "") }
 
-// Usagef returns an error about the words on the command line.
+// Usagef returns a usage error, with exit status 2.
 func Usagef(format string, args ...any) error {
 	return ExitWith(ExitUsage, fmt.Sprintf(format, args...))
 }
@@ -51,7 +50,7 @@ func Usagef(format string, args ...any) error {
 // errInterrupted ends a command that the user stopped with Ctrl-C.
 var errInterrupted = ExitWith(exitInterrupted, "interrupted")
 
-// Verdict returns the exit status of an error and what to tell.
+// Verdict returns the exit status and the message for an error.
 func Verdict(err error) (int, string) {
 	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e.Code, e.text
@@ -73,8 +72,7 @@ func Verdict(err error) (int, string) {
 	}
 }
 
-// plain leaves the code's word out where the detail says it all, and keeps
-// which job an error is about.
+// plain drops the code's name from a message if the detail is enough. It keeps any mention of the job.
 func plain(err error, e *call.Error) string {
 	switch e.Code {
 	case call.Invalid, call.NotFound, call.Unavailable, call.TooMany, call.Conflict, call.Unconfirmed, call.Cancelled:
@@ -88,8 +86,7 @@ func plain(err error, e *call.Error) string {
 	return err.Error()
 }
 
-// NoNode makes an error about a target that names no node one of its own: the
-// usual text is about minions.
+// NoNode rewords the error for a target that matches no node, since the usual text speaks of minions.
 func NoNode(err error) error {
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Code == call.NoMatch {
 		return ExitWith(ExitNoMatch, e.Detail)

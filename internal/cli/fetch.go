@@ -87,25 +87,25 @@ func (a *App) fetchCmd() *cobra.Command {
 	return cmd
 }
 
-// Fetching is one fetch at work.
+// Fetching is the state of one fetch.
 type Fetching struct {
 	v        *JobView
-	dir      string // of ours
+	dir      string // local
 	Path     string // on the machines
 	As       string // below the directory of each machine
 	Machines map[string]*receiver
-	bytes    int64 // that came
+	bytes    int64 // received so far
 }
 
-// NewFetching makes one by which files get the path that they have on the machine.
+// NewFetching returns a fetch that stores files under the path that they have on the machine.
 func NewFetching(dir, path string) *Fetching {
 	return &Fetching{dir: dir, Path: path, As: path, Machines: make(map[string]*receiver)}
 }
 
-// maxResume bounds what is told of machines that go on, in bytes.
+// maxResume limits the resume positions in an order's arguments, in bytes.
 const maxResume = 256 << 10
 
-// Arguments says where the machines go on of which a part is here.
+// Arguments returns the arguments of copy.get, with a resume position for each interrupted machine.
 func (f *Fetching) Arguments() ([]byte, error) {
 	var in copy.GetIn
 	in.Path, in.Escaped = blob.EscapeName(f.Path)
@@ -138,8 +138,7 @@ func (f *Fetching) Arguments() ([]byte, error) {
 	return b, nil
 }
 
-// Take takes what a machine sends. What is wrong with it is kept for the end: the other
-// machines go on.
+// Take writes a machine's output to disk. Errors are kept for the end, so the other machines go on.
 func (f *Fetching) Take(o *client.Output) error {
 	if o.Stream != "stdout" {
 		return nil
@@ -157,8 +156,8 @@ func (f *Fetching) Take(o *client.Output) error {
 	return nil
 }
 
-// Answered notes who says that everything was sent: of these it must have arrived.
-// Nothing at all does when the connection to the overlord broke before it came.
+// Answered notes the machines that claim to have sent everything. If the connection to the overlord broke
+// early, nothing may have arrived from them, and that has to be reported.
 func (f *Fetching) Answered(names []string) {
 	for _, name := range names {
 		if f.Machines[name] == nil {
@@ -173,7 +172,7 @@ func (f *Fetching) Close() {
 	}
 }
 
-// verdict adds to the job's outcome what did not arrive whole.
+// verdict adds the incomplete transfers to the job's outcome.
 func (f *Fetching) verdict(err error) error {
 	reasons := make(map[string][]string)
 	for name, r := range f.Machines {
@@ -184,7 +183,7 @@ func (f *Fetching) verdict(err error) error {
 	if len(reasons) == 0 {
 		return err
 	}
-	if err != nil { // the job says why; what we have is in addition
+	if err != nil { // the job's error comes first; these reasons are extra
 		for _, why := range slices.Sorted(maps.Keys(reasons)) {
 			f.v.tell("%s: %s", target.Fold(reasons[why]), why)
 		}

@@ -15,7 +15,7 @@ import (
 const fieldFilesHelp = `For a field of type bytes and for a secret field, name=@FILE reads the value from
 a file here, name=@- from standard input, and name=@@x gives @x.`
 
-// parseWords makes the arguments of the view's method.
+// parseWords builds the arguments of the view's method.
 func (v *JobView) parseWords(ctx context.Context, words []string) ([]byte, error) {
 	versions, err := v.conn.Versions(ctx, v.method)
 	if err != nil {

@@ -21,35 +21,34 @@ import (
 )
 
 const (
-	logPage  = 1000    // records asked of one machine at a time
-	maxLog   = 1 << 20 // records read of one machine, so that none keeps us for ever
-	logBatch = 200     // machines in one order: their pages fit into what is kept of a job
+	logPage  = 1000    // records requested from one machine at a time
+	maxLog   = 1 << 20 // records read per machine, so that no machine can keep us reading for ever
+	logBatch = 200     // machines per order, so that their pages fit into a job's stored output
 )
 
-// minionLog is what one machine's own signed log says, as far as it was read.
+// minionLog is the state of reading one machine's own signed log.
 type minionLog struct {
 	name    string
 	id      string           // of the log
 	key     *ecdsa.PublicKey // of the machine's certificate
 	tree    audit.Tree       // of the records read
-	started bool             // a page was read
-	first   int64            // index of the oldest record that is kept
-	next    int64            // index to read on from
+	started bool             // a page has been read
+	first   int64            // index of the oldest record that the machine keeps
+	next    int64            // index of the next record to read
 	done    bool
-	problem string // why it was not read to its end
-	number  int    // among the logs that are compared
-	records int64  // that were read
-	oldest  int64  // of their times, Unix milliseconds
+	problem string // why the log could not be read to its end
+	number  int    // position among the compared logs
+	records int64  // records read
+	oldest  int64  // time of the oldest record, in Unix milliseconds
 	hashes  []hashPage
 	sink    pageSink
 }
 
-// pageSink takes what was read of a page of a machine's log: its records, encoded and
-// decoded, from an index on.
+// pageSink receives a page of a machine's log, encoded and decoded. from is the first record's index.
 type pageSink func(l *minionLog, from int64, leaves [][]byte, records []*audit.MinionRecord)
 
-// readMinionLogs reads the logs of every enrolled machine, each signed by its
-// key, whose certificate the root vouches for, and gives each page to sink.
+// readMinionLogs reads the log of every connected machine and passes each page to sink. It checks each log
+// against the machine's key, and the machine's certificate against the root.
 func readMinionLogs(ctx context.Context, conn *client.Conn, sink pageSink) (logs []*minionLog, silent []string, err error) {
 	root, err := conn.Root()
 	if err != nil {
@@ -82,7 +81,7 @@ func readMinionLogs(ctx context.Context, conn *client.Conn, sink pageSink) (logs
 	return logs, silent, nil
 }
 
-// minionKey returns the key of a machine's certificate.
+// minionKey verifies a machine's certificate and returns its key.
 func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 	var chain []*x509.Certificate
 	for _, der := range m.GetChain() {
@@ -98,7 +97,7 @@ func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 	}
 	key, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	want := pki.Identity{Role: pki.Minion, Name: m.GetName()}
-	if m.GetOverlord() { // its agent has the overlord's own certificate
+	if m.GetOverlord() { // a sub-overlord's agent uses the overlord certificate
 		want.Role = pki.Overlord
 	}
 	if v.Identity != want || !ok {
@@ -107,8 +106,7 @@ func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 	return key, nil
 }
 
-// readBatch reads page after page until each machine's log is read, or why not
-// is known.
+// readBatch reads pages until each machine's log is complete or has failed.
 func readBatch(ctx context.Context, conn *client.Conn, batch []*minionLog) error {
 	for {
 		byNext := make(map[int64][]*minionLog)
@@ -128,7 +126,7 @@ func readBatch(ctx context.Context, conn *client.Conn, batch []*minionLog) error
 	}
 }
 
-// readPages orders one page of several machines.
+// readPages requests the same page from several machines.
 func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minionLog) error {
 	byName := make(map[string]*minionLog, len(logs))
 	names := make([]string, 0, len(logs))
@@ -144,7 +142,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 	if err != nil {
 		return fmt.Errorf("read the minions' logs: %w", err)
 	}
-	defer job.Close() // was read to its end
+	defer job.Close()
 	for r, err := range job.Results() {
 		if err != nil {
 			return fmt.Errorf("read the minions' logs: %w", err)
@@ -161,7 +159,7 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 	return nil
 }
 
-// take checks one page and adds it to what was read.
+// take verifies one page and adds it to the log.
 func (l *minionLog) take(r call.Result) error {
 	if r.Code != call.OK {
 		return fmt.Errorf("its log was not read: %s", Reason(r.Code, r.Detail))
@@ -209,7 +207,7 @@ func (l *minionLog) take(r call.Result) error {
 	return nil
 }
 
-// keep hands on the records of a page.
+// keep decodes the records of a page and passes them to the sink.
 func (l *minionLog) keep(from int64, leaves [][]byte) error {
 	records := make([]*audit.MinionRecord, 0, len(leaves))
 	defer func() { l.sink(l, from, leaves[:len(records)], records) }()
@@ -227,8 +225,8 @@ func (l *minionLog) keep(from int64, leaves [][]byte) error {
 	return nil
 }
 
-// since is when the machine's log begins, as far as it can vouch for what ran:
-// the time of the oldest record; false when it is empty.
+// since returns the time of the oldest record, or false if the log is empty. The log cannot vouch for
+// anything earlier.
 func (l *minionLog) since() (time.Time, bool) {
 	return time.UnixMilli(l.oldest), l.records > 0
 }

@@ -12,18 +12,18 @@ import (
 	"dominion/call"
 )
 
-// Sizes of a spool. Each part that is looked at is in memory, decoded: some ten times its size.
+// Sizes of a spool. The part being compared is decoded in memory, at about ten times its size.
 const (
 	spoolParts = 256
-	spoolBlock = 16 << 10 // bytes of a part in memory before they are written
-	spoolMost  = 4 << 20  // bytes of a part that is looked at as one
-	spoolDepth = 4        // how often a part is divided: all records of one job stay together
+	spoolBlock = 16 << 10 // bytes buffered per part
+	spoolMost  = 4 << 20  // a part with more bytes is divided
+	spoolDepth = 4        // how often a part may be divided; the records of one job stay together
 )
 
 var errSpool = errors.New("malformed spool")
 
-// spool keeps what logs say of jobs in a file without a name, until all that there is of a
-// job can be looked at together. So memory does not grow with the logs.
+// spool keeps log records in an unlinked file until all records of a job can be compared together. Memory
+// use therefore does not grow with the logs.
 type spool struct {
 	file  *os.File
 	end   int64
@@ -31,7 +31,7 @@ type spool struct {
 	parts [spoolParts]spoolPart
 }
 
-// spoolPart is what the logs say of some of the jobs, in the order in which it came.
+// spoolPart holds the records of some of the jobs, in order of arrival.
 type spoolPart struct {
 	blocks []spoolPiece
 	buf    []byte
@@ -46,12 +46,12 @@ type spoolPiece struct {
 // spooled is one record.
 type spooled struct {
 	job   call.JobID
-	log   int   // whose: the number of a machine, or overlordLog
+	log   int   // the number of a machine, or overlordLog
 	index int64 // in that log
 	leaf  []byte
 }
 
-// newSpool makes an empty one, where large files may lie for a while.
+// newSpool creates an empty spool in a directory that suits large temporary files.
 func newSpool() (*spool, error) {
 	dir := cmp.Or(os.Getenv("TMPDIR"), "/var/tmp") // /tmp is memory on many machines
 	f, err := os.CreateTemp(dir, "dominion-verify-")
@@ -61,7 +61,7 @@ func newSpool() (*spool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("make a file for the comparison: %w", err)
 	}
-	if err := os.Remove(f.Name()); err != nil { // nothing is left, however we end
+	if err := os.Remove(f.Name()); err != nil { // leaves no file behind, even after a crash
 		return nil, errors.Join(err, f.Close())
 	}
 	return &spool{file: f, seed: maphash.MakeSeed()}, nil
@@ -69,7 +69,7 @@ func newSpool() (*spool, error) {
 
 func (s *spool) close() error { return s.file.Close() }
 
-// write puts bytes at the end of the file and gives where they are.
+// write appends b to the file and returns its offset.
 func (s *spool) write(b []byte) (at int64, err error) {
 	if _, err := s.file.WriteAt(b, s.end); err != nil {
 		return 0, fmt.Errorf("write the file for the comparison: %w", err)
@@ -96,13 +96,13 @@ func (s *spool) add(r spooled) error {
 		return err
 	}
 	p.blocks = append(p.blocks, spoolPiece{at, len(p.buf)})
-	if p.buf = p.buf[:0]; cap(p.buf) > 4*spoolBlock { // a large record came by
+	if p.buf = p.buf[:0]; cap(p.buf) > 4*spoolBlock { // a large record has grown the buffer
 		p.buf = nil
 	}
 	return nil
 }
 
-// each gives the records of a part in their order; they are valid during the call.
+// each passes the records of a part to take, in order. A record is valid only during the call.
 func (s *spool) each(p *spoolPart, take func(spooled) error) error {
 	for _, b := range p.blocks {
 		buf := make([]byte, b.size)
@@ -136,8 +136,8 @@ func eachSpooled(b []byte, take func(spooled) error) error {
 	return nil
 }
 
-// groups gives the records in groups that fit into memory: all of one job are in one, in
-// their order. done is called behind each group.
+// groups passes the records to take in groups that fit into memory, and calls done after each group. All
+// records of a job are in one group, in order.
 func (s *spool) groups(take func(spooled) error, done func(), depth int) error {
 	for i := range s.parts {
 		p := &s.parts[i]

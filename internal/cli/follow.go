@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	followAgain  = 2 * time.Second // between tries to reach an overlord again
-	followDenied = 30              // tries in a row that may be denied: a clock may be wrong for a moment
+	followAgain  = 2 * time.Second // delay between attempts to reconnect
+	followDenied = 30              // consecutive denials to tolerate: a clock may be wrong for a moment
 )
 
-// follower reads a stream without end, across restarts of the overlord.
+// follower reads an endless stream, across restarts of the overlord.
 type follower struct {
 	a      *App
 	name   string    // of the command
 	listed bool      // the overlord has answered once; an error before that ends the command
-	away   call.Code // why the overlord was last said to be away; OK: something came since
+	away   call.Code // the last failure shown to the user; OK once the overlord answers again
 }
 
 func (f *follower) follow(ctx context.Context, read func(context.Context) error) error {
@@ -48,7 +48,7 @@ func (f *follower) follow(ctx context.Context, read func(context.Context) error)
 	}
 }
 
-// back notes that the overlord answers.
+// back tells the user that the overlord answers again, if it was away.
 func (f *follower) back() {
 	if f.away != call.OK {
 		f.away = call.OK

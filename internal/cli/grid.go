@@ -11,11 +11,11 @@ import (
 	"dominion/target"
 )
 
-// maxRowName is the longest text of folded names that stands in the first column of
-// the rows of all machines together; with longer ones each group has rows of its own.
+// maxRowName limits the folded names in the first column of the table of all machines. If names are
+// longer, each group gets its own table.
 const maxRowName = 40 // characters
 
-// maxColumns is how many columns a table has at most: an answer with more is none.
+// maxColumns limits a table. An answer with more columns is not shown as a table.
 const maxColumns = 64
 
 // grid is an answer that is a list of objects: rows with the same columns.
@@ -24,8 +24,8 @@ type grid struct {
 	rows    [][]string // escaped cells
 }
 
-// gridOf reads an answer that is a list of objects, or an object with such a list and
-// nothing else, whose values fit into cells.
+// gridOf parses an answer that is a list of objects, or an object that holds only such a list. All values
+// must fit into cells.
 func gridOf(output []byte) (grid, bool) {
 	v, err := parseValue(output)
 	if err != nil {
@@ -51,8 +51,8 @@ func (v value) grid() (grid, bool) {
 	return g, !g.hollow()
 }
 
-// hollow says that a table would mostly be blanks: an answer of 1 MiB whose rows have
-// little in common, or one very long cell, must not become gigabytes.
+// hollow reports whether the table would be mostly padding. An answer of 1 MiB must not grow to gigabytes
+// because its rows share few columns or one cell is very long.
 func (g grid) hollow() bool {
 	widths, text := make([]int, len(g.columns)), 0
 	for _, row := range g.rows {
@@ -68,7 +68,7 @@ func (g grid) hollow() bool {
 	return width*len(g.rows) > 1<<20+16*text
 }
 
-// add makes a row of an object; false: a value does not fit into a cell.
+// add appends an object as a row. It returns false if the object does not fit into the table.
 func (g *grid) add(object value) bool {
 	row := make([]string, len(g.columns))
 	for i, key := range object.keys {
@@ -90,7 +90,7 @@ func (g *grid) add(object value) bool {
 	return true
 }
 
-// lines returns the rows aligned under a head: numbers to the right, all else to the left.
+// lines returns the header and the aligned rows: numbers to the right, all else to the left.
 func (g grid) lines(p painter) []string {
 	widths, right := make([]int, len(g.columns)), make([]bool, len(g.columns))
 	head := make([]string, len(g.columns))
@@ -131,8 +131,7 @@ func (g grid) lines(p painter) []string {
 	return out
 }
 
-// sort sorts the rows by a column, numbers as such; a column that is not there
-// changes nothing.
+// sort sorts the rows by a column, numbers by value. An unknown column changes nothing.
 func (g *grid) sort(column string, down bool) {
 	at := slices.IndexFunc(g.columns, func(c string) bool {
 		return strings.EqualFold(c, column) || strings.EqualFold(c+"_bytes", column)
@@ -163,8 +162,8 @@ func (g *grid) sort(column string, down bool) {
 	})
 }
 
-// joinGrids makes one grid of the answers of all groups, with the machines in its first
-// column; false: one of them is no list of objects, or has names too long for a column.
+// joinGrids merges the answers of all groups into one grid, with the machines in the first column. It
+// returns false if an answer is not a list of objects, or if a group's names are too long.
 func joinGrids(groups []*client.Group) (grid, bool) {
 	out := grid{columns: []string{"machine"}}
 	for _, g := range groups {

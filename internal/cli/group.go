@@ -14,12 +14,11 @@ import (
 	"dominion/target"
 )
 
-// groupDoc is one group in json.
 type groupDoc struct {
 	Name    string `json:"name"`
 	Members string `json:"members"` // folded
 	Count   uint64 `json:"count"`
-	Live    string `json:"live,omitempty"` // the expression that names its members at each use
+	Live    string `json:"live,omitempty"` // the expression that is resolved at each use
 	Where   string `json:"where,omitempty"`
 }
 
@@ -46,14 +45,14 @@ more groups: dominion group list --sources.`,
 		a.groupDeleteCmd())
 }
 
-// WithConn is a command's function that needs the overlord and its words.
+// WithConn is Action for a command that needs a connection to the overlord.
 func (a *App) WithConn(f func(ctx context.Context, conn *client.Conn, words []string) error) func(*cobra.Command, []string) error {
 	return a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		conn, err := a.Dial(ctx)
 		if err != nil {
 			return err
 		}
-		defer conn.Close() // nothing is asked of it any more
+		defer conn.Close()
 		return f(ctx, conn, words)
 	})
 }
@@ -78,11 +77,11 @@ of theirs, named @SOURCE/GROUP in a target; and why one cannot be used.`,
 	return cmd
 }
 
-// sourceDoc is in json a program that knows groups.
+// sourceDoc is the JSON form of a program that supplies groups.
 type sourceDoc struct {
 	Name    string   `json:"name"`
 	File    string   `json:"file"`
-	Groups  []string `json:"groups"` // as a target names them, behind the @
+	Groups  []string `json:"groups"` // as written in a target, without the @
 	Problem string   `json:"problem,omitempty"`
 }
 
@@ -114,7 +113,7 @@ func (a *App) groupShowCmd() *cobra.Command {
 	}
 }
 
-// GroupName takes the name as people write it in a target, too.
+// GroupName strips the "@" that a group has in a target, so that users may write either form.
 func GroupName(s string) string { return strings.TrimPrefix(s, "@") }
 
 func (a *App) showGroups(ctx context.Context, conn *client.Conn, name string) error {

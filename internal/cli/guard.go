@@ -28,7 +28,7 @@ type orderFlags struct {
 	dryRun   bool
 	delegate DelegateFlags
 	stages   rolloutFlags
-	way      Way // by set
+	way      Way // filled in by set
 	comment  string
 	private  bool
 	at       string
@@ -46,11 +46,11 @@ func (f *orderFlags) register(cmd *cobra.Command) {
 	f.delegate.Register(cmd)
 	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "168h"}, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }
 
-// set checks the flags and puts them into the options of an order.
+// set validates the flags and applies them to o.
 func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	given := cmd.Flags().Changed
 	switch {
@@ -79,12 +79,12 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	return err
 }
 
-// Confirm asks for the number of machines of an order that the guard holds
-// back: on a terminal it must be typed, elsewhere --yes-count must say it.
+// Confirm has the user type the number of machines of a guarded order. Without a terminal it fails and
+// asks for --yes-count.
 func (v *JobView) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 	n := len(g.Names)
 	if v.dry {
-		return n, nil // the method only says what it would do
+		return n, nil // a dry run changes nothing
 	}
 	if !v.App.InTerm || !v.App.ErrTerm {
 		return 0, Usagef("%s (%s) on %s needs their number confirmed: add --yes-count %d; nothing was sent", g.Method, g.Effect, Plural(n, "minion"), n)
@@ -103,7 +103,7 @@ func (v *JobView) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 
 const MaxTyped = 100 // bytes of an answer
 
-// readTerminal reads a line that somebody types, until ctx ends.
+// readTerminal reads a typed line until ctx ends. The end of the input is not an error.
 func readTerminal(ctx context.Context, fd int) (string, error) {
 	line, err := ReadTyped(ctx, fd, MaxTyped)
 	if errors.Is(err, io.EOF) {
@@ -112,10 +112,9 @@ func readTerminal(ctx context.Context, fd int) (string, error) {
 	return line, err
 }
 
-// ReadTyped reads a line, and nothing that comes after it, until ctx ends; one of
-// more than most bytes is as good as empty. With what comes before the end of the input
-// it gives io.EOF. The descriptor is asked whether there is something to read: a read
-// could not be ended.
+// ReadTyped reads one line from fd, and nothing beyond it, until ctx ends. A line of more than most bytes
+// is returned as empty. At the end of the input it returns the partial line and io.EOF. It polls the
+// descriptor because a blocked read cannot be cancelled.
 func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 	var line []byte
 	for {
@@ -149,16 +148,15 @@ func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 	}
 }
 
-// dryRunField is the field with which a method is told to change nothing.
+// dryRunField is the argument that tells a method to change nothing.
 const dryRunField = "dry_run"
 
-// hasDryRun reports whether a method can say what it would do.
 func hasDryRun(s module.Schema) bool {
 	f, ok := s.Field(dryRunField)
 	return ok && f.Type == "bool"
 }
 
-// withDryRun sets the field in a JSON object of arguments.
+// withDryRun sets dryRunField in a JSON object of arguments.
 func withDryRun(args []byte) ([]byte, error) {
 	m := map[string]json.RawMessage{}
 	if err := json.Unmarshal(args, &m); err != nil {
@@ -168,22 +166,22 @@ func withDryRun(args []byte) ([]byte, error) {
 	return marshalPlain(m)
 }
 
-// previewDoc is in json what an order would touch.
+// previewDoc is the JSON form of an order's preview.
 type previewDoc struct {
 	Method  string   `json:"method"`
 	Effect  string   `json:"effect"` // read, change or destroy
 	Count   int      `json:"count"`  // of machines
 	Names   []string `json:"machines"`
-	Unknown []string `json:"unknown"` // names that nobody knows
+	Unknown []string `json:"unknown"` // names that the overlord does not know
 	Guarded bool     `json:"guarded"` // --yes-count, or an answer on a terminal, is needed
 
-	// Of an order by the map alone.
-	Conflicts []string `json:"conflicts,omitempty"` // machines with different keys bear these names: not reached
-	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not say who is in their groups
+	// Only for an order routed by the map.
+	Conflicts []string `json:"conflicts,omitempty"` // names shared by machines with different keys; not reached
+	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not report their groups' members
 	Ways      []viaDoc `json:"ways,omitempty"`
 }
 
-// preview shows whom an order would touch, and sends nothing.
+// preview shows the machines that an order would reach, and sends nothing.
 func (v *JobView) preview(ctx context.Context, c *client.Client, s module.Schema, args []byte) error {
 	if err := v.conn.Validate(ctx, s.Name, args); err != nil {
 		return err

@@ -23,13 +23,13 @@ import (
 	"dominion/internal/overlord/settings"
 )
 
-// hookSettings begins the line of a hook's file that has its settings, as JSON.
+// hookSettings is the prefix of the line in a hook's file that holds its settings as JSON.
 const hookSettings = "\n# settings: "
 
 // hookTime is less than the 10 s that the overlord gives all hooks of an event together.
 const hookTime = 8 * time.Second
 
-// hooks are the commands for the programs that the overlord on this host runs for each event.
+// hooks holds the commands that manage the event hooks of the overlord on this host.
 type hooks struct {
 	a      *App
 	config string
@@ -52,7 +52,7 @@ there. Run them as root on each host of the overlord; no restart is needed.`,
 	return cmd
 }
 
-// do gives a command the directory of the hooks.
+// do wraps f as a command's RunE and passes it the directory of the hooks.
 func (h *hooks) do(f func(ctx context.Context, dir string, words []string) error) func(*cobra.Command, []string) error {
 	return h.a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if h.a.Overlord != "" || h.a.Context != "" {
@@ -137,7 +137,7 @@ func (h *hooks) write(dir, name string, to notify.Hook) error {
 		return err
 	}
 	text := fmt.Sprintf("#!/bin/sh\nexec %s hook send \"$0\"%s%s\n", install.Quote(program), hookSettings, settings)
-	draft := filepath.Join(dir, "."+name)                            // the overlord passes over names with a dot
+	draft := filepath.Join(dir, "."+name)                            // the overlord skips dot files
 	if err := os.WriteFile(draft, []byte(text), 0o700); err != nil { //nolint:gosec // it is a program
 		return err
 	}
@@ -158,7 +158,6 @@ func readHook(file string) (to notify.Hook, err error) {
 	return to, nil
 }
 
-// hookDoc is one hook in json.
 type hookDoc struct {
 	Name string `json:"name"`
 	File string `json:"file"`

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// readInput reads a file, or for "-" standard input, of at most n bytes.
+// readInput reads a file of at most n bytes. The name "-" means standard input.
 func readInput(in io.Reader, name string, n int) ([]byte, error) {
 	if name == "-" {
 		return ReadLimited(in, n)
@@ -18,12 +18,12 @@ func readInput(in io.Reader, name string, n int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read from
+	defer f.Close()
 	return ReadLimited(f, n)
 }
 
-// ReadText is readInput for what people write. A byte-order mark, as Windows' editors and
-// spreadsheets put it there, is taken away, and what it says is UTF-16 becomes UTF-8.
+// ReadText is readInput for text that people write. It strips the byte-order mark that Windows editors and
+// spreadsheets add, and converts text marked as UTF-16 to UTF-8.
 func ReadText(in io.Reader, name string, n int) ([]byte, error) {
 	b, err := readInput(in, name, n)
 	if err != nil {

@@ -16,9 +16,9 @@ import (
 	"dominion/target"
 )
 
-// Interrupts gives Ctrl-C its two meanings while a job runs: the first cancels
-// what has not started and says what still runs, the second leaves at once.
-// Before the job is ordered, and for SIGTERM, the first leaves.
+// Interrupts handles Ctrl-C while a job runs. The first cancels the calls that have not started and lists
+// those still running. The second exits at once. SIGTERM always exits at once, and so does Ctrl-C before
+// the job is ordered.
 type Interrupts struct {
 	signals chan os.Signal
 	jobs    chan *client.Job
@@ -26,12 +26,12 @@ type Interrupts struct {
 	wait    sync.WaitGroup
 	cancel  context.CancelCauseFunc
 	tell    func(format string, args ...any)
-	asked   atomic.Bool // to withdraw the job
-	quiet   atomic.Bool // the user watches live output, and Ctrl-C is its usual end
+	asked   atomic.Bool // the user asked to cancel the job
+	quiet   atomic.Bool // the user watches live output, which Ctrl-C normally ends
 }
 
-// WatchInterrupts begins to watch; the context ends with errInterrupted when
-// the user leaves. tell is called by another goroutine.
+// WatchInterrupts starts handling signals. The context ends with errInterrupted when the user quits. tell
+// is called from another goroutine.
 func WatchInterrupts(ctx context.Context, tell func(string, ...any)) (context.Context, *Interrupts) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	in := &Interrupts{
@@ -83,8 +83,8 @@ func (in *Interrupts) withdraw(ctx context.Context, job *client.Job) {
 	}
 }
 
-// Verdict gives a job that is incomplete because the user withdrew it the exit
-// code of that. One that every machine answered all the same is done.
+// Verdict gives exit status 130 to a job that is incomplete because the user cancelled it. A job that
+// every machine answered anyway counts as done.
 func (in *Interrupts) Verdict(err error, onlyStopped bool) error {
 	if e, ok := errors.AsType[*ExitError](err); ok && e.Code == ExitIncomplete && in.asked.Load() {
 		if onlyStopped && in.quiet.Load() {
@@ -95,10 +95,10 @@ func (in *Interrupts) Verdict(err error, onlyStopped bool) error {
 	return err
 }
 
-// Follow says which job the next Ctrl-C is about.
+// Follow sets the job that the next Ctrl-C cancels.
 func (in *Interrupts) Follow(job *client.Job) { in.jobs <- job }
 
-// Stop ends watching and waits until nothing of it runs any more.
+// Stop ends the signal handling and waits for its goroutines.
 func (in *Interrupts) Stop() {
 	signal.Stop(in.signals)
 	close(in.stopped)
@@ -106,7 +106,7 @@ func (in *Interrupts) Stop() {
 	in.wait.Wait()
 }
 
-// Teller writes notes of another goroutine beside the progress line.
+// Teller returns a function that clears the progress line and prints a note, from any goroutine.
 func (a *App) Teller(cmd string, bar *Progress) func(string, ...any) {
 	return func(format string, args ...any) {
 		bar.Clear()

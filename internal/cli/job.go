@@ -13,7 +13,7 @@ import (
 	"dominion/target"
 )
 
-const recentJobs = 1000 // in a page of a list
+const recentJobs = 1000 // jobs per page of a list
 
 func (a *App) jobCmd() *cobra.Command {
 	return ParentCommand("job", "See who ran what on which machine, and steer jobs",
@@ -29,7 +29,7 @@ beginning or end, at least 6 characters, to tell it from other recent jobs.`,
 		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd())
 }
 
-// jobRow is a job in json. Machines, unknown and waiting are folded.
+// jobRow is the JSON form of a job in a list.
 type jobRow struct {
 	Job       string     `json:"job"`
 	Created   *time.Time `json:"created"`
@@ -38,12 +38,12 @@ type jobRow struct {
 	Target    string     `json:"target"`
 	State     string     `json:"state"` // open, cancelling, done, incomplete, cancelled
 	Counts    countsDoc  `json:"counts"`
-	Expires   *time.Time `json:"expires"`             // no call starts after it
-	Cancelled *time.Time `json:"cancelled,omitempty"` // when it was withdrawn
+	Expires   *time.Time `json:"expires"` // no call starts after it
+	Cancelled *time.Time `json:"cancelled,omitempty"`
 	Closed    *time.Time `json:"closed,omitempty"`
 	Reason    string     `json:"reason,omitempty"`    // why it ended early, or who answered for others
-	Waits     bool       `json:"waits,omitempty"`     // machines that are away get it when they are back
-	Delegated bool       `json:"delegated,omitempty"` // it goes by the map
+	Waits     bool       `json:"waits,omitempty"`     // machines that are away get the order when they return
+	Delegated bool       `json:"delegated,omitempty"` // routed by the map
 	Line      string     `json:"line,omitempty"`      // what was ordered, secrets masked
 	Comment   string     `json:"comment,omitempty"`
 	Digest    string     `json:"args_digest,omitempty"`
@@ -51,7 +51,7 @@ type jobRow struct {
 	Late      int        `json:"late,omitempty"`   // results that came after their machines were given up
 }
 
-// jobDetail is everything about a job.
+// jobDetail is the full JSON form of a job. Machines, Unknown and Waiting are folded.
 type jobDetail struct {
 	jobRow
 	Timeout  string      `json:"timeout"` // of each call; 0s: none
@@ -62,8 +62,8 @@ type jobDetail struct {
 	Bare     bool        `json:"without_arguments,omitempty"`
 	Record   uint64      `json:"audit_record"`
 	Stages   *rolloutDoc `json:"rollout,omitempty"`
-	Next     string      `json:"next"`           // the command to go on with
-	Held     string      `json:"held,omitempty"` // who gets the order only when it starts
+	Next     string      `json:"next"`           // the suggested next command
+	Held     string      `json:"held,omitempty"` // machines that get the order only at its start time
 }
 
 func jobRowOf(i *client.JobInfo) jobRow {
@@ -91,7 +91,7 @@ func jobDetailOf(i *client.JobInfo) jobDetail {
 	return d
 }
 
-// timeDoc is a time in JSON: RFC 3339 in UTC, left out when there is none.
+// timeDoc returns t in UTC for JSON (RFC 3339), or nil for the zero time.
 func timeDoc(t time.Time) *time.Time {
 	if t.IsZero() {
 		return nil
@@ -99,7 +99,6 @@ func timeDoc(t time.Time) *time.Time {
 	return new(t.UTC())
 }
 
-// jobState returns the word for how far a job is.
 func jobState(i *client.JobInfo) string {
 	switch {
 	case i.Open() && !i.Cancelled.IsZero():
@@ -179,7 +178,7 @@ func (a *App) jobListCmd() *cobra.Command {
 	return cmd
 }
 
-// listJobs returns up to f.Limit jobs, page by page; 0: all.
+// listJobs fetches up to f.Limit jobs, page by page. A limit of 0 means all.
 func listJobs(ctx context.Context, conn *client.Conn, f client.JobFilter) ([]client.JobInfo, error) {
 	var out []client.JobInfo
 	for want := f.Limit; ; {
@@ -234,7 +233,6 @@ func (a *App) jobShowCmd() *cobra.Command {
 	}
 }
 
-// jobTable shows everything about a job.
 func jobTable(i *client.JobInfo) Table {
 	d := jobDetailOf(i)
 	t := Table{{"job", d.Job}}
@@ -281,7 +279,7 @@ func jobTable(i *client.JobInfo) Table {
 	return t
 }
 
-// folded shows a folded list with the number of its names.
+// folded appends the number of names to a folded list of several.
 func folded(s string) string {
 	if s == "" {
 		return ""
@@ -293,7 +291,7 @@ func folded(s string) string {
 	return fmt.Sprintf("%s (%d)", s, len(names))
 }
 
-// arguments returns the line without its method, or the digest where they are not kept.
+// arguments returns the order's line without the method, or the digest if no arguments were kept.
 func (r jobRow) arguments() string {
 	text := strings.TrimSpace(strings.TrimPrefix(r.Line, r.Method))
 	if r.Digest != "" && (r.Line == "" || text == "(private)") {

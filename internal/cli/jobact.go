@@ -38,7 +38,7 @@ still awaited have the status "awaited", and the exit code is 3.
 	})
 }
 
-// viewCmd completes a command that shows a job that was ordered before.
+// viewCmd fills in a command that shows an existing job.
 func (a *App) viewCmd(opt client.WatchOptions, cmd *cobra.Command) *cobra.Command {
 	var view viewFlags
 	cmd.Args, cmd.ValidArgsFunction = Args(1, 1, "a job's id"), a.completeJob
@@ -54,7 +54,7 @@ func (a *App) viewCmd(opt client.WatchOptions, cmd *cobra.Command) *cobra.Comman
 	return cmd
 }
 
-// viewJob shows a job that was ordered before; the end of ctx only leaves.
+// viewJob shows an existing job. The end of ctx does not cancel the job.
 func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, opt client.WatchOptions) error {
 	conn, err := a.Dial(ctx)
 	if err != nil {
@@ -77,7 +77,7 @@ func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, op
 	if err != nil {
 		return InterruptedOr(ctx, err)
 	}
-	defer job.Close() // what it tells was told by its events
+	defer job.Close()
 	err = v.read(ctx, job)
 	if info.Dropped {
 		v.tell("the outputs of this job were removed, to make room")
@@ -85,10 +85,10 @@ func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, op
 	return err
 }
 
-// cancelDoc is in json what cancelling a job did.
+// cancelDoc is the JSON outcome of job cancel.
 type cancelDoc struct {
 	Job     string     `json:"job"`
-	Skipped []string   `json:"skipped"` // never start
+	Skipped []string   `json:"skipped"` // will never start
 	Running []string   `json:"running"` // had started, and were told to end
 	Closed  bool       `json:"closed"`
 	Counts  *countsDoc `json:"counts,omitempty"` // once it is closed
@@ -125,7 +125,7 @@ until the job is closed. What runs may still end well; job results says so.`,
 	return cmd
 }
 
-// cancelJob cancels, says what that did, and waits for the end of the job.
+// cancelJob cancels the job, reports the effect and, unless noWait is set, waits for the job to close.
 func (v *JobView) cancelJob(ctx context.Context, info *client.JobInfo, noWait bool) error {
 	left, err := v.conn.CancelJob(ctx, info.ID)
 	if err != nil {
@@ -142,7 +142,7 @@ func (v *JobView) cancelJob(ctx context.Context, info *client.JobInfo, noWait bo
 		if err != nil {
 			return err
 		}
-		defer job.Close() // what it tells was told by its events
+		defer job.Close()
 		for e, err := range job.Events() {
 			if _, ok := e.(*client.Group); ok {
 				v.Bar.Show(job.Counts(), "")
@@ -232,7 +232,7 @@ It goes by the map if that job did (the overlord's own, unless --map names one),
 	return cmd
 }
 
-// rerun is one new order for what a job left.
+// rerun is a new order for the machines that did not answer a job.
 type rerun struct {
 	v       *JobView
 	words   []string // the arguments
@@ -243,7 +243,7 @@ type rerun struct {
 	timed   bool // --timeout was given
 }
 
-// start finds out what the job left and orders it.
+// start finds the machines that did not answer the job, and orders it again for them.
 func (r *rerun) start(ctx context.Context, word string) (*client.Job, error) {
 	v := r.v
 	conn, err := v.App.Dial(ctx)
@@ -276,7 +276,7 @@ func (r *rerun) start(ctx context.Context, word string) (*client.Job, error) {
 	r.opt.Private = r.opt.Private || info.Line == info.Method+" (private)"
 	v.target = target.Fold(names)
 	v.of(info.Method)
-	if v.way == WayUndecided { // as that job
+	if v.way == WayUndecided { // route it like the earlier job
 		if r.opt.Delegate, v.way = info.Delegate, WayDirect; info.Delegate {
 			v.way = WayByMap
 		}
@@ -310,7 +310,6 @@ func (r *rerun) check(info *client.JobInfo) error {
 	return nil
 }
 
-// arguments makes the arguments of the new order.
 func (r *rerun) arguments(s module.Schema) ([]byte, error) {
 	switch {
 	case r.raw != "":

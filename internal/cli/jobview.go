@@ -27,7 +27,7 @@ func (f *jobFlags) register(cmd *cobra.Command, timeout string) {
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 0, timeout)
 }
 
-// options checks the flags. none is what a time-out of 0, written out, means.
+// options validates the flags. An explicit --timeout 0 means no limit.
 func (f *jobFlags) options(cmd *cobra.Command) (client.Options, error) {
 	o := client.Options{Timeout: f.timeout}
 	switch {
@@ -39,39 +39,38 @@ func (f *jobFlags) options(cmd *cobra.Command) (client.Options, error) {
 	return o, f.set(cmd, &o)
 }
 
-// JobView shows one job as it goes on.
+// JobView shows a job while it runs.
 type JobView struct {
 	App    *App
 	Name   string // of the command, "dominion run"
 	target string
 	method string
-	body   func([]byte) []string // shows a result in text
+	body   func([]byte) []string // renders a result as text
 	live   *liveWriter           // nil: results are folded at the end
-	aside  *liveWriter           // shows live output beside the results; nil: it is not asked for
-	seen   liveBytes             // by aside
+	aside  *liveWriter           // shows live output beside the results; may be nil
+	seen   liveBytes             // bytes that aside has shown
 	view   viewFlags
-	// tabular says that answers may be lists of objects, to be shown as tables.
+	// tabular allows answers that are lists of objects to be shown as tables.
 	tabular bool
-	raw     bool                       // live output as it is, without names
-	taker   func(*client.Output) error // of live output in place of showing it; nil: none
-	// answered is told of the machines that have answered; nil: nobody is.
+	raw     bool                       // pass live output on unchanged, without names
+	taker   func(*client.Output) error // if set, receives live output, which is then not shown
+	// answered, if set, is called with the machines that have answered.
 	answered func(names []string)
-	async    bool // only the job's id is wanted
-	dry      bool // nothing is to be changed
-	way      Way  // whether the order goes by the map
-	mapped   bool // it does
-	// watching says that the job is another command's: leaving it is all that
-	// this one can do.
+	async    bool // print only the job's id
+	dry      bool // --dry-run
+	way      Way  // the routing that the command line asks for
+	mapped   bool // the order is routed by the map
+	// watching means that another command ordered the job, so Ctrl-C only stops watching.
 	watching bool
-	rolling  *rollout.Progress // the newest that was told; nil: there are no stages
-	question func()            // takes back what was asked; nil: nothing is
+	rolling  *rollout.Progress // the last rollout state shown; nil without stages
+	question func()            // cancels the open prompt; nil if there is none
 
 	conn    *client.Conn // nil until the order is made
 	Bar     *Progress
 	folder  client.Folder
 	results []resultDoc
 	problem string
-	isOpen  bool                     // the job was not closed when its results were asked for
+	isOpen  bool                     // the job was still open when its results were read
 	late    map[string]*client.Group // results that came after their machines were given up
 	at      time.Time                // when the order starts; zero: at once
 }
@@ -84,8 +83,7 @@ func (a *App) Bar() *Progress {
 	return p
 }
 
-// follow orders a job with start and shows it until it is closed. When start
-// gives no job there is nothing to show.
+// follow orders a job with start and shows it until it closes. start may return a nil job.
 func (v *JobView) follow(ctx context.Context, start func(context.Context) (*client.Job, error)) error {
 	v.Bar = v.App.Bar()
 	ctx, in := WatchInterrupts(ctx, v.App.Teller(v.Name, v.Bar))
@@ -99,7 +97,7 @@ func (v *JobView) follow(ctx context.Context, start func(context.Context) (*clie
 	if job == nil {
 		return nil
 	}
-	defer job.Close() // what it tells was told by its events
+	defer job.Close()
 	in.quiet.Store(v.live != nil || v.aside != nil || v.raw)
 	in.Follow(job)
 	v.tellStart(ctx, job)
@@ -116,10 +114,9 @@ func (v *JobView) follow(ctx context.Context, start func(context.Context) (*clie
 	return in.Verdict(err, !slices.ContainsFunc(v.folder.Groups(), other))
 }
 
-// hangUp ends the connection, if there is one.
 func (v *JobView) hangUp() {
 	if v.conn != nil {
-		_ = v.conn.Close() // nothing is asked of it any more
+		_ = v.conn.Close() // no request is outstanding
 	}
 }
 
@@ -160,18 +157,17 @@ func (v *JobView) read(ctx context.Context, job *client.Job) error {
 			v.stage(ctx, job, p.Rolling)
 		}
 		if err != nil {
-			_ = v.end(job, "") // shows what is known; the error before it says more
+			_ = v.end(job, "") // show the results so far; err is the more useful error
 			return v.lost(ctx, job, err)
 		}
 		if c, ok := e.(*client.Closed); ok {
 			return v.end(job, c.Reason)
 		}
 	}
-	return v.open(job) // only what is known now was asked for
+	return v.open(job) // the caller asked only for the results so far
 }
 
-// lost explains the error that ended a job's events: the user left, or sight of
-// the job was lost.
+// lost explains the error that ended a job's events: the user quit, or the connection was lost.
 func (v *JobView) lost(ctx context.Context, job *client.Job, err error) error {
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.watching:
@@ -186,8 +182,8 @@ func (v *JobView) lost(ctx context.Context, job *client.Job, err error) error {
 	return err
 }
 
-// InterruptedOr gives the error of a command that the user left. An order that
-// was on its way may have been taken: then its job goes on.
+// InterruptedOr returns err, or an interrupt error if ctx has ended. If an order was in flight, the
+// message names its job, because the overlord may have accepted it.
 func InterruptedOr(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() == nil {
 		return err
@@ -229,11 +225,11 @@ func (v *JobView) event(job *client.Job, e client.Event) error {
 	return nil
 }
 
-// reconnecting says that the connection broke, and keeps the line of progress.
+// reconnecting reports a broken connection and redraws the progress line.
 func (v *JobView) reconnecting(job *client.Job, e *client.Reconnecting) error {
 	switch {
 	case v.raw && e.OutputLost:
-		// What follows would not be what the machine wrote.
+		// Raw output must not have a gap.
 		return &client.JobError{ID: job.ID, What: "the connection to the overlord broke and output is lost; it goes on", Lost: true, Err: e.Err}
 	case !job.Accepted():
 		v.tell("connection to the overlord lost before it took the order; trying again …")
@@ -252,7 +248,7 @@ func (v *JobView) output(o *client.Output) error {
 	}
 	v.Bar.Clear()
 	if v.raw && o.Dropped > 0 {
-		// What follows would not be what the machine wrote.
+		// Raw output must not have a gap.
 		return fmt.Errorf("%s: %d bytes of its output were lost on the way; the job goes on", o.Machine, o.Dropped)
 	}
 	switch {
@@ -284,7 +280,7 @@ func (v *JobView) group(g *client.Group) error {
 	}
 	switch {
 	case v.live != nil:
-		g.Output = nil // is shown as it comes
+		g.Output = nil // already shown live
 		fallthrough
 	case v.App.Output == OutText:
 		v.folder.Add(g)
@@ -304,14 +300,13 @@ func (v *JobView) group(g *client.Group) error {
 		}
 	}
 	if g.Status != call.Answered {
-		g.Output = nil // the message at the end needs the names and reasons alone
+		g.Output = nil // the final message needs only names and reasons
 		v.folder.Add(g)
 	}
 	return v.App.Flush()
 }
 
-// end shows what was kept for the end, and is the error of a job that not
-// every machine answered.
+// end shows the buffered results. It returns an error unless every machine answered.
 func (v *JobView) end(job *client.Job, why string) error {
 	v.Bar.Clear()
 	if v.aside != nil {

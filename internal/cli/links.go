@@ -13,15 +13,15 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// linkDoc is one name in links.
+// linkDoc is the outcome of dominion links for one name.
 type linkDoc struct {
 	Name string `json:"name"`
-	Did  string `json:"did"`            // made, unchanged, refused; with --dry-run "would be made" for made
-	To   string `json:"to,omitempty"`   // what the link says
-	Note string `json:"note,omitempty"` // why not
+	Did  string `json:"did"`            // made, unchanged or refused; "would be made" with --dry-run
+	To   string `json:"to,omitempty"`   // the link's target
+	Note string `json:"note,omitempty"` // why it was refused
 }
 
-// What became of a link.
+// The values of linkDoc.Did.
 const (
 	linkMade      = "made"
 	linkWould     = "would be made"
@@ -69,7 +69,7 @@ code 1. A link is relative when it and the program are below the same directory 
 	return cmd
 }
 
-// makeLinks makes what is missing of the links in a directory.
+// makeLinks creates the links that are missing in dir.
 func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 	program, err := ownPath()
 	if err != nil {
@@ -78,7 +78,7 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, fmt.Errorf("make links: %w", err)
 	}
-	if dir, err = filepath.EvalSymlinks(dir); err != nil { // a relative link counts from where it is
+	if dir, err = filepath.EvalSymlinks(dir); err != nil { // a relative link is resolved from the real directory
 		return nil, fmt.Errorf("make links: %w", err)
 	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
@@ -98,7 +98,7 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 	return docs, nil
 }
 
-// makeLink makes one link, unless something is there.
+// makeLink creates one link, unless the name exists.
 func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 	d := linkDoc{Name: name, Did: linkMade, To: linkText(dir, program)}
 	at := filepath.Join(dir, name)
@@ -106,7 +106,7 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 	switch {
 	case err == nil && SameFile(at, program):
 		d.Did = linkUnchanged
-		d.To, _ = os.Readlink(at) // nothing for another name of the program's file
+		d.To, _ = os.Readlink(at) // empty for a hard link to the program
 	case err == nil:
 		d.Did, d.To, d.Note = linkRefused, "", "there is something else"
 		if to, lerr := os.Readlink(at); lerr == nil {
@@ -124,8 +124,8 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 	return d, nil
 }
 
-// ownPath is where this program is, by the path by which it was called if that leads
-// here: it may be a link that goes on being right when the program is renewed.
+// ownPath returns the path of this program. It prefers the path that the program was called by, which may
+// be a symbolic link that survives upgrades.
 func ownPath() (string, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -155,8 +155,8 @@ func SameFile(one, other string) bool {
 	return err == nil && os.SameFile(a, b)
 }
 
-// linkText is what a link in a directory says to lead to a program: relative when
-// both are below the same directory of the root, which are moved and mounted together.
+// linkText returns the target for a link from dir to program. It is relative if both are under the same
+// top-level directory, since they are then moved and mounted together.
 func linkText(dir, program string) string {
 	top := func(p string) string {
 		first, _, _ := strings.Cut(strings.TrimPrefix(p, "/"), "/")

@@ -10,17 +10,16 @@ import (
 	"unicode/utf8"
 )
 
-// maxLine is the longest line of live output kept before it is shown; a longer
-// one is broken into several.
+// maxLine is the longest line of live output that is buffered. A longer one is split.
 const maxLine = 4096 // bytes
 
-// liveWriter shows output as it comes, whole lines, each after the name of its
-// machine, escaped. It holds at most maxLine bytes per machine and stream.
+// liveWriter shows live output in whole lines, escaped and prefixed with the machine's name. It buffers at
+// most maxLine bytes per machine and stream.
 type liveWriter struct {
 	out, err io.Writer
 	partial  map[liveKey][]byte
 	buf      []byte
-	paint    painter // of names
+	paint    painter // colours the names
 }
 
 type liveKey struct{ machine, stream string }
@@ -29,8 +28,7 @@ func newLiveWriter(out, err io.Writer, p painter) *liveWriter {
 	return &liveWriter{out: out, err: err, paint: p, partial: make(map[liveKey][]byte)}
 }
 
-// write takes a chunk of one machine's stream, before which dropped bytes were
-// left out.
+// write shows a chunk of one machine's stream. dropped is the number of bytes lost before it.
 func (l *liveWriter) write(machine, stream string, data []byte, dropped uint64) error {
 	k := liveKey{machine, stream}
 	if dropped > 0 {
@@ -47,7 +45,7 @@ func (l *liveWriter) write(machine, stream string, data []byte, dropped uint64) 
 		skip := 1
 		switch {
 		case i < 0 && len(pending) < maxLine:
-			l.partial[k] = bytes.Clone(pending) // lets the chunk go
+			l.partial[k] = bytes.Clone(pending) // do not keep the whole chunk alive
 			return nil
 		case i < 0 || i > maxLine:
 			i, skip = cutRune(pending, maxLine), 0
@@ -61,7 +59,7 @@ func (l *liveWriter) write(machine, stream string, data []byte, dropped uint64) 
 	return nil
 }
 
-// cutRune is the largest length up to n that does not split a character.
+// cutRune returns the largest length up to n that does not split a character.
 func cutRune(b []byte, n int) int {
 	n = min(n, len(b))
 	for i := n; i > n-utf8.UTFMax && i > 0; i-- {
@@ -72,8 +70,8 @@ func cutRune(b []byte, n int) int {
 	return n
 }
 
-// end shows what the machines left without a line end. It is for the end of
-// the job: a machine's last output may come after its result.
+// end shows the unterminated last lines. Call it when the job ends: a machine's last output may arrive
+// after its result.
 func (l *liveWriter) end() error {
 	keys := slices.SortedFunc(maps.Keys(l.partial), func(a, b liveKey) int {
 		return cmp.Or(cmp.Compare(a.machine, b.machine), -cmp.Compare(a.stream, b.stream))

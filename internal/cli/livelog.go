@@ -12,8 +12,8 @@ import (
 // liveBytes counts the live output that was shown, by machine.
 type liveBytes map[string]uint64
 
-// trim takes the text out of the answers of a log method whose lines were all shown live. Call it
-// when the job is closed: a result may arrive before the last live output of its machine.
+// trim removes the text from a log method's answers if all of it was shown live. Call it when the job is
+// closed: a result may arrive before the last live output of its machine.
 func (shown liveBytes) trim(method string, groups []*client.Group) []*client.Group {
 	if shown == nil || method != "log.journal" && method != "log.tail" {
 		return groups

@@ -60,7 +60,7 @@ an overlord directly under that root; nothing is trusted on first use.`,
 	return cmd
 }
 
-// loginContext checks the words of login.
+// loginContext validates the arguments of login and returns the context to create.
 func (a *App) loginContext(operator, pin, name string) (*client.Context, error) {
 	id, err := call.ParseName(operator)
 	if err != nil {
@@ -124,7 +124,7 @@ func (a *App) login(ctx context.Context, cmd string, oc *client.Context, token s
 	return nil
 }
 
-// loginProgress tells each thing once that keeps the certificate from coming.
+// loginProgress returns a callback that explains the wait for the certificate, without repeats.
 func (a *App) loginProgress(cmd, operator string) func(enrol.Progress) {
 	last := ""
 	return func(p enrol.Progress) {

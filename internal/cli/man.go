@@ -33,7 +33,7 @@ func (a *App) manCmd() *cobra.Command {
 				head.Date = nil // cobra reads the variable
 			}
 			for _, root := range roots {
-				root.DisableAutoGenTag = true // the same pages from the same program
+				root.DisableAutoGenTag = true // keeps the pages reproducible
 				if err := doc.GenManTree(root, head, words[0]); err != nil {
 					return fmt.Errorf("write man pages: %w", err)
 				}

@@ -47,7 +47,7 @@ func (s *Seconds) Set(text string) error {
 	return nil
 }
 
-// MapBuildFlags are those of map build and func-build-map.
+// MapBuildFlags are the flags of map build and func-build-map.
 type MapBuildFlags struct {
 	Append, onlyAlive, Verbose bool
 	timeout                    Seconds
@@ -72,7 +72,7 @@ func (a *App) BuildMap(ctx context.Context, conn *client.Conn, name string, f *M
 			case warning:
 				a.Note("%s: %s", name, line)
 			case f.Verbose && a.Output == OutText:
-				_ = a.Text("%s\n", line) // an error comes again at the end
+				_ = a.Text("%s\n", line) // the last flush reports any error
 				_ = a.Stdout.Flush()
 			case f.Verbose:
 				a.Note("%s", line)
@@ -81,12 +81,12 @@ func (a *App) BuildMap(ctx context.Context, conn *client.Conn, name string, f *M
 	})
 }
 
-// mapSummary is what map build answers in json.
+// mapSummary is the JSON output of map build.
 type mapSummary struct {
 	Machines  int         `json:"machines"`
 	Overlords int         `json:"overlords"`
-	Silent    []silentDoc `json:"silent"`    // sub-overlords of which nothing came
-	Conflicts []string    `json:"conflicts"` // names of several machines; not routed
+	Silent    []silentDoc `json:"silent"`    // sub-overlords that did not answer
+	Conflicts []string    `json:"conflicts"` // names shared by several machines; not routed
 	Cut       []string    `json:"cut"`       // what was left out, and why
 }
 
@@ -159,13 +159,13 @@ Here -o is --onlyalive; --output has no short form.`,
 	})
 	f.On(cmd)
 	cmd.Flags().StringVar(&f.file, "map", "", "write the map to `FILE` on this machine instead of the overlord's state directory")
-	// Named again without its short form, which is taken.
+	// Redefine --output without -o, which means --onlyalive here.
 	cmd.Flags().StringVar(&a.Output, "output", OutText, "output as `FORMAT`: text, json, jsonl")
 	completeOutput(cmd)
 	return cmd
 }
 
-// mapHeadline is the first line about a map: "40 machines, 13 overlords among them, 3 levels".
+// mapHeadline sums a map up: "40 machines, 13 overlords among them, 3 levels".
 func mapHeadline(m client.FleetMap) string {
 	n := m.Count()
 	s := Plural(n.Machines, "machine")
@@ -178,7 +178,7 @@ func mapHeadline(m client.FleetMap) string {
 	return s
 }
 
-// loadMap returns a file's map, or that of the overlord when there is no file.
+// loadMap returns the map in file, or the overlord's map if file is empty.
 func (a *App) loadMap(ctx context.Context, file string) (client.FleetMap, error) {
 	if file != "" {
 		m, err := delegation.Load(file)
@@ -195,7 +195,7 @@ func (a *App) loadMap(ctx context.Context, file string) (client.FleetMap, error)
 	if err != nil {
 		return client.FleetMap{}, err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	return conn.Map(ctx)
 }
 

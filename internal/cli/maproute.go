@@ -67,7 +67,7 @@ overlords counts, and of equally short ones the first by name.`,
 	return cmd
 }
 
-// completeOnMap is completeTarget for all machines of the overlord's map.
+// completeOnMap is CompleteTarget for all machines in the overlord's map.
 func (a *App) completeOnMap(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := word[:strings.LastIndexAny(word, ",;&!")+1]
 	if len(words) > 0 || strings.HasPrefix(word[len(head):], "@") {
@@ -88,8 +88,7 @@ func (a *App) completeOnMap(cmd *cobra.Command, words []string, word string) ([]
 	})
 }
 
-// groupsFor returns the members of groups, asked of the overlord if an expression
-// names any.
+// groupsFor fetches the overlord's groups and returns a lookup function, or nil if e uses no group.
 func (a *App) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]string, bool), error) {
 	if !e.UsesGroups() {
 		return nil, nil
@@ -98,7 +97,7 @@ func (a *App) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]st
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
 	if err != nil {
 		return nil, err
@@ -116,12 +115,12 @@ func (a *App) groupsFor(ctx context.Context, e *target.Expr) (func(string) ([]st
 	return func(name string) ([]string, bool) { m, ok := members[name]; return m, ok }, nil
 }
 
-// routeDoc is how one machine is reached.
+// routeDoc is the JSON form of the routes to one machine.
 type routeDoc struct {
 	Machine  string     `json:"machine"`
-	Route    []string   `json:"route"`              // overlords, and the machine at the end; empty: not routed
-	Others   [][]string `json:"others,omitempty"`   // ways that are longer, or equally long
-	Conflict bool       `json:"conflict,omitempty"` // machines with different keys bear the name
+	Route    []string   `json:"route"`              // the overlords, then the machine; empty if not routed
+	Others   [][]string `json:"others,omitempty"`   // other routes, none of them shorter
+	Conflict bool       `json:"conflict,omitempty"` // machines with different keys share the name
 }
 
 func routesOf(ix *delegation.Index, names []string) []routeDoc {
@@ -142,7 +141,7 @@ func routesOf(ix *delegation.Index, names []string) []routeDoc {
 	return out
 }
 
-// showRoutes writes the routes; in text, machines with equal ones share a line.
+// showRoutes prints the routes. In text, machines with the same routes share a line.
 func (a *App) showRoutes(docs []routeDoc) error {
 	if a.Output != OutText {
 		return List(a, "routes", docs, nil, nil)
@@ -165,7 +164,7 @@ func (a *App) showRoutes(docs []routeDoc) error {
 	return nil
 }
 
-// wayText tells a machine's ways without its name.
+// wayText describes a machine's routes, without its name.
 func wayText(d routeDoc) string {
 	var others []string
 	for _, w := range d.Others {
@@ -235,11 +234,11 @@ is 1, as with diff.`,
 	return cmd
 }
 
-// changeDoc is one difference of two maps.
+// changeDoc is one difference between two maps.
 type changeDoc struct {
 	Change string   `json:"change"` // added, removed or moved
 	Path   []string `json:"path"`
-	From   []string `json:"from,omitempty"` // where a machine that moved was
+	From   []string `json:"from,omitempty"` // the old path of a moved machine
 }
 
 func (a *App) showDifference(d delegation.Difference) error {
@@ -274,8 +273,8 @@ func (a *App) showDifference(d delegation.Difference) error {
 	return nil
 }
 
-// foldPaths returns "dc1/rack1/web[1-3] (3)" for places below the same overlord,
-// in the order of their first ones.
+// foldPaths folds paths below the same overlord, as in "dc1/rack1/web[1-3] (3)". The lines are in order of
+// first appearance.
 func foldPaths(paths []delegation.Path) []string {
 	var out []string
 	var order []string

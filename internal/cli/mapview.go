@@ -12,17 +12,16 @@ import (
 	"dominion/target"
 )
 
-// mapDoc is the map in json.
 type mapDoc struct {
 	Built     *time.Time    `json:"built,omitempty"` // when the overlord built it
-	Machines  int           `json:"machines"`        // different names
+	Machines  int           `json:"machines"`        // distinct names
 	Overlords int           `json:"overlords"`
 	Root      nodeDoc       `json:"root"` // the overlord itself
 	Conflicts []conflictDoc `json:"conflicts"`
 	Cut       []string      `json:"cut"` // what was left out, and why
 }
 
-// nodeDoc is a machine at one place.
+// nodeDoc is a machine at one place in the map.
 type nodeDoc struct {
 	Name        string    `json:"name,omitempty"`
 	State       string    `json:"state"` // alive, silent, or unasked
@@ -74,13 +73,12 @@ func mapDocOf(m client.FleetMap) mapDoc {
 	return d
 }
 
-// Limits of what is drawn; JSON has everything.
+// Limits of the text output. JSON is complete.
 const (
 	maxFolded   = 1000 // characters of one line's names
-	maxSilences = 10   // lines for the machines of one overlord: those alive, and reasons of silence
+	maxSilences = 10   // lines for one overlord's machines: one for those alive, one per reason of silence
 )
 
-// renderMap draws a map.
 func renderMap(m client.FleetMap) string {
 	var b strings.Builder
 	head := cmp.Or(m.Self.Name, "map")
@@ -108,8 +106,7 @@ func renderMap(m client.FleetMap) string {
 	return b.String()
 }
 
-// several returns the machines that stand at more than one place, without those in
-// conflict.
+// several returns the machines that appear more than once in the map, except those in conflict.
 func several(m client.FleetMap) []string {
 	at := make(map[string]int)
 	for _, n := range m.All() {
@@ -127,8 +124,8 @@ func several(m client.FleetMap) []string {
 	return out
 }
 
-// drawBelow draws what is below a node: overlords first, each with its own, and
-// then the machines. plain: nothing is known but names.
+// drawBelow draws the tree below a node: first each overlord with its subtree, then the machines. plain
+// means that the map has only names.
 func drawBelow(b *strings.Builder, n *delegation.Node, indent string, plain bool) {
 	var overlords []*delegation.Node
 	for i := range n.Below {
@@ -157,7 +154,7 @@ func drawBelow(b *strings.Builder, n *delegation.Node, indent string, plain bool
 
 func isOverlord(n *delegation.Node) bool { return n.Overlord || len(n.Below) > 0 }
 
-// overlordLine says how many are below a sub-overlord, and how it is.
+// overlordLine describes a sub-overlord's state and the number of machines below it.
 func overlordLine(n *delegation.Node, plain bool) string {
 	places, _ := countBelow(n)
 	s := Plural(places, "machine")
@@ -192,8 +189,7 @@ func countBelow(n *delegation.Node) (places, silent int) {
 	return places, silent
 }
 
-// leafLines folds the machines among neighbours: one line for all that are alive
-// and one for each reason of silence.
+// leafLines folds sibling machines into one line for those alive and one per reason of silence.
 func leafLines(nodes []delegation.Node, plain bool) []string {
 	byState := make(map[string][]string)
 	for i := range nodes {
@@ -216,7 +212,7 @@ func leafLines(nodes []delegation.Node, plain bool) []string {
 	for s := range byState {
 		states = append(states, s)
 	}
-	slices.SortFunc(states, func(a, b string) int { // alive first, then what many share
+	slices.SortFunc(states, func(a, b string) int { // alive first, then the most common state
 		return cmp.Or(cmp.Compare(len(a), 0)-cmp.Compare(len(b), 0), cmp.Compare(len(byState[b]), len(byState[a])), cmp.Compare(a, b))
 	})
 	var out []string

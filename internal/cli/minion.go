@@ -11,11 +11,11 @@ import (
 	"dominion/internal/setup"
 )
 
-// MinionFlags are the flags of dominion minion; they win over the file.
+// MinionFlags are the flags of dominion minion. They override the configuration file.
 type MinionFlags struct {
 	Config, Name, pin, tokenFile, listen, logLevel string
 	overlords                                      []string
-	newIdentity                                    bool // of setup
+	newIdentity                                    bool // only for setup
 }
 
 func (a *App) minionCmd() *cobra.Command {
@@ -71,7 +71,7 @@ func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
 	return a.runMinion(ctx, cfg, path)
 }
 
-// MinionConfig lets flags win over the file.
+// MinionConfig applies the flags to cfg.
 func (a *App) MinionConfig(cfg *minion.Config, f *MinionFlags) error {
 	set := func(to *string, v string) {
 		if v != "" {
@@ -129,7 +129,7 @@ func (a *App) runMinion(ctx context.Context, cfg minion.Config, path string) err
 	cfg.Status = func(text string) { setup.Notify(a.Getenv("NOTIFY_SOCKET"), text) }
 	var background sync.WaitGroup
 	defer background.Wait()
-	defer stop() // ends what is in the background, too
+	defer stop() // also ends the background goroutine
 	background.Go(func() { shrink(ctx) })
 	return minion.Run(ctx, cfg, log)
 }

@@ -16,11 +16,11 @@ import (
 	"dominion/client"
 )
 
-// minionDoc is one machine in json. Times are RFC 3339 in UTC.
+// minionDoc is the JSON form of a machine. Times are RFC 3339 in UTC.
 type minionDoc struct {
 	Name        string          `json:"name"`
 	Connected   bool            `json:"connected"`
-	Since       *time.Time      `json:"since,omitempty"` // of the session, or when it was lost
+	Since       *time.Time      `json:"since,omitempty"` // when the session began, or when it was lost
 	LastSeen    *time.Time      `json:"last_seen,omitempty"`
 	Version     string          `json:"version,omitempty"`
 	Address     string          `json:"address,omitempty"`
@@ -97,7 +97,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	req, err := v.request(ctx, conn, func(format string, args ...any) { a.Note(name+": "+format, args...) })
 	if err != nil {
 		return err
@@ -156,14 +156,14 @@ func (a *App) minionsSetCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			defer conn.Close() // nothing is asked of it any more
+			defer conn.Close()
 			_, err = conn.Fleet.SetMinion(ctx, connect.NewRequest(&apipb.SetMinionRequest{Name: name, DialAddress: addr}))
 			return err
 		}),
 	}
 }
 
-// addressWith completes a minion's address with a port.
+// addressWith adds port to an address that has none.
 func addressWith(addr, port string) (string, error) {
 	full, err := client.Address(addr)
 	if err != nil {

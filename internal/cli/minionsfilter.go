@@ -15,8 +15,8 @@ import (
 	"dominion/target"
 )
 
-// stateFlag is --state of dominion minions. Everywhere else that flag names the overlord's state
-// directory, so here it takes both, and may be given twice.
+// stateFlag is --state of dominion minions. In other commands that flag names the overlord's state
+// directory, so here it takes either a machine state or a directory, and may be given twice.
 type stateFlag struct {
 	a *App
 	v *minionsView

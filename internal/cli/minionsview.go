@@ -20,15 +20,15 @@ import (
 	"dominion/target"
 )
 
-// minionsView is what a list of machines shows.
+// minionsView holds the options of dominion minions.
 type minionsView struct {
 	targetFlags
 	target string // empty: all
 	facts  bool
-	fields []string // empty: the usual ones
-	sort   string   // a field, behind a "-" for the other way; empty: by name
+	fields []string // empty: the default columns
+	sort   string   // a field; a leading "-" reverses the order; empty: by name
 	opt    client.Options
-	narrow bool // the flags leave fewer than the target names
+	narrow bool // flags narrow the target
 	away   bool
 	state  string // only machines in this state; empty: all
 }
@@ -42,15 +42,15 @@ func (v *minionsView) register(cmd *cobra.Command) {
 	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`, or the other way by -FIELD (default: name)")
 	for flag, f := range map[string]cobra.CompletionFunc{"fields": completeFields, "sort": completeSort} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 }
 
-// refusingDoc tells in json of connected machines that refuse every order.
+// refusingDoc is the JSON form of the connected machines that refuse every order.
 type refusingDoc struct {
 	Refusing      uint64 `json:"refusing"`
-	RefusingNames string `json:"refusing_names,omitempty"` // folded; of many not all
+	RefusingNames string `json:"refusing_names,omitempty"` // folded; truncated if there are many
 }
 
 func (d refusingDoc) String() string {
@@ -60,7 +60,7 @@ func (d refusingDoc) String() string {
 // minionField is a column of a list of machines.
 type minionField struct {
 	name  string
-	value func(d *minionDoc) any // nil: the machine has none
+	value func(d *minionDoc) any // returns nil if the machine has no value
 }
 
 func minionColumns() []minionField {
@@ -93,7 +93,7 @@ func minionColumns() []minionField {
 	}
 }
 
-const usualFields = 7 // the first of minionColumns
+const usualFields = 7 // the default columns are the first 7 of minionColumns
 
 func minionFields() []string {
 	var out []string
@@ -103,7 +103,6 @@ func minionFields() []string {
 	return out
 }
 
-// state says in a word whether a machine is there.
 func (d *minionDoc) state() string {
 	if d.Cloned {
 		return "cloned"
@@ -114,7 +113,7 @@ func (d *minionDoc) state() string {
 	return "lost"
 }
 
-// note is what else there is to say of a machine.
+// note returns the text of the NOTE column.
 func (d *minionDoc) note() string {
 	var words []string
 	if d.Overlord {
@@ -129,7 +128,7 @@ func (d *minionDoc) note() string {
 	return strings.Join(words, "; ")
 }
 
-// settle checks the flags.
+// settle validates the flags.
 func (v *minionsView) settle(cmd *cobra.Command) error {
 	if err := v.set(cmd, &v.opt); err != nil {
 		return err
@@ -146,7 +145,7 @@ func (v *minionsView) settle(cmd *cobra.Command) error {
 	return nil
 }
 
-// fieldOf returns the column of a name; facts are those that this program knows.
+// fieldOf returns the column with that name. A fact must be one that this program knows.
 func fieldOf(name string) (minionField, error) {
 	for _, f := range minionColumns() {
 		if f.name == name {
@@ -164,7 +163,7 @@ func fieldOf(name string) (minionField, error) {
 	return minionField{name, func(d *minionDoc) any { return factOf(d.Facts, keys) }}, nil
 }
 
-// factPaths returns the names of all facts, those in objects behind a dot.
+// factPaths returns the names of all facts, with a dot before each nested name.
 func factPaths() []string {
 	var out []string
 	for _, f := range facts.Schema() {
@@ -196,8 +195,7 @@ func factOf(doc []byte, keys []string) any {
 	return v
 }
 
-// request makes what is asked of the overlord. When the flags leave fewer than the
-// target names, it is resolved first.
+// request builds the request for the overlord. If flags narrow the target, it resolves that first.
 func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(string, ...any)) (*apipb.MinionsRequest, error) {
 	req := &apipb.MinionsRequest{Target: v.target, Exclude: v.exclude, Facts: v.facts}
 	for _, name := range append(slices.Clone(v.fields), v.sort) {
@@ -311,7 +309,7 @@ func (d fieldsDoc) MarshalJSON() ([]byte, error) {
 	return append(b, '}'), nil
 }
 
-// cell shows a value in a column.
+// cell formats a value for a table.
 func cell(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -339,8 +337,7 @@ func cell(v any) string {
 	return fmt.Sprint(v)
 }
 
-// order sorts machines as --sort says; those without the field come last, equal
-// ones stay in the order of their names.
+// order sorts machines by --sort. Those without the field come last, and ties stay in name order.
 func (v *minionsView) order(docs []minionDoc) error {
 	if v.sort == "" {
 		return nil
@@ -367,7 +364,7 @@ func (v *minionsView) order(docs []minionDoc) error {
 	return nil
 }
 
-// compareValues compares numbers and times as such, and all else as it is shown.
+// compareValues compares times, numbers and booleans by value, and everything else as text.
 func compareValues(x, y any) int {
 	if a, ok := x.(time.Time); ok {
 		if b, ok := y.(time.Time); ok {
@@ -393,7 +390,7 @@ func compareNumbers(a, b json.Number) int {
 	if xerr == nil && yerr == nil {
 		return cmp.Compare(x, y)
 	}
-	f, _ := a.Float64() // JSON's numbers are read, if only as infinite
+	f, _ := a.Float64() // every JSON number parses, at worst as infinity
 	g, _ := b.Float64()
 	return cmp.Compare(f, g)
 }

@@ -90,7 +90,7 @@ why some are disabled.`,
 	}, "module.list", func([]string) (map[string]any, error) { return map[string]any{}, nil })
 }
 
-// moduleOrder completes a command that orders a method of the module "module".
+// moduleOrder fills in a command that orders a method of the module "module".
 func (a *App) moduleOrder(cmd *cobra.Command, method string, arguments func(words []string) (map[string]any, error)) *cobra.Command {
 	var (
 		flags jobFlags

@@ -40,7 +40,7 @@ machine are listed at the end, with the reason.`,
 			if err != nil {
 				return err
 			}
-			defer conn.Close() // nothing is asked of it any more
+			defer conn.Close()
 			cat, err := conn.Catalogue(ctx, name)
 			if err != nil {
 				return err
@@ -59,7 +59,7 @@ var disabledHead = []string{"DISABLED", "MACHINES", "WHY"}
 
 func disabledCells(d client.DisabledModule) []string { return []string{d.Name, d.Names, d.Reason} }
 
-// modulesDoc is in json what can be called.
+// modulesDoc is the JSON output of dominion modules.
 type modulesDoc struct {
 	Methods  []module.Schema         `json:"methods"`
 	Disabled []client.DisabledModule `json:"disabled,omitempty"`
@@ -75,7 +75,7 @@ func (a *App) showModules(cat client.Catalogue, name string) error {
 	case a.Output == OutText && strings.Contains(name, ".") && len(cat.Schemas) > 0:
 		return a.Write([]byte(renderSchema(cat.Schemas[0]) + renderVersions(cat.Offered)))
 	}
-	old := 0 // methods with Func's names, which only its command line calls
+	old := 0 // methods with Func's names, which only Func's command line calls
 	if name == "" && a.Output == OutText {
 		all := len(cat.Schemas)
 		cat.Schemas = slices.DeleteFunc(cat.Schemas, func(s module.Schema) bool { return strings.HasPrefix(s.Name, "func.") })
@@ -101,8 +101,8 @@ func (a *App) showModules(cat client.Catalogue, name string) error {
 	return List(a, "disabled", cat.Disabled, disabledHead, disabledCells)
 }
 
-// renderVersions shows which machines have a method, and how versions that fewer have
-// differ from the first. The text is escaped.
+// renderVersions lists the machines that have each version of a method, with the schema of every version
+// but the first. The text is escaped.
 func renderVersions(versions []client.OfferedMethod) string {
 	var b strings.Builder
 	for i, v := range versions {
@@ -124,7 +124,7 @@ func renderVersions(versions []client.OfferedMethod) string {
 	return b.String()
 }
 
-// renderSchema shows what one method takes and gives. The text is escaped.
+// renderSchema shows a method's arguments and results. The text is escaped.
 func renderSchema(s module.Schema) string {
 	var b strings.Builder
 	b.WriteString(EscapeLine(s.Name) + "  " + EscapeLine(s.Doc) + "\n\n")
@@ -157,7 +157,7 @@ func fieldTable(fields []module.Field, prefix string) Table {
 	return t
 }
 
-// bounds returns what a field demands: " (required; 1 to 10; one of: a, b)".
+// bounds returns a field's constraints: " (required; 1 to 10; one of: a, b)".
 func bounds(f module.Field) string {
 	var words []string
 	if f.Required {

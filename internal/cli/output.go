@@ -15,7 +15,7 @@ const (
 	OutText  = "text"
 	outJSON  = "json"  // one document
 	outJSONL = "jsonl" // one line per machine, record or row
-	outCSV   = "csv"   // the document of json as a table
+	outCSV   = "csv"   // the json document as a table
 )
 
 func (a *App) checkOutput() error {
@@ -57,7 +57,7 @@ func (a *App) Write(b []byte) error {
 	return nil
 }
 
-// Flush shows what was written so far.
+// Flush flushes standard output.
 func (a *App) Flush() error {
 	if err := a.Stdout.Flush(); err != nil {
 		return fmt.Errorf("write the answer: %w", err)
@@ -83,8 +83,7 @@ func Marshal(v any, indent bool) ([]byte, error) {
 	return escapeJSON(b.Bytes()), nil
 }
 
-// List writes rows: one table of text, one document {"NAME": […]}, or one
-// line of JSON each.
+// List writes rows as a text table, as one document {"NAME": […]}, or as one JSON line each.
 func List[T any](a *App, name string, rows []T, head []string, cells func(T) []string) error {
 	switch a.Output {
 	case outJSON:
@@ -110,11 +109,10 @@ func List[T any](a *App, name string, rows []T, head []string, cells func(T) []s
 	return a.Write([]byte(t.String()))
 }
 
-// Table is rows of cells; the first row is the head.
+// Table is rows of cells. The first row is the header.
 type Table [][]string
 
-// String returns the table aligned, two spaces between columns, every cell
-// escaped, no spaces at line ends.
+// String aligns the escaped cells, with two spaces between columns and none at line ends.
 func (t Table) String() string {
 	var widths []int
 	rows := make([][]string, len(t))
@@ -141,7 +139,7 @@ func (t Table) String() string {
 	return b.String()
 }
 
-// Stamp shows a time of the overlord in UTC; nothing for none.
+// Stamp formats Unix milliseconds in UTC. It returns "" for 0.
 func Stamp(ms int64) string {
 	if ms == 0 {
 		return ""
@@ -149,7 +147,7 @@ func Stamp(ms int64) string {
 	return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04:05Z")
 }
 
-// JSONTime is a time in JSON: RFC 3339 in UTC, left out when there is none.
+// JSONTime converts Unix milliseconds to a UTC time for JSON (RFC 3339). It returns nil for 0.
 func JSONTime(ms int64) *time.Time {
 	if ms == 0 {
 		return nil

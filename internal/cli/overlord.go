@@ -14,10 +14,10 @@ import (
 	"dominion/internal/tuning"
 )
 
-// OverlordConfigFile is read when no other is named.
+// OverlordConfigFile is the overlord's default configuration file.
 const OverlordConfigFile = "/etc/dominion/overlord.yaml"
 
-// overlordFlags are the flags of dominion overlord; they win over the file.
+// overlordFlags are the flags of dominion overlord. They override the configuration file.
 type overlordFlags struct {
 	config, name, listen, logLevel string
 	store                          string
@@ -94,7 +94,7 @@ for up to 30 s; a second one ends at once.`,
 	return cmd
 }
 
-// overlordConfig lets flags win over the file.
+// overlordConfig applies the flags to cfg.
 func (a *App) overlordConfig(cfg *settings.Config, f *overlordFlags) {
 	set := func(to *string, v string) {
 		if v != "" {
@@ -115,7 +115,7 @@ func (a *App) overlordConfig(cfg *settings.Config, f *overlordFlags) {
 	cfg.Version = a.Program.Version
 }
 
-// overlordToken reads the token that the parent's fleet grants a certificate for.
+// overlordToken sets the token with which the overlord enrols for --parent or --join.
 func (a *App) overlordToken(cfg *settings.Config, f *overlordFlags) (err error) {
 	switch {
 	case cfg.Parent == "" && cfg.Join == "" && f.tokenFile == "":
@@ -132,7 +132,7 @@ func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 	cfg.Level = new(slog.LevelVar)
 	ctx, stop := DaemonContext(ctx)
 	defer stop()
-	hup := watchHangups(func() {}) // the overlord reads its file again itself
+	hup := watchHangups(func() {}) // the overlord reloads its file itself
 	defer hup.stop()
 	cfg.Reload = hup.out
 	log := a.DaemonLog(cfg.Level, cfg.LogFormat)
@@ -143,7 +143,6 @@ func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 	return overlord.Run(ctx, cfg, log)
 }
 
-// checkOverlordConfig says what is wrong in an overlord's file.
 func (a *App) checkOverlordConfig(file string) error {
 	cfg, err := settings.LoadConfig(file)
 	if err != nil {
@@ -156,7 +155,7 @@ func (a *App) checkOverlordConfig(file string) error {
 	if errors.Is(err, policy.ErrPolicy) {
 		return Usagef("%s: %v", file, err)
 	}
-	if err != nil { // such as for another user than the overlord's
+	if err != nil { // for example, this user may not read the policy
 		a.Note("%s: the policy was not checked: %v", file, err)
 	}
 	for _, w := range warnings {

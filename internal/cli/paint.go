@@ -1,7 +1,6 @@
 package cli
 
-// painter colours text for a terminal; the zero one leaves it as it is. Text is
-// escaped before it is painted.
+// painter colours text for a terminal. The zero value adds no colour. Escape text before painting it.
 type painter bool
 
 // Select Graphic Rendition of ECMA-48.
@@ -20,8 +19,8 @@ func (p painter) paint(how, s string) string {
 	return "\x1b[" + how + "m" + s + "\x1b[0m"
 }
 
-// painter returns the one for standard output: colours for text on a terminal, unless
-// NO_COLOR is set to something (no-color.org) or the terminal is dumb.
+// painter returns the painter for standard output. It colours text output on a terminal, unless NO_COLOR
+// is set (no-color.org) or the terminal is dumb.
 func (a *App) painter() painter {
 	return painter(a.OutTerm && a.Output == OutText && a.Getenv("NO_COLOR") == "" && a.Getenv("TERM") != "dumb")
 }

@@ -63,7 +63,7 @@ func (a *App) pin(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		return "", err

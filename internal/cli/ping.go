@@ -55,7 +55,7 @@ to standard error.`,
 	return cmd
 }
 
-// pong is the result of a ping in json.
+// pong is the JSON result of a ping.
 type pong struct {
 	RTT float64 `json:"rtt_ms"`
 }
@@ -77,7 +77,7 @@ func (a *App) ping(ctx context.Context, name, expr string, opt client.Options) e
 	if err != nil {
 		return err
 	}
-	defer pings.Close() // what it tells was told by its results
+	defer pings.Close()
 	v := pingView{a: a, bar: a.Bar()}
 	defer v.bar.Clear()
 	for r, err := range pings.Results() {
@@ -92,7 +92,7 @@ func (a *App) ping(ctx context.Context, name, expr string, opt client.Options) e
 	return v.end(name, pings.Counts())
 }
 
-// pingView shows one ping as it goes on.
+// pingView shows a ping while it runs.
 type pingView struct {
 	a       *App
 	bar     *Progress
@@ -150,7 +150,7 @@ func (v *pingView) end(name string, c call.Counts) error {
 	return incomplete(c, v.folder.Groups())
 }
 
-// pingLine returns "web[01-12] (12): alive, 0.2 to 1.4 ms, 0.3 ms in the middle".
+// pingLine returns "web[01-12] (12): alive, 0.2 to 1.4 ms, median 0.3 ms".
 func pingLine(names []string, took []time.Duration) string {
 	slices.Sort(took)
 	ms := func(d time.Duration) string { return fmt.Sprintf("%.3g", float64(d.Microseconds())/1000) }

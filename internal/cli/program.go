@@ -7,10 +7,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Program lists what the program has beside the commands of this package.
+// Program lists the commands and program names that other packages add to this one.
 type Program struct {
 	Version string
-	Names   []Name // called by any other name, the program is dominion
+	Names   []Name // under any other name, the program runs as dominion
 	Parts   []Part
 }
 
@@ -24,7 +24,7 @@ type Name struct {
 	Root func(*App) *cobra.Command
 	// Main runs a program that has its own options and exit statuses.
 	Main func(ctx context.Context, name string, words []string) int
-	// Words puts the words of its command line into the order that cobra wants. It may be nil.
+	// Words reorders the arguments for cobra. It may be nil.
 	Words func(root *cobra.Command, words []string) []string
 	// Inner marks a program that no administrator calls, so dominion links leaves it out.
 	Inner bool

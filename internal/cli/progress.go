@@ -11,15 +11,15 @@ import (
 	"dominion/call"
 )
 
-// Progress keeps one line on a terminal that says how far a job is. On
-// anything else it does nothing. It may be used by several goroutines.
+// Progress shows a job's progress on one line of a terminal. Without a terminal it does nothing. It is
+// safe for concurrent use.
 type Progress struct {
 	w     io.Writer // nil: no terminal
 	width func() int
 
-	more func() string // said after the counts; nil: nothing
+	more func() string // extra text after the counts; may be nil
 
-	mu    sync.Mutex // covers what follows and writing to w
+	mu    sync.Mutex // guards the fields below, and writes to w
 	shown bool
 	last  time.Time
 }
@@ -58,7 +58,7 @@ func (p *Progress) text(line string) {
 	fmt.Fprintf(p.w, "\r\x1b[K%s", shortened(line, p.width()-1))
 }
 
-// Clear takes the line away, before something else is written.
+// Clear erases the line. Call it before writing anything else.
 func (p *Progress) Clear() {
 	if p.w == nil {
 		return
@@ -72,8 +72,8 @@ func (p *Progress) Clear() {
 	}
 }
 
-// progressLine returns "12/40: 11 answered, 1 failed, 28 silent: web[13-40]" in at
-// most width characters. Silent are those that are awaited.
+// progressLine returns "12/40: 11 answered, 1 failed, 28 silent: web[13-40]" in at most width characters.
+// The silent machines are those still awaited.
 func progressLine(c call.Counts, waiting string, width int) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%d/%d: %d answered", c.Done(), c.Targeted, c.Answered)

@@ -36,7 +36,7 @@ func shortSize(n uint64) string {
 	return fmt.Sprintf("%.0f%c", size, sizeUnits[unit])
 }
 
-// cellNumber reads a number, or what shortSize wrote.
+// cellNumber parses a number, or a size that shortSize wrote.
 func cellNumber(cell string) (float64, error) {
 	digits := strings.TrimRight(cell, sizeUnits)
 	n, err := strconv.ParseFloat(digits, 64)
@@ -60,7 +60,7 @@ func withShortSizes(doc []byte) []byte {
 	})
 }
 
-// briefUsage cuts an answer of disk.usage down to four columns. Inodes get a fifth where they run out first.
+// briefUsage cuts an answer of disk.usage to four columns. It adds inodes if they will run out first.
 func briefUsage(output []byte) []byte {
 	var usage struct {
 		Filesystems []struct {
@@ -80,7 +80,7 @@ func briefUsage(output []byte) []byte {
 			usage.Filesystems[i].Inodes = 0
 		}
 	}
-	brief, _ := marshalPlain(usage) // it was JSON
+	brief, _ := marshalPlain(usage) // decoded JSON always encodes
 	return brief
 }
 
@@ -117,7 +117,8 @@ type logEntry struct {
 	Comment  string     `json:"comment,omitempty"`
 }
 
-// withEntries decodes the records in an answer of agent.log. JSON keeps the signed bytes beside them.
+// withEntries decodes the records in an answer of agent.log. It keeps the signed bytes unless alone is
+// set.
 func withEntries(output []byte, alone bool) []byte {
 	var doc struct {
 		*minion.LogOut
@@ -148,7 +149,7 @@ func withEntries(output []byte, alone bool) []byte {
 	return output
 }
 
-// BytesText writes a number of bytes for people.
+// BytesText formats a byte count, as in "1.2 GiB".
 func BytesText(n int64) string {
 	for _, unit := range []struct {
 		size int64

@@ -21,28 +21,28 @@ import (
 	"dominion/internal/modules/copy"
 )
 
-// minResume is the size from which on a file goes on where it broke off.
+// minResume is the size of the smallest file whose transfer can be resumed.
 const minResume = 1 << 20
 
-// receiver writes what one machine sends below a directory of its own, and never
-// outside of it, whatever it sends.
+// receiver writes one machine's files into that machine's own directory. Nothing that the machine sends
+// can make it write outside.
 type receiver struct {
 	dir  string
-	path string // of what was asked for, below dir
+	path string // the requested path, below dir
 
 	root *os.Root
-	err  error // why nothing more is taken
-	done bool  // the end came
+	err  error // once set, further input is ignored
+	done bool  // the end frame has arrived
 
 	unwritten      int // files and directories that could not be written here
 	firstUnwritten error
 
-	head  []byte // a frame that has not come whole, or a digest
+	head  []byte // a partial frame header or digest
 	frame *copy.Frame
-	file  *os.File // of frame; nil: its bytes are dropped
+	file  *os.File // the file of frame; if nil, the frame's bytes are dropped
 	part  string
 	noted bool  // the next fetch can resume the part
-	left  int64 // bytes that are to come of it
+	left  int64 // bytes of the frame still to come
 	at    int64
 	sum   hash.Hash
 }
@@ -57,7 +57,7 @@ func (r *receiver) fail(err error) {
 	}
 }
 
-// Problem says what did not arrive; empty: everything did.
+// Problem describes why the transfer is incomplete. It returns "" if everything arrived.
 func (r *receiver) Problem() string {
 	switch {
 	case r.err != nil:
@@ -83,12 +83,12 @@ func (r *receiver) skip(name string, err error) {
 	r.discard()
 }
 
-// discard removes the part that is being written, if there is one.
+// discard removes the partial file that is being written, if any.
 func (r *receiver) discard() {
 	if r.file != nil {
 		r.file.Close()
 		r.file = nil
-		_ = r.root.Remove(r.part) // the next fetch replaces a part that stays
+		_ = r.root.Remove(r.part) // the next fetch replaces a leftover part
 	}
 }
 
@@ -106,7 +106,7 @@ func (r *receiver) close() {
 	}
 }
 
-// take takes the next bytes that the machine sent.
+// take consumes the next bytes that the machine sent.
 func (r *receiver) take(b []byte) {
 	for len(b) > 0 && r.err == nil {
 		if r.done {
@@ -123,7 +123,7 @@ func (r *receiver) take(b []byte) {
 	}
 }
 
-// some takes at least one byte.
+// some consumes at least one byte of b and returns the count.
 func (r *receiver) some(b []byte) (int, error) {
 	switch {
 	case r.frame == nil:
@@ -144,7 +144,7 @@ func (r *receiver) some(b []byte) (int, error) {
 	return n, err
 }
 
-// header takes bytes of a frame's head.
+// header consumes bytes of a frame header.
 func (r *receiver) header(b []byte) (int, error) {
 	before := len(r.head)
 	r.head = append(r.head, b[:min(len(b), copy.MaxFrame+binary.MaxVarintLen64)]...)
@@ -166,7 +166,7 @@ func (r *receiver) header(b []byte) (int, error) {
 
 var errFrame = errors.New("it sent something that cannot be read")
 
-// begin begins with what a frame describes.
+// begin starts the file or directory that f describes, or ends the transfer.
 func (r *receiver) begin(f *copy.Frame) (err error) {
 	if f.End {
 		r.done = true
@@ -200,7 +200,7 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 	return nil
 }
 
-// name is where something goes, below the machine's directory.
+// name returns the local path of p, relative to the machine's directory.
 func (r *receiver) name(p string) string {
 	return path.Join(strings.TrimPrefix(r.path, "/"), p)
 }
@@ -215,8 +215,8 @@ func (r *receiver) makeDir(name string, mode fs.FileMode) error {
 	return r.root.Chmod(name, mode|0o700)
 }
 
-// modeOf returns the mode of what a machine sends, within the user's umask. A directory that others
-// may write is sticky, also if the agent is too old to say so.
+// modeOf returns the frame's mode less the user's umask. A world-writable directory is made sticky, even
+// if the agent is too old to report that bit.
 func modeOf(f *copy.Frame) fs.FileMode {
 	mode := fs.FileMode(f.Mode) &^ umask
 	if f.Type == blob.Dir && (f.Sticky || mode&0o002 != 0) {
@@ -232,13 +232,13 @@ var umask = func() fs.FileMode {
 	return fs.FileMode(mask)
 }()
 
-// partOf is what a file is called until it is whole.
+// partOf returns the temporary name of an incomplete file.
 func partOf(name string) string {
 	sum := sha256.Sum256([]byte(name))
 	return path.Join(path.Dir(name), ".dominion-"+hex.EncodeToString(sum[:8])+".part")
 }
 
-// open opens the file that is written, at the offset where it goes on.
+// open opens the partial file and prepares to write it from offset r.at.
 func (r *receiver) open(name string) error {
 	if up := path.Dir(name); up != "." {
 		if err := r.root.MkdirAll(up, 0o755); err != nil {
@@ -282,9 +282,9 @@ func (r *receiver) write(b []byte) error {
 	return nil
 }
 
-// finish gives a file its name, if it has the digest.
+// finish renames the file into place if its digest matches.
 func (r *receiver) finish(d blob.Digest) error {
-	if r.file == nil || d == (blob.Digest{}) { // the machine sends a withdrawn file again, or names it
+	if r.file == nil || d == (blob.Digest{}) { // the machine resends a withdrawn file, or names it in its result
 		r.discard()
 		return nil
 	}
@@ -309,14 +309,14 @@ func (r *receiver) commit() error {
 	return nil
 }
 
-// notePath is where it is noted of which file a part is here.
+// notePath returns the name of the note that records which file is partly fetched.
 func notePath(asked string) string {
 	sum := sha256.Sum256([]byte(asked))
 	return ".dominion-fetch-" + hex.EncodeToString(sum[:8])
 }
 
-// note notes what is written, if it is worth to go on with it. The note never moves past a
-// missing file, because a resumed fetch leaves out all files before the noted one.
+// note records the current file if it is worth resuming. The note never moves past a missing file, because
+// a resumed fetch skips all files before the noted one.
 func (r *receiver) note() error {
 	if r.frame.Size < minResume || r.frame.Gap || r.unwritten > 0 {
 		return nil
@@ -347,7 +347,7 @@ func readNote(root *os.Root, asked string) (n copy.Resume, ok bool) {
 	return n, err == nil && blob.CheckPath(n.Path) == nil
 }
 
-// resumeOf says where a machine is to go on.
+// resumeOf returns the position from which a machine should resume.
 func resumeOf(dir, asked string) (text string, ok bool) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -363,12 +363,12 @@ func resumeOf(dir, asked string) (text string, ok bool) {
 		n.Offset = st.Size()
 		return n.String(), true
 	}
-	if _, err := root.Lstat(name); err == nil { // it is whole: what follows is missing
+	if _, err := root.Lstat(name); err == nil { // this file is complete, but later ones are missing
 		n.Offset = 0
 		return n.String(), true
 	}
 	return "", false
 }
 
-// timeSince returns seconds.
+// timeSince returns the seconds since t.
 func timeSince(t time.Time) float64 { return time.Since(t).Seconds() }

@@ -14,8 +14,8 @@ import (
 	"dominion/call"
 )
 
-// recordDoc is one audit record in json. Leaf is the whole record as it was
-// hashed; the other keys are read from it for people.
+// recordDoc is the JSON form of an audit record. Leaf holds the hashed bytes; the other fields are decoded
+// for readers.
 type recordDoc struct {
 	Index    uint64      `json:"index"`
 	Time     *time.Time  `json:"time,omitempty"`
@@ -27,20 +27,20 @@ type recordDoc struct {
 	Order    *orderDoc   `json:"order,omitempty"`
 	Results  *resultsDoc `json:"results,omitempty"`
 	Problem  string      `json:"problem,omitempty"` // why the leaf cannot be read
-	Pruned   *prunedDoc  `json:"pruned,omitempty"`  // what the record says of others that were removed
-	Removed  uint64      `json:"removed,omitempty"` // this stands for so many records, from index on, whose content was removed
+	Pruned   *prunedDoc  `json:"pruned,omitempty"`  // set if this record logs the removal of others
+	Removed  uint64      `json:"removed,omitempty"` // the number of records, starting at Index, whose content was removed
 	Leaf     []byte      `json:"leaf"`
 	LeafHash string      `json:"leaf_hash"`      // hex
-	Line     string      `json:"line,omitempty"` // what an order does, secrets masked
+	Line     string      `json:"line,omitempty"` // the order's readable line, secrets masked
 	Comment  string      `json:"comment,omitempty"`
-	Note     []byte      `json:"note,omitempty"`        // both with their salt: what digest binds
+	Note     []byte      `json:"note,omitempty"`        // Line and Comment with their salt, which Digest covers
 	Redacted int64       `json:"redacted_by,omitempty"` // index of the record that removed them
 }
 
-// prunedDoc is what was removed by age or size.
+// prunedDoc lists the content that was removed by age or size.
 type prunedDoc struct {
 	Jobs    []string   `json:"jobs,omitempty"`
-	Records uint64     `json:"records,omitempty"` // the content of those below this index
+	Records uint64     `json:"records,omitempty"` // records below this index lost their content
 	Until   *time.Time `json:"until,omitempty"`   // time of the newest of them
 }
 
@@ -51,7 +51,7 @@ type orderDoc struct {
 	Machines   int        `json:"machines"`
 	Names      string     `json:"names"`
 	Unknown    string     `json:"unknown,omitempty"`
-	Reach      string     `json:"reach,omitempty"` // of a delegation: those of names that this overlord was to reach
+	Reach      string     `json:"reach,omitempty"` // in a delegation, the part of Names that this overlord had to reach
 	IssuedAt   time.Time  `json:"issued_at"`
 	Expiry     time.Time  `json:"expiry"`
 	ArgsDigest string     `json:"args_digest"`      // hex
@@ -145,7 +145,6 @@ func jobText(b []byte) string {
 	return id.String()
 }
 
-// recordLine shows a record on one line.
 func recordLine(d recordDoc) string {
 	if d.Removed > 0 {
 		return fmt.Sprintf("%6d  to %d: content removed, as a later record says", d.Index, d.Index+d.Removed-1)
@@ -158,7 +157,7 @@ func recordLine(d recordDoc) string {
 	switch {
 	case d.Problem != "":
 		words = append(words, "DAMAGED: "+d.Problem)
-	case d.Order != nil && d.Order.Reach != "": // it passed through
+	case d.Order != nil && d.Order.Reach != "": // the order was delegated through this overlord
 		words = append(words, fmt.Sprintf("to %s of %d machines", d.Order.Reach, d.Order.Machines))
 	case d.Order != nil:
 		words = append(words, d.Order.Method+" on "+d.Order.Names)
@@ -177,7 +176,6 @@ func recordLine(d recordDoc) string {
 	return strings.Join(words, "  ")
 }
 
-// recordTable shows everything about a record.
 func recordTable(d recordDoc) Table {
 	t := Table{{"index", fmt.Sprint(d.Index)}}
 	add := func(name, value string) {
@@ -228,7 +226,7 @@ func recordTable(d recordDoc) Table {
 	return t
 }
 
-// arguments is what a list shows behind an order.
+// arguments returns the text that a list shows after an order.
 func (d recordDoc) arguments() string {
 	switch {
 	case d.Order == nil:

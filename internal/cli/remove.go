@@ -15,7 +15,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// removeCmd completes a command that revokes a name, and then removes the rest of it.
+// removeCmd fills in a command that revokes a name, then calls rest to remove everything else.
 func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Context, *client.Conn, string, *apipb.RevokeCertResponse) error) *cobra.Command {
 	req, dry := &apipb.RevokeCertRequest{Role: string(role), Forget: true}, false
 	cmd.Use, cmd.Args = "remove NAME", Args(1, 1, "one name")

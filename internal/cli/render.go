@@ -48,7 +48,7 @@ func renderGroup(g *client.Group, body func([]byte) []string, p painter) string 
 	return b.String()
 }
 
-// Reason says in words why a machine did not answer; empty when it did.
+// Reason describes why a machine did not answer. It returns "" if the machine did.
 func Reason(code call.Code, detail string) string {
 	word := code.String()
 	switch {
@@ -75,17 +75,17 @@ func resultLines(output []byte) []string {
 	return v.lines()
 }
 
-// value is JSON that remembers the order of its keys.
+// value is a JSON value that keeps the order of its keys.
 type value struct {
 	scalar string // when keys and items are nil
 	keys   []string
-	items  []value // of keys, or of a list
+	items  []value // the values of keys, or the elements of a list
 	list   bool
-	empty  bool // a list or object of nothing
+	empty  bool // an empty list or object
 	text   bool // scalar is a string
 }
 
-const maxDepth = 64 // of nested values shown; deeper ones are shown as the JSON text
+const maxDepth = 64 // an answer with deeper nesting is shown as JSON text
 
 func readValue(dec *json.Decoder, depth int) (value, error) {
 	if depth > maxDepth {
@@ -113,7 +113,7 @@ func readValue(dec *json.Decoder, depth int) (value, error) {
 			v.items = append(v.items, item)
 		}
 		v.empty = len(v.items) == 0
-		_, err := dec.Token() // the closing one
+		_, err := dec.Token() // the closing bracket
 		return v, err
 	case string:
 		return value{scalar: t, text: true}, nil
@@ -163,7 +163,7 @@ func (v value) lines() []string {
 	return out
 }
 
-// flat says that a list holds only short scalars, so that one line shows it.
+// flat reports whether a list holds only scalars that fit on one line.
 func (v value) flat() bool {
 	n := 0
 	for _, it := range v.items {
@@ -183,8 +183,7 @@ func indent(lines []string) []string {
 	return out
 }
 
-// textLines returns the escaped lines of a text; a line end at its end counts
-// for nothing, and an empty text is one empty line.
+// textLines returns the escaped lines of s. It ignores a final line end; "" gives one empty line.
 func textLines(s string) []string {
 	return strings.Split(EscapeText(strings.TrimSuffix(s, "\n")), "\n")
 }
@@ -201,8 +200,7 @@ type runResult struct {
 	StderrCut    uint64 `json:"stderr_cut"`
 }
 
-// runLines shows what a command wrote: its output as it is, and each line of
-// its error output after "stderr: ".
+// runLines shows a command's standard output, then its error output with "stderr: " before each line.
 func runLines(output []byte) []string {
 	if len(output) == 0 {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// singleValue refuses a second value. pflag keeps only the last one, and a filter
-// that is dropped in silence shows, or commands, the wrong machines.
+// singleValue refuses a second, different value. pflag keeps only the last one, and a silently dropped
+// filter would select the wrong machines.
 type singleValue struct {
 	pflag.Value
 	given bool
@@ -31,7 +31,7 @@ func refuseRepeats(fl *pflag.FlagSet, names ...string) {
 	}
 }
 
-// targetUnion is a flag whose target names the machines of all its values.
+// targetUnion is a repeatable flag whose values are joined into one target.
 type targetUnion string
 
 func (u *targetUnion) String() string { return string(*u) }

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 )
 
-// ReplaceFile puts a file that everybody may read in the place of another, whole.
+// ReplaceFile atomically replaces a file with a world-readable one.
 func ReplaceFile(name string, content []byte) (err error) {
 	t, err := os.CreateTemp(filepath.Dir(name), ".new-*")
 	if err != nil {

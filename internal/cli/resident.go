@@ -15,13 +15,12 @@ import (
 	"dominion/internal/await"
 )
 
-// startTime is how long an agent may take to start: what it reads of its program and
-// what it has in memory then it will mostly not need again.
+// startTime is the time allowed for an agent's start. Most pages touched by then are not needed again.
 const startTime = 3 * time.Second
 
-// shrink gives back, once an agent has started, the memory that only its start needed: garbage, and
-// the pages of the program's file. The program is the overlord's, too, and a start touches
-// all of its parts; a page that is needed again is mapped again. It returns at once with ctx.
+// shrink frees the memory that only the agent's start needed: garbage, and the mapped pages of the
+// executable. The executable includes the overlord, and a start touches all of its parts. A page that is
+// needed later is mapped again. shrink returns early if ctx ends.
 func shrink(ctx context.Context) {
 	if await.Sleep(ctx, startTime) != nil {
 		return
@@ -32,28 +31,27 @@ func shrink(ctx context.Context) {
 	}
 	f, err := os.Open("/proc/self/maps")
 	if err != nil {
-		return // as it was, then
+		return // the pages stay mapped
 	}
-	defer f.Close() // only read from
+	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {
 		if from, size, ok := ofProgram(lines.Text()); ok {
-			// What is only read is dropped, and read again from the file. An error changes nothing.
+			// Dropped read-only pages are reloaded from the file on demand. An error does no harm.
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, size, unix.MADV_DONTNEED)
 		}
 	}
 }
 
-// fixed reports whether the program was linked to lie where it is loaded, without libraries.
-// One that can be loaded anywhere, and every library, has its tables of addresses filled in
-// when it starts, in pages that are read-only afterwards: these are not the file's any more.
+// fixed reports whether the program is linked statically at a fixed address. In a position-independent
+// executable or a library, the loader writes address tables and then makes them read-only. Those pages
+// differ from the file and must not be dropped.
 func fixed() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-buildmode", Value: "exe"}) &&
 		slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "0"})
 }
 
-// ofProgram reads a line of /proc/self/maps: a part of a file that this process maps and
-// cannot write.
+// ofProgram parses a line of /proc/self/maps. ok reports a private, read-only mapping of a file.
 func ofProgram(line string) (from, size uintptr, ok bool) {
 	var to, offset uint64
 	var start uint64

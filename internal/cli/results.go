@@ -10,24 +10,22 @@ import (
 	"dominion/target"
 )
 
-// resultDoc is one machine's result in json and jsonl. The first four keys are
-// always there: reason is empty and result is what the method gave when the
-// machine answered; result is null when there is none.
+// resultDoc is one machine's result in json and jsonl. The first four keys are always present. If the
+// machine answered, reason is empty and result is the method's output. A missing result is null.
 type resultDoc struct {
 	Machine string          `json:"machine"`
 	Status  string          `json:"status"` // answered, failed, unreachable, skipped; awaited while the job is open
 	Reason  string          `json:"reason"`
 	Result  json.RawMessage `json:"result"`
 	Cut     uint64          `json:"cut,omitempty"`  // bytes of the result that the overlord did not keep
-	Late    *resultDoc      `json:"late,omitempty"` // what the machine said after it was given up
+	Late    *resultDoc      `json:"late,omitempty"` // a result that arrived after the machine was given up
 }
 
 func resultDocOf(r call.Result, status call.Status) resultDoc {
 	return resultDoc{Machine: r.Machine, Status: status.String(), Reason: Reason(r.Code, r.Detail), Result: rawJSON(r.Output), Cut: r.Cut}
 }
 
-// rawJSON returns what a machine answered, or null; what is not JSON becomes a
-// JSON string.
+// rawJSON returns a machine's output as JSON: null if it is empty, a string if it is not valid JSON.
 func rawJSON(output []byte) json.RawMessage {
 	switch {
 	case len(output) == 0:
@@ -42,7 +40,7 @@ func rawJSON(output []byte) json.RawMessage {
 	return b
 }
 
-// countsDoc is the accounting identity in json.
+// countsDoc is the JSON form of a job's counts. Targeted is the sum of the others.
 type countsDoc struct {
 	Targeted    int `json:"targeted"`
 	Answered    int `json:"answered"`
@@ -55,8 +53,7 @@ func countsDocOf(c call.Counts) countsDoc {
 	return countsDoc{c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped}
 }
 
-// jobDoc is a whole job in json. job is empty when nothing was ordered,
-// because no machine of the target is known.
+// jobDoc is the JSON form of a whole job. Job is empty if the target named no known machine.
 type jobDoc struct {
 	Job     string      `json:"job,omitempty"`
 	Method  string      `json:"method,omitempty"`
@@ -66,7 +63,7 @@ type jobDoc struct {
 	Results []resultDoc `json:"results"`
 }
 
-// countsLine is the account for people, on standard error.
+// countsLine returns the counts as text, for standard error.
 func countsLine(c call.Counts) string {
 	return fmt.Sprintf("%d targeted: %d answered, %d failed, %d unreachable, %d skipped",
 		c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped)
@@ -74,8 +71,7 @@ func countsLine(c call.Counts) string {
 
 const maxReasons = 20 // shown in one message
 
-// incomplete gives the error of a job that not every machine answered, naming
-// each with its reason, or nil.
+// incomplete returns nil if every machine answered, or else an error that names each with its reason:
 //
 //	2 of 40 minions failed: n07: denied: no; n31: no answer within 30s
 func incomplete(c call.Counts, groups []*client.Group) error {
@@ -99,8 +95,7 @@ func incomplete(c call.Counts, groups []*client.Group) error {
 	return ExitWith(ExitIncomplete, missingWords(c)+":"+joint+strings.Join(reasons, sep))
 }
 
-// missingWords returns "2 of 40 minions failed", or, when it was not one kind,
-// "1 failed and 1 unreachable of 5 minions".
+// missingWords returns "2 of 40 minions failed", or "1 failed and 1 unreachable of 5 minions".
 func missingWords(c call.Counts) string {
 	var kinds []string
 	one := ""

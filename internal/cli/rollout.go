@@ -12,14 +12,13 @@ import (
 	"dominion/rollout"
 )
 
-// rolloutHelp are the rules of stages, for the help of commands that have them.
 const rolloutHelp = `With --canary 1,10%,100%, which says where stages end, or --batch 5, which says how large
 they are, a stage begins when every machine of the one before has its result. A failure is
 a machine that failed or was not reached; with --ignore-unreachable, one that failed.
 --max-failures N tolerates N of all machines (2%: rounded down; default 0). With one more
 nothing else is started, what runs goes on, and the machines left out count as skipped.`
 
-// rolloutFlags are the flags of orders that may go over their machines in stages.
+// rolloutFlags are the flags of orders that can run in stages.
 type rolloutFlags struct {
 	rules                        rollout.Rules
 	canary, batch, most, orderBy string
@@ -38,12 +37,12 @@ func (f *rolloutFlags) register(cmd *cobra.Command) {
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts."},
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 }
 
-// set checks the flags and puts them into the options of an order.
+// set validates the flags and applies them to o.
 func (f *rolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	given, any := cmd.Flags().Changed, false
 	for _, flag := range []struct {
@@ -81,9 +80,9 @@ func (f *rolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	return nil
 }
 
-const maxStagesTold = 20 // of more, those that begin are not told one by one
+const maxStagesTold = 20 // with more stages, their starts are not announced
 
-// stage tells how a roll-out goes on, and on a terminal asks for the next stage.
+// stage reports a rollout's progress. On a terminal it asks before the next stage, if required.
 func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progress) {
 	if now == nil || v.rolling != nil && *v.rolling == *now {
 		return
@@ -95,7 +94,7 @@ func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progr
 	old := v.rolling
 	v.rolling = now
 	if now.Step == rollout.Await && old != nil && old.Step == now.Step && old.Stage == now.Stage {
-		return // another failure; the end tells them
+		return // another failure; the final message lists them
 	}
 	if now.Step == rollout.Begin || now.Step == rollout.Done || now.Step == rollout.Await && now.Stages > maxStagesTold {
 		return
@@ -106,7 +105,7 @@ func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progr
 	}
 }
 
-// stageText says what a roll-out does: "stage 1 of 3 is over; the next, of 2 minions, begins at 12:00:30".
+// stageText returns "stage 1 of 3 is over; the next has 2 minions and begins at 12:00:30", for example.
 func stageText(now *rollout.Progress) string {
 	over := fmt.Sprintf("stage %d of %d is over", now.Stage, now.Stages)
 	if now.Stage == 0 {
@@ -139,7 +138,7 @@ func failuresText(now *rollout.Progress) string {
 	return fmt.Sprintf("%d failed, %d tolerated", now.Failures, now.Tolerated)
 }
 
-// ask asks for the next stage where somebody can answer, and says elsewhere how to let it begin.
+// ask prompts for the next stage on a terminal. Elsewhere it prints the command that resumes the job.
 func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progress) {
 	if !v.App.InTerm || !v.App.ErrTerm {
 		v.tell("go on with: dominion job resume %s", job.ID)
@@ -147,7 +146,7 @@ func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progres
 	}
 	ctx, v.question = context.WithCancel(ctx)
 	fmt.Fprintf(v.App.Stderr, "Type yes to begin stage %d, no to cancel the job: ", now.Stage+1)
-	go func() { // ends with ctx, and when it was answered
+	go func() { // ends with ctx, or once the user has answered
 		err := v.answer(ctx, job, now.Stage+1)
 		if err != nil && ctx.Err() == nil {
 			fmt.Fprintf(v.App.Stderr, "%s: %s\n", v.Name, EscapeText(err.Error()))
@@ -202,7 +201,7 @@ stage (--confirm). With --stage N it does so only if N is the stage that waits.`
 	return cmd
 }
 
-// steerCmd completes a command that steers a job with stages.
+// steerCmd fills in a command that pauses or resumes a rollout.
 func (a *App) steerCmd(cmd *cobra.Command, steer func(context.Context, *client.Conn, *client.JobInfo) (rollout.Progress, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = Args(1, 1, "a job's id"), a.completeJob
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -222,11 +221,11 @@ func (a *App) steerCmd(cmd *cobra.Command, steer func(context.Context, *client.C
 	return cmd
 }
 
-// rollingDoc is in json how far a roll-out is.
+// rollingDoc is the JSON form of a rollout's progress.
 type rollingDoc struct {
 	State     string     `json:"state"`
 	Until     *time.Time `json:"until,omitempty"` // when a pause between two stages is over
-	Stage     int        `json:"stage"`           // the newest that has begun; 0: none has
+	Stage     int        `json:"stage"`           // the last stage that has begun, or 0
 	Stages    int        `json:"stages"`
 	Next      int        `json:"next_machines"`
 	Failures  int        `json:"failures"`
@@ -238,7 +237,7 @@ func rollingDocOf(p *rollout.Progress) rollingDoc {
 	return rollingDoc{p.Step.String(), timeDoc(p.Until), p.Stage, p.Stages, p.Coming, p.Failures, p.Tolerated, p.PausedBy}
 }
 
-// rolloutDoc is in json how a job goes over its machines. Lists are folded.
+// rolloutDoc is the JSON form of a rollout and its stages. Lists are folded.
 type rolloutDoc struct {
 	Rules  string     `json:"rules"`
 	Now    rollingDoc `json:"now"`
@@ -247,7 +246,7 @@ type rolloutDoc struct {
 
 type stageDoc struct {
 	Stage       int    `json:"stage"`
-	Key         string `json:"key,omitempty"` // the rack, or group, that it is of
+	Key         string `json:"key,omitempty"` // the rack or group of the stage
 	Machines    string `json:"machines"`
 	Count       int    `json:"count"`
 	Answered    int    `json:"answered"`

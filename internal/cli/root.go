@@ -22,7 +22,7 @@ func InGroup(group string, cmds ...*cobra.Command) []*cobra.Command {
 	return cmds
 }
 
-// Root builds the whole command line. Nothing outlives it.
+// Root builds the command tree. It keeps no global state.
 func (a *App) Root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "dominion",
@@ -73,7 +73,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	return root
 }
 
-// EndpointFlags makes the flags that say where the overlord is.
+// EndpointFlags adds the flags that locate the overlord.
 func (a *App) EndpointFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringVar(&a.state, "state", "", "state `DIR` of the overlord on this host (or DOMINION_STATE; default /var/lib/dominion/overlord)")
@@ -81,8 +81,7 @@ func (a *App) EndpointFlags(cmd *cobra.Command) {
 	f.StringVar(&a.Context, "context", "", "`NAME` of the operator's context (or DOMINION_CONTEXT; default: the current one)")
 }
 
-// ParentCommand makes a command that only holds others: without one of them it is
-// wrong usage.
+// ParentCommand returns a command that only holds subcommands. Running it alone is a usage error.
 func ParentCommand(use, short, long, example string, children ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Long: long, Example: example,
@@ -100,7 +99,7 @@ func ParentCommand(use, short, long, example string, children ...*cobra.Command)
 	return c
 }
 
-// Args checks the number of words and says what they are.
+// Args checks the number of arguments; a negative most means no limit. what describes them in errors.
 func Args(least, most int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, words []string) error {
 		switch {

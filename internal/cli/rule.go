@@ -28,7 +28,7 @@ You sign all rules of a group with each change. They end if you are revoked.`,
 		a.ruleSetCmd(), a.ruleListCmd(), a.ruleRemoveCmd(), a.ruleSignCmd())
 }
 
-// groupRules is a document that the overlord keeps.
+// groupRules is the verified rules document of one group.
 type groupRules struct {
 	rules.Opened
 	revoked bool
@@ -179,7 +179,6 @@ func (a *App) ruleListCmd() *cobra.Command {
 	}
 }
 
-// ruleDoc is one rule in json.
 type ruleDoc struct {
 	Group    string `json:"group"`
 	Name     string `json:"name"`
@@ -190,7 +189,7 @@ type ruleDoc struct {
 	Text     string `json:"text"`
 	Serial   uint64 `json:"serial"`
 	Signer   string `json:"signer"`
-	Revoked  bool   `json:"revoked"` // the rule has ended with its signer
+	Revoked  bool   `json:"revoked"` // the rule ended because its signer was revoked
 }
 
 func (a *App) listRules(ctx context.Context, conn *client.Conn, group []string) error {

@@ -18,11 +18,10 @@ import (
 	"dominion/module"
 )
 
-// maxStdin is the most that --stdin takes; it travels in the order's arguments.
+// maxStdin limits --stdin, whose content travels in the order's arguments.
 const maxStdin = 400 << 10 // bytes
 
-// runFlags are what a command line turns into arguments of command.run or
-// command.shell.
+// runFlags are the flags that become the arguments of command.run or command.shell.
 type runFlags struct {
 	shell  bool
 	dir    string
@@ -32,7 +31,7 @@ type runFlags struct {
 	fold   bool
 	raw    bool
 	view   viewFlags
-	script *scriptFile // in place of a command; nil: there is none
+	script *scriptFile // if set, it runs in place of a command
 }
 
 const runLong = `Run starts a command on every machine that TARGET names, without a shell unless
@@ -101,7 +100,7 @@ func (a *App) runCmd() *cobra.Command {
 	return cmd
 }
 
-// register makes the flags that run and script share.
+// register adds the flags that run and script share.
 func (f *runFlags) register(cmd *cobra.Command, flags *jobFlags, how *orderFlags) {
 	flags.register(cmd, "how long the command may run, a `DURATION`; 0: no limit")
 	how.register(cmd)
@@ -207,8 +206,7 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 	return method, b, nil
 }
 
-// inputBytes returns bytes as a method takes them: text, or base64 for what is
-// not UTF-8 or clearly shorter that way.
+// inputBytes encodes b for a method: as text, or as base64 if b is not UTF-8 or that is clearly shorter.
 func inputBytes(b []byte) any {
 	text, err := marshalPlain(string(b))
 	if err == nil && utf8.Valid(b) && len(text) <= base64.StdEncoding.EncodedLen(len(b))+16 {

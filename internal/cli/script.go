@@ -64,7 +64,7 @@ removed. A script has at most 16 MiB; logs show its name, arguments and digest.`
 	return cmd
 }
 
-// scriptFile is a local script as machines get it.
+// scriptFile is a local script, prepared for sending to machines.
 type scriptFile struct {
 	name        string
 	content     []byte
@@ -105,7 +105,7 @@ func (s *scriptFile) arguments(words []string) (method string, m map[string]any)
 	return command.MethodScript, m
 }
 
-// send gives the overlord a script that is too large for its order.
+// send uploads the script to the overlord if it is too large to travel in the order.
 func (s *scriptFile) send(ctx context.Context, v *JobView) error {
 	if s == nil || len(s.content) <= inlineScript || v.dry {
 		return nil

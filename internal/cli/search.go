@@ -24,7 +24,7 @@ func (f *searchFlags) register(a *App, cmd *cobra.Command) {
 	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
 	refuseRepeats(fl, "method", "grep")
 	if err := cmd.RegisterFlagCompletionFunc("machine", a.CompleteTarget); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }
 
@@ -53,7 +53,6 @@ func (f *searchFlags) search() (*apipb.Search, error) {
 	return s, nil
 }
 
-// commented puts a comment behind a text.
 func commented(text, comment string) string {
 	if comment == "" {
 		return text

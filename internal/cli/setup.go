@@ -22,7 +22,7 @@ on each machine.`,
 		a.setupOverlordCmd(), a.setupMinionCmd())
 }
 
-// setupDoc is the outcome of setup in json.
+// setupDoc is the JSON outcome of setup.
 type setupDoc struct {
 	Name    string   `json:"name"`
 	Changes []string `json:"changes"`
@@ -65,7 +65,7 @@ func (s *settingUp) end(format string, args ...any) error {
 	return s.a.Text(format, args...)
 }
 
-// errNoSystemd explains the manual way.
+// errNoSystemd returns an error that explains how to start the daemon by hand.
 func errNoSystemd(daemon, then string) error {
 	program, err := ownPath()
 	if err != nil {
@@ -75,7 +75,7 @@ func errNoSystemd(daemon, then string) error {
 		"Have your init system run this as root, and again when it ends:\n\n  %s %s\n\n%s", program, daemon, then)
 }
 
-// absolute returns a path that means the same to a service; empty stays empty.
+// absolute makes a path absolute, since the service runs in another directory. "" stays empty.
 func absolute(path string) string {
 	if abs, err := filepath.Abs(path); err == nil && path != "" {
 		return abs

@@ -18,7 +18,7 @@ import (
 	"dominion/internal/setup"
 )
 
-// minionTokenFile keeps the token where setup cannot start the agent.
+// minionTokenFile holds the token if setup cannot start the agent.
 const minionTokenFile = "/etc/dominion/minion.token" //nolint:gosec // a path
 
 func (a *App) setupMinionCmd() *cobra.Command {
@@ -57,8 +57,8 @@ func (s *settingUp) minionFile(f *MinionFlags, token string) (*setup.Config[mini
 	if len(f.overlords) > 0 {
 		keys = append(keys, setup.Key{Name: "overlords", Value: f.overlords, Yield: true})
 	}
-	// With the name in the file, the certificate outlives a new host name. Without systemd this may
-	// be an image that is being built, whose machines have other names.
+	// A name in the file keeps the certificate usable when the host name changes. Without systemd this may
+	// be an image under construction, whose machines will have other names.
 	host := ""
 	if setup.HasSystemd() {
 		host, _ = os.Hostname() // without one, Check asks for a name
@@ -103,11 +103,11 @@ func (s *settingUp) minion(ctx context.Context, f *MinionFlags) error {
 		}
 		return cmp.Or(err, file.Save(s.did), errNoSystemd("minion", "The agent enrols at its first start."))
 	}
-	connected := func() bool { // an older unit does not tell
+	connected := func() bool { // an older unit reports no status
 		return strings.HasPrefix(s.service.Property(ctx, "StatusText"), minion.StatusConnected) || s.service.Property(ctx, "NotifyAccess") == "none"
 	}
 	var waiting error
-	if file.Changed || !s.service.Running(ctx) || !connected() { // enrolling holds a new pin or name against the state
+	if file.Changed || !s.service.Running(ctx) || !connected() { // enrolling checks a new pin or name against the state
 		if waiting = s.enrol(ctx, file.Value, token); waiting != nil && !errors.Is(waiting, minion.ErrWaiting) {
 			return waiting
 		}
@@ -127,9 +127,9 @@ func (s *settingUp) minion(ctx context.Context, f *MinionFlags) error {
 	return s.end("%s has joined the fleet. On the overlord try: sudo dominion ping %[1]s\n", s.doc.Name)
 }
 
-// enrol gets the certificate in this process, so that the token is in no file and a refusal is seen.
+// enrol gets the certificate in this process, so that no file holds the token and the user sees a refusal.
 func (s *settingUp) enrol(ctx context.Context, cfg minion.Config, token string) (err error) {
-	if s.service.Running(ctx) { // it holds the state directory
+	if s.service.Running(ctx) { // the service locks the state directory
 		if err := s.service.Systemctl(ctx, "stop"); err != nil {
 			return err
 		}

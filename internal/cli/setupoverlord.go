@@ -131,7 +131,7 @@ func resolvingName(ctx context.Context) string {
 	return name
 }
 
-// overlordAt asks the overlord of a state directory how it is.
+// overlordAt returns the status of the overlord that runs in a state directory.
 func overlordAt(ctx context.Context, state string) (*apipb.StatusResponse, error) {
 	conn, err := client.Dial(ctx, client.Endpoint{State: state})
 	if err != nil {

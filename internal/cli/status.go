@@ -13,7 +13,6 @@ import (
 	"dominion/client"
 )
 
-// statusDoc is the overlord's state in json.
 type statusDoc struct {
 	Name         string     `json:"name"`
 	Version      string     `json:"version"`
@@ -27,30 +26,30 @@ type statusDoc struct {
 	LogSize      uint64     `json:"log_size"`
 	AuditProblem string     `json:"audit_problem"` // empty: none known
 	StoreProblem string     `json:"store_problem"` // empty: the store takes writes
-	StoreWarning string     `json:"store_warning"` // what works now and may not for long: the store, renewals; empty: nothing is known of that
+	StoreWarning string     `json:"store_warning"` // a coming problem with the store or with renewals; empty: none known
 	Revocations  uint64     `json:"revocation_number"`
 	RootKeyHere  bool       `json:"root_key_here"`
 	Pin          string     `json:"pin"`
 	RootHost     string     `json:"root_host,omitempty"`       // the overlord that holds the root's key; empty: this one
 	Parent       *parentDoc `json:"parent,omitempty"`          // of a sub-overlord
-	Nodes        *nodesDoc  `json:"nodes,omitempty"`           // left out: this overlord does not provision
-	Delegate     bool       `json:"delegate,omitempty"`        // orders go by the map unless the command says otherwise
+	Nodes        *nodesDoc  `json:"nodes,omitempty"`           // absent if this overlord does not provision
+	Delegate     bool       `json:"delegate,omitempty"`        // orders are routed by the map by default
 	NextEnd      *endDoc    `json:"next_end,omitempty"`        // the certificate that ends first
 	Ending       []endDoc   `json:"ending,omitempty"`          // certificates whose renewal is overdue
-	Policy       []string   `json:"policy_warnings,omitempty"` // lines that give away the host of an overlord
+	Policy       []string   `json:"policy_warnings,omitempty"` // policy lines that give root on an overlord's host
 	Away         uint64     `json:"away"`
 	AwayNames    string     `json:"away_names,omitempty"`   // folded; at most 10
 	Cloned       string     `json:"cloned_names,omitempty"` // folded
 	refusingDoc
 }
 
-// endDoc is when a certificate ends, in json.
+// endDoc is the JSON form of a certificate's expiry.
 type endDoc struct {
 	Kind    string     `json:"kind"`
 	Subject string     `json:"subject"`
-	Names   string     `json:"names,omitempty"` // folded; left out: it is the overlord's own
+	Names   string     `json:"names,omitempty"` // folded; absent for the overlord's own certificate
 	Count   uint64     `json:"count,omitempty"` // of names
-	Away    uint64     `json:"away,omitempty"`  // of them, machines that are not connected
+	Away    uint64     `json:"away,omitempty"`  // how many of them are not connected
 	Ends    *time.Time `json:"ends"`
 	Text    string     `json:"text"`
 }
@@ -59,11 +58,11 @@ func endOf(e *apipb.CertificateEnd) endDoc {
 	return endDoc{e.GetKind(), e.GetSubject(), e.GetNames(), e.GetCount(), e.GetAway(), JSONTime(e.GetEndsMs()), e.GetText()}
 }
 
-// nodesDoc is how many nodes there are, in json.
+// nodesDoc is the JSON form of the node counts.
 type nodesDoc struct {
 	All     uint64 `json:"all"`
-	Held    uint64 `json:"held"`    // nobody approved them
-	Claimed uint64 `json:"claimed"` // somebody else wanted to boot as one of these
+	Held    uint64 `json:"held"`    // not approved yet
+	Claimed uint64 `json:"claimed"` // another machine tried to boot as one of these
 }
 
 func (d nodesDoc) String() string {
@@ -80,7 +79,6 @@ func (d nodesDoc) String() string {
 	return text
 }
 
-// parentDoc is the overlord above in json.
 type parentDoc struct {
 	Name      string     `json:"name"`
 	Address   string     `json:"address"`

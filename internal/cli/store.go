@@ -17,7 +17,7 @@ func (a *App) storeCmd() *cobra.Command {
 		"  dominion store copy --to postgres://dominion@db1/dominion", a.storeCopyCmd())
 }
 
-// copiedDoc is what was copied, in json.
+// copiedDoc is the JSON outcome of store copy.
 type copiedDoc struct {
 	Tables  int   `json:"tables"`
 	Rows    int64 `json:"rows"`
@@ -79,7 +79,7 @@ func (a *App) storeCopy(ctx context.Context, from, to string) error {
 	return a.Text("%d rows of %d tables copied, %d records of the audit log hold; now %s\n", did.Rows, did.Tables, did.Log.Size, next)
 }
 
-// StateDir is the overlord's state directory on this host.
+// StateDir returns the overlord's state directory on this host.
 func (a *App) StateDir() string {
 	for _, state := range []string{a.state, a.Getenv("DOMINION_STATE")} {
 		if state != "" {

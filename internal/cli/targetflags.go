@@ -13,15 +13,13 @@ import (
 	"dominion/target"
 )
 
-// targetHelp says what a TARGET is, for the help of commands that take one.
 const targetHelp = `TARGET: name, glob web*, range web[01-20,30], @group, @group:web1*, or @source/group
 of a program at the overlord; joined by "," (or), "&" (and), "!" (but not), from left
 to right. --where, --hosts-from, --rerun and --sample each leave fewer of its machines.`
 
 const MaxHosts = 16 << 20 // bytes of --hosts-from
 
-// targetFlags are the flags of every command that takes a TARGET: all that leaves
-// fewer machines than it names.
+// targetFlags are the flags that narrow a command's TARGET.
 type targetFlags struct {
 	exclude   string
 	limit     int
@@ -44,7 +42,7 @@ func (f *targetFlags) register(cmd *cobra.Command) {
 	refuseRepeats(fl, "where", "hosts-from", "rerun", "sample")
 }
 
-// set checks the flags and puts them into the options of a client.
+// set validates the flags and applies them to o.
 func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	given := cmd.Flags().Changed
 	o.Exclude, o.Limit, o.Where, o.Rerun = f.exclude, f.limit, f.where, f.rerun
@@ -80,7 +78,7 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	return nil
 }
 
-// narrow reports whether any of the flags leaves fewer machines than the target names.
+// narrow reports whether a flag other than --exclude narrows the target.
 func (f *targetFlags) narrow(cmd *cobra.Command) bool {
 	for _, name := range []string{"limit", "where", "hosts-from", "rerun", "sample"} {
 		if cmd.Flags().Changed(name) {
@@ -116,7 +114,7 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 	return names, nil
 }
 
-// tellResolved tells what was left out of a target, and of what a sample was drawn.
+// tellResolved names the machines that --where could not judge, and describes a sample.
 func tellResolved(tell func(format string, args ...any), o *client.Options, r client.Resolved) {
 	if n := len(r.Unjudged); n > 0 {
 		tell("left out, since --where cannot be judged without their facts: %s", FoldedNames(r.Unjudged))
@@ -126,7 +124,7 @@ func tellResolved(tell func(format string, args ...any), o *client.Options, r cl
 	}
 }
 
-// DetailOf returns what an error says, without its code.
+// DetailOf returns the text of an error without its code.
 func DetailOf(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok && e.Detail != "" {
 		return e.Detail

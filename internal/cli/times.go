@@ -39,8 +39,8 @@ var (
 	halfDay   = lazyregexp.New(`(?i)(\d) ?([ap]m)$`)
 )
 
-// cutZone takes a time zone off the end of a text: UTC, or a name such as Europe/Berlin. It also
-// takes the abbreviations of the operator's own zone, since dominion prints them; others are ambiguous.
+// cutZone cuts a time zone off the end of text: UTC, or a name such as Europe/Berlin. It also accepts the
+// abbreviations of the operator's own zone, since dominion prints them. Others are ambiguous.
 func cutZone(text string, now time.Time) (rest string, zone *time.Location) {
 	at := strings.LastIndexByte(text, ' ')
 	rest, word := text[:max(at, 0)], text[at+1:]
@@ -58,8 +58,8 @@ func cutZone(text string, now time.Time) (rest string, zone *time.Location) {
 	return text, now.Location()
 }
 
-// parseMoment reads a date, a time of day, or both, in the time zone of now unless the text names
-// another. A time of day is the next such time if step is 1, and the last if it is -1.
+// parseMoment reads a date, a time of day, or both, in the time zone of now unless the text names another.
+// A bare time of day means its next occurrence if step is 1, and its last if step is -1.
 func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 	text = isoT.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 $2")
 	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00"} {
@@ -126,7 +126,7 @@ func parseSince(text string, now time.Time) (time.Time, error) {
 // localStamp shows a time in the operator's time zone.
 func localStamp(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
-// tellStart says when a timed order starts, and for whom that needs the overlord.
+// tellStart prints when a timed order starts, and which machines need the overlord at that time.
 func (v *JobView) tellStart(ctx context.Context, job *client.Job) {
 	if v.at.IsZero() || !job.Accepted() {
 		return

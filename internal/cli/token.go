@@ -15,8 +15,7 @@ import (
 
 const maxToken = 4096 // bytes of a token file
 
-// tokenDoc is one join token in json; the secret is only in the answer that
-// creates it.
+// tokenDoc is the JSON form of a join token. Token, the secret, is set only when it is created.
 type tokenDoc struct {
 	Token     string     `json:"token,omitempty"`
 	ID        string     `json:"id"`
@@ -110,8 +109,8 @@ func (a *App) tokenRevokeCmd() *cobra.Command {
 	}
 }
 
-// readToken returns the token of --token-file or of DOMINION_TOKEN; empty:
-// neither was given. A token is never an argument, which others could see.
+// readToken returns the token from --token-file or DOMINION_TOKEN, or "" if neither is set. A token is
+// never an argument, because other users could see it.
 func (a *App) readToken(file string) (string, error) {
 	if file == "" {
 		return strings.TrimSpace(a.Getenv("DOMINION_TOKEN")), nil

@@ -24,7 +24,7 @@ const (
 	installLife = 24 * time.Hour
 )
 
-// tokenCreate is one command line of token create.
+// tokenCreate holds the options of token create.
 type tokenCreate struct {
 	a               *App
 	req             apipb.CreateTokenRequest
@@ -73,7 +73,7 @@ any name, 100 machines and 24 hours.`,
 // settle checks the flags and fills in the defaults.
 func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	c.line = c.line || c.cloudInit
-	if c.line && !c.req.Replace { // a token that takes names over gets no wide defaults
+	if c.line && !c.req.Replace { // a token that can replace certificates gets no broad defaults
 		if !given("name") {
 			c.req.Name = "*"
 		}
@@ -152,7 +152,7 @@ func invite(secret string, where *apipb.Install) (install.Invitation, error) {
 	return install.NewInvitation(secret, where.GetKeyPin(), where.GetHosts())
 }
 
-// lineTerms says for whom an install line is good.
+// lineTerms describes the limits of an install line.
 func lineTerms(t *apipb.Token, where *apipb.Install) string {
 	return fmt.Sprintf("Keep it secret: it adds %s named '%s' until %s.\nThey have to reach %s by TCP.",
 		Plural(int(t.GetUses()-t.GetUsed()), "machine"), ShortTarget(t.GetName()), Stamp(t.GetExpiresMs()), strings.Join(where.GetHosts(), " and "))

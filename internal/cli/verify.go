@@ -35,16 +35,16 @@ machine, not from the overlord's.`,
 	return cmd
 }
 
-// verifyDoc is the outcome of a verification in json.
+// verifyDoc is the JSON outcome of audit verify.
 type verifyDoc struct {
 	OK      bool      `json:"ok"`
 	Records uint64    `json:"records"`              // checked
-	Pruned  uint64    `json:"pruned,omitempty"`     // of which only the hash is kept
+	Pruned  uint64    `json:"pruned,omitempty"`     // records that have only their hash left
 	LogID   string    `json:"log_id,omitempty"`     // of the checkpoint
 	Epoch   uint64    `json:"epoch"`                // grows with each recovery
 	Size    int64     `json:"size"`                 // of the checkpoint
 	Root    string    `json:"root,omitempty"`       // hex
-	Before  int64     `json:"seen_before"`          // size of the checkpoint seen the last time; 0: none
+	Before  int64     `json:"seen_before"`          // size of the last checkpoint seen here, or 0
 	Index   *int64    `json:"index,omitempty"`      // of the first bad record
 	Problem string    `json:"problem,omitempty"`    // what is wrong with it
 	Fleet   *fleetDoc `json:"fleet,omitempty"`      // with --fleet
@@ -79,7 +79,7 @@ func (a *App) auditVerify(ctx context.Context, conn *client.Conn, fleet bool) er
 	return a.verdict(doc)
 }
 
-// verifyRecords lets the overlord check its store.
+// verifyRecords has the overlord check its store.
 func (a *App) verifyRecords(ctx context.Context, conn *client.Conn, doc *verifyDoc) error {
 	bar := a.Bar()
 	defer bar.Clear()
@@ -110,7 +110,7 @@ func (a *App) verifyRecords(ctx context.Context, conn *client.Conn, doc *verifyD
 	return call.Errorf(call.Internal, "the overlord ended its verification without a verdict")
 }
 
-// verdict shows the outcome; anything that does not hold is a failure.
+// verdict prints the outcome, and returns an error if any check failed.
 func (a *App) verdict(doc verifyDoc) error {
 	if a.Output != OutText {
 		if err := a.Document(doc); err != nil {

@@ -14,19 +14,19 @@ import (
 	"dominion/target"
 )
 
-// maxDifferences is how many are listed; more are only counted.
+// maxDifferences limits the differences that are listed. The rest are only counted.
 const maxDifferences = 1000
 
-// fleetDoc is how the minions' own logs compare with the overlord's.
+// fleetDoc is the outcome of comparing the minions' own logs with the overlord's.
 type fleetDoc struct {
-	Minions     int      `json:"minions"`     // whose signed logs were read
-	Silent      string   `json:"silent"`      // folded; those that are not connected
-	Records     int      `json:"records"`     // of the minions, compared
-	Older       int      `json:"older"`       // of the minions, about orders whose content the overlord's log does not keep any more
-	Differences []string `json:"differences"` // what does not fit, for people; at most 1000
+	Minions     int      `json:"minions"`     // minions whose signed logs were read
+	Silent      string   `json:"silent"`      // folded; minions that are not connected
+	Records     int      `json:"records"`     // minion records compared
+	Older       int      `json:"older"`       // minion records whose orders the overlord's log has pruned
+	Differences []string `json:"differences"` // readable descriptions; at most 1000
 }
 
-// String shows the differences, one on a line, then the account.
+// String lists the differences, one per line, followed by the counts.
 func (d *fleetDoc) String() string {
 	var b strings.Builder
 	for _, l := range d.Differences {
@@ -43,9 +43,8 @@ func (d *fleetDoc) String() string {
 	return b.String()
 }
 
-// verifyFleet reads the whole log, computes its root, and holds what the
-// minions signed against it. before is the head that was checked first: jobs
-// ordered later may not be in every minion's log yet.
+// verifyFleet reads the whole log, computes its root, and compares it with the minions' signed logs.
+// before is the checkpoint verified earlier. Later jobs may not be in every minion's log yet.
 func (a *App) verifyFleet(ctx context.Context, conn *client.Conn, before audit.Checkpoint) (*fleetDoc, error) {
 	status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
@@ -64,7 +63,7 @@ func (a *App) verifyFleet(ctx context.Context, conn *client.Conn, before audit.C
 	if err != nil {
 		return nil, err
 	}
-	// The head again: everything the minions told was ordered before it.
+	// Fetch a new head, which covers every order that the minions have reported.
 	head, _, err := conn.AuditHead(ctx, dir)
 	if err != nil {
 		return nil, err
@@ -81,10 +80,9 @@ func (a *App) verifyFleet(ctx context.Context, conn *client.Conn, before audit.C
 	return &fleetDoc{Minions: len(logs), Silent: target.Fold(silent), Records: cmp.compared, Older: cmp.older, Differences: append([]string{}, cmp.differences...)}, nil
 }
 
-// readLog reads the records under a checkpoint and checks that they are those
-// that it signs.
+// readLog reads the records that a checkpoint covers, and verifies them against its root.
 func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take func(index int64, r *audit.Record)) error {
-	ctx, cancel := context.WithCancel(ctx) // ends the stream with us
+	ctx, cancel := context.WithCancel(ctx) // ends the stream on return
 	defer cancel()
 	stream, err := conn.Audit.List(ctx, connect.NewRequest(&apipb.AuditListRequest{Limit: uint64(head.Size)}))
 	if err != nil {
@@ -95,7 +93,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 		tree    audit.Tree
 		hashes  []audit.Hash
 		emptied int64 // one more than the index of the last record without content
-		below   int64 // where such records end, as later ones say
+		below   int64 // later records account for removed content below this index
 	)
 	for tree.Size() < head.Size && stream.Receive() {
 		m := stream.Msg()
@@ -123,7 +121,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 			"the overlord's log does not hold: its %d records are not the %d that its checkpoint signs", tree.Size(), head.Size))
 	}
 	if emptied > below {
-		// What goes while we read is explained by a record after head, which is not verified yet.
+		// Content removed during the read is logged after head, in a record that is not verified yet.
 		if d, err := removal(ctx, conn, uint64(emptied-1)); err != nil {
 			return err
 		} else if d != nil && d.Index >= uint64(head.Size) {

@@ -8,8 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// BuildVersion returns the first that is known: the version from the linker, the module's
-// version, the commit, or "devel".
+// BuildVersion returns the linker's version, else the module's version, else the commit, else "devel".
 func BuildVersion(linked string) string {
 	if linked != "" {
 		return linked

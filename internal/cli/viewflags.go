@@ -28,7 +28,7 @@ func (f *viewFlags) register(cmd *cobra.Command) {
 	fl.StringVar(&f.sort, "sort", "", "sort by `KEY`: name, size (how many machines; the default), or a column of a table, COLUMN or -COLUMN")
 }
 
-// check refuses what excludes each other.
+// check rejects invalid flags and combinations.
 func (f *viewFlags) check(a *App, cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed; {
 	case f.diff && a.Output != OutText:
@@ -39,10 +39,10 @@ func (f *viewFlags) check(a *App, cmd *cobra.Command) error {
 	return nil
 }
 
-// byName reports whether answers are shown in the order of their machines.
+// byName reports whether answers are sorted by machine name.
 func (f *viewFlags) byName() bool { return f.sort == "name" || f.sort == "-name" }
 
-// column returns the column that the rows of tables are sorted by; empty: none.
+// column returns the column to sort table rows by, or "".
 func (f *viewFlags) column() (name string, down bool) {
 	name, down = strings.CutPrefix(f.sort, "-")
 	if name == "name" || name == "size" {
@@ -51,7 +51,7 @@ func (f *viewFlags) column() (name string, down bool) {
 	return name, down
 }
 
-// order puts groups into the order that is wanted; they come with the largest first.
+// order sorts groups as --sort asks. They arrive with the largest first.
 func (f *viewFlags) order(groups []*client.Group) {
 	switch f.sort {
 	case "name", "-name":
@@ -126,7 +126,7 @@ func (v *JobView) folded(all []*client.Group) error {
 	return nil
 }
 
-// differing shows what differs from the most frequent answer.
+// differing returns the diff of lines against base, the most frequent answer.
 func differing(base, lines []string, p painter) []string {
 	out := unified(base, lines, p)
 	if len(out) == 0 {

@@ -19,13 +19,11 @@ import (
 	"dominion/module"
 )
 
-// watchLife is how long machines go on when nobody tells them to end: who watches longer
-// orders it again.
+// watchLife is how long machines keep sampling unless they are cancelled. A longer watch orders again.
 const watchLife = time.Hour
 
-const cancelLimit = 5 * time.Second // for withdrawing the job at the end
+const cancelLimit = 5 * time.Second // timeout for cancelling the job at exit
 
-// watchFlags say what is watched, and how it is shown.
 type watchFlags struct {
 	targetFlags
 	interval time.Duration
@@ -73,7 +71,7 @@ lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
 	return cmd
 }
 
-// newWatchView checks what was asked for.
+// newWatchView validates the flags and figures, and returns their view.
 func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*watchView, error) {
 	switch {
 	case a.Output == outJSON && !a.csv:
@@ -111,7 +109,7 @@ func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*
 	return v, err
 }
 
-// run orders the figures and shows them, until the user leaves or all looks are done.
+// run orders the figures and shows them until the user quits or --count is reached.
 func (v *watchView) run(ctx context.Context) error {
 	left, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
@@ -131,7 +129,7 @@ func (v *watchView) run(ctx context.Context) error {
 	}
 }
 
-// arguments are those of metric.watch.
+// arguments returns the arguments of metric.watch.
 func (v *watchView) arguments(looks int) ([]byte, error) {
 	var names []string
 	for _, c := range v.columns {
@@ -143,15 +141,15 @@ func (v *watchView) arguments(looks int) ([]byte, error) {
 	return marshalPlain(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
 }
 
-// watchNews is what the reader of a job's events tells the one who draws.
+// watchNews is a message from the goroutine that reads a job's events to the one that draws.
 type watchNews struct {
 	machine string
-	sample  json.RawMessage // nil: it has answered
-	failed  string          // why it shows nothing any more; empty: it is done
-	err     error           // of the job: the last news
+	sample  json.RawMessage // nil once the machine's call has ended
+	failed  string          // why the call failed; empty if it succeeded
+	err     error           // the job's error; no message follows it
 }
 
-// look gives one order, and shows its job until it ends, or until the user has left.
+// look sends one order and shows its job until the job ends or the user quits.
 func (v *watchView) look(ctx, left context.Context, looks int) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
@@ -164,14 +162,14 @@ func (v *watchView) look(ctx, left context.Context, looks int) error {
 	if err != nil {
 		return InterruptedOr(left, err)
 	}
-	defer job.Close()                // what it tells was told by its events
-	news := make(chan watchNews, 64) // some, so that reading goes on while it is drawn
+	defer job.Close()
+	news := make(chan watchNews, 64) // buffered, so that reading goes on during a redraw
 	go func() {
 		defer close(news)
 		v.read(ctx, job, news)
 	}()
 	defer func() {
-		leave() // which ends the events
+		leave() // ends the events
 		for range news {
 		}
 	}()
@@ -199,7 +197,7 @@ func (v *watchView) look(ctx, left context.Context, looks int) error {
 	}
 }
 
-// withdraw ends the looks on the machines, when the user has left.
+// withdraw stops the sampling on the machines after the user has quit.
 func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (client.Cancelled, error)) error {
 	last, done := context.WithTimeout(context.WithoutCancel(ctx), cancelLimit)
 	defer done()
@@ -209,8 +207,8 @@ func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (
 	return errInterrupted
 }
 
-// recall cancels a job whose order was on its way when the user left: the overlord may
-// have it, or be about to.
+// recall cancels a job whose order was in flight when the user quit. It retries, because the order may not
+// have reached the overlord yet.
 func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled, error) {
 	for tries := 1; ; tries++ {
 		c, err := v.job.conn.CancelJob(ctx, id)
@@ -223,7 +221,6 @@ func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled
 	}
 }
 
-// read turns the events of a job into news.
 func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watchNews) {
 	tell := func(n watchNews) bool {
 		select {
@@ -245,7 +242,7 @@ func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watch
 				continue
 			}
 			if e.Dropped > 0 {
-				partial[e.Machine] = nil // what follows is the rest of a line, which is no JSON
+				partial[e.Machine] = nil // the rest of the broken line will fail as JSON
 			}
 			text := append(partial[e.Machine], e.Data...)
 			for {
@@ -276,9 +273,9 @@ func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watch
 	}
 }
 
-const maxSample = 256 << 10 // bytes of a line that has not ended
+const maxSample = 256 << 10 // bytes of an unterminated line
 
-// verdict is the error of a watch that did not show every machine.
+// verdict returns an error if the watch failed on any machine.
 func (v *watchView) verdict() error {
 	var silent int
 	for _, r := range v.rows {

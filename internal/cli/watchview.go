@@ -22,11 +22,11 @@ import (
 
 // figure is a column of the table.
 type figure struct {
-	title string // as it was asked for
-	asked string // of metric.watch: "disk:/"
+	title string // as the user wrote it
+	asked string // the name for metric.watch, such as "disk:/"
 	kind  string
 	key   string // a mount point, or an interface; empty: the highest of all
-	part  string // "percent"; empty: the figure is a number itself
+	part  string // such as "percent"; empty if the figure is a plain number
 }
 
 // usualPart returns the part of a figure that matters most.
@@ -34,8 +34,7 @@ func usualPart(kind string) string {
 	return map[string]string{"load": "m1", "network": "received_bytes", "processes": "total", "uptime": ""}[kind]
 }
 
-// figureParts returns the parts of each figure, as metric.read has them; none: it is a
-// number.
+// figureParts returns the parts of each figure in metric.read's schema. A plain number has none.
 func figureParts() map[string][]string {
 	out := make(map[string][]string)
 	for _, f := range metric.Module.Methods[0].Schema().Output {
@@ -80,7 +79,7 @@ func readFigure(word string) (figure, error) {
 	return f, nil
 }
 
-// value takes the figure out of a sample; false: it is not there.
+// value returns the figure's value in a sample, and whether it is present.
 func (f figure) value(sample map[string]any) (float64, bool) {
 	v, ok := sample[f.kind].(map[string]any)
 	if !ok || f.part == "" {
@@ -102,12 +101,11 @@ func (f figure) value(sample map[string]any) (float64, bool) {
 	return highest, found
 }
 
-// percent says that the figure is one that warns when it is high.
+// percent reports whether the figure is a percentage that warns when it is high.
 func (f figure) percent() bool {
 	return f.part != "idle" && (f.kind == "cpu" && f.part != "count" || strings.HasSuffix(f.part, "percent"))
 }
 
-// text shows a value.
 func (f figure) text(n float64) string {
 	switch {
 	case f.percent() || f.part == "idle":
@@ -127,12 +125,12 @@ func (f figure) text(n float64) string {
 // watchRow is a machine.
 type watchRow struct {
 	machine string
-	at      time.Time // when it showed something last; zero: never
+	at      time.Time // time of the last sample; zero if there is none
 	sample  map[string]any
-	failed  string // why it shows nothing any more
+	failed  string // why its samples stopped
 }
 
-// watchView shows figures of machines. It belongs to one goroutine.
+// watchView shows figures of machines. Only one goroutine may use it.
 type watchView struct {
 	*watchFlags
 
@@ -146,10 +144,10 @@ type watchView struct {
 	by      *figure // to sort by; nil: the name
 	rows    map[string]*watchRow
 	drawn   int  // lines on the terminal
-	headed  bool // the head of the CSV table was written
+	headed  bool // the CSV header has been written
 }
 
-// take keeps what a machine showed, or writes it where there is no terminal.
+// take stores a machine's sample, and prints it at once if no table is drawn.
 func (v *watchView) take(n watchNews) error {
 	r := v.rows[n.machine]
 	if r == nil {
@@ -190,7 +188,7 @@ func (v *watchView) take(n watchNews) error {
 	return v.a.Flush()
 }
 
-// writeCSV writes one sample as a row, behind the head if it is the first.
+// writeCSV writes one sample as a row. The first call also writes the header.
 func (v *watchView) writeCSV(r *watchRow) error {
 	head, row := []string{"machine", "time"}, []string{r.machine, r.at.UTC().Format(time.RFC3339)}
 	for _, c := range v.columns {
@@ -217,7 +215,6 @@ func (v *watchView) cell(r *watchRow, c figure) string {
 	return "-"
 }
 
-// sorted returns the rows in their order.
 func (v *watchView) sorted() []*watchRow {
 	rows := slices.SortedFunc(maps.Values(v.rows), func(a, b *watchRow) int { return cmp.Compare(a.machine, b.machine) })
 	if v.by != nil {
@@ -236,7 +233,7 @@ func (v *watchView) sorted() []*watchRow {
 	return rows
 }
 
-// draw replaces the table on the terminal. At the end all of it is shown, however long.
+// draw redraws the table on the terminal. The last draw shows all rows, even if they do not fit.
 func (v *watchView) draw(last bool) error {
 	if !v.table() {
 		return nil
@@ -279,7 +276,7 @@ func (v *watchView) draw(last bool) error {
 	return v.a.Flush()
 }
 
-// lines returns the table, each line as wide as the terminal at most.
+// lines returns the table without the columns that do not fit the terminal.
 func (v *watchView) lines(rows []*watchRow) []string {
 	cells := [][]string{{"MACHINE"}}
 	for _, c := range v.columns {
@@ -318,7 +315,7 @@ func (v *watchView) lines(rows []*watchRow) []string {
 			if j == 0 {
 				b.WriteString(p.paint(how, c) + pad)
 			} else {
-				b.WriteString("  " + pad + p.paint(how, c)) // numbers end at one place
+				b.WriteString("  " + pad + p.paint(how, c)) // right-align numbers
 			}
 		}
 		lines[i] = b.String()
@@ -339,7 +336,7 @@ func (v *watchView) colour(r *watchRow, c figure) string {
 	return ""
 }
 
-// completeWatch offers machines, and then figures.
+// completeWatch completes the target, then figures.
 func (a *App) completeWatch(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(words) == 0 {
 		return a.CompleteTarget(cmd, words, word)
