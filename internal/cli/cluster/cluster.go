@@ -29,13 +29,13 @@ NODE is a node's name, or its beginning up to a dot.`,
 		a.clusterImportCmd(), a.clusterExportCmd(), a.clusterKeyCmd())
 }
 
-// changedDoc is what became of a change in json.
+// changedDoc is the JSON outcome of a change.
 type changedDoc struct {
 	Serial  uint64 `json:"serial"`
-	Changed bool   `json:"changed"` // it is a new version
+	Changed bool   `json:"changed"` // a new version was made
 }
 
-// clusterChanged tells what became of a change.
+// clusterChanged prints the outcome of a change.
 func (a *app) clusterChanged(m *apipb.ClusterChanged) error {
 	if n := m.GetNote(); n != "" {
 		a.Note("dominion cluster: %s", n)
@@ -49,7 +49,7 @@ func (a *app) clusterChanged(m *apipb.ClusterChanged) error {
 	return a.Text("serial %d\n", m.GetSerial())
 }
 
-// changing is a command's function that changes the cluster.
+// changing wraps f, which changes the cluster, as a command's RunE.
 func (a *app) changing(f func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error)) func(*cobra.Command, []string) error {
 	return a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		resp, err := f(ctx, conn, words)
@@ -155,7 +155,7 @@ func (a *app) clusterNodeRemoveCmd() *cobra.Command {
 	}
 }
 
-// completeNodes completes up to so many nodes, those that fit; nil: all.
+// completeNodes completes up to most arguments with the nodes that fits accepts. A nil fits accepts all.
 func (a *app) completeNodes(most int, fits func(*apipb.ClusterNode) bool) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 		if len(words) >= most {
@@ -166,7 +166,7 @@ func (a *app) completeNodes(most int, fits func(*apipb.ClusterNode) bool) cobra.
 			if err != nil {
 				return nil, err
 			}
-			if !resp.Msg.GetExists() { // the first one may be any machine
+			if !resp.Msg.GetExists() { // without a cluster, any machine may become the first node
 				return cli.TargetNames(ctx, conn, cmd)
 			}
 			var out []string
@@ -184,6 +184,6 @@ func (a *app) completeNodes(most int, fits func(*apipb.ClusterNode) bool) cobra.
 // completeFlag completes a flag to fixed words.
 func completeFlag(cmd *cobra.Command, name string, words ...string) {
 	if err := cmd.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }

@@ -57,7 +57,7 @@ a cluster with another UUID refuse the new one, and say which file to remove the
 	return cmd
 }
 
-// readConfig reads a configuration of a cluster.
+// readConfig reads a cluster configuration from a file, or from standard input for "-".
 func (a *app) readConfig(path string) ([]byte, error) {
 	f := a.Stdin
 	if path != "-" {
@@ -77,7 +77,7 @@ func (a *app) readConfig(path string) ([]byte, error) {
 	return b, nil
 }
 
-// readClusterKey reads a key that is to be that of the cluster.
+// readClusterKey reads a new key for the cluster and checks its size.
 func readClusterKey(path string) ([]byte, error) {
 	key, err := readKey(path)
 	switch {

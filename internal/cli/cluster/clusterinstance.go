@@ -15,7 +15,6 @@ import (
 	"dominion/internal/cluster"
 )
 
-// instanceDoc is an instance in json.
 type instanceDoc struct {
 	Name      string   `json:"name"`
 	UUID      string   `json:"uuid"`
@@ -29,7 +28,7 @@ type instanceDoc struct {
 
 type nicDoc struct {
 	IP   string `json:"ip,omitempty"`
-	Link string `json:"link,omitempty"` // empty: the default one
+	Link string `json:"link,omitempty"` // empty means the cluster's default link
 }
 
 func (a *app) clusterInstanceCmd() *cobra.Command {
@@ -71,7 +70,7 @@ func orDash(s string) string {
 	return s
 }
 
-// sizeText shows a size in MiB as the flag --disk takes it.
+// sizeText formats a size in MiB in the form that --disk takes.
 func sizeText(mib uint64) string {
 	switch {
 	case mib%(1<<20) == 0:
@@ -82,7 +81,7 @@ func sizeText(mib uint64) string {
 	return strconv.FormatUint(mib, 10) + "M"
 }
 
-// instances asks for all instances, or for one.
+// instances fetches all instances, or the one that words names.
 func instances(ctx context.Context, conn *client.Conn, words []string) ([]instanceDoc, error) {
 	req := &apipb.ClusterInstancesRequest{}
 	if len(words) > 0 {
@@ -125,13 +124,13 @@ func (a *app) completeInstances(cmd *cobra.Command, words []string, _ string) ([
 type instanceFlags struct {
 	primary, secondary, state string
 	nics                      []*apipb.ClusterNIC
-	link                      string // that waits for its --ip
+	link                      string // a --link that waits for its --ip
 	disks                     []string
 	noNICs, noDisks           bool
 }
 
-// nicFlag is --ip, which begins an interface, or --link, which belongs to the
-// one before it, or, when that has one already, to the one after it.
+// nicFlag is --ip or --link. --ip begins an interface. --link belongs to the previous interface, or to the
+// next if the previous one already has a link.
 type nicFlag struct {
 	f    *instanceFlags
 	link bool
@@ -199,7 +198,7 @@ the two nodes change places. An empty --secondary makes the disks local ones.`
 	completeFlag(cmd, "state", "up", "down", "offline")
 	for _, name := range []string{"primary", "secondary"} {
 		if err := cmd.RegisterFlagCompletionFunc(name, a.completeFlagNode); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
@@ -217,12 +216,11 @@ the two nodes change places. An empty --secondary makes the disks local ones.`
 	return cmd
 }
 
-// completeFlagNode completes a flag to a node.
 func (a *app) completeFlagNode(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	return a.completeNodes(1, nil)(cmd, nil, word)
 }
 
-// request returns what the flags say.
+// request validates the flags and builds the request.
 func (f *instanceFlags) request(name string, given func(flag string) bool) (*apipb.ClusterInstanceRequest, error) {
 	r := &apipb.ClusterInstanceRequest{Name: name, Nics: f.nics, SetNics: len(f.nics) > 0 || f.noNICs, SetDisks: len(f.disks) > 0 || f.noDisks}
 	if f.noNICs && len(f.nics) > 0 || f.noDisks && len(f.disks) > 0 {

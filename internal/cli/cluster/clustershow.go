@@ -14,16 +14,15 @@ import (
 	"dominion/internal/cli"
 )
 
-// clusterDoc is the cluster in json.
 type clusterDoc struct {
-	Exists     bool                  `json:"exists"` // without a cluster all else is empty, but for the problem
+	Exists     bool                  `json:"exists"` // if false, all other fields except Problem are empty
 	Name       string                `json:"name,omitempty"`
 	UUID       string                `json:"uuid,omitempty"`
 	Serial     uint64                `json:"serial"`
 	Made       *time.Time            `json:"made,omitempty"`
 	Master     string                `json:"master,omitempty"`
-	Address    string                `json:"master_address,omitempty"` // the cluster's
-	Key        bool                  `json:"key"`                      // there is one
+	Address    string                `json:"master_address,omitempty"` // the cluster's own address
+	Key        bool                  `json:"key"`                      // a key exists
 	Instances  uint64                `json:"instances"`
 	Disks      uint64                `json:"disks"`
 	Candidates []clusterCandidateDoc `json:"candidates"`
@@ -31,7 +30,6 @@ type clusterDoc struct {
 	Problem    string                `json:"problem,omitempty"` // why the stored data cannot be used
 }
 
-// clusterCandidateDoc is a candidate in json.
 type clusterCandidateDoc struct {
 	Name   string     `json:"name"`
 	State  string     `json:"state"`            // current, behind, away, refuses
@@ -39,11 +37,10 @@ type clusterCandidateDoc struct {
 	Made   *time.Time `json:"made,omitempty"`   // of the data it holds
 	Age    *int64     `json:"age_seconds,omitempty"`
 	Heard  *time.Time `json:"heard,omitempty"`
-	Listen string     `json:"listen,omitempty"` // where it answers
+	Listen string     `json:"listen,omitempty"` // the address at which it answers
 	Reason string     `json:"reason,omitempty"`
 }
 
-// clusterNodeDoc is a node in json.
 type clusterNodeDoc struct {
 	Name      string `json:"name"`
 	Role      string `json:"role"` // master, candidate, regular, drained, offline
@@ -51,7 +48,7 @@ type clusterNodeDoc struct {
 	Secondary string `json:"secondary"`
 	Enrolled  bool   `json:"enrolled"`
 	Connected bool   `json:"connected"`
-	Learnt    bool   `json:"address_learnt"` // its address follows its sessions
+	Learnt    bool   `json:"address_learnt"` // the address is taken from its sessions
 	Candidate bool   `json:"candidate"`
 }
 
@@ -119,11 +116,11 @@ The exit code is 3 when a candidate refuses, or the stored data cannot be used.`
 	}
 }
 
-// showCluster writes the cluster for people.
+// showCluster prints the cluster as text.
 func (a *app) showCluster(d clusterDoc) error {
 	if !d.Exists {
 		if d.Problem != "" {
-			return nil // the error tells it
+			return nil // the caller returns the problem as an error
 		}
 		return a.Text("no cluster yet; make one with: dominion cluster set-master NODE, or dominion cluster import FILE\n")
 	}
@@ -168,7 +165,7 @@ func (a *app) showCluster(d clusterDoc) error {
 	return a.Write([]byte(out + "\n" + t.String()))
 }
 
-// ageText shows how old something is, in its largest unit.
+// ageText formats an age in its largest unit.
 func ageText(d time.Duration) string {
 	switch {
 	case d < time.Minute:

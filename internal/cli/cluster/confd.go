@@ -59,7 +59,7 @@ The key is read once. All its bytes count, a line end too.`,
 		}
 		ctx, stop := cli.DaemonContext(ctx)
 		defer stop()
-		signal.Ignore(syscall.SIGHUP) // there is nothing to read again that is not read anyway
+		signal.Ignore(syscall.SIGHUP) // the data file is reloaded without a signal
 		return serveConfd(ctx, &f, a.DaemonLog(&level, ""))
 	})
 	fl := cmd.Flags()
@@ -95,7 +95,7 @@ func serveConfd(ctx context.Context, f *serveFlags, log *slog.Logger) error {
 // maxKey is the largest key file that is read, in bytes.
 const maxKey = 64 << 10
 
-// readKey reads an HMAC key: every byte of the file.
+// readKey reads an HMAC key. Every byte of the file counts.
 func readKey(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -112,5 +112,4 @@ func readKey(path string) ([]byte, error) {
 	return b, nil
 }
 
-// errNoAnswer ends a query that nobody answered.
 var errNoAnswer = errors.New("no peer answered; are --peers, --port and --key right, and the clocks within 5 minutes?")

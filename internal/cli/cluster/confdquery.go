@@ -28,7 +28,7 @@ type queryFlags struct {
 	hasLink  func() bool
 }
 
-// onLink is the link asked for; nil: the cluster's default one.
+// onLink returns the value of --link, or nil for the cluster's default link.
 func (f *queryFlags) onLink() *string {
 	if f.hasLink == nil || !f.hasLink() {
 		return nil
@@ -85,14 +85,14 @@ error, 3 there were answers but no quorum. -o json tells what each peer said.`,
 	return cmd
 }
 
-// query is a request and how its answer is shown.
+// query is a request and the function that formats its answer.
 type query struct {
 	confd.Request
 	show func(r *confd.Reply) (string, error)
 }
 
-// queryWith makes the command of one kind of query. Its words are as many as use
-// has behind the first; a last one that ends in … may be repeated.
+// queryWith builds the command for one kind of query. It takes one argument for each word of use after the
+// first. If the last word ends in …, that argument may be repeated.
 func (a *app) queryWith(f *queryFlags, use, short, example string, make func(words []string) query) *cobra.Command {
 	words := strings.Fields(use)[1:]
 	least, most, what := len(words), len(words), "no words"
@@ -111,7 +111,7 @@ func (a *app) queryWith(f *queryFlags, use, short, example string, make func(wor
 	}
 }
 
-// linked adds the flag for a link.
+// linked adds --link to cmd.
 func (a *app) linked(f *queryFlags, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&f.link, "link", "", "`LINK` of the instances' interfaces (default: the cluster's)")
 	flag := cmd.Flags().Lookup("link")
@@ -143,7 +143,7 @@ func (f *queryFlags) pipByInstanceIP(words []string) query {
 	}}
 }
 
-// client makes a client of what the flags say.
+// client validates the flags and builds a confd client.
 func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 	switch {
 	case len(f.peers) == 0:
@@ -170,7 +170,7 @@ func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 	return c, err
 }
 
-// addresses looks up the peers that are names.
+// addresses resolves the peers that are given by name.
 func addresses(ctx context.Context, peers []string) ([]string, error) {
 	out := make([]string, len(peers))
 	for i, p := range peers {
@@ -187,7 +187,7 @@ func addresses(ctx context.Context, peers []string) ([]string, error) {
 	return out, nil
 }
 
-// queryDoc is a query's outcome in json.
+// queryDoc is the JSON outcome of a query.
 type queryDoc struct {
 	Answer json.RawMessage `json:"answer"`
 	Status string          `json:"status"` // ok, error, silent
@@ -199,7 +199,7 @@ type queryDoc struct {
 	Peers  []peerDoc       `json:"peers"`
 }
 
-// peerDoc is what one peer said.
+// peerDoc is one peer's reply.
 type peerDoc struct {
 	Peer   string          `json:"peer"`
 	Status string          `json:"status"` // ok, error, silent
@@ -236,7 +236,7 @@ func (a *app) confdQuery(ctx context.Context, f *queryFlags, q query) error {
 	if err != nil {
 		return err
 	}
-	defer c.Close() // it is only asked
+	defer c.Close()
 	ctx, cancel := context.WithTimeoutCause(ctx, f.timeout, context.DeadlineExceeded)
 	defer cancel()
 	res, err := c.Query(ctx, q.Request)
@@ -263,7 +263,7 @@ func (a *app) confdQuery(ctx context.Context, f *queryFlags, q query) error {
 	return nil
 }
 
-// showQuery shows an answer. One that is an error is the command's error, too.
+// showQuery prints an answer. If the quorum's answer is an error, the command fails too.
 func (a *app) showQuery(res *confd.Result, q query, quorum bool) error {
 	shown, err := q.show(&res.Reply)
 	if a.Output != cli.OutText {
@@ -276,14 +276,14 @@ func (a *app) showQuery(res *confd.Result, q query, quorum bool) error {
 	}
 	if said, ok := errors.AsType[*confd.AnswerError](err); ok {
 		if !quorum {
-			return nil // what is said of the quorum tells it
+			return nil // the caller reports the missing quorum
 		}
 		return fmt.Errorf("%d of %s answered: %w", res.Agreed, cli.Plural(len(res.Peers), "peer"), said)
 	}
 	return err
 }
 
-// shown reads an answer and shows it.
+// shown decodes an answer and formats it with show.
 func shown[A any](ask confd.Ask[A], r *confd.Reply, show func(A) string) (string, error) {
 	v, err := ask.Answer(r)
 	if err != nil {

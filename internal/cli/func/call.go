@@ -19,7 +19,7 @@ import (
 	"dominion/internal/func/python"
 )
 
-// funcCall is func's command call.
+// funcCall holds the options of func call.
 type funcCall struct {
 	*funcLine
 
@@ -30,15 +30,15 @@ type funcCall struct {
 	logs, delegate                bool
 	logOne, progress              string
 	filter, filterOr              string
-	forced                        string // file that names methods called as with -a
+	forced                        string // file that lists the methods to call as with -a
 
 	format funccall.Format
-	single bool // each answer is printed by itself
-	late   bool // and all at the end
+	single bool // print each answer separately
+	late   bool // but only at the end
 }
 
-// funcForced is where Func's own command line has the methods that are always called as
-// with -a. A site whose scripts read what that prints has it still.
+// funcForced is Func's list of the methods that are always called as with -a. A site whose scripts parse
+// that output still has the file.
 const funcForced = "/etc/func/async_methods.conf"
 
 func (l *funcLine) callCmd() *cobra.Command {
@@ -94,7 +94,7 @@ have to hold; with --filteror one is enough. Other machines are not in the answe
 	fl.StringVar(&c.filterOr, "filteror", "", "only where one fact of `EXPR` matches")
 	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
 	if err := fl.MarkHidden("async-methods"); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	return cmd
 }
@@ -136,13 +136,13 @@ func (l *funcLine) completeCall(cmd *cobra.Command, words []string, _ string) ([
 	})
 }
 
-// force sets -a for a method that the site's configuration of Func has always called so.
+// force sets -a if the site's Func configuration lists the method in force_async.
 func (c *funcCall) force(words []string) {
 	b, err := cli.ReadText(c.a.Stdin, c.forced, maxOldFile)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		c.tell("no method is called as with -a: %v", err)
 	}
-	options, _ := readINI(b) // a line that says nothing forces nothing
+	options, _ := readINI(b) // malformed lines are ignored
 	for _, o := range options {
 		if len(words) > 1 && o.Section == "main" && o.Key == "force_async" {
 			c.async = c.async || slices.Contains(strings.FieldsFunc(o.Value, listed), words[0]+"."+words[1])
@@ -150,10 +150,10 @@ func (c *funcCall) force(words []string) {
 	}
 }
 
-// listed says that a character stands between the elements of a list in Func's files.
+// listed reports whether r separates list elements in Func's files.
 func listed(r rune) bool { return r == ',' || unicode.IsSpace(r) }
 
-// settle checks the options and the words.
+// settle validates the options and arguments, and chooses the output format.
 func (c *funcCall) settle(words []string) error {
 	switch {
 	case c.pickle:
@@ -205,7 +205,7 @@ func (c *funcCall) run(ctx context.Context, conn *client.Conn, in *cli.Interrupt
 	if err != nil {
 		return err
 	}
-	defer job.Close() // what it tells was told by its results
+	defer job.Close()
 	if job.Job != nil {
 		if c.noPoll {
 			return c.leave(job)
@@ -220,7 +220,7 @@ func (c *funcCall) run(ctx context.Context, conn *client.Conn, in *cli.Interrupt
 // leave prints the job's id as soon as the overlord has the job.
 func (c *funcCall) leave(job *funccall.Job) error {
 	if job.ID.IsZero() {
-		return c.show(job) // nothing was ordered: there is nothing to come back for
+		return c.show(job) // nothing was ordered, so there is no id to print
 	}
 	if !job.Accepted() {
 		for _, err := range job.Events() {
@@ -243,7 +243,7 @@ func (c *funcCall) show(job *funccall.Job) error {
 		case *client.Output:
 			if e.Machine != host {
 				host = e.Machine
-				_ = c.a.Text("------HOST : %s -------\n", host) // an error comes again at the end
+				_ = c.a.Text("------HOST : %s -------\n", host) // the last flush reports any error
 			}
 			_ = c.a.Text("%s", e.Data)
 			_ = c.a.Flush()
@@ -273,7 +273,7 @@ func (c *funcCall) show(job *funccall.Job) error {
 	return funcVerdict(failed, len(values))
 }
 
-// end prints what was kept for the end.
+// end prints the answers that were held back.
 func (c *funcCall) end(values map[string]any) error {
 	switch {
 	case !c.single:
@@ -289,7 +289,7 @@ func (c *funcCall) end(values map[string]any) error {
 	return nil
 }
 
-// jobStatus prints how far a job is.
+// jobStatus prints a job's status code and its answers so far.
 func (c *funcCall) jobStatus(ctx context.Context, conn *client.Conn, word string) error {
 	code, values, err := funccall.Status(ctx, conn, word)
 	if err != nil {
@@ -310,7 +310,7 @@ func (c *funcCall) jobStatus(ctx context.Context, conn *client.Conn, word string
 	return funcVerdict(funcErrors(values), len(values))
 }
 
-// awaitHost waits until a machine's part of a job is over.
+// awaitHost waits for one machine's result in a job.
 func (c *funcCall) awaitHost(ctx context.Context, conn *client.Conn, word string) error {
 	info, err := conn.FindJob(ctx, word)
 	if err != nil {
@@ -320,7 +320,7 @@ func (c *funcCall) awaitHost(ctx context.Context, conn *client.Conn, word string
 	if err != nil {
 		return err
 	}
-	defer job.Close() // only read from
+	defer job.Close()
 	host := strings.ToLower(c.progress)
 	if !slices.Contains(job.Names, host) {
 		return cli.Usagef("-r %s: the job is not for it, but for %s", c.progress, info.Names)
@@ -340,5 +340,5 @@ func (c *funcCall) awaitHost(ctx context.Context, conn *client.Conn, word string
 		}
 		bar.Show(job.Counts(), "")
 	}
-	return c.a.Text("JOB FINISHED :  %s\n", info.ID) // its facts did not match
+	return c.a.Text("JOB FINISHED :  %s\n", info.ID) // the machine's facts did not match
 }

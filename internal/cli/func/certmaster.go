@@ -18,16 +18,14 @@ import (
 	"dominion/internal/pki"
 )
 
-// certmasterCA is the name by which this program has the options of certmaster-ca.
 const certmasterCA = "certmaster-ca"
 
-// certmaster is one command line of certmaster-ca.
+// certmaster is one run of certmaster-ca.
 type certmaster struct {
 	a    *app
 	conn *client.Conn
 }
 
-// certmasterRoot is the command line of certmaster-ca.
 func (a *app) certmasterRoot() *cobra.Command {
 	c := &certmaster{a: a}
 	cmd := &cobra.Command{
@@ -53,7 +51,7 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 	actions := []struct {
 		name, short, doc string
 		run              func(ctx context.Context, hosts []string) error
-		need             string // said without a host; empty: it needs none
+		need             string // the message if no host is given; empty if none is needed
 		on               bool
 	}{
 		{name: "list", short: "l", doc: "list the machines that wait for a signature", run: c.list},
@@ -77,7 +75,7 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 			if c.conn, err = a.Dial(ctx); err != nil {
 				return err
 			}
-			defer c.conn.Close() // nothing is asked of it any more
+			defer c.conn.Close()
 			return act.run(ctx, hosts)
 		}
 		if err := cmd.Help(); err != nil {
@@ -88,7 +86,7 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 	return cmd
 }
 
-// plainRoot sets what all command lines of other names have.
+// plainRoot sets up the streams and error handling of a root command for an older program name.
 func (a *app) plainRoot(cmd *cobra.Command) {
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.CompletionOptions.DisableDefaultCmd = true
@@ -98,7 +96,7 @@ func (a *app) plainRoot(cmd *cobra.Command) {
 	a.Output = cli.OutText
 }
 
-// ends tells why in certmaster's own words, without this program's name in front.
+// ends prints a message in certmaster's words, without the program's name, and returns the exit status.
 func (a *app) ends(code int, format string, args ...any) error {
 	a.Note(format, args...)
 	return cli.QuietExit(code)
@@ -121,13 +119,12 @@ func (c *certmaster) print(lines []string, err error) error {
 	return err
 }
 
-// sign grants one host after the other, and ends at the first that nobody asks for:
-// what was signed before stays signed.
+// sign signs each host in turn. It stops at the first without a request; earlier ones stay signed.
 func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 	for _, host := range hosts {
 		req := &apipb.SignCertRequest{Name: host}
 		if _, err := call.ParseName(host); err == nil {
-			// The name may be asked for again after a clean: nothing that counts is replaced.
+			// A cleaned name may ask again. Replace is set only if no valid certificate would be lost.
 			live, err := c.signed(ctx, host)
 			if err != nil {
 				return err
@@ -153,7 +150,7 @@ func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 	return nil
 }
 
-// clean makes way for a new key of each host.
+// clean revokes each host's certificates, or else rejects its request, so that a new key can enrol.
 func (c *certmaster) clean(ctx context.Context, hosts []string) error {
 	for _, host := range hosts {
 		certs, err := c.signed(ctx, host)
@@ -164,7 +161,7 @@ func (c *certmaster) clean(ctx context.Context, hosts []string) error {
 		if err != nil {
 			return err
 		}
-		// A new key that waits beside an old certificate is what cleaning is for.
+		// Keep a request that waits beside an old certificate: it is the new key.
 		waiting = slices.DeleteFunc(waiting, func(n string) bool { return slices.Contains(certs, n) })
 		for _, name := range certs {
 			if _, err := c.conn.Admin.RevokeCert(ctx, connect.NewRequest(&apipb.RevokeCertRequest{Name: name, Role: string(pki.Minion), Reason: "cleaned"})); err != nil {
@@ -209,7 +206,7 @@ func (c *certmaster) listHashes(ctx context.Context, hosts []string) error {
 	return c.print(hashes, err)
 }
 
-// pending returns the minions that wait and match, sorted, each once.
+// pending returns the matching minions that wait for a signature, sorted and without duplicates.
 func (c *certmaster) pending(ctx context.Context, host string) ([]string, error) {
 	resp, err := c.conn.Admin.Certs(ctx, connect.NewRequest(&apipb.CertsRequest{PendingOnly: true, Name: host}))
 	if err != nil {
@@ -224,8 +221,8 @@ func (c *certmaster) pending(ctx context.Context, host string) ([]string, error)
 	return sortedOnce(out), nil
 }
 
-// signed returns the minions that have a certificate that counts and match one of hosts, or
-// all; sorted, each once.
+// signed returns the minions with a valid certificate that match one of hosts, or all of them if hosts is
+// empty. The names are sorted and without duplicates.
 func (c *certmaster) signed(ctx context.Context, hosts ...string) (out []string, err error) {
 	if len(hosts) == 0 {
 		hosts = []string{"*"}

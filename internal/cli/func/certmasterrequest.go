@@ -14,10 +14,8 @@ import (
 	"dominion/internal/pki"
 )
 
-// certmasterRequest is the name by which this program enrols the machine that it is on.
 const certmasterRequest = "certmaster-request"
 
-// requestRoot is the command line of certmaster-request.
 func (a *app) requestRoot() *cobra.Command {
 	var hostname, file string
 	cmd := &cobra.Command{
@@ -50,7 +48,7 @@ machine before its agent runs.`,
 	return cmd
 }
 
-// request enrols this machine, by another name when hostname is not empty.
+// request enrols this machine, as hostname if that is not empty.
 func (a *app) request(ctx context.Context, cfg minion.Config, hostname string) error {
 	configured := cfg.Name
 	if err := a.MinionConfig(&cfg, &cli.MinionFlags{Name: hostname}); err != nil {

@@ -24,15 +24,15 @@ import (
 	"dominion/internal/pki"
 )
 
-// maxSkew is how far two clocks may be apart.
+// maxSkew is the largest tolerated difference between two clocks.
 const maxSkew = 5 * time.Minute
 
-// funcCheck is func's command check.
+// funcCheck is one run of func check.
 type funcCheck struct {
 	*funcLine
 	overlord, minion, verbose bool
-	agent                     string // state directory of the agent here
-	found                     int    // problems
+	agent                     string // state directory of the local agent
+	found                     int    // number of problems
 }
 
 func (l *funcLine) checkCmd() *cobra.Command {
@@ -63,7 +63,7 @@ The exit code is 1 when something is wrong.`,
 
 func (c *funcCheck) run(ctx context.Context) error {
 	if !c.overlord && !c.minion {
-		_ = c.a.Text("* specify --certmaster, --minion, or both\n") // an error comes again at the end
+		_ = c.a.Text("* specify --certmaster, --minion, or both\n") // the last flush reports any error
 		return cli.QuietExit(cli.ExitUsage)
 	}
 	_ = c.a.Text("SCAN RESULTS:\n")
@@ -85,10 +85,10 @@ func (c *funcCheck) run(ctx context.Context) error {
 	return nil
 }
 
-// wrong tells of a problem, well of what is none.
+// wrong reports a problem. Its counterpart well reports a passed check, with --verbose.
 func (c *funcCheck) wrong(format string, words ...any) {
 	c.found++
-	_ = c.a.Text("* "+format+"\n", words...) // an error comes again at the end
+	_ = c.a.Text("* "+format+"\n", words...) // the last flush reports any error
 }
 
 func (c *funcCheck) well(format string, words ...any) {
@@ -103,7 +103,7 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 		c.wrong("%s", cli.DetailOf(err))
 		return
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		c.wrong("%s", cli.DetailOf(err))
@@ -130,7 +130,7 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 	}
 }
 
-// alive asks all machines for a sign of life.
+// alive pings the target's machines and reports those that do not answer.
 func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 	t, err := conn.Target(c.target, client.Options{Exclude: c.exclude, Timeout: time.Duration(c.seconds * float64(time.Second))})
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 	if err != nil {
 		return err
 	}
-	defer pings.Close() // what it tells was told by its results
+	defer pings.Close()
 	var silent []string
 	for r, err := range pings.Results() {
 		if err != nil {
@@ -159,7 +159,7 @@ func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 	return nil
 }
 
-// clock compares ours with that of somebody else.
+// clock compares the local clock with a remote one.
 func (c *funcCheck) clock(who string, there time.Time) {
 	skew := time.Since(there).Round(time.Second)
 	if skew.Abs() < maxSkew {
@@ -173,7 +173,6 @@ func (c *funcCheck) clock(who string, there time.Time) {
 	c.wrong("the clock of %s is %s %s this one: orders are refused from %s on", who, skew.Abs(), way, maxSkew)
 }
 
-// checkAgent looks at the agent of this machine.
 func (c *funcCheck) checkAgent(ctx context.Context) {
 	cfg, err := minion.LoadConfig(minion.DefaultConfig)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -210,14 +209,14 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 	}
 }
 
-// running finds out whether an agent has the state directory.
+// running checks that an agent holds the lock on the state directory.
 func (c *funcCheck) running(state string) {
 	d, err := pki.OpenDir(state)
 	if err != nil {
 		c.wrong("%v", err)
 		return
 	}
-	defer d.Close() // only the lock was tried
+	defer d.Close()
 	switch err := d.Lock(); {
 	case errors.Is(err, pki.ErrLocked):
 		c.well("the agent runs")
@@ -228,7 +227,7 @@ func (c *funcCheck) running(state string) {
 	}
 }
 
-// certificates looks at those that the agent has, and gives whom it believes; nil: nobody.
+// certificates checks the agent's certificates and returns its trust root, or nil if there is none.
 func (c *funcCheck) certificates(state string) *pki.Trust {
 	files, err := filepath.Glob(filepath.Join(state, "certs", "*.crt"))
 	if err != nil || len(files) == 0 {
@@ -263,7 +262,7 @@ func (c *funcCheck) certificates(state string) *pki.Trust {
 	return trust
 }
 
-// rootOf reads whom an agent believes.
+// rootOf loads an agent's trust root.
 func rootOf(state string) (*pki.Trust, error) {
 	b, err := os.ReadFile(filepath.Join(state, "root.crt"))
 	if err != nil {
@@ -276,7 +275,7 @@ func rootOf(state string) (*pki.Trust, error) {
 	return pki.NewTrust(certs[0])
 }
 
-// reach connects to an overlord, as the agent does, and looks at its clock.
+// reach connects to an overlord, verifies it as the agent does, and checks its clock.
 func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	addr, err := client.Address(addr)
 	if err != nil {
@@ -301,7 +300,7 @@ func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 		c.wrong("cannot connect to the overlord at %s: %v", addr, err)
 		return
 	}
-	resp.Body.Close() // of HEAD: there is none
+	resp.Body.Close()
 	c.well("the overlord at %s answers", addr)
 	if t, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		c.clock("the overlord at "+addr, t)

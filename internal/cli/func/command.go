@@ -13,7 +13,6 @@ import (
 	"dominion/internal/cli"
 )
 
-// funcCommand is the name by which this program runs a command on machines.
 const funcCommand = "func-command"
 
 const notFound = 127 // the exit status of a shell that does not find a command
@@ -49,7 +48,7 @@ So does a command that is not found. Any other exit status is shown with --retur
 
 func (c *commandTool) run(ctx context.Context, t *funcTool, command string) error {
 	var dir *os.Root
-	if c.dir != "" { // nothing is run whose output has no place
+	if c.dir != "" { // fail before running anything if the output cannot be stored
 		err := os.MkdirAll(c.dir, 0o700)
 		if err == nil {
 			dir, err = os.OpenRoot(c.dir)
@@ -87,7 +86,7 @@ func (c *commandTool) run(ctx context.Context, t *funcTool, command string) erro
 	return t.a.Text("output written to %s\n", c.dir)
 }
 
-// shown is what is printed of one machine.
+// shown formats one machine's result.
 func (c *commandTool) shown(name string, r commandResult) string {
 	if c.oneLine {
 		text := strings.ReplaceAll(strings.TrimSpace(r.out), "\n", " ")

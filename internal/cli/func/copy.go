@@ -56,7 +56,7 @@ and time is left alone; with --force its bytes are compared.`,
 		if err != nil {
 			return err
 		}
-		defer job.Close() // what it tells was told by its results
+		defer job.Close()
 		values, err := job.Values()
 		failed := funcErrors(values)
 		slices.Sort(failed)
@@ -108,7 +108,7 @@ error.`,
 	return cmd
 }
 
-// mayDelegate gives a command the flags --delegate and --map.
+// mayDelegate adds --delegate and --map to cmd.
 func (l *funcLine) mayDelegate(cmd *cobra.Command) {
 	l.way.Register(cmd)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) (err error) {
@@ -117,7 +117,7 @@ func (l *funcLine) mayDelegate(cmd *cobra.Command) {
 	}
 }
 
-// writable makes a directory, and says why nothing can be written to it.
+// writable creates a directory and checks that it is writable.
 func writable(dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
 		return fmt.Errorf("make the directory for files: %w", err)
@@ -146,10 +146,10 @@ func (l *funcLine) fetch(ctx context.Context, conn *client.Conn, in *cli.Interru
 	if err != nil {
 		return err
 	}
-	defer job.Close() // what it tells was told by its results
+	defer job.Close()
 	job.Other = func(e client.Event) {
 		if o, ok := e.(*client.Output); ok {
-			_ = f.Take(o) // what is wrong is kept for the end
+			_ = f.Take(o) // Take keeps errors for the end
 		}
 	}
 	values, err := job.Values()

@@ -18,12 +18,11 @@ import (
 	"dominion/module"
 )
 
-// funcCreateModule is the name by which this program writes the beginning of a module.
 const funcCreateModule = "func-create-module"
 
-const maxAnswer = 1000 // bytes that are read of one answer
+const maxAnswer = 1000 // bytes of one typed answer
 
-// newModule is what a module's beginning is made of.
+// newModule describes the module skeleton to write.
 type newModule struct {
 	name, doc, author, email string
 	methods                  []string
@@ -67,7 +66,7 @@ With any of --name, --description, --author, --email and --method nothing is ask
 	return cmd
 }
 
-// askModule asks for all that is needed.
+// askModule prompts for the fields of m.
 func (a *app) askModule(ctx context.Context, m *newModule) (err error) {
 	ask := func(what string, wrong func(string) string) (answer string) {
 		for err == nil {
@@ -114,7 +113,7 @@ func (a *app) askModule(ctx context.Context, m *newModule) (err error) {
 	}
 }
 
-// moduleName makes of what somebody calls a module or method what it can be called.
+// moduleName normalises a typed name of a module or method: lower case, with underscores.
 func moduleName(s string) string {
 	return strings.NewReplacer(" ", "_", "-", "_").Replace(strings.ToLower(strings.TrimSpace(s)))
 }
@@ -124,7 +123,7 @@ var (
 	emailShape  = regexp.MustCompile(`^[^\s@<>]+@[^\s@<>]+$`)
 )
 
-// wrongName says what is wrong with the name of a module or method; empty: nothing.
+// wrongName returns the complaint about a module or method name, or "" if the name is valid.
 func wrongName(s string) string {
 	if !moduleShape().MatchString(moduleName(s)) {
 		return "Please enter a name of letters, digits and underscores!"
@@ -139,7 +138,7 @@ func wrongEmail(s string) string {
 	return ""
 }
 
-// createModule writes the program.
+// createModule writes the module's program into the current directory.
 func (a *app) createModule(m *newModule) error {
 	text, err := m.program()
 	if err != nil {
@@ -166,7 +165,7 @@ func (a *app) createModule(m *newModule) error {
 	return a.Text("Your module is ready to be hacked on. Wrote out to %s.\n", name)
 }
 
-// program returns the text of the module's program, which is a module that works.
+// program returns the source text of a working module.
 func (m *newModule) program() (string, error) {
 	form, ok := map[string]string{"python": pythonForm, "sh": shellForm}[m.lang]
 	if !ok {

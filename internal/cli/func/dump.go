@@ -71,7 +71,7 @@ the modules that can be called, and the map.`,
 	}
 }
 
-// credentials are the files with which orders are signed.
+// credentials returns the rows about the key and certificates with which orders are signed.
 func (l *funcLine) credentials(conn *client.Conn) (cli.Table, error) {
 	e := l.a.Endpoint()
 	dir, key, cert, root := e.State, "operator.key", "operator.crt", filepath.Join("ca", "root.crt")

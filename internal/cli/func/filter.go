@@ -6,11 +6,10 @@ import (
 	"dominion/internal/cli"
 )
 
-// factOperators are those of --filter with the names that facts have for them; the longer
-// of two that begin alike comes first.
+// factOperators maps the operators of --filter to their names in a query. "<=" must precede "<".
 var factOperators = []struct{ sign, name string }{{"<=", "lte"}, {">=", "gte"}, {"=", ""}, {"<", "lt"}, {">", "gt"}}
 
-// factQuery makes the query of --filter or --filteror; nil: none was given.
+// factQuery builds the query for --filter or --filteror, or returns nil if neither was given.
 //
 //	runlevel<6,f9 in os    →    ["AND", [["runlevel__lt", "6"], ["os__contains", "f9"]]]
 func factQuery(all, some string) (any, error) {
@@ -32,7 +31,7 @@ func factQuery(all, some string) (any, error) {
 	return []any{connector, items}, nil
 }
 
-// factTerm reads one condition; nil: it is none.
+// factTerm parses one condition, or returns nil if it is malformed.
 func factTerm(term string) any {
 	if words := strings.Fields(term); len(words) == 3 {
 		switch words[1] {

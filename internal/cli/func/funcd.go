@@ -12,11 +12,9 @@ import (
 	"dominion/internal/minion"
 )
 
-// funcdName is the name by which this program is the agent of a machine, as Func's
-// daemon was.
+// funcdName is the name of Func's daemon. Under it, this program runs the agent.
 const funcdName = "funcd"
 
-// funcdRoot is the command line of funcd.
 func (a *app) funcdRoot() *cobra.Command {
 	var (
 		f          cli.MinionFlags
@@ -55,12 +53,12 @@ It stays in the foreground: what starts it at boot is dominion-minion.service.`,
 	fl.BoolVar(&info, "info", false, "print how this machine is configured, and who may call what on it")
 	fl.BoolVar(&daemon, "daemon", false, "")
 	if err := fl.MarkHidden("daemon"); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	return cmd
 }
 
-// aboutMinion tells what this machine's agent has and offers.
+// aboutMinion prints the local agent's modules. If all is set, it adds configuration, ACLs and facts.
 func (a *app) aboutMinion(ctx context.Context, f *cli.MinionFlags, all bool) error {
 	cfg, path, err := cli.LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
 	if err != nil {
@@ -91,7 +89,7 @@ func (a *app) aboutMinion(ctx context.Context, f *cli.MinionFlags, all bool) err
 		cmp.Or(path, "none"), m.Name, cmp.Or(m.Listen, "none"), m.Key, m.Root, certs.String(), indented(m.Modules), indented(acls), indented(facts))
 }
 
-// indented puts each text on a line of its own, behind a tab.
+// indented puts each text on its own line, after a tab.
 func indented(texts []string) string {
 	var b strings.Builder
 	for _, t := range texts {

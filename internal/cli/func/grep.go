@@ -36,7 +36,7 @@ search, and prints only those that found something.`,
 				return err
 			}
 		}
-		found := make(map[string][]any, len(has)) // of each machine, what one module after the other gave
+		found := make(map[string][]any, len(has)) // by machine, each module's answer in turn
 		failed := funcErrors(has)
 		for _, name := range failed {
 			found[name] = []any{has[name]}
@@ -78,8 +78,7 @@ search, and prints only those that found something.`,
 	return cmd
 }
 
-// searching returns the modules of machines that have a grep of their own: that which all
-// others have finds nothing.
+// searching returns the machines' modules that implement grep. The default grep finds nothing.
 func searching(ctx context.Context, conn *client.Conn, has map[string]any) ([]string, error) {
 	all := make(map[string]bool)
 	for _, v := range has {
@@ -101,7 +100,7 @@ func searching(ctx context.Context, conn *client.Conn, has map[string]any) ([]st
 	return out, nil
 }
 
-// isNothing says that a module found nothing.
+// isNothing reports whether a module's answer is an empty map or list.
 func isNothing(v any) bool {
 	switch v := v.(type) {
 	case map[string]any:

@@ -18,10 +18,9 @@ import (
 	"dominion/target"
 )
 
-// funcGroupName is the name by which this program is func's command group alone.
 const funcGroupName = "func-group"
 
-// funcGroup is func's command group.
+// funcGroup holds the options of func group and func-group.
 type funcGroup struct {
 	a *app
 
@@ -31,11 +30,10 @@ type funcGroup struct {
 	exclude                          string
 }
 
-// funcGroupRoot is the whole command line when the program is called func-group.
 func (a *app) funcGroupRoot() *cobra.Command {
 	cmd := a.toolRoot(a.funcGroupCmd(funcGroupName))
 	a.EndpointFlags(cmd)
-	cmd.Flags().Bool("version", false, "print the version") // without a letter, which cobra would give it
+	cmd.Flags().Bool("version", false, "print the version") // keeps cobra from adding -v
 	return cmd
 }
 
@@ -74,7 +72,7 @@ names. The options have short names, too: --ag --rg --lg --la --ah --rh --lh --e
 	return cmd
 }
 
-// run does the one thing that was asked for.
+// run does the one action that the options ask for.
 func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
 	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
 	if err != nil {
@@ -138,7 +136,7 @@ func (g *funcGroup) set(ctx context.Context, conn *client.Conn, name, members st
 	return err
 }
 
-// refuse says why nothing was done, in Func's words.
+// refuse returns a failure with a message in Func's words.
 func (g *funcGroup) refuse(format string, words ...any) error {
 	return cli.ExitWith(cli.ExitFailed, fmt.Sprintf(format, words...))
 }
@@ -189,7 +187,7 @@ func (g *funcGroup) all(groups map[string][]string) error {
 	return nil
 }
 
-// literal writes names as a list of Python.
+// literal formats names as a Python list.
 func literal(names []string) string {
 	list := make([]any, len(names))
 	for i, n := range names {
@@ -198,10 +196,10 @@ func literal(names []string) string {
 	return python.Pretty(list)
 }
 
-// membership is a group and machines of it.
+// membership is a group and a target for some of its machines.
 type membership struct{ group, machines string }
 
-// memberships reads MEMBERS.
+// memberships parses MEMBERS, such as '@web:web1,web2;@db:db*'.
 func memberships(word string) ([]membership, error) {
 	var out []membership
 	for part := range strings.SplitSeq(word, ";") {
@@ -218,7 +216,7 @@ func memberships(word string) ([]membership, error) {
 	return out, nil
 }
 
-// join adds machines to groups, which are made if they are missing.
+// join adds machines to groups, and creates missing groups.
 func (g *funcGroup) join(ctx context.Context, conn *client.Conn, groups map[string][]string, word string) error {
 	list, err := memberships(word)
 	if err != nil {
@@ -244,7 +242,7 @@ func (g *funcGroup) join(ctx context.Context, conn *client.Conn, groups map[stri
 	return nil
 }
 
-// part takes machines out of groups.
+// part removes machines from groups.
 func (g *funcGroup) part(ctx context.Context, conn *client.Conn, groups map[string][]string, word string) error {
 	list, err := memberships(word)
 	if err != nil {
@@ -282,7 +280,7 @@ func (g *funcGroup) hosts(_ context.Context, _ *client.Conn, groups map[string][
 	return g.a.Text("%s\n", literal(slices.Compact(all)))
 }
 
-// among returns the members of a group that are meant.
+// among returns the members of m.group that match m.machines and not --exclude.
 func (g *funcGroup) among(groups map[string][]string, m membership) ([]string, error) {
 	env := target.Env{Known: groups[m.group], Group: func(name string) ([]string, bool) { in, ok := groups[name]; return in, ok }}
 	named := func(expr string) ([]string, error) {

@@ -10,7 +10,7 @@ import (
 	"dominion/internal/cli"
 )
 
-// funcUpTo is the variable that says what --up-to says, for scripts that stay as they are.
+// funcUpTo is the environment variable for --up-to, for scripts that cannot be changed.
 const funcUpTo = "DOMINION_FUNC_UP_TO"
 
 const funcGuardHelp = `A method that changes more machines than the overlord's guard allows (100 unless it is
@@ -20,8 +20,8 @@ a terminal is asked; a script says --yes-count N, or --up-to N, which any number
 satisfies. ` + funcUpTo + `=N in the environment does the same for scripts
 that cannot be changed.`
 
-// funcConfirm says how many machines of an order are confirmed that the guard holds back:
-// those of a target without patterns, at most upTo, or what somebody types.
+// funcConfirm confirms the number of machines of a guarded order. It accepts a target of plain names, or
+// at most upTo machines. Otherwise the user must type the number.
 func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g client.Guarded) (int, error) {
 	n := len(g.Names)
 	if upTo == 0 {
@@ -43,7 +43,7 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		g.Method, g.Effect, cli.Plural(n, "minion"), n, funcUpTo)
 }
 
-// writtenOut reports whether a target is names alone.
+// writtenOut reports whether a target consists only of plain names.
 func writtenOut(target string) bool {
 	for part := range strings.FieldsFuncSeq(target, func(r rune) bool { return r == ';' || r == ',' }) {
 		if _, err := call.ParseName(strings.TrimSpace(part)); err != nil {

@@ -47,7 +47,7 @@ type funcImport struct {
 
 	conn     *client.Conn
 	enrolled []string        // minions, sorted
-	here     map[string]bool // groups
+	here     map[string]bool // groups that the overlord already has
 }
 
 func (a *app) importFuncCmd() *cobra.Command {
@@ -111,7 +111,7 @@ func (f *funcImport) run(ctx context.Context) error {
 		return err
 	}
 	if f.conn, err = f.a.Dial(ctx); err == nil {
-		defer f.conn.Close() // nothing is asked of it any more
+		defer f.conn.Close()
 		err = f.look(ctx)
 	}
 	if err != nil && !f.dry {
@@ -123,7 +123,7 @@ func (f *funcImport) run(ctx context.Context) error {
 	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls, f.takeMap}
 	for _, step := range steps {
 		if err = step(ctx, old); err != nil {
-			break // what was done before is told all the same
+			break // the earlier steps are still reported
 		}
 	}
 	f.docs = append(f.docs, old.left...)
@@ -132,7 +132,7 @@ func (f *funcImport) run(ctx context.Context) error {
 	}))
 }
 
-// look learns what the overlord has.
+// look fetches the overlord's enrolled minions and its groups.
 func (f *funcImport) look(ctx context.Context) (err error) {
 	c := &certmaster{a: f.a, conn: f.conn}
 	if f.enrolled, err = c.signed(ctx); err != nil {
@@ -156,7 +156,7 @@ func (f *funcImport) did(what, name, did, note string, args ...any) {
 	f.docs = append(f.docs, importDoc{what, name, did, fmt.Sprintf(note, args...)})
 }
 
-// machines makes a token for those that have not enrolled.
+// machines makes a token for the machines that have not enrolled.
 func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 	names, err := f.chosen(old.machines)
 	if err != nil {
@@ -204,8 +204,8 @@ func (f *funcImport) machines(ctx context.Context, old *oldFunc) error {
 	return nil
 }
 
-// hasToken says until when the token that an earlier run wrote to the file lets all of the
-// machines in; empty: there is none that does.
+// hasToken returns the expiry of the token that an earlier run wrote to the file, if that token admits all
+// the machines. Otherwise it returns "".
 func (f *funcImport) hasToken(ctx context.Context, names []string) (until string, err error) {
 	if f.replace || f.here == nil {
 		return "", nil
@@ -236,7 +236,7 @@ func (f *funcImport) hasToken(ctx context.Context, names []string) (until string
 	return "", nil
 }
 
-// chosen returns the machines that --only leaves.
+// chosen returns the machines that match --only.
 func (f *funcImport) chosen(machines []string) ([]string, error) {
 	if f.only == "" {
 		return slices.Clone(machines), nil
@@ -254,8 +254,8 @@ func (f *funcImport) chosen(machines []string) ([]string, error) {
 	return out, nil
 }
 
-// makeToken writes a new token to the file. Its draft is made first, so that there is no
-// token without a file, and a file that was there goes only when there is another token.
+// makeToken writes a new token to the file. It creates a temporary file first, so that no token is made
+// without a file. An existing file is replaced only once the new token exists.
 func (f *funcImport) makeToken(ctx context.Context, names string, uses int) error {
 	ms, err := cli.LifeMs(f.life)
 	if err != nil {

@@ -5,24 +5,23 @@ import (
 	"strings"
 )
 
-// iniOption is one option of a file that Python's ConfigParser (2.x) reads, as Func and
-// certmaster have them.
+// iniOption is one option in a file for Python 2's ConfigParser, which Func and certmaster use.
 type iniOption struct {
 	Section string
 	Key     string // lower case
-	Value   string // lines that continue it joined by line ends
-	Line    int    // where it begins
+	Value   string // continuation lines are joined by line ends
+	Line    int    // its first line
 }
 
-// iniProblem is a line that says nothing.
+// iniProblem is a malformed line.
 type iniProblem struct {
 	Line int
 	Why  string
 }
 
-// readINI reads sections in brackets with lines KEY = VALUE or KEY: VALUE. Lines that begin
-// with # or ; are comments, as is what follows a ; behind a blank; a line that begins with a
-// blank continues the value before it. Whatever the text, it reads on.
+// readINI parses [sections] with lines KEY = VALUE or KEY: VALUE. A line that begins with # or ; is a
+// comment, and so is the rest of a line from a ; after a blank. A line that begins with a blank continues
+// the previous value. Malformed lines are reported and skipped.
 func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 	section, n := "", 0
 	open := false // the last option may be continued
@@ -59,7 +58,7 @@ func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 	return options, problems
 }
 
-// uncommented cuts a comment off: a ; with a blank before it.
+// uncommented cuts off a comment, which begins at a ; after a blank.
 func uncommented(value string) string {
 	if at := strings.IndexByte(value, ';'); at > 0 && (value[at-1] == ' ' || value[at-1] == '\t') {
 		return value[:at]
@@ -67,5 +66,4 @@ func uncommented(value string) string {
 	return value
 }
 
-// String returns where it is and what is wrong.
 func (p iniProblem) String() string { return fmt.Sprintf("line %d: %s", p.Line, p.Why) }

@@ -24,11 +24,9 @@ import (
 	"dominion/module"
 )
 
-// funcInventory is the name by which this program keeps what machines tell of
-// themselves in files, with their history.
 const funcInventory = "func-inventory"
 
-const inventoryWidth = 4 // methods that are called at a time, each on all machines
+const inventoryWidth = 4 // methods called concurrently, each on all machines
 
 // inventory is one run of func-inventory.
 type inventory struct {
@@ -39,7 +37,7 @@ type inventory struct {
 	format                 funccall.Format
 
 	root *os.Root
-	has  map[string][]string // methods by machine, of those that answered
+	has  map[string][]string // the methods of each machine that answered
 }
 
 func (a *app) inventoryRoot() *cobra.Command {
@@ -82,7 +80,7 @@ TREE is new or empty at first; one of Func's own is taken over.`,
 	return cmd
 }
 
-// step tells what is done, to who wants to know.
+// step prints a line of progress with --verbose.
 func (v *inventory) step(format string, words ...any) error {
 	if !v.verbose {
 		return nil
@@ -98,7 +96,7 @@ func (v *inventory) run(ctx context.Context) (err error) {
 	if v.conn, err = v.a.Dial(ctx); err != nil {
 		return err
 	}
-	defer v.conn.Close() // nothing is asked of it any more
+	defer v.conn.Close()
 	if err := v.scan(ctx); err != nil {
 		return err
 	}
@@ -143,11 +141,10 @@ func (v *inventory) scan(ctx context.Context) error {
 	return nil
 }
 
-// methodShape is of the names that may become names of files: a machine could call a
-// module .git.
+// methodShape matches the method names that are safe as paths. A machine could name a module .git.
 var methodShape = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)+$`)
 
-// place returns the file of a method's answer; false: the name cannot be one.
+// place returns the file for a method's answer, or false if the method's name is not safe as a path.
 func place(machine, method string) (string, bool) {
 	if len(method) > call.MaxMethod || !methodShape.MatchString(method) {
 		return "", false
@@ -156,13 +153,13 @@ func place(machine, method string) (string, bool) {
 	return path.Join(machine, mod, name), true
 }
 
-// moduleOf cuts a whole name in two; a module's may have dots.
+// moduleOf splits MODULE.METHOD at the last dot, since a module's name may contain dots.
 func moduleOf(method string) (mod, name string) {
 	i := strings.LastIndexByte(method, '.')
 	return method[:max(i, 0)], method[i+1:]
 }
 
-// gather calls the methods that are asked for, each on all machines that have it.
+// gather calls each selected read-only method on all machines that have it.
 func (v *inventory) gather(ctx context.Context) error {
 	machines := make(map[string][]string) // by method
 	for _, name := range slices.Sorted(maps.Keys(v.has)) {
@@ -190,7 +187,7 @@ func (v *inventory) gather(ctx context.Context) error {
 			}
 			opt.Narrow, opt.Among = true, machines[method]
 			values, err := v.await(ctx, v.spec, opt, method)
-			if c := call.CodeOf(err); c == call.Invalid || c == call.NoMatch { // it wants arguments, or all are gone
+			if c := call.CodeOf(err); c == call.Invalid || c == call.NoMatch { // it needs arguments, or its machines are gone
 				return nil
 			}
 			if err != nil {
@@ -213,15 +210,15 @@ func (v *inventory) wants(method string) bool {
 	return among(v.methods, name) && among(v.modules, mod)
 }
 
-// readOnly says that the method of a name on Func's wire is known to change nothing.
+// readOnly reports whether the method with this Func name is known to change nothing.
 func readOnly(schemas []module.Schema, name string) bool {
 	order, _, err := funcd.Ask(schemas, name, nil, nil)
 	i := slices.IndexFunc(schemas, func(s module.Schema) bool { return s.Name == order })
 	return err == nil && i >= 0 && schemas[i].Effect == module.Read
 }
 
-// save writes what machines answered. Where no answer came the file stays; an error
-// that a machine gave is written as any value, without what is another one each time.
+// save writes the machines' answers to files. A machine that did not answer keeps its file. An error is
+// written like any value, but without its trace, which differs on every run.
 func (v *inventory) save(method string, values map[string]any) error {
 	mod, name := moduleOf(method)
 	for _, machine := range slices.Sorted(maps.Keys(values)) {
@@ -232,7 +229,7 @@ func (v *inventory) save(method string, values map[string]any) error {
 		if funccall.IsError(value) {
 			kind, message := funccall.ErrorText(value)
 			switch {
-			case kind == "exceptions.TypeError": // it wants arguments
+			case kind == "exceptions.TypeError": // the method needs arguments
 				continue
 			case strings.HasPrefix(kind, "socket."):
 				v.wrong(machine, kind, method+": "+message)
@@ -264,8 +261,8 @@ func (v *inventory) save(method string, values map[string]any) error {
 	return nil
 }
 
-// prune removes the files of machines that nobody knows any more, and those of methods
-// that a machine that answered has no more.
+// prune removes the files of machines that are no longer enrolled. For a machine that answered, it removes
+// the files of methods that the machine no longer has.
 func (v *inventory) prune(ctx context.Context) error {
 	opt, err := v.options(ctx, "*")
 	if err != nil {
@@ -286,7 +283,7 @@ func (v *inventory) prune(ctx context.Context) error {
 	for _, f := range list {
 		machine := f.Name()
 		if name, err := call.ParseName(machine); err != nil || name != machine || !f.IsDir() {
-			continue // somebody else's
+			continue // not a machine's directory
 		}
 		if _, found := slices.BinarySearch(known.Names, machine); !found && !slices.Contains(known.Conflicts, machine) {
 			err = v.root.RemoveAll(machine)
@@ -318,7 +315,7 @@ func (v *inventory) pruneMachine(machine string, methods []string) error {
 		if err := v.root.RemoveAll(file); err != nil {
 			return err
 		}
-		if err := v.root.Remove(path.Dir(file)); err != nil && !errors.Is(err, fs.ErrExist) { // others are in it
+		if err := v.root.Remove(path.Dir(file)); err != nil && !errors.Is(err, fs.ErrExist) { // ErrExist: not empty
 			return err
 		}
 	}

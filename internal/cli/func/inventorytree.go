@@ -15,14 +15,13 @@ import (
 	"dominion/internal/cli"
 )
 
-// inventoryMark is a file in the directory of an inventory: in any other one nothing is
-// written, and above all nothing removed.
+// inventoryMark is the file that marks an inventory. Nothing is written or removed in other directories.
 const inventoryMark = ".func-inventory"
 
-// inventoryCommit begins the subject of each commit, here and by Func's own program.
+// inventoryCommit is the prefix of each commit subject, the same as in Func's own program.
 const inventoryCommit = "Func-inventory update: "
 
-// open opens the directory, and makes what is missing of it and of its history.
+// open opens the directory. It creates the directory and its git repository if they are missing.
 func (v *inventory) open(ctx context.Context) error {
 	if !v.noGit {
 		if _, err := exec.LookPath("git"); err != nil {
@@ -59,7 +58,7 @@ func (v *inventory) open(ctx context.Context) error {
 	return nil
 }
 
-// claim makes sure that the directory is for an inventory alone.
+// claim marks the directory as an inventory. An unmarked one must be empty or an inventory of Func's.
 func (v *inventory) claim(ctx context.Context) error {
 	_, err := v.root.Lstat(inventoryMark)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -78,7 +77,7 @@ func (v *inventory) claim(ctx context.Context) error {
 	return v.root.WriteFile(inventoryMark, []byte("func-inventory removes what is not its own from this directory.\n"), 0o600)
 }
 
-// commit keeps what changed in the history.
+// commit commits all changes, if there are any.
 func (v *inventory) commit(ctx context.Context) error {
 	if _, err := v.git(ctx, "add", "--all", "--", "."); err != nil {
 		return err
@@ -88,14 +87,14 @@ func (v *inventory) commit(ctx context.Context) error {
 		return err
 	}
 	words := []string{"commit", "--quiet", "-m", inventoryCommit + time.Now().Format(time.ANSIC)}
-	if _, err := v.git(ctx, "config", "user.email"); err != nil { // nobody said who commits here
+	if _, err := v.git(ctx, "config", "user.email"); err != nil { // git has no identity configured
 		words = slices.Concat([]string{"-c", "user.name=" + funcInventory, "-c", "user.email=" + funcInventory + "@localhost"}, words)
 	}
 	_, err = v.git(ctx, words...)
 	return err
 }
 
-// git runs git in the directory and gives what it printed.
+// git runs git in the directory and returns its output.
 func (v *inventory) git(ctx context.Context, words ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", words...) //nolint:gosec // no shell, and options of ours alone
 	cmd.Dir = v.tree

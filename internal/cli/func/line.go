@@ -15,7 +15,6 @@ import (
 	"dominion/target"
 )
 
-// funcName is the name by which this program has the commands of Func.
 const funcName = "func"
 
 // funcLine is one command line of Func: func [options] TARGET COMMAND [options] [words].
@@ -24,7 +23,7 @@ type funcLine struct {
 
 	target   string
 	exclude  string
-	seconds  float64 // how long a call may take; 0: as the method has it
+	seconds  float64 // timeout of a call; 0 means the method's own
 	conf     string  // overlord.conf, which is not read
 	yesCount int
 	upTo     int
@@ -33,7 +32,7 @@ type funcLine struct {
 	delegates cli.Way
 }
 
-// funcLineRoot is the whole command line when the program is called func.
+// funcLineRoot builds the command tree for the program name func.
 func (a *app) funcLineRoot() *cobra.Command {
 	l := &funcLine{a: a}
 	cmd := a.toolRoot(&cobra.Command{
@@ -52,7 +51,7 @@ all machines failed or did not answer), 4 no machine matched, 130 interrupted.
   func 'web*' call command run uptime
   func -e web3 '@web' call -j service status nginx`,
 		Args:             cobra.ArbitraryArgs,
-		TraverseChildren: true, // commands have options with the letters of ours
+		TraverseChildren: true, // subcommands reuse the letters of the root's options
 		RunE: func(cmd *cobra.Command, words []string) error {
 			switch {
 			case l.target == "" && len(words) == 0:
@@ -76,7 +75,7 @@ all machines failed or did not answer), 4 no machine matched, 130 interrupted.
 	return cmd
 }
 
-// register makes the options that stand before the machines.
+// register adds the options that come before the target.
 func (l *funcLine) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
@@ -84,23 +83,22 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "how many `SECONDS` a machine may take (default: as the method has it)")
 	fl.StringVarP(&l.exclude, "exclude", "e", "", "leave out the machines of `TARGET`")
 	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read: --state and --context say where the overlord is")
-	fl.Bool("version", false, "print the version") // without a letter, which cobra would give it
+	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
 	fl.IntVar(&l.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
 	fl.IntVar(&l.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
 	if err := fl.MarkHidden("target"); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	for _, flag := range []string{"target", "exclude"} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 			return l.a.CompleteTarget(cmd, nil, word)
 		}); err != nil {
-			panic(err) // the flag does not exist: a bug here
+			panic(err) // a bug: the flag does not exist
 		}
 	}
 }
 
-// funcWords puts the machines, which are the first word, where the command line of root
-// has them: behind an option.
+// funcWords rewrites the target, Func's first argument, as --target=TARGET for cobra.
 func funcWords(root *cobra.Command, words []string) []string {
 	if len(words) > 1 && strings.HasPrefix(words[0], cobra.ShellCompRequestCmd) {
 		return funcComplete(root, words)
@@ -112,8 +110,8 @@ func funcWords(root *cobra.Command, words []string) []string {
 	return slices.Concat(before, []string{"--target=" + rest[0]}, rest[1:])
 }
 
-// funcSplit divides words where the options before the machines end. rest is empty when
-// something is wrong with these, which is told when they are read again.
+// funcSplit splits words after the options that precede the target. If those options are invalid, rest is
+// empty; cobra reports the error when it parses them again.
 func funcSplit(root *cobra.Command, words []string) (before, rest []string) {
 	root.InitDefaultHelpFlag()
 	root.InitDefaultVersionFlag()
@@ -128,7 +126,7 @@ func funcSplit(root *cobra.Command, words []string) (before, rest []string) {
 	return before, rest
 }
 
-// funcComplete is funcWords for a shell that asks how the last word goes on.
+// funcComplete is funcWords for a shell's completion request.
 func funcComplete(root *cobra.Command, words []string) []string {
 	given, word := words[1:len(words)-1], words[len(words)-1]
 	before, rest := funcSplit(root, given)
@@ -136,12 +134,12 @@ func funcComplete(root *cobra.Command, words []string) []string {
 	case len(rest) > 0:
 		return slices.Concat(words[:1], before, []string{"--target=" + rest[0]}, rest[1:], []string{word})
 	case root.ParseFlags(given) != nil || strings.HasPrefix(word, "-"):
-		return words // an option, or what belongs to one
+		return words // an option, or its value
 	}
 	return slices.Concat(words[:1], given, []string{"--target=" + word})
 }
 
-// do makes a command's function, with a connection. Ctrl-C ends it.
+// do wraps f as a command's RunE, with a connection. Ctrl-C ends it.
 func (l *funcLine) do(f func(ctx context.Context, conn *client.Conn, words []string) error) func(*cobra.Command, []string) error {
 	return l.a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		if err := l.check(); err != nil {
@@ -151,8 +149,7 @@ func (l *funcLine) do(f func(ctx context.Context, conn *client.Conn, words []str
 	})
 }
 
-// order is do for commands that give an order: Ctrl-C cancels what has not started, and
-// twice leaves.
+// order is do for commands that send an order. Ctrl-C cancels unstarted calls; a second one exits.
 func (l *funcLine) order(f func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error) func(*cobra.Command, []string) error {
 	return l.a.RawAction(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if err := l.check(); err != nil {
@@ -162,14 +159,14 @@ func (l *funcLine) order(f func(ctx context.Context, conn *client.Conn, in *cli.
 		if err != nil {
 			return err
 		}
-		defer conn.Close() // nothing is asked of it any more
+		defer conn.Close()
 		ctx, in := cli.WatchInterrupts(ctx, l.a.Teller(funcName, l.a.Bar()))
 		defer in.Stop()
 		return in.Verdict(cli.InterruptedOr(ctx, f(ctx, conn, in, words)), false)
 	})
 }
 
-// follow starts a call, and lets Ctrl-C be about it.
+// follow starts a call and makes it the job that Ctrl-C cancels.
 func (l *funcLine) follow(ctx context.Context, conn *client.Conn, in *cli.Interrupts, opt funccall.Options, method string, args ...any) (*funccall.Job, error) {
 	job, err := funccall.Start(ctx, conn, l.target, opt, method, args...)
 	if err != nil {
@@ -191,11 +188,11 @@ func (l *funcLine) values(ctx context.Context, conn *client.Conn, in *cli.Interr
 	if err != nil {
 		return nil, err
 	}
-	defer job.Close() // what it tells was told by its results
+	defer job.Close()
 	return job.Values()
 }
 
-// check checks the options before the machines.
+// check validates the options that come before the target.
 func (l *funcLine) check() error {
 	switch {
 	case l.target == "":
@@ -208,8 +205,7 @@ func (l *funcLine) check() error {
 	return nil
 }
 
-// options are those of the order that a command gives; mapped says that it was told to
-// go by the map.
+// options returns the options of a command's order. mapped forces routing by the map.
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
 	o := client.Options{
 		Exclude: l.exclude, Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
@@ -228,7 +224,6 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 
 func (l *funcLine) tell(format string, words ...any) { l.a.Note(funcName+": "+format, words...) }
 
-// print writes a value.
 func (l *funcLine) print(f funccall.Format, v any) error {
 	text, err := f.Text(v)
 	if err != nil {
@@ -240,7 +235,7 @@ func (l *funcLine) print(f funccall.Format, v any) error {
 	return l.a.Flush()
 }
 
-// funcErrors returns the machines of values that are errors.
+// funcErrors returns the machines whose values are errors.
 func funcErrors(values map[string]any) []string {
 	var failed []string
 	for name, v := range values {
@@ -251,8 +246,7 @@ func funcErrors(values map[string]any) []string {
 	return failed
 }
 
-// funcVerdict is the error of a command that some of all machines answered with an error,
-// which was shown.
+// funcVerdict returns the command's error if any machine failed. The failures have been shown already.
 func funcVerdict(failed []string, all int) error {
 	if len(failed) == 0 {
 		return nil

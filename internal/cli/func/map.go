@@ -15,14 +15,12 @@ import (
 	"dominion/internal/cli"
 )
 
-// funcBuildMap is the name by which this program builds the map as Func's
-// command of that name does.
 const funcBuildMap = "func-build-map"
 
 // funcMapFile is where Func keeps its map.
 const funcMapFile = "/var/lib/func/map"
 
-// funcRoot is the command line of func-build-map.
+// funcRoot builds the command func-build-map.
 func (a *app) funcRoot() *cobra.Command {
 	var (
 		f    cli.MapBuildFlags
@@ -40,7 +38,7 @@ as dominion map build does, and a copy of it where Func keeps its own. With
 	f.On(cmd)
 	cmd.Flags().StringVar(&copy, "copy", funcMapFile, "write the copy to `FILE`")
 	if err := cmd.Flags().MarkHidden("copy"); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		m, err := a.BuildMap(ctx, conn, funcBuildMap, &f, false)
@@ -59,7 +57,7 @@ as dominion map build does, and a copy of it where Func keeps its own. With
 	return cmd
 }
 
-// saveFuncMap writes the file that Func's clients read. With merge it keeps what the file has.
+// saveFuncMap writes the file that Func's clients read. With merge it keeps the file's old entries.
 func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 	if merge {
 		switch old, err := delegation.Load(file); {

@@ -9,11 +9,11 @@ import (
 	"dominion/internal/func/funcd"
 )
 
-// oldACL is an access list as it is to be here.
+// oldACL is one of Func's access lists, translated for this fleet.
 type oldACL struct {
 	name  string // of the file
 	text  []byte
-	lines int // that grant something
+	lines int // number of lines that grant access
 }
 
 // readACLs translates the access lists of a directory.
@@ -29,7 +29,7 @@ func (o *oldFunc) readACLs(s spot) error {
 			continue
 		}
 		l := o.translate(n+".acl", text)
-		if _, err := funcd.ParseACL(l.text); err != nil { // all that is left is its size
+		if _, err := funcd.ParseACL(l.text); err != nil { // only its size can still be wrong
 			o.leave("acl", l.name, "%v; make several of it", err)
 			continue
 		}
@@ -38,8 +38,8 @@ func (o *oldFunc) readACLs(s spot) error {
 	return nil
 }
 
-// translate returns an access list line by line: comments stay, and what cannot be taken
-// becomes one that says why.
+// translate converts an access list line by line. Comments stay. A line that cannot be converted becomes a
+// comment that gives the reason.
 func (o *oldFunc) translate(name string, text []byte) oldACL {
 	out, n := oldACL{name: name}, 0
 	for line := range strings.Lines(string(text)) {
@@ -53,7 +53,7 @@ func (o *oldFunc) translate(name string, text []byte) oldACL {
 		why := ""
 		if err == nil {
 			if entry.Identity, why = o.identity(entry.Identity); why == "" {
-				_, err = funcd.ParseLine(entry.String()) // it may have had odd blanks at its ends
+				_, err = funcd.ParseLine(entry.String()) // the line may have had unusual blanks at its ends
 			}
 		}
 		if err != nil {
@@ -73,15 +73,15 @@ func (o *oldFunc) translate(name string, text []byte) oldACL {
 var (
 	oldIdentity = regexp.MustCompile(`^(.+)-([0-9]+)$`)          // CN-HASH
 	oldCA       = regexp.MustCompile(`-ca-key(-[0-9]*\**|\*)?$`) // of a certmaster; HASH may be a pattern
-	oldHash     = regexp.MustCompile(`(-[0-9]{5,}\*|[^*])$`)     // a pattern that says something of the hash
+	oldHash     = regexp.MustCompile(`(-[0-9]{5,}\*|[^*])$`)     // a pattern that constrains the hash
 )
 
-// identity returns who is meant by CN-HASH, or a pattern of it, as that is here: the hash is
-// of the whole subject, which certmaster filled with more than the name. Why says that
-// nobody is. Nobody may be meant whom the old line did not mean.
+// identity translates a CN-HASH, or a pattern of one, for this fleet. The hash changes because it covers
+// the whole subject, which in certmaster held more than the name. If there is no translation, why gives
+// the reason. The result must never match a caller that the old line did not match.
 func (o *oldFunc) identity(who string) (now, why string) {
 	switch {
-	case who[0] == '#', strings.Contains(who, "/"): // a # behind a blank was no comment; a / tells roles here
+	case who[0] == '#', strings.Contains(who, "/"): // a # after a blank was no comment in Func; here a / marks a role
 		return "", "no machine is called so"
 	case oldCA.MatchString(who):
 		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything"
@@ -107,7 +107,7 @@ func (o *oldFunc) identity(who string) (now, why string) {
 	return "", fmt.Sprintf("the certificate of %s has another hash, so Func let nobody in by this", m[1])
 }
 
-// pattern is identity for a pattern, which may stay when it says nothing of hashes.
+// pattern is identity for a pattern. A pattern is kept only if it does not depend on hashes.
 func (o *oldFunc) pattern(who string) (now, why string) {
 	hashed := oldHash.MatchString(who)
 	for caller, name := range o.callers {
@@ -120,8 +120,7 @@ func (o *oldFunc) pattern(who string) (now, why string) {
 	return who, ""
 }
 
-// hashOf returns the CN-HASH that a machine has here; empty: none. It is asked for each line
-// of the access lists.
+// hashOf returns a machine's CN-HASH in this fleet, or "". It caches, since each ACL line calls it.
 func (o *oldFunc) hashOf(name string) string {
 	if hash, known := o.hashes[name]; known {
 		return hash

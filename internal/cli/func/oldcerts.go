@@ -16,26 +16,25 @@ import (
 	"dominion/target"
 )
 
-// groupsQuery writes the groups of Func's database as its file has them.
+// groupsQuery dumps the groups in Func's database in the format of Func's groups file.
 const groupsQuery = "SELECT '[' || g.name || ']' || char(10) || 'host = ' || group_concat(h.name) FROM groups g JOIN hosts h ON h.group_id = g.id GROUP BY g.id"
 
-// oldSite is what the configuration of an old overlord says about its files, by paths
-// below its /.
+// oldSite lists an old overlord's files as its configuration names them, relative to its root.
 type oldSite struct {
-	certs    []string // directories with certificates, the first one that of certmaster
-	ending   string   // of their files
-	requests []string // directories with requests that wait
-	database string   // with the groups; empty: they are in a file
+	certs    []string // certificate directories; the first is certmaster's
+	ending   string   // extension of the certificate files
+	requests []string // directories of pending requests
+	database string   // the groups database; empty if groups are in a file
 }
 
-// site reads the configuration. What is missing in it is as it was by default.
+// site reads the old configuration. Missing keys get the defaults of Func and certmaster.
 func (p oldPlaces) site() oldSite {
 	s := oldSite{certs: []string{"var/lib/certmaster/certmaster/certs"}, ending: ".cert", requests: []string{"var/lib/certmaster/certmaster/csrs"}}
 	peers, database, sqlite := "var/lib/certmaster/peers", "var/lib/certmaster/groups.db", false
 	for _, opt := range p.options("etc/certmaster/certmaster.conf") {
 		main := opt.Section == "main"
 		switch at := strings.TrimPrefix(path.Clean("/"+opt.Value), "/"); {
-		case opt.Value == "" || !main && !strings.HasPrefix(opt.Section, "ca:"): // some had several CAs
+		case opt.Value == "" || !main && !strings.HasPrefix(opt.Section, "ca:"): // some sites had several CAs
 		case opt.Key == "certroot" && main:
 			s.certs[0] = at
 		case opt.Key == "certroot":
@@ -70,7 +69,7 @@ func (p oldPlaces) site() oldSite {
 	return s
 }
 
-// options reads a file of the configuration, which may be missing.
+// options reads a configuration file, which may be missing.
 func (p oldPlaces) options(name string) []iniOption {
 	s, err := p.spot("", name)
 	if err != nil {
@@ -85,8 +84,8 @@ func (p oldPlaces) options(name string) []iniOption {
 	return options
 }
 
-// readCerts takes the names of a directory's certificates, which was how Func knew its
-// machines, and how access lists call them.
+// readCerts reads a directory of certificates. Func knew its machines by these files, and access lists
+// name the machines by their certificates.
 func (o *oldFunc) readCerts(s spot, ending string) error {
 	names, err := s.names(ending)
 	for _, n := range names {
@@ -113,7 +112,7 @@ func (o *oldFunc) readCerts(s spot, ending string) error {
 	return err
 }
 
-// anew says how a machine whose name is none here comes in all the same.
+// anew explains how to enrol a machine whose old name is invalid here.
 func anew(old string) string {
 	name, err := call.ParseName(strings.ReplaceAll(old, "_", "-"))
 	if err != nil {
@@ -122,8 +121,8 @@ func anew(old string) string {
 	return "enrol it by another name, such as: dominion token create --name " + name
 }
 
-// learn notes how access lists call a machine by its certificate. File is what certmaster
-// made of the CN.
+// learn records the CN-HASH forms by which access lists name the machine of a certificate. file is the
+// file name that certmaster derived from the CN.
 func (o *oldFunc) learn(file, name string, text []byte) error {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "CERTIFICATE" {
@@ -147,7 +146,7 @@ func (o *oldFunc) learn(file, name string, text []byte) error {
 	return nil
 }
 
-// readRequests names those that nobody let in there. They are not let in here either.
+// readRequests reports the requests that were never signed. They are not imported.
 func (o *oldFunc) readRequests(s spot) error {
 	names, err := s.names(".csr")
 	var waiting []string

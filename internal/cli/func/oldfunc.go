@@ -19,11 +19,11 @@ import (
 )
 
 const (
-	maxOldFile = 8 << 20 // bytes of the largest file of an old overlord that is read
-	maxLeft    = 5000    // things left out that are told one by one
+	maxOldFile = 8 << 20 // size limit for an old overlord's files, in bytes
+	maxLeft    = 5000    // items left out that are listed individually
 )
 
-// importDoc is one thing of an old overlord, and what became of it.
+// importDoc is one item of an old overlord and the outcome of its import.
 type importDoc struct {
 	What string `json:"what"` // machines, group, acl, map
 	Name string `json:"name"`
@@ -31,28 +31,28 @@ type importDoc struct {
 	Note string `json:"note,omitempty"`
 }
 
-// What became of something.
+// The values of importDoc.Did.
 const (
-	didFind  = "found"    // it takes a flag to do more
+	didFind  = "found"    // importing it needs a flag
 	didLeave = "left out" // the note says why
-	didSkip  = "kept"     // what is here already stays
+	didSkip  = "kept"     // it exists here already and stays
 	didDo    = "imported"
 	didWould = "would be imported"
 )
 
-// oldFunc is what the files of an overlord of Func and its certmaster say.
+// oldFunc is the content of the files of a Func overlord and its certmaster.
 type oldFunc struct {
-	machines []string          // that have a certificate, sorted
-	spelt    map[string]string // how their files write them
-	callers  map[string]string // CN-HASH as access lists have it, in lower case: the machine
-	hashes   map[string]string // CN-HASH here, by machine, as far as it was asked for
+	machines []string          // those with a certificate, sorted
+	spelt    map[string]string // their spelling in the file names
+	callers  map[string]string // the machine of each old CN-HASH, in lower case
+	hashes   map[string]string // cache of the new CN-HASH, by machine
 	subs     []string          // machines that have others below them, sorted
 	tree     delegation.Map
 	groups   []oldGroup
 	acls     []oldACL
 	left     []importDoc
 	more     int  // left out beyond maxLeft
-	found    bool // there is something, be it of no use
+	found    bool // some file exists, even if it is unusable
 }
 
 type oldGroup struct {
@@ -60,12 +60,12 @@ type oldGroup struct {
 	members []string // sorted
 }
 
-// oldPlaces say where the files are: below root, or where a flag says.
+// oldPlaces locates the old files: below root, unless a flag gives another path.
 type oldPlaces struct {
 	root, certs, groups, acls, delegation string
 }
 
-// leave notes something that is not taken.
+// leave notes an item that is not imported.
 func (o *oldFunc) leave(what, name, why string, args ...any) {
 	if len(o.left) == maxLeft {
 		o.more++
@@ -74,17 +74,17 @@ func (o *oldFunc) leave(what, name, why string, args ...any) {
 	o.left = append(o.left, importDoc{what, name, didLeave, fmt.Sprintf(why, args...)})
 }
 
-// spot is a file or directory in a tree out of which no link leads.
+// spot is a file or directory inside an os.Root, so that no link can lead out of the tree.
 type spot struct {
 	tree *os.Root
-	name string // slashes between its parts
-	path string // for people
+	name string // slash-separated, relative to tree
+	path string // for messages
 }
 
-// spot finds a place: below the root, or where the flag says.
+// spot opens the path in flag or, if that is empty, the usual path below the root.
 func (p oldPlaces) spot(flag, usual string) (spot, error) {
 	dir, name := p.root, strings.TrimPrefix(path.Clean("/"+usual), "/")
-	if flag != "" { // who names it means what it leads to
+	if flag != "" { // follow links in a path that the user gave
 		real, err := filepath.EvalSymlinks(flag)
 		if err != nil {
 			return spot{path: flag}, err
@@ -98,8 +98,7 @@ func (p oldPlaces) spot(flag, usual string) (spot, error) {
 	return spot{tree, name, filepath.Join(dir, name)}, nil
 }
 
-// read returns a file, of the spot itself or below it. What would make us wait, such as a
-// FIFO, is refused.
+// read returns the spot's own file, or one below it. It refuses files that could block, such as a FIFO.
 func (s spot) read(below string) ([]byte, error) {
 	f, err := s.tree.OpenFile(path.Join(s.name, below), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -112,7 +111,7 @@ func (s spot) read(below string) ([]byte, error) {
 	return cli.ReadLimited(f, maxOldFile)
 }
 
-// names returns the files of a directory that have an ending, sorted, without it.
+// names returns the sorted names of the directory's files that have an ending, with the ending cut off.
 func (s spot) names(ending string) ([]string, error) {
 	entries, err := fs.ReadDir(s.tree.FS(), s.name)
 	var out []string
@@ -124,18 +123,18 @@ func (s spot) names(ending string) ([]string, error) {
 	return out, err
 }
 
-// oldPart is one of the places that are read.
+// oldPart is one file or directory to read.
 type oldPart struct {
 	what  string
-	flag  string // that says where it is, such as --certs; empty: none does
-	given string // what the flag says; empty: it was not given
+	flag  string // the flag that overrides its path, such as --certs, if any
+	given string // the flag's value, if given
 	usual string
-	extra bool // few have it
+	extra bool // optional: its absence is not reported
 	read  func(spot) error
 }
 
-// readOldFunc reads everything that is there. What is missing or cannot be read is left
-// out and named, but where a flag says that it is there.
+// readOldFunc reads all the old files. A missing or unreadable one is listed as left out. If a flag named
+// it, that is an error.
 func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	if info, err := os.Stat(p.root); err != nil || !info.IsDir() {
 		return nil, cli.Usagef("%s is no directory", p.root)
@@ -177,7 +176,7 @@ func newOldFunc() *oldFunc {
 	return &oldFunc{spelt: make(map[string]string), callers: make(map[string]string), hashes: make(map[string]string)}
 }
 
-// plainError leaves out the path, which is told.
+// plainError strips the path from an error, since the message already names it.
 func plainError(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
@@ -185,7 +184,6 @@ func plainError(err error) error {
 	return err
 }
 
-// take reads one part.
 func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	s, err := p.spot(part.given, part.usual)
 	if err == nil {
@@ -229,8 +227,8 @@ func (o *oldFunc) readMap(s spot) error {
 	return nil
 }
 
-// readGroups takes the option host of each section. Entries are names and Func's globs,
-// which stand for the machines that had certificates.
+// readGroups reads the option host of each section. Entries are names or Func's globs, which match the
+// machines that had certificates.
 func (o *oldFunc) readGroups(s spot) error {
 	text, err := s.read("")
 	if err == nil {
@@ -263,8 +261,7 @@ func (o *oldFunc) parseGroups(file string, text []byte) {
 	slices.SortFunc(o.groups, func(a, b oldGroup) int { return strings.Compare(a.name, b.name) })
 }
 
-// members returns the machines that the entries of a group stood for. Func passed over those
-// that had no certificate.
+// members expands a group's entries. Like Func, it skips machines that had no certificate.
 func (o *oldFunc) members(where, hosts string) (out []string) {
 	var without []string
 	for h := range strings.FieldsFuncSeq(hosts, func(r rune) bool { return r == ',' || r == ';' || r == '\n' }) {

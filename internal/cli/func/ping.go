@@ -26,7 +26,7 @@ seconds unless -t says otherwise.`,
 		if err != nil {
 			return err
 		}
-		opt.Delegate = false // a ping goes along sessions
+		opt.Delegate = false // a ping reaches only direct sessions
 		c, err := conn.Target(l.target, opt)
 		if err != nil {
 			return err
@@ -35,7 +35,7 @@ seconds unless -t says otherwise.`,
 		if err != nil {
 			return err
 		}
-		defer pings.Close() // what it tells was told by its results
+		defer pings.Close()
 		found := make(map[string]call.Result)
 		for r, err := range pings.Results() {
 			if err != nil {

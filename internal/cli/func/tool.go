@@ -16,7 +16,7 @@ import (
 	"dominion/internal/func/funccall"
 )
 
-// toolRoot makes a command the whole command line of a program with an old name.
+// toolRoot makes cmd the root command of a program with an old name.
 func (a *app) toolRoot(cmd *cobra.Command) *cobra.Command {
 	cmd.Version = a.Program.Version
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
@@ -28,8 +28,8 @@ func (a *app) toolRoot(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// funcTool is one run of a small program that came with Func: it asks machines by the
-// names that methods had there, and prints lines that scripts of sites read.
+// funcTool is one run of a small program that came with Func. It calls methods by their Func names, and
+// prints lines that sites' scripts parse.
 type funcTool struct {
 	a    *app
 	name string // of the program
@@ -37,29 +37,28 @@ type funcTool struct {
 
 	hosts        []string
 	hostsFrom    string
-	timeout      int // seconds; 0: none; ownTimeout: as the method has it
+	timeout      int // seconds; 0: none; ownTimeout: the method's own
 	forks        int
 	delegate, no bool
-	yesCount     int // of machines, for what changes many
+	yesCount     int // the confirmed number of machines
 	upTo         int
 	exclude      string // a target
 	mapFile      string
-	facts        any // a query, as funccall.Options has it
+	facts        any // a query, in the form of funccall.Options.Facts
 
-	reads  bool // whatever it calls, it changes nothing
-	failed bool // some machine gave an error in place of an answer
+	reads  bool // the tool changes nothing, whatever method it calls
+	failed bool // a machine returned an error
 }
 
 const ownTimeout = -1
 
-// toolHelp is said of every such program.
+// toolHelp is appended to the help of these programs.
 const toolHelp = `
 
 Machines that give no answer are named on standard error, and make the exit code 3.`
 
-// funcToolRoot makes the command line of such a program. It has the options that all of
-// them had, and those that say where the overlord is. timeout is what it waits for a
-// method unless told otherwise, in seconds.
+// funcToolRoot builds the root command of such a program, with the options that they all share and the
+// endpoint flags. timeout is the default of --timeout, in seconds.
 func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context.Context, t *funcTool, words []string) error) (*cobra.Command, *funcTool) {
 	t := &funcTool{a: a, name: cmd.Name()}
 	a.toolRoot(cmd)
@@ -81,7 +80,7 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 		if t.conn, err = a.Dial(ctx); err != nil {
 			return err
 		}
-		defer t.conn.Close() // nothing is asked of it any more
+		defer t.conn.Close()
 		if err := run(ctx, t, words); err != nil {
 			return err
 		}
@@ -93,13 +92,13 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	return cmd, t
 }
 
-// confirms gives the program the flags for what changes many machines.
+// confirms adds the flags that confirm a guarded order.
 func (t *funcTool) confirms(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&t.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
 	cmd.Flags().IntVar(&t.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
 }
 
-// target joins what says which machines are meant.
+// target joins --host and --hosts-from-file into one target. The default is "*".
 func (t *funcTool) target() (string, error) {
 	hosts := slices.Clone(t.hosts)
 	if t.hostsFrom != "" {
@@ -122,7 +121,7 @@ func (t *funcTool) target() (string, error) {
 	return strings.Join(hosts, ";"), nil
 }
 
-// options are those of a call to the machines of a target.
+// options returns the options for a call to target.
 func (t *funcTool) options(ctx context.Context, target string) (funccall.Options, error) {
 	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate, Exclude: t.exclude, MapFile: t.mapFile}, Facts: t.facts}
 	switch t.timeout {
@@ -133,7 +132,7 @@ func (t *funcTool) options(ctx context.Context, target string) (funccall.Options
 		o.Timeout = time.Duration(t.timeout) * time.Second
 	}
 	o.Confirm = func(ctx context.Context, g client.Guarded) (int, error) {
-		if t.reads { // the guard only knows that a command is run
+		if t.reads { // the guard cannot know that this command only reads
 			return len(g.Names), nil
 		}
 		return t.a.funcConfirm(ctx, t.name, target, t.upTo, g)
@@ -144,8 +143,7 @@ func (t *funcTool) options(ctx context.Context, target string) (funccall.Options
 	return o, cli.WayUndecided.Decide(ctx, t.conn, &o.Options)
 }
 
-// call calls a method on the machines that the options name, and gives the answers by
-// machine. Errors of machines are told.
+// call calls a method on the selected machines, prints their errors, and returns the other answers.
 func (t *funcTool) call(ctx context.Context, method string, args ...any) (map[string]any, error) {
 	target, err := t.target()
 	if err != nil {
@@ -159,7 +157,7 @@ func (t *funcTool) call(ctx context.Context, method string, args ...any) (map[st
 	return values, nil
 }
 
-// dropErrors tells of the machines that gave an error, and leaves the answers of others.
+// dropErrors prints the machines' errors and removes them from values.
 func (t *funcTool) dropErrors(values map[string]any) {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if v := values[name]; funccall.IsError(v) {
@@ -170,8 +168,8 @@ func (t *funcTool) dropErrors(values map[string]any) {
 	}
 }
 
-// ask is call for one target, with errors of machines among the values. When the user
-// interrupts it, what has not started is withdrawn.
+// ask is call for a given target, and leaves errors among the values. An interrupt cancels the calls that
+// have not started.
 func (t *funcTool) ask(ctx context.Context, target, method string, args ...any) (map[string]any, error) {
 	opt, err := t.options(ctx, target)
 	if err != nil {
@@ -180,13 +178,13 @@ func (t *funcTool) ask(ctx context.Context, target, method string, args ...any) 
 	return t.await(ctx, target, opt, method, args...)
 }
 
-// await is ask with options of the caller's.
+// await is ask with the caller's options.
 func (t *funcTool) await(ctx context.Context, target string, opt funccall.Options, method string, args ...any) (map[string]any, error) {
 	job, err := funccall.Start(ctx, t.conn, target, opt, method, args...)
 	if err != nil {
 		return nil, err
 	}
-	defer job.Close() // what it tells was told by its events
+	defer job.Close()
 	values, err := job.Values()
 	if ctx.Err() != nil && job.Job != nil && !job.ID.IsZero() {
 		last, stop := context.WithTimeout(context.WithoutCancel(ctx), withdrawTime)
@@ -198,17 +196,17 @@ func (t *funcTool) await(ctx context.Context, target string, opt funccall.Option
 	return values, err
 }
 
-// withdrawTime is how long the overlord may take to withdraw a job.
+// withdrawTime is the timeout for cancelling a job.
 const withdrawTime = 5 * time.Second
 
-// wrong tells of a machine that gave no answer, in the words of Func's programs.
+// wrong reports a machine's failure, in the words of Func's programs.
 func (t *funcTool) wrong(machine, kind, message string) {
 	t.failed = true
 	text := strings.TrimSpace(kind + " " + strings.TrimSpace(message))
 	t.a.Note("Error: %s:  %s", machine, strings.ReplaceAll(text, "\n", "; "))
 }
 
-// line prints one line about a machine, whatever is in it.
+// line prints exactly one line. It escapes any line ends in the arguments.
 func (t *funcTool) line(format string, args ...any) error {
 	return t.a.Write([]byte(cli.EscapeLine(fmt.Sprintf(format, args...)) + "\n"))
 }
@@ -226,7 +224,7 @@ func textOf(v any) string {
 	return fmt.Sprint(v)
 }
 
-// commandResult is what command.run answers.
+// commandResult is the answer of command.run.
 type commandResult struct {
 	code        int
 	out, errors string

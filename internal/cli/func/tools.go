@@ -11,7 +11,7 @@ import (
 	"dominion/internal/cli"
 )
 
-// The small programs of Func that have a name and little more.
+// The names of Func's small programs.
 const (
 	funcDownHosts = "func-down-hosts"
 	funcGrep      = "func-grep"
@@ -77,7 +77,7 @@ PATTERN or in the options means anything to a shell.` + toolHelp,
 	return cmd
 }
 
-// grepped prints what grep found.
+// grepped prints grep's output, each line after its machine's name.
 func (t *funcTool) grepped(values map[string]any) error {
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		r := commandOf(values[name])
@@ -93,7 +93,7 @@ func (t *funcTool) grepped(values map[string]any) error {
 	return nil
 }
 
-// grepCommand is for a shell, to which only what expands paths means anything.
+// grepCommand returns a shell command in which everything is quoted except the globs in paths.
 func grepCommand(options, pattern string, paths []string) string {
 	words := []string{"/bin/grep"}
 	for _, o := range strings.Fields(options) {
@@ -112,8 +112,7 @@ func grepCommand(options, pattern string, paths []string) string {
 	return strings.Join(words, " ")
 }
 
-// quoted writes a word so that a shell takes it as it is, but for the ASCII characters
-// in plain.
+// quoted quotes a word for a shell, but leaves the ASCII characters in plain unquoted.
 func quoted(word, plain string) string {
 	if word == "" {
 		return "''"
@@ -139,7 +138,7 @@ func quoted(word, plain string) string {
 	return b.String()
 }
 
-// special says that a character may mean something to a shell.
+// special reports whether r may have a meaning to a shell.
 func special(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && !strings.ContainsRune("_-./:,+@%", r)
 }
@@ -171,8 +170,7 @@ func (a *app) findUserRoot() *cobra.Command {
 	return cmd
 }
 
-// linesIn returns what a module's method grep has found, which it tells by method, as
-// lines.
+// linesIn flattens the answer of a module's grep, which is keyed by method, into lines.
 func linesIn(v any) []string {
 	var out []string
 	found, _ := v.(map[string]any)
@@ -185,7 +183,7 @@ func linesIn(v any) []string {
 	return out
 }
 
-// wordsIn returns the values of a list as texts, or the one that a value is.
+// wordsIn returns the elements of a list as strings. Any other value counts as a list of one.
 func wordsIn(v any) []string {
 	list, ok := v.([]any)
 	if !ok {
@@ -219,7 +217,7 @@ func (a *app) psCompareRoot() *cobra.Command {
 			return cli.Usagef("Must specify exactly two hosts to compare")
 		}
 		if t.dropErrors(values); t.failed {
-			return nil // what is wrong was told
+			return nil // dropErrors has printed the errors
 		}
 		names := slices.Sorted(maps.Keys(values))
 		if !strings.EqualFold(names[0], words[0]) {
@@ -234,8 +232,7 @@ func (a *app) psCompareRoot() *cobra.Command {
 	return cmd
 }
 
-// commandsIn returns the commands in the lines of ps axw: what is behind process id,
-// terminal, state and time.
+// commandsIn returns the commands in the output of ps axw: the text after PID, TTY, STAT and TIME.
 func commandsIn(v any) map[string]bool {
 	out := make(map[string]bool)
 	list, _ := v.([]any)
@@ -305,7 +302,7 @@ module virt, which is among the examples for modules of a site's own.` + toolHel
 	return cmd
 }
 
-// vmState returns the word that Func had for a state of libvirt's.
+// vmState returns Func's word for a libvirt state.
 func vmState(v any) string {
 	switch s := textOf(v); s {
 	case "no state", "idle":
@@ -317,7 +314,7 @@ func vmState(v any) string {
 	}
 }
 
-// vmStarts says as a number whether a virtual machine starts with its host.
+// vmStarts formats a virtual machine's autostart flag as 1 or 0.
 func vmStarts(v any) string {
 	switch v {
 	case true:
@@ -328,7 +325,7 @@ func vmStarts(v any) string {
 	return known(v)
 }
 
-// known returns a value as text, and a question mark for none.
+// known returns a value as text, or "?" if it is empty.
 func known(v any) string {
 	if s := textOf(v); s != "" {
 		return s

@@ -18,14 +18,12 @@ import (
 	"dominion/internal/func/python"
 )
 
-// funcTransmit is the name by which this program reads a call as a document, for
-// programs in any language.
 const funcTransmit = "func-transmit"
 
-// transmission is what such a document says.
+// transmission is the call that an input document of func-transmit describes.
 type transmission struct {
 	clients string // a target
-	module  string // empty: the method is one of Func's client
+	module  string // empty for a method of Func's client
 	method  string
 	args    []any
 	async   bool
@@ -89,8 +87,8 @@ What keeps the method from being called is told by a document, too:
 	return cmd
 }
 
-// narrows adds the flags that Func's Python client has as arguments. They are no keys of the
-// document, since an older program would pass over those and call too many machines.
+// narrows adds flags for the arguments of Func's Python client. They are not keys of the document, because
+// an older program would ignore such keys and call too many machines.
 func (t *funcTool) narrows(cmd *cobra.Command) {
 	var way cli.DelegateFlags
 	way.Register(cmd)
@@ -122,7 +120,7 @@ func (t *funcTool) document(f funccall.Format, v any) error {
 	return t.a.Write([]byte(text + "\n"))
 }
 
-// refuse tells why nothing was called.
+// refuse writes an error document that explains why nothing was called.
 func (t *funcTool) refuse(f funccall.Format, err error) error {
 	code, text := cli.Verdict(cli.Ran(err))
 	if werr := t.document(f, map[string]any{"error": 1, "name": "Func Client Exception", "message": text, "info": map[string]any{}}); werr != nil {
@@ -131,7 +129,7 @@ func (t *funcTool) refuse(f funccall.Format, err error) error {
 	return cli.QuietExit(code)
 }
 
-// transmit reads the document and gives the answer.
+// transmit reads the document, makes the call and returns the answer.
 func (t *funcTool) transmit(ctx context.Context, read func([]byte) (any, error)) (any, error) {
 	b, err := cli.ReadText(t.a.Stdin, "-", python.MaxDocument)
 	if err != nil {
@@ -148,7 +146,7 @@ func (t *funcTool) transmit(ctx context.Context, read func([]byte) (any, error))
 	if t.conn, err = t.a.Dial(ctx); err != nil {
 		return nil, err
 	}
-	defer t.conn.Close() // nothing is asked of it any more
+	defer t.conn.Close()
 	value, err := t.answer(ctx, r)
 	if err != nil && call.CodeOf(err) == call.NoMatch {
 		return nil, cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("Can't find any minions matching \"%s\".", r.clients))
@@ -170,7 +168,7 @@ func (t *funcTool) answer(ctx context.Context, r transmission) (any, error) {
 	return values, err
 }
 
-// transmissionOf reads the keys that count.
+// transmissionOf reads the known keys of a document and ignores the others.
 func transmissionOf(doc any) (transmission, error) {
 	r := transmission{clients: "*", method: "unknown"}
 	keys, ok := doc.(map[string]any)
@@ -205,7 +203,7 @@ func transmissionOf(doc any) (transmission, error) {
 	return r, nil
 }
 
-// begin orders the call and gives the job's id.
+// begin orders the call and returns the job's id.
 func (t *funcTool) begin(ctx context.Context, r transmission) (any, error) {
 	opt, err := t.options(ctx, r.clients)
 	if err != nil {
@@ -215,7 +213,7 @@ func (t *funcTool) begin(ctx context.Context, r transmission) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer job.Close() // it goes on
+	defer job.Close() // the job goes on
 	if job.Job == nil || job.ID.IsZero() {
 		return nil, errors.New("no machine can be asked")
 	}
@@ -232,7 +230,7 @@ func (t *funcTool) begin(ctx context.Context, r transmission) (any, error) {
 	return job.ID.String(), nil
 }
 
-// local answers for a method of Func's client.
+// local implements the methods of Func's client.
 func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	name := r.method
 	if r.module != "" {
@@ -274,8 +272,7 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	return nil, cli.Usagef("No such local method: %s", name)
 }
 
-// openJobs returns the codes of jobs by their ids: those of the last hour, and what has
-// not ended.
+// openJobs returns status codes by job id, for open jobs and for those created in the last hour.
 func (t *funcTool) openJobs(ctx context.Context) (any, error) {
 	jobs, err := t.conn.Jobs(ctx, client.JobFilter{Limit: 1000})
 	if err != nil {

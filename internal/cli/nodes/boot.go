@@ -31,7 +31,7 @@ configuration of the DHCP server.`,
 		a.bootInitramfsCmd(), a.bootDHCPCmd())
 }
 
-// initramfsFlags say of what an initramfs is made.
+// initramfsFlags choose the contents of an initramfs.
 type initramfsFlags struct {
 	root, version, busybox, provisiond, pin, kernel string
 	modules                                         []string
@@ -77,13 +77,13 @@ cannot say another.`,
 	return cmd
 }
 
-// buildForAll writes the initramfs and the kernel of all nodes.
+// buildForAll writes the initramfs and the kernel that all nodes share.
 func (a *app) buildForAll(ctx context.Context, statedir *StatedirFlag, f *initramfsFlags) error {
 	dir, err := statedir.Find(ctx, a.App)
 	if err != nil {
 		return err
 	}
-	s, err := OpenCapsules(a.App, dir) // it is there, then
+	s, err := OpenCapsules(a.App, dir) // checks that the directory exists
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (a *app) buildInitramfs(ctx context.Context, out string, f *initramfsFlags)
 	return a.Text("%s: kernel %s, %d modules, %.1f MB\n", out, version, len(built.Modules), float64(b.Len())/1e6)
 }
 
-// kernelVersion is the one named, or the only one that is there.
+// kernelVersion returns the version that the flag names, or else the only one below the root.
 func (f *initramfsFlags) kernelVersion() (string, error) {
 	dir := filepath.Join(f.root, "lib/modules")
 	entries, err := os.ReadDir(dir)
@@ -181,7 +181,7 @@ func (f *initramfsFlags) program() ([]byte, error) {
 	return nil, errors.New("find provisiond: it is nowhere")
 }
 
-// dhcpFlags are what a DHCP server is to know.
+// dhcpFlags are the flags of boot dhcp-config.
 type dhcpFlags struct {
 	server, network, pool, files, iface, router, domain, tftpRoot, tftp, hosts string
 	dns                                                                        []string
@@ -231,7 +231,7 @@ HARDWARE-ADDRESS NAME [ADDRESS]; the overlord is not asked then.`,
 	fl.StringVar(&f.tftp, "tftp", "", "`ADDR` of the TFTP server, for isc (default: its own host) and kea")
 	fl.StringVar(&f.hosts, "hosts", "", "`FILE` with machines, or - for standard input (default: the overlord's nodes)")
 	if err := cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{boot.Dnsmasq, boot.ISC, boot.Kea}, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 	return cmd
 }
@@ -273,14 +273,13 @@ func (f *dhcpFlags) read(ctx context.Context, a *app) (boot.DHCP, error) {
 	return d, err
 }
 
-// nodes takes from the overlord the nodes that are approved, and where it serves
-// what they boot.
+// nodes fills d with the overlord's approved nodes and the address of its boot files.
 func (f *dhcpFlags) nodes(ctx context.Context, a *app, d *boot.DHCP) error {
 	conn, err := a.Dial(ctx)
 	if err != nil {
 		return err
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {
 		a.Note("without an overlord --hosts FILE names the machines")
@@ -293,7 +292,7 @@ func (f *dhcpFlags) nodes(ctx context.Context, a *app, d *boot.DHCP) error {
 	}
 	if d.Files == "" {
 		d.Files = resp.Msg.GetProvision().GetBootAddress()
-		host, _, _ := net.SplitHostPort(d.Files) // none: no address either
+		host, _, _ := net.SplitHostPort(d.Files) // on an error host is empty, which fails below
 		if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
 			return cli.Usagef("give --files: the overlord serves at %q, and machines need an address", d.Files)
 		}

@@ -27,7 +27,7 @@ approved. TARGET is an expression as for minions: names, globs, ranges, groups.`
 		a.nodeStatusCmd(), a.nodeSummaryCmd())
 }
 
-// unknownNodes ends a command that did what it could for the nodes that are there.
+// unknownNodes returns the error for names that match no node, after the others have been handled.
 func (a *app) unknownNodes(unknown string) error {
 	if unknown == "" {
 		return nil
@@ -35,7 +35,7 @@ func (a *app) unknownNodes(unknown string) error {
 	return cli.ExitWith(cli.ExitIncomplete, "no node has the name "+unknown+"; dominion node list shows them")
 }
 
-// missingVNFS warns of a capsule that nodes were set to and that is not there.
+// missingVNFS warns that nodes were set to a capsule that does not exist.
 func (a *app) missingVNFS(name string) {
 	if name != "" {
 		a.Note("dominion: there is no capsule %s yet; see: dominion vnfs list", name)
@@ -186,7 +186,7 @@ One key and its value may also be two words.`,
 	}
 }
 
-// nodeChange reads the words of node set.
+// nodeChange parses the arguments of node set.
 func nodeChange(words []string) (*apipb.SetNodesRequest, error) {
 	req := &apipb.SetNodesRequest{Target: words[0]}
 	pairs := words[1:]

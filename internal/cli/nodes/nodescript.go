@@ -31,13 +31,12 @@ node, if it is there and --statedir is not given. Flags win.`,
 		a.nodescriptExplainCmd(), a.nodescriptShowCmd(), a.nodescriptLintCmd(), a.nodescriptInstallCmd())
 }
 
-// nodeFlags say what is to be known of a node, and by which rules its scripts
-// are chosen.
+// nodeFlags describe a node and the rules that choose its scripts.
 type nodeFlags struct {
 	StatedirFlag
 	node             nodescript.Node
 	rules, onFailure string
-	overlord         *apipb.ProvisionInfo // how the overlord provisions; nil: it was not asked
+	overlord         *apipb.ProvisionInfo // the overlord's provisioning settings; nil if unknown
 }
 
 func (f *nodeFlags) on(cmd *cobra.Command) {
@@ -56,12 +55,12 @@ func rulesFlag(cmd *cobra.Command, rules *string) {
 	cmd.Flags().StringVar(rules, "rules", "documented", "the `RULES`: documented or perceus-1.9.3")
 	complete := cobra.FixedCompletions([]string{"documented", "perceus-1.9.3"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("rules", complete); err != nil {
-		panic(err) // the flag does not exist: a bug here
+		panic(err) // a bug: the flag does not exist
 	}
 }
 
-// read returns the node, the state and the rules of a command line. What no flag
-// says the overlord is asked for, if one is there and --statedir names no other place.
+// read returns the node, the state and the rules of a command line. Values without a flag come from the
+// overlord, if one runs and --statedir is not given.
 func (f *nodeFlags) read(ctx context.Context, a *app, cmd *cobra.Command, words []string) (nodescript.Node, string, nodescript.Rules, error) {
 	if err := f.askOverlord(ctx, a, cmd, words[0]); err != nil {
 		return nodescript.Node{}, "", 0, err
@@ -77,7 +76,7 @@ func (f *nodeFlags) read(ctx context.Context, a *app, cmd *cobra.Command, words 
 	return n, words[1], rules, nil
 }
 
-// wrongRequest makes wrong usage of an error about a node's fields.
+// wrongRequest turns an error about a node's fields into a usage error.
 func wrongRequest(err error) error {
 	if errors.Is(err, nodescript.ErrRequest) {
 		return cli.Usagef("%v", err)
@@ -89,11 +88,11 @@ func wrongRequest(err error) error {
 type candidateDoc struct {
 	Script string   `json:"script"` // relative to nodescripts/
 	Does   string   `json:"does"`
-	Order  int      `json:"order,omitempty"`     // among those that have a part
+	Order  int      `json:"order,omitempty"`     // position among the scripts that take part
 	Ties   []string `json:"tied_with,omitempty"` // scripts of the same name that run too
 	By     string   `json:"overridden_by,omitempty"`
 	Over   []string `json:"overrides,omitempty"`
-	Link   string   `json:"link,omitempty"` // where a symbolic link leads
+	Link   string   `json:"link,omitempty"` // target of a symbolic link
 	Note   string   `json:"note,omitempty"`
 }
 
@@ -112,7 +111,7 @@ func candidateDocOf(c nodescript.Candidate, state string) candidateDoc {
 	return d
 }
 
-// what says in words what becomes of a file.
+// what describes how the file is treated, for the WHAT column.
 func (d candidateDoc) what() string {
 	s := d.Does
 	for _, part := range []struct{ word, text string }{
@@ -176,7 +175,7 @@ overridden, what is not executable. Nothing is run.`,
 	return cmd
 }
 
-// showFlags are those of nodescript show beyond those of a node.
+// showFlags are the flags of nodescript show.
 type showFlags struct {
 	nodeFlags
 	transfer nodescript.Transfer
@@ -239,7 +238,7 @@ fails, what is printed is what the node would get then, and the exit code is 1.`
 	return cmd
 }
 
-// scriptDoc is the answer of nodescript show in JSON.
+// scriptDoc is the JSON output of nodescript show.
 type scriptDoc struct {
 	Node    string   `json:"node"`
 	State   string   `json:"state"`
@@ -254,14 +253,14 @@ type scriptDoc struct {
 type ranDoc struct {
 	Script  string `json:"script"`
 	SHA256  string `json:"sha256,omitempty"` // of the file; left out when it could not be read
-	Bytes   int    `json:"bytes"`            // that it gave
+	Bytes   int    `json:"bytes"`            // size of its output
 	TookMS  int64  `json:"took_ms"`
 	Problem string `json:"problem,omitempty"`
 	Stderr  string `json:"stderr,omitempty"` // the beginning of its standard error
 }
 
-// showScript prints an assembled script and, beside it, what the scripts
-// complained about. A terminal sees escapes, a file the bytes as they are.
+// showScript prints an assembled script, and the scripts' complaints on standard error. The script is
+// escaped on a terminal and unchanged elsewhere.
 func (a *app) showScript(s *nodescript.Script, node, state string, rules nodescript.Rules, wire bool) error {
 	text := s.Text
 	if wire {

@@ -11,8 +11,8 @@ import (
 	"dominion/internal/cli"
 )
 
-// askOverlord fills in what the overlord knows of a node, and how it provisions.
-// Without one, and with one that does not provision, the flags are all there is.
+// askOverlord fills in the overlord's record of a node and its provisioning settings. If no overlord runs,
+// or it does not provision, only the flags count.
 func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command, node string) error {
 	if f.dir != "" {
 		return nil
@@ -23,12 +23,12 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 	}
 	conn, err := a.Dial(ctx)
 	if err != nil {
-		if a.Overlord != "" || a.Context != "" { // one was meant
+		if a.Overlord != "" || a.Context != "" { // the user asked for this overlord
 			return err
 		}
 		return nil
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: name}))
 	if call.CodeOf(err) == call.Unavailable {
 		return nil
@@ -51,7 +51,7 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 	return nil
 }
 
-// fill takes from the overlord what no flag says.
+// fill copies the fields of n that no flag has set.
 func (f *nodeFlags) fill(cmd *cobra.Command, n *apipb.Node) {
 	take := func(flag string, set func()) {
 		if !cmd.Flags().Changed(flag) {
@@ -66,7 +66,7 @@ func (f *nodeFlags) fill(cmd *cobra.Command, n *apipb.Node) {
 	take("id", func() { f.node.ID = n.GetHwaddr() })
 }
 
-// asProvisioned takes from the overlord how scripts run, where no flag says it.
+// asProvisioned copies the overlord's settings for running scripts, except those that flags have set.
 func (f *showFlags) asProvisioned(cmd *cobra.Command) {
 	if f.overlord == nil {
 		return

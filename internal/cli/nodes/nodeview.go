@@ -17,11 +17,11 @@ import (
 	"dominion/target"
 )
 
-// nodeInfo is one node in json. Times are RFC 3339 in UTC.
+// nodeInfo is the JSON form of a node. Times are RFC 3339 in UTC.
 type nodeInfo struct {
 	Name        string     `json:"name"`
 	HWAddr      string     `json:"hwaddr"`
-	Group       string     `json:"group"` // its primary one; empty: none
+	Group       string     `json:"group"` // its primary group, if any
 	VNFS        string     `json:"vnfs"`  // empty: none
 	Enabled     bool       `json:"enabled"`
 	Debug       uint32     `json:"debug"`
@@ -29,10 +29,10 @@ type nodeInfo struct {
 	Description string     `json:"description,omitempty"`
 	Created     *time.Time `json:"created,omitempty"`
 	Source      string     `json:"source,omitempty"`   // of its first contact
-	Approved    *time.Time `json:"approved,omitempty"` // left out: it is held
+	Approved    *time.Time `json:"approved,omitempty"` // absent while the node is held
 	ApprovedBy  string     `json:"approved_by,omitempty"`
 	Address     string     `json:"address,omitempty"` // of its last contact
-	State       string     `json:"state,omitempty"`   // that it asked for last
+	State       string     `json:"state,omitempty"`   // the last state that it asked for
 	Contact     *time.Time `json:"last_contact,omitempty"`
 	Script      string     `json:"script_sha256,omitempty"`
 	Failure     string     `json:"failure,omitempty"` // of that script's assembly
@@ -41,7 +41,7 @@ type nodeInfo struct {
 	Result      *runDoc    `json:"result,omitempty"`
 }
 
-// claimDoc is somebody who wanted to boot as a node while it booted.
+// claimDoc records another machine that tried to boot as a node during that node's boot.
 type claimDoc struct {
 	Address string     `json:"address"`
 	At      *time.Time `json:"at"`
@@ -53,7 +53,7 @@ type bootDoc struct {
 	Until   *time.Time `json:"until"`
 }
 
-// runDoc is how the last run of a script ended.
+// runDoc is the outcome of the last run of a script.
 type runDoc struct {
 	State  string     `json:"state"`
 	At     *time.Time `json:"at"`
@@ -81,10 +81,10 @@ func nodeInfoOf(n *apipb.Node) nodeInfo {
 	return d
 }
 
-// held reports whether nobody approved the node.
+// held reports whether the node still awaits approval.
 func (d *nodeInfo) held() bool { return d.Approved == nil }
 
-// note says what needs somebody's attention.
+// note lists the problems that need an operator's attention.
 func (d *nodeInfo) note() string {
 	var notes []string
 	if d.held() {
@@ -102,7 +102,7 @@ func (d *nodeInfo) note() string {
 	return strings.Join(notes, "; ")
 }
 
-// status says in a few words where a node is.
+// status returns the node's state, or "held", "booting" or "-".
 func (d *nodeInfo) status() string {
 	switch {
 	case d.held():
@@ -115,7 +115,7 @@ func (d *nodeInfo) status() string {
 	return d.State
 }
 
-// result says how the last run ended.
+// result describes how the last run ended.
 func (d *nodeInfo) result() string {
 	if d.Result == nil {
 		return "-"
@@ -219,7 +219,6 @@ func (a *app) nodeShowCmd() *cobra.Command {
 		})
 }
 
-// showNode prints every field of a node.
 func (a *app) showNode(d *nodeInfo) error {
 	at := func(t *time.Time) string {
 		if t == nil {
@@ -262,7 +261,7 @@ func (a *app) showNode(d *nodeInfo) error {
 	return a.Write([]byte(b.String()))
 }
 
-// changedNodes says which nodes a command changed.
+// changedNodes prints the nodes that a command changed.
 func (a *app) changedNodes(what string, nodes []*apipb.Node) error {
 	var docs []nodeInfo
 	var names []string

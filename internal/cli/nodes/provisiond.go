@@ -24,7 +24,7 @@ command line), in every other state the certificate of this machine's minion.`,
 		Example: `  dominion provisiond dc1 ready
   dominion provisiond -i 300 dc1,dc2 ready
   dominion provisiond -v - init`,
-		Args:               cobra.ArbitraryArgs, // it reads its words itself
+		Args:               cobra.ArbitraryArgs, // provisiond parses its own arguments
 		DisableFlagParsing: true,
 		RunE: a.RawAction(func(ctx context.Context, _ *cobra.Command, words []string) error {
 			if code := runProvisiond(ctx, provisiond.Name, words); code != 0 {
@@ -35,7 +35,7 @@ command line), in every other state the certificate of this machine's minion.`,
 	}
 }
 
-// runProvisiond is the program itself, under one of its names.
+// runProvisiond runs provisiond under one of its names.
 func runProvisiond(ctx context.Context, name string, words []string) int {
 	return provisiond.Main(ctx, provisiond.Invocation{
 		Name: name, Args: words, Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr,

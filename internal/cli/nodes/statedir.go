@@ -23,8 +23,8 @@ func (f *StatedirFlag) on(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.dir, "statedir", "", "`DIR` that holds nodescripts/ and vnfs/ (default: as the overlord of this host has it)")
 }
 
-// Find returns the directory: the flag's; that of the overlord on this host, which says
-// it while it runs and has it in its configuration otherwise; else perceus/ in the overlord's state.
+// Find returns the directory from the flag, else from the running overlord on this host, else from its
+// configuration file. The default is perceus/ in the overlord's state directory.
 func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 	if f.dir != "" {
 		return f.dir, nil
@@ -44,14 +44,13 @@ func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 	return filepath.Join(state, "perceus"), nil
 }
 
-// provisioning asks the overlord of this host, if it runs and provisions, for its
-// nodes and where it has their files; nil otherwise.
+// provisioning returns the local overlord's nodes and settings, or nil unless it runs and provisions.
 func provisioning(ctx context.Context, a *cli.App) *apipb.NodesResponse {
 	conn, err := client.Dial(ctx, client.Endpoint{State: a.StateDir()})
 	if err != nil {
 		return nil
 	}
-	defer conn.Close() // nothing is asked of it any more
+	defer conn.Close()
 	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{}))
 	if err != nil {
 		return nil

@@ -28,7 +28,7 @@ commands change that directory on the overlord's host, and need no overlord that
 		a.vnfsImportCmd(), a.vnfsExportCmd(), a.vnfsListCmd(), a.vnfsCloneCmd(), a.vnfsDeleteCmd())
 }
 
-// vnfsDo runs what a command does with the capsules.
+// vnfsDo wraps do as a command's RunE and passes it the open store of capsules.
 func (a *app) vnfsDo(f *StatedirFlag, do func(ctx context.Context, s *vnfs.Store, words []string) error) func(*cobra.Command, []string) error {
 	return a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if a.Overlord != "" || a.Context != "" {
@@ -50,7 +50,7 @@ func (a *app) vnfsDo(f *StatedirFlag, do func(ctx context.Context, s *vnfs.Store
 	})
 }
 
-// OpenCapsules opens STATEDIR, or says what makes it.
+// OpenCapsules opens STATEDIR. If that is missing, the error explains how to create it.
 func OpenCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
 	s, err := vnfs.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -59,7 +59,6 @@ func OpenCapsules(a *cli.App, dir string) (*vnfs.Store, error) {
 	return s, err
 }
 
-// completeCapsules completes names of capsules.
 func (a *app) completeCapsules(f *StatedirFlag, most int) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, words []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 		if most > 0 && len(words) >= most {
@@ -76,12 +75,11 @@ func (a *app) completeCapsules(f *StatedirFlag, most int) cobra.CompletionFunc {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
 		defer s.Close()
-		names, _ := s.Names() // without an answer there is nothing to offer
+		names, _ := s.Names() // an error leaves nothing to offer
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// capsuleDoc is a capsule in JSON.
 type capsuleDoc struct {
 	Name      string    `json:"name"`
 	Kernel    string    `json:"kernel,omitempty"` // paths as getfile takes them
@@ -96,9 +94,9 @@ func capsuleDocOf(c vnfs.Capsule) capsuleDoc {
 	return capsuleDoc{c.Name, c.Kernel, c.Initramfs, c.Image, c.Scripts, c.Size, c.Made.UTC().Truncate(time.Second)}
 }
 
-// capsuleMade tells of a new capsule, and what nodes boot that have it.
+// capsuleMade prints a new capsule, with notes on the kernel and initramfs that its nodes will boot.
 func (a *app) capsuleMade(c vnfs.Capsule, statedir string) error {
-	all := true // nodes have something to boot that is not the capsule's
+	all := true // the shared kernel and initramfs exist
 	for _, name := range []string{"kernel", "initramfs"} {
 		_, err := os.Stat(filepath.Join(statedir, "boot", name))
 		all = all && err == nil
@@ -162,7 +160,7 @@ NAME is that of SOURCE without its ending when it is left out.`,
 	return cmd
 }
 
-// Packing tells on a terminal how far an import has come.
+// Packing returns a callback that shows an import's progress, or nil without a terminal.
 func Packing(a *cli.App) func(int64) {
 	if !a.ErrTerm {
 		return nil
@@ -178,7 +176,7 @@ func Packing(a *cli.App) func(int64) {
 	}
 }
 
-// capsuleName is what a source is called when nobody says otherwise.
+// capsuleName derives the default name of a capsule from its source.
 func capsuleName(source string) string {
 	if abs, err := filepath.Abs(source); err == nil {
 		source = abs
@@ -215,7 +213,7 @@ FILE that is there is not written over.`,
 		if file == "-" {
 			return s.Export(ctx, words[0], a.Stdout, how)
 		}
-		if _, err := s.Get(words[0]); err != nil { // before there is a file
+		if _, err := s.Get(words[0]); err != nil { // fail before creating the file
 			return err
 		}
 		size, err := exportTo(file, func(w io.Writer) error { return s.Export(ctx, words[0], w, how) })
@@ -232,14 +230,14 @@ FILE that is there is not written over.`,
 	return cmd
 }
 
-// exportDoc is the answer of vnfs export in JSON.
+// exportDoc is the JSON output of vnfs export.
 type exportDoc struct {
 	Name  string `json:"name"`
 	File  string `json:"file"`
 	Bytes int64  `json:"bytes"`
 }
 
-// exportTo writes a new file, which is not there when that fails, and gives its size.
+// exportTo writes a new file and returns its size. On failure it removes the file.
 func exportTo(file string, write func(io.Writer) error) (size int64, err error) {
 	out, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -28,7 +28,7 @@ files from here as well, it does not know.`,
 		Args:    cli.Args(1, 1000, "capsules"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
-		for _, name := range words { // all of them are there, or nothing is removed
+		for _, name := range words { // remove nothing unless all exist
 			if _, err := s.Get(name); err != nil {
 				return err
 			}
@@ -58,8 +58,8 @@ files from here as well, it does not know.`,
 	return cmd
 }
 
-// CheckUnused says which nodes of this host's overlord are set to capsules. Without an
-// overlord, and with one whose capsules are elsewhere, nobody is known to be.
+// CheckUnused returns an error if nodes of this host's overlord are set to one of the capsules. It returns
+// nil if no overlord runs, or if the overlord keeps its capsules elsewhere.
 func CheckUnused(ctx context.Context, a *cli.App, s *vnfs.Store, capsules []string) error {
 	known := provisioning(ctx, a)
 	if known == nil || !cli.SameFile(known.GetProvision().GetStatedir(), s.Dir()) {

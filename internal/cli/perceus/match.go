@@ -10,16 +10,15 @@ import (
 	"dominion/internal/cli"
 )
 
-// maxPerceusNames bounds the names of one range.
+// maxPerceusNames limits the names in one range.
 const maxPerceusNames = 100_000
 
-// bracketRange is a word of Perceus with a range, greedy as its own.
+// bracketRange matches a word with a range. It is greedy, like Perceus' own pattern.
 var bracketRange = regexp.MustCompile(`^(.*)\[(.+)\](.*)$`)
 
-// perceusMatch says which of the names the words of a command of Perceus name, each
-// once and sorted, and which that they spell out are not there. A word is a name; or
-// a pattern with * and ?; or one range in brackets, of numbers that have as many digits as
-// the longer bound, the rest of the word as it stands.
+// perceusMatch returns the names that words match, sorted and without duplicates, and the literal names
+// that do not exist. A word is a name, a pattern with * and ?, or has one range in brackets. A range pads
+// its numbers to the width of the longer bound, and the rest of that word is literal.
 func perceusMatch(names, words []string) (found, missing []string, err error) {
 	have := make(map[string]bool, len(names))
 	for _, n := range names {
@@ -66,8 +65,7 @@ func perceusMatch(names, words []string) (found, missing []string, err error) {
 	return found, missing, nil
 }
 
-// bracketNames spells out before[list]after. What is neither a number nor FIRST-LAST
-// in the list counts for nothing.
+// bracketNames expands before[list]after. It ignores items that are neither a number nor FIRST-LAST.
 func bracketNames(before, list, after string) (names []string, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		first, last, isRange := strings.Cut(item, "-")

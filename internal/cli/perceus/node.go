@@ -19,10 +19,10 @@ import (
 	"dominion/target"
 )
 
-// perceusRule is the line below the heads of tables.
+// perceusRule is the line below a table's header.
 const perceusRule = "-------------------------------------------------------------------------------"
 
-// perceusNobody is what columns show for nothing.
+// perceusNobody is shown for an empty value.
 const perceusNobody = "(undefined)"
 
 func (p *perceus) nodeVerbs() []perceusVerb {
@@ -56,11 +56,11 @@ func (p *perceus) groupVerbs() []perceusVerb {
 	}
 }
 
-// picker chooses nodes by a command's words, and tells how many names of them nobody
-// has. no words: all, if all is so.
+// picker selects nodes by a command's words, and counts the names that match no node. If all is set, it
+// may select every node when there are no words.
 type picker func(nodes []*apipb.Node, words []string, all bool) (picked []*apipb.Node, missing int, err error)
 
-// pickNodes chooses by name or, with -i, by hardware address.
+// pickNodes selects by name or, with -i, by MAC address.
 func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*apipb.Node, int, error) {
 	if all && len(words) == 0 {
 		return nodes, 0, nil
@@ -105,8 +105,7 @@ func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*a
 	return out, len(missing), nil
 }
 
-// nodeIDOf writes a hardware address as the overlord does; 01: before it says that it
-// is one.
+// nodeIDOf formats a MAC address as the overlord does. It drops the hardware type prefix "01:".
 func nodeIDOf(word string) string {
 	word = strings.ToUpper(strings.ReplaceAll(word, "-", ":"))
 	if strings.Count(word, ":") == 6 {
@@ -133,13 +132,13 @@ func byGroup(nodes []*apipb.Node) {
 	})
 }
 
-// nobody ends a command whose words name no node.
+// nobody ends a command whose words match no node.
 func (p *perceus) nobody() error {
 	p.warn("No nodes found")
 	return cli.QuietExit(cli.ExitNoMatch)
 }
 
-// partly ends a command some of whose words name no node.
+// partly returns exit status 3 if some of a command's words matched no node.
 func partly(missing int) error {
 	if missing == 0 {
 		return nil
@@ -179,7 +178,7 @@ func (p *perceus) showNames(nodes []*apipb.Node) error {
 	return nil
 }
 
-// head writes the head of a table.
+// head prints a table's header.
 func (p *perceus) head(text string) error {
 	return errors.Join(p.info("%s", text), p.info("%s", perceusRule))
 }
@@ -204,7 +203,7 @@ func (p *perceus) showStatus(nodes []*apipb.Node) error {
 	return err
 }
 
-// clockText is a duration as HH:MM:SS.
+// clockText formats a duration as HH:MM:SS.
 func clockText(d time.Duration) string {
 	if d < 0 {
 		d = 0 // the overlord's clock is ahead
@@ -242,8 +241,8 @@ func (p *perceus) showFields(nodes []*apipb.Node) error {
 	return nil
 }
 
-// perceusFields returns a node's fields as Perceus kept them: nothing in the place of 0,
-// an IPv4 address as one number, a time in seconds of the epoch.
+// perceusFields returns a node's fields as Perceus stored them: 0 as an empty string, an IPv4 address as
+// one number, a time in Unix seconds.
 func perceusFields(n *apipb.Node) [][2]string {
 	enabled, debug, contact, addr := "", "", "", n.GetAddress()
 	if n.GetEnabled() {
@@ -264,7 +263,7 @@ func perceusFields(n *apipb.Node) [][2]string {
 		{"enabled", enabled},
 		{"group", n.GetGroup()},
 		{"hostname", n.GetName()},
-		{"hwaddr", ""}, // which nothing ever set
+		{"hwaddr", ""}, // Perceus never set it
 		{"ipaddr", addr},
 		{"lastcontact", contact},
 		{"status", n.GetState()},
@@ -272,7 +271,7 @@ func perceusFields(n *apipb.Node) [][2]string {
 	}
 }
 
-// rows are the nodes that somebody is asked about.
+// perceusRows formats the nodes that a confirmation prompt lists.
 func perceusRows(nodes []*apipb.Node) []string {
 	out := make([]string, len(nodes))
 	for i, n := range nodes {
@@ -316,9 +315,9 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 	return p.info("Node '%s' has been added to Perceus", resp.Msg.GetNode().GetName())
 }
 
-// remove forgets the nodes that words name.
+// remove deletes the nodes that words name.
 func (p *perceus) remove(ctx context.Context, words []string, pick picker) error {
-	if slices.Contains(words, "") { // of a variable that is not set; every node without a group would go
+	if slices.Contains(words, "") { // probably an unset variable; it would match every node without a group
 		return cli.Usagef("an empty word names nothing to delete")
 	}
 	all, err := p.nodes(ctx)
@@ -347,7 +346,7 @@ func (p *perceus) remove(ctx context.Context, words []string, pick picker) error
 	return partly(missing)
 }
 
-// expression names exactly these nodes.
+// expression returns a target for exactly these nodes.
 func expression(nodes []*apipb.Node) string {
 	names := make([]string, len(nodes))
 	for i, n := range nodes {
@@ -388,7 +387,7 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 	return p.info("Node '%s' has been replaced.", words[0])
 }
 
-// primaryGroups returns the groups of nodes, sorted, with their nodes.
+// primaryGroups returns the sorted primary groups of nodes, and the members of each.
 func primaryGroups(nodes []*apipb.Node) (names []string, of map[string][]string) {
 	of = make(map[string][]string)
 	for _, n := range nodes {

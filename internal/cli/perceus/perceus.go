@@ -16,17 +16,16 @@ import (
 	"dominion/internal/cli/nodes"
 )
 
-// perceusName is the name by which this program has the commands of Perceus.
 const perceusName = "perceus"
 
-// perceus is one command line of Perceus, whose output is kept to the byte. Where
-// no order was kept by Perceus it is that of the names.
+// perceus is one run of a Perceus command. Its output matches Perceus' byte for byte. Where Perceus had no
+// fixed order, the output is sorted by name.
 type perceus struct {
 	a *app
 
 	nodeID, yes, no, quiet, verbose, debug, embedded bool
 
-	conn *client.Conn // once it was asked for
+	conn *client.Conn // dialled on first use
 }
 
 // perceusVerb is the word after node, group, vnfs or info.
@@ -36,7 +35,7 @@ type perceusVerb struct {
 	names     bool // its words name nodes
 }
 
-// perceusRoot is the whole command line when the program is called perceus.
+// perceusRoot builds the command tree for the program name perceus.
 func (a *app) perceusRoot() *cobra.Command {
 	cmd := a.perceusCmd()
 	cmd.Hidden, cmd.Version = false, a.Program.Version
@@ -94,13 +93,13 @@ of dominion. Called as perceus (see dominion links) this program is this command
 	return cmd
 }
 
-// command makes one of the commands that have verbs.
+// command builds a command that takes a verb.
 func (p *perceus) command(use, short, example, title, options string, verbs []perceusVerb) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use + " VERB [WORDS]", Short: short, Example: "  " + example, Args: cobra.ArbitraryArgs,
 		Annotations: map[string]string{"title": title, "options": options},
 	}
-	var long strings.Builder // for the man page; help is laid out by summary
+	var long strings.Builder // for the man page; summary lays out --help
 	fmt.Fprintf(&long, "%s. The verbs:\n\n", short)
 	for _, v := range verbs {
 		fmt.Fprintf(&long, "    %-10s %s\n", v.name, v.doc)
@@ -135,7 +134,7 @@ func (p *perceus) command(use, short, example, title, options string, verbs []pe
 	return cmd
 }
 
-// What has other ways now.
+// Messages for the commands that have been replaced.
 const (
 	moduleReplaced = `modules are node scripts now: put a script into
 STATEDIR/nodescripts/STATE/{all,group/NAME,vnfs/NAME,node/NAME}/, make it executable,
@@ -147,7 +146,7 @@ dominion boot dhcp-config`
 start the overlord, and write our node scripts with: dominion nodescript install`
 )
 
-// replaced makes a command that says what there is in its place.
+// replaced builds a command that only names its replacement.
 func (p *perceus) replaced(use, short, text string, aliases ...string) *cobra.Command {
 	return &cobra.Command{
 		Use: use, Short: short, Example: "  perceus " + use, Aliases: aliases, Args: cobra.ArbitraryArgs,
@@ -158,7 +157,7 @@ func (p *perceus) replaced(use, short, text string, aliases ...string) *cobra.Co
 	}
 }
 
-// do makes a command's function. What it reports looks as it did.
+// do wraps f as a command's RunE. It prints errors in Perceus' format.
 func (p *perceus) do(f func(ctx context.Context, words []string) error) func(*cobra.Command, []string) error {
 	return p.a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		if p.embedded {
@@ -166,7 +165,7 @@ func (p *perceus) do(f func(ctx context.Context, words []string) error) func(*co
 		}
 		defer func() {
 			if p.conn != nil {
-				p.conn.Close() // nothing is asked of it any more
+				p.conn.Close()
 			}
 		}()
 		err := f(ctx, words)
@@ -181,7 +180,7 @@ func (p *perceus) do(f func(ctx context.Context, words []string) error) func(*co
 	})
 }
 
-// info tells what went on.
+// info prints a message, unless the run is quiet.
 func (p *perceus) info(format string, words ...any) error {
 	switch text := fmt.Sprintf(format, words...); {
 	case p.verbose || p.debug:
@@ -206,21 +205,21 @@ func (p *perceus) fail(format string, words ...any) {
 	p.a.Note("ERROR: %s", fmt.Sprintf(format, words...))
 }
 
-// failedf ends a command with a text of Perceus'.
+// failedf returns a failure with a message in Perceus' words.
 func failedf(format string, words ...any) error {
 	return cli.ExitWith(cli.ExitFailed, fmt.Sprintf(format, words...))
 }
 
-// usage shows the verbs, and is wrong usage.
+// usage prints the verbs and returns a usage error.
 func (p *perceus) usage(cmd *cobra.Command, verbs []perceusVerb) error {
 	p.a.Note("%s", strings.TrimSuffix(p.summary(cmd, verbs), "\n"))
 	return cli.QuietExit(cli.ExitUsage)
 }
 
-// perceusOption is a line about an option.
+// perceusOption is an option's line in the help.
 type perceusOption struct{ flag, doc string }
 
-// perceusOptions are the options that a letter each stands for, in the order of the texts.
+// perceusOptions returns the options whose letters are given, in the order of Perceus' help.
 func perceusOptions(letters string) []perceusOption {
 	var out []perceusOption
 	for _, o := range []perceusOption{
@@ -240,7 +239,7 @@ func perceusOptions(letters string) []perceusOption {
 	return out
 }
 
-// summary is the text about a command, laid out as it was.
+// summary returns a command's help in Perceus' layout.
 func (p *perceus) summary(cmd *cobra.Command, verbs []perceusVerb) string {
 	var b strings.Builder
 	line := func(format string, words ...any) { fmt.Fprintf(&b, format+"\n", words...) }
@@ -262,7 +261,7 @@ func (p *perceus) summary(cmd *cobra.Command, verbs []perceusVerb) string {
 	}
 	line("Perceus Commands:")
 	for _, name := range []string{"node", "group", "vnfs", "module", "info", "init", "configure"} {
-		for _, c := range cmd.Commands() { // which are sorted, and were not
+		for _, c := range cmd.Commands() { // cobra sorts them; Perceus did not
 			if c.Name() == name {
 				line("   %-13s %s", name, c.Short)
 			}
@@ -276,7 +275,7 @@ func (p *perceus) summary(cmd *cobra.Command, verbs []perceusVerb) string {
 	return b.String() + "\n"
 }
 
-// confirm shows a list and asks about it. Without an answer it is wrong usage.
+// confirm shows a list and asks a yes/no question. The end of the input is a usage error.
 func (p *perceus) confirm(ctx context.Context, question string, rows []string) (bool, error) {
 	var b strings.Builder
 	for _, r := range rows {
@@ -308,7 +307,7 @@ func (p *perceus) confirm(ctx context.Context, question string, rows []string) (
 	}
 }
 
-// nodes asks the overlord for all nodes, and how it provisions.
+// nodes fetches all nodes and the provisioning settings from the overlord.
 func (p *perceus) nodes(ctx context.Context) (*apipb.NodesResponse, error) {
 	if p.conn == nil {
 		conn, err := p.a.Dial(ctx)

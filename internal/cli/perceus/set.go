@@ -64,7 +64,7 @@ func (p *perceus) set(ctx context.Context, words []string, pick picker) error {
 	return partly(missing)
 }
 
-// perceusChange makes a change of a field and its value, or says why there is none.
+// perceusChange builds the request that sets key to value. If it cannot, why gives the reason.
 func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 	req = new(apipb.SetNodesRequest)
 	switch key {

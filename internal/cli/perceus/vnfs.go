@@ -46,7 +46,7 @@ func (p *perceus) vnfsVerbs() []perceusVerb {
 	}
 }
 
-// capsules runs what a verb does with the capsules of this host.
+// capsules opens this host's capsules and runs a verb on them.
 func (p *perceus) capsules(ctx context.Context, words []string, run func(ctx context.Context, s *vnfs.Store, words []string) error) error {
 	dir, err := new(nodes.StatedirFlag).Find(ctx, p.a.App)
 	if err != nil {
@@ -60,7 +60,7 @@ func (p *perceus) capsules(ctx context.Context, words []string, run func(ctx con
 	return run(ctx, s, words)
 }
 
-// vnfsName looks at the name of a capsule that has to be there.
+// vnfsName checks that name is valid and that its capsule exists.
 func vnfsName(s *vnfs.Store, name string) error {
 	switch _, err := s.Get(name); {
 	case errors.Is(err, vnfs.ErrName):
@@ -168,7 +168,7 @@ func (p *perceus) vnfsImport(ctx context.Context, s *vnfs.Store, words []string)
 	return p.info("VNFS '%s' has been successfully imported.", name)
 }
 
-// plainFile is what Perceus took for the name of a file.
+// plainFile matches the file names that Perceus accepted.
 var plainFile = regexp.MustCompile(`^[a-zA-Z0-9_./-]+$`)
 
 func (p *perceus) vnfsExport(ctx context.Context, s *vnfs.Store, words []string) error {
@@ -199,7 +199,7 @@ func (p *perceus) vnfsExport(ctx context.Context, s *vnfs.Store, words []string)
 	return p.info("VNFS '%s' has been successfully exported.", name)
 }
 
-// bzip2To writes a file in the place of another, whole, compressed with bzip2.
+// bzip2To atomically replaces file with the output of write, compressed with bzip2.
 func bzip2To(ctx context.Context, file string, write func(io.Writer) error) error {
 	program, err := exec.LookPath("bzip2")
 	if err != nil {
@@ -247,7 +247,7 @@ and many more of its own: dominion --help.
 `, p.a.Program.Version)
 }
 
-// config prints what Perceus' scripts asked for.
+// config prints one of the settings that Perceus' scripts query.
 func (p *perceus) config(ctx context.Context, words []string) error {
 	if len(words) != 1 {
 		return cli.Usagef("USAGE: perceus info config [key]")
@@ -268,7 +268,7 @@ func (p *perceus) config(ctx context.Context, words []string) error {
 	case "vnfs transfer prefix":
 		value = how.GetPrefix()
 	case "vnfs transfer master":
-		host, _, _ := net.SplitHostPort(how.GetBootAddress()) // none: no address either
+		host, _, _ := net.SplitHostPort(how.GetBootAddress()) // on an error host is empty, which is skipped
 		if ip, err := netip.ParseAddr(host); err == nil && !ip.IsUnspecified() {
 			value = host
 		}
