@@ -89,7 +89,7 @@ func (a *App) auditList(ctx context.Context, conn *client.Conn, req *apipb.Audit
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	var docs []recordDoc
 	for stream.Receive() {
 		doc := recordDocOf(stream.Msg())
@@ -138,7 +138,7 @@ func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.Audit
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	var docs []recordDoc
 	for stream.Receive() {
 		docs = append(docs, recordDocOf(stream.Msg()))

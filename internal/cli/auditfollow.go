@@ -76,7 +76,7 @@ func (f *auditFollower) stream(ctx context.Context, conn *client.Conn, take func
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	for stream.Receive() {
 		if err := take(recordDocOf(stream.Msg())); err != nil {
 			cancel()

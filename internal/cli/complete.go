@@ -76,6 +76,7 @@ func (a *App) completeGroup(cmd *cobra.Command, words []string, _ string) ([]str
 	return a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) { return GroupNames(ctx, conn, "") })
 }
 
+// GroupNames returns the overlord's group names, each with prefix in front.
 func GroupNames(ctx context.Context, conn *client.Conn, prefix string) ([]string, error) {
 	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
 	if err != nil {

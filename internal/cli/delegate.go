@@ -22,6 +22,7 @@ type DelegateFlags struct {
 	File string
 }
 
+// Register adds --delegate and --map to cmd.
 func (f *DelegateFlags) Register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.on, "delegate", false,
 		"by the map, to machines below sub-overlords too; --delegate=false: not so (default: what the overlord's configuration says)")

@@ -132,7 +132,7 @@ func (v *eventView) read(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	for stream.Receive() {
 		v.back()
 		if err := v.take(stream.Msg()); err != nil {

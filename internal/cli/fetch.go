@@ -109,7 +109,7 @@ const maxResume = 256 << 10
 func (f *Fetching) Arguments() ([]byte, error) {
 	var in copy.GetIn
 	in.Path, in.Escaped = blob.EscapeName(f.Path)
-	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+	if err := os.MkdirAll(f.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
 		return nil, err
 	}
 	list, err := os.ReadDir(f.dir)
@@ -166,6 +166,7 @@ func (f *Fetching) Answered(names []string) {
 	}
 }
 
+// Close closes the open files, and removes partial ones that cannot be resumed.
 func (f *Fetching) Close() {
 	for _, r := range f.Machines {
 		r.close()

@@ -33,6 +33,7 @@ func ReadText(in io.Reader, name string, n int) ([]byte, error) {
 	return b, err
 }
 
+// ReadLimited reads all of r. It fails if r has more than n bytes.
 func ReadLimited(r io.Reader, n int) ([]byte, error) {
 	b, err := io.ReadAll(io.LimitReader(r, int64(n)+1))
 	if err != nil {

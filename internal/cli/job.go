@@ -207,6 +207,7 @@ func stampOf(t *time.Time) string {
 
 const maxShort = 40 // characters of a target in a list
 
+// ShortTarget cuts s to 40 characters, for a table.
 func ShortTarget(s string) string {
 	if r := []rune(s); len(r) > maxShort {
 		return string(r[:maxShort-1]) + "…"

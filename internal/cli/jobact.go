@@ -260,7 +260,7 @@ func (r *rerun) start(ctx context.Context, word string) (*client.Job, error) {
 	}
 	if info.Counts.Answered == info.Counts.Targeted {
 		v.tell("every machine answered job %s; nothing is ordered", info.ID)
-		return nil, nil //nolint:nilnil // nothing to follow, as its doc says
+		return nil, nil //nolint:nilnil // JobView.follow accepts a nil job
 	}
 	if err := r.check(&info); err != nil {
 		return nil, err

@@ -75,6 +75,7 @@ type JobView struct {
 	at      time.Time                // when the order starts; zero: at once
 }
 
+// Bar returns a progress line, which is visible only with text output on a terminal.
 func (a *App) Bar() *Progress {
 	p := &Progress{width: a.width}
 	if a.ErrTerm && a.Output == OutText {

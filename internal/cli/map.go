@@ -54,6 +54,7 @@ type MapBuildFlags struct {
 	file                       string
 }
 
+// On adds the flags to cmd.
 func (f *MapBuildFlags) On(cmd *cobra.Command) {
 	f.timeout = Seconds(delegation.DefaultTimeout)
 	fl := cmd.Flags()

@@ -43,6 +43,7 @@ running calls finish for up to 30 s; a second one ends at once.`,
 	return cmd
 }
 
+// Register adds the flags and the subcommand reset to cmd.
 func (f *MinionFlags) Register(a *App, cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringArrayVar(&f.overlords, "overlord", nil, "`ADDR` of an overlord; may be repeated")

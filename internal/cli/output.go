@@ -50,6 +50,7 @@ func (a *App) line(v any) error {
 	return a.Write(b)
 }
 
+// Write writes b to standard output without escaping it.
 func (a *App) Write(b []byte) error {
 	if _, err := a.Stdout.Write(b); err != nil {
 		return fmt.Errorf("write the answer: %w", err)
@@ -65,6 +66,7 @@ func (a *App) Flush() error {
 	return nil
 }
 
+// Text prints escaped text on standard output.
 func (a *App) Text(format string, args ...any) error {
 	return a.Write([]byte(EscapeText(fmt.Sprintf(format, args...))))
 }

@@ -181,7 +181,7 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 		return errFrame
 	}
 	if r.root == nil {
-		if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+		if err := os.MkdirAll(r.dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
 			return err
 		}
 		root, err := os.OpenRoot(r.dir)

@@ -49,6 +49,7 @@ a file, with dominion minion --token-file.`,
 		a.tokenCreateCmd(), a.tokenListCmd(), a.tokenRevokeCmd())
 }
 
+// LifeMs validates the value of --for and returns it in milliseconds.
 func LifeMs(d time.Duration) (uint64, error) {
 	if d < time.Millisecond {
 		return 0, Usagef("--for %s: give a duration such as 1h", d)

@@ -87,7 +87,7 @@ func (a *App) verifyRecords(ctx context.Context, conn *client.Conn, doc *verifyD
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	for stream.Receive() {
 		m := stream.Msg()
 		bar.Show(call.Counts{Targeted: int(m.GetTotal()), Answered: int(m.GetChecked())}, "")

@@ -88,7 +88,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 	if err != nil {
 		return err
 	}
-	defer stream.Close() //nolint:errcheck // it was read to its end, or is given up
+	defer stream.Close() //nolint:errcheck // the stream is finished or abandoned
 	var (
 		tree    audit.Tree
 		hashes  []audit.Hash

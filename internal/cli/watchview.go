@@ -163,7 +163,7 @@ func (v *watchView) take(n watchNews) error {
 	}
 	r.sample, r.failed, r.at = nil, "", time.Now()
 	if err := json.Unmarshal(n.sample, &r.sample); err != nil {
-		return nil //nolint:nilerr // a line that is no object shows nothing
+		return nil //nolint:nilerr // a line that is not an object is skipped
 	}
 	switch {
 	case v.table():

@@ -291,7 +291,7 @@ func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	}
 	tr := &http.Transport{TLSClientConfig: &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection does it, stricter: role, root and signer
+		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection is stricter: role, root and signer
 		VerifyConnection:   trust.VerifyOverlord(""),
 	}}
 	defer tr.CloseIdleConnections()

@@ -119,7 +119,7 @@ func (l *funcLine) mayDelegate(cmd *cobra.Command) {
 
 // writable creates a directory and checks that it is writable.
 func writable(dir string) error {
-	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // as the user's umask says
+	if err := os.MkdirAll(dir, 0o755); err != nil { //nolint:gosec // the user's umask applies
 		return fmt.Errorf("make the directory for files: %w", err)
 	}
 	if err := unix.Access(dir, unix.W_OK|unix.X_OK); err != nil {

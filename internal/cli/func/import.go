@@ -212,7 +212,7 @@ func (f *funcImport) hasToken(ctx context.Context, names []string) (until string
 	}
 	s, err := oldPlaces{}.spot(f.token, "")
 	if err != nil {
-		return "", nil //nolint:nilerr // making one tells what is wrong with the file
+		return "", nil //nolint:nilerr // makeToken reports a bad file
 	}
 	defer s.tree.Close()
 	text, err := s.read("")
@@ -268,7 +268,7 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 	if err != nil {
 		return err
 	}
-	defer os.Remove(draft.Name()) //nolint:errcheck // it has its name by then, or nobody wants it
+	defer os.Remove(draft.Name()) //nolint:errcheck // fails harmlessly after the rename
 	defer draft.Close()
 	resp, err := f.conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: names, Uses: uint64(uses), LifeMs: ms, Networks: f.networks}))
 	if call.CodeOf(err) == call.Invalid {

@@ -96,7 +96,7 @@ func (v *inventory) commit(ctx context.Context) error {
 
 // git runs git in the directory and returns its output.
 func (v *inventory) git(ctx context.Context, words ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, "git", words...) //nolint:gosec // no shell, and options of ours alone
+	cmd := exec.CommandContext(ctx, "git", words...) //nolint:gosec // no shell, and only our own options
 	cmd.Dir = v.tree
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(s string) bool {
 		return strings.HasPrefix(s, "GIT_DIR=") || strings.HasPrefix(s, "GIT_WORK_TREE=") || strings.HasPrefix(s, "GIT_INDEX_FILE=")

@@ -1,7 +1,7 @@
 package funccmd
 
 import (
-	"crypto/md5" //nolint:gosec // the hash that OpenSSL gave names before 1.0; nothing is proved by it
+	"crypto/md5" //nolint:gosec // OpenSSL's name hash before 1.0; not used for security
 	"crypto/x509"
 	"encoding/binary"
 	"encoding/pem"

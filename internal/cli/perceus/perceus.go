@@ -78,7 +78,7 @@ of dominion. Called as perceus (see dominion links) this program is this command
 	fl.BoolVarP(&p.quiet, "quiet", "q", false, "Be quiet, only show prints and errors")
 	fl.BoolVarP(&p.verbose, "verbose", "v", false, "Be more verbose and print whats going on")
 	fl.BoolVarP(&p.debug, "debug", "d", false, "The same as -v here")
-	fl.BoolVarP(&p.embedded, "embeded", "e", false, "Useful if calling via a script (similar to -yq)") //nolint:misspell // it is spelled so
+	fl.BoolVarP(&p.embedded, "embeded", "e", false, "Useful if calling via a script (similar to -yq)") //nolint:misspell // Perceus' spelling
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _, _ = io.WriteString(a.Stdout, p.summary(cmd, nil)) })
 	cmd.AddCommand(
 		p.command("node", "View and/or manipulate node attributes", "perceus node status", "Node", "iynqvde", p.nodeVerbs()),
@@ -230,7 +230,7 @@ func perceusOptions(letters string) []perceusOption {
 		{"-q, --quiet", "Be quiet, only show prints and errors"},
 		{"-v, --verbose", "Be more verbose and print whats going on"},
 		{"-d, --debug", "The same as -v here"},
-		{"-e, --embeded", "Useful if calling via a script (similar to -yq)"}, //nolint:misspell // it is spelled so
+		{"-e, --embeded", "Useful if calling via a script (similar to -yq)"}, //nolint:misspell // Perceus' spelling
 	} {
 		if strings.Contains(letters, o.flag[1:2]) {
 			out = append(out, o)

@@ -209,9 +209,9 @@ func bzip2To(ctx context.Context, file string, write func(io.Writer) error) erro
 	if err != nil {
 		return err
 	}
-	defer os.Remove(out.Name()) //nolint:errcheck // it has its place by then, or nobody wants it
+	defer os.Remove(out.Name()) //nolint:errcheck // fails harmlessly after the rename
 	defer out.Close()
-	cmd := exec.CommandContext(ctx, program, "-c") //nolint:gosec // found in the PATH of who calls
+	cmd := exec.CommandContext(ctx, program, "-c") //nolint:gosec // from the caller's PATH
 	var said strings.Builder
 	cmd.Env, cmd.Stdout, cmd.Stderr = []string{"LC_ALL=C"}, out, &said
 	in, err := cmd.StdinPipe()
