@@ -1,7 +1,6 @@
-// Package account reads a machine's own users and groups from the files of
-// passwd(5), shadow(5) and group(5), and changes them with the programs of the
-// shadow suite, which lock these files. Users of a directory service are not
-// in the files.
+// Package account reads a machine's local users and groups from passwd(5), shadow(5) and group(5). It
+// changes them with the programs of the shadow suite, which lock these files. The files do not list the
+// users of a directory service.
 package account
 
 import (
@@ -25,13 +24,13 @@ import (
 	"dominion/module"
 )
 
-// NamePattern is what the programs take as the name of a new account, with
-// the dots and capitals that directory services and other systems allow.
+// NamePattern matches the names that the shadow suite accepts for a new account. It includes the dots and
+// capitals that directory services and other systems allow.
 const NamePattern = `[A-Za-z_][A-Za-z0-9_.-]*[$]?`
 
 var newName = regexp.MustCompile(`^` + NamePattern + `$`)
 
-// CheckNewName refuses a name for a new user or group, with code Invalid. Existing names need not pass.
+// CheckNewName returns an Invalid error for a bad new user or group name. Existing names need not pass.
 func CheckNewName(name string) error {
 	if len(name) > 32 || !newName.MatchString(name) {
 		return call.Errorf(call.Invalid, "%q cannot be a new name: use at most 32 letters, digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
@@ -39,11 +38,11 @@ func CheckNewName(name string) error {
 	return nil
 }
 
-const maxFile = 32 << 20 // bytes of one of the files
+const maxFile = 32 << 20 // bytes per file
 
-// Machine is the machine, or for tests a directory that looks like one.
+// Machine is the local machine or, in tests, a directory that imitates one.
 type Machine struct {
-	Root string // empty: the machine itself
+	Root string // empty: the real root directory
 }
 
 // User is a line of passwd(5).
@@ -59,16 +58,16 @@ type Group struct {
 	Members []string
 }
 
-// Secret is what a line of shadow(5) says, but not the hash itself.
+// Secret holds the password state from a line of shadow(5).
 type Secret struct {
-	Password string    // "none": nobody can log in by one; "empty": none is asked for; "set"
+	Password string    // "none": no password login; "empty": login without a password; "set"
 	Locked   bool      // the password was locked
 	Hash     string    // as in the file
-	Expires  time.Time // of the account; zero: never
+	Expires  time.Time // account expiry; zero: never
 	Inactive int       // days after the password's expiry until the account is locked; -1: never
 }
 
-// read returns a file below the root; nothing when it is not there.
+// read returns the content of a file below the root, or "" if the file does not exist.
 func (m Machine) read(name string) (string, error) {
 	f, err := os.Open(filepath.Join("/", m.Root, name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -85,8 +84,7 @@ func (m Machine) read(name string) (string, error) {
 	return string(b), err
 }
 
-// Users returns the users, in the order of the file. Lines that are no users
-// are left out.
+// Users returns the users in file order. It skips lines that do not describe a user.
 func (m Machine) Users() ([]User, error) {
 	text, err := m.read("etc/passwd")
 	return parseUsers(text), err
@@ -126,7 +124,7 @@ func parseGroups(text string) []Group {
 	return groups
 }
 
-// Secrets returns what is known about passwords, by user.
+// Secrets returns the entries of the shadow file by user name.
 func (m Machine) Secrets() (map[string]Secret, error) {
 	text, err := m.read("etc/shadow")
 	return parseSecrets(text), err
@@ -155,7 +153,7 @@ func parseSecrets(text string) map[string]Secret {
 	return secrets
 }
 
-// lines returns the fields of the lines that have n of them and a name.
+// lines yields the fields of each line that has n fields and a name.
 func lines(text string, n int) func(yield func([]string) bool) {
 	return func(yield func([]string) bool) {
 		for line := range strings.Lines(text) {
@@ -167,7 +165,7 @@ func lines(text string, n int) func(yield func([]string) bool) {
 	}
 }
 
-// FindUser returns one user; ok is false when there is none of the name.
+// FindUser looks up a user by name and reports whether the user exists.
 func (m Machine) FindUser(name string) (u User, ok bool, err error) {
 	users, err := m.Users()
 	if err != nil {
@@ -179,7 +177,7 @@ func (m Machine) FindUser(name string) (u User, ok bool, err error) {
 	return User{}, false, nil
 }
 
-// NeedUser returns one user, who must be there.
+// NeedUser is like FindUser, but a missing user is an error.
 func (m Machine) NeedUser(name string) (User, error) {
 	u, ok, err := m.FindUser(name)
 	if err == nil && !ok {
@@ -188,7 +186,7 @@ func (m Machine) NeedUser(name string) (User, error) {
 	return u, err
 }
 
-// FindGroup returns one group; ok is false when there is none of the name.
+// FindGroup looks up a group by name and reports whether the group exists.
 func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 	groups, err := m.Groups()
 	if err != nil {
@@ -206,7 +204,7 @@ func (m Machine) FindGroup(name string) (g Group, ok bool, err error) {
 	return Group{}, false, nil
 }
 
-// NeedGroup returns one group, which must be there.
+// NeedGroup is like FindGroup, but a missing group is an error.
 func (m Machine) NeedGroup(name string) (Group, error) {
 	g, ok, err := m.FindGroup(name)
 	if err == nil && !ok {
@@ -215,8 +213,8 @@ func (m Machine) NeedGroup(name string) (Group, error) {
 	return g, err
 }
 
-// Tool runs a program of the shadow suite on the machine's files. What it
-// reads as input is not shown in its arguments: it is the place of secrets.
+// Tool runs a program of the shadow suite on the machine's files. Pass secrets in stdin, because other
+// users can see the arguments.
 func (m Machine) Tool(ctx context.Context, env *module.Env, stdin, name string, args ...string) error {
 	file, err := run.Find(name)
 	if err != nil {
@@ -235,8 +233,8 @@ func (m Machine) Tool(ctx context.Context, env *module.Env, stdin, name string, 
 	return err
 }
 
-// Taken says that somebody has a name whom the files do not know: a user or
-// group of a directory service. database is passwd or group.
+// Taken returns an error if a directory service has a user or group of that name. The caller has already
+// checked the local files. database is passwd or group.
 func (m Machine) Taken(ctx context.Context, env *module.Env, database, name string) error {
 	file, err := run.Find("getent")
 	if err != nil || m.Root != "" {
@@ -244,7 +242,7 @@ func (m Machine) Taken(ctx context.Context, env *module.Env, database, name stri
 	}
 	out, err := run.Output(ctx, env, file, database, "--", name)
 	if _, ok := run.Status(err); ok || err == nil && len(out) == 0 {
-		return nil // status 2: nobody has it
+		return nil // exit status 2: the name is free
 	}
 	if err != nil {
 		return fmt.Errorf("look for %q in the directory service: %w", name, err)

@@ -11,13 +11,12 @@ import (
 
 const (
 	cryptDigits = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
-	hashRounds  = 5000 // the method's default, which is not written into the hash
-	maxPassword = 512  // bytes, as much as PAM takes
+	hashRounds  = 5000 // the default, which the hash omits
+	maxPassword = 512  // bytes; the limit of PAM
 )
 
-// HashPassword returns a fresh hash of a password by the method SHA-512 of crypt(5),
-// which every Linux machine knows. The error is a *call.Error with code Invalid,
-// and does not show the password.
+// HashPassword hashes a password with a new salt by the SHA-512 method of crypt(5), which every Linux
+// machine supports. The error is a *call.Error with code Invalid and does not contain the password.
 func HashPassword(password string) (string, error) {
 	if password == "" || len(password) > maxPassword || strings.ContainsAny(password, "\x00\n") {
 		return "", call.Errorf(call.Invalid, "a password has 1 to %d bytes, and neither a newline nor a zero", maxPassword)
@@ -30,8 +29,8 @@ func HashPassword(password string) (string, error) {
 	return sha512Crypt([]byte(password), salt), nil
 }
 
-// sha512Crypt follows "Unix crypt using SHA-256 and SHA-512" by U. Drepper, whose
-// names for the digests it keeps.
+// sha512Crypt implements "Unix crypt using SHA-256 and SHA-512" by U. Drepper. The digests have the same
+// names as there.
 func sha512Crypt(key, salt []byte) string {
 	b := sum(key, salt, key)
 	a := sha512.New()
@@ -72,13 +71,13 @@ func sum(parts ...[]byte) []byte {
 	return h.Sum(nil)
 }
 
-// fill repeats a digest until there are n bytes.
+// fill repeats a digest to a length of n bytes.
 func fill(digest []byte, n int) []byte {
 	return bytes.Repeat(digest, n/len(digest)+1)[:n]
 }
 
-// cryptText writes a digest in crypt's own base 64, three bytes at a time: 0, 21 and
-// 42 first, and then those after them in turns.
+// cryptText encodes a digest in crypt's base 64, three bytes at a time. The first group is bytes 0, 21 and
+// 42. Each later group takes the three next bytes, in rotated order.
 func cryptText(d []byte) string {
 	var out strings.Builder
 	digits := func(v uint, n int) {

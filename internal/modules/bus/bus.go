@@ -1,5 +1,5 @@
-// Package bus reaches the system services of this machine over D-Bus: those
-// on the system bus, and systemd on its own socket where no bus runs.
+// Package bus connects to this machine's system services over D-Bus. It uses the system bus, or systemd's
+// private socket if no bus is running.
 package bus
 
 import (
@@ -12,14 +12,14 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
-// The sockets. None is ever taken from the agent's environment.
+// Socket paths. The agent's environment never overrides them.
 const (
-	Socket  = "/run/dbus/system_bus_socket" // of the system bus
-	Systemd = "/run/systemd/private"        // of systemd itself, for root
+	Socket  = "/run/dbus/system_bus_socket" // the system bus
+	Systemd = "/run/systemd/private"        // systemd's own socket; root only
 )
 
-// Dial connects to a message bus by the path of its socket. The connection
-// ends with ctx; the caller closes it.
+// Dial connects to the message bus at a socket path. The connection ends when ctx does. The caller closes
+// it.
 func Dial(ctx context.Context, socket string) (*dbus.Conn, error) {
 	conn, err := Direct(ctx, socket)
 	if err != nil {
@@ -32,15 +32,14 @@ func Dial(ctx context.Context, socket string) (*dbus.Conn, error) {
 	return conn, nil
 }
 
-// Direct connects to a program that speaks D-Bus on a socket of its own,
-// without a bus between.
+// Direct connects to a program that speaks D-Bus on its own socket, without a bus.
 func Direct(ctx context.Context, socket string) (*dbus.Conn, error) {
 	var d net.Dialer
 	nc, err := d.DialContext(ctx, "unix", socket)
 	if err != nil {
 		return nil, err
 	}
-	stop := context.AfterFunc(ctx, func() { nc.Close() }) // the library does not look at ctx while it authenticates
+	stop := context.AfterFunc(ctx, func() { nc.Close() }) // the library ignores ctx while it authenticates
 	defer stop()
 	conn, err := dbus.DialUnix(nc.(*net.UnixConn), dbus.WithContext(ctx), dbus.WithSignalHandler(dbus.NewSequentialSignalHandler()))
 	if err != nil {
@@ -54,7 +53,7 @@ func Direct(ctx context.Context, socket string) (*dbus.Conn, error) {
 	return conn, nil
 }
 
-// ended prefers the cause of ctx to what followed from it.
+// ended returns the cause of ctx if ctx is done, because err is then only a symptom.
 func ended(ctx context.Context, err error) error {
 	if cause := context.Cause(ctx); cause != nil {
 		return cause

@@ -10,7 +10,7 @@ import (
 	"dominion/module"
 )
 
-// States of what a plugin looked at.
+// The states that a plugin can report.
 const (
 	OK       = "ok"
 	Warning  = "warning"
@@ -23,7 +23,7 @@ const (
 	maxFigures = 200
 )
 
-// Answer is what a plugin said.
+// Answer is the result of a plugin run.
 type Answer struct {
 	Exit     int          `json:"exit" doc:"its exit status; 128 and the signal's number for one that was killed"`
 	Signal   string       `json:"signal,omitempty" doc:"the signal that killed it"`
@@ -34,7 +34,7 @@ type Answer struct {
 	Stderr   module.Bytes `json:"stderr,omitempty" doc:"its errors, the first 64 KiB"`
 }
 
-// Figure is one of the figures of a plugin: 'label'=value[unit];[warning];[critical];[min];[max].
+// Figure is one item of a plugin's performance data: 'label'=value[unit];[warning];[critical];[min];[max].
 type Figure struct {
 	Label    string  `json:"label" doc:"its name"`
 	Value    float64 `json:"value" doc:"its value"`
@@ -45,7 +45,7 @@ type Figure struct {
 	Max      string  `json:"max,omitempty" doc:"highest value it can have"`
 }
 
-// read fills in what follows from status and output.
+// read derives State, Text and Perfdata from the exit status and the output.
 func (a *Answer) read() {
 	a.State = Unknown
 	if a.Signal == "" && a.Exit >= 0 && a.Exit < 3 {
@@ -54,7 +54,7 @@ func (a *Answer) read() {
 	text := strings.ToValidUTF8(string(a.Stdout), "\ufffd")
 	first, rest, _ := strings.Cut(text, "\n")
 	first, figures, _ := strings.Cut(first, "|")
-	// Behind the first line there may be a longer text, and more figures after its bar.
+	// The first line may be followed by a longer text, and by more figures after another "|".
 	if _, more, found := strings.Cut(rest, "|"); found {
 		figures += " " + more
 	}
@@ -70,7 +70,7 @@ func short(s string) string {
 	return truncate.Bytes(strings.TrimSpace(s), maxText)
 }
 
-// parseFigures reads figures with blanks between them. What is none is left out.
+// parseFigures parses figures that are separated by white space. It skips malformed ones.
 func parseFigures(s string) []Figure {
 	var out []Figure
 	for len(out) < maxFigures {
@@ -92,8 +92,7 @@ func parseFigures(s string) []Figure {
 	return out
 }
 
-// cutLabel takes a label and its "=" off. In quotes it may have blanks, and a
-// quote that is written twice.
+// cutLabel cuts a label and its "=" from s. A quoted label may contain spaces and doubled quotes.
 func cutLabel(s string) (label, rest string) {
 	if s[0] != '\'' {
 		end := strings.IndexAny(s, "= \t\r\n")
@@ -127,7 +126,7 @@ func parseFigure(label, s string) (Figure, bool) {
 	if digits < 0 {
 		digits = len(p[0])
 	}
-	// Some plugins write numbers as their language has it.
+	// Some plugins use their locale's decimal comma.
 	v, err := strconv.ParseFloat(strings.Replace(p[0][:digits], ",", ".", 1), 64)
 	if err != nil || label == "" || v-v != 0 {
 		return Figure{}, false

@@ -1,9 +1,7 @@
-// Package check is the module of checks: it runs plugins as Nagios, Icinga and
-// their kin have them, and reads what they answer.
+// Package check is the module that runs Nagios-compatible plugins and parses their output.
 //
-// A plugin says how things are by its exit status, 0 to 3, and by one line of
-// text, behind which figures may stand after a bar (the plugins' guidelines,
-// monitoring-plugins.org/doc/guidelines.html).
+// A plugin reports a state by its exit status, 0 to 3, and by one line of text. Figures may follow the
+// text after a "|" (see monitoring-plugins.org/doc/guidelines.html).
 package check
 
 import (
@@ -26,7 +24,7 @@ const DefaultDir = "/usr/lib/nagios/plugins"
 
 const (
 	maxPlugins = 1000
-	keepOutput = 64 << 10 // bytes of what a plugin writes, as JSON; likewise of its errors
+	keepOutput = 64 << 10 // bytes of stdout as JSON; the same again for stderr
 )
 
 // Plugins are the programs of one directory. The zero value has none.
@@ -34,7 +32,7 @@ type Plugins struct {
 	Dir string // absolute
 }
 
-// Module returns the table of the methods.
+// Module returns the module's method table.
 func (p Plugins) Module() module.Module {
 	return module.Module{
 		Name: "check", Missing: p.lacks,
@@ -47,7 +45,7 @@ func (p Plugins) Module() module.Module {
 	}
 }
 
-// NameShape is what the name of a plugin looks like: it is no path.
+// NameShape matches a valid plugin name. It rules out paths.
 var NameShape = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9_.+-]{0,127}$`)
 
 type runIn struct {
@@ -91,7 +89,7 @@ func (p Plugins) missing(err error) error {
 	return err
 }
 
-// lacks is Module.Missing.
+// lacks implements Module.Missing.
 func (p Plugins) lacks() string {
 	if _, err := os.Stat(p.Dir); !errors.Is(err, fs.ErrNotExist) {
 		return ""
@@ -124,13 +122,13 @@ func (p Plugins) run(ctx context.Context, env *module.Env, in runIn) (Answer, er
 	return p.Run(ctx, env, in.Plugin, in.Args)
 }
 
-// Run runs a plugin to its end. The error says that there is no answer.
+// Run runs a plugin to completion. It returns an error only if there is no answer.
 func (p Plugins) Run(ctx context.Context, env *module.Env, name string, args []string) (Answer, error) {
 	file, err := p.find(name)
 	if err != nil {
 		return Answer{}, err
 	}
-	real, err := filepath.EvalSymlinks(file) // some are links to others, and look at their own name
+	real, err := filepath.EvalSymlinks(file) // some plugins are symbolic links and depend on argv[0]
 	if err == nil {
 		_, err = run.SafeFile(real)
 	}

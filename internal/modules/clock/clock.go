@@ -1,5 +1,5 @@
-// Package clock tells what a machine's clock says, whether something keeps it
-// right, and how far it is off. The clock is never set.
+// Package clock reports a machine's time, whether its clock is synchronised, and its offset from a time
+// server. It never sets the clock.
 package clock
 
 import (
@@ -16,7 +16,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "time",
 	Doc:  "The machine's clock and time zone. Nothing is changed.",
@@ -36,7 +36,7 @@ type Status struct {
 	MaxErrorMillis float64   `json:"max_error_millis,omitempty" doc:"how far it is off at most, in the opinion of that program"`
 }
 
-// machine is where the zone is; tests have one of their own.
+// machine locates the time zone files. Tests use another root.
 type machine struct{ root string }
 
 var here = machine{"/"}
@@ -44,7 +44,7 @@ var here = machine{"/"}
 type none struct{}
 
 func (m machine) status(context.Context, *module.Env, none) (Status, error) {
-	var t unix.Timex // with no modes it only asks
+	var t unix.Timex // without modes, Adjtimex only reads
 	state, err := unix.Adjtimex(&t)
 	if err != nil {
 		return Status{}, fmt.Errorf("ask the kernel about its clock: %w", err)
@@ -63,10 +63,9 @@ func (m machine) status(context.Context, *module.Env, none) (Status, error) {
 	return s, nil
 }
 
-const maxZone = 1 << 20 // bytes of a zone's rules; real ones have a few thousand
+const maxZone = 1 << 20 // bytes of a zone file; real ones have a few thousand
 
-// zone reads /etc/localtime (localtime(5)): the zone of the agent's own process
-// is that of its start.
+// zone reads /etc/localtime (localtime(5)), because time.Local stays the zone that the agent started with.
 func (m machine) zone() (*time.Location, string, error) {
 	file := filepath.Join(m.root, "etc/localtime")
 	f, err := os.Open(file)
@@ -86,7 +85,7 @@ func (m machine) zone() (*time.Location, string, error) {
 		_, name, _ = strings.Cut(to, "zoneinfo/")
 	}
 	if name == "" {
-		text, err := os.ReadFile(filepath.Join(m.root, "etc/timezone")) // Debian's
+		text, err := os.ReadFile(filepath.Join(m.root, "etc/timezone")) // Debian only
 		if err == nil && len(text) < 256 {
 			name = strings.TrimSpace(string(text))
 		}

@@ -67,7 +67,7 @@ func offset(ctx context.Context, _ *module.Env, in OffsetIn) (Offset, error) {
 
 func millis(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// sample is what one exchange tells.
+// sample is the result of one exchange.
 type sample struct {
 	offset, delay time.Duration
 	stratum       int
@@ -79,13 +79,12 @@ const (
 	client     = 0<<6 | 4<<3 | 3 // no warning, version 4, mode client
 )
 
-// ask does one exchange of SNTP (RFC 4330). What stands in the request as the
-// time of sending is random: it says nothing about us, and only who saw it can
-// answer.
+// ask performs one SNTP exchange (RFC 4330). The request's transmit timestamp is random, so it does not
+// reveal our clock, and a forger must see the request in order to answer it.
 func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error) {
 	request := make([]byte, packetSize)
 	request[0] = client
-	_, _ = rand.Read(request[40:]) // it never fails
+	_, _ = rand.Read(request[40:]) // never fails
 	if err := conn.SetDeadline(time.Now().Add(wait)); err != nil {
 		return sample{}, err
 	}
@@ -110,9 +109,9 @@ func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error)
 			return sample{}, err
 		}
 		if p.origin != binary.BigEndian.Uint64(request[40:]) {
-			continue // late, or somebody else's
+			continue // a late reply, or a reply to another request
 		}
-		took := came.Sub(sent) // by the clock that nobody sets
+		took := came.Sub(sent) // by the monotonic clock
 		received, replied := near(p.receive, sent), near(p.transmit, sent)
 		delay := max(0, took-replied.Sub(received))
 		middle := received.Add(replied.Sub(received) / 2)
@@ -122,15 +121,13 @@ func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error)
 
 var errPacket = errors.New("it does not answer as a time server does")
 
-// packet is what counts in an answer: times are seconds since 1900 with 32
-// bits behind the point.
+// packet holds the relevant fields of a reply. Times are seconds since 1900, with 32 fractional bits.
 type packet struct {
 	stratum                   int
 	origin, receive, transmit uint64
 }
 
-// parsePacket reads an answer (RFC 4330 section 4) and refuses one that does
-// not tell the time.
+// parsePacket parses a reply (RFC 4330 section 4). It refuses a reply without a usable time.
 func parsePacket(b []byte) (packet, error) {
 	if len(b) < packetSize || b[0]&7 != 4 || b[0]>>3&7 < 1 || b[0]>>3&7 > 4 {
 		return packet{}, errPacket
@@ -149,8 +146,7 @@ func parsePacket(b []byte) (packet, error) {
 	return p, nil
 }
 
-// near is the time that a timestamp means: seconds begin anew every 136 years,
-// and that nearest to ours is taken.
+// near converts a timestamp to the matching time nearest to ours. The seconds wrap every 136 years.
 func near(stamp uint64, ours time.Time) time.Time {
 	const from1900 = 2208988800 // seconds from 1900 to 1970
 	seconds, part := int64(stamp>>32)-from1900, int64(stamp&0xffffffff)

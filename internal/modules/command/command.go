@@ -1,12 +1,12 @@
-// Package command runs programs on a machine: run starts one without a shell,
-// shell gives a script to one.
+// Package command runs programs on a machine: run starts one without a shell, and shell passes a script to
+// a shell.
 //
-// A program gets a clean environment, none of the agent's. Package run says
-// how it is run and how it is ended when the call ends early: SIGTERM, and
-// SIGKILL after 5 s when its time is over, 1.5 s when somebody cancelled it.
+// A program gets a clean environment and inherits nothing from the agent's. If the call ends early, the
+// program gets SIGTERM and then SIGKILL: 5 s later after a timeout, 1.5 s later after a cancellation.
+// Package run has the details.
 //
-// A program that ends with a status other than zero has failed: the result is
-// there beside an error such as "exit 3".
+// An exit status other than zero is a failure. The call then returns both the result and an error such as
+// "exit 3".
 package command
 
 import (
@@ -17,13 +17,13 @@ import (
 	"dominion/module"
 )
 
-// Kept output, in bytes as written in JSON.
+// Limits of the output that is kept, in bytes of JSON.
 const (
 	keepStdout = 384 << 10
 	keepStderr = 128 << 10
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "command",
 	Doc: "Run programs. When a call ends early, its program and all that this started get SIGTERM, and SIGKILL if they are still there 5 s after the call's time-out, or 1.5 s after it was cancelled. " +
@@ -35,7 +35,7 @@ var Module = module.Module{
 	},
 }
 
-// Options are what run and shell have in common.
+// Options are the inputs that run, shell and script share.
 type Options struct {
 	Env   map[string]string `json:"env" doc:"environment variables, added to PATH, HOME, USER, LOGNAME, LANG and DOMINION_MACHINE" max:"1024" secret:"true"`
 	Dir   string            `json:"dir" doc:"working directory" default:"/" pattern:"/.*" max:"4095"`
@@ -56,9 +56,8 @@ type ShellIn struct {
 	Options
 }
 
-// Result is what a program did. Of stdout and stdout_base64 one is there,
-// likewise of stderr and stderr_base64. At most 384 KiB of stdout and 128 KiB
-// of stderr are kept, measured as JSON.
+// Result is the outcome of a program. It has either stdout or stdout_base64, and likewise for stderr. At
+// most 384 KiB of stdout and 128 KiB of stderr are kept, measured as JSON.
 type Result struct {
 	Exit         int     `json:"exit" doc:"the exit status; 128 and the signal's number for a program that was killed"`
 	Signal       string  `json:"signal,omitempty" doc:"the signal that killed it, such as SIGKILL"`
@@ -78,7 +77,7 @@ func runScript(ctx context.Context, env *module.Env, in ShellIn) (Result, error)
 	return system.run(ctx, env, []string{in.Shell, "-c", in.Script}, in.Options)
 }
 
-// text divides output into one of the two forms in a Result.
+// text returns output as plain text if it is valid UTF-8, and otherwise as base64.
 func text(l *module.Limit) (plain, coded *string, cut uint64) {
 	b := l.Bytes()
 	if utf8.Valid(b) {

@@ -12,13 +12,12 @@ import (
 	"dominion/call"
 )
 
-// This program is static, so what it finds by itself is in /etc/passwd and
-// /etc/group. Users of a directory service (LDAP, SSSD, systemd-homed) are known
-// to the C library's name service switch, which its own tools ask for us.
+// The agent is linked statically, so it can only read /etc/passwd and /etc/group. Users of a directory
+// service (LDAP, SSSD, systemd-homed) need the C library's name service switch, which these tools query.
 const (
 	getent  = "/usr/bin/getent"
 	idTool  = "/usr/bin/id"
-	nssTime = 10 * time.Second // for a directory service to answer
+	nssTime = 10 * time.Second // timeout for a directory service
 )
 
 // lookUser finds a user by name or number.
@@ -59,7 +58,7 @@ func groupsOf(ctx context.Context, u *user.User) ([]string, error) {
 	return strings.Fields(out), nil
 }
 
-// ask runs one of the C library's tools.
+// ask runs getent or id and returns its output.
 func ask(ctx context.Context, tool string, args ...string) (string, error) {
 	ctx, stop := context.WithTimeout(ctx, nssTime)
 	defer stop()

@@ -20,7 +20,7 @@ import (
 
 const defaultPath = run.Path
 
-// account is whom a program runs as.
+// account is the user that a program runs as.
 type account struct {
 	name, home string
 	credential *syscall.Credential // nil: the agent's own
@@ -70,7 +70,7 @@ func findAccount(ctx context.Context, name string) (account, error) {
 	return a, nil
 }
 
-// environment is a clean one with the caller's variables over it, sorted.
+// environment returns a clean, sorted environment. The variables in more override the defaults.
 func environment(a account, machine string, more map[string]string) (list []string, path string, err error) {
 	vars := map[string]string{
 		"PATH": defaultPath, "HOME": a.home, "USER": a.name, "LOGNAME": a.name, "LANG": "C.UTF-8", "DOMINION_MACHINE": machine,
@@ -87,8 +87,8 @@ func environment(a account, machine string, more map[string]string) (list []stri
 	return list, vars["PATH"], nil
 }
 
-// lookPath finds the file of a program: in dir when its name holds a slash,
-// otherwise in the absolute directories of path.
+// lookPath finds a program's file. A name with a slash is resolved against dir. Other names are searched
+// for in the absolute directories of path.
 func lookPath(name, dir, path string) (string, error) {
 	if strings.Contains(name, "/") {
 		if !filepath.IsAbs(name) {
@@ -102,7 +102,7 @@ func lookPath(name, dir, path string) (string, error) {
 	found := fmt.Errorf("not found in %s", path)
 	for _, d := range filepath.SplitList(path) {
 		if !filepath.IsAbs(d) {
-			continue // a relative directory, or none, would be whatever dir holds
+			continue // an empty or relative entry would depend on the working directory
 		}
 		file := filepath.Join(d, name)
 		err := executable(file)
@@ -132,8 +132,8 @@ func executable(file string) error {
 	return nil
 }
 
-// directory checks the working directory, whose absence the kernel would
-// report as that of the program.
+// directory checks the working directory. Otherwise the kernel would report a missing directory as a
+// missing program.
 func directory(dir string) error {
 	info, err := os.Stat(dir)
 	if err != nil {

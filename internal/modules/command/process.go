@@ -9,13 +9,13 @@ import (
 	"dominion/module"
 )
 
-// system is how programs are run; tests have less patience.
+// system runs the programs. Tests use shorter grace periods.
 var system = runner{run.System}
 
 type runner struct{ run.Runner }
 
 func (t runner) run(ctx context.Context, env *module.Env, argv []string, opt Options) (Result, error) {
-	if err := context.Cause(ctx); err != nil { // before anything is looked up for it
+	if err := context.Cause(ctx); err != nil { // before any slow lookup
 		return Result{}, run.NotStarted(err)
 	}
 	c, err := prepare(ctx, env, argv, opt)

@@ -15,10 +15,10 @@ import (
 	"dominion/module"
 )
 
-// MethodScript is the whole name of the method that runs a script file.
+// MethodScript is the full name of the method that runs a script file.
 const MethodScript = "command.script"
 
-// MaxScript bounds a script, in bytes.
+// MaxScript is the size limit of a script, in bytes.
 const MaxScript = 16 << 20
 
 // ScriptIn is the input of script.
@@ -32,8 +32,8 @@ type ScriptIn struct {
 	Options
 }
 
-// runFile gives the script to its interpreter as a file, so standard input stays free and a
-// temporary directory mounted with noexec is no obstacle.
+// runFile passes the script to its interpreter as a file. This leaves standard input free, and works in a
+// temporary directory that is mounted noexec.
 func runFile(ctx context.Context, env *module.Env, in ScriptIn) (Result, error) {
 	content, err := in.read(ctx, env)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 // ModeOfSource is the PutIn.Mode that gives existing files and directories the manifest's modes.
 const ModeOfSource = "source"
 
-// setID are the setuid and setgid bits.
+// setID masks the setuid and setgid bits.
 const setID = 0o6000
 
 // access is the mode and the owner of a file.
@@ -44,8 +44,8 @@ func (a access) fileMode() fs.FileMode {
 
 func (a access) sameOwner(b access) bool { return a.uid == b.uid && a.gid == b.gid }
 
-// apply gives an open file or directory the owner, the mode and a time. It sets only the
-// parts that differ from old.
+// apply sets the owner, mode and mtime of an open file or directory. It skips chown and chmod if old
+// already matches.
 func (a access) apply(f *os.File, old access, mtime int64) error {
 	if !a.sameOwner(old) {
 		if err := f.Chown(a.uid, a.gid); err != nil {
@@ -107,7 +107,7 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 	return a
 }
 
-// ids returns the numbers that an owner has on this machine.
+// ids returns an owner's uid and gid on this machine.
 func ids(o *blob.Owner) (uid, gid int) {
 	uid, gid = int(o.UID), int(o.GID)
 	if u, err := user.Lookup(o.User); err == nil && o.User != "" {
@@ -123,7 +123,7 @@ func ids(o *blob.Owner) (uid, gid int) {
 	return uid, gid
 }
 
-// ownerText returns USER:GROUP, without a part that the system chooses.
+// ownerText returns USER:GROUP. It omits a part that the system chooses.
 func (p *putter) ownerText(a access) string {
 	uid, gid := uint32(max(a.uid, 0)), uint32(max(a.gid, 0))
 	known := names.Learn(p.ctx, p.env, []uint32{uid}, []uint32{gid})

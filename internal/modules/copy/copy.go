@@ -1,9 +1,8 @@
-// Package copy brings files to a machine, and gives files of it.
+// Package copy copies files to and from a machine.
 //
-// put writes what a manifest lists (package blob): it asks the overlord that brought
-// the call for the manifest and for each file that differs, by digest, and writes each
-// beside its place until it is whole. What was written before a break is kept as
-// .dominion-copy-….part and not asked for again.
+// put writes the files that a manifest lists (package blob). It fetches the manifest and each changed file
+// by digest from the overlord that delivered the call. A file is written beside its destination until it
+// is complete. An interrupted transfer is kept as .dominion-copy-….part and resumed later.
 //
 // get sends files as live output: see Frame.
 package copy
@@ -12,13 +11,13 @@ import (
 	"dominion/module"
 )
 
-// MethodPut is what an order says that brings files.
+// MethodPut is the full name of the method that writes files.
 const MethodPut = "copy.put"
 
-// MethodGet is what an order says that fetches files.
+// MethodGet is the full name of the method that fetches files.
 const MethodGet = "copy.get"
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "copy",
 	Doc:  "Bring files and directories of any size to a machine, and fetch them. dominion copy and dominion fetch use it.",
@@ -36,7 +35,7 @@ type PutIn struct {
 	Checksum     bool   `json:"checksum" doc:"compare by digest also files whose size and time are equal"`
 	DryRun       bool   `json:"dry_run" doc:"only say what would change"`
 
-	// The first release refuses the following fields, so they are left out when empty.
+	// The first release refuses the following fields, so they are omitted when empty.
 
 	Diff    bool   `json:"diff,omitempty" doc:"show what changes, as dry_run does"`
 	Mode    string `json:"mode,omitempty" doc:"mode of all files in octal, or source for the modes of the manifest; without it an existing file keeps its mode, unless the manifest names owners" pattern:"(0?[0-7]{3,4}|source)?"`
@@ -60,5 +59,5 @@ type PutOut struct {
 
 // Progress is one line of live output of put.
 type Progress struct {
-	Have int64 `json:"have"` // bytes of the manifest's files that are in place or on the disk
+	Have int64 `json:"have"` // bytes of the manifest's files that are in place or already received
 }

@@ -36,14 +36,14 @@ func (f *failures) err() error {
 	return fmt.Errorf("%d files failed: %s", f.count, strings.Join(f.named, "; "))
 }
 
-// printable makes a text with a file name in it fit for an answer.
+// printable escapes a text that contains a file name, so that an answer can carry it.
 func printable(text string) string {
 	text, _ = blob.EscapeName(text)
 	return text
 }
 
-// transferError is trouble on the way to the overlord. It ends the call, because the next
-// file would meet it too.
+// transferError is a failure of the connection to the overlord. It ends the call, because the next file
+// would fail too.
 type transferError struct{ error }
 
 // Unwrap returns the cause.

@@ -23,14 +23,14 @@ import (
 	"dominion/internal/modules/place"
 )
 
-// partName is what a file is called while it is written.
+// partName returns the temporary name of a file that is being written.
 func partName(d blob.Digest) string {
 	return place.DraftPrefix + "copy-" + hex.EncodeToString(d[:8]) + ".part"
 }
 
 func sumOf(b []byte) blob.Digest { return sha256.Sum256(b) }
 
-// limited keeps what is written to it, up to a limit.
+// limited is a buffer with a size limit.
 type limited struct {
 	buf bytes.Buffer
 	max int64
@@ -44,7 +44,7 @@ func (l *limited) Write(b []byte) (int, error) {
 	return l.buf.Write(b)
 }
 
-// file brings a file about.
+// file creates or updates a regular file.
 func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	done := p.have + e.Size
 	defer func() { p.have = done; p.tell(false) }()
@@ -74,7 +74,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	return p.replace(at, c)
 }
 
-// replace writes a file anew, unless this is a dry run, and records the change.
+// replace rewrites a file, unless this is a dry run, and records the change.
 func (p *putter) replace(at *place.Place, c change) error {
 	c.to = p.wanted(c.entry, c.old, true)
 	if err := p.compare(at, &c); err != nil {
@@ -90,8 +90,8 @@ func (p *putter) replace(at *place.Place, c change) error {
 	return nil
 }
 
-// same reports whether a file has the bytes that it is to have. Without checksum a file of
-// the same size and time is believed to.
+// same reports whether a file already has the wanted content. Unless the order asks for a checksum, an
+// equal size and mtime are enough.
 func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, error) {
 	if info.Size() != e.Size {
 		return false, nil
@@ -111,7 +111,7 @@ func (p *putter) same(at *place.Place, info fs.FileInfo, e *blob.Entry) (bool, e
 	return blob.Digest(sum.Sum(nil)) == *e.Digest, nil
 }
 
-// hash reads at most n bytes.
+// hash reads at most n bytes into sum.
 func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 	var read int64
 	for r := io.LimitReader(f, n); ; {
@@ -130,10 +130,10 @@ func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 	}
 }
 
-// mend gives a file that has its bytes the mode, owner and time. One that may have
-// other names, which are somebody else's affair, is written anew: false. So is one that
-// runs with its owner's rights: whoever can write to the directory could have put his own
-// there, of the same size and time, or in the moment since its bytes were read.
+// mend sets the mode, owner and mtime of a file whose content is right. It returns false if the file must
+// be rewritten instead, which happens in two cases in an untrusted directory. A file with other hard links
+// may be someone else's. A file that would gain setuid or setgid rights may have been planted, with the
+// same size and mtime or just after its content was read.
 func (p *putter) mend(at *place.Place, c change) (bool, error) {
 	f, info, err := at.File(os.O_RDONLY)
 	if err != nil {
@@ -153,8 +153,8 @@ func (p *putter) mend(at *place.Place, c change) (bool, error) {
 	return true, nil
 }
 
-// write writes a file anew. What came is kept when the rest does not, unless the disk
-// is full.
+// write rewrites a file. If the transfer breaks, it keeps the received part. After a write error, such as
+// a full disk, it discards that part.
 func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
 	d, err := p.alone(at, e, to.uid)
 	if err != nil {
@@ -183,21 +183,21 @@ func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
 	return d.Commit(place.As{Mode: new(to.fileMode()), UID: &to.uid, GID: &to.gid, ModTime: new(time.Unix(0, e.Mtime))})
 }
 
-// How long another copy that writes the same file is waited for: one that the overlord
-// has given up ends soon.
+// Limits of the wait for another copy that is writing the same file. A copy that the overlord has
+// abandoned ends soon.
 const (
 	alonePatience = time.Minute
 	aloneEvery    = 50 * time.Millisecond
 	goneTries     = 20
 )
 
-// alone begins, or takes up, the draft of a file when nobody else writes it.
+// alone creates or resumes a file's draft and locks it. It waits while another copy writes the draft.
 func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, error) {
 	gone := 0
 	for began := time.Now(); ; {
 		d, err := at.Resume(partName(*e.Digest))
 		waited := time.Since(began)
-		if errors.Is(err, fs.ErrNotExist) { // it was there, and then put in place; or the directory is gone
+		if errors.Is(err, fs.ErrNotExist) { // another copy has just renamed the draft, or the directory is gone
 			gone++
 		}
 		busy := errors.Is(err, place.ErrKind) && dressing(at, e, uid) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
@@ -209,7 +209,7 @@ func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, e
 			if info, statErr := d.File.Stat(); err == nil && statErr == nil && place.Links(info) == 1 {
 				return d, nil
 			}
-			d.File.Close() // the other one's: it is not to be discarded
+			d.File.Close() // not Discard: the draft belongs to the other copy
 			if err != nil && !errors.Is(err, unix.EWOULDBLOCK) || waited > alonePatience {
 				return nil, call.Errorf(call.Busy, "write %s: another copy writes the same file at this moment", at.Path())
 			}
@@ -224,11 +224,10 @@ func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, e
 	}
 }
 
-// dressing reports whether another copy has given the draft its mode already, and is about
-// to put it in place.
+// dressing reports whether another copy has set the draft's mode and is about to rename it into place.
 func dressing(at *place.Place, e *blob.Entry, uid int) bool {
 	info, err := at.Dir.Lstat(partName(*e.Digest))
-	if errors.Is(err, fs.ErrNotExist) { // it just was; or what is in the place is the trouble
+	if errors.Is(err, fs.ErrNotExist) { // the draft has just been renamed, or the destination is at fault
 		info, err = at.Lstat()
 		return err == nil && info.Mode().IsRegular()
 	}
@@ -239,17 +238,17 @@ func dressing(at *place.Place, e *blob.Entry, uid int) bool {
 	return ok && info.Mode().IsRegular() && (int(st.Uid) == os.Geteuid() || int(st.Uid) == uid)
 }
 
-// writer appends to a file that is written.
+// writer appends to a draft.
 type writer struct {
 	p      *putter
 	file   *os.File
 	sparse bool
 	sum    hash.Hash
 	have   int64
-	began  int64 // what the putter had before this file
+	began  int64 // putter.have before this file
 }
 
-// resume reads what came before, and looks whether there is room for the rest.
+// resume hashes the part that is already on disk, and checks that the rest fits.
 func (w *writer) resume(e *blob.Entry) error {
 	info, err := w.file.Stat()
 	if err != nil {
@@ -283,7 +282,7 @@ func (w *writer) Write(b []byte) (int, error) {
 		_, err = w.file.WriteAt(b, w.have)
 	}
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		err = e.Err // whoever tells of it names the file
+		err = e.Err // the caller adds the file's name
 	}
 	if err != nil {
 		return 0, err
@@ -295,7 +294,7 @@ func (w *writer) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// link makes a symbolic link, in the place of another one or of a file.
+// link creates a symbolic link. It replaces an existing link or regular file.
 func (p *putter) link(at *place.Place, e *blob.Entry) error {
 	info, err := at.Lstat()
 	switch {

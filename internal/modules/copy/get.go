@@ -37,44 +37,44 @@ type GetOut struct {
 	Failed  []string `json:"failed,omitempty" doc:"the first 20 files of a directory that failed, with the reasons; the other files went on"`
 }
 
-// Frame begins each file, or directory, in the live output of get: a varint with the
-// length of the JSON, the JSON, of a file the bytes from Offset on, and then 32 bytes:
-// the SHA-256 of all of it. 32 zeros in its place withdraw the file, which may come again.
+// Frame is the header of each file or directory in the live output of get. It is sent as a varint with the
+// length of the JSON, then the JSON. For a file, the content from Offset on follows, then the 32-byte
+// SHA-256 of the whole file. A digest of 32 zeros withdraws the file, which may be sent again.
 type Frame struct {
-	Path   string    `json:"path"` // slash-separated, below the directory; "." for what was asked for
+	Path   string    `json:"path"` // slash-separated, below the directory; "." for the requested path
 	Type   blob.Type `json:"type"` // file or dir
 	Mode   uint32    `json:"mode"` // permissions
 	Mtime  int64     `json:"mtime_ns"`
 	Size   int64     `json:"size,omitempty"`
 	Offset int64     `json:"offset,omitempty"`
 	Sparse bool      `json:"sparse,omitempty"`
-	Sticky bool      `json:"sticky,omitempty"` // of a directory
+	Sticky bool      `json:"sticky,omitempty"` // directories only
 	// Escaped reports that Path is the result of blob.EscapeName.
 	Escaped bool `json:"escaped,omitempty"`
-	// Gap reports that an earlier file has failed. A fetch that resumed here would miss it.
+	// Gap reports that an earlier file has failed. A fetch that resumed here would miss that file.
 	Gap bool `json:"gap,omitempty"`
-	// End is set in the last frame, which stands for no file.
+	// End is set in the last frame, which describes no file.
 	End bool `json:"end,omitempty"`
 }
 
-// MaxFrame is the size of the JSON of a Frame in bytes.
+// MaxFrame is the size limit of a Frame's JSON, in bytes.
 const MaxFrame = 32 << 10
 
-// Bounds of what is walked.
+// Limits of the walk.
 const (
 	maxDepth   = 200
 	maxInDir   = 200_000
 	maxLeftOut = 20
-	maxReads   = 3 // of a file that changes
+	maxReads   = 3 // attempts to read a file that keeps changing
 )
 
-// Resume says where get goes on, as it stands in GetIn.
+// Resume is the position from which get continues. GetIn holds it as text.
 type Resume struct {
 	Offset, Size, Mtime int64
 	Path                string
 }
 
-// String is what ParseResume reads. A slash before the path marks it as escaped.
+// String returns the text that ParseResume reads. A slash before the path marks it as escaped.
 func (r Resume) String() string {
 	if text, escaped := blob.EscapeName(r.Path); escaped {
 		r.Path = "/" + text
@@ -82,7 +82,7 @@ func (r Resume) String() string {
 	return fmt.Sprintf("%d %d %d %s", r.Offset, r.Size, r.Mtime, r.Path)
 }
 
-// ParseResume reads the text.
+// ParseResume parses the result of Resume.String.
 func ParseResume(text string) (r Resume, err error) {
 	part := strings.SplitN(text, " ", 4)
 	if len(part) != 4 || part[3] == "" {
@@ -99,11 +99,10 @@ func ParseResume(text string) (r Resume, err error) {
 	return r, nil
 }
 
-// getter sends files.
 type getter struct {
 	ctx    context.Context //nolint:containedctx // of the one call that it is for
 	to     io.Writer
-	resume *Resume // nil: none, or it was come past
+	resume *Resume // nil: start from the beginning
 	out    GetOut
 	failed failures
 	buf    []byte
@@ -151,7 +150,7 @@ func (g *getter) tree(at *place.Place, info fs.FileInfo) error {
 	return g.dir(dir, ".", info, 0)
 }
 
-// dir sends a directory and what is in it, in the order of a manifest.
+// dir sends a directory and its contents, in manifest order.
 func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) error {
 	if depth > maxDepth {
 		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
@@ -191,10 +190,10 @@ func (g *getter) one(dir *os.Root, name, path string, depth int) error {
 	info, err := at.Lstat()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil // it went away meanwhile
+		return nil // removed in the meantime
 	case err != nil:
 		return err
-	case strings.HasPrefix(name, place.DraftPrefix): // somebody writes it
+	case strings.HasPrefix(name, place.DraftPrefix): // still being written
 		return nil
 	case info.IsDir():
 		sub, err := at.Directory()
@@ -232,7 +231,7 @@ func list(dir *os.Root) ([]string, error) {
 	return names, nil
 }
 
-// past reports whether a path comes before that where it goes on.
+// past reports whether a path sorts before the resume position.
 func (g *getter) past(path string) bool {
 	return g.resume != nil && blob.Compare(path, g.resume.Path) < 0
 }
@@ -250,7 +249,7 @@ func (g *getter) file(at *place.Place, path string) error {
 	return call.Errorf(call.Conflict, "%s changed while it was read, %d times in a row", printable(at.Path()), maxReads)
 }
 
-// once sends the bytes that a file has now, or withdraws them.
+// once sends a file's current content. It withdraws the file if the read fails or the file changes.
 func (g *getter) once(at *place.Place, path string) error {
 	f, info, err := at.File(os.O_RDONLY)
 	if errors.Is(err, fs.ErrNotExist) && path != "." {
@@ -266,7 +265,7 @@ func (g *getter) once(at *place.Place, path string) error {
 	}
 	fr := Frame{Path: path, Type: blob.File, Mode: unixMode(info.Mode()), Mtime: info.ModTime().UnixNano(), Size: content.Size(), Sparse: blob.Sparse(info)}
 	if r := g.resume; r != nil && r.Path == path && r.Size == fr.Size && r.Mtime == fr.Mtime && r.Offset <= fr.Size && !content.Buffered {
-		fr.Offset, r.Offset = r.Offset, 0 // the receiver drops its part with a withdrawn file
+		fr.Offset, r.Offset = r.Offset, 0 // the receiver drops its partial copy if the file is withdrawn
 	}
 	if err := g.frame(fr); err != nil {
 		return err
@@ -286,8 +285,8 @@ func (g *getter) once(at *place.Place, path string) error {
 	return g.send(digest[:])
 }
 
-// body sends content from an offset on, and returns the digest of all of it. After a failed
-// read it sends zeros, because the receiver counts bytes to find the next frame.
+// body sends content from an offset on, and returns the digest of the whole content. After a failed read
+// it sends zeros, because the receiver counts bytes to find the next frame.
 func (g *getter) body(content *blob.Content, offset int64) (digest blob.Digest, failed error) {
 	sum := sha256.New()
 	for at := int64(0); at < content.Size(); at += int64(len(g.buf)) {
@@ -332,5 +331,5 @@ func (g *getter) send(b []byte) error {
 	return nil
 }
 
-// unixMode returns the permissions, which are all that is told of a mode.
+// unixMode returns the permission bits. A frame carries no other bits in Mode.
 func unixMode(m fs.FileMode) uint32 { return uint32(m.Perm()) }

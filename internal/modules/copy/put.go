@@ -17,7 +17,7 @@ import (
 	"dominion/module"
 )
 
-// progressEvery is how often it is told how far a copy is.
+// progressEvery is the interval between progress reports.
 const progressEvery = 500 * time.Millisecond
 
 // putter writes the files of one manifest.
@@ -35,7 +35,7 @@ type putter struct {
 	listed   int   // bytes of out.Changes
 	compared int64 // bytes that were pulled for diffs
 
-	have int64 // bytes of files that are done, and of the one that is written
+	have int64 // bytes of the finished files and of the current one
 	told time.Time
 }
 
@@ -43,7 +43,7 @@ type putter struct {
 type level struct {
 	entry   *blob.Entry
 	root    *os.Root // nil: it does not exist, and nothing is written
-	set     *access  // it gets this, and its time, when everything is in it; nil: it stays as it is
+	set     *access  // applied with the mtime after its last entry; nil: no change
 	pending *change  // recorded when set has been applied
 	failed  bool     // its entries are skipped
 }
@@ -72,7 +72,7 @@ func (p *putter) put() error {
 	}
 	defer at.Close()
 	p.top = at.Path()
-	defer p.leave(0, false) // closes only, after an error
+	defer p.leave(0, false) // after an error, only close the directories
 	for i := range m.Entries {
 		if err := p.ctx.Err(); err != nil {
 			return context.Cause(p.ctx)
@@ -90,7 +90,7 @@ func (p *putter) put() error {
 	return p.failed.err()
 }
 
-// follow finds the path of an order.
+// follow unescapes and resolves the path of an order.
 func follow(text string, escaped bool) (*place.Place, error) {
 	name, err := blob.UnescapeName(text, escaped)
 	if err != nil {
@@ -99,7 +99,7 @@ func follow(text string, escaped bool) (*place.Place, error) {
 	return place.Follow(name)
 }
 
-// entry brings one entry about.
+// entry applies one entry of the manifest.
 func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 	at := top
 	if e.Path != "." {
@@ -109,7 +109,7 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 			n--
 		}
 		p.leave(n, true)
-		dir := p.stack[n-1] // the manifest was checked: it is there
+		dir := p.stack[n-1] // the manifest was validated, so the parent is on the stack
 		if dir.failed {
 			p.skip(e)
 			return nil
@@ -138,7 +138,7 @@ func (p *putter) skip(e *blob.Entry) {
 	}
 }
 
-// missing records a directory that a dry run does not make, or an entry of it.
+// missing records a directory that a dry run does not create, or an entry below one.
 func (p *putter) missing(e *blob.Entry) error {
 	switch e.Type {
 	case blob.File:
@@ -150,7 +150,8 @@ func (p *putter) missing(e *blob.Entry) error {
 	return nil
 }
 
-// leave ends the directories from the n-th on; with set they get their modes and times.
+// leave closes the directories from stack[n] on. If set is true, it first sets their owner, mode and
+// mtime.
 func (p *putter) leave(n int, set bool) {
 	for len(p.stack) > n {
 		l := p.stack[len(p.stack)-1]
@@ -167,7 +168,7 @@ func (p *putter) leave(n int, set bool) {
 	}
 }
 
-// dir makes a directory, or goes into the one that is there.
+// dir enters a directory, after creating it if necessary.
 func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	old, err := at.Lstat()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -191,7 +192,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	if !p.in.DryRun {
 		l.set = &c.to
 	}
-	if old == nil { // a copy that breaks off leaves a directory that can be used
+	if old == nil { // set now, so that an interrupted copy leaves a usable directory
 		if err := p.dress(l); err != nil {
 			l.root.Close()
 			return errors.Join(err, at.Dir.Remove(at.Base))
@@ -207,7 +208,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	return nil
 }
 
-// dress gives a directory its owner, mode and time.
+// dress sets a directory's owner, mode and mtime.
 func (p *putter) dress(l *level) error {
 	f, err := l.root.Open(".")
 	if err != nil {
@@ -227,7 +228,7 @@ func (p *putter) dress(l *level) error {
 	return nil
 }
 
-// manifest gets the list of what is to be written.
+// manifest fetches and verifies the manifest.
 func (p *putter) manifest() (*blob.Manifest, error) {
 	d, err := blob.ParseDigest(p.in.Manifest)
 	if err != nil {
@@ -247,16 +248,16 @@ func (p *putter) manifest() (*blob.Manifest, error) {
 	return m, nil
 }
 
-// Patience with a source that gives nothing.
+// Backoff and timeouts for a source that sends nothing.
 const (
 	firstWait    = 100 * time.Millisecond
 	mostWait     = 5 * time.Second
 	pullPatience = 2 * time.Minute
-	// An overlord that was just started again may not know the order yet.
+	// An overlord that has just restarted may not know the order yet.
 	deniedPatience = 10 * time.Second
 )
 
-// pull gets the bytes of a file from an offset on, over breaks of the connection.
+// pull fetches a blob from an offset on. It retries if the connection breaks.
 func (p *putter) pull(d blob.Digest, size, have int64, to io.Writer) error {
 	wait, last := firstWait, time.Now()
 	for have < size {
@@ -291,13 +292,13 @@ func (p *putter) pull(d blob.Digest, size, have int64, to io.Writer) error {
 	return nil
 }
 
-// writeError is trouble with our own disk.
+// writeError is a failure of the local disk.
 type writeError struct{ error }
 
-// Unwrap gives the disk's.
+// Unwrap returns the cause.
 func (w *writeError) Unwrap() error { return w.error }
 
-// ask takes what comes in answer to one question.
+// ask makes one request for a blob and copies the response.
 func (p *putter) ask(d blob.Digest, offset, rest int64, to io.Writer) (n int64, err error) {
 	src, err := p.env.Blob(p.ctx, d.String(), offset)
 	if err != nil {
@@ -323,13 +324,13 @@ func (p *putter) ask(d blob.Digest, offset, rest int64, to io.Writer) (n int64, 
 	return n, nil
 }
 
-// tell says how far the copy is.
+// tell reports progress, at most once per progressEvery unless now is set.
 func (p *putter) tell(now bool) {
 	if p.env.Stdout == nil || !now && time.Since(p.told) < progressEvery {
 		return
 	}
 	p.told = time.Now()
 	if b, err := json.Marshal(Progress{Have: p.have}); err == nil {
-		_, _ = p.env.Stdout.Write(append(b, '\n')) // who does not listen any more need not know
+		_, _ = p.env.Stdout.Write(append(b, '\n')) // the reader may be gone
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/modules/textdiff"
 )
 
-// Bounds of the report, in bytes.
+// Limits of the report, in bytes.
 const (
 	maxChanges  = 16 << 10 // of PutOut.Changes
 	maxText     = 4 << 20  // of a file that gets a diff
@@ -26,11 +26,11 @@ type change struct {
 	entry   *blob.Entry
 	old     fs.FileInfo // nil: the entry is new
 	to      access
-	content bool // a file gets other bytes, or a link another target
+	content bool // a file gets new content, or a link a new target
 
 	diff    string
 	diffCut uint64
-	noDiff  string // why other bytes have no diff
+	noDiff  string // why changed content has no diff
 }
 
 // settled reports whether the existing file has the wanted mode, owner and time.
@@ -40,7 +40,7 @@ func (c change) settled() bool {
 
 func (p *putter) reports() bool { return p.in.DryRun || p.in.Diff }
 
-// pathOf returns the path of an entry on this machine, for people.
+// pathOf returns the printable path of an entry on this machine.
 func (p *putter) pathOf(e *blob.Entry) string { return printable(path.Join(p.top, e.Path)) }
 
 // record adds a change to the answer after it has succeeded. A new time alone does not set
@@ -129,7 +129,7 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 	return nil
 }
 
-// head reads at most one byte more than maxText.
+// head reads at most maxText+1 bytes.
 func (p *putter) head(at *place.Place) ([]byte, error) {
 	f, _, err := at.File(os.O_RDONLY)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package cron shows what cron runs on a machine, and when: the tables of
-// crontab(5) and the directories of scripts that they run.
+// Package cron shows what cron runs on a machine, and when. It reads the tables of crontab(5) and the
+// script directories that they run.
 package cron
 
 import (
@@ -20,7 +20,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "cron",
 	Doc: "What cron runs. Timers of systemd are units: service.list with pattern=*.timer. " +
@@ -33,10 +33,10 @@ var Module = module.Module{
 
 const (
 	maxJobs    = 2000    // in one answer
-	maxCommand = 200     // bytes of a command, so that they fit
+	maxCommand = 200     // bytes of a command, so that maxJobs fit
 	maxFile    = 1 << 20 // bytes of a table
 	maxFiles   = 10_000  // in one directory
-	problems   = 50      // that are told
+	problems   = 50      // in one answer
 )
 
 // ListIn is the input of list.
@@ -52,7 +52,7 @@ type Jobs struct {
 	ProblemsCut int      `json:"problems_cut,omitempty" doc:"problems that were left out"`
 }
 
-// Job is something that cron runs.
+// Job is a command or script that cron runs.
 type Job struct {
 	File     string `json:"file" doc:"the table, or the script"`
 	Line     int    `json:"line,omitempty" doc:"line in the table"`
@@ -61,10 +61,10 @@ type Job struct {
 	Command  string `json:"command" doc:"what is run, its first 200 bytes"`
 }
 
-// machine is where tables are; tests have one of their own.
+// machine locates the tables. Tests use another root.
 type machine struct {
 	root     string
-	admin    int // the number of root
+	admin    int // root's uid
 	findUser func(ctx context.Context, env *module.Env, name string) (uid int, ok bool)
 }
 
@@ -106,13 +106,12 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Jobs, er
 	return Jobs{Jobs: append([]Job{}, all[:min(len(all), maxJobs)]...), Cut: max(0, len(all)-maxJobs), Problems: l.problems, ProblemsCut: l.problemsCut}, nil
 }
 
-// lister gathers jobs.
 type lister struct {
 	machine
 	dialect
 	env         *module.Env
-	only        string         // the user whose jobs are wanted; empty: all
-	uids        map[string]int // of the users that were looked up; -1: there is none
+	only        string         // list only this user's jobs; empty: all
+	uids        map[string]int // cache of user lookups; -1: no such user
 	shadow      map[string]account.Secret
 	jobs        []Job
 	problems    []string
@@ -135,7 +134,7 @@ func (l *lister) problem(file string, err error) {
 	}
 }
 
-// dir calls each with the files of a directory that are not hidden, by name.
+// dir calls each for the files of a directory, in name order. It skips hidden files.
 func (l *lister) dir(name string, each func(file, base string)) {
 	p, err := place.Follow(filepath.Join(l.root, name))
 	if err != nil {
@@ -168,7 +167,7 @@ func (l *lister) dir(name string, each func(file, base string)) {
 	}
 }
 
-// table reads a table. user is whose it is; empty: each line says so.
+// table adds the jobs of a table. user owns the table; if user is empty, each line names one.
 func (l *lister) table(ctx context.Context, file, user string) {
 	if err := l.checkTable(ctx, file, user); err != nil {
 		l.problem(file, fmt.Errorf("%w; cron ignores the table", err))

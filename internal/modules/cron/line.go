@@ -13,7 +13,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-const debianCommand = 998 // bytes of the longest command that Debian's cron takes
+const debianCommand = 998 // bytes of the longest command that Debian's cron accepts
 
 var (
 	errLine = errors.New("neither a job nor a variable")
@@ -67,7 +67,7 @@ func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 	return Job{User: user, Schedule: strings.Join(times, " "), Command: truncate.Bytes(line, maxCommand)}, true, nil
 }
 
-// word takes the first word off a line.
+// word cuts the first word from a line.
 func word(s string) (first, rest string) {
 	i := strings.IndexAny(s, " \t")
 	if i < 0 {
@@ -80,7 +80,7 @@ func word(s string) (first, rest string) {
 type field struct {
 	name      string
 	low, high int
-	words     []string // for the values from low on
+	words     []string // names of the values from low on
 }
 
 var fields = [...]field{

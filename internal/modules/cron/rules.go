@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// A dialect has the rules of one cron.
+// A dialect selects the rules of one cron implementation.
 type dialect struct {
 	debian bool // false: cronie
 }
@@ -25,7 +25,7 @@ const debianSpool = "/var/spool/cron/crontabs"
 var daemons = []string{"/usr/sbin/cron", "/usr/sbin/crond", "/usr/bin/crond", "/lib/systemd/system-generators/systemd-crontab-generator"}
 
 var (
-	plainName    = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)                            // Debian takes no other
+	plainName    = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)                            // Debian accepts no other names
 	backupTable  = regexp.MustCompile(`^#|(~|\.rpm(save|orig|new))$`)                // cronie skips these
 	backupScript = regexp.MustCompile(`(~|,v?|\.(rpm(save|orig|new)|swp|cfsaved))$`) // Fedora's run-parts skips these
 
@@ -33,7 +33,6 @@ var (
 	errBackup = errors.New("its name is that of a backup")
 )
 
-// uid returns a user's number.
 func (l *lister) uid(ctx context.Context, user string) (int, error) {
 	uid, ok := l.uids[user]
 	if !ok {
@@ -48,7 +47,7 @@ func (l *lister) uid(ctx context.Context, user string) (int, error) {
 	return uid, nil
 }
 
-// checkUser returns the reason why cron runs nothing as a user.
+// checkUser returns an error if cron runs no jobs as this user.
 func (l *lister) checkUser(ctx context.Context, user string) error {
 	if end := l.shadow[user].Expires; end.Unix() > 0 && end.Before(time.Now()) {
 		return fmt.Errorf("the account %s has expired, so %w", user, errNever)
@@ -57,7 +56,7 @@ func (l *lister) checkUser(ctx context.Context, user string) error {
 	return err
 }
 
-// stat describes a directory entry, and the regular file that it is or leads to.
+// stat describes a directory entry and its target, which must be a regular file.
 func (l *lister) stat(file string) (entry, target syscall.Stat_t, err error) {
 	file = filepath.Join(l.root, file)
 	if err = syscall.Lstat(file, &entry); err != nil {
@@ -72,7 +71,7 @@ func (l *lister) stat(file string) (entry, target syscall.Stat_t, err error) {
 	return entry, target, err
 }
 
-// checkTable returns the reason why cron does not open a table. user is empty for the system's tables.
+// checkTable returns an error if cron ignores a table. user is empty for the system's tables.
 func (l *lister) checkTable(ctx context.Context, file, user string) error {
 	entry, st, err := l.stat(file)
 	owner, system := l.admin, user == ""
@@ -105,7 +104,7 @@ func (l *lister) checkTable(ctx context.Context, file, user string) error {
 	return nil
 }
 
-// checkScript returns the reason why run-parts(8) skips a file.
+// checkScript returns an error if run-parts(8) skips a file.
 func (l *lister) checkScript(file string) error {
 	dir, name := filepath.Split(file)
 	lists := func(list string) bool {

@@ -55,7 +55,7 @@ func devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) 
 	return scan(ctx, sys, in.All, mounts)
 }
 
-// scan reads /sys/block, whose links lead to places within /sys.
+// scan reads /sys/block. Its links stay within /sys.
 func scan(ctx context.Context, sys *os.Root, all bool, mounts []mountinfo.Mount) (Devices, error) {
 	where := map[string][]string{}
 	for _, m := range mounts {
@@ -81,7 +81,7 @@ func scan(ctx context.Context, sys *os.Root, all bool, mounts []mountinfo.Mount)
 		out.Devices = append(out.Devices, d)
 		parts, err := names(sys, s.dir)
 		if err != nil {
-			continue // pulled out meanwhile
+			continue // unplugged in the meantime
 		}
 		for _, part := range parts {
 			if p := (source{sys, s.dir + "/" + part}); strings.HasPrefix(part, name) && p.text("partition") != "" {
@@ -94,11 +94,11 @@ func scan(ctx context.Context, sys *os.Root, all bool, mounts []mountinfo.Mount)
 	return out, nil
 }
 
-// names lists a directory, by name.
+// names returns the sorted names in a directory.
 func names(sys *os.Root, dir string) ([]string, error) {
 	f, err := sys.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil // a machine, or a container, without any
+		return nil, nil // such as a container without block devices
 	}
 	if err != nil {
 		return nil, err
@@ -115,7 +115,7 @@ type source struct {
 	dir string
 }
 
-// text reads a file of one line; empty when there is none.
+// text reads a one-line file. It returns "" on any error.
 func (s source) text(name string) string {
 	f, err := s.sys.Open(s.dir + "/" + name)
 	if err != nil {
@@ -148,7 +148,7 @@ func (s source) number(name string) uint64 {
 
 func (s source) device(name string, where map[string][]string) Device {
 	d := Device{
-		Name: truncate.Bytes(name, maxText), Type: kind(name), SizeBytes: s.number("size") * 512, // in units of 512 bytes whatever the sector
+		Name: truncate.Bytes(name, maxText), Type: kind(name), SizeBytes: s.number("size") * 512, // sysfs counts 512-byte units, whatever the sector size
 		Sector: s.number("queue/logical_block_size"), ReadOnly: s.number("ro") == 1, Removable: s.number("removable") == 1,
 		Rotational: s.number("queue/rotational") == 1, Mounts: where[s.text("dev")],
 	}
@@ -158,7 +158,7 @@ func (s source) device(name string, where map[string][]string) Device {
 	return d
 }
 
-// kind is told by the name, as the kernel gives it (Documentation/admin-guide/devices.txt).
+// kind derives a device's type from its kernel name (Documentation/admin-guide/devices.txt).
 func kind(name string) string {
 	for prefix, k := range map[string]string{"loop": "loop", "ram": "ram", "zram": "zram", "sr": "rom", "md": "raid", "dm-": "mapped"} {
 		if rest, ok := strings.CutPrefix(name, prefix); ok && strings.Trim(rest, "0123456789_dp") == "" {

@@ -1,5 +1,5 @@
-// Package disk is the module of file systems and block devices: how full they
-// are, and what there is. Health by SMART is not here.
+// Package disk is the module that lists block devices and reports file system usage. It does not read
+// SMART data.
 package disk
 
 import (
@@ -19,16 +19,16 @@ import (
 	"dominion/module"
 )
 
-// Bounds.
+// Limits.
 const (
 	maxMounts  = 1000
 	maxDevices = 1000
-	maxText    = 256       // bytes of one text of a device
-	maxAnswer  = 700 << 10 // bytes of all
+	maxText    = 256       // bytes per text field
+	maxAnswer  = 700 << 10 // bytes in all
 	patience   = 2 * time.Second
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "disk",
 	Doc:  "File systems and block devices.",
@@ -50,7 +50,7 @@ type Usage struct {
 	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not say within 2 s, or said what was wrong"`
 }
 
-// Filesystem is a file system that is mounted.
+// Filesystem is a mounted file system.
 type Filesystem struct {
 	Mount          string `json:"mount" doc:"where it is mounted"`
 	Device         string `json:"device" doc:"what is mounted"`
@@ -65,12 +65,11 @@ type Filesystem struct {
 	InodesPercent  int    `json:"inodes_percent" doc:"the same in per cent, rounded up"`
 }
 
-// stuck bounds the goroutines that may hang in statfs(2), which cannot be
-// interrupted, in the whole process. It is the one thing here that outlives a
-// call.
+// stuck is a process-wide semaphore for goroutines in statfs(2), which can hang and cannot be interrupted.
+// These goroutines are all that can outlive a call in this package.
 var stuck = make(chan struct{}, 4)
 
-// statter asks a file system; tests have one that hangs.
+// statter is the type of statfs. Tests use one that hangs.
 type statter func(point string) (unix.Statfs_t, error)
 
 func statfs(point string) (s unix.Statfs_t, err error) {
@@ -95,8 +94,8 @@ func usage(ctx context.Context, _ *module.Env, in usageIn) (Usage, error) {
 	return measure(ctx, in, mounts, statfs, patience)
 }
 
-// Measure tells how full file systems are, as the method usage does: those that
-// have a size, or with points only the ones that are mounted there.
+// Measure reports the usage of file systems that have a size, like the method usage. If points is not
+// empty, it measures only the file systems mounted there.
 func Measure(ctx context.Context, points []string) (Usage, error) {
 	mounts, err := mountinfo.Read()
 	if err != nil {
@@ -108,7 +107,7 @@ func Measure(ctx context.Context, points []string) (Usage, error) {
 	return measure(ctx, usageIn{}, mounts, statfs, patience)
 }
 
-// holding returns the mount that a path lies on.
+// holding returns the mount that contains a path.
 func holding(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
 	p, err := place.Follow(name)
 	if err != nil {
@@ -121,7 +120,7 @@ func holding(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
 	best := -1
 	for i, m := range mounts {
 		in := m.Point == "/" || p.Path() == m.Point || strings.HasPrefix(p.Path(), m.Point+"/")
-		if in && (best < 0 || len(m.Point) >= len(mounts[best].Point)) { // of those on one point the last is on top
+		if in && (best < 0 || len(m.Point) >= len(mounts[best].Point)) { // the last mount on a point hides the earlier ones
 			best = i
 		}
 	}
@@ -131,7 +130,7 @@ func holding(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
 	return mounts[best : best+1], nil
 }
 
-// measure asks one mount of each file system. What hangs costs a while each.
+// measure calls stat for one mount of each file system. Each call that hangs costs the whole timeout.
 func measure(ctx context.Context, in usageIn, mounts []mountinfo.Mount, stat statter, patience time.Duration) (Usage, error) {
 	out := Usage{Filesystems: []Filesystem{}}
 	seen := map[string]bool{}
@@ -161,8 +160,8 @@ func measure(ctx context.Context, in usageIn, mounts []mountinfo.Mount, stat sta
 	return out, nil
 }
 
-// visible leaves out what another mount on the same point hides, and puts
-// roots of file systems before their directories that are mounted elsewhere.
+// visible drops mounts that a later mount on the same point hides. It puts mounts of a file system's root
+// before bind mounts of its subdirectories.
 func visible(mounts []mountinfo.Mount) []mountinfo.Mount {
 	top := map[string]int{}
 	for i, m := range mounts {
@@ -181,7 +180,7 @@ func visible(mounts []mountinfo.Mount) []mountinfo.Mount {
 	return append(roots, parts...)
 }
 
-// ask waits for an answer no longer than patience.
+// ask calls stat with patience as the timeout.
 func ask(ctx context.Context, point string, stat statter, patience time.Duration) (unix.Statfs_t, error) {
 	late := time.NewTimer(patience)
 	defer late.Stop()
@@ -196,7 +195,7 @@ func ask(ctx context.Context, point string, stat statter, patience time.Duration
 		s   unix.Statfs_t
 		err error
 	}
-	answer := make(chan said, 1) // one: whoever hung leaves his word there and goes
+	answer := make(chan said, 1) // buffered, so that a late goroutine can still exit
 	go func() {
 		defer func() { <-stuck }()
 		s, err := stat(point)
@@ -228,7 +227,7 @@ func filesystem(m mountinfo.Mount, s unix.Statfs_t) Filesystem {
 	return f
 }
 
-// percent rounds up, so that only nothing is 0.
+// percent rounds up, so only an empty part gives 0.
 func percent(part, whole uint64) int {
 	if whole == 0 {
 		return 0

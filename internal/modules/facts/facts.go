@@ -1,8 +1,7 @@
-// Package facts gathers what is known about a machine without changing it:
-// for the method facts.all, and for the inventory that an overlord keeps.
+// Package facts gathers a machine's facts for the method facts.all and for the overlord's inventory. It
+// changes nothing.
 //
-// It works inside containers too; there memory, CPUs and boot time are mostly
-// those of the host, as the kernel shows them.
+// It also works inside a container. There the kernel mostly shows the host's memory, CPUs and boot time.
 package facts
 
 import (
@@ -16,7 +15,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "facts",
 	Doc:  "What a machine is.",
@@ -67,13 +66,13 @@ type Interface struct {
 	Addresses []string `json:"addresses" doc:"addresses with the length of their prefix"`
 }
 
-// Digest is the SHA-256 of the facts as JSON. The boot time counts to the
-// minute only: the kernel calculates it anew and may be a second off.
+// Digest returns the SHA-256 of the facts as JSON. It rounds the boot time to the minute, because the
+// kernel recomputes that time and may be a second off.
 func (f Facts) Digest() [sha256.Size]byte {
 	f.BootedAt = f.BootedAt.Round(time.Minute).UTC()
 	b, err := json.Marshal(f)
 	if err != nil {
-		panic(err) // strings, numbers and a time of this age always encode
+		panic(err) // strings, numbers and a realistic time always encode
 	}
 	return sha256.Sum256(b)
 }
@@ -98,7 +97,7 @@ func all(ctx context.Context, env *module.Env, _ none) (All, error) {
 	return All{Facts: f, UptimeSeconds: up}, nil
 }
 
-// Schema describes the fields of Facts: what a machine tells its overlord of itself.
+// Schema describes the fields of Facts, which a machine reports to its overlord.
 func Schema() []module.Field {
 	out := Module.Methods[0].Schema().Output
 	return slices.DeleteFunc(out, func(f module.Field) bool { return f.Name == "uptime_seconds" })

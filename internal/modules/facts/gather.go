@@ -26,19 +26,17 @@ import (
 const (
 	maxDisks      = 128
 	maxInterfaces = 256
-	maxAddresses  = 32              // of one interface
-	maxText       = 512             // bytes of one text
-	mountLimit    = 2 * time.Second // of each statfs
+	maxAddresses  = 32              // per interface
+	maxText       = 512             // bytes per text field
+	mountLimit    = 2 * time.Second // timeout of each statfs
 )
 
-// stuck bounds the goroutines that may hang in statfs(2), which cannot be
-// interrupted, in the whole process: gathering again and again beside a dead
-// device must not pile them up. It is the one thing here that outlives a call.
+// stuck is a process-wide semaphore for goroutines in statfs(2), which cannot be interrupted. Without it,
+// repeated calls would pile them up on a dead device. Nothing else here outlives a call.
 var stuck = make(chan struct{}, 2)
 
-// Gather finds out the facts. What fails is left out and named in Problems;
-// the error is that of ctx. Each mount that
-// hangs costs two seconds.
+// Gather collects the facts. A fact that cannot be read is omitted and named in Problems. Gather fails
+// only if ctx ends. Each mount that hangs costs two seconds.
 func Gather(ctx context.Context, version string) (Facts, error) {
 	f := Facts{AgentVersion: version}
 	part := func(what string, err error) {
@@ -73,7 +71,7 @@ func (f *Facts) kernel() error {
 	return nil
 }
 
-// release reads the first of the files that is there (os-release(5)).
+// release reads the first of the files that exists (os-release(5)).
 func (f *Facts) release(files ...string) error {
 	for _, name := range files {
 		b, err := os.ReadFile(name)
@@ -200,8 +198,8 @@ func (f *Facts) disks(ctx context.Context, limit time.Duration, mounts []disk.Pa
 	return nil
 }
 
-// local picks the file systems that lie on this machine, one mount of each:
-// those of other machines and of programs may hang, and are none of its disks.
+// local returns one mount of each local file system. Network and FUSE file systems are not disks of this
+// machine, and they may hang.
 func local(mounts []disk.PartitionStat) []Disk {
 	best := map[string]Disk{}
 	for _, m := range mounts {
@@ -232,7 +230,7 @@ func size(mount string) (uint64, error) {
 
 var errLate = errors.New("no answer within its time")
 
-// bounded returns fn a time limit, the wait for its turn among others included.
+// bounded runs fn with a timeout, which includes the wait for a slot in stuck.
 func bounded(ctx context.Context, limit time.Duration, fn func() (uint64, error)) (uint64, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, errLate)
 	defer cancel()
@@ -245,7 +243,7 @@ func bounded(ctx context.Context, limit time.Duration, fn func() (uint64, error)
 		n   uint64
 		err error
 	}
-	done := make(chan answer, 1) // one: a late answer is dropped
+	done := make(chan answer, 1) // buffered, so that a late goroutine can still exit
 	go func() {
 		defer func() { <-stuck }()
 		n, err := fn()

@@ -21,7 +21,7 @@ type blockIn struct {
 	Show
 }
 
-// block has the markers "# BEGIN name" and "# END name".
+// block maintains the lines between two markers, by default "# BEGIN name" and "# END name".
 func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 	begins, ends := in.marker("BEGIN"), in.marker("END")
 	for _, s := range []string{in.Name, in.Comment, in.CommentEnd} {
@@ -74,8 +74,8 @@ type blockError string
 
 func (e blockError) Error() string { return string(e) }
 
-// splice puts lines in the place of the block between two marker lines, those
-// included, or at the end when there is none. Without lines the block is gone.
+// splice replaces a block and its two marker lines with lines, or appends lines if old has no such block.
+// If lines is empty, it removes the block.
 func splice(old []byte, begins, ends string, lines [][]byte) ([]byte, error) {
 	all := slices.Collect(bytes.Lines(old))
 	from, to := -1, -1

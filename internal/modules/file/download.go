@@ -36,12 +36,12 @@ type Downloaded struct {
 // downloadTime is enough for a file of the default limit at 5 Mbit/s.
 var downloadTime = module.MethodOptions{Timeout: 30 * time.Minute}
 
-// web is the way to what is fetched; tests have one of their own.
+// web is the transport for downloads. Tests use their own.
 type web struct{ *http.Transport }
 
 var internet = web{&http.Transport{
 	Proxy:              http.ProxyFromEnvironment,
-	DisableCompression: true, // a file that is compressed stays so
+	DisableCompression: true, // a compressed file must stay compressed
 	DisableKeepAlives:  true, ForceAttemptHTTP2: true,
 	TLSHandshakeTimeout: 20 * time.Second, ResponseHeaderTimeout: time.Minute,
 }}
@@ -86,7 +86,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 	return out, nil
 }
 
-// fetch writes what a URL gives.
+// fetch copies the content at a URL to a writer.
 func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) (size int64, digest string, err error) {
 	client := &http.Client{Transport: w.Transport, CheckRedirect: stay}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
@@ -98,7 +98,7 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 		if cause := context.Cause(ctx); cause != nil {
 			return 0, "", cause
 		}
-		return 0, "", call.Errorf(call.Failed, "%v", err) // it names the URL, without its password
+		return 0, "", call.Errorf(call.Failed, "%v", err) // err names the URL without its password
 	}
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusOK {
@@ -121,8 +121,7 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	return size, hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// stay follows no redirection from https to http, where anybody on the way could
-// answer.
+// stay is the redirect policy. It refuses to go from https to http, where anyone on the path could answer.
 func stay(next *http.Request, before []*http.Request) error {
 	if next.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" {
 		return errors.New("it leads from https to http, which is not followed")
@@ -133,7 +132,7 @@ func stay(next *http.Request, before []*http.Request) error {
 	return nil
 }
 
-// redacted is a URL without its password, for people.
+// redacted returns a URL without its password, for messages.
 func redacted(s string) string {
 	u, err := url.Parse(s)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 	"dominion/module"
 )
 
-// Result is the answer of methods that change what a file has.
+// Result is the answer of methods that change a file's content.
 type Result struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
 	Created bool   `json:"created,omitempty" doc:"there was no such file"`
@@ -37,11 +37,11 @@ type Show struct {
 // edit is a file about to be replaced.
 type edit struct {
 	place *place.Place
-	old   *os.File    // nil: there is none
+	old   *os.File    // nil: the file does not exist
 	info  fs.FileInfo // of old
 }
 
-// begin opens what is to be replaced. The caller closes the edit.
+// begin opens a file for replacement. The caller closes the edit.
 func begin(path string) (*edit, error) {
 	p, err := place.Follow(path)
 	if err != nil {
@@ -63,8 +63,8 @@ func (e *edit) close() {
 	e.place.Close()
 }
 
-// text reads the old content; nil when there is none. A file of more than
-// maxText bytes is an error that wraps errLarge.
+// text returns the old content, or nil if the file does not exist. For a file of more than maxText bytes
+// the error wraps errLarge.
 func (e *edit) text(ctx context.Context) ([]byte, error) {
 	if e.old == nil {
 		return nil, nil
@@ -89,7 +89,7 @@ func (e *edit) text(ctx context.Context) ([]byte, error) {
 
 var errLarge = errors.New("more than 4 MiB, which is too large to be edited")
 
-// replace puts content in place of what there is, unless that is it already.
+// replace writes content to the file, unless content, mode and owner already match.
 func (e *edit) replace(ctx context.Context, content []byte, d dress, fresh bool, show Show) (Result, error) {
 	sum := sha256.Sum256(content)
 	out := Result{Created: e.old == nil, Size: int64(len(content)), SHA256: hex.EncodeToString(sum[:])}
@@ -157,7 +157,7 @@ func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
 	return e.replace(ctx, in.Content, d, in.New, in.Show)
 }
 
-// expect holds the present content against the digest that somebody saw.
+// expect returns a Conflict error unless the file has the given digest. An empty digest skips the check.
 func (e *edit) expect(ctx context.Context, digest string) error {
 	if digest == "" {
 		return nil
@@ -175,7 +175,7 @@ func (e *edit) expect(ctx context.Context, digest string) error {
 	return nil
 }
 
-// digest is that of the present content; empty when there is no file.
+// digest returns the SHA-256 of the current content, or "" if the file does not exist.
 func (e *edit) digest(ctx context.Context) (string, error) {
 	if e.old == nil {
 		return "", nil
@@ -223,7 +223,7 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	return e.replace(ctx, content, dress{}, false, in.Show)
 }
 
-// copyAndAdd is for files that are not held in memory.
+// copyAndAdd appends to a file that is too large to edit in memory.
 func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 	if e.info.Size() > maxCopy {
 		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; more than %d are only added to with in_place", e.place.Path(), e.info.Size(), maxCopy)
@@ -255,7 +255,7 @@ func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 	return out, nil
 }
 
-// inPlace adds with one system call at the end of the file as it is then.
+// inPlace appends to the file itself, with a single O_APPEND write.
 func (e *edit) inPlace(in appendIn) (Result, error) {
 	if e.old == nil {
 		return Result{}, call.Errorf(call.Failed, "%s does not exist; in_place is for files that do", e.place.Path())

@@ -1,10 +1,8 @@
-// Package file is the module of files and directories.
+// Package file is the module for files and directories.
 //
-// Every path is opened by package place: no symbolic link that somebody else
-// could have put there is followed, nothing but regular files and directories
-// is opened, and what is written takes the place of what was there as a whole.
-// The one exception is append with in_place, for files that a program holds
-// open.
+// Package place opens every path. It follows no symbolic link that another user could have planted, and
+// opens only regular files and directories. A write replaces the file atomically. The one exception is
+// append with in_place, for files that a program holds open.
 package file
 
 import (
@@ -22,14 +20,14 @@ import (
 	"dominion/module"
 )
 
-// Bounds.
+// Limits.
 const (
-	maxAnswer = 700 << 10 // of what an answer holds of a file, in bytes as written in JSON
-	maxText   = 4 << 20   // of a file that is compared or edited in memory
-	maxCopy   = 256 << 20 // of a file that append copies
+	maxAnswer = 700 << 10 // file data in one answer, in bytes of JSON
+	maxText   = 4 << 20   // bytes of a file that is compared or edited in memory
+	maxCopy   = 256 << 20 // bytes of a file that append copies
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "file",
 	Doc: "Files and directories. A symbolic link is followed only when it and all directories on the way to it belong to root or the agent's user and nobody else can write there. " +
@@ -56,14 +54,14 @@ type Plan struct {
 	DryRun bool `json:"dry_run" doc:"only say what would change"`
 }
 
-// Access is the input of methods that give a file to somebody.
+// Access is the input of methods that set a file's mode or owner.
 type Access struct {
 	Mode  string `json:"mode" doc:"mode in octal, such as 0644" pattern:"(0?[0-7]{3,4})?"`
 	Owner string `json:"owner" doc:"owner, by name or number" max:"256"`
 	Group string `json:"group" doc:"group, by name or number" max:"256"`
 }
 
-// dress is an Access, looked up.
+// dress is a resolved Access. A nil field is not specified.
 type dress struct {
 	mode     *fs.FileMode
 	uid, gid *int
@@ -95,14 +93,14 @@ func (o Access) look(ctx context.Context, env *module.Env) (dress, error) {
 	return d, nil
 }
 
-// differs reports whether a file has another mode or owner than is wanted.
+// differs reports whether a file's mode or owner differs from d.
 func (d dress) differs(info fs.FileInfo) bool {
 	st := info.Sys().(*syscall.Stat_t)
 	return d.mode != nil && *d.mode != info.Mode()&modeBits || d.uid != nil && uint32(*d.uid) != st.Uid || d.gid != nil && uint32(*d.gid) != st.Gid
 }
 
-// apply gives an open file or directory the wanted owner and mode, and keeps
-// what is not wanted otherwise: the setuid bit goes with the old owner.
+// apply sets the specified owner and mode on an open file or directory. The rest stays as it is, except
+// that a change of owner clears the setuid bit.
 func (d dress) apply(f *os.File) error {
 	uid, gid := -1, -1
 	if d.uid != nil {
@@ -150,12 +148,10 @@ func octal(mode fs.FileMode) string {
 	return fmt.Sprintf("%04o", n)
 }
 
-// missing says that there is nothing of that name, or no directory for it.
+// missing reports whether a path, or a directory above it, does not exist.
 func missing(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// dirOrFile opens what has its name in p for changing its owner or mode. A
-// regular file that has other names too is refused where somebody else could
-// have given it this one.
+// dirOrFile opens the file or directory at p, to change its owner or mode. A regular file must pass sole.
 func dirOrFile(p *place.Place) (*os.File, fs.FileInfo, error) {
 	info, err := p.Lstat()
 	if err != nil {
@@ -189,8 +185,8 @@ func dirOrFile(p *place.Place) (*os.File, fs.FileInfo, error) {
 	return f, info, nil
 }
 
-// sole refuses a file with other names where somebody else could have given
-// it the one that we know.
+// sole refuses a file with several hard links in an untrusted directory, because another user could have
+// created this link.
 func sole(p *place.Place, info fs.FileInfo) error {
 	if n := place.Links(info); n > 1 && !p.Trusted {
 		return call.Errorf(call.Denied, "%s has %d names, and others can write to directories on the way to this one: it could be anybody's file", p.Path(), n)

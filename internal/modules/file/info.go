@@ -19,7 +19,7 @@ import (
 	"dominion/module"
 )
 
-// Info is what is known about something that has a name.
+// Info is the metadata of a directory entry.
 type Info struct {
 	Kind     string    `json:"kind" doc:"file, directory, link, fifo, socket or device"`
 	Size     int64     `json:"size" doc:"bytes"`
@@ -91,7 +91,7 @@ func stat(ctx context.Context, env *module.Env, in statIn) (Stat, error) {
 	return Stat{Exists: true, Path: text(p.Path()), Info: &info}, nil
 }
 
-// text makes a name that need not be UTF-8 fit for an answer.
+// text replaces invalid UTF-8 in a name, so that an answer can carry it.
 func text(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }
 
 type listIn struct {
@@ -136,7 +136,7 @@ func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
 	for _, name := range wanted {
 		e, err := entry(dir, name)
 		if missing(err) {
-			continue // gone meanwhile
+			continue // removed in the meantime
 		}
 		if err != nil {
 			return List{}, err
@@ -151,8 +151,8 @@ func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
 	return out, nil
 }
 
-// first returns the first names of a directory in their order, and holds no more
-// than twice as many as are wanted.
+// first returns the first in.Limit matching names of a directory, sorted. It holds about twice that many
+// in memory, plus one batch.
 func first(ctx context.Context, dir *os.Root, in listIn) (found []string, more bool, err error) {
 	f, err := dir.Open(".")
 	if err != nil {

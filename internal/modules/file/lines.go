@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// byteOrderMark begins the files of some Windows editors. It is no part of the first line.
+// byteOrderMark begins the files of some Windows editors. It is not part of the first line.
 const byteOrderMark = "\ufeff"
 
 // lineEnd returns the first line end in the texts, LF or CRLF; LF if they have none.
@@ -20,7 +20,7 @@ func lineEnd(texts ...[]byte) string {
 	return "\n"
 }
 
-// withEnds returns a copy of text in which each line has that end, the last line too.
+// withEnds returns a copy of text in which every line, including the last, ends in end.
 func withEnds(text []byte, end string) []byte {
 	out := make([]byte, 0, len(text)+len(end))
 	for line := range bytes.Lines(text) {
@@ -29,7 +29,7 @@ func withEnds(text []byte, end string) []byte {
 	return out
 }
 
-// ended returns text with an end after its last line.
+// ended returns text with its last line terminated.
 func ended(text []byte, end string) []byte {
 	if len(text) == 0 || text[len(text)-1] == '\n' {
 		return text
@@ -46,7 +46,7 @@ func cutMark(text []byte) (mark, rest []byte) {
 	return text[:len(text)-len(rest)], rest
 }
 
-// withLines returns old if it has the lines, whatever their ends. Otherwise it adds them
+// withLines returns old if it already contains the lines, ignoring line ends. Otherwise it appends them
 // with the line end of old.
 func withLines(old, lines []byte) []byte {
 	mark, text := cutMark(old)

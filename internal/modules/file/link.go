@@ -51,7 +51,7 @@ func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
 	return Made{Changed: err == nil}, err
 }
 
-// present reports whether the link is there already, or something else is.
+// present reports whether the wanted link already exists, and whether the name is taken.
 func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 	var target fs.FileInfo
 	if to != nil {
@@ -85,7 +85,7 @@ func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 	return now == in.Target, true, err
 }
 
-// establish makes the link, beside its place when that is taken.
+// establish creates the link. If the name is taken, it uses a temporary name and then renames the link.
 func establish(p, to *place.Place, in linkIn, taken bool) error {
 	at := p
 	if taken {
@@ -103,7 +103,7 @@ func establish(p, to *place.Place, in linkIn, taken bool) error {
 	}
 	if err == nil && taken {
 		if err = p.Dir.Rename(at.Base, p.Base); err != nil {
-			_ = p.Dir.Remove(at.Base) // what it is named says what it was
+			_ = p.Dir.Remove(at.Base) // best effort: the prefix marks a leftover as a draft
 		}
 	}
 	if err != nil {

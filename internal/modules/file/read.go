@@ -94,7 +94,7 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 			return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
 		}
 	}
-	// One more than is wanted tells whether anything follows.
+	// One extra byte shows whether anything follows.
 	b, err := io.ReadAll(io.LimitReader(r, int64(in.Limit)+1))
 	if err != nil {
 		return Content{}, fmt.Errorf("read %s: %w", p.Path(), err)
@@ -108,8 +108,8 @@ func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {
 	return out, nil
 }
 
-// fit returns the beginning of b that has at most limit bytes and fits into an
-// answer, without half a character at its end unless that is all there is.
+// fit returns the longest prefix of b that has at most limit bytes and fits into an answer. It does not
+// split a UTF-8 character unless the prefix would otherwise be empty.
 func fit(b []byte, limit int) []byte {
 	all := module.Limit{Max: maxAnswer}
 	_, _ = all.Write(b[:min(limit, len(b))])

@@ -17,7 +17,7 @@ import (
 	"dominion/module"
 )
 
-// maxDepth is how deep remove goes; each level holds a descriptor.
+// maxDepth limits the recursion of remove, because each level holds a file descriptor.
 const maxDepth = 512
 
 type removeIn struct {
@@ -51,7 +51,7 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	if err != nil {
 		return Removed{}, err
 	}
-	// What is mounted somewhere below is found before anything is removed.
+	// A dry run first finds any mount point in the tree before anything is removed.
 	dry := remover{mount: home, recursive: in.Recursive, dry: true}
 	if err := dry.remove(ctx, p, 0); err != nil {
 		return Removed{}, err
@@ -66,9 +66,8 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	return Removed{Changed: r.removed > 0, Removed: r.removed}, err
 }
 
-// mount tells mounts apart: by the kernel's number of it where that is known
-// (Linux 5.8), and else by the device, which another directory of the same one
-// has too.
+// mount identifies a mount. Linux 5.8 and later report a mount id. On older kernels only the device
+// differs, so a bind mount from the same device goes unnoticed.
 type mount struct {
 	id, device uint64
 }
@@ -98,7 +97,7 @@ func mountOf(dir *os.Root) (mount, error) {
 
 // remover removes a tree, or counts what it would remove.
 type remover struct {
-	mount          mount // of the directory that all of it lies in
+	mount          mount // of the tree's parent directory
 	recursive, dry bool
 	removed        int
 }
@@ -109,7 +108,7 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 	}
 	info, err := p.Lstat()
 	if missing(err) {
-		return nil // somebody else was faster
+		return nil // another process has removed it
 	}
 	if err != nil {
 		return err
@@ -128,7 +127,7 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 	return nil
 }
 
-// bare takes the path off, which is not the whole one.
+// bare strips the path from an error, because that path is only relative.
 func bare(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err
@@ -136,7 +135,7 @@ func bare(err error) error {
 	return err
 }
 
-// contents removes what is in a directory.
+// contents empties a directory.
 func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error {
 	if depth > maxDepth {
 		return call.Errorf(call.Failed, "%s: directories lie deeper than %d", p.Path(), maxDepth)
@@ -212,7 +211,7 @@ func mkdir(ctx context.Context, env *module.Env, in mkdirIn) (Made, error) {
 	return Made{Changed: made || changed}, err
 }
 
-// parents makes the directories of a path that are missing.
+// parents creates the missing directories of a path.
 func parents(ctx context.Context, name string, dry bool) (changed bool, err error) {
 	if err := context.Cause(ctx); err != nil {
 		return false, err
@@ -233,7 +232,7 @@ func parents(ctx context.Context, name string, dry bool) (changed bool, err erro
 	return above || changed, err
 }
 
-// directory makes a directory, or gives the one that is there owner and mode.
+// directory creates a directory, or sets the owner and mode of the existing one.
 func directory(name string, d dress, dry bool) (changed bool, err error) {
 	p, err := place.Follow(name)
 	if err != nil {
@@ -246,7 +245,7 @@ func directory(name string, d dress, dry bool) (changed bool, err error) {
 		if dry {
 			return true, nil
 		}
-		// Nobody else gets in before the directory has its owner and mode.
+		// Mode 0700 keeps other users out until the directory has its owner and mode.
 		if err := p.Dir.Mkdir(p.Base, 0o700); err != nil {
 			return false, fmt.Errorf("make %s: %w", p.Path(), bare(err))
 		}
@@ -267,7 +266,7 @@ func directory(name string, d dress, dry bool) (changed bool, err error) {
 	return err == nil, err
 }
 
-// finishDirectory gives a new directory its owner and mode.
+// finishDirectory sets a new directory's owner and mode.
 func finishDirectory(p *place.Place, d dress) error {
 	f, info, err := dirOrFile(p)
 	if err != nil {
@@ -286,8 +285,7 @@ func finishDirectory(p *place.Place, d dress) error {
 	return p.Sync()
 }
 
-// keep is d with the mode that a file has when none is wanted: the kernel
-// takes bits away when the owner changes.
+// keep adds a directory's current mode to d if d has none, because chown can clear mode bits.
 func (d dress) keep(info fs.FileInfo) dress {
 	if d.mode == nil && info.IsDir() {
 		d.mode = new(info.Mode() & modeBits)

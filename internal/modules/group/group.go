@@ -1,4 +1,4 @@
-// Package group looks after the groups of a machine and their members.
+// Package group manages a machine's groups and their members.
 package group
 
 import (
@@ -14,7 +14,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "group",
 	Doc: "Groups of the machine's own, those of /etc/group, changed with the programs of the shadow suite. Groups of a directory service are not shown. " +
@@ -47,7 +47,7 @@ type Groups struct {
 	Cut    int     `json:"cut,omitempty" doc:"groups that were left out"`
 }
 
-// Group is a group.
+// Group is a local group with its members.
 type Group struct {
 	Name    string   `json:"name" doc:"its name"`
 	GID     uint32   `json:"gid" doc:"its number"`
@@ -145,7 +145,7 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 	return out, nil
 }
 
-// number returns the arguments for a new number, unless it is another group's.
+// number returns the arguments that set a gid. Unless shared is set, it refuses another group's gid.
 func (m machine) number(gid int64, shared bool) ([]string, error) {
 	args := []string{"--gid", strconv.FormatInt(gid, 10)}
 	if shared {
@@ -247,7 +247,7 @@ func (m machine) leave(ctx context.Context, env *module.Env, in MembersIn) (Chan
 	return m.members(ctx, env, in, "--delete", true)
 }
 
-// members changes those whose membership is now as given.
+// members runs gpasswd with option for each named user whose current membership equals now.
 func (m machine) members(ctx context.Context, env *module.Env, in MembersIn, option string, now bool) (Changed, error) {
 	g, err := m.NeedGroup(in.Name)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 const (
 	maxDevices = 2000     // in one answer, which leaves some 500 bytes for each
-	maxIDs     = 32 << 20 // bytes of pci.ids or usb.ids, which have 1.5 MB
+	maxIDs     = 32 << 20 // bytes of pci.ids or usb.ids; the real files have about 1.5 MB
 )
 
 type devicesIn struct {
@@ -65,7 +65,7 @@ func (m machine) devices(ctx context.Context, _ *module.Env, in devicesIn) (Devi
 			}
 			d := bus.read(dir + "/" + name)
 			if d.VendorID == "" {
-				continue // an interface of a device on USB, or gone meanwhile
+				continue // a USB interface, or a device that was just unplugged
 			}
 			if len(out.Devices)+len(found) == maxDevices {
 				out.Cut++
@@ -80,8 +80,8 @@ func (m machine) devices(ctx context.Context, _ *module.Env, in devicesIn) (Devi
 	return out, nil
 }
 
-// pci reads a device's numbers: 0x8086, and a class of three bytes, of which the last
-// is its interface for programs.
+// pci reads a device's ids, such as 0x8086. The class has three bytes; the last one, the programming
+// interface, is dropped.
 func (s source) pci(dir string) Device {
 	number := func(file string) string { return strings.TrimPrefix(s.text(dir+"/"+file), "0x") }
 	d := Device{VendorID: number("vendor"), ModelID: number("device"), SubsystemVendorID: number("subsystem_vendor"), SubsystemModelID: number("subsystem_device")}
@@ -91,7 +91,7 @@ func (s source) pci(dir string) Device {
 	return d
 }
 
-// usb reads a device's numbers and what it says of itself.
+// usb reads a device's ids and the names that the device reports.
 func (s source) usb(dir string) Device {
 	return Device{
 		VendorID: s.text(dir + "/idVendor"), ModelID: s.text(dir + "/idProduct"), ClassID: s.text(dir+"/bDeviceClass") + s.text(dir+"/bDeviceSubClass"),
@@ -99,8 +99,8 @@ func (s source) usb(dir string) Device {
 	}
 }
 
-// driver follows the link; on USB it is the driver of the first interface that says
-// more than usb, which every device has.
+// driver returns the name of a device's driver. Every USB device has the driver "usb", so there it prefers
+// the driver of the first interface that has one.
 func (s source) driver(dir string) string {
 	to, err := s.root.Readlink(dir + "/driver")
 	if err != nil {
@@ -121,8 +121,8 @@ func (s source) driver(dir string) string {
 	return driver
 }
 
-// name adds the names of vendors, models and classes, if the machine has a list of them.
-// What a device says of itself stays.
+// name adds vendor, model and class names from pci.ids or usb.ids, if the machine has that file. It keeps
+// the names that a device reports itself.
 func (s source) name(bus string, devices []Device) {
 	if len(devices) == 0 {
 		return
@@ -153,9 +153,9 @@ func (s source) name(bus string, devices []Device) {
 	}
 }
 
-// parseIDs reads pci.ids or usb.ids, as far as it is about these devices: lines with a
-// vendor's number and name, behind each its models after a tab, and in the same way
-// classes after a C. The keys are "8086", "8086:1533", "C 02" and "C 02:00".
+// parseIDs returns the names for these devices from pci.ids or usb.ids. A line with a vendor's id and name
+// is followed by its models, each indented by a tab. Classes have the same form, after a C. The keys look
+// like "8086", "8086:1533", "C 02" and "C 02:00".
 func parseIDs(r io.Reader, devices []Device) map[string]string {
 	wanted := map[string]bool{}
 	for _, d := range devices {

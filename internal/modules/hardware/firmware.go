@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Memory is what is in a socket for memory.
+// Memory is the module in a memory slot.
 type Memory struct {
 	Slot      string `json:"slot" doc:"the socket, as the board names it"`
 	SizeBytes uint64 `json:"size_bytes" doc:"size of the module"`
@@ -20,12 +20,12 @@ type Memory struct {
 	Serial    string `json:"serial,omitempty" doc:"its serial number"`
 }
 
-// system reads what the kernel took from DMI, or else the device tree.
+// system reads the DMI data in sysfs. The model falls back to the device tree.
 func (s source) system() System {
 	dmi := func(name string) string {
 		switch v := s.text("sys/class/dmi/id/" + name); strings.ToLower(v) {
 		case "none", "not specified", "default string", "to be filled by o.e.m.", "system product name", "system manufacturer":
-			return "" // what is in a firmware that nobody filled in
+			return "" // a placeholder that the vendor left in the firmware
 		default:
 			return v
 		}
@@ -47,8 +47,8 @@ func (s source) system() System {
 	return out
 }
 
-// forms are those of a chassis by their numbers (SMBIOS reference specification,
-// section 7.4.1); the first two say nothing.
+// forms names the chassis types by number (SMBIOS reference specification, section 7.4.1). Types 1 and 2
+// carry no information.
 var forms = [...]string{
 	0: "", 1: "", 2: "", 3: "desktop", 4: "low profile desktop", 5: "pizza box", 6: "mini tower", 7: "tower", 8: "portable", 9: "laptop", 10: "notebook",
 	11: "hand held", 12: "docking station", 13: "all in one", 14: "sub notebook", 15: "space-saving", 16: "lunch box", 17: "main server", 18: "expansion",
@@ -71,8 +71,8 @@ func (s source) memory() []Memory {
 	return all
 }
 
-// parseModule reads a structure of type 17 (section 7.18); ok is false for an empty
-// socket, too. Its texts stand behind it, each ended by a zero, and are numbered from 1.
+// parseModule parses a structure of type 17 (section 7.18). ok is false if it is malformed or the slot is
+// empty. Its strings follow it, each NUL-terminated, and are numbered from 1.
 func parseModule(b []byte) (m Memory, ok bool) {
 	if len(b) < 4 || b[0] != 17 || int(b[1]) > len(b) || b[1] < 0x15 {
 		return m, false
@@ -86,7 +86,7 @@ func parseModule(b []byte) (m Memory, ok bool) {
 	}
 	size := uint64(binary.LittleEndian.Uint16(head[0x0c:]))
 	switch {
-	case size == 0 || size == 0xffff: // nothing there, or not known
+	case size == 0 || size == 0xffff: // empty slot, or unknown size
 		return m, false
 	case size == 0x7fff && len(head) >= 0x20:
 		size = uint64(binary.LittleEndian.Uint32(head[0x1c:])&0x7fffffff) << 20
@@ -102,7 +102,7 @@ func parseModule(b []byte) (m Memory, ok bool) {
 	return m, true
 }
 
-// memoryTypes are those that are still met (section 7.18.2).
+// memoryTypes names the types that are still in use (section 7.18.2).
 var memoryTypes = map[byte]string{
 	0x0f: "SDRAM", 0x12: "DDR", 0x13: "DDR2", 0x14: "DDR2 FB-DIMM", 0x18: "DDR3", 0x1a: "DDR4", 0x1b: "LPDDR", 0x1c: "LPDDR2", 0x1d: "LPDDR3", 0x1e: "LPDDR4",
 	0x20: "HBM", 0x21: "HBM2", 0x22: "DDR5", 0x23: "LPDDR5", 0x24: "HBM3",

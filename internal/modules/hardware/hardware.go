@@ -1,6 +1,5 @@
-// Package hardware shows what a machine is made of, as the kernel tells it below /sys
-// and /proc: the machine by its firmware (DMI, or a device tree), processors, memory
-// and the devices on its buses. Nothing is run, and nothing is asked of a device.
+// Package hardware describes a machine from /sys and /proc: its firmware data (DMI or a device tree),
+// processors, memory and bus devices. It runs no program and queries no device.
 package hardware
 
 import (
@@ -16,7 +15,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "hardware",
 	Doc:  "What the machine is made of, as the kernel tells it. In containers and virtual machines some of it is missing. Disks are those of disk.devices.",
@@ -27,13 +26,13 @@ var Module = module.Module{
 }
 
 const (
-	maxText    = 256      // bytes of one text
+	maxText    = 256      // bytes per text field
 	maxSmall   = 64 << 10 // bytes of a file below /sys
 	maxCPUInfo = 16 << 20
-	maxModules = 512 // of memory
+	maxModules = 512 // memory modules
 )
 
-// machine is the machine, or for tests a directory that looks like one.
+// machine is the local machine or, in tests, a directory that imitates one.
 type machine struct{ root string }
 
 var here = machine{"/"}
@@ -49,7 +48,7 @@ type Info struct {
 	Modules     []Memory `json:"modules,omitempty" doc:"what is in the sockets for memory, where the firmware tells it and the agent is root"`
 }
 
-// System is what the firmware says; what it does not say is empty.
+// System is the firmware's description of the machine. Fields that the firmware omits are empty.
 type System struct {
 	Vendor       string `json:"vendor,omitempty" doc:"who made the machine"`
 	Model        string `json:"model,omitempty" doc:"its model"`
@@ -99,7 +98,7 @@ func (m machine) info(context.Context, *module.Env, none) (Info, error) {
 	return out, nil
 }
 
-// Processors describes those of this machine, as info does.
+// Processors describes this machine's processors from /proc/cpuinfo.
 func Processors() (CPU, error) {
 	root, err := os.OpenRoot(here.root)
 	if err != nil {
@@ -110,8 +109,8 @@ func Processors() (CPU, error) {
 	return parseCPU(string(b)), err
 }
 
-// parseCPU reads /proc/cpuinfo: a paragraph for each logical processor. Which keys it
-// has depends on the architecture.
+// parseCPU parses /proc/cpuinfo, which has a paragraph for each logical processor. The keys depend on the
+// architecture.
 func parseCPU(text string) CPU {
 	var c CPU
 	first := map[string]string{}
@@ -128,7 +127,7 @@ func parseCPU(text string) CPU {
 		}
 		switch key {
 		case "processor":
-			if _, err := strconv.Atoi(value); err == nil { // some say their model under this key, too
+			if _, err := strconv.Atoi(value); err == nil { // some architectures also put the model under this key
 				c.Count++
 			}
 			socket = ""
@@ -180,7 +179,7 @@ func parseMemory(text string) (memory, swap uint64) {
 	return memory, swap
 }
 
-// source reads files that the kernel makes up.
+// source reads files in /sys and /proc.
 type source struct{ root *os.Root }
 
 func (s source) read(name string, limit int64) ([]byte, error) {
@@ -192,7 +191,7 @@ func (s source) read(name string, limit int64) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, limit))
 }
 
-// text returns a file of one line; empty when there is none.
+// text reads a one-line file. It returns "" on any error.
 func (s source) text(name string) string {
 	b, err := s.read(name, maxSmall)
 	if err != nil {
@@ -201,7 +200,7 @@ func (s source) text(name string) string {
 	return clip(string(b))
 }
 
-// names lists a directory, by name; nothing when there is none.
+// names returns the sorted names in a directory, or nil if it cannot be opened.
 func (s source) names(dir string) []string {
 	f, err := s.root.Open(dir)
 	if err != nil {
@@ -213,8 +212,7 @@ func (s source) names(dir string) []string {
 	return list
 }
 
-// clip makes a text of the machine short and valid. Device trees end theirs with a
-// zero.
+// clip trims a text and makes it short, valid UTF-8. Strings in a device tree end in NUL.
 func clip(s string) string {
 	return truncate.Bytes(strings.Trim(s, " \t\n\x00"), maxText)
 }

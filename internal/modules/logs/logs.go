@@ -1,6 +1,5 @@
-// Package logs shows what a machine has logged: the journal of systemd, by
-// journalctl, and files. Both can be followed; then lines are streamed as they
-// come.
+// Package logs shows a machine's logs: the systemd journal, through journalctl, and files. Both can be
+// followed, in which case new lines are streamed as they arrive.
 package logs
 
 import (
@@ -9,7 +8,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "log",
 	Doc:  "What the machine has logged. With follow and --live, lines are shown as they come, and not again at the end. The job and JSON output have the first 512 KiB of them.",
@@ -19,12 +18,12 @@ var Module = module.Module{
 	},
 }
 
-// endless: following ends by its own limit, or by the order's.
+// endless disables the default timeout. The follow field or the order's timeout ends the call.
 var endless = module.MethodOptions{Timeout: -1}
 
 const (
 	keep     = 512 << 10 // bytes of text in an answer, as JSON
-	maxTail  = 4 << 20   // bytes at a file's end in which lines are looked for
+	maxTail  = 4 << 20   // bytes at the end of a file that are searched for lines
 	readTime = time.Minute
 )
 
@@ -47,7 +46,7 @@ type TailIn struct {
 	Follow time.Duration `json:"follow" doc:"for how long to show new lines too; when another file takes the name, that is followed" default:"0s" min:"0s" max:"24h"`
 }
 
-// Text is the answer.
+// Text is the answer of journal and tail.
 type Text struct {
 	Lines int          `json:"lines" doc:"how many lines there were"`
 	Text  module.Bytes `json:"text" doc:"the lines, the first 512 KiB of them"`

@@ -18,12 +18,11 @@ import (
 	"dominion/module"
 )
 
-// output keeps the first part of what is shown, counts its lines, and passes
-// all on to the live reader.
+// output keeps the beginning of the text, counts its lines, and forwards all of it to the live reader.
 type output struct {
 	kept  module.Limit
 	lines int
-	last  byte // that was written
+	last  byte // the last byte written
 	live  io.Writer
 }
 
@@ -35,7 +34,7 @@ func newOutput(env *module.Env) *output {
 	return o
 }
 
-// Write never fails: a reader that leaves does not end the call.
+// Write never fails, so the call survives if the live reader disconnects.
 func (o *output) Write(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
@@ -54,19 +53,19 @@ func (o *output) Write(p []byte) (int, error) {
 func (o *output) text() Text {
 	t := Text{Lines: o.lines, Text: module.Bytes(o.kept.Bytes()), Cut: o.kept.Cut()}
 	if o.last != '\n' {
-		t.Lines++ // one without an end
+		t.Lines++ // the last line has no line end
 	}
 	return t
 }
 
-// machine is where the journal is; tests have one of their own.
+// machine locates the journal. Tests use their own.
 type machine struct {
-	args []string // added to those of journalctl
+	args []string // extra arguments for journalctl
 }
 
 var here machine
 
-// errFollowed is why following ends by itself.
+// errFollowed is the context's cause when the follow time has passed.
 var errFollowed = errors.New("the time of following is over")
 
 func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Text, error) {
@@ -92,7 +91,7 @@ func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Te
 	case in.Follow > 0 && errors.Is(err, errFollowed):
 	case err != nil && ctx.Err() == nil && len(words) > 0:
 		return o.text(), fmt.Errorf("journalctl: %w: %s", err, words)
-	case err != nil && ctx.Err() == nil && in.Grep != "" && r.Exit == 1: // it found nothing
+	case err != nil && ctx.Err() == nil && in.Grep != "" && r.Exit == 1: // no match
 	case err != nil:
 		return o.text(), fmt.Errorf("journalctl: %w", err)
 	}
@@ -104,8 +103,8 @@ func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Te
 	return o.text(), err
 }
 
-// none says whether there is a journal where nothing was found: journalctl
-// does not fail without one, and when it is not to be quiet it tells.
+// none returns an error if an empty result means that there is no journal. journalctl succeeds without
+// one, and only prints a warning when --quiet is absent.
 func (m machine) none(ctx context.Context, env *module.Env, file string) error {
 	c := run.Tool(env, file, append(append([]string{}, m.args...), "--no-pager", "--lines=1")...)
 	r, err := run.System.Run(ctx, c)
@@ -115,7 +114,7 @@ func (m machine) none(ctx context.Context, env *module.Env, file string) error {
 	return err
 }
 
-// options are the arguments of journalctl(1).
+// options returns the arguments of journalctl(1).
 func (in JournalIn) options() []string {
 	args := []string{"--no-pager", "--quiet", "--output=short-iso", "--lines=" + strconv.Itoa(in.Lines), "--priority=" + in.Priority}
 	option := func(name, value string) {
@@ -138,7 +137,7 @@ func (in JournalIn) options() []string {
 	return args
 }
 
-const tailTick = 200 * time.Millisecond // between looks for new lines
+const tailTick = 200 * time.Millisecond // poll interval for new lines
 
 func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 	f, info, err := openLog(in.Path)
@@ -166,11 +165,11 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 		}
 		next, fresh, err := openLog(in.Path)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // between the old file and the new one
+		case errors.Is(err, fs.ErrNotExist): // rotated; the new file does not exist yet
 		case err != nil:
 			return o.text(), err
 		case !os.SameFile(info, fresh):
-			if _, err = copyFrom(ctx, o, f, at); err != nil { // what was written to the old one last
+			if _, err = copyFrom(ctx, o, f, at); err != nil { // the old file's last lines
 				next.Close()
 				return o.text(), err
 			}
@@ -179,13 +178,13 @@ func tail(ctx context.Context, env *module.Env, in TailIn) (Text, error) {
 		default:
 			next.Close()
 			if fresh.Size() < at {
-				at = 0 // it was cut, and begins anew
+				at = 0 // the file was truncated
 			}
 		}
 	}
 }
 
-// copyLast copies the last n lines of a file, whatever size stat gives it, and returns where they end.
+// copyLast copies a file's last n lines, even if stat reports a wrong size. It returns their end offset.
 func copyLast(to io.Writer, f *os.File, info fs.FileInfo, n int) (int64, error) {
 	content, err := blob.ContentOf(f, info)
 	if err != nil {
@@ -208,8 +207,7 @@ func openLog(path string) (*os.File, fs.FileInfo, error) {
 	return p.File(os.O_RDONLY)
 }
 
-// lastLines is where the last n lines of a file of that size begin, not before
-// its last 4 MiB.
+// lastLines returns the offset of a file's last n lines. It searches only the last maxTail bytes.
 func lastLines(f io.ReaderAt, size int64, n int) (int64, error) {
 	const chunk = 64 << 10
 	buf := make([]byte, chunk)
@@ -224,7 +222,7 @@ func lastLines(f io.ReaderAt, size int64, n int) (int64, error) {
 			return 0, err
 		}
 		for i := len(b) - 1; i >= 0; i-- {
-			if b[i] != '\n' || begin+int64(i) == size-1 { // the last line's own end
+			if b[i] != '\n' || begin+int64(i) == size-1 { // the final newline does not start a line
 				continue
 			}
 			if n--; n == 0 {
@@ -236,8 +234,8 @@ func lastLines(f io.ReaderAt, size int64, n int) (int64, error) {
 	return least, nil
 }
 
-// copyFrom copies from a place to the end that a file has now, and gives where
-// that is. A file that grows faster than it is read is left for the next time.
+// copyFrom copies from an offset to the file's current end, and returns the new offset. Data that is
+// appended during the copy is left for the next call.
 func copyFrom(ctx context.Context, to io.Writer, f *os.File, from int64) (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
@@ -257,7 +255,7 @@ func copyFrom(ctx context.Context, to io.Writer, f *os.File, from int64) (int64,
 			return from, err
 		}
 		if n == 0 {
-			break // it was cut meanwhile
+			break // truncated in the meantime
 		}
 	}
 	return from, nil

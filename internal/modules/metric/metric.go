@@ -1,7 +1,7 @@
-// Package metric is the module of a machine's figures: how busy it is, and how
-// full. They are the kernel's own, from proc(5) and statfs(2).
+// Package metric is the module that reports a machine's load and resource usage. The figures come from the
+// kernel, through proc(5) and statfs(2).
 //
-// A Sampler reads them again and again for those who watch.
+// A Sampler reads them repeatedly.
 package metric
 
 import (
@@ -15,7 +15,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "metric",
 	Doc:  "How busy the machine is, and how full. Names of figures are cpu, load, memory, swap, disk, network, processes and uptime; disk:/srv is one file system, by its mount point, and network:eth0 one interface.",
@@ -41,8 +41,8 @@ type Watched struct {
 	Samples int `json:"samples" doc:"how many lines there were"`
 }
 
-// Sample is what is known of a machine at one moment. What was not asked for,
-// or could not be read, is not there.
+// Sample holds a machine's figures at one moment. It omits those that were not requested or could not be
+// read.
 type Sample struct {
 	Time      time.Time          `json:"time" doc:"when, by the machine's clock"`
 	CPU       *CPU               `json:"cpu,omitempty" doc:"what the processors did since the figures before, all together, in per cent"`
@@ -56,7 +56,7 @@ type Sample struct {
 	Problems  []string           `json:"problems,omitempty" doc:"what could not be read, and why"`
 }
 
-// CPU is where the time of the processors went, in per cent of it.
+// CPU breaks down the processors' time, in per cent.
 type CPU struct {
 	Percent float64 `json:"percent" doc:"all but idle and iowait"`
 	User    float64 `json:"user" doc:"programs, those of lower priority and of guests among them"`
@@ -74,7 +74,7 @@ type Load struct {
 	M15 float64 `json:"m15" doc:"over 15 minutes"`
 }
 
-// Memory is how full memory or swap space is.
+// Memory is the usage of memory or swap space.
 type Memory struct {
 	Percent        float64 `json:"percent" doc:"used, in per cent of all"`
 	TotalBytes     uint64  `json:"total_bytes" doc:"all"`
@@ -82,7 +82,7 @@ type Memory struct {
 	AvailableBytes uint64  `json:"available_bytes" doc:"what programs could still get without swapping"`
 }
 
-// Disk is how full a file system is.
+// Disk is the usage of a file system.
 type Disk struct {
 	Percent       int    `json:"percent" doc:"used of what users could have, rounded up, as by df(1)"`
 	SizeBytes     uint64 `json:"size_bytes" doc:"its size"`
@@ -90,7 +90,7 @@ type Disk struct {
 	InodesPercent int    `json:"inodes_percent" doc:"inodes that are used, rounded up"`
 }
 
-// Network is what an interface did, for each second since the figures before.
+// Network is an interface's traffic per second since the previous sample.
 type Network struct {
 	ReceivedBytes float64 `json:"received_bytes" doc:"bytes received in a second"`
 	SentBytes     float64 `json:"sent_bytes" doc:"bytes sent in a second"`
@@ -123,7 +123,7 @@ func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	s.Begin()
 	tick := time.NewTicker(in.Interval)
 	defer tick.Stop()
-	// Counted, not timed: on a busy machine a tick and the end of the time would race.
+	// Count the samples: on a busy machine, a timer would race with the last tick.
 	want := int((in.For + in.Interval/2) / in.Interval)
 	for out := (Watched{}); ; out.Samples++ {
 		if out.Samples == want {

@@ -8,19 +8,19 @@ import (
 	"dominion/internal/truncate"
 )
 
-// ticks is the line "cpu" of /proc/stat: the time that went into each kind.
+// ticks is the line "cpu" of /proc/stat: the time spent in each state.
 type ticks struct {
 	user, system, idle, iowait, steal uint64
 }
 
 func (t ticks) all() uint64 { return t.user + t.system + t.idle + t.iowait + t.steal }
 
-// since returns the shares since an earlier reading; nil when there is none.
+// since returns the percentages since an earlier reading, or nil if there is none.
 func (t ticks) since(old ticks, count int) *CPU {
 	if old.all() == 0 || t.all() <= old.all() {
 		return nil
 	}
-	// The kernel says itself that iowait, and with it idle, may go back a little.
+	// The kernel documents that iowait, and idle with it, can decrease a little.
 	part := func(now, before uint64) uint64 { return now - min(before, now) }
 	d := ticks{part(t.user, old.user), part(t.system, old.system), part(t.idle, old.idle), part(t.iowait, old.iowait), part(t.steal, old.steal)}
 	percent := func(n uint64) float64 { return round(float64(n) / float64(d.all()) * 100) }
@@ -30,15 +30,14 @@ func (t ticks) since(old ticks, count int) *CPU {
 	}
 }
 
-// stat is what is taken from /proc/stat.
+// stat holds the relevant fields of /proc/stat.
 type stat struct {
 	cpu              ticks
-	count            int // of processors
+	count            int // processors
 	running, blocked int
 }
 
-// parseStat reads /proc/stat (proc_stat(5)). Time of guests is in that of user
-// and nice already.
+// parseStat parses /proc/stat (proc_stat(5)). The user and nice times already include guest time.
 func parseStat(b []byte) (s stat) {
 	for line := range bytes.Lines(b) {
 		name, rest, _ := bytes.Cut(line, []byte(" "))
@@ -60,7 +59,7 @@ func parseStat(b []byte) (s stat) {
 	return s
 }
 
-// parseLoad reads /proc/loadavg; nil when there is none.
+// parseLoad parses /proc/loadavg. It returns nil if fields are missing.
 func parseLoad(b []byte) *Load {
 	f := strings.Fields(string(b))
 	if len(f) < 3 {
@@ -97,18 +96,17 @@ func full(total, free uint64) *Memory {
 	return m
 }
 
-// counters are those of an interface since it was made.
+// counters are an interface's totals since its creation.
 type counters struct {
 	received, sent, errors uint64
 }
 
-// parseNetwork reads /proc/net/dev: after two lines of titles, one for each
-// interface with 8 numbers of what came and 8 of what went: bytes, packets,
-// errors, dropped and others.
+// parseNetwork parses /proc/net/dev. After two header lines, each interface has a line with 8 receive and
+// 8 transmit counters. Both groups begin with bytes, packets, errors and dropped.
 func parseNetwork(b []byte) map[string]counters {
 	out := map[string]counters{}
 	for line := range bytes.Lines(b) {
-		at := bytes.LastIndexByte(line, ':') // a name may have one
+		at := bytes.LastIndexByte(line, ':') // a name may contain a colon
 		if at < 0 {
 			continue
 		}
@@ -119,7 +117,7 @@ func parseNetwork(b []byte) map[string]counters {
 	return out
 }
 
-// numbers returns the whole numbers at the beginning of a line.
+// numbers returns the integers at the beginning of a line.
 func numbers(line []byte) []uint64 {
 	var out []uint64
 	for _, f := range bytes.Fields(line) {

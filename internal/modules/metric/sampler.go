@@ -16,31 +16,31 @@ import (
 
 const (
 	maxFile    = 4 << 20 // bytes of one file below /proc
-	maxEntries = 200     // file systems, and interfaces
+	maxEntries = 200     // file systems or interfaces
 	maxText    = 256     // bytes of a problem
 )
 
-// A Sampler reads figures. What is a rate, or a share of time, is so since it
-// read before. It is for one goroutine at a time.
+// A Sampler reads figures. Rates and CPU percentages cover the time since its previous reading. It is not
+// safe for concurrent use.
 type Sampler struct {
-	proc     string              // the directory; tests have one of their own
+	proc     string              // "/proc", or a test's directory
 	names    map[string]bool     // "cpu", "disk"
-	only     map[string][]string // of disk and network: those named; none: all
+	only     map[string][]string // the selected disks and interfaces; none: all
 	now      func() time.Time
 	at       time.Time // when cpu and network were read
 	cpu      ticks
 	network  map[string]counters
 	disks    func(ctx context.Context, points []string) (disk.Usage, error)
-	problems []string // of the sample that is being made
+	problems []string // of the current sample
 }
 
-// Names are those of all figures.
+// Names returns the names of all figures.
 func Names() []string {
 	return []string{"cpu", "load", "memory", "swap", "disk", "network", "processes", "uptime"}
 }
 
-// NewSampler makes one for the named figures, for all when there are none. The
-// names are as NamePattern says.
+// NewSampler returns a Sampler for the named figures, or for all if names is empty. A name is one of
+// Names, disk:MOUNTPOINT or network:INTERFACE.
 func NewSampler(names []string) *Sampler {
 	s := &Sampler{proc: "/proc", names: map[string]bool{}, only: map[string][]string{}, now: time.Now, disks: disk.Measure}
 	if len(names) == 0 {
@@ -62,11 +62,10 @@ func NewSampler(names []string) *Sampler {
 	return s
 }
 
-// Rates reports whether there are figures that need two readings.
+// Rates reports whether a selected figure needs two readings.
 func (s *Sampler) Rates() bool { return s.names["cpu"] || s.names["network"] }
 
-// Begin reads what the next sample is compared with. Without it the first one
-// lacks cpu and network.
+// Begin takes the baseline for the next sample. Without it, the first sample lacks cpu and network.
 func (s *Sampler) Begin() {
 	s.at = s.now()
 	if s.names["cpu"] {
@@ -75,11 +74,10 @@ func (s *Sampler) Begin() {
 	if s.names["network"] {
 		s.network = parseNetwork(s.file("self/net/dev"))
 	}
-	s.problems = nil // those who read say so
+	s.problems = nil // Read reports them
 }
 
-// Read returns the figures now. The error is that of ctx; what fails is among the
-// problems.
+// Read returns the current figures. It fails only if ctx ends; other failures go into Problems.
 func (s *Sampler) Read(ctx context.Context) (Sample, error) {
 	s.problems = nil
 	now := s.now()
@@ -193,8 +191,7 @@ func (s *Sampler) fileSystems(ctx context.Context, out *Sample) error {
 	return nil
 }
 
-// traffic compares counters. An interface that is new, or was made again, has
-// no rate yet.
+// traffic computes rates from the counters. A new or recreated interface has no rate yet.
 func (s *Sampler) traffic(fresh map[string]counters, took time.Duration) map[string]Network {
 	if s.network == nil || took <= 0 {
 		return nil
@@ -217,5 +214,5 @@ func (s *Sampler) traffic(fresh map[string]counters, took time.Duration) map[str
 	return out
 }
 
-// round keeps one digit behind the point.
+// round rounds to one decimal place.
 func round(f float64) float64 { return math.Round(f*10) / 10 }

@@ -19,7 +19,7 @@ import (
 	"dominion/module"
 )
 
-// maxFstab bounds the file.
+// maxFstab is the size limit of the file, in bytes.
 const maxFstab = 1 << 20
 
 // Entry is one line of fstab(5).
@@ -52,7 +52,7 @@ type Listed struct {
 
 type none struct{}
 
-// parseEntry reads a line; ok is false for one without an entry.
+// parseEntry parses a line. ok is false if the line has no entry.
 func parseEntry(line string) (e Entry, ok bool) {
 	f := strings.FieldsFunc(strings.TrimRight(line, "\r\n"), func(r rune) bool { return r == ' ' || r == '\t' || r == '\n' })
 	if len(f) < 3 || strings.HasPrefix(f[0], "#") {
@@ -65,12 +65,12 @@ func parseEntry(line string) (e Entry, ok bool) {
 		return ""
 	}
 	e = Entry{Source: field(0), Path: field(1), Type: field(2), Options: field(3)}
-	e.Dump, _ = strconv.Atoi(field(4)) // what is no number counts as 0 to those who read it, too
+	e.Dump, _ = strconv.Atoi(field(4)) // other readers of fstab also take a non-number as 0
 	e.Pass, _ = strconv.Atoi(field(5))
 	return e, true
 }
 
-// line writes an entry, without a line end.
+// line formats an entry, without a line end.
 func (e Entry) line() string {
 	f := []string{e.Source, clean(e.Path), e.Type, e.Options}
 	for i := range f {
@@ -90,7 +90,7 @@ func (e Entry) same(want Entry, mounted points) bool {
 	return mounted.resolve(e.Path) == mounted.resolve(want.Path)
 }
 
-// says reports whether two entries for one place mean the same.
+// says reports whether two entries for one directory are equivalent.
 func (e Entry) says(want Entry) bool {
 	return clean(e.Source) == clean(want.Source) && e.Type == want.Type && cmp.Or(e.Options, "defaults") == want.Options &&
 		e.Dump == want.Dump && e.Pass == want.Pass
@@ -131,7 +131,7 @@ func (s machine) list(_ context.Context, _ *module.Env, _ none) (Fstab, error) {
 	return out, nil
 }
 
-// complete takes what is left out from the entry of fstab.
+// complete fills in the omitted fields from the directory's entry in fstab.
 func (s machine) complete(in *mountIn) error {
 	b, err := s.read()
 	if err != nil {
@@ -189,7 +189,7 @@ func (s machine) remove(_ context.Context, _ *module.Env, in removeIn) (Edited, 
 	return s.edit(Entry{Source: in.Source, Path: in.Path}, "", in.DryRun)
 }
 
-// edit puts a line in the place of the entry for the same directory.
+// edit replaces the entry for e's directory with line. An empty line removes the entry.
 func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 	old, err := s.read()
 	if err != nil {
@@ -220,8 +220,8 @@ func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 
 var errTwice = errors.New("several entries for the same directory; which of them is meant is not known")
 
-// replace returns the file with line in the place of the entry, or at the end;
-// without a line the entry is gone. An entry that says the same stays as it is.
+// replace returns old with e's entry replaced by line, or with line appended if there is no such entry. An
+// empty line removes the entry. An equivalent entry stays as it is.
 func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
 	lines := slices.Collect(bytes.Lines(old))
 	var found, literal []int
@@ -234,7 +234,7 @@ func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
 		}
 	}
 	if len(literal) == 1 {
-		found = literal // the spelling chooses between /srv and /srv/
+		found = literal // the exact spelling decides between /srv and /srv/
 	}
 	switch {
 	case len(found) > 1:

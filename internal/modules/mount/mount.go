@@ -1,11 +1,9 @@
-// Package mount is the module of mounts and of /etc/fstab.
+// Package mount is the module for mounts and /etc/fstab.
 //
-// A file system is mounted with mount(2), on a directory that package place
-// opened: nobody can make it another one meanwhile. Where that is not enough
-// the program mount(8) does it: for types that have a helper, such as nfs, whose
-// options are not the kernel's; for sources to be looked up, such as
-// UUID=…; for loop devices. It goes by a path, and so only where nobody else
-// could change that. umount2(2) is enough for all.
+// It calls mount(2) on a directory that package place holds open, so nobody can swap the directory. It
+// runs mount(8) instead for loop devices, for sources that need a lookup, such as UUID=…, and for types
+// such as nfs whose helper program has its own options. mount(8) takes a path, so it only runs if no other
+// user can change that path. Unmounting always uses umount2(2).
 package mount
 
 import (
@@ -27,13 +25,13 @@ import (
 	"dominion/module"
 )
 
-// Bounds of an answer.
+// Limits of an answer.
 const (
 	maxMounts = 2000
 	maxAnswer = 700 << 10
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "mount",
 	Doc: "Mounts, and the entries of /etc/fstab. Types that have a helper program (nfs, cifs), sources such as UUID=… and loop devices are mounted by the program mount, all others by the kernel directly. " +
@@ -50,7 +48,7 @@ var Module = module.Module{
 	},
 }
 
-// machine is where things are; tests have an fstab of their own.
+// machine locates fstab. Tests use their own file.
 type machine struct{ fstab string }
 
 var system = machine{fstab: "/etc/fstab"}
@@ -163,14 +161,14 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 	if err := byKernel(p, in, o); err != nil {
 		return Changed{}, err
 	}
-	if there != nil { // mounted again: with what effect, the table says
+	if there != nil { // a remount: the mount table shows whether anything changed
 		now, err := present(p.Path())
 		return Changed{Changed: err != nil || now == nil || now.Options != there.Options || now.Super != there.Super, How: out.How}, err
 	}
 	return out, nil
 }
 
-// present returns what is mounted on a directory; nil: nothing.
+// present returns the top mount on a directory, or nil.
 func present(point string) (*mountinfo.Mount, error) {
 	mounts, err := mountinfo.Read()
 	if err != nil {
@@ -184,8 +182,7 @@ func present(point string) (*mountinfo.Mount, error) {
 	return nil, nil
 }
 
-// settled refuses to mount over something else, and to mount again what is
-// not there.
+// settled refuses to mount over a different mount, and to remount if nothing is mounted.
 func settled(p *place.Place, there *mountinfo.Mount, in mountIn, o options) error {
 	again := o.flags&unix.MS_REMOUNT != 0
 	switch {
@@ -201,8 +198,7 @@ func settled(p *place.Place, there *mountinfo.Mount, in mountIn, o options) erro
 	return nil
 }
 
-// bound says whether what is mounted on a directory is the one to be bound
-// there.
+// bound returns an error unless the directory is already a bind mount of in.Source.
 func bound(p *place.Place, in mountIn) error {
 	s, err := place.Follow(in.Source)
 	if err != nil {
@@ -219,13 +215,13 @@ func bound(p *place.Place, in mountIn) error {
 	return nil
 }
 
-// looked says that a source is a tag, which the program mount looks up.
+// looked reports whether a source is a tag that mount(8) must look up.
 func looked(source string) bool {
 	tag, _, found := strings.Cut(source, "=")
 	return found && slices.Contains([]string{"LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"}, tag)
 }
 
-// helper returns the program mount when it is needed.
+// helper returns the path of mount(8) if this mount needs it, and otherwise "".
 func helper(in mountIn, o options) (string, error) {
 	needed := in.Type == "" || in.Type == "auto" || looked(in.Source) || o.program
 	if o.flags&(unix.MS_BIND|unix.MS_REMOUNT) != 0 && !o.program {
@@ -260,7 +256,7 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, program str
 	return err
 }
 
-// byKernel mounts on the directory that is open.
+// byKernel calls mount(2) on the open directory.
 func byKernel(p *place.Place, in mountIn, o options) error {
 	dir, err := p.Directory()
 	if err != nil {
@@ -300,8 +296,8 @@ func at(dir *os.Root, p *place.Place, source, kind string, o options) error {
 	return nil
 }
 
-// again gives a bound directory its flags, which the kernel takes in a second
-// call, through the mount that is there now. Without them it does not stay.
+// again remounts a new bind mount with its flags, because the kernel ignores them in the first call. If
+// that fails, it removes the mount.
 func again(p *place.Place, o options) error {
 	dir, err := p.Directory()
 	if err != nil {
@@ -313,13 +309,12 @@ func again(p *place.Place, o options) error {
 	})
 	if err != nil {
 		dir.Close()
-		_ = detach(p, unix.MNT_DETACH) // what is wrong is told already
+		_ = detach(p, unix.MNT_DETACH) // the first error matters more
 	}
 	return err
 }
 
-// through lends a path of an open directory that the kernel cannot lead
-// elsewhere.
+// through calls do with a /proc path to an open directory. That path cannot resolve to anything else.
 func through(dir *os.Root, do func(path string) error) error {
 	f, err := dir.Open(".")
 	if err != nil {
@@ -379,8 +374,7 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	return Changed{Changed: true, How: "kernel"}, nil
 }
 
-// detach takes away what is mounted on the place, by its name in a directory
-// that is held.
+// detach unmounts p. It names the mount point relative to the open parent directory.
 func detach(p *place.Place, flags int) error {
 	return through(p.Dir, func(dir string) error { return unix.Unmount(dir+"/"+p.Base, flags|unix.UMOUNT_NOFOLLOW) })
 }

@@ -9,8 +9,8 @@ import (
 	"dominion/call"
 )
 
-// options are those of mount(8), divided into what the kernel takes as flags,
-// what its file systems take as text, and what only the program knows.
+// options are the options of mount(8), split into kernel flags and text for the file system. program is
+// set if one of them needs mount(8) itself.
 type options struct {
 	flags   uintptr
 	data    []string
@@ -38,7 +38,7 @@ var flags = map[string]flag{
 	"silent": {set: unix.MS_SILENT}, "loud": {clear: unix.MS_SILENT},
 	"bind": {set: unix.MS_BIND}, "rbind": {set: unix.MS_BIND | unix.MS_REC},
 	"remount": {set: unix.MS_REMOUNT},
-	// These are for whoever reads fstab.
+	// These are meant for the programs that read fstab.
 	"defaults": {}, "auto": {}, "noauto": {}, "nofail": {}, "_netdev": {}, "user": {set: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC}, "nouser": {},
 }
 
@@ -83,8 +83,8 @@ var (
 // masked hides the secrets of the options in a text.
 func masked(text string) string { return secretOption.ReplaceAllString(text, "${1}***") }
 
-// withoutPassword moves the password of a Windows share from the options, which every user sees
-// among the program's arguments, to the environment (mount.cifs(8)).
+// withoutPassword moves the password of a Windows share from the options to the environment
+// (mount.cifs(8)), because every user can see a program's arguments.
 func (in mountIn) withoutPassword() (rest string, env []string) {
 	guessed := (in.Type == "" || in.Type == "auto") && strings.HasPrefix(in.Source, "//")
 	if in.Type != "cifs" && in.Type != "smb3" && !guessed {

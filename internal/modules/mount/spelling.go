@@ -59,8 +59,8 @@ func (p points) resolve(name string) string {
 	return name
 }
 
-// followFirst replaces the first link in a clean path. It touches no remote file system, whose
-// server may be gone. It follows no link of another user, who could point it at any entry.
+// followFirst replaces the first link in a clean path. It touches no remote file system, because the
+// server may be down. It follows no link of another user, who could point it at any entry.
 func (p points) followFirst(name string) (string, bool) {
 	for end := 2; path.IsAbs(name) && end <= len(name); end++ {
 		if end < len(name) && name[end] != '/' {

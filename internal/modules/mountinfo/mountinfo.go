@@ -1,15 +1,13 @@
-// Package mountinfo reads the kernel's table of mounts.
+// Package mountinfo reads the kernel's mount table.
 //
-// A line of /proc/PID/mountinfo (proc_pid_mountinfo(5)) has these fields, with
-// a space between them:
+// A line of /proc/PID/mountinfo (proc_pid_mountinfo(5)) looks like this:
 //
 //	36 35 98:0 /mnt1 /mnt2 rw,noatime master:1 - ext3 /dev/root rw,errors=continue
 //
-// the mount's id, that of the one that it is on, the device's numbers, the
-// directory of the file system that is its root, the mount point, options of
-// the mount, any number of tags, "-", the type, the source, and options of the
-// file system. Space, tab, line feed and backslash are written as a backslash and
-// three octal digits, as in fstab(5).
+// The fields are the mount's id, its parent's id, the device numbers, the mounted directory of the file
+// system, the mount point, the mount's options, any number of tags, "-", the type, the source, and the
+// file system's options. Space, tab, line feed and backslash are written as a backslash and three octal
+// digits, as in fstab(5).
 package mountinfo
 
 import (
@@ -22,29 +20,28 @@ import (
 	"strings"
 )
 
-// Bounds of what is read.
+// Limits of the table.
 const (
 	maxTable  = 16 << 20
 	maxMounts = 100_000 // the kernel's own default (fs.mount-max)
 )
 
-// ErrMalformed is what every error of Parse wraps.
+// ErrMalformed is wrapped by every error of Parse.
 var ErrMalformed = errors.New("malformed table of mounts")
 
 // Mount is one mount.
 type Mount struct {
 	ID, Parent   int
 	Device       string // "major:minor"
-	Root         string // the directory of the file system that is mounted
-	Point        string // where
+	Root         string // the mounted directory within the file system
+	Point        string // the mount point
 	Options      string // of the mount
 	Type, Source string
 	Super        string // options of the file system
 }
 
-// Read returns the mounts that the caller's thread sees, in the order in which
-// they were made. All threads see the same unless one was given a namespace of
-// its own.
+// Read returns the mounts that the calling thread sees, oldest first. All threads see the same mounts
+// unless one has its own namespace.
 func Read() ([]Mount, error) {
 	f, err := os.Open("/proc/thread-self/mountinfo")
 	if err != nil {
@@ -58,7 +55,7 @@ func Read() ([]Mount, error) {
 	return Parse(b)
 }
 
-// Parse reads such a table.
+// Parse parses the content of a mountinfo file.
 func Parse(b []byte) ([]Mount, error) {
 	var out []Mount
 	for line := range bytes.Lines(b) {
@@ -93,7 +90,7 @@ func parse(line string) (Mount, error) {
 	}, nil
 }
 
-// Unescape returns the text behind a field. What is no escape stays as it is.
+// Unescape decodes the octal escapes in a field. It leaves all other text as it is.
 func Unescape(s string) string {
 	if !strings.Contains(s, `\`) {
 		return s
@@ -112,7 +109,7 @@ func Unescape(s string) string {
 	return b.String()
 }
 
-// Escape writes a text as a field of fstab(5).
+// Escape encodes a text as a field of fstab(5).
 func Escape(s string) string {
 	var b strings.Builder
 	for i := range len(s) {

@@ -1,6 +1,5 @@
-// Package names turns names of users and groups into numbers and back, for the
-// methods that show or take them. What /etc/passwd and /etc/group do not have
-// is asked of getent, which knows directory services too (nsswitch.conf(5)).
+// Package names converts between the names and numbers of users and groups. It reads /etc/passwd and
+// /etc/group first and falls back to getent, which also covers directory services (nsswitch.conf(5)).
 package names
 
 import (
@@ -17,7 +16,7 @@ import (
 	"dominion/module"
 )
 
-// maxID is the largest number of a user or group; the one above it means none.
+// maxID is the largest uid or gid. The next value means "none".
 const maxID = 1<<32 - 2
 
 // UID returns the number of a user named by name or number. A number needs no
@@ -55,7 +54,7 @@ func lookup(ctx context.Context, env *module.Env, database, what, name string) (
 	return 0, call.Errorf(call.Failed, "no %s %q on this machine", what, name)
 }
 
-// FindUser returns the number of the user who has a name. Unlike UID, it takes no number for a name.
+// FindUser returns the uid of a named user. Unlike UID, it does not accept a number.
 func FindUser(ctx context.Context, env *module.Env, name string) (uid int, ok bool) {
 	if u, err := user.Lookup(name); err == nil {
 		uid, err = number(u.Uid)
@@ -64,8 +63,8 @@ func FindUser(ctx context.Context, env *module.Env, name string) (uid int, ok bo
 	return askName(ctx, env, "passwd", name)
 }
 
-// askName asks getent for one name. A directory service may answer with another spelling: joe for
-// EXAMPLE\Joe. A word without letters must match, since getent may have read it as a number.
+// askName looks up one name with getent. A directory service may answer with another spelling: joe for
+// EXAMPLE\Joe. A name without letters must match exactly, since getent may have read it as a number.
 func askName(ctx context.Context, env *module.Env, database, name string) (int, bool) {
 	for id, spelled := range ask(ctx, env, database, name) {
 		if spelled == name || strings.ContainsFunc(name, unicode.IsLetter) {
@@ -81,7 +80,7 @@ func ask(ctx context.Context, env *module.Env, database string, keys ...string) 
 	if err != nil {
 		return nil
 	}
-	// A status other than 0 says that some were not found; the others are there.
+	// getent fails if any key is unknown, but still prints the others.
 	out, _ := run.Output(ctx, env, file, append([]string{database, "--"}, keys...)...)
 	return parse(out)
 }
@@ -102,17 +101,15 @@ func parse(b []byte) map[uint32]string {
 	return found
 }
 
-// Names knows names by number. Learn once, then ask.
+// Names maps uids and gids to names. Learn creates it.
 type Names struct {
 	users, groups map[uint32]string
 }
 
-// maxKeys is how many numbers getent is asked for in one call of Learn, of
-// users and of groups.
+// maxKeys limits the uids, and likewise the gids, that one call of Learn passes to getent.
 const maxKeys = 256
 
-// Learn finds the names of these users and groups. Who is not found keeps its
-// number as name.
+// Learn looks up the names of these users and groups. An unknown id gets its number as its name.
 func Learn(ctx context.Context, env *module.Env, uids, gids []uint32) *Names {
 	n := &Names{users: map[uint32]string{}, groups: map[uint32]string{}}
 	learn(ctx, env, "passwd", n.users, uids, func(id string) (string, error) {
@@ -158,10 +155,10 @@ func learn(ctx context.Context, env *module.Env, database string, known map[uint
 	}
 }
 
-// User is the name of a user, or its number.
+// User returns a user's name, or the uid if the name is unknown.
 func (n *Names) User(uid uint32) string { return name(n.users, uid) }
 
-// Group is the name of a group, or its number.
+// Group returns a group's name, or the gid if the name is unknown.
 func (n *Names) Group(gid uint32) string { return name(n.groups, gid) }
 
 func name(known map[uint32]string, id uint32) string {

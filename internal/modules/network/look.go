@@ -49,8 +49,7 @@ func addresses(_ context.Context, _ *module.Env, _ none) (Interfaces, error) {
 	return out, nil
 }
 
-// word reads a file of sysfs; empty when it is not there, or cannot be read
-// for an interface of this kind.
+// word reads a sysfs file. It returns "" if the file is missing or unreadable for this kind of interface.
 func word(dir, name string) string {
 	b, err := os.ReadFile(filepath.Join(dir, name))
 	if err != nil {
@@ -95,7 +94,7 @@ func routes(_ context.Context, _ *module.Env, in RoutesIn) (Routes, error) {
 	return Routes{Routes: append([]Route{}, all[:min(len(all), maxRoutes)]...), Cut: max(0, len(all)-maxRoutes)}, nil
 }
 
-// bits puts default routes before all others.
+// bits is the sort key that puts default routes first.
 func bits(r Route) int {
 	if p, err := netip.ParsePrefix(r.To); err == nil && p.Bits() == 0 {
 		return 0
@@ -106,7 +105,7 @@ func bits(r Route) int {
 func interfaceName(index int) string {
 	i, err := net.InterfaceByIndex(index)
 	if err != nil {
-		return strconv.Itoa(index) // it went away
+		return strconv.Itoa(index) // the interface is gone
 	}
 	return i.Name
 }
@@ -128,8 +127,8 @@ func parseRoutes(b []byte, family int, name func(index int) string) ([]Route, er
 	return all, nil
 }
 
-// attributes returns the types and values of netlink attributes, up to one that is malformed.
-// The last one may lack its padding.
+// attributes yields the types and values of netlink attributes, and stops at a malformed one. The last one
+// may lack its padding.
 func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	return func(yield func(uint16, []byte) bool) {
 		for rest := b; len(rest) >= unix.SizeofRtAttr; {
@@ -142,8 +141,7 @@ func attributes(b []byte) iter.Seq2[uint16, []byte] {
 	}
 }
 
-// routesOf makes a route of a message, which is struct rtmsg and attributes, or several
-// when it has several next hops.
+// routesOf converts a message (struct rtmsg and attributes) to one route per next hop.
 func routesOf(head []byte, name func(int) string) []Route {
 	zero := netip.IPv4Unspecified()
 	if head[0] == syscall.AF_INET6 {
@@ -189,8 +187,8 @@ func routesOf(head []byte, name func(int) string) []Route {
 	return r.split(hops, name)
 }
 
-// split returns one route for each next hop: struct rtnexthop, eight bytes, and
-// attributes, in rtnh_len bytes together.
+// split returns one route per next hop. A hop has rtnh_len bytes: the 8 of struct rtnexthop, then
+// attributes.
 func (r Route) split(hops []byte, name func(int) string) []Route {
 	var all []Route
 	for len(hops) >= unix.SizeofRtNexthop {
@@ -218,13 +216,13 @@ func native32(b []byte) (uint32, bool) {
 	return binary.NativeEndian.Uint32(b), true
 }
 
-// What rtnetlink(7) calls rtm_type and rtm_protocol.
+// Names of the rtm_type and rtm_protocol values in rtnetlink(7).
 var (
 	kinds   = []string{"unspecified", "unicast", "local", "broadcast", "anycast", "multicast", "blackhole", "unreachable", "prohibit", "throw", "nat"}
 	origins = map[byte]string{0: "", 1: "redirect", 2: "kernel", 3: "boot", 4: "static", 9: "ra", 16: "dhcp", 186: "bgp", 188: "ospf"}
 )
 
-// word8 names a number, or gives it as one.
+// word8 returns the name of n, or its digits if it has no name.
 func word8[T []string | map[byte]string](names T, n byte) string {
 	switch names := any(names).(type) {
 	case []string:

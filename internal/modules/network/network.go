@@ -1,12 +1,12 @@
-// Package network shows a machine's network as the machine sees it: its
-// addresses, routes and listening ports, and whether it reaches others.
+// Package network shows a machine's addresses, routes and listening ports, and tests whether it can reach
+// other hosts.
 package network
 
 import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "network",
 	Doc:  "The network as the machine sees it. Nothing is changed.",
@@ -23,7 +23,7 @@ var Module = module.Module{
 // Limits of answers.
 const (
 	maxInterfaces = 512
-	maxAddresses  = 64 // of one interface
+	maxAddresses  = 64 // per interface
 	maxRoutes     = 4000
 	maxPorts      = 3000
 	maxRecords    = 1000
@@ -64,7 +64,7 @@ type Routes struct {
 	Cut    int     `json:"cut,omitempty" doc:"routes that were left out"`
 }
 
-// Route is a route.
+// Route is an entry of a routing table.
 type Route struct {
 	To        string `json:"to" doc:"the network; 0.0.0.0/0 and ::/0 are the default"`
 	Via       string `json:"via,omitempty" doc:"the gateway; missing: directly"`
@@ -88,7 +88,7 @@ type Ports struct {
 	Cut   int    `json:"cut,omitempty" doc:"ports that were left out"`
 }
 
-// Port is a port on which a program listens, or a UDP port that one has taken.
+// Port is a listening TCP port or a bound UDP port.
 type Port struct {
 	Protocol string `json:"protocol" doc:"tcp or udp"`
 	Address  string `json:"address" doc:"the address; 0.0.0.0 and :: are all"`

@@ -24,8 +24,7 @@ type PingIn struct {
 	Seconds float64 `json:"seconds" doc:"how long to wait for the answer to each" default:"1" min:"0.01" max:"50"`
 }
 
-// Pinged is the answer of ping. Times are in milliseconds, and missing without any
-// answer.
+// Pinged is the answer of ping. Times are in milliseconds, and omitted if no reply arrived.
 type Pinged struct {
 	Address   string  `json:"address" doc:"the address that was tried"`
 	Sent      int     `json:"sent" doc:"requests"`
@@ -85,7 +84,7 @@ func ping(ctx context.Context, _ *module.Env, in PingIn) (Pinged, error) {
 // pinger is a socket to one address.
 type pinger struct {
 	conn           *net.IPConn
-	request, reply byte // types of messages
+	request, reply byte // ICMP message types
 	token          [10]byte
 }
 
@@ -107,23 +106,23 @@ func newPinger(ctx context.Context, name string) (*pinger, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.conn = conn.(*net.IPConn) // what is dialled so
+	p.conn = conn.(*net.IPConn) // an "ip" network always gives this type
 	rand.Read(p.token[:])       // never fails (crypto/rand since Go 1.24)
 	return p, nil
 }
 
-// once sends a request and waits for its answer among all that comes from there.
+// once sends a request and waits for the matching reply. It ignores the host's other packets.
 func (p *pinger) once(ctx context.Context, n uint16, patience time.Duration) (time.Duration, error) {
-	// Type, code, sum; an identifier that is the token's beginning; the number; the rest.
+	// Type, code, checksum, identifier (the token's first 2 bytes), sequence number, rest of the token.
 	m := append([]byte{p.request, 0, 0, 0}, p.token[:2]...)
 	m = append(binary.BigEndian.AppendUint16(m, n), p.token[2:]...)
-	if p.request == 8 { // the kernel adds that of ICMPv6
+	if p.request == 8 { // the kernel computes the ICMPv6 checksum
 		binary.BigEndian.PutUint16(m[2:], checksum(m))
 	}
 	if err := p.conn.SetDeadline(time.Now().Add(patience)); err != nil {
 		return 0, err
 	}
-	if err := context.Cause(ctx); err != nil { // it may have set a deadline before us
+	if err := context.Cause(ctx); err != nil { // SetDeadline may have overwritten the cancellation's deadline
 		return 0, err
 	}
 	began := time.Now()
@@ -132,7 +131,7 @@ func (p *pinger) once(ctx context.Context, n uint16, patience time.Duration) (ti
 	}
 	b := make([]byte, 1500)
 	for {
-		got, _, err := p.conn.ReadFrom(b) // without the header of IP
+		got, _, err := p.conn.ReadFrom(b) // without the IP header
 		if err != nil {
 			return 0, err
 		}
@@ -142,7 +141,7 @@ func (p *pinger) once(ctx context.Context, n uint16, patience time.Duration) (ti
 	}
 }
 
-// checksum is that of RFC 1071, over an even number of bytes.
+// checksum computes the RFC 1071 checksum of an even number of bytes.
 func checksum(b []byte) uint16 {
 	var sum uint32
 	for i := 0; i+1 < len(b); i += 2 {

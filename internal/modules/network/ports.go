@@ -25,8 +25,7 @@ type socket struct {
 	inode uint64
 }
 
-// The states of a socket that is listened on, or, for UDP, not connected
-// (include/net/tcp_states.h).
+// The states of a listening TCP socket and an unconnected UDP socket (include/net/tcp_states.h).
 const (
 	tcpListen = 0x0a
 	udpClosed = 0x07
@@ -62,7 +61,7 @@ func ports(ctx context.Context, _ *module.Env, in PortsIn) (Ports, error) {
 	return out, nil
 }
 
-// table reads one; a kernel without IPv6 has none of it.
+// table reads a table in /proc/net. A missing file is empty, because a kernel may lack IPv6.
 func table(file string) (string, error) {
 	f, err := os.Open(file)
 	if os.IsNotExist(err) {
@@ -79,8 +78,7 @@ func table(file string) (string, error) {
 	return string(b), err
 }
 
-// parseSockets reads /proc/net/tcp and its kin (proc(5)): of each line the
-// local address, the state, the user and the inode.
+// parseSockets returns the sockets in one state from /proc/net/tcp or a similar table (proc(5)).
 func parseSockets(text, protocol string, state uint64) []socket {
 	var all []socket
 	for line := range strings.Lines(text) {
@@ -102,8 +100,7 @@ func parseSockets(text, protocol string, state uint64) []socket {
 	return all
 }
 
-// parseEndpoint reads "0100007F:0016": an address in words of four bytes, each
-// in the machine's order, and a port.
+// parseEndpoint parses "0100007F:0016": an address as four-byte words in host byte order, and a port.
 func parseEndpoint(s string) (addr string, port int, ok bool) {
 	a, p, ok := strings.Cut(s, ":")
 	b, err := hex.DecodeString(a)
@@ -118,7 +115,7 @@ func parseEndpoint(s string) (addr string, port int, ok bool) {
 	return ip.String(), int(n), ok
 }
 
-// holders finds the processes that hold the sockets: those that have one open.
+// holders finds a process that has each socket open.
 func holders(ctx context.Context, all []socket) error {
 	wanted := map[uint64][]int{}
 	for i, s := range all {
@@ -141,7 +138,7 @@ func holders(ctx context.Context, all []socket) error {
 		dir := filepath.Join("/proc", p.Name())
 		fds, err := os.ReadDir(filepath.Join(dir, "fd"))
 		if err != nil {
-			continue // it ended, or is not ours to look into
+			continue // the process has exited, or access is denied
 		}
 		for _, fd := range fds {
 			to, err := os.Readlink(filepath.Join(dir, "fd", fd.Name()))
@@ -152,7 +149,7 @@ func holders(ctx context.Context, all []socket) error {
 			for _, i := range wanted[inode] {
 				all[i].PID, all[i].Program = pid, word(dir, "comm")
 			}
-			delete(wanted, inode) // the first is enough: others have it from it
+			delete(wanted, inode) // one process is enough: the others inherited the socket
 		}
 	}
 	return nil

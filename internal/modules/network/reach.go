@@ -45,8 +45,8 @@ func check(ctx context.Context, _ *module.Env, in CheckIn) (Checked, error) {
 	return out, nil
 }
 
-// over reports whether the call's time is over. A connection knows the deadline
-// too, and may tell of it a moment before the context does.
+// over reports whether the call's context has ended. A connection has the same deadline, and may report it
+// a moment before the context does.
 func over(ctx context.Context) bool {
 	if late, ok := ctx.Deadline(); ok && !time.Now().Before(late) {
 		<-ctx.Done()
@@ -62,7 +62,7 @@ func host(a net.Addr) string {
 	return h
 }
 
-// exchange sends a datagram and waits for one that comes back.
+// exchange sends a datagram and waits for a reply.
 func exchange(ctx context.Context, conn net.Conn, payload string) error {
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -73,7 +73,7 @@ func exchange(ctx context.Context, conn net.Conn, payload string) error {
 	return err
 }
 
-// state says in one word what an error means for who wants to reach a port.
+// state classifies the result of a connection attempt in one word.
 func state(err error) string {
 	dns, isDNS := errors.AsType[*net.DNSError](err)
 	switch {
@@ -126,7 +126,7 @@ func resolve(ctx context.Context, _ *module.Env, in ResolveIn) (Resolved, error)
 	return out, nil
 }
 
-// serverAddress adds the port of DNS to an address without one.
+// serverAddress adds the DNS port to an address that has no port.
 func serverAddress(s string) (string, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return netip.AddrPortFrom(a, 53).String(), nil

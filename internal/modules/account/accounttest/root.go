@@ -1,6 +1,5 @@
-// Package accounttest gives tests a machine of their own, as far as accounts
-// go: a directory with the files of passwd(5), into which the programs of the
-// shadow suite change their root.
+// Package accounttest gives a test private account files: a directory with passwd(5) and its companions,
+// which the programs of the shadow suite use as their chroot.
 package accounttest
 
 import (
@@ -12,7 +11,7 @@ import (
 	"dominion/internal/modules/account"
 )
 
-// Root makes it. Without root or the programs the test is skipped, and says so.
+// Root creates such a directory. It skips the test if the user is not root or a program is missing.
 func Root(t testing.TB) account.Machine {
 	t.Helper()
 	if os.Getuid() != 0 {
