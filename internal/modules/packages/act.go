@@ -16,22 +16,22 @@ import (
 	"dominion/module"
 )
 
-// machine is where packages are; tests have some of their own.
+// machine locates the package database. Tests use their own.
 type machine struct {
 	env  []string // added to the environment of all programs
 	dnf  []string // added to the arguments of dnf
 	rpm  []string // added to the arguments of rpm
-	only string   // "apt" or "dnf"; empty: what is there
+	only string   // "apt" or "dnf"; empty: detect it
 }
 
 var here machine
 
-// slowStop runs programs that must not be torn from their work.
+// slowStop gives apt and dnf time to stop cleanly.
 var slowStop = run.Runner{Grace: 30 * time.Second, Cancel: 30 * time.Second, Idle: run.System.Idle, Cgroup: run.System.Cgroup}
 
-const lockTick = 500 * time.Millisecond // between tries to get the lock
+const lockTick = 500 * time.Millisecond // retry interval for the lock
 
-// missing is Module.Missing.
+// missing implements Module.Missing.
 func (m machine) missing() string {
 	if _, err := m.manager(nil); err != nil {
 		return noManager
@@ -41,8 +41,7 @@ func (m machine) missing() string {
 
 const noManager = "this machine has neither apt nor dnf (looked for apt-get with dpkg-query, and dnf with rpm)"
 
-// manager finds out who looks after the packages. A machine with both has
-// dpkg's table for one of them only.
+// manager detects the package manager. On a machine with both, apt wins if dpkg's database is not empty.
 func (m machine) manager(env *module.Env) (manager, error) {
 	apt, aptErr := run.Find("apt-get")
 	query, queryErr := run.Find("dpkg-query")
@@ -92,7 +91,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Packages
 	return out, nil
 }
 
-// known returns the manager and what is installed, sorted.
+// known returns the manager and its sorted inventory.
 func (m machine) known(ctx context.Context, env *module.Env) (manager, inventory, error) {
 	mgr, err := m.manager(env)
 	if err != nil {
@@ -158,8 +157,8 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 	return out, nil
 }
 
-// with completes an answer: sorted, bounded, and with the versions that are
-// installed where a plan does not name them.
+// with adds the changes to an answer, sorted and cut to maxChanges. A change that names no version gets
+// the installed one.
 func (c Changed) with(changes []Change, before []Package) Changed {
 	have := versions(before)
 	for i, x := range changes {
@@ -174,8 +173,7 @@ func (c Changed) with(changes []Change, before []Package) Changed {
 	return c
 }
 
-// waiting runs f again as long as another program holds the lock, for limit
-// at most.
+// waiting retries f while another program holds the lock, for at most limit.
 func (m machine) waiting(ctx context.Context, mgr manager, limit time.Duration, f func(context.Context) error) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()
@@ -196,7 +194,7 @@ func (m machine) waiting(ctx context.Context, mgr manager, limit time.Duration, 
 	}
 }
 
-// difference compares what was installed with what is.
+// difference returns the changes between two lists of installed packages.
 func difference(before, after []Package) []Change {
 	type key struct{ name, arch string }
 	gone, came := map[key][]string{}, map[key][]string{}
@@ -220,7 +218,7 @@ func difference(before, after []Package) []Change {
 	}
 	for _, k := range keys {
 		old, fresh := gone[k], came[k]
-		for i := range max(len(old), len(fresh)) { // of several versions at once, such as kernels, some go and some come
+		for i := range max(len(old), len(fresh)) { // several versions can be installed at once, as with kernels
 			c := Change{Name: k.name, Arch: k.arch}
 			if i < len(old) {
 				c.From = old[i]

@@ -13,7 +13,7 @@ import (
 
 type aptManager struct {
 	tools
-	apt, cache, query string // files
+	apt, cache, query string // paths of the programs
 }
 
 func (a *aptManager) name() string { return "apt" }
@@ -26,9 +26,8 @@ func (a *aptManager) list(ctx context.Context) ([]Package, error) {
 	return parseDpkg(out), nil
 }
 
-// parseDpkg reads what list has dpkg-query write: of each package, whether it
-// is wanted and what it is ("ii ", "rc "; dpkg-query(1)), name, version and
-// architecture.
+// parseDpkg parses the output of list's dpkg-query call. Each line has the desired action and status ("ii
+// ", "rc "; see dpkg-query(1)), the name, the version and the architecture.
 func parseDpkg(out string) []Package {
 	var all []Package
 	for line := range strings.Lines(out) {
@@ -52,7 +51,7 @@ func (a *aptManager) refresh(ctx context.Context) error {
 	return err
 }
 
-// locked knows the words of apt and dpkg, which have no status of their own for it.
+// locked matches the messages of apt and dpkg, because they have no exit status for a held lock.
 func (a *aptManager) locked(err error) bool {
 	s := err.Error()
 	return strings.Contains(s, "Could not get lock ") || strings.Contains(s, "is another process using it?") || strings.Contains(s, "Unable to lock ") ||
@@ -78,7 +77,7 @@ func (a *aptManager) heldBack(ctx context.Context, have inventory) ([]Update, er
 
 const allowHeld = "--allow-change-held-packages"
 
-// get runs apt-get. It replaces the advice to use an option that a call cannot give.
+// get runs apt-get. It replaces apt's advice to use an option that a call cannot pass.
 func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
 	out, err := a.output(ctx, a.apt, args...)
 	if err != nil && strings.Contains(err.Error(), allowHeld) {
@@ -110,7 +109,7 @@ func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, 
 	return all, nil
 }
 
-// verb returns the words by which apt-get is told what to do.
+// verb returns the arguments of apt-get for a task.
 func (a *aptManager) verb(t task) []string {
 	// Without a terminal, the errors of dpkg and its scripts reach standard error.
 	words := []string{"-o", "Dpkg::Use-Pty=0", "-o", "Dpkg::Options::=--force-confdef", "-o", "Dpkg::Options::=--force-confold"}
@@ -128,7 +127,7 @@ func (a *aptManager) verb(t task) []string {
 	case t.verb == "remove":
 		words = append(words, "remove")
 	case len(t.names) == 0:
-		return append(words, "--with-new-pkgs", "upgrade") // nothing is removed for it
+		return append(words, "--with-new-pkgs", "upgrade") // never removes a package
 	default:
 		words = append(words, "--only-upgrade", "install")
 	}
@@ -171,11 +170,11 @@ func (a *aptManager) do(ctx context.Context, t task) error {
 	return err
 }
 
-// check sees to it that every name to install is that of a package: apt-get
-// takes any other for a regular expression, and "x.y" would install "xzy".
+// check verifies that each name is a known package. apt-get treats any other name as a regular expression,
+// so "x.y" would install "xzy".
 func (a *aptManager) check(ctx context.Context, t task) error {
 	if t.verb != "install" && !slices.ContainsFunc(t.names, func(n string) bool { return strings.Contains(n, ".") }) {
-		return nil // the names are those of installed packages, and none is dnf's NAME.ARCH
+		return nil // all names are installed packages, and none is dnf's NAME.ARCH
 	}
 	var names []string
 	for _, n := range t.names {
@@ -195,31 +194,31 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	return nil
 }
 
-// parsePolicy returns the names in what apt-cache policy writes: a line "name:"
-// for each, and indented lines about it.
+// parsePolicy returns the package names in the output of apt-cache policy. Each package has a line
+// "name:", followed by indented lines.
 func parsePolicy(out string) map[string]bool {
 	known := map[string]bool{}
 	for line := range strings.Lines(out) {
 		if name, ok := strings.CutSuffix(strings.TrimSuffix(line, "\n"), ":"); ok && name != "" && name[0] != ' ' {
-			name, _, _ = strings.Cut(name, ":") // of another architecture
+			name, _, _ = strings.Cut(name, ":") // name:arch for a foreign architecture
 			known[name] = true
 		}
 	}
 	return known
 }
 
-// step is a line of what apt-get --simulate would do.
+// step is one action in the output of apt-get --simulate.
 type step struct {
 	verb, name, arch, from, to, origin string
 }
 
-// parseSimulation reads lines such as
+// parseSimulation parses lines such as
 //
 //	Inst base [1.0] (1.1 Debian:12/stable [amd64])
 //	Inst app (2.0 Debian:12/stable, Debian-Security:12/stable-security [all]) [x ]
 //	Remv app [2.0]
 //
-// and leaves out all others.
+// and skips all others.
 func parseSimulation(out string) []step {
 	var all []step
 	for line := range strings.Lines(out) {

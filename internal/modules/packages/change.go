@@ -31,7 +31,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 	return m.act(ctx, env, order{wait: in.LockWait, dry: in.DryRun, task: task{verb: "remove", names: in.Names, purge: in.Purge}})
 }
 
-// order is a task and how it is done.
+// order is a task with its options.
 type order struct {
 	task
 	refresh, dry bool
@@ -105,7 +105,8 @@ func (m machine) configure(ctx context.Context, mgr manager, o order, have inven
 	if o.dry {
 		return have.finished(Package.unconfigured), nil
 	}
-	// apt-get may mend another failure with a dependency or a newer version. Otherwise it reports the failure.
+	// Ignore other failures: apt-get may fix them with a dependency or a newer version, or else reports
+	// them.
 	if err := m.waiting(ctx, mgr, o.wait, mgr.configure); err != nil && mgr.locked(err) {
 		return nil, err
 	}
@@ -120,12 +121,12 @@ func (o order) expected(have inventory) inventory {
 	return have.finished(func(p Package) bool { return p.unconfigured() || p.lacksFiles() && o.covers(p) })
 }
 
-// do carries out the order. First it unpacks those packages again whose files are incomplete.
+// do carries out the order. It first reinstalls the packages whose files are incomplete.
 func (m machine) do(ctx context.Context, mgr manager, o order, have inventory) error {
 	again := task{verb: "install", reinstall: true, downgrade: o.downgrade}
 	for _, p := range have.where(Package.lacksFiles) {
 		if i := slices.IndexFunc(o.names, func(name string) bool { return means(name, p.Name, p.Arch) }); i >= 0 {
-			again.names = append(again.names, o.names[i]) // it may have a version
+			again.names = append(again.names, o.names[i]) // the name may include a version
 		} else if o.all && !p.Held {
 			again.names = append(again.names, p.Name+":"+p.Arch)
 		}
@@ -140,7 +141,7 @@ func (m machine) do(ctx context.Context, mgr manager, o order, have inventory) e
 	})
 }
 
-// blocked names the held packages that the order would change without their holds.
+// blocked returns the held packages that the order would otherwise change.
 func (o order) blocked(ctx context.Context, mgr manager, have inventory) ([]string, error) {
 	held := have.where(Package.held).where(o.covers)
 	if o.verb == "upgrade" {
@@ -162,7 +163,7 @@ func (o order) blocked(ctx context.Context, mgr manager, have inventory) ([]stri
 	return names, nil
 }
 
-// explain returns the order's error. It names the holds and the unfinished packages, which apt-get does not.
+// explain returns the order's error. Unlike apt-get, it names the held and unfinished packages.
 func (o order) explain(err error, held []string, after inventory) error {
 	var reasons, broken []string
 	if len(held) > 0 && !o.all {
@@ -187,7 +188,7 @@ func (o order) explain(err error, held []string, after inventory) error {
 	return call.Errorf(call.Failed, "%s", strings.Join(reasons, ". "))
 }
 
-// few joins the first words of a list.
+// few joins the first maxNamed words.
 func few(words []string, separator string) string {
 	if len(words) > maxNamed {
 		return strings.Join(words[:maxNamed], separator) + " …"

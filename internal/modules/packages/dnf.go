@@ -11,14 +11,14 @@ import (
 
 type dnfManager struct {
 	tools
-	dnf, rpm string // files
+	dnf, rpm string // paths of the programs
 }
 
 func (d *dnfManager) name() string { return "dnf" }
 
-// Statuses of dnf (dnf(8)).
+// Exit statuses of dnf (dnf(8)).
 const (
-	dnfAborted = 1   // by --assumeno, or for an error
+	dnfAborted = 1   // after --assumeno, or an error
 	dnfLocked  = 200 // with exit_on_lock
 )
 
@@ -36,8 +36,8 @@ func (d *dnfManager) list(ctx context.Context) ([]Package, error) {
 	return parseRPM(out), nil
 }
 
-// parseRPM reads what list has rpm write: name, version and architecture. Keys
-// that verify packages look like packages too, and have no architecture.
+// parseRPM parses the output of list's rpm call: name, version and architecture. It skips signing keys,
+// which rpm lists as packages without an architecture.
 func parseRPM(out string) []Package {
 	var all []Package
 	for line := range strings.Lines(out) {
@@ -56,7 +56,7 @@ func (d *dnfManager) refresh(ctx context.Context) error {
 
 func (d *dnfManager) locked(err error) bool {
 	status, ok := run.Status(err)
-	// dnf sometimes ends with 1 when the holder of the lock ends at that moment.
+	// dnf sometimes exits with status 1 if the lock's holder exits at that moment.
 	return ok && (status == dnfLocked || strings.Contains(err.Error(), " already locked by "))
 }
 
@@ -78,8 +78,8 @@ func (d *dnfManager) heldBack(context.Context, inventory) ([]Update, error) { re
 // configure does nothing: rpm has no unfinished packages.
 func (d *dnfManager) configure(context.Context) error { return nil }
 
-// parseUpgrades reads what pending has dnf write. An older dnf ends each line
-// itself, so that empty ones come between.
+// parseUpgrades parses the output of pending's dnf call. An older dnf adds its own newline, which causes
+// empty lines.
 func parseUpgrades(out string, installed []Package) []Update {
 	var all []Update
 	for line := range strings.Lines(out) {
@@ -98,11 +98,11 @@ func parseUpgrades(out string, installed []Package) []Update {
 	return all
 }
 
-// plainVersion leaves out an epoch of 0, which is that of a package without one.
+// plainVersion drops an epoch of 0, which is the same as no epoch.
 func plainVersion(evr string) string { return strings.TrimPrefix(evr, "0:") }
 
-// verb returns the words by which dnf is told what to do. Names that begin with
-// a letter or digit are no options.
+// verb returns the arguments of dnf for a task. A name begins with a letter or digit, so it cannot be
+// mistaken for an option.
 func (d *dnfManager) verb(t task) []string {
 	words := []string{t.verb}
 	for _, n := range t.names {
@@ -142,13 +142,13 @@ func (d *dnfManager) plan(ctx context.Context, t task) ([]Change, error) {
 	return changes, nil
 }
 
-// table has dnf say what it would do. It downgrades without being told to,
-// which here is an error.
+// table asks dnf what it would do. dnf downgrades without asking, so table refuses a downgrade that the
+// task does not allow.
 func (d *dnfManager) table(ctx context.Context, t task) ([]row, error) {
 	out, err := d.run(ctx, append([]string{"--assumeno"}, d.verb(t)...)...)
 	rows := parseTable(out)
 	if status, ok := run.Status(err); ok && status == dnfAborted && len(rows) > 0 {
-		err = nil // aborted by ourselves
+		err = nil // caused by --assumeno
 	}
 	for _, r := range rows {
 		if r.older && !t.downgrade && err == nil {
@@ -168,17 +168,16 @@ func (d *dnfManager) do(ctx context.Context, t task) error {
 	return err
 }
 
-// row is a row of dnf's table of a transaction.
+// row is a row of dnf's transaction table.
 type row struct {
 	Change
-	replaces bool // another version, whose number is not in the table
+	replaces bool // it replaces a version that the table does not show
 	older    bool
 }
 
-// parseTable reads the table that dnf shows before it begins: sections such as
-// "Upgrading:", and rows with name, architecture, version, repository and
-// size. A row begins with one blank; what begins with more goes on with the
-// row before, which was too long.
+// parseTable parses dnf's transaction table. It has sections such as "Upgrading:", and rows with name,
+// architecture, version, repository and size. A row begins with one space. A line with deeper indentation
+// continues a row that was too long.
 func parseTable(out string) []row {
 	var all []row
 	section := ""

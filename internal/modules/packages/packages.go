@@ -1,7 +1,6 @@
-// Package packages installs, upgrades and removes a machine's packages, with
-// apt on Debian and its kin, with dnf on Fedora and its kin. What a call
-// changed is found by comparing what is installed before and afterwards; what
-// a dry run would change is what apt or dnf say they would do.
+// Package packages installs, upgrades and removes a machine's packages: with apt on Debian-like systems,
+// with dnf on Fedora-like ones. A call finds its changes by comparing the installed packages before and
+// after. A dry run reports the plan of apt or dnf.
 package packages
 
 import (
@@ -11,7 +10,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "package", Missing: here.missing,
 	Doc: "Packages of the machine, by apt or dnf. Files of configuration that somebody changed are kept as they are, and nothing is asked. " +
@@ -71,7 +70,7 @@ type Installed struct {
 	All      bool    `json:"all" doc:"whether all are installed"`
 }
 
-// State says whether a package is installed.
+// State reports whether a package is installed.
 type State struct {
 	Name      string `json:"name" doc:"the package"`
 	Installed bool   `json:"installed" doc:"whether it is installed and wholly configured"`
@@ -147,25 +146,25 @@ type Change struct {
 
 // A manager is apt or dnf.
 type manager interface {
-	// list gives the packages of which the machine has any part, in any order.
+	// list returns, in any order, the packages that are at least partly on the machine.
 	list(ctx context.Context) ([]Package, error)
 	refresh(ctx context.Context) error
 	pending(ctx context.Context) ([]Update, error)
-	// heldBack gives the updates of the held packages in have.
+	// heldBack returns the updates of the held packages in have.
 	heldBack(ctx context.Context, have inventory) ([]Update, error)
 	// configure finishes the packages that are unpacked.
 	configure(ctx context.Context) error
-	// verify gives the lines that rpm --verify writes about a package, or dpkg.
+	// verify returns the output of rpm --verify or dpkg --verify for a package.
 	verify(ctx context.Context, p Package) (string, error)
-	// plan says what do would do.
+	// plan returns the changes that do would make.
 	plan(ctx context.Context, t task) ([]Change, error)
 	do(ctx context.Context, t task) error
-	// locked says that an error is about a lock that another program holds.
+	// locked reports whether an error means that another program holds the lock.
 	locked(err error) bool
 	name() string
 }
 
-// task is what is to be done to packages.
+// task is an operation on packages.
 type task struct {
 	verb      string // install, upgrade or remove
 	names     []string

@@ -50,7 +50,7 @@ func (v inventory) finished(test func(Package) bool) inventory {
 	return v
 }
 
-// named returns the packages that a word means.
+// named returns the packages that a word refers to.
 func (v inventory) named(word string) inventory {
 	return v.where(func(p Package) bool { return means(word, p.Name, p.Arch) })
 }
@@ -62,7 +62,7 @@ func means(word, name, arch string) bool {
 	return ok && (rest == "" || (rest[0] == ':' || rest[0] == '.') && rest[1:] == arch)
 }
 
-// state sums up all versions and architectures that a name means. An unfinished one decides.
+// state summarises all versions and architectures of a name. An unfinished package takes precedence.
 func (v inventory) state(name string) State {
 	all := v.named(name)
 	if ranked := slices.Concat(all.where(Package.present), all.where(Package.unfinished)); len(ranked) > 0 {
@@ -75,7 +75,7 @@ func (v inventory) state(name string) State {
 	return State{Name: name}
 }
 
-// withStates adds to changes of version the states that differ between two inventories.
+// withStates adds the state differences between two inventories to a list of version changes.
 func withStates(changes []Change, before, after inventory) []Change {
 	for _, p := range slices.Concat(before, after) {
 		if p.State == "" {

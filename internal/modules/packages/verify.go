@@ -12,7 +12,7 @@ import (
 	"dominion/module"
 )
 
-// maxBroken bounds the files in one answer, and maxFileName the bytes of a name in it.
+// maxBroken limits the files in one answer, and maxFileName the bytes of each name.
 const (
 	maxBroken   = 2000
 	maxFileName = 300
@@ -31,7 +31,7 @@ type Verified struct {
 	Cut      int      `json:"cut,omitempty" doc:"files that were left out"`
 }
 
-// Broken is a file that is not as its package brought it.
+// Broken is a file that differs from its package's version.
 type Broken struct {
 	Package  string   `json:"package" doc:"the package"`
 	File     string   `json:"file" doc:"the file"`
@@ -39,8 +39,7 @@ type Broken struct {
 	Config   bool     `json:"config" doc:"whether it is a file of configuration, which people change"`
 }
 
-// verify asks about one package after the other: what dpkg and rpm write about many
-// at once does not say whose a file is.
+// verify checks one package at a time, because the output of dpkg and rpm does not name a file's package.
 func (m machine) verify(ctx context.Context, env *module.Env, in VerifyIn) (Verified, error) {
 	if _, err := path.Match(in.Pattern, ""); err != nil {
 		return Verified{}, call.Errorf(call.Invalid, "pattern %q: %v", in.Pattern, err)
@@ -78,8 +77,8 @@ func (d *dnfManager) verify(ctx context.Context, p Package) (string, error) {
 	return d.output(ctx, d.rpm, append(slices.Clone(d.m.rpm), "--verify", "--nodeps", "--noscripts", p.Name+"."+p.Arch)...)
 }
 
-// verdicts are what the letters of rpm(8) stand for, which dpkg has too. A dot is no
-// letter: all is well; nor is a question mark: nobody looked.
+// verdicts maps the letters of rpm(8), which dpkg also uses, to problems. A dot means that the test
+// passed, and a question mark that it did not run.
 var verdicts = map[rune]string{
 	'S': "size", 'M': "mode", '5': "content", 'D': "device", 'L': "link", 'U': "owner", 'G': "group", 'T': "time", 'P': "capabilities",
 }

@@ -1,19 +1,17 @@
-// Package place opens what an operator names by an absolute path on a machine
-// where others may try to turn that name into something else.
+// Package place safely opens an absolute path on a machine where other users may try to redirect it.
 //
-// A path is walked from "/" one directory at a time, each held by an os.Root,
-// so what was walked stays what it is whoever renames it. A directory is
-// trusted when it, and every one above it, belongs to root or to the agent's
-// user and nobody else can write there; one that others can write to but has
-// the sticky bit, such as /tmp, passes trust on to what in it is ours. A
-// symbolic link is followed only when it is ours too and lies in a trusted
-// directory that nobody else can write to, as /var/run does; any other is an
-// error that wraps ErrLink. ".." is the directory that the walk came through.
+// A path is walked from "/" one directory at a time. An os.Root holds each directory, so a rename cannot
+// affect the part already walked. ".." returns to the previous directory of the walk.
 //
-// What is opened at the end is a directory or a regular file, never a device, a
-// FIFO or a socket: those are errors that wrap ErrKind. Nothing waits for a FIFO
-// that was put there meanwhile.
+// A directory is trusted if it and all directories above it are ours (root or the agent's user owns them)
+// and nobody else can write to them. A writable directory with the sticky bit, such as /tmp, passes trust
+// on to the entries that are ours. A symbolic link is followed only if it is ours and lies in a trusted
+// directory that nobody else can write to, as /var/run does. Any other link causes an error that wraps
+// ErrLink.
 //
-// A file is written as a Draft beside it, with mode 0600 until it is whole, and
-// takes its name by rename: who looks sees the old one or the new one.
+// Only directories and regular files are opened. A device, FIFO or socket causes an error that wraps
+// ErrKind. An open never blocks, even on a FIFO that was swapped in after the check.
+//
+// A file is written as a Draft in the same directory, with mode 0600 until it is complete, and then
+// renamed. Readers see either the old file or the new one.
 package place

@@ -19,34 +19,34 @@ import (
 // DraftPrefix begins the names of drafts.
 const DraftPrefix = ".dominion-"
 
-// Draft is a file being written beside the place that it is for.
+// Draft is a temporary file in the directory of its destination.
 type Draft struct {
 	File *os.File // for reading and writing; Commit and Discard close it
-	Name string   // in the directory of the place
+	Name string   // in the destination's directory
 
 	place *Place
 }
 
-// As says what a draft becomes. What is left nil is that of the file which it
-// replaces, with its extended attributes (access control lists, labels and
-// users' own); without one, mode 0644 and the agent's user and group.
+// As sets the metadata of a committed draft. A nil field keeps the value of the replaced file, whose
+// extended attributes (access control lists, labels, user attributes) are copied too. A new file defaults
+// to mode 0644 and the agent's user and group.
 type As struct {
 	Mode     *fs.FileMode // permissions, ModeSetuid, ModeSetgid, ModeSticky; nil never keeps setuid and setgid
 	UID, GID *int
 	ModTime  *time.Time // nil: now
-	New      bool       // an error that wraps fs.ErrExist when the name is taken
-	Fresh    bool       // nothing is kept of the file which it replaces
+	New      bool       // fail with fs.ErrExist if the name is taken
+	Fresh    bool       // keep nothing of the replaced file
 }
 
-// Create begins a draft. What it is for is missing or a regular file; anything
-// else is an error that wraps ErrKind. The draft must not outlive the place.
+// Create begins a draft. The destination must be missing or a regular file; otherwise the error wraps
+// ErrKind. The draft must not outlive the place.
 func (p *Place) Create() (*Draft, error) {
 	return p.begin(DraftPrefix+strings.ToLower(rand.Text()), os.O_CREATE|os.O_EXCL)
 }
 
-// Resume is Create with a name that the caller chooses, at most MaxName bytes:
-// it takes up the draft of that name which Keep left, and begins one when there
-// is none. Somebody else's file of that name is an error that wraps ErrKind.
+// Resume is like Create, but the caller names the draft, in at most MaxName bytes. It reopens a draft of
+// that name that Keep left, or begins a new one. If the existing file is not private to the agent, the
+// error wraps ErrKind.
 func (p *Place) Resume(name string) (*Draft, error) {
 	if _, err := In(p.Dir, name); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (p *Place) begin(name string, flag int) (*Draft, error) {
 	return &Draft{File: os.NewFile(uintptr(fd), p.path), Name: name, place: p}, nil
 }
 
-// free says whether a draft may take the name.
+// free returns an error unless the destination is missing or a regular file.
 func (p *Place) free() error {
 	info, err := p.Lstat()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -99,18 +99,18 @@ func (p *Place) free() error {
 	return err
 }
 
-// Discard ends a draft and removes it. After Commit or Keep it does nothing.
+// Discard closes a draft and removes it. After Commit or Keep it does nothing.
 func (d *Draft) Discard() {
 	if d.File == nil {
 		return
 	}
 	if info, err := d.File.Stat(); err == nil && d.at(d.Name, info) {
-		_ = d.place.Dir.Remove(d.Name) // what is left over has its own name and mode 0600
+		_ = d.place.Dir.Remove(d.Name) // a leftover is harmless: it has its own name and mode 0600
 	}
 	d.close()
 }
 
-// Keep ends a draft and leaves what was written, for Resume.
+// Keep closes a draft and leaves it on disk for Resume.
 func (d *Draft) Keep() error {
 	err := d.File.Sync()
 	d.close()
@@ -125,17 +125,16 @@ func (d *Draft) close() {
 	d.File = nil
 }
 
-// at says that a name in the directory is that file.
+// at reports whether a name in the directory refers to file.
 func (d *Draft) at(name string, file fs.FileInfo) bool {
 	info, err := d.place.Dir.Lstat(name)
 	return err == nil && os.SameFile(info, file)
 }
 
-// Commit puts the draft, durably and as a whole, in place of what has the name.
-// On an error nothing has changed and the draft is gone, with two exceptions:
-// when somebody put something else in the draft's place, or in that of the file
-// right after it was there, the error has the code call.Conflict; and when only
-// the directory could not be synced the file is there.
+// Commit atomically and durably replaces the destination with the draft. After an error the destination is
+// unchanged and the draft is gone, with two exceptions. If another process replaced the draft, or replaced
+// the destination right after the rename, the error has the code call.Conflict. If only the directory's
+// sync failed, the new file is in place.
 func (d *Draft) Commit(as As) error {
 	defer d.Discard()
 	p := d.place
@@ -179,14 +178,14 @@ func (d *Draft) rename(fresh bool) error {
 	return nil
 }
 
-// renameNew takes no name that is taken.
+// renameNew renames the draft, but fails if the destination exists.
 func (d *Draft) renameNew() error {
 	p := d.place
 	err := p.dirfd(func(dir int) error { return unix.Renameat2(dir, d.Name, dir, p.Base, unix.RENAME_NOREPLACE) })
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
-	// The file system does not know how, as NFS: a second name, then no first.
+	// Some file systems, such as NFS, lack RENAME_NOREPLACE. Link and unlink instead.
 	if err := p.Dir.Link(d.Name, p.Base); err != nil {
 		return err
 	}
@@ -200,15 +199,15 @@ func (p *Place) Sync() error {
 		return p.fault("sync the directory of", err)
 	}
 	defer d.Close()
-	// Some file systems cannot sync a directory, and say so with EINVAL.
+	// Some file systems cannot sync a directory, and return EINVAL.
 	if err := d.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) {
 		return p.fault("sync the directory of", err)
 	}
 	return nil
 }
 
-// dress gives the draft owner, attributes, mode and time, in this order: a new
-// owner takes the setuid bit away.
+// dress sets the draft's owner, attributes, mode and time. The order matters, because chown clears the
+// setuid bit.
 func (d *Draft) dress(as As) error {
 	p := d.place
 	mode, uid, gid := fs.FileMode(0o644), -1, -1
@@ -261,7 +260,7 @@ func (d *Draft) own(as As, uid, gid int) error {
 	return nil
 }
 
-// setTime is futimens(3), for which there is no function that takes a file.
+// setTime implements futimens(3). No library function sets the times of an open file.
 func setTime(f *os.File, t time.Time) error {
 	ts, err := unix.TimeToTimespec(t)
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind names what a file is, for people: "a FIFO".
+// Kind names a file's type for messages, such as "a FIFO".
 func Kind(mode fs.FileMode) string {
 	switch mode.Type() {
 	case 0:
@@ -26,8 +26,7 @@ func Kind(mode fs.FileMode) string {
 	return "a device"
 }
 
-// Regular says what is wrong with what should be a regular file: an error that
-// wraps ErrKind, or nil.
+// Regular returns nil for a regular file, and otherwise an error that wraps ErrKind.
 func Regular(info fs.FileInfo) error {
 	if info.Mode().IsRegular() {
 		return nil
@@ -35,7 +34,7 @@ func Regular(info fs.FileInfo) error {
 	return fmt.Errorf("%w but %s", ErrKind, Kind(info.Mode()))
 }
 
-// Links is the number of names that a file has.
+// Links returns a file's number of hard links.
 func Links(info fs.FileInfo) uint64 {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
 		return uint64(st.Nlink)
@@ -43,10 +42,10 @@ func Links(info fs.FileInfo) uint64 {
 	return 1
 }
 
-// File opens a regular file that exists, with flag as for os.OpenFile, less
-// O_CREATE and O_TRUNC. The caller closes it.
+// File opens an existing regular file. flag is as for os.OpenFile, but O_CREATE and O_TRUNC are ignored.
+// The caller closes the file.
 func (p *Place) File(flag int) (*os.File, fs.FileInfo, error) {
-	info, err := p.Lstat() // first: to open a device can be to use it
+	info, err := p.Lstat() // check first: opening a device can have side effects
 	if err != nil {
 		return nil, nil, err
 	}
@@ -72,8 +71,8 @@ func (p *Place) File(flag int) (*os.File, fs.FileInfo, error) {
 	return f, info, nil
 }
 
-// dirfd lends the descriptor of the directory. os.Root would follow a link in
-// its own directory where we follow none.
+// dirfd calls do with the directory's descriptor. The methods of os.Root would follow a link that stays
+// within the directory, and we must follow none.
 func (p *Place) dirfd(do func(fd int) error) error {
 	d, err := p.Dir.Open(".")
 	if err != nil {
@@ -91,7 +90,7 @@ func (p *Place) dirfd(do func(fd int) error) error {
 	return failed
 }
 
-// Directory opens the directory that has the name. The caller closes it.
+// Directory opens the directory at p. The caller closes it.
 func (p *Place) Directory() (*os.Root, error) {
 	info, err := p.Lstat()
 	if err != nil {
@@ -104,8 +103,7 @@ func (p *Place) Directory() (*os.Root, error) {
 	return dir, nil
 }
 
-// Link gives a regular file, that at to, this name as well. Both are on one
-// file system.
+// Link creates p as a hard link to the regular file at to. Both must be on one file system.
 func (p *Place) Link(to *Place) error {
 	f, info, err := to.File(os.O_RDONLY)
 	if err != nil {
@@ -119,7 +117,7 @@ func (p *Place) Link(to *Place) error {
 		return p.fault("link", err)
 	}
 	if now, err := p.Lstat(); err != nil || !os.SameFile(now, info) {
-		_ = p.Dir.Remove(p.Base) // whoever put another there did so in his own directory
+		_ = p.Dir.Remove(p.Base) // anyone who could swap the file can write to that directory anyway
 		return p.fault("link", errChanged)
 	}
 	return nil

@@ -10,45 +10,42 @@ import (
 	"syscall"
 )
 
-// Limits of a path, those of Linux.
+// The path limits of Linux.
 const (
 	MaxPath  = 4095 // bytes
 	MaxName  = 255  // bytes of one component
 	maxLinks = 40   // followed in one path
 )
 
-// What is refused. Errors of this package are *fs.PathError or wrap one.
+// Reasons for a refusal. Errors of this package are *fs.PathError or wrap one.
 var (
 	ErrLink = errors.New("a symbolic link that is not followed: it, or a directory that it lies in, belongs to another user or can be written by others")
 	ErrKind = errors.New("not a regular file")
 	ErrPath = errors.New("not an absolute path of at most 4095 bytes, 255 in each name")
 )
 
-// Place is a name in a directory that was reached safely. It holds the
-// directory open until Close.
+// Place is a name in a directory that was reached safely. It keeps the directory open until Close.
 type Place struct {
 	Dir  *os.Root // the directory
 	Base string   // the name in it, one component; "." for the directory itself
 
-	// Trusted says that nobody but root and the agent's user could have made
-	// or moved what has this name, hard links included.
+	// Trusted reports that only root and the agent's user could have created, moved or hard-linked the
+	// entry with this name.
 	Trusted bool
 
 	path  string
 	owned bool // Dir is closed by Close
 }
 
-// Open walks to the directory of an absolute path. The last component is not
-// looked at: it may be missing, or a symbolic link, which no method of Place
-// follows.
+// Open walks to the parent directory of an absolute path. It does not examine the last component, which
+// may be missing or a symbolic link. No method of Place follows such a link.
 func Open(name string) (*Place, error) { return find(name, false) }
 
-// Follow is Open, and follows the last component too when that is a symbolic
-// link that may be followed.
+// Follow is like Open, but also follows a trusted symbolic link in the last component.
 func Follow(name string) (*Place, error) { return find(name, true) }
 
-// In is the place of one name in a directory that the caller holds and closes.
-// Nothing in it counts as trusted.
+// In returns the place of one name in a directory that the caller holds and closes. The place is never
+// trusted.
 func In(dir *os.Root, name string) (*Place, error) {
 	if name == "" || name == ".." || len(name) > MaxName || strings.ContainsAny(name, "/\x00") {
 		return nil, &fs.PathError{Op: "find", Path: name, Err: ErrPath}
@@ -56,10 +53,10 @@ func In(dir *os.Root, name string) (*Place, error) {
 	return &Place{Dir: dir, Base: name, path: path.Join(dir.Name(), name)}, nil
 }
 
-// Path is where the place is, links resolved, for people.
+// Path returns the place's path with links resolved, for messages.
 func (p *Place) Path() string { return p.path }
 
-// Close gives the directory back, unless it came from In.
+// Close closes the directory, unless the place came from In.
 func (p *Place) Close() error {
 	if p == nil || !p.owned {
 		return nil
@@ -67,7 +64,7 @@ func (p *Place) Close() error {
 	return p.Dir.Close()
 }
 
-// Lstat tells about what has the name, which may be a symbolic link.
+// Lstat describes the entry at p without following a symbolic link.
 func (p *Place) Lstat() (fs.FileInfo, error) {
 	info, err := p.Dir.Lstat(p.Base)
 	if err != nil {
@@ -76,12 +73,12 @@ func (p *Place) Lstat() (fs.FileInfo, error) {
 	return info, nil
 }
 
-// fault is err with the whole path, and what was being done.
+// fault wraps err with the operation and the full path.
 func (p *Place) fault(op string, err error) error {
 	return &fs.PathError{Op: op, Path: p.path, Err: bare(err)}
 }
 
-// bare takes off what names a part of the path.
+// bare strips the partial path from an error.
 func bare(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err
@@ -92,13 +89,13 @@ func bare(err error) error {
 	return err
 }
 
-// walk is a walk under way.
+// walk is the state of one path resolution.
 type walk struct {
 	given  string
 	steps  []step
 	left   []string // components still to go
 	links  int
-	follow bool // the last one too
+	follow bool // also follow a link in the last component
 }
 
 // step is a directory that the walk is in.
@@ -147,7 +144,7 @@ func split(name string) ([]string, error) {
 	return parts, nil
 }
 
-// root begins the walk.
+// root begins the walk at "/".
 func (w *walk) root() error {
 	dir, err := os.OpenRoot("/")
 	if err != nil {
@@ -164,20 +161,20 @@ func (w *walk) root() error {
 	return nil
 }
 
-// judge completes a step whose trusted says what the directory above passes on.
+// judge sets trusted and sealed. On entry, trusted holds the value of the parent directory.
 func (s *step) judge(info fs.FileInfo) {
 	others := info.Mode().Perm()&0o022 != 0
 	s.trusted = s.trusted && ours(info) && (!others || info.Mode()&fs.ModeSticky != 0)
 	s.sealed = s.trusted && !others
 }
 
-// ours says that something belongs to root or to the agent's user.
+// ours reports whether a file belongs to root or to the agent's user.
 func ours(info fs.FileInfo) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	return ok && (st.Uid == 0 || int(st.Uid) == os.Geteuid())
 }
 
-// all walks until one component is left, and gives it.
+// all walks to the last component and returns it.
 func (w *walk) all() (base string, err error) {
 	for {
 		if len(w.left) == 0 {
@@ -200,7 +197,7 @@ func (w *walk) all() (base string, err error) {
 		info, err := top.dir.Lstat(name)
 		switch {
 		case last && (err != nil || info.Mode()&fs.ModeSymlink == 0):
-			return name, nil // whoever opens it meets the error, if it is one
+			return name, nil // the caller gets any error when it opens the name
 		case err != nil:
 			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: bare(err)}
 		case info.Mode()&fs.ModeSymlink != 0:
@@ -227,13 +224,12 @@ func (w *walk) enter(name string, info fs.FileInfo) error {
 	return nil
 }
 
-// enter opens the directory that info told about, and no other.
+// enter opens the directory that info describes, and fails if it has been swapped.
 func enter(dir *os.Root, name string, info fs.FileInfo) (*os.Root, error) {
 	if !info.IsDir() {
 		return nil, syscall.ENOTDIR
 	}
-	// With "/." the kernel opens directories only: a FIFO in its place does not
-	// hold us up.
+	// With "/." the kernel opens only a directory, so a swapped-in FIFO cannot block us.
 	next, err := dir.OpenRoot(name + "/.")
 	if _, system := errors.AsType[syscall.Errno](err); err != nil && !system {
 		return nil, errChanged // os.Root met a link that leads out of the directory
@@ -254,7 +250,7 @@ func enter(dir *os.Root, name string, info fs.FileInfo) (*os.Root, error) {
 
 var errChanged = errors.New("somebody put another in its place meanwhile")
 
-// link puts the components of a symbolic link before those that are left.
+// link prepends the components of a symbolic link's target to the remaining ones.
 func (w *walk) link(name string, info fs.FileInfo) error {
 	top := w.steps[len(w.steps)-1]
 	if !top.sealed || !ours(info) {
@@ -281,7 +277,7 @@ func (w *walk) link(name string, info fs.FileInfo) error {
 	return nil
 }
 
-// where is the path of a name where the walk is.
+// where returns the full path of a name in the walk's current directory.
 func (w *walk) where(name string) string {
 	parts := make([]string, 0, len(w.steps)+1)
 	for _, s := range w.steps {

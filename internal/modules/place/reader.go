@@ -7,23 +7,23 @@ import (
 	"time"
 )
 
-// Reader reads a file until its context ends. Some files that look regular, such as
-// /proc/kmsg, let a reader wait.
+// Reader reads a file until its context ends. Some files that look regular, such as /proc/kmsg, can block
+// a read.
 type Reader struct {
 	ctx  context.Context //nolint:containedctx // it lives as long as one copy
 	f    *os.File
 	stop func() bool
 }
 
-// Reading returns a reader of f. The caller calls its Stop.
+// Reading returns a Reader for f. The caller must call Stop.
 func Reading(ctx context.Context, f *os.File) Reader {
-	return Reader{ctx, f, context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })} // an error: none that could wait
+	return Reader{ctx, f, context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })} // fails only if f cannot block
 }
 
-// Stop ends the reader's hold on the context. The file stays open.
+// Stop detaches the reader from the context. The file stays open.
 func (r Reader) Stop() { r.stop() }
 
-// Read implements io.Reader. The error of a context that ended is its cause.
+// Read implements io.Reader. After the context has ended, it returns the context's cause.
 func (r Reader) Read(b []byte) (int, error) {
 	if err := context.Cause(r.ctx); err != nil {
 		return 0, err

@@ -7,12 +7,10 @@ import (
 	"os"
 )
 
-// ErrLarge is wrapped by the error of ReadFile for a file that has more than
-// it may.
+// ErrLarge is wrapped by the error of ReadFile if a file exceeds the limit.
 var ErrLarge = errors.New("too large")
 
-// ReadFile reads the regular file of that name, at most limit bytes of it. A
-// symbolic link is followed as Follow does.
+// ReadFile reads a regular file of at most limit bytes. It follows symbolic links as Follow does.
 func ReadFile(name string, limit int64) ([]byte, error) {
 	p, err := Follow(name)
 	if err != nil {
@@ -34,8 +32,7 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 	return b, nil
 }
 
-// WriteFile puts a file of that content in the place of that name, or of what
-// a symbolic link there leads to, followed as Follow does.
+// WriteFile atomically creates or replaces a file. It follows symbolic links as Follow does.
 func WriteFile(name string, content []byte, as As) error {
 	p, err := Follow(name)
 	if err != nil {

@@ -7,14 +7,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxAttributes bounds the list of names of a file's extended attributes, the
-// limit of Linux (xattr(7)), and each value.
+// maxAttributes is the Linux limit for a file's list of attribute names, and for each value (xattr(7)).
 const maxAttributes = 64 << 10
 
-// copyAttributes copies what a file system lets us: not every one has
-// attributes, and not every user may set every one. Capabilities are left out,
-// as the kernel would drop them when the file is written, and what signs the
-// content would not fit it.
+// copyAttributes copies extended attributes and ignores errors, because the file system or the user's
+// rights may not allow them. It skips capabilities, which the kernel drops on a write, and signatures,
+// which would not match the new content.
 func copyAttributes(from, to *os.File) {
 	names := make([]byte, maxAttributes)
 	n, err := unix.Flistxattr(int(from.Fd()), names)
@@ -28,7 +26,7 @@ func copyAttributes(from, to *os.File) {
 			continue
 		}
 		if n, err := unix.Fgetxattr(int(from.Fd()), name, value); err == nil {
-			_ = unix.Fsetxattr(int(to.Fd()), name, value[:n], 0) // as said above
+			_ = unix.Fsetxattr(int(to.Fd()), name, value[:n], 0) // best effort
 		}
 	}
 }

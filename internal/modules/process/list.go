@@ -12,7 +12,7 @@ import (
 	"dominion/module"
 )
 
-// filter is a Filter made ready.
+// filter is a compiled Filter.
 type filter struct {
 	name             string
 	program, command *regexp.Regexp
@@ -75,7 +75,7 @@ func list(ctx context.Context, env *module.Env, in listIn) (List, error) {
 	return answer(found, in.Limit), nil
 }
 
-// answer takes as many as fit.
+// answer returns at most limit processes, or as many as fit into an answer.
 func answer(found []process, limit int) List {
 	out := List{Processes: []Process{}, Total: len(found)}
 	size := 0
@@ -88,7 +88,7 @@ func answer(found []process, limit int) List {
 	return out
 }
 
-// jsonCost is at least what a text costs in JSON.
+// jsonCost returns an upper bound of a text's size in JSON.
 func jsonCost(s string) int {
 	n := 0
 	for _, c := range []byte(s) {
@@ -112,7 +112,7 @@ func tree(ctx context.Context, env *module.Env, in treeIn) (List, error) {
 	return answer(found, in.Limit), nil
 }
 
-// below returns a process and its descendants, each before those below it.
+// below returns a process and its descendants, parents first.
 func (t *table) below(root int) []process {
 	children := map[int][]process{}
 	var todo []process
@@ -129,7 +129,7 @@ func (t *table) below(root int) []process {
 		todo = todo[:len(todo)-1]
 		out = append(out, p)
 		next := children[p.PID]
-		delete(children, p.PID) // whatever /proc said while it changed, each comes once
+		delete(children, p.PID) // visit each process once, even if /proc changed during the scan
 		slices.SortFunc(next, func(a, b process) int { return cmp.Compare(b.PID, a.PID) })
 		for _, c := range next {
 			c.Depth = p.Depth + 1

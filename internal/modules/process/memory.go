@@ -30,7 +30,7 @@ type Memory struct {
 	Unread     int       `json:"unread,omitempty" doc:"processes whose memory the agent may not see"`
 }
 
-// Program is all processes that run one program.
+// Program sums up all processes that run one program.
 type Program struct {
 	Name         string `json:"name" doc:"its name"`
 	Processes    int    `json:"processes" doc:"how many run it"`
@@ -39,8 +39,7 @@ type Program struct {
 	TotalBytes   uint64 `json:"total_bytes" doc:"both"`
 }
 
-// memory adds up the proportional set sizes of proc_pid_smaps(5): the sum of all is
-// what is in use, shared pages counted once.
+// memory adds up proportional set sizes (proc_pid_smaps(5)), so the total counts each shared page once.
 func memory(ctx context.Context, _ *module.Env, in memoryIn) (Memory, error) {
 	proc, err := os.OpenRoot("/proc")
 	if err != nil {
@@ -69,7 +68,7 @@ func memory(ctx context.Context, _ *module.Env, in memoryIn) (Memory, error) {
 			continue
 		case err != nil:
 			return Memory{}, fmt.Errorf("read memory of process %d: %w", pid, err)
-		case p.TotalBytes == 0: // the kernel's own, or it ends
+		case p.TotalBytes == 0: // a kernel thread, or an exiting process
 			continue
 		}
 		out.TotalBytes += p.TotalBytes
@@ -96,7 +95,7 @@ func memory(ctx context.Context, _ *module.Env, in memoryIn) (Memory, error) {
 	return out, nil
 }
 
-// used reads what one process has.
+// used reads the memory usage of one process.
 func used(proc *os.Root, pid int) (Program, error) {
 	dir, err := proc.OpenRoot(strconv.Itoa(pid))
 	if err != nil {
@@ -113,8 +112,7 @@ func used(proc *os.Root, pid int) (Program, error) {
 	}
 	p := parseMemory(maps)
 	p.Name = strings.ToValidUTF8(strings.TrimSuffix(string(comm), "\n"), "\ufffd")
-	// comm ends after 15 bytes, and the file has the whole name; a script's is that
-	// of its interpreter.
+	// comm is cut at 15 bytes, but exe has the full name. For a script, exe names the interpreter.
 	if file, err := dir.Readlink("exe"); err == nil {
 		if base := path.Base(strings.TrimSuffix(file, " (deleted)")); strings.HasPrefix(base, p.Name) {
 			p.Name = strings.ToValidUTF8(base, "\ufffd")

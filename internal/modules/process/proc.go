@@ -18,31 +18,31 @@ import (
 	"dominion/module"
 )
 
-// Bounds.
+// Limits.
 const (
 	maxProcesses = 1 << 17   // read in one call
-	maxFile      = 64 << 10  // bytes read of one file of a process
+	maxFile      = 64 << 10  // bytes read from one file of a process
 	maxCommand   = 1024      // bytes of arguments in an answer
 	maxAnswer    = 700 << 10 // bytes of processes in an answer
 	tick         = 10 * time.Millisecond
 	kernelThread = 0x00200000 // PF_KTHREAD of <linux/sched.h>, in the flags of stat
 )
 
-// process is a Process, and what is not told of it.
+// process is a Process with the fields that answers omit.
 type process struct {
 	Process
 	uid    uint32
 	kernel bool
-	args   string // its whole arguments, at most maxFile bytes
+	args   string // the full command line, at most maxFile bytes
 }
 
-// table is /proc, read once.
+// table is a snapshot of /proc.
 type table struct {
 	boot time.Time
-	all  []process // by number
+	all  []process // by pid
 }
 
-// read reads every process. One that ends meanwhile is left out.
+// read reads every process. It skips those that exit during the scan.
 func read(ctx context.Context, env *module.Env) (*table, error) {
 	proc, err := os.OpenRoot("/proc")
 	if err != nil {
@@ -74,7 +74,7 @@ func read(ctx context.Context, env *module.Env) (*table, error) {
 	return t, nil
 }
 
-// numbers returns those of all processes, at most maxProcesses.
+// numbers returns the pids of at most maxProcesses processes.
 func numbers(proc *os.Root) ([]int, error) {
 	d, err := proc.Open(".")
 	if err != nil {
@@ -94,12 +94,12 @@ func numbers(proc *os.Root) ([]int, error) {
 	return pids, nil
 }
 
-// gone says that a process has ended, or may not be seen.
+// gone reports whether an error means that the process has exited or is hidden from us.
 func gone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) || errors.Is(err, fs.ErrPermission)
 }
 
-// name fills in who they run as.
+// name fills in the user names.
 func (t *table) name(ctx context.Context, env *module.Env) {
 	uids := make([]uint32, len(t.all))
 	for i, p := range t.all {
@@ -111,7 +111,7 @@ func (t *table) name(ctx context.Context, env *module.Env) {
 	}
 }
 
-// bootTime is when the kernel started (btime of proc_stat(5)).
+// bootTime returns the kernel's start time (btime in proc_stat(5)).
 func bootTime(proc *os.Root) (time.Time, error) {
 	b, err := readFile(proc, "stat")
 	if err != nil {
@@ -127,8 +127,7 @@ func bootTime(proc *os.Root) (time.Time, error) {
 	return time.Time{}, errors.New("/proc/stat does not tell when the kernel started")
 }
 
-// one reads one process. Its directory is held open, so that all of it is
-// about the same.
+// one reads one process. It holds the directory open, so all files describe the same process.
 func one(proc *os.Root, pid int, boot time.Time) (process, error) {
 	dir, err := proc.OpenRoot(strconv.Itoa(pid))
 	if err != nil {
@@ -171,15 +170,15 @@ func readFile(dir *os.Root, name string) ([]byte, error) {
 
 var errStat = errors.New("malformed /proc/PID/stat or status")
 
-// parseStat reads proc_pid_stat(5). The name is in brackets and may have
-// brackets, spaces and line feeds in it.
+// parseStat parses proc_pid_stat(5). The name is in parentheses and may itself contain parentheses, spaces
+// and line feeds.
 func parseStat(b []byte) (process, error) {
 	open, end := bytes.IndexByte(b, '('), bytes.LastIndexByte(b, ')')
 	if open < 1 || end < open {
 		return process{}, errStat
 	}
 	var p process
-	f := strings.Fields(string(b[end+1:])) // the third field on
+	f := strings.Fields(string(b[end+1:])) // from the third field on
 	if len(f) < 22 || len(f[0]) != 1 {
 		return process{}, errStat
 	}
@@ -201,14 +200,14 @@ func parseStat(b []byte) (process, error) {
 		return process{}, errStat
 	}
 	p.kernel = n[0]&kernelThread != 0
-	p.CPUSeconds = float64(n[1]+n[2]) / 100 // ticks, of which user space always sees 100 in a second
+	p.CPUSeconds = float64(n[1]+n[2]) / 100 // user space always sees 100 ticks per second
 	p.Threads = int(n[3])
 	p.Start = n[4]
 	p.MemoryBytes = n[5] * uint64(os.Getpagesize())
 	return p, nil
 }
 
-// parseUID reads the effective user of proc_pid_status(5).
+// parseUID returns the effective uid from proc_pid_status(5).
 func parseUID(b []byte) (uint32, error) {
 	for line := range bytes.Lines(b) {
 		if f := strings.Fields(string(line)); len(f) == 5 && f[0] == "Uid:" {

@@ -1,6 +1,5 @@
-// Package process is the module of processes. It reads proc(5) and signals by
-// pidfd (Linux 5.3), so that a number that was given to another process
-// meanwhile is noticed.
+// Package process is the module for processes. It reads proc(5). It sends signals through a pidfd (Linux
+// 5.3), so it notices when a pid has been reused.
 package process
 
 import (
@@ -9,7 +8,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "process",
 	Doc:  "Processes. A process is known by its number and by when it started, for the kernel gives numbers again. The agent, process 1 and the kernel's own are never signalled.",
@@ -22,7 +21,7 @@ var Module = module.Module{
 	},
 }
 
-// Process is what is known about one.
+// Process describes one process.
 type Process struct {
 	PID         int       `json:"pid" doc:"its number"`
 	Parent      int       `json:"parent" doc:"number of its parent; 0: none"`
@@ -38,8 +37,7 @@ type Process struct {
 	Depth       int       `json:"depth,omitempty" doc:"in a tree: how far below its root"`
 }
 
-// Filter is the input of methods that choose processes. All that is given must
-// hold.
+// Filter is the input of methods that select processes. A process must match every field that is set.
 type Filter struct {
 	Name    string `json:"name" doc:"a pattern for its name, in which * is any text, ? any character and [a-z] one of these" max:"64"`
 	Program string `json:"program" doc:"a regular expression (RE2) that is found in its name, as by pkill(1)" max:"512"`

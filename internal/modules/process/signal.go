@@ -14,18 +14,17 @@ import (
 	"dominion/module"
 )
 
-// maxProblems bounds the list of processes that could not be signalled.
+// maxProblems limits the list of processes that could not be signalled.
 const maxProblems = 20
 
-// handle is a process that was found and cannot be mistaken for another any
-// more.
+// handle pins a process, so that a reused pid cannot be mistaken for it.
 type handle struct {
 	process
 	fd int // a pidfd
 }
 
-// open finds a process. The pidfd comes first: what /proc says afterwards is
-// about the same process as long as that one has not ended.
+// open returns a handle for a pid. It takes the pidfd first: /proc then describes the same process, as
+// long as that process has not exited.
 func open(ctx context.Context, env *module.Env, pid int, start uint64) (handle, error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
@@ -74,7 +73,7 @@ func fault(pid int, err error) error {
 	return fmt.Errorf("process %d: %w", pid, err)
 }
 
-// check refuses what is not to be signalled, and another process than meant.
+// check refuses a protected process, and one whose start time is not the expected one.
 func (h handle) check(start uint64) error {
 	if start != 0 && h.Start != start {
 		return call.Errorf(call.Conflict, "process %d started at %d, not %d: it is another one", h.PID, h.Start, start)
@@ -82,8 +81,7 @@ func (h handle) check(start uint64) error {
 	if err := guarded(h.process); err != nil {
 		return err
 	}
-	// The process that /proc told about may be a later one of that number; then
-	// the one of the pidfd has ended.
+	// /proc may have described a later process with this pid. In that case the pidfd's process has exited.
 	if err := unix.PidfdSendSignal(h.fd, 0, nil, 0); err != nil {
 		return fault(h.PID, err)
 	}
@@ -132,10 +130,9 @@ func kill(ctx context.Context, env *module.Env, in killIn) (Killed, error) {
 	return out, err
 }
 
-// wait reports whether the process ends in time. Who ended and has not been
-// waited for by his parent counts as ended.
+// wait reports whether the process exits in time. A zombie counts as exited.
 func (h handle) wait(ctx context.Context, limit time.Duration) (bool, error) {
-	const slice = 50 // milliseconds until we look whether ctx has ended
+	const slice = 50 // milliseconds between checks of ctx
 	late := time.Now().Add(limit)
 	for {
 		fds := []unix.PollFd{{Fd: int32(h.fd), Events: unix.POLLIN}}
@@ -182,7 +179,7 @@ func match(ctx context.Context, env *module.Env, in matchIn) (Matched, error) {
 	return out, nil
 }
 
-// signal reports whether a process got the signal. One that ended before is no
+// signal reports whether a process got the signal. A process that has already exited is not listed as a
 // problem.
 func (m *Matched) signal(ctx context.Context, env *module.Env, p process, name string) bool {
 	h, err := open(ctx, env, p.PID, p.Start)

@@ -1,10 +1,8 @@
-// Package reboot restarts a machine, through systemd-logind, which knows about
-// delays, tells who is logged in, and can take it back.
+// Package reboot restarts a machine through systemd-logind, which handles the delay, warns logged-in users
+// and can cancel the restart.
 //
-// A call that waits is over when the machine is back. Nothing of it runs
-// meanwhile: it leaves a note of which boot this is, and when the agent has
-// started again it compares that with the boot it finds itself in
-// (module.ErrLater).
+// A call that waits ends when the machine is back. No code runs for it in between (module.ErrLater). It
+// saves the boot id in a note, and the restarted agent compares that id with the current one.
 package reboot
 
 import (
@@ -27,7 +25,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "reboot",
 	Doc: "Restart the machine, through systemd-logind. " +
@@ -41,14 +39,14 @@ var Module = module.Module{
 }
 
 const (
-	soonest  = 2 * time.Second  // before a restart, so that the answer gets out
-	patience = 25 * time.Minute // after the planned time, for the machine to go down
+	soonest  = 2 * time.Second  // minimum delay, so that the answer gets out
+	patience = 25 * time.Minute // how long after the planned time the machine may still be up
 
 	login   = "org.freedesktop.login1"
 	manager = login + ".Manager."
 )
 
-// machine is where logind and the kernel are; tests have some of their own.
+// machine locates logind and the kernel's files. Tests use their own.
 type machine struct {
 	bus    string // socket
 	bootID string // file
@@ -75,10 +73,10 @@ type Planned struct {
 	Seconds  float64    `json:"seconds,omitempty" doc:"from the call until the agent had started again"`
 }
 
-// ledger is the note of a call that waits.
+// ledger is the note that a waiting call saves.
 type ledger struct {
-	Boot  string    `json:"boot"`  // the one in which the call ran
-	Begun time.Time `json:"begun"` // the call
+	Boot  string    `json:"boot"`  // the boot id during the call
+	Begun time.Time `json:"begun"` // when the call began
 	At    time.Time `json:"at"`    // when the restart is planned
 }
 
@@ -111,7 +109,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 	return out, nil
 }
 
-// note leaves one for after the restart.
+// note saves n with the current boot id, for resume.
 func (m machine) note(env *module.Env, n ledger) error {
 	if env.Keep == nil {
 		return call.Errorf(call.Failed, "this agent keeps no journal of its calls on disk, so that it cannot answer after a restart; leave wait out")
@@ -127,7 +125,7 @@ func (m machine) note(env *module.Env, n ledger) error {
 	return env.Keep(b)
 }
 
-// boot is the id of this start of the kernel (random(4)).
+// boot returns the kernel's current boot id (random(4)).
 func (m machine) boot() (string, error) {
 	b, err := os.ReadFile(m.bootID)
 	if err != nil {
@@ -136,7 +134,7 @@ func (m machine) boot() (string, error) {
 	return strings.TrimSpace(string(b)), nil
 }
 
-// resume answers a call that waited, when the agent has started again.
+// resume answers a waiting call after the agent has restarted.
 func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, error) {
 	var n ledger
 	if err := json.Unmarshal(note, &n); err != nil || n.Boot == "" {
@@ -148,7 +146,7 @@ func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, err
 	}
 	if boot == n.Boot {
 		if time.Now().Before(n.At.Add(patience)) {
-			return nil, module.ErrLater // the agent alone was started again; the restart is still planned
+			return nil, module.ErrLater // only the agent has restarted; the reboot is still to come
 		}
 		return nil, call.Errorf(call.Failed, "the machine has not restarted: it was planned for %s and the agent has started again in the same boot", n.At.UTC().Format(time.RFC3339))
 	}
@@ -159,7 +157,7 @@ func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, err
 	return out, nil
 }
 
-// bootedAt reads the kernel's own word (proc(5)).
+// bootedAt returns the kernel's boot time (proc(5)).
 func (m machine) bootedAt() (time.Time, error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -231,7 +229,7 @@ func (m machine) status(ctx context.Context, _ *module.Env, _ struct{}) (Status,
 	}
 	l, err := m.dial(ctx)
 	if errors.As(err, new(*call.Error)) {
-		return out, nil // without logind nothing can be planned with it
+		return out, nil // without logind, no restart can be planned
 	}
 	if err != nil {
 		return Status{}, err
@@ -241,7 +239,7 @@ func (m machine) status(ctx context.Context, _ *module.Env, _ struct{}) (Status,
 	return out, err
 }
 
-// logind is a connection to it.
+// logind is a connection to systemd-logind.
 type logind struct {
 	*dbus.Conn
 	root dbus.BusObject
@@ -263,7 +261,7 @@ func (m machine) dial(ctx context.Context) (*logind, error) {
 	return l, nil
 }
 
-// ask calls a method of its manager. logind is started by the bus if need be.
+// ask calls a method of logind's Manager interface. The bus starts logind if necessary.
 func (l *logind) ask(ctx context.Context, method string, to []any, args ...any) error {
 	c := l.root.CallWithContext(ctx, manager+method, 0, args...)
 	if c.Err != nil {
@@ -278,7 +276,7 @@ func (l *logind) ask(ctx context.Context, method string, to []any, args ...any) 
 	return c.Store(to...)
 }
 
-// planned returns what is planned, and when; nil: nothing.
+// planned returns the kind and time of the scheduled shutdown. at is nil if there is none.
 func (l *logind) planned(ctx context.Context) (kind string, at *time.Time, err error) {
 	var v dbus.Variant
 	c := l.root.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, login+".Manager", "ScheduledShutdown")

@@ -23,19 +23,18 @@ import (
 
 const (
 	groupPrefix = "dominion-" // begins the name of every cgroup made here
-	sweepMost   = 16          // cgroups of earlier calls that a call looks at
+	sweepMost   = 16          // old cgroups that one call tries to remove
 )
 
-// Waits for a cgroup.
+// Timing of the wait for a cgroup to empty.
 const (
-	emptyTick = 10 * time.Millisecond // between looks whether it is empty
-	emptyTime = time.Second           // after SIGKILL; what the kernel still holds then is swept later
+	emptyTick = 10 * time.Millisecond // poll interval
+	emptyTime = time.Second           // timeout after SIGKILL; a later sweep removes the cgroup
 )
 
-// Cgroup returns the directory below which each call gets a cgroup of its own:
-// that of this process in the version 2 hierarchy (cgroups(7)), be it the only
-// one or, on a hybrid machine, mounted beside version 1. The error says why
-// calls get none here; they run all the same, in a process group alone.
+// Cgroup returns this process's directory in the version 2 hierarchy (cgroups(7)), which may be mounted
+// beside version 1. Each call gets its own cgroup below it. The error explains why that is not possible
+// here. Calls then run with only a process group.
 func Cgroup() (string, error) {
 	if dir := lastCgroup.Load(); dir != nil && unix.Faccessat(unix.AT_FDCWD, *dir, unix.W_OK, unix.AT_EACCESS) == nil {
 		return *dir, nil
@@ -62,8 +61,8 @@ func Cgroup() (string, error) {
 	return dir, nil
 }
 
-// lastCgroup caches the answer of Cgroup while that directory is there: every command needs it, and
-// /proc is slow to read. So commands stay below the first cgroup if somebody moves this process.
+// lastCgroup caches the result of Cgroup while that directory exists, because every command needs it and
+// /proc is slow to read. If this process is moved, commands stay below the first cgroup.
 var lastCgroup atomic.Pointer[string]
 
 // ownCgroup finds the directory in the texts of /proc/self/mountinfo (proc(5))
@@ -101,16 +100,15 @@ func unescape(s string) string {
 // group is the cgroup of one call.
 type group struct {
 	dir string
-	// file is the directory, locked (flock(2)) as long as the call runs, so
-	// that nobody else removes it while it is empty.
+	// file is the directory. It is locked (flock(2)) during the call, so that no sweep removes it while it
+	// is empty.
 	file *os.File
 }
 
-// newGroup makes a cgroup below home, and removes those that earlier calls
-// left because something lived on in them, and nothing does any more.
+// newGroup creates a cgroup below home. It first sweeps the empty cgroups of earlier calls.
 func newGroup(home string, job call.JobID) (*group, error) {
 	sweep(home)
-	for range 10 { // a sweeper can come between making it and locking it
+	for range 10 { // a sweep can remove the directory before we lock it
 		dir, err := os.MkdirTemp(home, groupPrefix+job.String()+"-*")
 		if err != nil {
 			return nil, err
@@ -126,8 +124,7 @@ func newGroup(home string, job call.JobID) (*group, error) {
 	return nil, fmt.Errorf("make a cgroup below %s: others remove it at once", home)
 }
 
-// lockDir opens and locks a directory, if it is there and nobody else has
-// locked it.
+// lockDir opens and locks a directory. It fails if the directory is gone or already locked.
 func lockDir(dir string) (*os.File, error) {
 	f, err := os.Open(dir)
 	if err != nil {
@@ -148,9 +145,8 @@ func lockDir(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// sweep removes cgroups of earlier calls that are empty by now: a few, chosen
-// at random, as they may be many, and many calls may begin at once. Of those in
-// which something lives the kernel refuses the removal.
+// sweep removes the empty cgroups of earlier calls. It tries only a random few, because there may be many,
+// and many calls may start at once. The kernel refuses to remove a populated cgroup.
 func sweep(home string) {
 	entries, err := os.ReadDir(home)
 	if err != nil {
@@ -161,17 +157,16 @@ func sweep(home string) {
 		j := i + rand.IntN(len(entries)-i)
 		entries[i], entries[j] = entries[j], entries[i]
 		dir := filepath.Join(home, entries[i].Name())
-		if f, err := lockDir(dir); err == nil { // else a call runs in it
+		if f, err := lockDir(dir); err == nil { // otherwise a call is using it
 			removeEmpty(dir)
 			f.Close()
 		}
 	}
 }
 
-// removeEmpty removes a cgroup and those that a program made below it, as far
-// as nothing lives in them.
+// removeEmpty removes a cgroup and any cgroups below it, except those that are populated.
 func removeEmpty(dir string) {
-	if unix.Rmdir(dir) == nil { // few commands make cgroups of their own
+	if unix.Rmdir(dir) == nil { // few commands create their own cgroups
 		return
 	}
 	entries, err := os.ReadDir(dir)
@@ -183,11 +178,10 @@ func removeEmpty(dir string) {
 			removeEmpty(filepath.Join(dir, e.Name()))
 		}
 	}
-	_ = unix.Rmdir(dir) // EBUSY: something lives in it
+	_ = unix.Rmdir(dir) // EBUSY: still populated
 }
 
-// release ends the group: it is removed if nothing lives in it, and else left
-// for a later call to remove.
+// release removes the cgroup if it is empty, and otherwise leaves it for a later sweep.
 func (g *group) release() {
 	if g == nil {
 		return
@@ -196,7 +190,7 @@ func (g *group) release() {
 	g.file.Close()
 }
 
-// empty reports whether nothing lives in the group or in those below it.
+// empty reports whether the cgroup and those below it have no processes.
 func (g *group) empty() bool {
 	if g == nil {
 		return true
@@ -205,13 +199,13 @@ func (g *group) empty() bool {
 	return err != nil || bytes.Contains(b, []byte("populated 0"))
 }
 
-// kill ends everything in the group, waits until it is gone, for a second at
-// most, and sees to it that what forks meanwhile ends too.
+// kill kills every process in the cgroup, including those that fork in the meantime. It waits at most
+// emptyTime for the cgroup to empty.
 func (g *group) kill() {
 	if g == nil || g.empty() {
 		return
 	}
-	// The kernel's own way misses nothing, forks neither; since Linux 5.14.
+	// cgroup.kill (Linux 5.14) misses nothing, not even concurrent forks.
 	whole := os.WriteFile(filepath.Join(g.dir, "cgroup.kill"), []byte("1"), 0) == nil
 	tick := time.NewTicker(emptyTick)
 	defer tick.Stop()
@@ -227,8 +221,8 @@ func (g *group) kill() {
 	}
 }
 
-// signal sends a signal to every process of the group and of those below it,
-// but not to those of process group except, which got it otherwise.
+// signal signals every process in the cgroup and below it. It skips the process group except, which the
+// caller has already signalled.
 func (g *group) signal(sig syscall.Signal, except int) {
 	if g == nil {
 		return
@@ -238,11 +232,11 @@ func (g *group) signal(sig syscall.Signal, except int) {
 	}
 }
 
-// processes lists the processes of the group and of those below it.
+// processes lists the processes in the cgroup and below it.
 func (g *group) processes() (pids []uint32) {
 	_ = filepath.WalkDir(g.dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.IsDir() {
-			return nil // removed meanwhile
+			return nil // removed in the meantime
 		}
 		b, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
 		if err != nil {
@@ -250,7 +244,7 @@ func (g *group) processes() (pids []uint32) {
 		}
 		for line := range strings.Lines(string(b)) {
 			pid, err := strconv.Atoi(strings.TrimSpace(line))
-			if err == nil && pid > 1 { // 0: a process that cannot be seen from here
+			if err == nil && pid > 1 { // 0: a process in another PID namespace
 				pids = append(pids, uint32(pid))
 			}
 		}
@@ -259,10 +253,9 @@ func (g *group) processes() (pids []uint32) {
 	return pids
 }
 
-// signalOne does not meet a stranger who got the id of a process that ended:
-// it takes hold of the process first, and then looks where it belongs.
+// signalOne is safe against pid reuse: it takes a pidfd first, and then checks the process's cgroup.
 func (g *group) signalOne(pid int, sig syscall.Signal, except int) {
-	p, err := os.FindProcess(pid) // holds a pidfd, if it is there
+	p, err := os.FindProcess(pid) // holds a pidfd if the process exists
 	if err != nil {
 		return
 	}
@@ -274,5 +267,5 @@ func (g *group) signalOne(pid int, sig syscall.Signal, except int) {
 	if err != nil || !bytes.Contains(b, []byte("/"+filepath.Base(g.dir))) {
 		return
 	}
-	_ = p.Signal(sig) // it may have ended
+	_ = p.Signal(sig) // it may have exited
 }

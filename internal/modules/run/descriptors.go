@@ -8,8 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HideDescriptors marks all descriptors above 2 close-on-exec. Go opens its own that way, but those
-// that a daemon inherited would reach each program that it runs, as any user.
+// HideDescriptors marks all descriptors above 2 close-on-exec. Go opens its own that way, but those that a
+// daemon inherited would leak into every program that it runs, under any user.
 func HideDescriptors() {
 	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) == nil {
 		return

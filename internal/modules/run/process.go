@@ -22,26 +22,26 @@ const (
 	chunk    = 32 << 10 // bytes read at once
 	pipeSize = 64 << 10 // bytes that a program can leave in a pipe (pipe(7))
 
-	busyTries = 20 // starts of a file that somebody still has open for writing
+	busyTries = 20 // attempts to start a file that is still open for writing
 	busyWait  = 10 * time.Millisecond
 )
 
-// process is one program that runs.
+// process is one running program.
 type process struct {
 	Runner
 	cmd      *exec.Cmd
-	mark     string        // in the environment; empty: what it leaves behind goes on
-	memory   uint64        // RLIMIT_DATA; zero: as the agent's
+	mark     string        // environment variable that tags descendants; empty: they may outlive it
+	memory   uint64        // RLIMIT_DATA; zero: inherited from the agent
 	group    *group        // its cgroup; nil: it has none
 	readers  []*os.File    // our ends of its standard output and error
 	stdin    *os.File      // our end of its standard input; nil: it has none
-	exited   chan struct{} // closed when the program has ended; its id is still taken
-	drain    chan struct{} // closed when no more output is waited for
+	exited   chan struct{} // closed when the program has exited, before it is reaped
+	drain    chan struct{} // closed when we stop waiting for more output
 	copied   chan struct{} // closed when input and output have been copied
-	out, err module.Limit  // each owned by one copy until copied is closed
+	out, err module.Limit  // each belongs to its copy goroutine until copied is closed
 }
 
-// start begins the program and the goroutines that wait joins.
+// start starts the program and the goroutines that wait joins.
 func (p *process) start(c *Command) error {
 	var theirs []*os.File
 	closeAll := func(files []*os.File) {
@@ -80,7 +80,7 @@ func (p *process) start(c *Command) error {
 	copies.Go(func() { p.copy(p.readers[1], &p.err, c.Stderr) })
 	if p.stdin != nil {
 		copies.Go(func() {
-			_, _ = p.stdin.Write(c.Stdin) // a program need not read it: EPIPE, or our deadline, ends this
+			_, _ = p.stdin.Write(c.Stdin) // if the program does not read it, EPIPE or our deadline ends the write
 			p.stdin.Close()
 		})
 	}
@@ -90,16 +90,16 @@ func (p *process) start(c *Command) error {
 	}()
 	go func() {
 		defer close(p.exited)
-		// Without reaping: as long as the program's id is taken, its group can
-		// be signalled without meeting a stranger.
+		// Do not reap: while the pid is taken, a signal to its process group cannot hit an unrelated
+		// process.
 		for unix.Waitid(unix.P_PID, p.cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
 		}
 	}()
 	return nil
 }
 
-// begin starts the program. A process that was just forked has a file that was written
-// a moment ago open until it begins its own program; that is waited for.
+// begin starts the program and retries on ETXTBSY. A file that was just written can still be open in
+// another forked child, until that child calls exec.
 func (p *process) begin(job call.JobID) error {
 	err := p.try(job)
 	for n := 1; errors.Is(err, unix.ETXTBSY) && n < busyTries; n++ {
@@ -109,8 +109,7 @@ func (p *process) begin(job call.JobID) error {
 	return err
 }
 
-// try starts the program in a cgroup of its own where the machine allows that, and
-// without one elsewhere.
+// try starts the program in its own cgroup if possible, and otherwise without one.
 func (p *process) try(job call.JobID) error {
 	if g, err := p.newGroup(job); err == nil {
 		in := *p.cmd
@@ -122,9 +121,9 @@ func (p *process) try(job call.JobID) error {
 			p.bound()
 			return nil
 		}
-		g.release() // nothing has run: an old kernel, a filter of system calls, or what the next try says
+		g.release() // nothing has run: an old kernel, seccomp, or an error that the next Start reports
 	}
-	plain := *p.cmd // a Cmd is started once
+	plain := *p.cmd // a Cmd can be started only once
 	if err := plain.Start(); err != nil {
 		return err
 	}
@@ -144,9 +143,8 @@ func (p *process) newGroup(job call.JobID) (*group, error) {
 	return newGroup(home, job)
 }
 
-// copy takes output from r until its end. Once drain is closed nobody waits
-// for others that hold the pipe: what the program can have left in it is
-// read, as long as something comes.
+// copy reads r until EOF. Once drain is closed, it does not wait for other processes that hold the pipe:
+// it reads at most about pipeSize more bytes, and stops when the pipe is idle.
 func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 	buf := make([]byte, chunk)
 	left, patient := pipeSize, true
@@ -156,7 +154,7 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 		_, _ = keep.Write(buf[:n])
 		if live != nil && n > 0 {
 			if _, err := live.Write(buf[:n]); err != nil {
-				live = nil // nobody listens any more; the program goes on
+				live = nil // the reader is gone; the program continues
 			}
 		}
 		if draining {
@@ -176,9 +174,8 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 	}
 }
 
-// wait returns when the program has ended, its output is read, and no
-// goroutine is left. It says whether ctx ended first and the program was
-// stopped.
+// wait returns when the program has exited, its output is read and its goroutines are done. It reports
+// whether the program was stopped because ctx ended first.
 func (p *process) wait(ctx context.Context) (stopped bool) {
 	select {
 	case <-p.exited:
@@ -191,7 +188,7 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 	p.clear()
 	close(p.drain)
 	for _, r := range p.readers {
-		_ = r.SetReadDeadline(time.Now().Add(p.Idle)) // wakes a copy that reads
+		_ = r.SetReadDeadline(time.Now().Add(p.Idle)) // wakes a blocked copy
 	}
 	if p.stdin != nil {
 		_ = p.stdin.SetWriteDeadline(time.Now())
@@ -200,16 +197,16 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 	for _, r := range p.readers {
 		r.Close()
 	}
-	_ = p.cmd.Wait() // its status is in ProcessState
+	_ = p.cmd.Wait() // the status is in ProcessState
 	return stopped
 }
 
-// stop ends the process group and all that left it but are still in the
-// call's cgroup: SIGTERM, then SIGKILL when the grace is over, or as soon as
-// the program, everyone who held its output and the cgroup are gone.
+// stop terminates the process group and the rest of the call's cgroup. It sends SIGTERM, then SIGKILL.
+// SIGKILL comes after the grace period, or as soon as the program has exited, its pipes are closed and the
+// cgroup is empty.
 func (p *process) stop(cause error) {
 	id := p.cmd.Process.Pid
-	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGCONT} { // a stopped one could not act on it
+	for _, sig := range []syscall.Signal{syscall.SIGTERM, syscall.SIGCONT} { // a stopped process cannot handle SIGTERM
 		_ = syscall.Kill(-id, sig)
 		p.group.signal(sig, id)
 	}
@@ -222,7 +219,7 @@ func (p *process) stop(cause error) {
 	p.group.kill()
 }
 
-// await returns when nothing of the call is left, or late.
+// await returns when no process of the call is left, or when late fires.
 func (p *process) await(late <-chan time.Time) {
 	for _, c := range []<-chan struct{}{p.copied, p.exited} {
 		select {

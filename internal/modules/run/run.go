@@ -1,19 +1,18 @@
-// Package run starts programs for methods, without a shell, and ends them.
+// Package run starts and stops programs for methods, without a shell.
 //
-// A program is a file and its arguments. It gets a process group and an
-// environment of its own, none of the agent's. Every byte of its output goes to
-// the live reader if there is one, who slows the program down when he is slow;
-// the first part of it is kept for the result, the rest is counted.
+// A program gets its own process group and environment, and inherits no variable from the agent. All its
+// output goes to the live reader, if there is one, and a slow reader slows the program down. The beginning
+// of the output is kept for the result; the rest is only counted.
 //
-// When ctx ends the group gets SIGTERM and, after a grace, SIGKILL. Where the
-// machine lets the agent make a cgroup (version 2) for each call, processes
-// that left the group get both too, and none is left but one that moved itself
-// to another cgroup, as root can. What a program leaves behind in the
-// background goes on when it ends by itself, and is no longer listened to,
-// unless Command.Whole says otherwise. Under systemd it moves to a scope unit, so
-// that it outlives the agent's service.
+// When ctx ends, the process group gets SIGTERM and, after a grace period, SIGKILL. If the agent can
+// create a cgroup (version 2) for each call, processes that left the group get both signals too. Only a
+// process that moved to another cgroup, as root can, survives.
 //
-// Most methods need no more than Find and Output:
+// If a program exits by itself, its background processes keep running unless Command.Whole is set, but
+// their output is not read. Under systemd they move to a scope unit, so that they outlive the agent's
+// service.
+//
+// Most methods need only Find and Output:
 //
 //	file, err := run.Find("getent")
 //	…
@@ -38,53 +37,51 @@ import (
 	"dominion/module"
 )
 
-// Runner is what programs are run with.
+// Runner holds the settings for running programs.
 type Runner struct {
 	Grace  time.Duration          // between SIGTERM and SIGKILL
-	Cancel time.Duration          // the same, when somebody cancelled the call and waits for its end
-	Idle   time.Duration          // of a pipe that someone else holds open after the program's end
-	Cgroup func() (string, error) // gives the cgroup below which programs get theirs; nil: they get none
+	Cancel time.Duration          // the same after a cancellation, when the operator is waiting
+	Idle   time.Duration          // read timeout for a pipe that stays open after the program has exited
+	Cgroup func() (string, error) // returns the parent of the programs' cgroups; nil: no cgroups
 }
 
-// System is how methods run programs; tests have less patience. It is never
-// written. A fleet that is reachable is cancelled within 2 s, so a program has
-// less than that to end.
+// System is the Runner that methods use; tests use shorter times. It is never modified. A cancellation
+// must finish within 2 s on a reachable fleet, so Cancel is shorter than that.
 var System = Runner{Grace: 5 * time.Second, Cancel: 1500 * time.Millisecond, Idle: 200 * time.Millisecond, Cgroup: Cgroup}
 
 // Command is a program to run.
 type Command struct {
-	Path       string              // Required: its file, absolute; not looked up in PATH
-	Args       []string            // Required: what it is called with, its own name first
+	Path       string              // Required: absolute path of the file; not looked up in PATH
+	Args       []string            // Required: the arguments, with the program's name first
 	Env        []string            // the whole environment, KEY=VALUE; nil: none
 	Dir        string              // Required: the working directory, absolute
-	Credential *syscall.Credential // whom it runs as; nil: the agent's user
-	Stdin      []byte              // what it reads; empty: /dev/null
+	Credential *syscall.Credential // the user to run as; nil: the agent's user
+	Stdin      []byte              // empty: /dev/null
 
-	// Live output; nil: nobody listens. A Write may block, and must return
-	// when ctx ends. Both may be called at the same time.
+	// Live output; nil: none. A Write may block, but must return when ctx ends. The two writers may be
+	// called concurrently.
 	Stdout, Stderr io.Writer
-	// What is kept of the output, in bytes as written in JSON (module.Limit).
+	// Limits of the output that is kept, in bytes of JSON (module.Limit).
 	KeepStdout, KeepStderr int
 
-	// Whole says that the program is over when its first process is: what that
-	// leaves behind gets SIGKILL. Without a cgroup it is found by a variable in its
-	// environment, DOMINION_RUN, so one that removes it is missed.
+	// Whole sends SIGKILL to all remaining processes when the first one exits. Without a cgroup they are
+	// found by the environment variable DOMINION_RUN, so a process that unsets it is missed.
 	Whole bool
-	// Memory bounds the private memory of each process (RLIMIT_DATA), in bytes;
-	// zero: it is as the agent's. What a process allocates beyond it is refused.
+	// Memory limits the private memory of each process (RLIMIT_DATA), in bytes. Allocations beyond it
+	// fail. Zero inherits the agent's limit.
 	Memory uint64
 
 	Job call.JobID // names the cgroup
 }
 
-// Result is what a program did.
+// Result is the outcome of a program.
 type Result struct {
-	Exit           int          // the exit status; 128 and the signal's number for a program that was killed
+	Exit           int          // the exit status; 128 plus the signal's number if it was killed
 	Signal         string       // the signal that killed it, such as SIGKILL; empty: none did
-	Stdout, Stderr module.Limit // what was kept
+	Stdout, Stderr module.Limit // the output that was kept
 }
 
-// how says in words how the program ended.
+// how describes how the program ended.
 func (r *Result) how() string {
 	if r.Signal != "" {
 		return "killed by " + r.Signal
@@ -92,7 +89,7 @@ func (r *Result) how() string {
 	return fmt.Sprintf("exit %d", r.Exit)
 }
 
-// ExitError says that a program ended by itself, and not with status 0.
+// ExitError reports that a program ended by itself with a status other than 0.
 type ExitError struct {
 	Result *Result
 }
@@ -100,10 +97,9 @@ type ExitError struct {
 // Error returns "exit 3" or "killed by SIGSEGV".
 func (e *ExitError) Error() string { return e.Result.how() }
 
-// Run runs a program to its end. The result is nil when it was not started.
-// The error wraps the cause of ctx when that ended first, and is an *ExitError
-// for a program that ended by itself with another status than 0; a program
-// that cannot be started is a *call.Error with code Failed.
+// Run runs a program to completion. The result is nil if the program did not start. If ctx ends first, the
+// error wraps its cause. A status other than 0 gives an *ExitError. A program that cannot be started gives
+// a *call.Error with code Failed.
 func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, NotStarted(err)
@@ -120,10 +116,10 @@ func (t Runner) Run(ctx context.Context, c Command) (*Result, error) {
 	return p.result(ctx, stopped)
 }
 
-// NotStarted wraps the cause of a context that ended before a program began.
+// NotStarted wraps the cause of a context that ended before a program started.
 func NotStarted(cause error) error { return fmt.Errorf("not started: %w", cause) }
 
-// spawn begins a program; wait joins what it started.
+// spawn starts a program. The caller must call wait.
 func (t Runner) spawn(c *Command) (*process, error) {
 	for _, s := range append([]string{c.Path, c.Dir}, c.Args...) {
 		if strings.ContainsRune(s, 0) {
@@ -149,8 +145,8 @@ func (t Runner) spawn(c *Command) (*process, error) {
 	return p, nil
 }
 
-// notStartable says why a program did not start. Of a script the kernel says "no such
-// file" when it means the interpreter.
+// notStartable explains why a program did not start. For a script, the kernel's "no such file" can refer
+// to the interpreter.
 func notStartable(file string, err error) string {
 	why := plain(err).Error()
 	switch {
@@ -166,7 +162,7 @@ func notStartable(file string, err error) string {
 	return why
 }
 
-// interpreter returns what the first line of a script names (execve(2)); empty for another file.
+// interpreter returns the program in a script's #! line (execve(2)), or "" for any other file.
 func interpreter(file string) string {
 	f, err := os.Open(file)
 	if err != nil {
@@ -174,7 +170,7 @@ func interpreter(file string) string {
 	}
 	defer f.Close()
 	head := make([]byte, 256)
-	n, _ := io.ReadFull(f, head) // most are shorter, and what cannot be read is none
+	n, _ := io.ReadFull(f, head) // a short read is normal; an unreadable file counts as no script
 	line, _, _ := strings.Cut(string(head[:n]), "\n")
 	name, ok := strings.CutPrefix(line, "#!")
 	if name = strings.TrimLeft(name, " \t"); !ok || name == "" {

@@ -15,16 +15,16 @@ import (
 )
 
 const (
-	scopeTime  = 10 * time.Second // for systemd to take a command's processes
-	scopeTries = 10               // a process may fork or end while systemd takes it
+	scopeTime  = 10 * time.Second // timeout for systemd to adopt a command's processes
+	scopeTries = 10               // a process may fork or exit while systemd adopts it
 
 	systemd = "org.freedesktop.systemd1"
 )
 
-// handOver moves the processes that a finished command left into a scope unit (systemd.scope(5)).
-// In the agent's service they would die at its next stop. They stay there if systemd refuses.
+// handOver moves a finished command's remaining processes into a scope unit (systemd.scope(5)). In the
+// agent's service they would die when it next stops. They stay there if systemd refuses.
 //
-// KillMode=process would also spare them, but with them the running commands of an agent that crashed.
+// KillMode=process would also spare them, but it would spare the running commands of a crashed agent too.
 func (g *group) handOver(ctx context.Context) {
 	if g == nil {
 		return
@@ -57,8 +57,8 @@ func (g *group) handOver(ctx context.Context) {
 	}
 }
 
-// runsUs reports whether systemd finds this process in a service. From another PID namespace, our
-// numbers would name other processes.
+// runsUs reports whether systemd finds this process in a service. If we are in another PID namespace, our
+// pids would name other processes.
 func runsUs(ctx context.Context, manager dbus.BusObject, service string) bool {
 	var byName, byPID dbus.ObjectPath
 	return manager.CallWithContext(ctx, systemd+".Manager.GetUnit", 0, service).Store(&byName) == nil &&

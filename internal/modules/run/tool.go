@@ -13,22 +13,21 @@ import (
 	"dominion/module"
 )
 
-// What Tool keeps of the output of a program.
+// Limits of the output that Tool keeps.
 const (
 	KeepOutput = 4 << 20 // bytes of standard output
 	keepWords  = 3 << 10 // bytes of standard error, for the text of an error
 )
 
-// Path is the PATH of the programs that methods run, and where Find looks.
+// Path is the PATH of the programs that methods run.
 const Path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-// toolDirs are where Find looks. What an administrator put below /usr/local is
-// his own and need not be what a method expects.
+// toolDirs are the directories that Find searches. They exclude /usr/local, where an administrator's
+// program may not behave as a method expects.
 var toolDirs = [...]string{"/usr/sbin", "/usr/bin", "/sbin", "/bin"}
 
-// Find returns the file of the first of these programs that is installed. The
-// error is a *call.Error with code Failed: Unavailable would make an order
-// that waits ask the machine again and again.
+// Find returns the path of the first of these programs that is installed. The error is a *call.Error with
+// code Failed, because Unavailable would make a waiting order retry the machine again and again.
 func Find(names ...string) (string, error) {
 	for _, name := range names {
 		for _, dir := range toolDirs {
@@ -41,15 +40,14 @@ func Find(names ...string) (string, error) {
 	return "", call.Errorf(call.Failed, "this machine has no program %s (looked in %s)", strings.Join(names, " or "), strings.Join(toolDirs[:], ", "))
 }
 
-// Environment is the minimal one that a method's programs get: messages in
-// English, a PATH, and what else is given as KEY=VALUE.
+// Environment returns the minimal environment for a method's programs: the C locale, a PATH, and the
+// KEY=VALUE pairs in more.
 func Environment(more ...string) []string {
 	return append([]string{"LC_ALL=C", "PATH=" + Path}, more...)
 }
 
-// Tool returns the command of a program that a method runs and whose output it
-// reads: nobody listens live, KeepOutput of its standard output are kept. file
-// is absolute.
+// Tool returns the Command for a program whose output a method parses. It has no live output and keeps
+// KeepOutput bytes of standard output. file must be absolute.
 func Tool(env *module.Env, file string, args ...string) Command {
 	c := Command{
 		Path: file, Args: append([]string{file}, args...), Env: Environment(), Dir: "/",
@@ -61,16 +59,14 @@ func Tool(env *module.Env, file string, args ...string) Command {
 	return c
 }
 
-// Output runs a program as Tool says and gives its standard output, and with
-// an error what it wrote until then. An error says which program it is about
-// and what that wrote on its standard error; one that wraps an *ExitError has
-// its status.
+// Output runs a program with the settings of Tool. It returns the standard output that was written,
+// even after an error. The error names the program and includes its standard error. If it wraps an
+// *ExitError, Status returns the exit status.
 func Output(ctx context.Context, env *module.Env, file string, args ...string) ([]byte, error) {
 	return System.Output(ctx, Tool(env, file, args...))
 }
 
-// Output runs a command and gives what was kept of its standard output, as the
-// function Output does. Output that was cut is an error.
+// Output is like the function Output, for any command. Truncated output is an error.
 func (t Runner) Output(ctx context.Context, c Command) ([]byte, error) {
 	r, err := t.Run(ctx, c)
 	name := filepath.Base(c.Path)
@@ -85,7 +81,7 @@ func (t Runner) Output(ctx context.Context, c Command) ([]byte, error) {
 	return r.Stdout.Bytes(), nil
 }
 
-// Words is what the program said about its failure, for the end of an error.
+// Words returns the program's standard error as a suffix for an error message, or "" if it is empty.
 func (r *Result) Words() string {
 	s := strings.TrimSpace(string(r.Stderr.Bytes()))
 	if s == "" {
@@ -100,8 +96,8 @@ func (r *Result) Words() string {
 	return ": " + s
 }
 
-// Status returns the status of a program that ended by itself with another than
-// 0, and false for any other error.
+// Status returns the exit status if err means that a program exited with one other than 0. For any other
+// error, including death by a signal, it returns false.
 func Status(err error) (int, bool) {
 	if e, ok := errors.AsType[*ExitError](err); ok && e.Result.Signal == "" {
 		return e.Result.Exit, true

@@ -10,10 +10,9 @@ import (
 	"syscall"
 )
 
-// SafeFile checks that a program, by its absolute path, is one that only root or our own
-// user can have put there: a regular file, executable, no link, that no one else owns or
-// can write, in a directory that SafeDir lets pass. An error wraps fs.ErrNotExist when
-// there is nothing.
+// SafeFile checks that only root or our own user can have installed the program at an absolute path. It
+// must be an executable regular file, not a link, that nobody else owns or can write. Its directory must
+// pass SafeDir. The error wraps fs.ErrNotExist if the file is missing.
 func SafeFile(path string) (fs.FileInfo, error) {
 	if err := SafeDir(filepath.Dir(path)); err != nil {
 		return nil, err
@@ -38,16 +37,15 @@ func SafeFile(path string) (fs.FileInfo, error) {
 
 func trusted(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }
 
-// SafeDir says whether only root and our own user can change what a directory, which is
-// absolute, holds and where it is. Directories above it may be writable by all when they
-// are sticky, as /tmp is: nobody can move what is not his there. The error wraps
-// fs.ErrNotExist when there is no such directory.
+// SafeDir checks that only root and our own user can move an absolute directory or change its entries. A
+// directory above it may be writable by others if it is sticky, like /tmp, because users can move only
+// their own files there. The error wraps fs.ErrNotExist if the directory is missing.
 func SafeDir(dir string) error {
 	real, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return fmt.Errorf("directory %s: %w", dir, plain(err))
 	}
-	// Links on the way are as safe as the directories that they are in.
+	// A link in the path is as safe as the directory that holds it.
 	for _, path := range slices.Compact([]string{real, filepath.Clean(dir)}) {
 		for at := path; ; at = filepath.Dir(at) {
 			info, err := os.Stat(at)
@@ -72,7 +70,7 @@ func SafeDir(dir string) error {
 	return nil
 }
 
-// plain leaves out what the kernel was asked; the path is known.
+// plain strips the operation and the path from an error. The caller knows both.
 func plain(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err

@@ -13,23 +13,23 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// newMark returns a variable for the environment of a program that nobody else has.
+// newMark returns a unique environment variable that tags a program's processes.
 func newMark() string {
 	id := make([]byte, 16)
 	rand.Read(id) // never fails (crypto/rand since Go 1.24)
 	return "DOMINION_RUN=" + hex.EncodeToString(id)
 }
 
-// bound limits the memory of a program that has just begun, and of what it
-// starts from then on. It is a guard against faults: root can lift it.
+// bound limits the memory of a program that has just started, and of its later children. It only guards
+// against bugs, since root can lift the limit.
 func (p *process) bound() {
 	if p.memory > 0 {
-		_ = unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: p.memory, Max: p.memory}, nil) // it may have ended
+		_ = unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: p.memory, Max: p.memory}, nil) // it may have exited
 	}
 }
 
-// clear ends what a program has left behind that must not go on. Its own
-// process has ended and is not reaped, so its group is still its own.
+// clear kills the remaining processes of a program with Command.Whole. The program has exited but is not
+// reaped, so its process group id cannot have been reused.
 func (p *process) clear() {
 	if p.mark == "" {
 		return
@@ -44,10 +44,9 @@ func (p *process) clear() {
 	}
 }
 
-// killMarked sends SIGKILL to every process in whose first environment mark is,
-// and says how many there were.
+// killMarked sends SIGKILL to every process whose initial environment has mark, and returns their number.
 func killMarked(mark string) (n int) {
-	files, _ := filepath.Glob("/proc/[0-9]*/environ") // the pattern is right
+	files, _ := filepath.Glob("/proc/[0-9]*/environ") // the pattern is valid
 	for _, file := range files {
 		if !marked(file, mark) {
 			continue
@@ -56,12 +55,12 @@ func killMarked(mark string) (n int) {
 		if err != nil {
 			continue
 		}
-		p, err := os.FindProcess(pid) // holds a pidfd, if it is there
+		p, err := os.FindProcess(pid) // holds a pidfd if the process exists
 		if err != nil {
 			continue
 		}
-		if marked(file, mark) { // and not a stranger who got its id meanwhile
-			_ = p.Signal(syscall.SIGKILL) // it may have ended
+		if marked(file, mark) { // check again: the pid may have been reused
+			_ = p.Signal(syscall.SIGKILL) // it may have exited
 			n++
 		}
 		_ = p.Release()
@@ -70,6 +69,6 @@ func killMarked(mark string) (n int) {
 }
 
 func marked(file, mark string) bool {
-	b, err := os.ReadFile(file) // empty for one that has ended and is not reaped
+	b, err := os.ReadFile(file) // empty for a zombie
 	return err == nil && bytes.Contains(append([]byte{0}, b...), []byte("\x00"+mark+"\x00"))
 }

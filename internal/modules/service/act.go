@@ -11,11 +11,10 @@ import (
 	"dominion/module"
 )
 
-// action is what can be done to a unit.
+// action is an operation on a unit.
 type action struct {
 	verb, method string
-	// idle says that there is nothing to do. It is asked for the state of the
-	// unit, and whether a job of systemd waits for it.
+	// idle reports whether the unit is already in the wanted state.
 	idle func(u *unit) bool
 }
 
@@ -46,7 +45,7 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	if out.Changed && !in.DryRun {
 		later := a.method == restart.method && u.runsAgent(ctx) && u.leaveNote(env)
 		if err = u.act(ctx, a); err != nil {
-			out.Changed = false // unless the state says otherwise
+			out.Changed = false // unless the state has changed; see below
 		} else if later {
 			return Acted{}, module.ErrLater
 		}
@@ -58,7 +57,7 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 		}
 	}
 	if err == nil && out.Changed && !in.DryRun && a.method != stop.method && u.text("ActiveState") == "failed" {
-		err = u.failed(ctx, a, "failed") // the job is done when a simple service has begun
+		err = u.failed(ctx, a, "failed") // a simple service's job is done as soon as it has started
 	}
 	out.Active, out.Sub = u.text("ActiveState"), u.text("SubState")
 	if err != nil {
@@ -72,17 +71,16 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	return out, err
 }
 
-// idle says that there is nothing to do: the unit is as it should be and no
-// job of systemd is about to change that.
+// idle reports whether the unit is in the wanted state, with no systemd job about to change that.
 func (u *unit) idle(a action) bool {
-	job := get[[]any](u.props, "Job") // number and path; the number is 0 when there is none
+	job := get[[]any](u.props, "Job") // id and path; the id is 0 if there is no job
 	if len(job) == 2 && job[0] != uint32(0) {
 		return false
 	}
 	return a.idle(u)
 }
 
-// allows names what systemd would refuse, before a dry run promises it.
+// allows returns an error if systemd would refuse the action, so that a dry run does not promise it.
 func (u *unit) allows(a action) error {
 	load := u.text("LoadState")
 	switch {
@@ -99,12 +97,12 @@ func (u *unit) allows(a action) error {
 	return nil
 }
 
-// act has systemd make a job, and waits for its end.
+// act queues a systemd job and waits for it to finish.
 func (u *unit) act(ctx context.Context, a action) error {
 	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !direct(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
-	signals := make(chan *dbus.Signal, 16) // a unit may pull in some; the library keeps what does not fit
+	signals := make(chan *dbus.Signal, 16) // a unit may pull in others; the library queues any overflow
 	u.conn.Signal(signals)
 	defer u.conn.RemoveSignal(signals)
 	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !direct(err) {
@@ -112,26 +110,26 @@ func (u *unit) act(ctx context.Context, a action) error {
 	}
 	endsAgent := (a.method == stop.method || a.method == restart.method) && u.runsAgent(ctx)
 	var job dbus.ObjectPath
-	// "replace": a job that waits and says otherwise gives way, as for systemctl.
+	// "replace" cancels a conflicting queued job, as systemctl does.
 	if err := u.ask(ctx, u.root, manager+a.method, []any{&job}, u.name, "replace"); err != nil {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
 	if endsAgent {
-		return nil // the job waits for the agent's end, and the agent waits for this call
+		return nil // the job waits for the agent to exit, and the agent waits for this call
 	}
 	result, err := await(ctx, signals, job)
 	if err != nil {
 		return fmt.Errorf("%s %s, which systemd goes on with: %w", a.verb, u.name, err)
 	}
 	switch result {
-	case "done", "skipped": // skipped: it does not apply to the unit's state
+	case "done", "skipped": // skipped: the job does not apply to the unit's state
 		return nil
 	}
 	return u.failed(ctx, a, result)
 }
 
-// direct says that the other side is systemd itself, which has no bus to ask
-// for signals and sends them all.
+// direct reports whether an error only means that the peer is systemd itself. Without a bus there are no
+// match rules, and systemd sends all signals.
 func direct(err error) bool {
 	e, ok := errors.AsType[dbus.Error](err)
 	return ok && (e.Name == "org.freedesktop.DBus.Error.UnknownMethod" || e.Name == "org.freedesktop.DBus.Error.UnknownObject" ||
@@ -161,7 +159,7 @@ func await(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectPath
 	}
 }
 
-// failed says why a job did not end as it should.
+// failed returns an error that explains a job's result.
 func (u *unit) failed(ctx context.Context, a action, result string) error {
 	why := map[string]string{
 		"canceled": "another job took its place", "timeout": "it was not done in the time that systemd gives it",

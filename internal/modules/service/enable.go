@@ -7,7 +7,7 @@ import (
 	"dominion/call"
 )
 
-// link is what EnableUnitFiles and DisableUnitFiles give of each change.
+// link is one change in the reply of EnableUnitFiles and DisableUnitFiles.
 type link struct{ Type, File, Source string }
 
 func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, error) {
@@ -59,7 +59,7 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 	return out, err
 }
 
-// fileState is asked for anew: the unit's property is kept until a reload.
+// fileState queries the state of the unit's file. The unit's own property is stale until a reload.
 func (u *unit) fileState(ctx context.Context) (string, error) {
 	var state string
 	if err := u.ask(ctx, u.root, manager+"GetUnitFileState", []any{&state}, u.name); err != nil {
@@ -68,8 +68,8 @@ func (u *unit) fileState(ctx context.Context) (string, error) {
 	return state, nil
 }
 
-// toEnable reports whether something is to be done in this state of a unit's
-// file (systemctl(1), is-enabled); what cannot be is an error.
+// toEnable reports whether a unit file in this state needs a change (systemctl(1), is-enabled). It returns
+// an error if the change is impossible.
 func (u *unit) toEnable(state string, on bool) (bool, error) {
 	switch state {
 	case "enabled", "enabled-runtime", "linked", "linked-runtime", "disabled", "indirect", "alias":

@@ -9,7 +9,7 @@ import (
 	"dominion/module"
 )
 
-// runsAgent reports whether the unit's main process is this agent, or a script around it.
+// runsAgent reports whether the unit's main process is this agent or its wrapper script.
 func (u *unit) runsAgent(ctx context.Context) bool {
 	if id := os.Getenv("INVOCATION_ID"); id == "" || id != hex.EncodeToString(get[[]byte](u.props, "InvocationID")) {
 		return false

@@ -1,7 +1,5 @@
-// Package service looks after the units of systemd, over D-Bus and without
-// its command line: what runs, starting and stopping, and what is begun at
-// boot. A method that starts or stops something waits for the end of the job
-// that systemd makes of it.
+// Package service lists, starts, stops and enables systemd units. It uses D-Bus, not systemctl. A method
+// that starts or stops a unit waits for systemd's job to finish.
 package service
 
 import (
@@ -11,7 +9,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
 	Doc: "Units of systemd. A name without a suffix is that of a service: sshd is sshd.service. What starts or stops something waits until systemd has done it; when the call's time is over before, systemd goes on with it. " +
@@ -29,8 +27,7 @@ var Module = module.Module{
 	},
 }
 
-// actTime is above the 90 s that systemd gives a unit to start, or to stop,
-// unless the unit says otherwise.
+// actTime allows for a stop and a start. By default, systemd gives a unit 90 s for each.
 var actTime = module.MethodOptions{Timeout: 3*time.Minute + 10*time.Second}
 
 // Which is the input of methods about one unit.
@@ -70,7 +67,7 @@ type Units struct {
 	Cut   int    `json:"cut,omitempty" doc:"units that were left out"`
 }
 
-// Unit is one of a list.
+// Unit is an entry of Units.
 type Unit struct {
 	Name        string `json:"name" doc:"the unit, with its suffix"`
 	Description string `json:"description,omitempty" doc:"what it is"`
@@ -86,8 +83,7 @@ type ActIn struct {
 	DryRun bool `json:"dry_run" doc:"only say what would change"`
 }
 
-// Acted is the answer of start, stop, restart and reload. With dry_run it has
-// the state as it is.
+// Acted is the answer of start, stop, restart and reload. After a dry run it holds the current state.
 type Acted struct {
 	Name    string `json:"name" doc:"the unit, with its suffix"`
 	Changed bool   `json:"changed" doc:"whether anything was done, or would be"`

@@ -26,14 +26,14 @@ const (
 	maxUnits = 3000 // in one list, which leaves some 300 bytes for each
 )
 
-// machine is where systemd is; tests have one of their own.
+// machine locates systemd. Tests use their own.
 type machine struct {
 	bus, systemd string // sockets
 }
 
 var here = machine{bus: bus.Socket, systemd: bus.Systemd}
 
-// missing is Module.Missing; the directory is what sd_booted(3) looks for.
+// missing implements Module.Missing. It checks the same directory as sd_booted(3).
 func (m machine) missing() string {
 	if info, err := os.Stat(path.Join(path.Dir(m.systemd), "system")); err != nil || !info.IsDir() {
 		return "this machine does not run systemd, or not as its first process"
@@ -41,14 +41,14 @@ func (m machine) missing() string {
 	return ""
 }
 
-// systemd is a connection to it.
+// systemd is a connection to the service manager.
 type systemd struct {
 	conn *dbus.Conn
 	root dbus.BusObject
 }
 
-// dial connects by the system bus, which may be used by any agent, and where
-// there is none by systemd's own socket, which is root's.
+// dial connects through the system bus, which any user may use. Without a bus it falls back to systemd's
+// private socket, which needs root.
 func (m machine) dial(ctx context.Context) (*systemd, error) {
 	conn, err := bus.Dial(ctx, m.bus)
 	if absent(err) {
@@ -76,7 +76,7 @@ func absent(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// ask calls a method and stores what it gives.
+// ask calls a D-Bus method and stores the reply in to.
 func (s *systemd) ask(ctx context.Context, o dbus.BusObject, method string, to []any, args ...any) error {
 	c := o.CallWithContext(ctx, method, dbus.FlagNoAutoStart, args...)
 	if c.Err != nil {
@@ -96,10 +96,10 @@ type unit struct {
 	*systemd
 	name   string
 	object dbus.BusObject
-	props  map[string]dbus.Variant // of the interface Unit
+	props  map[string]dbus.Variant // of the Unit interface
 }
 
-// fullName adds the suffix of a service to a name that has no other.
+// fullName adds ".service" to a name without a unit suffix.
 func fullName(name string) string {
 	if i := strings.LastIndexByte(name, '.'); i >= 0 {
 		switch name[i+1:] {
@@ -110,7 +110,7 @@ func fullName(name string) string {
 	return name + ".service"
 }
 
-// load finds a unit, and has its file read if it is not loaded.
+// load looks up a unit. systemd loads its file if necessary.
 func (s *systemd) load(ctx context.Context, name string) (*unit, error) {
 	u := &unit{systemd: s, name: fullName(name)}
 	var p dbus.ObjectPath
@@ -125,7 +125,7 @@ func (s *systemd) load(ctx context.Context, name string) (*unit, error) {
 		return nil, call.Errorf(call.Failed, "there is no unit %s on this machine", u.name)
 	}
 	if id := u.text("Id"); id != "" {
-		u.name = id // it was named by an alias, under which it cannot be enabled
+		u.name = id // name may be an alias, which cannot be enabled
 	}
 	return u, nil
 }
@@ -138,8 +138,7 @@ func (u *unit) refresh(ctx context.Context) error {
 	return nil
 }
 
-// get returns a property, or the zero value where this systemd has none of the
-// name and type.
+// get returns a property, or the zero value if this systemd has none with that name and type.
 func get[T any](props map[string]dbus.Variant, name string) T {
 	v, _ := props[name].Value().(T)
 	return v
@@ -147,7 +146,7 @@ func get[T any](props map[string]dbus.Variant, name string) T {
 
 func (u *unit) text(name string) string { return get[string](u.props, name) }
 
-// runs reports whether a start would find it started.
+// runs reports whether the unit is active or reloading.
 func (u *unit) runs() bool {
 	a := u.text("ActiveState")
 	return a == "active" || a == "reloading"
@@ -175,7 +174,7 @@ func (u *unit) status(ctx context.Context) (Status, error) {
 	return st, nil
 }
 
-// service returns the properties of a service; of other kinds none.
+// service returns a service's properties, or nil for other kinds of unit.
 func (u *unit) service(ctx context.Context) (map[string]dbus.Variant, error) {
 	if !strings.HasSuffix(u.name, ".service") {
 		return nil, nil
@@ -187,7 +186,7 @@ func (u *unit) service(ctx context.Context) (map[string]dbus.Variant, error) {
 	return p, nil
 }
 
-// counted returns a number that is the largest of its type when nobody counts.
+// counted returns a counter, or 0 if accounting is off, which systemd reports as the largest uint64.
 func counted(p map[string]dbus.Variant, name string) uint64 {
 	if n := get[uint64](p, name); n != ^uint64(0) {
 		return n
@@ -195,7 +194,7 @@ func counted(p map[string]dbus.Variant, name string) uint64 {
 	return 0
 }
 
-// loadedUnit is what ListUnits gives of each.
+// loadedUnit is an entry in the reply of ListUnits.
 type loadedUnit struct {
 	Name, Description, Load, Active, Sub, Following string
 	Object                                          dbus.ObjectPath
@@ -224,7 +223,7 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 	}
 	all := map[string]Unit{}
 	for _, u := range loaded {
-		if u.Load != "not-found" { // somebody names it, and it is not there
+		if u.Load != "not-found" { // not-found: referenced by another unit, but missing
 			all[u.Name] = Unit{Name: u.Name, Description: u.Description, Load: u.Load, Active: u.Active, Sub: u.Sub}
 		}
 	}

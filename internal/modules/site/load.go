@@ -23,18 +23,18 @@ import (
 
 var nameShape = lazyregexp.New(`^[a-z][a-z0-9_]{0,62}$`)
 
-// identity tells one state of a file from another without reading it.
+// identity detects a change of a file without reading the file.
 type identity struct {
-	path                   string // that a link leads to
+	path                   string // with links resolved
 	device, inode          uint64
 	size, modified, change int64
 	mode                   fs.FileMode
 	owner                  uint32
 }
 
-// Load reads the directory, has new and changed programs describe themselves, with
-// again those that are disabled too, and says whether anything is another than
-// before. It takes up to some seconds when one hangs.
+// Load reads the directory and asks new and changed programs to describe themselves. If again is set, it
+// also asks the disabled ones. It reports whether anything has changed. A program that hangs delays it by
+// some seconds.
 func (s *Set) Load(ctx context.Context, again bool) (changed bool) {
 	s.loading.Lock()
 	defer s.loading.Unlock()
@@ -64,7 +64,7 @@ func (s *Set) load(ctx context.Context, again bool) (changed bool) {
 	}
 	wg.Wait()
 	if ctx.Err() != nil {
-		return false // what was cut off would look broken
+		return false // interrupted programs would look broken
 	}
 	bound(entries)
 	s.mu.Lock()
@@ -82,7 +82,7 @@ func sameEntry(a, b *entry) bool {
 	return a == b || a.name == b.name && a.digest == b.digest && a.reason == b.reason
 }
 
-// tell logs what changed.
+// tell logs the changes.
 func (s *Set) tell(known map[string]*entry, entries []*entry) {
 	for _, e := range entries {
 		old := known[e.name]
@@ -100,9 +100,8 @@ func (s *Set) tell(known map[string]*entry, entries []*entry) {
 	}
 }
 
-// files returns the names in the directory that may be modules, sorted. Directories
-// and names that begin with a dot or end with ~ are the site's own business. whole says why none
-// can be used.
+// files returns the sorted names of possible modules. It skips directories, and names that begin with a
+// dot or end in ~. If no module can be used, whole is the reason.
 func (s *Set) files() (names []string, whole string) {
 	if err := run.SafeDir(s.dir); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
@@ -125,8 +124,7 @@ func (s *Set) files() (names []string, whole string) {
 	return names, ""
 }
 
-// bound disables modules whose schemas are too much for one message, the last by
-// name first.
+// bound disables modules until the schemas fit into one message. Earlier names take precedence.
 func bound(entries []*entry) {
 	sum := 0
 	for i, e := range entries {
@@ -143,7 +141,7 @@ func bound(entries []*entry) {
 	}
 }
 
-// look returns the entry of one file: the old one when the file is the same.
+// look returns the entry for one file. It reuses old if the file is unchanged.
 func (s *Set) look(ctx context.Context, path string, old *entry, again bool) *entry {
 	for try := 1; ; try++ {
 		e := &entry{name: filepath.Base(path)}
@@ -164,12 +162,12 @@ func (s *Set) look(ctx context.Context, path string, old *entry, again bool) *en
 	}
 }
 
-const changingTries = 3 // while a file is replaced again and again
+const changingTries = 3 // attempts while a file keeps changing
 
-// changing is a reason that passes by itself: the file is looked at again.
+// changing is the one temporary reason: look retries the file.
 const changing = "it changed while it described itself"
 
-// read fills an entry with what its program says.
+// read fills an entry with its program's description.
 func (s *Set) read(ctx context.Context, e *entry) (err error) {
 	if !nameShape().MatchString(e.name) {
 		return fmt.Errorf("its name is no module's: lower-case letters, digits and underscores, without an ending such as .sh or .py")
@@ -193,7 +191,7 @@ func (s *Set) read(ctx context.Context, e *entry) (err error) {
 	return nil
 }
 
-// nameTaken says why a site's module cannot have a name; empty: it can.
+// nameTaken returns the reason why a site module cannot have a name, or "" if it can.
 func (s *Set) nameTaken(name string) string {
 	switch {
 	case module.Reserved(name):
@@ -204,8 +202,8 @@ func (s *Set) nameTaken(name string) string {
 	return ""
 }
 
-// identify checks that a file may be run, and gives what it is now. A link may
-// lead to another file below the same directory.
+// identify checks that a file is safe to run, and returns its identity. A link may lead to another file
+// below the same directory.
 func (s *Set) identify(path string) (identity, error) {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -242,7 +240,7 @@ func digestOf(path string) (string, error) {
 	return "sha256:" + hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// plain leaves out what the kernel was asked; the path is known.
+// plain strips the operation and the path from an error. The caller knows both.
 func plain(err error) error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err
@@ -250,7 +248,7 @@ func plain(err error) error {
 	return err
 }
 
-// short makes a reason that fits into an offer, on one line.
+// short cuts a reason to one line that fits into an offer.
 func short(s string) string {
 	return truncate.Line(strings.Join(strings.Fields(s), " "), module.MaxReason)
 }

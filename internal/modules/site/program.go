@@ -20,10 +20,10 @@ import (
 )
 
 const (
-	tailSize = 2 << 10 // bytes of standard error that are kept for a reason
+	tailSize = 2 << 10 // bytes of standard error that are kept for an error message
 )
 
-// collector keeps an answer, and stops the program when it is too long.
+// collector buffers an answer, and stops the program if the answer gets too long.
 type collector struct {
 	most int
 	kept bytes.Buffer
@@ -45,9 +45,9 @@ func (c *collector) Write(p []byte) (int, error) {
 
 func (c *collector) reason() string { return fmt.Sprintf("it printed more than %d bytes", c.most) }
 
-// tail keeps the end of what is written, and passes it on.
+// tail forwards writes and keeps the last tailSize bytes.
 type tail struct {
-	to   io.Writer // nil: nobody listens
+	to   io.Writer // nil: no live reader
 	last []byte
 }
 
@@ -69,23 +69,23 @@ func (t *tail) line() string {
 	return strings.TrimSpace(s[strings.LastIndexByte(s, '\n')+1:])
 }
 
-// program is one use of a site's program.
+// program is one invocation of a site's program.
 type program struct {
 	path  string
-	words []string // its name first
+	words []string // argv, with its name first
 	stdin []byte
 	env   []string
-	most  int // bytes of its answer
+	most  int // limit of its answer, in bytes
 	live  io.Writer
 	job   call.JobID
-	grace time.Duration // between SIGTERM and SIGKILL when its time is over; zero: the runner's
+	grace time.Duration // between SIGTERM and SIGKILL after a timeout; zero: the runner's
 }
 
-// errStopped wraps why a program was stopped that printed too much.
+// errStopped marks a program that was stopped because it printed too much.
 var errStopped = errors.New("stopped")
 
-// run runs it to its end and gives what it printed. The error says how it ended,
-// and wraps the cause of ctx when that ended first.
+// run runs a program to completion and returns its output. The error tells how the program ended. If ctx
+// ended first, the error wraps its cause.
 func (s *Set) run(ctx context.Context, p program) ([]byte, error) {
 	within, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -113,7 +113,7 @@ func (s *Set) run(ctx context.Context, p program) ([]byte, error) {
 	return nil, err
 }
 
-// describe asks a program what it is.
+// describe asks a program for its description.
 func (s *Set) describe(ctx context.Context, path, name string) (module.Description, error) {
 	timeout := fmt.Errorf("it did not end within %s", s.wait)
 	ctx, stop := context.WithTimeoutCause(ctx, s.wait, &call.Error{Code: call.Cancelled, Detail: timeout.Error()})
@@ -135,7 +135,7 @@ func (s *Set) describe(ctx context.Context, path, name string) (module.Descripti
 	return d, nil
 }
 
-// reasonOf gives the detail of an error with a code.
+// reasonOf strips the code from a *call.Error.
 func reasonOf(err error) error {
 	if e, ok := errors.AsType[*call.Error](err); ok && err == error(e) { //nolint:errorlint // a wrapped one says more
 		return errors.New(e.Detail)
@@ -143,7 +143,7 @@ func reasonOf(err error) error {
 	return err
 }
 
-// begins shows how an output that cannot be read begins.
+// begins quotes the start of an unparsable output, for an error message.
 func begins(out []byte) string {
 	const most = 60
 	out = bytes.TrimSpace(out)
@@ -159,7 +159,7 @@ func begins(out []byte) string {
 	return fmt.Sprintf(" (it begins with %q)", out)
 }
 
-// call returns what carries out a method of an entry.
+// call returns the function that runs a method of an entry.
 func (s *Set) call(e *entry, method string) module.RawFunc {
 	return func(ctx context.Context, env *module.Env, args []byte) ([]byte, error) {
 		e, err := s.current(ctx, e, method)
@@ -177,7 +177,7 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 			return out, nil
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("module %s: %w", e.name, err) // its cause has the code
+			return nil, fmt.Errorf("module %s: %w", e.name, err) // the cause of ctx carries the code
 		}
 		if within.Err() != nil {
 			return nil, context.Cause(within)
@@ -186,28 +186,28 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 	}
 }
 
-// lastWords is how long before the end of its time a program is told to end, at
-// most. It is killed at the end, and not later: who waits for the answer hears why.
+// lastWords is the longest time before the deadline at which a program gets SIGTERM. SIGKILL follows at
+// the deadline and no later, so that the caller still learns the reason.
 const lastWords = 5 * time.Second
 
-// sooner returns a context that ends a while before another one does, and how long.
+// sooner returns a context that ends shortly before the deadline of ctx, and that margin.
 func sooner(ctx context.Context) (within context.Context, early time.Duration, stop func()) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return ctx, 0, func() {}
 	}
 	early = min(max(time.Until(end)/10, time.Millisecond), lastWords)
-	// As of a time-out: without a detail, which would be another on each machine.
+	// Like any timeout, it has no detail, which would differ from machine to machine.
 	within, stop = context.WithDeadlineCause(ctx, end.Add(-early), &call.Error{Code: call.Timeout})
 	return within, early, stop
 }
 
-// maxVariable is the longest argument that is given in the environment, in bytes; the
-// kernel takes 128 KiB for one variable, and 2 MiB for all.
+// maxVariable is the size limit of an argument in the environment, in bytes. The kernel allows 128 KiB for
+// one variable and 2 MiB in all.
 const maxVariable = 4 << 10
 
-// variables returns arguments that are one short value and no secret in a form that a
-// shell can read: ARG_name=value, durations in seconds. All are on standard input.
+// variables returns the short, scalar, non-secret arguments as ARG_name=value for shell scripts. Durations
+// are in seconds. Standard input still carries all arguments.
 func variables(d module.Description, method string, args []byte) []string {
 	var given map[string]json.RawMessage
 	i := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })
@@ -244,8 +244,7 @@ func variables(d module.Description, method string, args []byte) []string {
 	return out
 }
 
-// current returns the entry whose program is to be run: the file must be the one
-// that described itself, or describe the method in the same words.
+// current returns the entry to run. The file must be unchanged, or still describe the method identically.
 func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, error) {
 	now, err := s.identify(filepath.Join(s.dir, e.name))
 	if err != nil {
@@ -267,7 +266,7 @@ func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, err
 	return n, nil
 }
 
-// sameMethod reports whether two descriptions say the same of a method.
+// sameMethod reports whether two descriptions have the same schema for a method.
 func sameMethod(a, b module.Description, method string) bool {
 	of := func(d module.Description) []byte {
 		i := slices.IndexFunc(d.Methods, func(s module.Schema) bool { return s.Name == method })

@@ -17,12 +17,11 @@ import (
 	"dominion/module"
 )
 
-// scratch begins the name of the directory in which a module that is being
-// installed describes itself.
+// scratch is the prefix of the temporary directory in which a new module describes itself.
 const scratch = ".install-"
 
-// Module returns the module "module", with which the modules of the site are listed
-// and changed by orders. A nil Set gives one for its schemas alone.
+// Module returns the module "module", which lets orders list and change the site's modules. On a nil Set
+// it is good only for its schemas.
 func (s *Set) Module() module.Module {
 	return module.Module{
 		Name: "module", Doc: "The modules of a site's own on a machine.",
@@ -118,7 +117,7 @@ func (s *Set) install(ctx context.Context, _ *module.Env, in InstallIn) (Install
 	return out, err
 }
 
-// DigestOf returns the digest of a program as module.install wants it.
+// DigestOf returns a program's digest in the form that module.install expects.
 func DigestOf(content []byte) string {
 	sum := sha256.Sum256(content)
 	return "sha256:" + hex.EncodeToString(sum[:])
@@ -134,7 +133,7 @@ func (s *Set) mayPush() error {
 	return nil
 }
 
-// put tries a program and, unless it is a dry run, puts it into its place.
+// put tests a program and installs it, unless this is a dry run.
 func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	s.loading.Lock()
 	defer s.loading.Unlock()
@@ -158,7 +157,7 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 		return InstallOut{}, call.Errorf(call.Failed, "%s is a directory", filepath.Join(s.dir, in.Name))
 	}
 	place, d, err := s.try(ctx, root, in)
-	defer func() { _ = root.RemoveAll(place) }() // what is left is removed at the next start
+	defer func() { _ = root.RemoveAll(place) }() // the next start removes any leftover
 	if err != nil {
 		return InstallOut{}, err
 	}
@@ -180,7 +179,7 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	return out, nil
 }
 
-// home makes the directory if only that is missing, and says why it cannot be used.
+// home creates the directory, but not its parents, and checks that it is safe.
 func (s *Set) home() error {
 	if err := os.Mkdir(s.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { //nolint:gosec // the modules' names are no secret
 		return fmt.Errorf("make the directory of modules: %w", err)
@@ -191,8 +190,8 @@ func (s *Set) home() error {
 	return nil
 }
 
-// try writes the program into a directory of its own, where it describes itself.
-// The caller removes that directory.
+// try writes the program into a temporary directory and runs its describe command. The caller removes that
+// directory.
 func (s *Set) try(ctx context.Context, root *os.Root, in InstallIn) (place string, d module.Description, err error) {
 	place = scratch + rand.Text()
 	fail := func(err error) (string, module.Description, error) {
@@ -225,7 +224,7 @@ func (s *Set) try(ctx context.Context, root *os.Root, in InstallIn) (place strin
 	return place, d, nil
 }
 
-// syncDir makes what was renamed or removed in a directory durable.
+// syncDir makes renames and removals in a directory durable.
 func syncDir(root *os.Root) error {
 	d, err := root.Open(".")
 	if err != nil {
@@ -235,11 +234,11 @@ func syncDir(root *os.Root) error {
 	return d.Sync()
 }
 
-// tidy removes what an installation left that was cut off.
+// tidy removes the leftovers of interrupted installations.
 func (s *Set) tidy() {
 	list, err := os.ReadDir(s.dir)
 	if err != nil {
-		return // there is none
+		return // no directory, so no leftovers
 	}
 	for _, f := range list {
 		if !strings.HasPrefix(f.Name(), scratch) {
@@ -299,7 +298,7 @@ func (s *Set) drop(ctx context.Context, in RemoveIn) (RemoveOut, error) {
 	}
 	out := RemoveOut{Changed: true}
 	if info.Mode().IsRegular() {
-		out.Before, _ = digestOf(filepath.Join(s.dir, in.Name)) // one that cannot be read can be removed
+		out.Before, _ = digestOf(filepath.Join(s.dir, in.Name)) // an unreadable file can still be removed
 	}
 	if in.DryRun {
 		return out, nil

@@ -1,17 +1,14 @@
-// Package site offers the modules of a site's own: programs in a directory that
-// describe themselves and are run for each call.
+// Package site offers a site's own modules: programs in a directory that describe themselves and are run
+// for each call.
 //
-// A program is called in two ways. "describe" prints its module.Description and
-// ends with status 0. "call METHOD" reads a JSON object of arguments from
-// standard input, prints a JSON object, and ends with status 0; what it writes on
-// standard error is shown live. With any other status the call has failed, and
-// the last line on standard error says why. When the program ends, or its time is
-// over, all that it started is killed.
+// A program has two commands. "describe" prints its module.Description. "call METHOD" reads a JSON object
+// of arguments from standard input and prints a JSON object; its standard error is shown live. Both exit
+// with status 0. Any other status is a failure, and the last line on standard error gives the reason. When
+// the program exits or times out, all processes that it started are killed.
 //
-// Only a program that nobody but root, or the agent's own user, can have put there
-// is run: the directory and all above it, the file, and what a link leads to are
-// owned so and not writable by others. One that cannot be used is disabled with a
-// reason; the others are offered.
+// A program runs only if nobody but root or the agent's user can have installed it. They must own the
+// file, a link's target, the directory and all directories above it, and nobody else may write to these.
+// An unusable program is disabled with a reason; the others are still offered.
 package site
 
 import (
@@ -24,42 +21,39 @@ import (
 	"dominion/module"
 )
 
-// DefaultDir is where the modules of a site are unless told otherwise.
+// DefaultDir is the default directory of a site's modules.
 const DefaultDir = "/etc/dominion/modules.d"
 
 // Limits.
 const (
-	DefaultMemory = 512 << 20 // bytes of private memory, of each process
-	maxFiles      = 256       // files that are looked at
+	DefaultMemory = 512 << 20 // bytes of private memory per process
+	maxFiles      = 256       // files in the directory
 	maxSchemas    = 160 << 10 // bytes of the schemas of all modules together
 	describeTime  = 5 * time.Second
-	describeWidth = 4 // programs that describe themselves at a time
+	describeWidth = 4 // concurrent describe commands
 )
 
-// Options say what a Set is made of.
+// Options configure a Set.
 type Options struct {
 	Dir string // absolute; empty: DefaultDir
-	// Push lets module.install and module.remove change what is in Dir.
+	// Push lets module.install and module.remove change the modules in Dir.
 	Push bool
-	// Guest leaves the directory as it is: another process works with it, too, and may
-	// just be installing a module.
+	// Guest prevents the cleanup of Dir, because another process also uses it and may be installing a
+	// module.
 	Guest bool
-	// Taken says whether a module's name is that of one that comes with the agent;
-	// nil: none is.
+	// Taken reports whether a built-in module has this name; nil: none has.
 	Taken func(name string) bool
-	// Memory bounds the private memory of each process of a program, in bytes; zero:
-	// DefaultMemory.
+	// Memory limits the private memory of each process of a program, in bytes; zero: DefaultMemory.
 	Memory uint64
-	// OnChange is called when Run has found a change, and by module.install and
-	// module.remove before they answer: it returns when those who have to know do. It
-	// may be called by several goroutines at a time. Nil: nobody is told.
+	// OnChange is called when Run finds a change, and by module.install and module.remove before they
+	// answer. It should return once the change has been announced. It may be called concurrently, and may
+	// be nil.
 	OnChange func(ctx context.Context)
 	Runner   *run.Runner  // nil: run.System
 	Log      *slog.Logger // nil: silent
 }
 
-// Set is what a machine has of its site's modules. It may be used by any number
-// of goroutines.
+// Set holds a machine's site modules. It is safe for concurrent use.
 type Set struct {
 	dir    string
 	push   bool
@@ -67,20 +61,20 @@ type Set struct {
 	memory uint64
 	runner run.Runner
 	log    *slog.Logger
-	wait   time.Duration // for a program to describe itself
+	wait   time.Duration // timeout of describe
 
 	onChange func(ctx context.Context) // never nil
-	wake     chan struct{}             // of one: what is there has changed, and onChange was not called
+	wake     chan struct{}             // capacity 1; asks Run to call onChange
 
 	loading sync.Mutex // held while the directory is read or changed
-	tidied  bool       // covered by loading
+	tidied  bool       // guarded by loading
 
 	mu      sync.Mutex
-	entries []*entry // sorted by name; replaced, never changed
-	whole   string   // why none can be used; empty: they can
+	entries []*entry // sorted by name; replaced, never modified
+	whole   string   // why no module can be used; empty: no such problem
 }
 
-// New makes a Set that has read nothing yet.
+// New returns a Set that has not read its directory yet.
 func New(opt Options) *Set {
 	s := &Set{dir: opt.Dir, push: opt.Push, taken: opt.Taken, memory: opt.Memory, runner: run.System, log: opt.Log, onChange: opt.OnChange, wake: make(chan struct{}, 1), wait: describeTime, tidied: opt.Guest}
 	if s.dir == "" {
@@ -101,23 +95,22 @@ func New(opt Options) *Set {
 	return s
 }
 
-// entry is one file of the directory, as it was found. It does not change.
+// entry is an immutable snapshot of one file in the directory.
 type entry struct {
 	name        string // of the file
 	found       identity
-	digest      string // sha256:… of the file; empty: it was not read
+	digest      string // sha256:… of the file; empty: not read
 	description module.Description
-	reason      string // why it is disabled; empty: it is not
+	reason      string // why it is disabled; empty: enabled
 }
 
-// all returns what is there.
 func (s *Set) all() []*entry {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.entries
 }
 
-// find returns the entry of a file; nil: there is none.
+// find returns the entry of a file, or nil.
 func (s *Set) find(name string) *entry {
 	for _, e := range s.all() {
 		if e.name == name {
@@ -127,7 +120,7 @@ func (s *Set) find(name string) *entry {
 	return nil
 }
 
-// Modules returns those that can be called, sorted by name.
+// Modules returns the enabled modules, sorted by name.
 func (s *Set) Modules() []module.Module {
 	var out []module.Module
 	for _, e := range s.all() {
@@ -138,11 +131,11 @@ func (s *Set) Modules() []module.Module {
 	return out
 }
 
-// Offer tells what can be called, and what is disabled.
+// Offer lists the callable methods and the disabled modules.
 func (s *Set) Offer() module.Offer {
 	var o module.Offer
 	table, err := module.NewTable(s.Modules())
-	if err == nil { // each was tried when it was read
+	if err == nil { // each module was validated when it was read
 		o.Methods = table.Schemas()
 	}
 	s.mu.Lock()

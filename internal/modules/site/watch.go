@@ -16,12 +16,12 @@ import (
 )
 
 const (
-	settle   = 200 * time.Millisecond // after a change, for those that come with it
-	lookOver = time.Minute            // between looks where the kernel does not tell of changes
+	settle   = 200 * time.Millisecond // debounce after a change
+	lookOver = time.Minute            // poll interval without inotify
 )
 
-// Run keeps the Set as the directory is until ctx ends: it reads it when something
-// changes in it, and whatever is disabled again for each value that reload yields.
+// Run keeps the Set up to date until ctx ends. It rereads the directory after each change. A value on
+// reload also retries the disabled modules.
 func (s *Set) Run(ctx context.Context, reload <-chan struct{}) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -50,7 +50,7 @@ func (s *Set) Run(ctx context.Context, reload <-chan struct{}) {
 	}
 }
 
-// poke has Run tell of a change that somebody else has found.
+// poke asks Run to announce a change that another goroutine has found.
 func (s *Set) poke() { signal(s.wake) }
 
 func signal(c chan<- struct{}) {
@@ -60,8 +60,7 @@ func signal(c chan<- struct{}) {
 	}
 }
 
-// watch signals changes of the directory until ctx ends. Where the kernel does not
-// tell of them it signals now and then.
+// watch signals changes of the directory until ctx ends. If inotify fails, it signals every lookOver.
 func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
 	for ctx.Err() == nil {
 		err := s.listen(ctx, events)
@@ -78,12 +77,12 @@ func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
 	}
 }
 
-// inMask are the changes that count. A file that is written counts when it is closed.
+// inMask selects the relevant events. A write counts when the file is closed.
 const inMask = unix.IN_CREATE | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_DELETE | unix.IN_MOVED_FROM | unix.IN_MOVED_TO |
 	unix.IN_DELETE_SELF | unix.IN_MOVE_SELF | unix.IN_ONLYDIR
 
-// listen watches the directory or, while that is missing, the lowest one above it
-// that is there (inotify(7)). It returns nil when another has to be watched.
+// listen watches the directory or, if that is missing, its nearest existing ancestor (inotify(7)). It
+// returns nil when the watch must move to another directory.
 func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 	fd, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	if err != nil {
@@ -103,7 +102,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 		}
 		at = filepath.Dir(at)
 	}
-	next := "" // the directory that is waited for
+	next := "" // the missing child of at
 	if at != s.dir {
 		below, err := filepath.Rel(at, s.dir)
 		if err != nil {
@@ -112,11 +111,11 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 		next, _, _ = cutPath(below)
 		if _, err := os.Lstat(filepath.Join(at, next)); err == nil && next != "" {
 			if info, err := os.Stat(filepath.Join(at, next)); err == nil && info.IsDir() {
-				return nil // it came meanwhile
+				return nil // created in the meantime
 			}
 		}
 	} else {
-		signal(events) // what came before the watch
+		signal(events) // covers changes from before the watch
 	}
 	buf := make([]byte, 64<<10)
 	for {
@@ -137,7 +136,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 	}
 }
 
-// cutPath divides a relative path after its first element.
+// cutPath splits a relative path after its first element.
 func cutPath(p string) (first, rest string, found bool) {
 	for i := range len(p) {
 		if p[i] == filepath.Separator {
@@ -147,9 +146,8 @@ func cutPath(p string) (first, rest string, found bool) {
 	return p, "", false
 }
 
-// heard reads what inotify tells: whether something changed, of a file of that
-// name alone unless it is empty, and whether the directory is another one now.
-// Names that begin with a dot do not count.
+// heard parses inotify events. It reports whether an entry has changed, and whether the directory itself
+// was moved or removed. If only is set, just that name counts; otherwise all names but hidden ones do.
 func heard(b []byte, only string) (changed, moved bool) {
 	for len(b) >= unix.SizeofInotifyEvent {
 		mask := binary.NativeEndian.Uint32(b[4:])

@@ -1,4 +1,4 @@
-// Package runtest finds, for tests, what programs have left running.
+// Package runtest lets tests find processes that a program has left running.
 package runtest
 
 import (
@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// Nap returns a time for sleep(1) that nobody else uses, and finds who sleeps so
-// long. Who still does at the end of the test is killed.
+// Nap returns a unique argument for sleep(1), and a function that lists the processes that sleep with it.
+// Any that remain at the end of the test are killed.
 func Nap(t *testing.T) (seconds string, sleeping func() []int) {
 	t.Helper()
 	seconds = fmt.Sprintf("100.%09d", rand.IntN(1e9))
@@ -28,7 +28,7 @@ func Nap(t *testing.T) (seconds string, sleeping func() []int) {
 	}
 	t.Cleanup(func() {
 		for _, pid := range sleeping() {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
 		}
 	})
 	return seconds, sleeping
