@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// blank is the configuration of a cluster without anything in it: what
-// "gnt-cluster init" writes, less its keys, its addresses and its names.
+// blank is the configuration of an empty cluster: the output of "gnt-cluster init" without its keys,
+// addresses and names.
 //
 //go:embed blank.json
 var blank []byte
 
-// groupName is the name of Ganeti's first group of nodes.
+// groupName is the name of Ganeti's first node group.
 const groupName = "default"
 
-// New returns the document of a new cluster: no nodes, a fresh UUID, serial 0. It
-// is to be served after the first change.
+// New returns the document of a new cluster: no nodes, a fresh UUID and serial 0. Serve it only after the
+// first change.
 func New(name string, now time.Time) *Document {
 	var b bytes.Buffer
 	if err := json.Compact(&b, blank); err != nil {
-		panic(err) // a bug here
+		panic(err) // a bug in this package
 	}
 	d, err := readBlank(b.Bytes(), name, now)
 	if err != nil {
-		panic(err) // a bug here
+		panic(err) // a bug in this package
 	}
 	return d
 }
@@ -67,7 +67,7 @@ func readBlank(data []byte, name string, now time.Time) (*Document, error) {
 	return d, d.check()
 }
 
-// tail is how objects end that are made here.
+// tail holds the common last members of the objects that this package creates.
 type tail struct {
 	CTime  raw      `json:"ctime"`
 	MTime  raw      `json:"mtime"`

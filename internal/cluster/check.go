@@ -5,9 +5,8 @@ import (
 	"strconv"
 )
 
-// check makes sure that what the changes read is written in the plain way: texts
-// as texts, serials as integers. Ganeti's daemon also takes other forms, which
-// nothing writes.
+// check requires the plain form for the members that changes read: texts as strings, serials as integers.
+// Ganeti's daemon also accepts other forms, but nothing writes them.
 func (d *Document) check() error {
 	if err := plain(d.cluster, []string{"uuid", "cluster_name", "master_node", "master_ip", "mac_prefix"}, nil, []string{"serial_no", "highest_used_port"}); err != nil {
 		return fmt.Errorf("cluster: %w", err)
@@ -71,7 +70,7 @@ func checkInstance(o *object) error {
 	return nil
 }
 
-// checkDisk follows the children: confd has bounded their depth.
+// checkDisk also checks the children. confd has already limited their depth.
 func checkDisk(o *object) error {
 	if err := plain(o, []string{"uuid", "dev_type"}, nil, []string{"serial_no", "size"}); err != nil {
 		return err
@@ -86,7 +85,7 @@ func checkDisk(o *object) error {
 	return err
 }
 
-// children returns the disks below a disk.
+// children returns a disk's child disks.
 func children(o *object) ([]*object, error) {
 	v := o.get("children")
 	if absent(v) {
@@ -112,7 +111,7 @@ func children(o *object) ([]*object, error) {
 
 func absent(v raw) bool { return v == nil || string(v) == "null" }
 
-// plain checks the members that are there.
+// plain checks the types of the named members that are present.
 func plain(o *object, texts, flags, integers []string) error {
 	for _, name := range texts {
 		if v := o.get(name); !absent(v) {
@@ -136,7 +135,7 @@ func plain(o *object, texts, flags, integers []string) error {
 	return nil
 }
 
-// plainTexts checks that a member, if it is there, is a list of texts.
+// plainTexts checks that a member is a list of strings, if it is present.
 func plainTexts(o *object, name string) error {
 	v := o.get(name)
 	if absent(v) {

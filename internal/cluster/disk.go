@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 )
 
-// The ports of DRBD, which are Ganeti's, and the size of its metadata in MiB.
+// Ganeti's port range for DRBD, and the size of DRBD's metadata in MiB.
 const (
 	firstPort = 11000
 	lastPort  = 14999
@@ -24,13 +24,13 @@ const maxDisk = 1 << 40
 
 // drbd is the logical id of a DRBD disk.
 type drbd struct {
-	A, B           string // keys of nodes
+	A, B           string // node keys
 	Port           int64
 	MinorA, MinorB int64
 	Secret         string
 }
 
-// drbdOf reads what a disk has of DRBD; nil: nothing.
+// drbdOf returns a disk's DRBD id, or nil if it has none.
 func drbdOf(o *object) (*drbd, error) {
 	if o.text("dev_type") != "drbd" || absent(o.get("logical_id")) {
 		return nil, nil
@@ -48,7 +48,7 @@ func drbdOf(o *object) (*drbd, error) {
 	return &d, nil
 }
 
-// other returns the node of the two that is not the one given.
+// other returns the peer of a node.
 func (d *drbd) other(node string) string {
 	if d.A == node {
 		return d.B
@@ -58,9 +58,8 @@ func (d *drbd) other(node string) string {
 
 func (d *drbd) encode() raw { return encode([]any{d.A, d.B, d.Port, d.MinorA, d.MinorB, d.Secret}) }
 
-// place puts an instance where c says, with the disks that c says. Disks that
-// need not move stay as they are: when the secondary becomes the primary, for
-// example, only the instance's primary node changes, as in Ganeti.
+// place sets an instance's nodes and disks from c. Disks that need not move stay as they are. For example,
+// a failover to the secondary changes only the instance's primary node, as in Ganeti.
 func (e *edit) place(o *object, c InstanceChange) error {
 	if c.Primary == nil && c.Secondary == nil && c.Disks == nil {
 		return nil
@@ -74,7 +73,7 @@ func (e *edit) place(o *object, c InstanceChange) error {
 		if primary, err = e.findNode(*c.Primary); err != nil {
 			return err
 		}
-		if primary == secondary { // they change places
+		if primary == secondary { // the nodes swap roles
 			secondary = was
 		}
 	}
@@ -98,7 +97,7 @@ func (e *edit) place(o *object, c InstanceChange) error {
 	return e.setDisks(o, keys, primary, secondary, sizes)
 }
 
-// secondary returns the key of an instance's secondary node; empty: none.
+// secondary returns the key of an instance's secondary node, or "" if it has none.
 func (d *Document) secondary(o *object) string {
 	for _, key := range diskKeys(o) {
 		if disk := d.disks.get(key); disk != nil {
@@ -110,7 +109,7 @@ func (d *Document) secondary(o *object) string {
 	return ""
 }
 
-// setDisks gives an instance its disks: those that are as they are to be stay.
+// setDisks sets an instance's disks. It keeps the disks that already match.
 func (e *edit) setDisks(o *object, keys []string, primary, secondary string, sizes []uint64) error {
 	if len(sizes) > MaxDisks {
 		return call.Errorf(call.Invalid, "%d disks are more than %d", len(sizes), MaxDisks)
@@ -145,7 +144,7 @@ func (e *edit) setDisks(o *object, keys []string, primary, secondary string, siz
 	return nil
 }
 
-// fits reports whether a disk that is there is of the nodes and the size given.
+// fits reports whether an existing disk has the given nodes and size.
 func (d *Document) fits(key, primary, secondary string, size uint64) bool {
 	o := d.disks.get(key)
 	if o == nil || uint64(o.integer("size")) != size {
@@ -161,7 +160,7 @@ func (d *Document) fits(key, primary, secondary string, size uint64) bool {
 // nodesOf returns the keys of a disk's nodes.
 func nodesOf(o *object) []string {
 	var nodes []string
-	_ = json.Unmarshal(o.get("nodes"), &nodes) // none where there is no list of texts
+	_ = json.Unmarshal(o.get("nodes"), &nodes) // nil unless it is a list of strings
 	return nodes
 }
 
@@ -181,7 +180,7 @@ type diskObject struct {
 	MTime     raw          `json:"mtime"`
 }
 
-// volume is a logical volume.
+// volume returns a new logical volume.
 func (e *edit) volume(name string, nodes []string, iv string, size uint64) diskObject {
 	vg := orElse(e.next.cluster.text("volume_group_name"), "xenvg")
 	return diskObject{
@@ -190,8 +189,8 @@ func (e *edit) volume(name string, nodes []string, iv string, size uint64) diskO
 	}
 }
 
-// newDisk makes the disk of a number: a volume, or, with a secondary node, DRBD
-// over two of them.
+// newDisk creates an instance's disk with the given index. It is a plain volume or, with a secondary node,
+// DRBD over two volumes.
 func (e *edit) newDisk(number int, primary, secondary string, size uint64) (string, error) {
 	iv := "disk/" + strconv.Itoa(number)
 	base := newUUID() + ".disk" + strconv.Itoa(number)
@@ -217,7 +216,7 @@ func (e *edit) newDisk(number int, primary, secondary string, size uint64) (stri
 	return d.UUID, nil
 }
 
-// lowest returns the lowest number that is not used.
+// lowest returns the lowest unused number.
 func lowest(used map[int64]bool) int64 {
 	var n int64
 	for used[n] {
@@ -226,7 +225,7 @@ func lowest(used map[int64]bool) int64 {
 	return n
 }
 
-// minors returns the minors that each node uses.
+// minors returns the DRBD minors that each node uses.
 func (d *Document) minors() map[string]map[int64]bool {
 	out := make(map[string]map[int64]bool)
 	var note func(o *object)
@@ -239,7 +238,7 @@ func (d *Document) minors() map[string]map[int64]bool {
 				out[node][minor] = true
 			}
 		}
-		below, _ := children(o) // check has seen to it
+		below, _ := children(o) // validated by check
 		for _, c := range below {
 			note(c)
 		}
@@ -250,15 +249,15 @@ func (d *Document) minors() map[string]map[int64]bool {
 	return out
 }
 
-// ports returns the ports that were given back; false when they are written in a
-// form that is not ours, and is left alone.
+// ports returns the pool of released ports. It returns false for an unknown format, which must be left
+// alone.
 func (d *Document) ports() ([]int64, bool) {
 	var pool []int64
 	err := json.Unmarshal(d.cluster.get("tcpudp_port_pool"), &pool)
 	return pool, err == nil
 }
 
-// newPort takes a port that was given back, or the next one.
+// newPort allocates a released port, or else the next unused one.
 func (e *edit) newPort() (int64, error) {
 	c := e.next.cluster
 	e.changed = true
@@ -274,7 +273,7 @@ func (e *edit) newPort() (int64, error) {
 	return port, nil
 }
 
-// dropDisks removes disks, and gives their ports back.
+// dropDisks removes disks and releases their ports.
 func (e *edit) dropDisks(keys []string) {
 	c := e.next.cluster
 	var there []string
@@ -293,7 +292,7 @@ func (e *edit) dropDisks(keys []string) {
 	e.removeAll(e.next.disks, there)
 }
 
-// usedNodes returns the keys of the nodes that instances or disks are on.
+// usedNodes returns the keys of the nodes that have instances or disks.
 func (d *Document) usedNodes() map[string]bool {
 	used := make(map[string]bool)
 	for _, x := range d.instances.order {
@@ -310,8 +309,8 @@ func (d *Document) usedNodes() map[string]bool {
 	return used
 }
 
-// ParseSize reads the size of a disk, "512", "20G" or "1T", and gives it in MiB.
-// Without a letter it is in MiB.
+// ParseSize parses a disk size such as "512", "20G" or "1T", and returns it in MiB. The default unit is
+// MiB.
 func ParseSize(s string) (uint64, error) {
 	digits := strings.TrimRight(s, "mMgGtT")
 	shift, ok := map[string]int{"": 0, "m": 0, "g": 10, "t": 20}[strings.ToLower(s[len(digits):])]

@@ -1,13 +1,11 @@
-// Package cluster keeps the cluster data that candidates answer confd queries
-// from. The data are a document: a config.data as Ganeti 3.0 writes it, so that
-// Ganeti's own daemon could serve it, and confd.ParseConfig is the judge of every
-// version. A Document never changes; a change (Apply) gives the next version,
-// whose serial is one higher, and keeps every member that this package does not
-// know.
+// Package cluster maintains the cluster data from which candidates answer confd queries. The data form one
+// document in the config.data format of Ganeti 3.0, so Ganeti's own daemon could serve it.
+// confd.ParseConfig validates every version. A Document is immutable. Apply returns the next version, with
+// a serial that is one higher, and preserves all members that this package does not know.
 //
-// What Ganeti does with serial_no and mtime is done here: an object that changes
-// has its own raised by one and set to the time; cluster.serial_no, which most
-// answers of confd carry, and the document's own grow with every version.
+// serial_no and mtime behave as in Ganeti. A changed object gets its serial_no incremented and its mtime
+// set. Every version increments the document's own serial_no and cluster.serial_no, which most confd
+// answers carry.
 //
-// The package reads no clock, no network and no disk.
+// The package uses no clock, network or disk.
 package cluster

@@ -14,18 +14,16 @@ import (
 	"dominion/confd"
 )
 
-// MaxDocument is the size of the largest document in bytes: some 30,000
-// instances. It is less than confd reads, because reading one takes some twenty
-// times its size in memory.
+// MaxDocument is the size limit of a document in bytes, enough for about 30,000 instances. It is below
+// confd's limit, because parsing a document takes about twenty times its size in memory.
 const MaxDocument = 64 << 20
 
-// ErrDocument is wrapped by every error about bytes that are no document.
+// ErrDocument is wrapped by every error about an invalid document.
 var ErrDocument = errors.New("not a configuration of a cluster")
 
-// Document is one version of the cluster data. It never changes, and is safe for
-// concurrent use.
+// Document is one version of the cluster data. It is immutable and safe for concurrent use.
 type Document struct {
-	top       *object // all members; those below are kept here in name only
+	top       *object // all members; for those below, only name and position count
 	cluster   *object
 	nodes     *table
 	groups    *table
@@ -35,15 +33,13 @@ type Document struct {
 	data []byte
 }
 
-// parts are the members of a document that are kept apart.
+// parts returns the members that a document keeps as separate tables.
 func (d *Document) parts() map[string]**table {
 	return map[string]**table{"nodes": &d.nodes, "nodegroups": &d.groups, "instances": &d.instances, "disks": &d.disks}
 }
 
-// Parse reads a document: a config.data of Ganeti 3.0. It is as strict as
-// Ganeti's daemon, and refuses members that stand there twice, and numbers where
-// serials are that are not written as integers, too. Every error wraps
-// ErrDocument.
+// Parse parses a config.data of Ganeti 3.0. It is as strict as Ganeti's daemon, and also refuses duplicate
+// members and serials that are not written as integers. Every error wraps ErrDocument.
 func Parse(data []byte) (*Document, error) {
 	if len(data) > MaxDocument {
 		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrDocument, len(data), MaxDocument)
@@ -51,7 +47,7 @@ func Parse(data []byte) (*Document, error) {
 	if !utf8.Valid(data) {
 		return nil, fmt.Errorf("%w: it is not UTF-8", ErrDocument)
 	}
-	if _, err := confd.ParseConfig(data); err != nil { // it bounds the depth, too
+	if _, err := confd.ParseConfig(data); err != nil { // also limits the depth
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)
 	}
 	var b bytes.Buffer
@@ -65,7 +61,7 @@ func Parse(data []byte) (*Document, error) {
 	return d, nil
 }
 
-// read takes compact JSON apart that has the shape of a configuration.
+// read splits compact JSON, which must have the shape of a configuration, into a Document.
 func read(data []byte) (*Document, error) {
 	top, err := parseObject(data)
 	if err != nil {
@@ -83,20 +79,19 @@ func read(data []byte) (*Document, error) {
 	return d, d.check()
 }
 
-// Bytes returns the document as it is served, without white space. The caller must
-// not change it.
+// Bytes returns the document as it is served, without white space. The caller must not modify it.
 func (d *Document) Bytes() []byte { return d.data }
 
-// Serial is the cluster's serial number, which grows with every version.
+// Serial returns the cluster's serial number, which grows with every version.
 func (d *Document) Serial() uint64 { return uint64(d.cluster.integer("serial_no")) }
 
-// UUID is the cluster's own id, which no change changes.
+// UUID returns the cluster's id, which never changes.
 func (d *Document) UUID() string { return d.cluster.text("uuid") }
 
-// Name is the cluster's name.
+// Name returns the cluster's name.
 func (d *Document) Name() string { return d.cluster.text("cluster_name") }
 
-// Changed is when the cluster changed last; zero: never.
+// Changed returns the time of the last change, or the zero time if there is none.
 func (d *Document) Changed() time.Time {
 	f, err := strconv.ParseFloat(string(d.cluster.get("mtime")), 64)
 	if err != nil || f <= 0 || f > 1e11 {
@@ -105,10 +100,9 @@ func (d *Document) Changed() time.Time {
 	return time.UnixMicro(int64(f * 1e6))
 }
 
-// Apply makes the changes, one after the other, and gives the version that comes
-// of them: when nothing changes d itself, and otherwise one whose serial is higher
-// by one, or as Raise says. Errors of the changes have codes of package call; that
-// a version is no document any more, or too large, wraps ErrDocument.
+// Apply applies the changes in order and returns the new version. Its serial is one higher, unless Raise
+// asks for more. If nothing changes, Apply returns d itself. Errors of the changes carry codes of package
+// call. If the new version is invalid or too large, the error wraps ErrDocument.
 func (d *Document) Apply(now time.Time, changes ...Change) (*Document, error) {
 	e := &edit{next: d.clone(), now: stamp(now), touched: make(map[*object]bool)}
 	for _, c := range changes {
@@ -141,18 +135,17 @@ func (d *Document) Apply(now time.Time, changes ...Change) (*Document, error) {
 // Change is one change of a document, for Apply.
 type Change func(*edit) error
 
-// edit is a version in the making. Its tables are its own, the objects in them
-// are not: own gives one that may be changed.
+// edit is a version under construction. Its tables are copies, but their objects are shared with the old
+// version. own returns a private copy of an object.
 type edit struct {
 	next    *Document
 	now     raw
 	changed bool
-	above   uint64           // the serial is to be higher than this
-	touched map[*object]bool // objects that are its own, and have a new serial and mtime
+	above   uint64           // the new serial must exceed this
+	touched map[*object]bool // private copies, which already have the new serial and mtime
 }
 
-// own returns the object under a key for changing. The first time its serial_no and
-// mtime change.
+// own returns a writable copy of the object under a key. The first call updates its serial_no and mtime.
 func (e *edit) own(t *table, key string) *object {
 	o := t.get(key)
 	if o == nil || e.touched[o] {
@@ -170,20 +163,19 @@ func (e *edit) own(t *table, key string) *object {
 func (e *edit) add(t *table, key string, v any) *object {
 	o, err := parseObject(encode(v))
 	if err != nil {
-		panic(err) // a bug here
+		panic(err) // a bug in this package
 	}
 	t.put(key, o)
 	e.touched[o], e.changed = true, true
 	return o
 }
 
-// remove takes an object out of a table.
 func (e *edit) remove(t *table, key string) {
 	t.remove(key)
 	e.changed = true
 }
 
-// Raise makes a version whose serial is higher than a given one.
+// Raise forces a new version with a serial higher than above.
 func Raise(above uint64) Change {
 	return func(e *edit) error {
 		e.above, e.changed = max(e.above, above), true
@@ -191,7 +183,7 @@ func Raise(above uint64) Change {
 	}
 }
 
-// clone returns a document whose tables may be changed.
+// clone returns a document whose tables may be modified.
 func (d *Document) clone() *Document {
 	n := &Document{top: d.top.clone(), cluster: d.cluster.clone()}
 	from := d.parts()
@@ -222,12 +214,12 @@ func (d *Document) render() []byte {
 	return append(dst, '}')
 }
 
-// stamp is a time as Ganeti writes it: seconds, with a fraction.
+// stamp formats a time as Ganeti does: seconds with a fraction.
 func stamp(t time.Time) raw {
 	return strconv.AppendFloat(nil, float64(t.UnixMicro())/1e6, 'f', -1, 64)
 }
 
-// newUUID returns a random id as Ganeti's are.
+// newUUID returns a random (version 4) UUID, as Ganeti uses.
 func newUUID() string {
 	var b [16]byte
 	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)

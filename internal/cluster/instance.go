@@ -10,7 +10,7 @@ import (
 	"dominion/call"
 )
 
-// Limits of one instance, which are Ganeti's.
+// Ganeti's limits for one instance.
 const (
 	MaxNICs  = 8
 	MaxDisks = 16
@@ -19,27 +19,27 @@ const (
 // NIC is a network interface of an instance.
 type NIC struct {
 	IP   string // empty: none
-	Link string // empty: the cluster's default one
+	Link string // empty: the cluster's default
 }
 
 // Instance is an instance of a document.
 type Instance struct {
 	UUID, Name         string
-	Primary, Secondary string // names of nodes; a secondary one only with DRBD disks
+	Primary, Secondary string // node names; only an instance with DRBD disks has a secondary
 	State              string // up, down or offline
 	NICs               []NIC
 	Disks              []uint64 // sizes in MiB
 	Serial             uint64
 }
 
-// InstanceChange says what of an instance is to be another; nil: what it is. A new
-// one needs a primary node.
+// InstanceChange lists the changes to an instance. A nil field stays unchanged. A new instance needs a
+// primary node.
 type InstanceChange struct {
 	Primary   *string   // a node
-	Secondary *string   // a node, which makes the disks DRBD's; empty: none
+	Secondary *string   // a node, which turns the disks into DRBD disks; empty: none
 	State     *string   // up, down or offline
-	NICs      *[]NIC    // all of them
-	Disks     *[]uint64 // the sizes of all of them in MiB
+	NICs      *[]NIC    // the complete list
+	Disks     *[]uint64 // the complete list of sizes, in MiB
 }
 
 // Instances returns all instances, sorted by name.
@@ -52,7 +52,7 @@ func (d *Document) Instances() []Instance {
 	return out
 }
 
-// Instance returns one instance; the error has the code NotFound.
+// Instance looks up an instance. If there is none, the error has the code NotFound.
 func (d *Document) Instance(name string) (Instance, error) {
 	key, err := find(d.instances, "instance", name)
 	if err != nil {
@@ -64,7 +64,7 @@ func (d *Document) Instance(name string) (Instance, error) {
 func (d *Document) instance(key string, o *object) Instance {
 	i := Instance{UUID: key, Name: o.text("name"), Primary: d.nodeName(o.text("primary_node")), State: o.text("admin_state"), Serial: uint64(o.integer("serial_no"))}
 	if list := o.get("nics"); !absent(list) {
-		nics, _ := elements(list) // check has seen to it
+		nics, _ := elements(list) // validated by check
 		for _, x := range nics {
 			n, _ := readNIC(x)
 			i.NICs = append(i.NICs, NIC{IP: n.IP, Link: n.Params.Link})
@@ -81,7 +81,7 @@ func (d *Document) instance(key string, o *object) Instance {
 	return i
 }
 
-// nodeName returns a node's name; of one that is not there, its key.
+// nodeName returns a node's name, or the key if there is no such node.
 func (d *Document) nodeName(key string) string {
 	if o := d.nodes.get(key); o != nil {
 		return o.text("name")
@@ -113,7 +113,7 @@ func diskKeys(o *object) []string {
 		return nil
 	}
 	var out []string
-	all, _ := elements(list) // check has seen to it
+	all, _ := elements(list) // validated by check
 	for _, x := range all {
 		s, _ := text(x)
 		out = append(out, s)
@@ -121,7 +121,7 @@ func diskKeys(o *object) []string {
 	return out
 }
 
-// AddInstance adds an instance, up unless c says otherwise.
+// AddInstance adds an instance. Its state defaults to up.
 func AddInstance(name string, c InstanceChange) Change {
 	return func(e *edit) error {
 		n, err := call.ParseName(name)
@@ -198,7 +198,7 @@ func RemoveInstance(name string) Change {
 	}
 }
 
-// setInstance changes an instance that may be changed.
+// setInstance applies c to an instance that the edit owns.
 func (e *edit) setInstance(o *object, c InstanceChange) error {
 	if c.State != nil {
 		if !slices.Contains([]string{"up", "down", "offline"}, *c.State) {
@@ -252,8 +252,8 @@ func orElse(s, other string) string {
 	return s
 }
 
-// addresses returns the instances by their addresses, but for those of one, and
-// all MAC addresses.
+// addresses maps each address to its instance's name, skipping the instance but. It also returns all MAC
+// addresses.
 func (d *Document) addresses(but *object) (taken map[NIC]string, macs map[string]bool) {
 	taken, macs = make(map[NIC]string), make(map[string]bool)
 	fallback := d.defaultLink()
@@ -262,7 +262,7 @@ func (d *Document) addresses(but *object) (taken map[NIC]string, macs map[string
 		if absent(list) {
 			continue
 		}
-		nics, _ := elements(list) // check has seen to it
+		nics, _ := elements(list) // validated by check
 		for _, x := range nics {
 			n, _ := readNIC(x)
 			macs[n.MAC] = true
@@ -274,16 +274,16 @@ func (d *Document) addresses(but *object) (taken map[NIC]string, macs map[string
 	return taken, macs
 }
 
-// defaultLink is the link of NICs that name none.
+// defaultLink returns the link of NICs that name none.
 func (d *Document) defaultLink() string {
 	var p struct {
 		Default nicParams `json:"default"`
 	}
-	_ = json.Unmarshal(d.cluster.get("nicparams"), &p) // without one it is empty
+	_ = json.Unmarshal(d.cluster.get("nicparams"), &p) // a missing member leaves it empty
 	return p.Default.Link
 }
 
-// newMAC returns an address that nobody has.
+// newMAC returns an unused MAC address and adds it to taken.
 func (e *edit) newMAC(taken map[string]bool) string {
 	for {
 		var b [3]byte
@@ -296,7 +296,7 @@ func (e *edit) newMAC(taken map[string]bool) string {
 	}
 }
 
-// Count is how many instances and disks there are.
+// Count returns the number of instances and disks.
 func (d *Document) Count() (instances, disks int) {
 	return len(d.instances.order), len(d.disks.order)
 }

@@ -11,15 +11,15 @@ import (
 // raw is one JSON value without white space between its tokens.
 type raw = json.RawMessage
 
-// member is one member of an object, its value as it was written.
+// member is one member of an object, with its value in the original text.
 type member struct {
 	name  string
-	key   raw // the name as it was written
+	key   raw // the name in the original text
 	value raw
 }
 
-// object is a JSON object whose members keep their order, and their text when
-// nobody changes them. Names are unique.
+// object is a JSON object that preserves the order of its members and the text of unchanged ones. Names
+// are unique.
 type object struct{ members []member }
 
 // parseObject reads a compact and valid JSON object.
@@ -87,7 +87,7 @@ func skip(b []byte, i int) int {
 		case '{', '[':
 			depth++
 		case '}', ']':
-			if depth == 0 { // the end of a number or a word, in the object around it
+			if depth == 0 { // a number or literal ends at the enclosing bracket
 				return i
 			}
 			if depth--; depth == 0 {
@@ -102,7 +102,7 @@ func skip(b []byte, i int) int {
 	return i
 }
 
-// text reads a string.
+// text decodes a JSON string.
 func text(v raw) (string, error) {
 	if len(v) < 2 || v[0] != '"' {
 		return "", fmt.Errorf("%.60s is no string", v)
@@ -115,19 +115,18 @@ func text(v raw) (string, error) {
 	return s, err
 }
 
-// encode writes what cannot fail to be written: strings, numbers, and structs of
-// them.
+// encode marshals a value that cannot fail to encode: a string, a number, or a struct of them.
 func encode(v any) raw {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // a bug here
+		panic(err) // a bug in this package
 	}
 	return b
 }
 
 func (o *object) clone() *object { return &object{members: slices.Clone(o.members)} }
 
-// get returns a member's value, nil when there is none.
+// get returns a member's value, or nil if it is missing.
 func (o *object) get(name string) raw {
 	for i := range o.members {
 		if o.members[i].name == name {
@@ -137,21 +136,21 @@ func (o *object) get(name string) raw {
 	return nil
 }
 
-// text returns a string member; empty when it is not there or no string.
+// text returns a string member, or "" if it is missing or not a string.
 func (o *object) text(name string) string {
-	s, _ := text(o.get(name)) // check has seen to it where it matters
+	s, _ := text(o.get(name)) // check validates the members that matter
 	return s
 }
 
 func (o *object) flag(name string) bool { return string(o.get(name)) == "true" }
 
-// integer returns a member that is a whole number; 0 when it is not.
+// integer returns an integer member, or 0 if it is missing or not an integer.
 func (o *object) integer(name string) int64 {
 	n, _ := strconv.ParseInt(string(o.get(name)), 10, 64)
 	return n
 }
 
-// set puts a value where the member is, or at the end.
+// set replaces a member's value, or appends the member.
 func (o *object) set(name string, v raw) {
 	for i := range o.members {
 		if o.members[i].name == name {
@@ -173,9 +172,8 @@ func (o *object) append(dst []byte) []byte {
 	return append(dst, '}')
 }
 
-// table is an object whose members are objects: all nodes, for example. What it
-// holds is shared between versions and never changed; a change puts another in
-// its place.
+// table is an object whose members are objects, such as all nodes. Versions share these objects, so a
+// change replaces an object and never modifies it.
 type table struct {
 	order []entry
 	at    map[string]int

@@ -9,18 +9,16 @@ import (
 	"dominion/call"
 )
 
-// The tags by which this package knows what it may change by itself. A node that
-// came with an imported file has neither.
+// These tags mark what this package may change automatically. An imported node has neither.
 const (
-	tagInventory = "dominion:inventory" // the node came from the inventory, and leaves with it
-	tagLearnt    = "dominion:learnt"    // its primary address is where its sessions come from
+	tagInventory = "dominion:inventory" // the node came from the inventory, and is removed with its machine
+	tagLearnt    = "dominion:learnt"    // its primary address follows the source of its sessions
 )
 
-// Role is what a node is.
+// Role is a node's role in the cluster.
 type Role string
 
-// The roles, as Ganeti's flags make them: drained counts before offline, and
-// offline before candidate.
+// The roles follow from Ganeti's flags. Drained takes precedence over offline, and offline over candidate.
 const (
 	Master    Role = "master"
 	Candidate Role = "candidate"
@@ -35,7 +33,7 @@ type Node struct {
 	Primary    string // address
 	Secondary  string
 	Role       Role
-	Candidate  bool // it is to hold and serve the data: a candidate of any role, the master too
+	Candidate  bool // it should hold and serve the data, whatever its role; true for the master too
 	Learnt     bool // its address follows its sessions
 	Serial     uint64
 }
@@ -68,10 +66,10 @@ func (d *Document) node(key string, o *object) Node {
 	return n
 }
 
-// master returns the key of the master node; it may not be there.
+// master returns the key of the master node, which may not exist.
 func (d *Document) master() string { return d.cluster.text("master_node") }
 
-// Master is the name of the master node; empty when there is none.
+// Master returns the name of the master node, or "" if there is none.
 func (d *Document) Master() string {
 	if o := d.nodes.get(d.master()); o != nil {
 		return o.text("name")
@@ -79,15 +77,14 @@ func (d *Document) Master() string {
 	return ""
 }
 
-// Candidates returns the names of the nodes that are to hold the data, sorted, as
-// machines are called.
+// Candidates returns the sorted machine names of the nodes that should hold the data.
 func (d *Document) Candidates() []string {
 	var out []string
 	for _, e := range d.nodes.order {
 		if !e.obj.flag("master_candidate") {
 			continue
 		}
-		if name, err := call.ParseName(e.obj.text("name")); err == nil { // another cannot be a machine of ours
+		if name, err := call.ParseName(e.obj.text("name")); err == nil { // an invalid name cannot be one of our machines
 			out = append(out, name)
 		}
 	}
@@ -97,7 +94,7 @@ func (d *Document) Candidates() []string {
 
 func tagsOf(o *object) []string {
 	var tags []string
-	_ = json.Unmarshal(o.get("tags"), &tags) // what is no list of texts has none of ours
+	_ = json.Unmarshal(o.get("tags"), &tags) // a malformed list has none of our tags
 	return tags
 }
 
@@ -120,8 +117,8 @@ func setTag(o *object, tag string, on bool) {
 	o.set("tags", encode(tags))
 }
 
-// find returns the key of the entry that name stands for, as confd looks it up: the
-// key itself, the whole name, or its beginning up to a dot.
+// find returns the key of the entry that name refers to. Like confd, it accepts the key, the full name, or
+// a prefix of the name that ends before a dot.
 func find(t *table, kind, name string) (string, error) {
 	if t.get(name) != nil {
 		return name, nil
@@ -149,8 +146,7 @@ func find(t *table, kind, name string) (string, error) {
 
 func (e *edit) findNode(name string) (string, error) { return find(e.next.nodes, "node", name) }
 
-// SetMaster makes a node the master. It becomes a candidate, too, as Ganeti's
-// master always is.
+// SetMaster makes a node the master and, as Ganeti requires, a candidate.
 func SetMaster(name string) Change {
 	return func(e *edit) error {
 		key, err := e.findNode(name)
@@ -172,8 +168,8 @@ func SetMaster(name string) Change {
 	}
 }
 
-// followMaster keeps the cluster's address where there is none of its own: at the
-// master. was is the former master, or what it was before a change.
+// followMaster moves the cluster's address to the master, unless the cluster has a separate address. was
+// is the previous master, or the master before its change.
 func (e *edit) followMaster(was *object) {
 	c, ip := e.next.cluster, e.next.cluster.text("master_ip")
 	if ip != "" && (was == nil || ip != was.text("primary_ip")) {
@@ -201,7 +197,7 @@ func AddCandidates(names ...string) Change {
 	}
 }
 
-// promote makes a node a candidate, if it is none.
+// promote makes a node a candidate.
 func (e *edit) promote(key string) error {
 	o := e.next.nodes.get(key)
 	for _, flag := range []string{"offline", "drained"} {
@@ -238,18 +234,18 @@ func RemoveCandidates(names ...string) Change {
 	}
 }
 
-// NodeChange says what of a node is to be another; nil: what it is.
+// NodeChange lists the changes to a node. A nil field stays unchanged.
 type NodeChange struct {
-	Primary   *string // an address, or "auto": where its sessions come from
+	Primary   *string // an address, or "auto": the source address of its sessions
 	Secondary *string // an address, or "auto": the primary one
 	Role      *Role   // Regular, Drained or Offline
 }
 
-// Auto stands for an address that follows from something else.
+// Auto stands for an address that is derived automatically.
 const Auto = "auto"
 
-// ParseAddress reads an address of a node or of an instance, and gives it in
-// its usual form. It is one of a single machine, and has no zone.
+// ParseAddress returns the canonical form of a node's or instance's address. It refuses unspecified and
+// multicast addresses, and addresses with a zone.
 func ParseAddress(s string) (string, error) {
 	a, err := netip.ParseAddr(s)
 	a = a.Unmap()
@@ -259,8 +255,7 @@ func ParseAddress(s string) (string, error) {
 	return a.String(), nil
 }
 
-// SetNode changes a node. An address that is set here stays, wherever the machine
-// connects from.
+// SetNode changes a node. An explicit address stays, wherever the machine connects from.
 func SetNode(name string, c NodeChange) Change {
 	return func(e *edit) error {
 		key, err := e.findNode(name)
@@ -308,7 +303,8 @@ func (e *edit) setAddresses(key string, c NodeChange) error {
 	return nil
 }
 
-// setPrimary changes a node's address, and what follows it.
+// setPrimary changes a node's primary address. The secondary and cluster addresses follow if they were
+// equal to it.
 func (e *edit) setPrimary(key, ip string) *object {
 	before := e.next.nodes.get(key).clone()
 	o := e.own(e.next.nodes, key)
@@ -358,7 +354,7 @@ func RemoveNode(name string) Change {
 	}
 }
 
-// Node returns one node; the error has the code NotFound.
+// Node looks up a node. If there is none, the error has the code NotFound.
 func (d *Document) Node(name string) (Node, error) {
 	key, err := find(d.nodes, "node", name)
 	if err != nil {
@@ -367,6 +363,6 @@ func (d *Document) Node(name string) (Node, error) {
 	return d.node(key, d.nodes.get(key)), nil
 }
 
-// Address is the cluster's own address: that of the master, unless an imported
-// file has another. Empty: none.
+// Address returns the cluster's address, or "" if it has none. It is the master's address, unless an
+// imported file has another.
 func (d *Document) Address() string { return d.cluster.text("master_ip") }

@@ -20,7 +20,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// SnapshotPrefix keeps the signature of a header from being taken for another.
+// SnapshotPrefix separates header signatures from all other signatures.
 const SnapshotPrefix = "dominion-cluster-v1"
 
 // Limits of a snapshot.
@@ -29,18 +29,17 @@ const (
 	MaxSigned     = 160 << 10         // bytes of a signed header: in base64 it fits into one answer
 	MaxCandidates = 512               // names in a header
 	MaxKey        = 4 << 10           // bytes of an HMAC key
-	MaxSerial     = math.MaxInt64 / 4 // a serial number; Ganeti's have 64 bits, signed
+	MaxSerial     = math.MaxInt64 / 4 // Ganeti's serials are signed 64-bit integers
 	maxCluster    = 64                // bytes of a cluster's id
 	maxChain      = 2                 // leaf, root
 	maxSignature  = 72                // bytes, ECDSA on P-256 in ASN.1
 )
 
-// ErrSnapshot is wrapped by every error about a header that does not hold, and
-// about data that are not those of their header.
+// ErrSnapshot is wrapped by every error about an invalid header, or data that do not match their header.
 var ErrSnapshot = errors.New("bad cluster snapshot")
 
-// Header says which version of the cluster data a snapshot is. It is what an
-// overlord signs; the data and the key follow from it by their digests.
+// Header identifies one version of the cluster data. An overlord signs the header, and its digests
+// authenticate the data and the key.
 type Header struct {
 	Cluster    string            // the cluster's uuid; letters, digits, ".", "_" and "-", at most 64
 	Serial     uint64            // of the document, from 1 to MaxSerial
@@ -49,11 +48,11 @@ type Header struct {
 	Packed     int64             // bytes of the compressed document, at most MaxPacked
 	Size       int64             // bytes of the document, at most confd.MaxConfig
 	KeyDigest  [sha256.Size]byte // of the HMAC key, see KeyDigest
-	Candidates []string          // who serves it: names of machines, sorted, at most MaxCandidates
+	Candidates []string          // the machines that serve it, sorted; at most MaxCandidates
 }
 
-// KeyDigest is how a header names an HMAC key: SHA-256. It gives nothing away
-// about a key that was drawn at random.
+// KeyDigest returns the SHA-256 by which a header names an HMAC key. It reveals nothing about a random
+// key.
 func KeyDigest(key []byte) [sha256.Size]byte { return sha256.Sum256(key) }
 
 // Candidate reports whether a machine serves this version.
@@ -62,18 +61,17 @@ func (h *Header) Candidate(name string) bool {
 	return ok
 }
 
-// Same reports whether two headers are of the same version: equal but for the time
-// at which they were made.
+// Same reports whether two headers describe the same version. It ignores Made.
 func (h *Header) Same(other *Header) bool {
 	return h.Cluster == other.Cluster && h.Serial == other.Serial && h.Digest == other.Digest && h.Packed == other.Packed &&
 		h.Size == other.Size && h.KeyDigest == other.KeyDigest && slices.Equal(h.Candidates, other.Candidates)
 }
 
-// Signed is a header whose signature holds.
+// Signed is a header with a verified signature.
 type Signed struct {
 	Header
 	Signer string            // name of the overlord
-	Leaf   *x509.Certificate // the signer's; shared, not to be changed
+	Leaf   *x509.Certificate // the signer's certificate; shared, do not modify
 }
 
 func (h *Header) check() error {
@@ -126,10 +124,9 @@ func parseHeader(b []byte) (Header, error) {
 	return h, h.check()
 }
 
-// Sign signs a header with the key of an overlord, whose certificate goes along:
-// the root signed it itself, so who holds the root needs no other. It gives an
-// encoded fleetpb.ClusterSigned. Candidates are sorted first, and need not be
-// unique. Whether the certificate is an overlord's is for Verify to say.
+// Sign signs a header with an overlord's key and returns an encoded fleetpb.ClusterSigned. It includes
+// only the leaf certificate, because the root signed that directly. Sign sorts the candidates and drops
+// duplicates. It leaves it to Verify to check that the certificate is an overlord's.
 func Sign(h Header, key crypto.Signer, leaf *x509.Certificate) ([]byte, error) {
 	h.Candidates = slices.Compact(slices.Sorted(slices.Values(h.Candidates)))
 	if err := h.check(); err != nil {
@@ -154,10 +151,9 @@ func Sign(h Header, key crypto.Signer, leaf *x509.Certificate) ([]byte, error) {
 	return b, nil
 }
 
-// Verify checks what Sign wrote: an overlord of the fleet, with a certificate that
-// the root itself signed and that is valid at now, signed it. With the zero time
-// dates are not looked at, for what was judged when it came. Revocation, and
-// whether this overlord may, is the caller's to check. Errors wrap ErrSnapshot.
+// Verify checks the result of Sign. The signer must be an overlord of the fleet whose certificate is
+// signed directly by the root and valid at now. A zero now skips the dates, for a header that was checked
+// on arrival. The caller checks revocation and this overlord's authority. Errors wrap ErrSnapshot.
 func Verify(t *pki.Trust, signed []byte, now time.Time) (*Signed, error) {
 	if len(signed) > MaxSigned {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrSnapshot, len(signed), MaxSigned)

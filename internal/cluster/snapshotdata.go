@@ -11,13 +11,12 @@ import (
 	"dominion/confd"
 )
 
-// deflateRatio is more than the best that DEFLATE can do.
+// deflateRatio exceeds the best compression ratio of DEFLATE.
 const deflateRatio = 1100
 
-// Pack compresses a document for a snapshot. What it gives may differ from one
-// version of this program to the next, and its digest with it: who has signed a
-// header keeps the compressed document. The error wraps ErrSnapshot when it is
-// too large.
+// Pack compresses a document for a snapshot. The result and its digest may differ between versions of this
+// program, so the signer of a header must keep the compressed document. If the document is too large, the
+// error wraps ErrSnapshot.
 func Pack(document []byte) ([]byte, error) {
 	if len(document) == 0 || len(document) > confd.MaxConfig {
 		return nil, fmt.Errorf("%w: a document of %d bytes; from 1 to %d are allowed", ErrSnapshot, len(document), confd.MaxConfig)
@@ -36,13 +35,12 @@ func Pack(document []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// SetData fills in digest and sizes of a document and of what Pack made of it.
+// SetData sets the digest and sizes from a document and its packed form.
 func (h *Header) SetData(document, packed []byte) {
 	h.Digest, h.Packed, h.Size = sha256.Sum256(packed), int64(len(packed)), int64(len(document))
 }
 
-// CheckPacked says why packed is not what the header tells; nil when it is.
-// Errors wrap ErrSnapshot.
+// CheckPacked returns an error that wraps ErrSnapshot unless packed matches the header.
 func (h *Header) CheckPacked(packed []byte) error {
 	switch {
 	case int64(len(packed)) != h.Packed:
@@ -53,9 +51,8 @@ func (h *Header) CheckPacked(packed []byte) error {
 	return nil
 }
 
-// Unpack returns the document of which packed is the compressed form, if both are
-// those that the header tells. It never uses more memory than the header's Size
-// and some. Errors wrap ErrSnapshot.
+// Unpack decompresses packed and checks both forms against the header. It allocates little more than the
+// header's Size. Errors wrap ErrSnapshot.
 func (h *Header) Unpack(packed []byte) ([]byte, error) {
 	if err := h.CheckPacked(packed); err != nil {
 		return nil, err
@@ -71,7 +68,7 @@ func (h *Header) Unpack(packed []byte) ([]byte, error) {
 	if _, err := io.ReadFull(r, out); err != nil {
 		return nil, fmt.Errorf("%w: unpacking %d bytes: %v", ErrSnapshot, h.Size, err)
 	}
-	// The end must come now; it is also where the checksum is looked at.
+	// The stream must end here. Reading its end also verifies the checksum.
 	if n, err := r.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%w: there are more than %d bytes, or they do not end well: %v", ErrSnapshot, h.Size, err)
 	}

@@ -8,13 +8,12 @@ import (
 // Machine is a machine of the inventory.
 type Machine struct {
 	Name    string // valid, lower case
-	Address string // where its sessions come from; empty: not known
+	Address string // the source address of its sessions; empty: unknown
 }
 
-// Sync makes the nodes those of the inventory. A machine that has no node gets one
-// as soon as it has an address. An address that was learnt follows the machine. A
-// node that came from the inventory and is not in it any more goes; when instances
-// are on it, it stays, offline, and when it is the master, as it is. Other nodes
+// Sync aligns the nodes with the inventory. A machine gets a node as soon as it has an address. A learnt
+// address follows the machine. A node that came from the inventory is removed when its machine leaves. If
+// that node has instances it goes offline instead, and if it is the master it stays unchanged. Other nodes
 // are left alone.
 func Sync(machines []Machine) Change {
 	return func(e *edit) error {
@@ -27,7 +26,7 @@ func Sync(machines []Machine) Change {
 			there[m.Name] = true
 			address, err := ParseAddress(m.Address)
 			if err != nil {
-				continue // it comes with its first session
+				continue // the first session brings the address
 			}
 			key, known := byName[m.Name]
 			if !known {
@@ -43,7 +42,7 @@ func Sync(machines []Machine) Change {
 	}
 }
 
-// addNode makes a node of a machine.
+// addNode adds a node for a machine.
 func (e *edit) addNode(name, address string) {
 	if len(e.next.nodes.order) == 0 && strings.Contains(address, ":") {
 		e.next.cluster.set("primary_ip_family", encode(10)) // AF_INET6
@@ -68,7 +67,7 @@ func (e *edit) addNode(name, address string) {
 	})
 }
 
-// group returns the key of the group that new nodes are in.
+// group returns the key of the group for new nodes.
 func (d *Document) group() string {
 	for _, g := range d.groups.order {
 		if g.obj.text("name") == groupName {
@@ -78,10 +77,10 @@ func (d *Document) group() string {
 	if len(d.groups.order) > 0 {
 		return d.groups.order[0].name
 	}
-	return "" // confd does not ask for one
+	return "" // confd does not require a group
 }
 
-// removeGone takes the nodes out that left the inventory.
+// removeGone removes the nodes whose machines have left the inventory.
 func (e *edit) removeGone(there map[string]bool) {
 	var gone []string
 	for _, n := range e.next.nodes.order {
@@ -95,14 +94,13 @@ func (e *edit) removeGone(there map[string]bool) {
 	used := e.next.usedNodes()
 	for _, key := range gone {
 		if used[key] {
-			_ = e.setRole(key, Offline) // it is not the master
+			_ = e.setRole(key, Offline) // cannot fail: it is not the master
 		}
 	}
 	gone = slices.DeleteFunc(gone, func(key string) bool { return used[key] })
 	e.removeAll(e.next.nodes, gone)
 }
 
-// removeAll takes objects out of a table.
 func (e *edit) removeAll(t *table, keys []string) {
 	if len(keys) == 0 {
 		return

@@ -1,5 +1,5 @@
-// Package config reads a daemon's configuration file: one YAML document, read
-// strictly. What is wrong is said with line and key.
+// Package config strictly parses a daemon's configuration file, which is one YAML document. Errors name
+// the line and the key.
 package config
 
 import (
@@ -15,10 +15,10 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// MaxSize bounds a configuration file in bytes.
+// MaxSize is the size limit of a configuration file, in bytes.
 const MaxSize = 1 << 20
 
-// Error says where a file is wrong.
+// Error locates a problem in a file.
 type Error struct {
 	Path string
 	Line int    // 1 is the first; 0: unknown
@@ -29,7 +29,7 @@ type Error struct {
 // Error returns `minion.yaml:3: key "pinn": unknown; …`.
 func (e *Error) Error() string {
 	s := e.Path
-	if e.Path == "" { // who judges values does not know where they were read
+	if e.Path == "" { // code that validates values does not know their file
 		s = "line"
 	}
 	if e.Line > 0 {
@@ -41,12 +41,12 @@ func (e *Error) Error() string {
 	return s + ": " + e.Err.Error()
 }
 
-// Unwrap gives the reason.
+// Unwrap returns the reason.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Load reads the file at path into a T, a struct with yaml tags. Unknown keys,
-// wrong types and a second document are an *Error. The values have been read,
-// not judged: that is for T's owner, after flags have had their say.
+// Load reads the file at path into a T, a struct with yaml tags. An unknown key, a wrong type or a second
+// document gives an *Error. Load does not validate the values; the caller does that after it has applied
+// the flags.
 func Load[T any](path string) (T, error) {
 	var none T
 	f, err := os.Open(path)
@@ -61,7 +61,7 @@ func Load[T any](path string) (T, error) {
 	return Parse[T](path, b)
 }
 
-// Parse is Load for text already read; path is for the errors.
+// Parse is like Load for text in memory. path is used only in errors.
 func Parse[T any](path string, b []byte) (T, error) {
 	var v, none T
 	if len(b) > MaxSize {
@@ -79,9 +79,9 @@ func Parse[T any](path string, b []byte) (T, error) {
 	return v, nil
 }
 
-// located turns the decoder's text into line, key and reason.
+// located extracts line, key and reason from the decoder's message.
 func located(path string, err error, t reflect.Type) error {
-	if e, ok := errors.AsType[*Error](err); ok { // a type's own
+	if e, ok := errors.AsType[*Error](err); ok { // from a type's own UnmarshalYAML
 		e.Path = path
 		return e
 	}
@@ -94,7 +94,7 @@ func located(path string, err error, t reflect.Type) error {
 	if m == nil {
 		return out
 	}
-	out.Line, _ = strconv.Atoi(m[1]) // digits, by the expression
+	out.Line, _ = strconv.Atoi(m[1]) // the regexp matched only digits
 	out.Err = errors.New(m[2])
 	if u := regexp.MustCompile(`^field (\S+) (?:not found|already set) in type (\S+)`).FindStringSubmatch(m[2]); u != nil {
 		out.Key = u[1]

@@ -20,10 +20,10 @@ func (d *Duration) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// Text is a text that knows where it stands, for those who judge it later.
+// Text is a string with its line number, for later validation.
 type Text struct {
 	Value string
-	Line  int // zero: it is not in a file
+	Line  int // zero: not from a file
 }
 
 // UnmarshalYAML implements yaml.Unmarshaler.

@@ -1,17 +1,17 @@
-// Package event says what an event is: a rule of a machine has found another state
-// than before. Machines make them, overlords keep them and pass them up.
+// Package event defines events. An event reports that a machine's rule has changed state. Machines create
+// events; overlords store them and forward them to their parents.
 //
-// In JSON, times are as RFC 3339 has them:
+// The JSON form has these members, with times in RFC 3339 format:
 //
-//	index    where it stands in its feed, counted from 0
-//	name     of the rule, "disk-full"
-//	level    "ok", "warning", "unknown" or "critical": the state now
-//	text     for people, one line
-//	value    the figures behind it; left out: none
+//	index    position in its feed, counted from 0
+//	name     the rule's name, "disk-full"
+//	level    "ok", "warning", "unknown" or "critical": the new state
+//	text     one line for people
+//	value    the figures behind it; omitted if there are none
 //	time     when it was raised, by the machine's clock
-//	since    since when it has been so
-//	machine  of one that a sub-overlord passes up: whose it is
-//	way      and the overlords between, the one next to that machine last, with a slash between them
+//	since    when the state began
+//	machine  in an event that a sub-overlord forwards: the machine that raised it
+//	way      the overlords in between, separated by slashes; the machine's own is last
 package event
 
 import (
@@ -33,11 +33,10 @@ const (
 	MaxWay      = call.MaxHops * (call.MaxName + 1)
 )
 
-// Level is how bad a state is: the higher, the worse. The numbers are stored and are
-// never given to others.
+// Level is the severity of a state: higher is worse. The numbers are stored, so they must never change.
 type Level uint8
 
-// The levels. A rule that cannot be judged is Unknown.
+// The levels. A rule that cannot be evaluated is Unknown.
 const (
 	OK Level = iota
 	Warning
@@ -45,10 +44,10 @@ const (
 	Critical
 )
 
-// ErrLevel is wrapped by errors about the name of a level.
+// ErrLevel is wrapped by errors about an invalid level.
 var ErrLevel = errors.New("no level")
 
-// Levels returns the names, the least first.
+// Levels returns the names of the levels, lowest first.
 func Levels() []string { return []string{"ok", "warning", "unknown", "critical"} }
 
 // ParseLevel reads a level's name.
@@ -83,7 +82,7 @@ func (l *Level) UnmarshalText(b []byte) (err error) {
 	return err
 }
 
-// Event is one event.
+// Event is one state change of a rule.
 type Event struct {
 	Index   int64     `json:"index"`
 	Name    string    `json:"name"`
@@ -94,14 +93,13 @@ type Event struct {
 	Since   time.Time `json:"since"`
 	Machine string    `json:"machine,omitempty"`
 	Way     string    `json:"way,omitempty"`
-	// Machines is a folded list if the event tells of several, of which Machine is the first.
+	// Machines is a folded list if the event covers several machines. Machine is then the first.
 	Machines string `json:"machines,omitempty"`
 }
 
 var nameShape = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-// CheckName says whether a rule may have a name: at most 63 letters, digits, dots,
-// underscores and hyphens.
+// CheckName validates a rule's name: at most 63 letters, digits, dots, underscores and hyphens.
 func CheckName(name string) error {
 	if !nameShape().MatchString(name) {
 		return fmt.Errorf("%.80q is no name of a rule: at most 63 letters, digits, dots, underscores and hyphens", name)
@@ -109,7 +107,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Check says what is wrong with an event that somebody else made.
+// Check validates an event from a peer.
 func (e *Event) Check() error {
 	if err := CheckName(e.Name); err != nil {
 		return err
@@ -148,6 +146,6 @@ func (e *Event) Check() error {
 	return nil
 }
 
-// sane reports whether a time can be kept in milliseconds and written as RFC 3339 has it.
-// It is kept without its zone, in which the year may be another.
+// sane reports whether a time can be stored in milliseconds and formatted as RFC 3339. It checks the year
+// in UTC, because the zone is not stored.
 func sane(t time.Time) bool { return t.UTC().Year() >= 1970 && t.UTC().Year() < 9999 }

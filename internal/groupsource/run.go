@@ -15,16 +15,15 @@ import (
 
 const (
 	maxOutput = 16 << 20 // bytes of an answer
-	maxError  = 2 << 10  // bytes of standard error that are told
+	maxError  = 2 << 10  // bytes of standard error in an error message
 	waitDelay = time.Second
 	noGroup   = 4 // exit status: the group is not known
 )
 
-// errLong is the end of a program that prints too much.
+// errLong stops a program that prints too much.
 var errLong = fmt.Errorf("it prints more than %d MiB", maxOutput>>20)
 
-// bounded keeps the first bytes that are written, and with over set calls it for
-// the first one too many.
+// bounded keeps the first most bytes that are written. It calls over, if set, when more arrive.
 type bounded struct {
 	buf  bytes.Buffer
 	most int
@@ -40,7 +39,7 @@ func (b *bounded) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// run starts a program and gives what it prints.
+// run runs a program and returns its output.
 func (s *Sources) run(ctx context.Context, file string, args ...string) ([]byte, error) {
 	late := fmt.Errorf("it did not answer within %s", s.opt.Timeout)
 	ctx, stop := context.WithTimeoutCause(ctx, s.opt.Timeout, late)
@@ -59,14 +58,14 @@ func (s *Sources) run(ctx context.Context, file string, args ...string) ([]byte,
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", file, err)
 	}
-	// What it left behind is ended before it is reaped: until then its number is nobody else's.
+	// Kill the process group before reaping the program: until then its pid cannot be reused.
 	for {
 		err := unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
 			break
 		}
 	}
-	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // nobody may be left
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
 	err := cmd.Wait()
 	said := ""
 	if text := strings.Join(strings.Fields(strings.ToValidUTF8(errs.buf.String(), "?")), " "); text != "" {

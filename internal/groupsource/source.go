@@ -27,29 +27,29 @@ const (
 	failedLife = 5 * time.Second
 	maxRuns    = 4
 	maxSources = 64
-	maxKept    = 1000 // answers
+	maxKept    = 1000 // cached answers
 )
 
-// ErrNoGroup is wrapped by the error about a group, or a source, that is not there.
+// ErrNoGroup is wrapped by the error for an unknown group or source.
 var ErrNoGroup = errors.New("no such group")
 
-// Options say where sources are.
+// Options configure Sources.
 type Options struct {
 	Dir     string        // empty: DefaultDir; it need not exist
-	Life    time.Duration // of an answer that does not say; zero: DefaultLife
+	Life    time.Duration // cache time of an answer that sets none; zero: DefaultLife
 	Timeout time.Duration // of one program; zero: DefaultTimeout
 }
 
 // Sources are the programs in a directory. They are safe for concurrent use.
 type Sources struct {
 	opt  Options
-	runs chan struct{} // a place for each program that may run
+	runs chan struct{} // semaphore for running programs
 
 	mu   sync.Mutex
 	kept map[key]*answer
 }
 
-// key is a question to a program as it is now.
+// key is the cache key: a query and the identity of the program's file.
 type key struct {
 	file  string
 	inode uint64
@@ -58,15 +58,15 @@ type key struct {
 	what  string // "list", or "members GROUP"
 }
 
-// answer is what a program said, or is about to say.
+// answer is a cached or pending result.
 type answer struct {
-	done  chan struct{} // closed when the rest is there
+	done  chan struct{} // closed when the other fields are set
 	names []string
 	err   error
 	until time.Time
 }
 
-// New looks at nothing yet: programs may come and go.
+// New returns the sources in opt.Dir. It reads nothing yet, because programs may come and go.
 func New(opt Options) *Sources {
 	if opt.Dir == "" {
 		opt.Dir = DefaultDir
@@ -80,7 +80,7 @@ func New(opt Options) *Sources {
 	return &Sources{opt: opt, runs: make(chan struct{}, maxRuns), kept: make(map[key]*answer)}
 }
 
-// Has reports whether there is a source of this name, whether or not it can be used.
+// Has reports whether a source of this name exists, even if it is unusable.
 func (s *Sources) Has(source string) bool {
 	if !isSource(source) {
 		return false
@@ -89,9 +89,8 @@ func (s *Sources) Has(source string) bool {
 	return err == nil
 }
 
-// Members returns the members of a group, sorted, each once. An error wraps
-// ErrNoGroup when the source, or the group in it, is not there; others say why
-// the program could not be asked.
+// Members returns the sorted, unique members of a group. The error wraps ErrNoGroup if the source or the
+// group is unknown. Other errors explain why the program failed.
 func (s *Sources) Members(ctx context.Context, source, group string) ([]string, error) {
 	if _, err := target.GroupRef(source + "/" + group); err != nil || !isSource(source) {
 		return nil, fmt.Errorf("source %.80q: group %.80q: %w", source, group, ErrNoGroup)
@@ -115,16 +114,16 @@ func (s *Sources) Members(ctx context.Context, source, group string) ([]string, 
 	return names, nil
 }
 
-// Listing is what is known of one source.
+// Listing describes one source.
 type Listing struct {
 	Name   string
 	File   string
-	Groups []string // that it lists, sorted; nil when Err is set
+	Groups []string // sorted; nil when Err is set
 	Err    error
 }
 
-// List asks every source for its groups, and gives them sorted by name. Without
-// the directory there are none.
+// List asks every source for its groups, and returns the sources sorted by name. A missing directory has
+// no sources.
 func (s *Sources) List(ctx context.Context) ([]Listing, error) {
 	entries, err := os.ReadDir(s.opt.Dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -180,13 +179,13 @@ func (s *Sources) list(ctx context.Context, source string) ([]string, error) {
 	})
 }
 
-// isSource reports whether a file's name can be that of a source.
+// isSource reports whether a file name is a valid source name.
 func isSource(name string) bool {
 	low, err := target.GroupName(name)
 	return err == nil && low == name && name[0] != '.'
 }
 
-// life returns how long an answer holds: what a comment before its first name says.
+// life returns an answer's cache time. A comment before the first name can override the default.
 func (s *Sources) life(out []byte) time.Duration {
 	for line := range strings.Lines(string(out[:min(len(out), 4096)])) {
 		text, ok := strings.CutPrefix(strings.TrimSpace(line), "#")
@@ -202,7 +201,7 @@ func (s *Sources) life(out []byte) time.Duration {
 	return s.opt.Life
 }
 
-// ask returns what is kept, or asks. Who asks the same meanwhile waits for it.
+// ask returns the cached answer or calls f. Concurrent callers with the same key share one call.
 func (s *Sources) ask(ctx context.Context, k key, f func(context.Context) ([]string, time.Duration, error)) ([]string, error) {
 	for {
 		s.mu.Lock()
@@ -234,10 +233,10 @@ func (s *Sources) ask(ctx context.Context, k key, f func(context.Context) ([]str
 	}
 }
 
-// errLeft is the failure of an asker who did not wait for the answer: others ask again.
+// errLeft marks a call whose caller gave up. The other waiters then retry.
 var errLeft = errors.New("it was not waited for")
 
-// fill asks the program and keeps what it says.
+// fill calls f and publishes the result in a.
 func (s *Sources) fill(ctx context.Context, k key, a *answer, f func(context.Context) ([]string, time.Duration, error)) {
 	var life time.Duration
 	select {
@@ -264,8 +263,8 @@ func (s *Sources) fill(ctx context.Context, k key, a *answer, f func(context.Con
 	}
 }
 
-// keep puts an answer into the table, of which mu is held; those that are over
-// make room, or else any other does.
+// keep adds an answer to the cache. If the cache is full, it evicts the expired answers and, while it is
+// still full, any finished one. The caller holds mu.
 func (s *Sources) keep(k key, a *answer) {
 	if len(s.kept) >= maxKept {
 		now := time.Now()
@@ -282,7 +281,7 @@ func (s *Sources) keep(k key, a *answer) {
 	s.kept[k] = a
 }
 
-// key checks the program of a source and says which it is.
+// key checks that a source's program is safe to run, and returns its identity.
 func (s *Sources) key(source string) (key, error) {
 	file := filepath.Join(s.opt.Dir, source)
 	fi, err := run.SafeFile(file)

@@ -1,34 +1,29 @@
-// Package hook runs the programs of a site at named points, such as before a certificate
-// is signed.
+// Package hook runs a site's programs at named points, such as before a certificate is signed.
 //
-// The programs of a point are the files of DIR/POINT, and run one after another in the
-// order of their names:
+// The programs of a point are the files in DIR/POINT. They run one after another, in name order:
 //
 //	/etc/dominion/hooks.d/sign/pre/10-inventory
 //	/etc/dominion/hooks.d/sign/pre/20-quota
 //
-// Names that begin with a dot, end in ~, or have .rpm or .dpkg- in them (what package
-// managers leave) do not count, nor do files that are not executable and what is no
-// regular file. A link counts as what it leads to.
+// Only executable regular files count, and a link counts as its target. Names that begin with a dot, end
+// in ~, or contain .rpm or .dpkg- (leftovers of package managers) are skipped.
 //
-// A program is started directly, never through a shell, with the arguments of the point, / as
-// its directory and an environment that holds LC_ALL=C, a PATH, DOMINION_POINT, DOMINION_RUN
-// (its own use) and what the point gives. The first 4 KiB of its output and of its errors
-// go to the log. When it ends, or the time of the point is over, all that it started is
-// killed.
+// A program runs in / without a shell, with the point's arguments. Its environment has LC_ALL=C, a PATH,
+// DOMINION_POINT, DOMINION_RUN (for internal use) and the point's variables. The first 4 KiB of its
+// standard output and error go to the log. When it exits or the point times out, all processes that it
+// started are killed.
 //
-// The directory, the programs, what links lead to and all directories above these must
-// belong to root or the daemon's user and be writable by nobody else; run.SafeFile
-// checks it each time.
+// The directory, the programs, link targets and all directories above them must belong to root or the
+// daemon's user, and nobody else may write to them. run.SafeFile checks this each time.
 //
 // # Vetoes
 //
-// A point whose last part is "pre" is asked before something is done, and every one of its programs has a
-// veto: the first that fails ends Run. One that cannot be started vetoes
-// too. A check that silently does not take place is worse than one that is in the way:
-// who removed an interpreter would have opened the door. At all other points the thing
-// has happened, so a failure keeps no other program from running, and one that cannot
-// be started is a warning in the log.
+// A point whose last part is "pre" runs before an action, and each of its programs has a veto: the first
+// failure ends Run. A program that cannot be started also vetoes. Otherwise, removing an interpreter would
+// silently disable a check.
+//
+// All other points run after the action. There a failure does not stop the other programs, and a program
+// that cannot be started only causes a warning in the log.
 package hook
 
 import (
@@ -48,28 +43,27 @@ import (
 	"dominion/internal/modules/run"
 )
 
-// DefaultDir is where the programs are unless told otherwise.
+// DefaultDir is the default directory of the programs.
 const DefaultDir = "/etc/dominion/hooks.d"
 
-// DefaultTimeout is for all programs of a point together.
+// DefaultTimeout is the default timeout for all programs of a point together.
 const DefaultTimeout = 10 * time.Second
 
 const (
-	grace      = time.Second // between SIGTERM and SIGKILL, after the time is over
-	keepOutput = 4 << 10     // bytes of output and of errors that are logged
+	grace      = time.Second // between SIGTERM and SIGKILL
+	keepOutput = 4 << 10     // bytes of stdout, and of stderr, that are logged
 )
 
-// Runner runs the programs below a directory. It may be used by any number of goroutines
-// and does not bound how many programs run: its callers do.
+// Runner runs the programs below a directory. It is safe for concurrent use. Its callers must limit how
+// many programs run at once.
 type Runner struct {
-	// Timeout is for all programs of a point together; zero: DefaultTimeout. What runs
-	// then gets SIGTERM, and SIGKILL a second later. Set before the first Run.
+	// Timeout is for all programs of a point together; zero: DefaultTimeout. A program that is still
+	// running then gets SIGTERM, and SIGKILL a second later. Set it before the first Run.
 	Timeout time.Duration
-	// Must says that the directory has to be there. When it is not, as when the disk that
-	// it is on was not mounted, every point fails, so that each "pre" is a veto. Set before
-	// the first Run, as is Env.
+	// Must requires the directory to exist. If it is missing, for example on an unmounted disk, every
+	// point fails, so each "pre" is a veto. Set Must and Env before the first Run.
 	Must bool
-	// Env is more of the environment of all programs, as KEY=VALUE.
+	// Env adds KEY=VALUE pairs to the environment of all programs.
 	Env []string
 
 	dir    string
@@ -77,7 +71,7 @@ type Runner struct {
 	runner run.Runner
 }
 
-// New returns a Runner for an absolute directory, which need not exist; nil for log: silent.
+// New returns a Runner for an absolute directory, which need not exist. A nil log is silent.
 func New(dir string, log *slog.Logger) *Runner {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -87,15 +81,15 @@ func New(dir string, log *slog.Logger) *Runner {
 	return r
 }
 
-// Has reports whether Run would have something to do, or to say.
+// Has reports whether Run would run a program or return an error.
 func (r *Runner) Has(point string) bool {
 	programs, err := r.programs(point)
 	return len(programs) > 0 || err != nil
 }
 
-// Run runs the programs of a point, whose name has its parts divided by slashes, with
-// args, more of the environment as KEY=VALUE, and input to read. Its error names the
-// programs that failed, with how they ended and what they wrote about it. Without programs it is nil.
+// Run runs the programs of a point, whose name is a slash-separated path. They get args, the extra
+// KEY=VALUE pairs in env, and input on standard input. The error names each program that failed, with its
+// exit status and standard error. A point without programs succeeds.
 func (r *Runner) Run(ctx context.Context, point string, args, env []string, input []byte) error {
 	veto := path.Base(point) == "pre"
 	programs, err := r.programs(point)
@@ -152,8 +146,8 @@ func (r *Runner) programs(point string) ([]string, error) {
 	return out, nil
 }
 
-// safe reports whether the directory of a point is there. When it is not, nobody else may
-// have been able to take it away: the directories above are looked at all the same.
+// safe reports whether a point's directory exists. If it is missing, safe still checks the directories
+// above it, because another user must not have been able to remove it.
 func (r *Runner) safe(dir string) (there bool, err error) {
 	if _, err := os.Lstat(r.dir); errors.Is(err, fs.ErrNotExist) {
 		if r.Must {
@@ -169,9 +163,9 @@ func (r *Runner) safe(dir string) (there bool, err error) {
 	}
 }
 
-// Strays returns the programs below the directory that never run since they are at none of
-// these points, by their paths below it, sorted. What lies deeper than points do, or in a
-// directory of a point's own, such as a library, is none.
+// Strays returns the programs that never run because they are at none of these points. The paths are
+// relative to the directory, and sorted. It ignores files that lie deeper than points do, and files in a
+// point's subdirectories, such as libraries.
 func (r *Runner) Strays(points ...string) (files []string, err error) {
 	root := os.DirFS(r.dir)
 	err = fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
@@ -190,19 +184,19 @@ func (r *Runner) Strays(points ...string) (files []string, err error) {
 	return files, err
 }
 
-// counts tells programs from what editors and package managers leave.
+// counts reports whether a name is not hidden or a leftover of an editor or package manager.
 func counts(name string) bool {
 	return !strings.HasPrefix(name, ".") && !strings.HasSuffix(name, "~") && !strings.Contains(name, ".rpm") && !strings.Contains(name, ".dpkg-")
 }
 
-// runs reports whether a file is to be run: taking its x away is how one switches it off.
-// A link that leads nowhere is, so that its failure is seen.
+// runs reports whether a file should be run. Removing its execute bits disables a hook. A dangling link
+// counts as runnable, so that its failure is noticed.
 func runs(file string) bool {
 	info, err := os.Stat(file)
 	return err != nil || info.Mode().IsRegular() && info.Mode()&0o111 != 0
 }
 
-// one runs one program to its end.
+// one runs one program to completion.
 func (r *Runner) one(ctx context.Context, file string, args, env []string, input []byte) (started bool, err error) {
 	real, err := filepath.EvalSymlinks(file)
 	if err == nil {

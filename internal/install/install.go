@@ -1,5 +1,5 @@
-// Package install writes the line that adds a machine to a fleet, and the script that the line
-// fetches from the overlord. It does no I/O.
+// Package install generates the command line that adds a machine to a fleet, and the script that this
+// command fetches from the overlord. It does no I/O.
 package install
 
 import (
@@ -47,19 +47,19 @@ func ParseAddress(text, defaultPort string) (string, error) {
 	return net.JoinHostPort(host, port), nil
 }
 
-// KeyPin returns the digest of a certificate's key, as curl's --pinnedpubkey takes it.
+// KeyPin returns the digest of a certificate's key, in the format of curl's --pinnedpubkey.
 func KeyPin(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return "sha256//" + base64.StdEncoding.EncodeToString(sum[:])
 }
 
-// Invitation is what a machine needs to find its overlord, to trust it, and to be let in.
+// Invitation holds what a machine needs to find its overlord, trust it and enrol.
 type Invitation struct {
 	token, keyPin string
 	hosts         []string
 }
 
-// NewInvitation checks the parts, which end up in a root shell. Hosts are HOST:PORT.
+// NewInvitation validates its arguments, because they end up in a root shell. Hosts are HOST:PORT.
 func NewInvitation(secret, pin string, hosts []string) (Invitation, error) {
 	if !token().MatchString(secret) || !keyPin().MatchString(pin) || len(hosts) == 0 {
 		return Invitation{}, errors.New("the token, the pin or the address is malformed")
@@ -72,8 +72,8 @@ func NewInvitation(secret, pin string, hosts []string) (Invitation, error) {
 	return Invitation{secret, pin, hosts}, nil
 }
 
-// Line returns the command that an administrator pastes. printf is built into the shell, so the
-// token is in no process's arguments.
+// Line returns the command that an administrator pastes. printf is a shell built-in, so the token appears
+// in no process's arguments.
 func (i Invitation) Line() string { return i.fetch("") + " | sudo sh" }
 
 // CloudInit returns user data that does the same at a machine's first boot.
@@ -81,7 +81,8 @@ func (i Invitation) CloudInit() string {
 	return "#cloud-config\nruncmd:\n  - |\n    " + i.fetch(" --retry 5 --retry-connrefused") + " | sh"
 }
 
-// fetch asks each host. The script ends the shell, so only the first answer runs.
+// fetch returns the curl command, which asks each host. The script exits the shell, so only the first
+// answer runs.
 func (i Invitation) fetch(options string) string {
 	if len(i.hosts) > 1 {
 		options += " --connect-timeout 5"
@@ -93,14 +94,14 @@ func (i Invitation) fetch(options string) string {
 	return line
 }
 
-// Script returns the script that installs and enrols the agent. rootPin is that of the fleet's root.
+// Script returns the script that installs and enrols the agent. rootPin pins the fleet's root.
 func (i Invitation) Script(rootPin string) string {
 	return strings.NewReplacer("'@TOKEN@'", Quote(i.token), "'@KEY@'", Quote(i.keyPin), "'@PIN@'", Quote(rootPin),
 		"'@HOSTS@'", Quote(strings.Join(i.hosts, " "))).Replace(script)
 }
 
-// Refusal returns a script that only says why nothing is installed. curl -f would hide the text of
-// an HTTP error.
+// Refusal returns a script that only prints why nothing is installed. curl -f would hide the text of an
+// HTTP error.
 func Refusal(why string) string {
 	return "printf '%s\\n' " + Quote("dominion: "+why) + " >&2\nexit 1\n"
 }

@@ -1,5 +1,5 @@
-// Package limit gives each operator and each machine a share of its own of log lines, audit
-// records and the like, so that one who floods takes nothing from the others.
+// Package limit gives each operator and each machine a separate quota of log lines, audit records and the
+// like. A flood from one then takes nothing from the others.
 package limit
 
 import (
@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// maxKeys bounds the memory of a PerMinute. Further keys of that minute have one share together.
+// maxKeys limits the memory of a PerMinute. All further keys in that minute share one quota.
 const maxKeys = 1 << 18
 
-// PerMinute counts by key in each minute. The zero value is ready, and safe for concurrent use.
+// PerMinute is a rate limiter with one counter per key. The zero value is ready and safe for concurrent
+// use.
 type PerMinute struct {
 	mu     sync.Mutex
 	minute time.Time
@@ -19,8 +20,8 @@ type PerMinute struct {
 
 type count struct{ passed, dropped int }
 
-// Take reports whether a key has had fewer than most in this minute, and counts one more. If so,
-// it also returns how many of that key were dropped since the last one passed.
+// Take counts one event for a key, and reports whether it is within the quota of most per minute. If so,
+// it also returns how many events of that key were dropped since the last one passed.
 func (p *PerMinute) Take(now time.Time, key string, most int) (dropped int, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

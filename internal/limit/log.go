@@ -6,11 +6,11 @@ import (
 	"net"
 )
 
-// LogLines is how often one message about one machine, operator or address is logged in a minute.
+// LogLines is how often per minute one message about one machine, operator or address is logged.
 const LogLines = 30
 
-// Log returns a logger that keeps to LogLines above the level debug. The next line that passes
-// says how many were left out.
+// Log returns a logger that enforces LogLines for all levels above debug. The next line that passes
+// reports how many were dropped.
 func Log(log *slog.Logger) *slog.Logger {
 	return slog.New(handler{log.Handler(), new(PerMinute)})
 }
@@ -35,7 +35,7 @@ func (h handler) Handle(ctx context.Context, r slog.Record) error {
 	return h.Handler.Handle(ctx, r)
 }
 
-// about returns whom a line is about; empty: nobody.
+// about returns the machine, operator or address that a record is about, or "".
 func about(r slog.Record) (who string) {
 	for a := range r.Attrs {
 		switch a.Key {

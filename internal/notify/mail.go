@@ -19,8 +19,8 @@ import (
 	"dominion/internal/event"
 )
 
-// mail uses TLS on port 465, and elsewhere STARTTLS if the server offers it and is another host.
-// Package smtp sends a password only through TLS or to this host.
+// mail sends an event by SMTP. It uses TLS on port 465, and otherwise STARTTLS if a remote server offers
+// it. Package smtp sends a password only over TLS or to this host.
 func (h Hook) mail(ctx context.Context, e event.Event) error {
 	host, port, err := net.SplitHostPort(h.SMTP)
 	if err != nil {
@@ -40,7 +40,7 @@ func (h Hook) mail(ctx context.Context, e event.Event) error {
 	if err != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
-	self, _ := os.Hostname() // then localhost will do
+	self, _ := os.Hostname() // falls back to localhost
 	if err := c.Hello(cmp.Or(self, "localhost")); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-// Package notify tells people of events, by mail or through a webhook.
+// Package notify sends events to people, by mail or through a webhook.
 package notify
 
 import (
@@ -18,7 +18,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Hook says where events go. It has either To or URL.
+// Hook is a destination for events. It has either To or URL.
 type Hook struct {
 	To       []string `json:"to,omitempty"`
 	From     string   `json:"from,omitempty"`
@@ -28,7 +28,7 @@ type Hook struct {
 	URL      string   `json:"url,omitempty"`
 }
 
-// Check says what is wrong with a hook.
+// Check validates the hook's URL or mail addresses.
 func (h Hook) Check() error {
 	if len(h.To) == 0 {
 		if u, err := url.Parse(h.URL); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
@@ -44,7 +44,7 @@ func (h Hook) Check() error {
 	return nil
 }
 
-// String says where events go, without secrets: the path of a webhook is often one.
+// String describes the destination without secrets. It omits a webhook's path, which is often secret.
 func (h Hook) String() string {
 	if u, err := url.Parse(h.URL); err == nil && u.Host != "" {
 		return "webhook at " + u.Host
@@ -52,7 +52,7 @@ func (h Hook) String() string {
 	return "mail to " + strings.Join(h.To, ", ") + " through " + h.SMTP
 }
 
-// Send delivers an event, which is the JSON that the overlord gives to hooks.
+// Send delivers an event. raw is the JSON that the overlord passes to hooks.
 func (h Hook) Send(ctx context.Context, raw []byte) error {
 	var e event.Event
 	err := json.Unmarshal(raw, &e)
@@ -74,8 +74,8 @@ func summary(e event.Event) string {
 	return fmt.Sprintf("%s: %s: %s", e.Level, truncate.Line(path.Join(e.Way, cmp.Or(e.Machines, e.Machine)), 100), e.Name)
 }
 
-// post sends the event with a key "text", which chat services show. They read <…> as a mention
-// or a link, so a machine's words must not contain that.
+// post sends the event with a key "text", which chat services display. They read <…> as a mention or a
+// link, so the text is escaped.
 func (h Hook) post(ctx context.Context, e event.Event, raw []byte) error {
 	text := strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;").Replace(summary(e) + ": " + e.Text)
 	body, err := json.Marshal(map[string]any{"text": text, "event": json.RawMessage(raw)})

@@ -1,5 +1,5 @@
-// Package setup makes a service of a daemon: it writes the configuration, installs the program and
-// its unit, and starts it. Each step leaves alone what is already there.
+// Package setup turns a daemon into a service. It writes the configuration, installs the program and its
+// unit, and starts the unit. Each step leaves existing work alone.
 package setup
 
 import (
@@ -22,12 +22,12 @@ import (
 // Key is a key that a configuration should have.
 type Key struct {
 	Name    string
-	Value   any  // a string, or a list of them; the empty string: nothing is asked
-	Yield   bool // another value in the file wins; otherwise it is an error
-	Replace bool // it takes the place of another value in the file
+	Value   any  // a string or a list of strings; "": skip this key
+	Yield   bool // a different value in the file wins; otherwise it is an error
+	Replace bool // overwrite a different value in the file
 }
 
-// Config is a configuration file with the keys that it lacked.
+// Config is a configuration file with the missing keys added.
 type Config[T any] struct {
 	Value   T    // what the daemon will read
 	Changed bool // Save has something to write
@@ -36,8 +36,8 @@ type Config[T any] struct {
 	text []byte
 }
 
-// Configure adds keys to the file at a path, or to the sample of that name if there is no file. It
-// writes nothing.
+// Configure adds keys to the text of the file at path, or to the sample of that name if the file is
+// missing. It writes nothing.
 func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 	old, err := place.ReadFile(path, config.MaxSize)
 	text := old
@@ -77,7 +77,7 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 	return c, nil
 }
 
-// withKey puts a key in the place of the sample's comment for it, or at the end.
+// withKey replaces the sample's commented-out line for a key, or appends the key.
 func withKey(text []byte, k Key) ([]byte, error) {
 	line, err := yaml.Marshal(map[string]any{k.Name: k.Value})
 	if err != nil {
@@ -89,7 +89,8 @@ func withKey(text []byte, k Key) ([]byte, error) {
 	return slices.Concat(text, []byte("\n"), line), nil
 }
 
-// Save writes the file if it has changed, and tells did. An existing one keeps its mode and owner.
+// Save writes the file if it has changed, and reports that through did. An existing file keeps its mode
+// and owner.
 func (c *Config[T]) Save(did func(format string, args ...any)) error {
 	if !c.Changed {
 		return nil

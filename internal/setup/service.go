@@ -28,7 +28,7 @@ func HasSystemd() bool {
 // Service is one of our units.
 type Service struct {
 	Unit string                           // such as dominion-minion.service
-	Did  func(format string, args ...any) // is told of each change
+	Did  func(format string, args ...any) // called for each change
 }
 
 func run(ctx context.Context, name string, args ...string) (string, error) {
@@ -42,23 +42,23 @@ func run(ctx context.Context, name string, args ...string) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// Property returns what systemctl show says; empty if it fails.
+// Property returns a property from systemctl show, or "" if that fails.
 func (s Service) Property(ctx context.Context, name string) string {
 	out, _ := run(ctx, "systemctl", "show", "-p", name, s.Unit)
 	return strings.TrimPrefix(out, name+"=")
 }
 
-// Running reports whether the daemon runs.
+// Running reports whether the daemon is running.
 func (s Service) Running(ctx context.Context) bool { return s.Property(ctx, "ActiveState") == "active" }
 
-// Systemctl does something to the unit, such as stop.
+// Systemctl runs a systemctl command, such as stop, on the unit.
 func (s Service) Systemctl(ctx context.Context, verb string) error {
 	_, err := run(ctx, "systemctl", verb, s.Unit)
 	return err
 }
 
-// Start installs, enables and starts the unit as far as that is needed. With restart, a daemon that
-// runs is started anew.
+// Start installs, enables and starts the unit, and skips the steps that are already done. With restart, it
+// restarts a running daemon.
 func (s Service) Start(ctx context.Context, restart bool) error {
 	if s.Property(ctx, "LoadState") == "not-found" {
 		if err := s.install(ctx); err != nil {
@@ -99,8 +99,8 @@ func (s Service) install(ctx context.Context) error {
 	return err
 }
 
-// installProgram returns a lasting path of this program. A service must not run it from a checkout
-// or a download folder, where others than root may replace it.
+// installProgram returns a permanent path of this program. A service must not run from a checkout or a
+// download folder, where users other than root may replace the file.
 func (s Service) installProgram() (string, error) {
 	self, err := os.Executable()
 	if resolved, _ := filepath.EvalSymlinks(packaging.Program); err != nil || self == packagedProgram || self == resolved {
@@ -117,7 +117,7 @@ func (s Service) installProgram() (string, error) {
 	return packaging.Program, nil
 }
 
-// Await waits until ready holds. If the daemon ends, or a minute passes, the error has the end of its log.
+// Await waits until ready returns true. If the daemon exits or a minute passes, the error quotes its log.
 func (s Service) Await(ctx context.Context, ready func() bool) error {
 	for began := time.Now(); !ready(); {
 		if !s.Running(ctx) || time.Since(began) > time.Minute {
@@ -133,7 +133,7 @@ func (s Service) Await(ctx context.Context, ready func() bool) error {
 }
 
 // Notify sets the line that systemctl status shows, as sd_notify(3) does. socket is the value of
-// NOTIFY_SOCKET. A failure only leaves the old line.
+// NOTIFY_SOCKET. After a failure the old line stays.
 func Notify(socket, status string) {
 	if socket == "" {
 		return

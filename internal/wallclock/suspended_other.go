@@ -4,6 +4,6 @@ package wallclock
 
 import "time"
 
-// suspended is known on Linux alone: elsewhere a host that was suspended seems to have
-// jumped, and removes nothing for a day.
+// suspended is known only on Linux. Elsewhere a suspend looks like a clock jump, so nothing is removed for
+// a day.
 func suspended() time.Duration { return 0 }

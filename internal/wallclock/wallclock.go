@@ -1,11 +1,9 @@
-// Package wallclock tells whether the date that a host's clock shows may decide what is
-// removed for good.
+// Package wallclock decides whether a host's clock is reliable enough to delete data by age.
 //
-// A clock that is years ahead for seconds, as after a dead battery or by a bad time server,
-// makes everything look too old. So a [Watch] compares the wall clock with the monotonic one,
-// which nobody sets. When they are more than an hour apart, nothing is to be removed for a
-// day: by then somebody may have seen that a clock is wrong. What can be made again, such as
-// a certificate, does not ask here.
+// A dead battery or a bad time server can put a clock years ahead for a few seconds, and then everything
+// looks too old. So a [Watch] compares the wall clock with the monotonic clock, which nobody can set. If
+// they drift apart by more than an hour, nothing may be removed for a day, which gives an administrator
+// time to notice. Data that can be recreated, such as a certificate, need no such check.
 package wallclock
 
 import (
@@ -14,34 +12,33 @@ import (
 )
 
 const (
-	// Jump is how far the two clocks may go apart between two looks. An hour of daylight
-	// saving, in a clock that was set to local time, and leap seconds are less.
+	// Jump is how far the two clocks may drift apart between two readings. It tolerates leap seconds, and
+	// the daylight saving hour of a clock that is set to local time.
 	Jump = time.Hour + time.Minute
-	// Rest is how long a program may have been down without a doubt about the clock: what is
-	// removed by date has to stay for so much longer than it is needed.
+	// Rest is the longest downtime that casts no doubt on the clock. Data that are removed by date must be
+	// kept this much longer than they are needed.
 	Rest = 24 * time.Hour
 	// Doubt is how long nothing is removed after a jump.
 	Doubt = 24 * time.Hour
 )
 
-// Mark is what the next process has to know of a watch. It is kept where all hosts find it
-// that may go on with the work.
+// Mark is the state that a watch passes to the next process. Store it where every host that may take over
+// can read it.
 type Mark struct {
-	Seen time.Time     `json:"seen"` // what the wall clock showed; zero: not known
-	Left time.Duration `json:"left"` // for which nothing is removed from then on; 0: there is no doubt
+	Seen time.Time     `json:"seen"` // the last wall clock reading; zero: unknown
+	Left time.Duration `json:"left"` // how long after Seen nothing is removed; 0: no doubt
 }
 
-// Clocks gives what both clocks show at one moment: the date, and how much time has passed
-// since any fixed moment, whatever was done to the date.
+// Clocks reads both clocks at once: the date, and the monotonic time since some fixed moment.
 type Clocks func() (wall time.Time, passed time.Duration)
 
-// Of returns the clocks of this host, as time.Now has both. Those of another now, which gives
-// a date alone, never go apart.
+// Of returns the clocks of now, which is normally time.Now. If now has no monotonic reading, the two
+// clocks never drift apart.
 func Of(now func() time.Time) Clocks {
 	start := now()
 	return func() (time.Time, time.Duration) {
 		t := now()
-		return t, t.Sub(start) + suspended() // Go's monotonic clock stands still meanwhile
+		return t, t.Sub(start) + suspended() // Go's monotonic clock stops during a suspend
 	}
 }
 
@@ -50,14 +47,14 @@ type Watch struct {
 	clocks Clocks
 
 	mu     sync.Mutex
-	wall   time.Time     // at the last look
-	passed time.Duration // then
-	until  time.Duration // nothing is removed before
-	jumped time.Duration // since Jumped was asked
-	seen   time.Time     // by the process before; zero: the clock has gone on from there
+	wall   time.Time     // at the last reading
+	passed time.Duration // likewise
+	until  time.Duration // nothing is removed before this value of passed
+	jumped time.Duration // since the last call of Jumped
+	seen   time.Time     // the previous process's last reading; zero: it raised no doubt
 }
 
-// New begins with what an earlier process left; the zero Mark: nothing.
+// New returns a watch that continues from the previous process's mark. last may be zero.
 func New(clocks Clocks, last Mark) *Watch {
 	w := &Watch{clocks: clocks}
 	w.wall, w.passed = clocks()
@@ -68,18 +65,18 @@ func New(clocks Clocks, last Mark) *Watch {
 	return w
 }
 
-// Began returns what the process before saw last, if this one began with a clock in doubt.
+// Began returns the previous process's last reading, if the clock was in doubt when this process started.
 func (w *Watch) Began() (seen time.Time, doubt bool) { return w.seen, !w.seen.IsZero() }
 
-// Look returns the time, and whether it may decide what is removed: whatever looks too old
-// when sure is false stays.
+// Look returns the time, and whether it is reliable. If sure is false, the caller must not remove anything
+// by age.
 func (w *Watch) Look() (now time.Time, sure bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.look()
 }
 
-// look needs the lock.
+// look implements Look. The caller holds mu.
 func (w *Watch) look() (now time.Time, sure bool) {
 	now, passed := w.clocks()
 	if by := now.Round(0).Sub(w.wall.Round(0)) - (passed - w.passed); by.Abs() > Jump {
@@ -89,8 +86,8 @@ func (w *Watch) look() (now time.Time, sure bool) {
 	return now, passed >= w.until
 }
 
-// Jumped returns how far the wall clock has jumped since it was asked before; after New also
-// how long it is since the earlier process saw it, if that is a doubt. 0: it has not.
+// Jumped returns how far the wall clock has jumped since the last call, or 0. After New, it returns the
+// gap since the previous process's last reading, if that gap raised a doubt.
 func (w *Watch) Jumped() time.Duration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -99,7 +96,7 @@ func (w *Watch) Jumped() time.Duration {
 	return by
 }
 
-// Mark returns what is to be kept for the next process.
+// Mark returns the state to store for the next process.
 func (w *Watch) Mark() Mark {
 	w.mu.Lock()
 	defer w.mu.Unlock()

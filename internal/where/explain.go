@@ -9,8 +9,8 @@ import (
 	"cel.dev/cel-go/cel"
 )
 
-// explain says in one line what is wrong with an expression: the first problem,
-// where it is, and for a fact that there is none of those that are near.
+// explain describes an expression's first problem and its position in one line. For an unknown fact it
+// suggests similar names.
 func (l *Language) explain(p *provider, text string, issues *cel.Issues) string {
 	errs := issues.Errors()
 	if len(errs) == 0 {
@@ -43,9 +43,9 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 	return msg + at
 }
 
-// words says that there is no such field, and which are near.
+// words returns the message for an unknown field, with suggestions.
 func (m missing) words(noun string) string {
-	in := strings.TrimPrefix(m.in.path+".", ".") // figures lie in nothing
+	in := strings.TrimPrefix(m.in.path+".", ".") // figures have no prefix
 	path := in + m.name
 	near := nearest(m.name, m.in.order)
 	for i, n := range near {
@@ -59,7 +59,7 @@ func (m missing) words(noun string) string {
 
 const mostNear = 4
 
-// nearest returns those of some names that somebody may have meant, the likeliest first.
+// nearest returns the names that the user may have meant, the likeliest first.
 func nearest(name string, names []string) []string {
 	type scored struct {
 		name  string
@@ -97,8 +97,8 @@ func commonPrefix(a, b string) int {
 	return n
 }
 
-// distance is how many characters must be put in, taken out or replaced, or
-// swapped with the next one, to make b of a (optimal string alignment).
+// distance returns the edit distance from a to b: the number of insertions, deletions, substitutions and
+// swaps of neighbours (optimal string alignment).
 func distance(a, b string) int {
 	before, row := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range row {

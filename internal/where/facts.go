@@ -14,29 +14,28 @@ import (
 	"dominion/module"
 )
 
-// factsPath is where the facts stand in an expression.
+// factsPath is the variable that holds the facts in an expression.
 const factsPath = "facts"
 
-// typeName returns the name of the type of the objects at a path: one that no
-// expression can say, since the checker takes "facts.cpu" for a type's name
-// before it takes it for a field.
+// typeName returns the type name for the objects at a path. No expression can spell it, because the
+// checker would resolve "facts.cpu" as a type name before it tried a field.
 func typeName(path string) string { return "/" + strings.ReplaceAll(path, ".", "/") }
 
-// object is a type of objects: those of the schema, by the type's name.
+// object is an object type of the schema.
 type object struct {
 	path   string // "facts.cpu"
 	fields map[string]field
-	order  []string // names, as in the schema
+	order  []string // field names in schema order
 }
 
 type field struct {
-	kind string  // of module.Field, without "[]" or "map[string]"
-	list bool    // a list of them
-	dict bool    // a map of them
-	of   *object // of an object
+	kind string  // the type in module.Field, without "[]" or "map[string]"
+	list bool    // a list of kind
+	dict bool    // a map of kind
+	of   *object // set if kind is "object"
 }
 
-// add makes the type of an object, and those of objects in it.
+// add registers an object's type and the types of its nested objects.
 func (l *Language) add(path string, fields []module.Field) *object {
 	o := &object{path: path, fields: make(map[string]field, len(fields))}
 	l.objects[typeName(path)] = o
@@ -56,8 +55,7 @@ func (l *Language) add(path string, fields []module.Field) *object {
 	return o
 }
 
-// only returns the type with these fields alone, so that no others are decoded;
-// nil: with all.
+// only returns the type reduced to the named fields, so that no others are decoded. A nil map keeps all.
 func (o *object) only(names map[string]bool) *object {
 	if names == nil {
 		return o
@@ -98,8 +96,7 @@ func (f field) celType() *cel.Type {
 
 var errFacts = errors.New("not a JSON object")
 
-// decode returns facts as CEL takes them: what the schema does not know, and what
-// is of another type, is left out.
+// decode converts facts to CEL's input. It drops unknown fields and values of the wrong type.
 func (o *object) decode(doc []byte) (map[string]any, error) {
 	if len(doc) == 0 || len(o.fields) == 0 {
 		return map[string]any{}, nil
@@ -125,7 +122,7 @@ func (o *object) values(raw map[string]json.RawMessage) map[string]any {
 	return out
 }
 
-// value reads a value of a field; false: it is not of its type.
+// value decodes a field's value. It returns false if the type is wrong.
 func (f field) value(text []byte) (any, bool) {
 	one := field{kind: f.kind, of: f.of}
 	switch {
@@ -194,7 +191,7 @@ func read[T any](text []byte) (any, bool) {
 	return v, err == nil
 }
 
-// anything reads a value of a type that the schema leaves open.
+// anything decodes a value whose type the schema leaves open.
 func anything(text []byte) (any, bool) {
 	dec := json.NewDecoder(bytes.NewReader(text))
 	var v any
@@ -204,8 +201,7 @@ func anything(text []byte) (any, bool) {
 	return v, true
 }
 
-// provider tells the checker what facts there are, and remembers for what it
-// was asked in vain. It serves one Compile.
+// provider gives the checker the types of the facts, and records failed lookups. It serves one Compile.
 type provider struct {
 	*types.Registry
 	objects map[string]*object
@@ -233,8 +229,8 @@ func (p *provider) FindStructFieldNames(name string) ([]string, bool) {
 	return p.Registry.FindStructFieldNames(name)
 }
 
-// FindStructFieldType implements types.Provider. There is no accessor: values
-// are maps, and a fact that a machine lacks is a key that is not there.
+// FindStructFieldType implements types.Provider. It sets no accessor, because values are maps and a
+// missing fact is a missing key.
 func (p *provider) FindStructFieldType(name, fieldName string) (*types.FieldType, bool) {
 	o, ok := p.objects[name]
 	if !ok {

@@ -18,18 +18,18 @@ import (
 	"dominion/module"
 )
 
-// Figures is the language of conditions about a document whose fields stand for
-// themselves, such as the figures of a machine:
+// Figures is the language of conditions over a document whose fields are top-level variables, such as the
+// figures of a machine:
 //
 //	disk["/"].percent > 90 || memory.percent > 95
 //
-// Apart from that it is as Language. It is safe for concurrent use.
+// In all other respects it is like Language. It is safe for concurrent use.
 type Figures struct {
 	language Language
 	top      *object
 }
 
-// NewFigures makes the language for a document with these fields.
+// NewFigures returns the language for a document with these fields.
 func NewFigures(fields []module.Field) *Figures {
 	l := Language{objects: make(map[string]*object)}
 	f := &Figures{top: &object{fields: make(map[string]field, len(fields))}}
@@ -43,7 +43,7 @@ func NewFigures(fields []module.Field) *Figures {
 	return f
 }
 
-// Condition is an expression of Figures that was checked. It is safe for concurrent use.
+// Condition is a compiled expression of Figures. It is safe for concurrent use.
 type Condition struct {
 	text  string
 	top   *object
@@ -52,13 +52,13 @@ type Condition struct {
 	parts []part
 }
 
-// part is a piece of an expression whose value is worth telling.
+// part is a subexpression whose value is reported with the result.
 type part struct {
 	id   int64
 	text string
 }
 
-// Compile reads and checks an expression. Errors wrap ErrCondition.
+// Compile parses and checks an expression. Errors wrap ErrCondition.
 func (f *Figures) Compile(text string) (*Condition, error) {
 	tree, prog, err := f.language.compile(text, cel.EvalOptions(cel.OptTrackState))
 	if err != nil {
@@ -85,8 +85,8 @@ func (f *Figures) Compile(text string) (*Condition, error) {
 	return c, nil
 }
 
-// reach follows a field to what is taken of it: its name, with a key that is written
-// out ("disk:/"), and the whole of cpu.user or disk["/"].percent.
+// reach follows a variable through selections and indexes. It returns the variable's name, with a literal
+// key if there is one ("disk:/"), and the whole chain, such as cpu.user or disk["/"].percent.
 func reach(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 	name, whole = n.AsIdent(), n
 	for first := true; ; first = false {
@@ -103,7 +103,7 @@ func reach(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 			if s, ok := key.AsLiteral().Value().(string); ok && first {
 				name += ":" + s
 			}
-		case above.Kind() == ast.ComprehensionKind: // exists(m, …): its value is no figure
+		case above.Kind() == ast.ComprehensionKind: // exists(m, …): its value is not a figure
 			return name, nil
 		default:
 			return name, whole
@@ -115,13 +115,13 @@ func reach(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 // String returns the expression's text.
 func (c *Condition) String() string { return c.text }
 
-// Names returns the fields that the expression needs, sorted; with a colon and the key
-// behind it where only that one is.
+// Names returns the sorted fields that the expression needs. A field with a literal key is written
+// FIELD:KEY.
 func (c *Condition) Names() []string { return c.names }
 
-// Judge reports whether the condition holds for a document, a JSON object, and with which
-// figures ("disk["/"].percent = 93"). lacks says why it cannot be said, as when the
-// document lacks something. An error means that ctx has ended.
+// Judge reports whether the condition holds for a JSON object, and returns the figures that it used
+// ("disk["/"].percent = 93"). lacks is set if the condition cannot be decided, for example because a field
+// is missing. err is set only if ctx has ended.
 func (c *Condition) Judge(ctx context.Context, doc []byte) (holds bool, figures string, lacks, err error) {
 	var raw map[string]json.RawMessage
 	if err := json.Unmarshal(doc, &raw); err != nil {
@@ -137,7 +137,7 @@ func (c *Condition) Judge(ctx context.Context, doc []byte) (holds bool, figures 
 	return out == types.True, c.figures(details), nil, nil
 }
 
-// figures tells the values that decided. What was not looked at has none.
+// figures formats the values that the evaluation used. It skips parts that were not evaluated.
 func (c *Condition) figures(details *cel.EvalDetails) string {
 	if details == nil || details.State() == nil {
 		return ""
@@ -159,11 +159,11 @@ func (c *Condition) figures(details *cel.EvalDetails) string {
 // Cause is one entry of a map, such as a disk, that makes a condition hold by itself.
 type Cause struct {
 	Field, Key string // "disk", "/srv"
-	Figures    string // as Judge gives them
+	Figures    string // as Judge returns them
 }
 
-// Causes judges a condition with one entry of each map at a time. It leaves out a map without
-// which the condition holds too.
+// Causes evaluates a condition with one entry of each map at a time. It skips a map if the condition also
+// holds when that map is empty.
 func (c *Condition) Causes(ctx context.Context, doc []byte) (out []Cause) {
 	var raw map[string]json.RawMessage
 	if json.Unmarshal(doc, &raw) != nil {
@@ -176,7 +176,7 @@ func (c *Condition) Causes(ctx context.Context, doc []byte) (out []Cause) {
 		}
 		with := func(some map[string]json.RawMessage) (bool, string) {
 			narrow := maps.Clone(raw)
-			narrow[name], _ = json.Marshal(some) // it was JSON
+			narrow[name], _ = json.Marshal(some) // cannot fail: the entries came from JSON
 			holds, details, err := c.prog.ContextEval(ctx, c.top.values(narrow))
 			return err == nil && holds == types.True, c.figures(details)
 		}

@@ -22,26 +22,26 @@ const (
 	maxNodes   = 512
 	maxDepth   = 32
 	maxRegexp  = 1000    // instructions
-	maxCost    = 100_000 // of judging one machine
-	maxMemory  = 1 << 20 // bytes, of judging one machine
-	checkEvery = 100     // rounds of a macro between looks at the context
+	maxCost    = 100_000 // per evaluation
+	maxMemory  = 1 << 20 // bytes per evaluation
+	checkEvery = 100     // macro iterations between checks of the context
 )
 
 // ErrCondition is wrapped by every error about an expression.
 var ErrCondition = errors.New("not a condition")
 
-// Language is what expressions are checked against. It is safe for concurrent use.
+// Language is the schema that expressions are checked against. It is safe for concurrent use.
 type Language struct {
 	objects map[string]*object
 	words   words
 	vars    []cel.EnvOption
 }
 
-// words are those of errors.
+// words is the vocabulary of error messages.
 type words struct {
-	before string // every error
-	noun   string // of a field
-	all    string // that can stand in an expression
+	before string // prefix of every error
+	noun   string // what a field is called
+	all    string // the list of variables
 }
 
 func (w words) example() string {
@@ -51,7 +51,7 @@ func (w words) example() string {
 	return `disk["/"].percent > 90`
 }
 
-// New makes the language in which machines have these facts.
+// New returns the language for machines with these facts.
 func New(facts []module.Field) *Language {
 	l := &Language{objects: make(map[string]*object), words: words{"--where: ", "fact", "facts, groups and name"}}
 	l.add(factsPath, facts)
@@ -62,7 +62,7 @@ func New(facts []module.Field) *Language {
 	return l
 }
 
-// Expr is an expression that was checked. It is safe for concurrent use.
+// Expr is a compiled expression. It is safe for concurrent use.
 type Expr struct {
 	text  string
 	facts *object
@@ -71,7 +71,7 @@ type Expr struct {
 	all   bool
 }
 
-// Compile reads and checks an expression. Errors wrap ErrCondition.
+// Compile parses and checks an expression. Errors wrap ErrCondition.
 func (l *Language) Compile(text string) (*Expr, error) {
 	tree, prog, err := l.compile(text)
 	if err != nil {
@@ -123,7 +123,7 @@ func (l *Language) compile(text string, options ...cel.ProgramOption) (*cel.Ast,
 	return tree, prog, nil
 }
 
-// used returns the facts that an expression speaks of; nil: it may be all.
+// used returns the facts that an expression refers to, or nil if it may use any of them.
 func used(tree *cel.Ast) map[string]bool {
 	out := make(map[string]bool)
 	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
@@ -139,8 +139,7 @@ func used(tree *cel.Ast) map[string]bool {
 	return out
 }
 
-// groupsOf returns the groups that an expression asks for by name, each once and
-// sorted, and whether it looks at the list in another way.
+// groupsOf computes the result of Expr.Groups.
 func groupsOf(tree *cel.Ast) (named []string, all bool) {
 	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
 		if n.AsIdent() != "groups" {
@@ -157,7 +156,7 @@ func groupsOf(tree *cel.Ast) (named []string, all bool) {
 	return slices.Compact(named), all
 }
 
-// member returns X when the list stands in "X" in groups.
+// member returns X if list is the right operand of the test "X" in groups.
 func member(list ast.NavigableExpr) (string, bool) {
 	in, ok := list.Parent()
 	if !ok || in.Kind() != ast.CallKind || in.AsCall().FunctionName() != operators.In {
@@ -174,21 +173,19 @@ func member(list ast.NavigableExpr) (string, bool) {
 // String returns the expression's text.
 func (e *Expr) String() string { return e.text }
 
-// Groups returns the groups that the expression asks for by name, as in
-// "web" in groups: each once and sorted, as they are written. all says that it
-// looks at the list of a machine's groups in another way, too.
+// Groups returns the groups that the expression tests by name, as in "web" in groups. They are sorted,
+// unique and spelled as written. all reports whether the expression also uses the list in another way.
 func (e *Expr) Groups() (named []string, all bool) { return e.named, e.all }
 
-// Machine is what is known about one machine.
+// Machine holds the data that an expression can see of one machine.
 type Machine struct {
 	Name   string
-	Groups []string // that it is in
-	Facts  []byte   // a JSON object; empty: it never sent any
+	Groups []string
+	Facts  []byte // a JSON object; empty: it never sent any
 }
 
-// Judge reports whether a machine matches. lacks says why it could not be judged,
-// as when it lacks a fact; then it does not match. An error means that nobody
-// can be judged any more: ctx has ended.
+// Judge reports whether a machine matches. lacks is set if the condition cannot be decided, for example
+// because a fact is missing; the machine then does not match. err is set only if ctx has ended.
 func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err error) {
 	facts, err := e.facts.decode(m.Facts)
 	if err != nil {
@@ -207,7 +204,7 @@ func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err e
 	return out == types.True, nil, nil
 }
 
-// refusal says what is wrong with an expression.
+// refusal is the error for an invalid expression.
 type refusal struct{ text string }
 
 func (r refusal) Error() string { return r.text }
@@ -215,7 +212,7 @@ func (refusal) Unwrap() error   { return ErrCondition }
 
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
-// typeWord says in words what a value is.
+// typeWord names a type for error messages.
 func typeWord(t *cel.Type) string {
 	switch t.Kind() {
 	case types.StringKind:

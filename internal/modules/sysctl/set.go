@@ -17,7 +17,7 @@ import (
 	"dominion/module"
 )
 
-// maxKept bounds the file of values that last.
+// maxKept is the size limit of the file of persistent values, in bytes.
 const maxKept = 1 << 20
 
 type setIn struct {
@@ -50,7 +50,7 @@ func (k kernel) set(_ context.Context, _ *module.Env, in setIn) (Set, error) {
 	}
 	defer root.Close()
 	old, err := read(root, file)
-	if err != nil && !errors.Is(err, fs.ErrPermission) { // some can only be written
+	if err != nil && !errors.Is(err, fs.ErrPermission) { // some parameters are write-only
 		return Set{}, fault(shown, err)
 	}
 	out := Set{Name: shown, Old: old, Value: in.Value}
@@ -75,7 +75,7 @@ func (k kernel) set(_ context.Context, _ *module.Env, in setIn) (Set, error) {
 	return out, nil
 }
 
-// write sets a value with one system call, as the kernel wants it.
+// write sets a value with a single write, as the kernel requires.
 func write(root *os.Root, file, value string) error {
 	f, err := root.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {
@@ -103,8 +103,8 @@ func (k kernel) forget(_ context.Context, _ *module.Env, in forgetIn) (Set, erro
 	return out, err
 }
 
-// keep puts a line into the file of values that last, or takes it out. The
-// file is made when it is missing, and its directory is not.
+// keep stores a parameter in the file of persistent values, or removes it if value is nil. It creates a
+// missing file, but not its directory.
 func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff string, err error) {
 	old, err := place.ReadFile(k.kept, maxKept)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -126,8 +126,8 @@ func (k kernel) keep(name string, value *string, dry bool) (changed bool, diff s
 
 const head = "# Values that were set with dominion's sysctl.set and shall last.\n"
 
-// edit returns the file with that value in place of every other of the
-// parameter, at the end if it had none; nil takes it out. A line that has the value stays as it is.
+// edit returns old with a single line for the parameter, which it appends if there is none. A nil value
+// removes the parameter. A line that already has the value stays as it is.
 func edit(old []byte, name string, value *string) []byte {
 	var out []byte
 	if len(old) == 0 && value != nil {
@@ -136,7 +136,7 @@ func edit(old []byte, name string, value *string) []byte {
 	missing := value != nil
 	for l := range bytes.Lines(old) {
 		key, is, isValue := strings.Cut(string(l), "=")
-		key = strings.TrimPrefix(strings.TrimSpace(key), "-") // an error there is no error
+		key = strings.TrimPrefix(strings.TrimSpace(key), "-") // a leading "-" means: ignore errors
 		switch f, _, err := file(key); {
 		case !isValue || err != nil || f != name:
 			out = append(out, l...)

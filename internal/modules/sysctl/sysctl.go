@@ -1,9 +1,8 @@
-// Package sysctl is the module of kernel parameters, those below /proc/sys.
+// Package sysctl is the module for the kernel parameters below /proc/sys.
 //
-// A parameter has the name that sysctl(8) gives it, its parts separated by
-// dots, or by slashes where a part has a dot itself: net.ipv4.ip_forward,
-// net/ipv4/conf/eth0.100/forwarding. A value that shall last is a line in a file
-// of its own, which the machine reads when it starts (sysctl.d(5)).
+// Names are as in sysctl(8). Their parts are separated by dots, or by slashes if a part contains a dot:
+// net.ipv4.ip_forward, net/ipv4/conf/eth0.100/forwarding. Persistent values go into a dedicated file that
+// the machine reads at boot (sysctl.d(5)).
 package sysctl
 
 import (
@@ -22,15 +21,15 @@ import (
 	"dominion/module"
 )
 
-// Bounds.
+// Limits.
 const (
 	maxValue   = 4096
 	maxAnswer  = 700 << 10
-	maxEntries = 100_000 // looked at by one list
+	maxEntries = 100_000 // visited by one call of list
 	maxDepth   = 16
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "sysctl",
 	Doc: "Kernel parameters, named as by sysctl(8): net.ipv4.ip_forward, or with slashes where a part has a dot, as in net/ipv4/conf/eth0.100/forwarding. " +
@@ -43,19 +42,19 @@ var Module = module.Module{
 	},
 }
 
-// keptFile is read after all others in its directory, 99-sysctl.conf among
-// them, which often is /etc/sysctl.conf.
+// keptFile is read after the other files in its directory. They include 99-sysctl.conf, which is often a
+// link to /etc/sysctl.conf.
 const keptFile = "/etc/sysctl.d/99-zz-dominion.conf"
 
-// kernel is where parameters are.
+// kernel locates the parameters and the file of persistent values.
 type kernel struct {
 	proc, kept string
 }
 
-// system is the machine's; tests have files of their own.
+// system is the real kernel. Tests use their own files.
 var system = kernel{proc: "/proc/sys", kept: keptFile}
 
-// Parameter is one, and its value.
+// Parameter is a kernel parameter with its value.
 type Parameter struct {
 	Name  string `json:"name" doc:"its name"`
 	Value string `json:"value" doc:"its value, at most 4096 bytes"`
@@ -71,12 +70,11 @@ type getIn struct {
 	Names []string `json:"names" doc:"their names" required:"true" min:"1" max:"500"`
 }
 
-// file turns a name into a path below /proc/sys, and into the one form that
-// answers use.
+// file converts a name to a path below /proc/sys, and to the canonical name that answers use.
 func file(name string) (file, shown string, err error) {
 	file = name
 	if dot, slash := strings.IndexByte(name, '.'), strings.IndexByte(name, '/'); dot >= 0 && (slash < 0 || dot < slash) {
-		file = strings.NewReplacer(".", "/", "/", ".").Replace(name) // as sysctl(8) does it
+		file = strings.NewReplacer(".", "/", "/", ".").Replace(name) // as sysctl(8) does
 	}
 	for part := range strings.SplitSeq(file, "/") {
 		if part == "" || part == "." || part == ".." || strings.ContainsAny(part, "\x00\n=# \t") {
@@ -86,7 +84,7 @@ func file(name string) (file, shown string, err error) {
 	return file, show(file), nil
 }
 
-// show is the name of a file below /proc/sys.
+// show returns the parameter name for a path below /proc/sys.
 func show(file string) string {
 	if strings.Contains(file, ".") {
 		return file
@@ -120,7 +118,7 @@ func (k kernel) get(_ context.Context, _ *module.Env, in getIn) (Values, error) 
 	return out, nil
 }
 
-// fault says what is wrong with a parameter.
+// fault explains an error from reading or writing a parameter.
 func fault(name string, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return call.Errorf(call.Failed, "this kernel has no parameter %q", name)
@@ -134,8 +132,7 @@ func fault(name string, err error) error {
 	return fmt.Errorf("parameter %s: %w", name, err)
 }
 
-// read reads a value. Lines after the first stay in it; the last line feed
-// does not.
+// read returns a value, which may have several lines. It drops the final line feed.
 func read(root *os.Root, file string) (string, error) {
 	f, err := root.OpenFile(file, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -176,7 +173,6 @@ func (k kernel) list(ctx context.Context, _ *module.Env, in listIn) (Values, err
 	return w.out, nil
 }
 
-// lister walks through the parameters.
 type lister struct {
 	ctx        context.Context //nolint:containedctx // it lives as long as one call
 	root       *os.Root
@@ -218,8 +214,7 @@ func (w *lister) directory(dir string, depth int) error {
 	return nil
 }
 
-// wanted matches names with dots in place of slashes, so that * goes across
-// both.
+// wanted reports whether a file matches the pattern. It treats slashes as dots, so that * matches both.
 func (w *lister) wanted(file string) bool {
 	if w.match == "" {
 		return true
@@ -233,8 +228,7 @@ func (w *lister) wanted(file string) bool {
 
 func flat(name string) string { return strings.ReplaceAll(name, "/", ".") }
 
-// add adds a parameter unless it cannot be read, as those that are only
-// written.
+// add adds a parameter. It skips an unreadable one, such as a write-only parameter.
 func (w *lister) add(file string) {
 	value, err := read(w.root, file)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package test offers the methods by which a fleet is tried out: they answer,
-// wait, calculate and fail, and change nothing.
+// Package test offers methods for trying out a fleet. They answer, wait, calculate and fail, and they
+// change nothing.
 package test
 
 import (
@@ -12,7 +12,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "test",
 	Doc:  "Try out a machine; nothing is changed.",
@@ -27,15 +27,14 @@ var Module = module.Module{
 
 type none struct{}
 
-// OK is an answer that is equal on every machine, so that a fleet's answers
-// fold into one.
+// OK is the same answer on every machine, so that a fleet's answers fold into one.
 type OK struct {
 	OK bool `json:"ok" doc:"always true"`
 }
 
 func ping(context.Context, *module.Env, none) (OK, error) { return OK{OK: true}, nil }
 
-// Text is what echo takes and gives.
+// Text is the input and the answer of echo.
 type Text struct {
 	Text string `json:"text" doc:"any text" required:"true"`
 }

@@ -1,5 +1,4 @@
-// Package textdiff shows what changes between two texts, for the methods that
-// say what they would do to a file.
+// Package textdiff computes the diffs that methods show when they change a file.
 package textdiff
 
 import (
@@ -11,12 +10,11 @@ import (
 	"dominion/module"
 )
 
-// Max is what a difference may cost in an answer, in bytes as written in JSON.
+// Max is the size limit of a diff in an answer, in bytes of JSON.
 const Max = 64 << 10
 
-// Unified returns the difference in the unified format with name in both of its
-// headers, or as much of it as Max lets, and how many bytes were cut. There is
-// none between equal texts, and none for what is not UTF-8 or has a zero byte.
+// Unified returns a unified diff, cut to Max, and the number of bytes cut. Both headers show name. The
+// diff is empty if the texts are equal, or if one is not UTF-8 or has a zero byte.
 func Unified(name string, before, after []byte) (text string, cut uint64) {
 	for _, b := range [][]byte{before, after} {
 		if !utf8.Valid(b) || bytes.IndexByte(b, 0) >= 0 {
@@ -25,7 +23,7 @@ func Unified(name string, before, after []byte) (text string, cut uint64) {
 	}
 	all := diff.Diff(name, before, name, after)
 	if head, rest, found := bytes.Cut(all, []byte{'\n'}); found && bytes.HasPrefix(head, []byte("diff ")) {
-		all = rest // a line as a program would write it
+		all = rest // drop the "diff" command line
 	}
 	kept := module.Limit{Max: Max}
 	_, _ = kept.Write(all)

@@ -22,7 +22,7 @@ import (
 	"dominion/internal/modules/place"
 )
 
-// File is what a file is at some time.
+// File is the state of a file at one moment.
 type File struct {
 	Kind     string    `json:"kind" doc:"file, directory, link, fifo, socket or device"`
 	Mode     string    `json:"mode" doc:"permissions in octal, four digits"`
@@ -35,18 +35,18 @@ type File struct {
 	Problem  string    `json:"problem,omitempty" doc:"why it could not be looked at"`
 }
 
-// known is a File, and its content where that is kept.
+// known is a File with its content, if that is kept.
 type known struct {
 	File
 	Content []byte `json:"content,omitempty"`
 }
 
-// files are files by their paths.
+// files maps paths to files.
 type files map[string]*known
 
 func (f files) names() []string { return slices.Sorted(maps.Keys(f)) }
 
-// watch is what add was told.
+// watch is one path given to add, with its options.
 type watch struct {
 	Path      string `json:"path" doc:"what is watched"`
 	Recursive bool   `json:"recursive,omitempty" doc:"all that is below it, too"`
@@ -56,7 +56,7 @@ type watch struct {
 
 func (w watch) covers(name string) bool { return w.Path == name || w.Recursive && below(w.Path, name) }
 
-// scan adds what a watch is about, as it is now.
+// scan adds the current state of a watch's files.
 func (f files) scan(ctx context.Context, w watch, digests bool) error {
 	p, err := place.Open(w.Path)
 	if missing(err) {
@@ -70,18 +70,18 @@ func (f files) scan(ctx context.Context, w watch, digests bool) error {
 	return f.look(ctx, walk{w, digests}, p, w.Path, 0)
 }
 
-// walk is how a watch is looked at.
+// walk is a watch with the options of one scan.
 type walk struct {
 	watch
 	digests bool
 }
 
-// look adds what has a name (with other characters for those that are not UTF-8), and in a recursive watch what is below it. What cannot be
-// read has a problem, and is no error: the rest is worth seeing.
+// look adds the entry at p and, in a recursive watch, everything below it. Invalid UTF-8 in names is
+// replaced. An unreadable entry gets a Problem instead of an error, because the rest is still useful.
 func (f files) look(ctx context.Context, w walk, p *place.Place, name string, depth int) error {
 	info, err := p.Lstat()
 	if missing(err) {
-		return nil // gone meanwhile
+		return nil // removed in the meantime
 	}
 	if err != nil {
 		f[name] = &known{File: File{Problem: err.Error()}}
@@ -93,7 +93,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 			return err
 		}
 		if old := f[name]; old != nil && k.Content == nil {
-			k.Content = old.Content // of another watch that keeps it
+			k.Content = old.Content // another watch keeps it
 		}
 		if f[name] = k; len(f) > maxFiles {
 			return call.Errorf(call.Failed, "there are more than %d files to watch", maxFiles)
@@ -107,7 +107,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 	}
 	dir, err := p.Directory()
 	if err != nil {
-		return nil // gone, or another meanwhile
+		return nil // removed or replaced in the meantime
 	}
 	defer dir.Close()
 	d, err := dir.Open(".")
@@ -122,7 +122,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 	slices.Sort(inner)
 	for _, base := range inner {
 		if strings.HasPrefix(base, place.DraftPrefix) {
-			continue // one of ours, being written
+			continue // one of our drafts
 		}
 		in, err := place.In(dir, base)
 		if err != nil {
@@ -137,7 +137,7 @@ func (f files) look(ctx context.Context, w walk, p *place.Place, name string, de
 
 var kinds = map[fs.FileMode]string{0: "file", fs.ModeDir: "directory", fs.ModeSymlink: "link", fs.ModeNamedPipe: "fifo", fs.ModeSocket: "socket"}
 
-// describe tells what a file is. The error is that of ctx.
+// describe returns a file's state. It fails only if ctx ends.
 func (w walk) describe(ctx context.Context, p *place.Place, info fs.FileInfo) (*known, error) {
 	k := &known{}
 	k.set(info)
@@ -189,5 +189,5 @@ func (f *File) set(info fs.FileInfo) {
 	f.Mode, f.UID, f.GID, f.Size, f.Modified = fmt.Sprintf("%04o", st.Mode&0o7777), st.Uid, st.Gid, info.Size(), info.ModTime().UTC()
 }
 
-// text makes a name that need not be UTF-8 fit for an answer.
+// text replaces invalid UTF-8 in a name, so that an answer can carry it.
 func text(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError)) }

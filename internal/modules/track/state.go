@@ -12,16 +12,16 @@ import (
 	"dominion/call"
 )
 
-const fileState = "track" // a state, as JSON
+const fileState = "track" // holds the state as JSON
 
-// state is what is kept on the disk.
+// state is the tracker's persistent data.
 type state struct {
 	Watches  []watch   `json:"watches"`
 	Accepted files     `json:"accepted"`
-	When     time.Time `json:"when"` // anything was last accepted
+	When     time.Time `json:"when"` // of the last accepted change
 }
 
-// look returns what is watched as it is now.
+// look returns the current state of all watched files.
 func (s *state) look(ctx context.Context, digests bool) (files, error) {
 	now := files{}
 	for _, w := range s.Watches {
@@ -32,7 +32,7 @@ func (s *state) look(ctx context.Context, digests bool) (files, error) {
 	return now, nil
 }
 
-// take accepts those of now that are covered, and forgets what is there no more.
+// take accepts the covered files of now, and forgets covered files that are gone.
 func (s *state) take(now files, covers func(name string) bool) {
 	for name := range s.Accepted {
 		if covers(name) && now[name] == nil {
@@ -46,7 +46,7 @@ func (s *state) take(now files, covers func(name string) bool) {
 	}
 }
 
-// hold waits for its turn: two calls at once would lose what one of them wrote.
+// hold locks the state. Otherwise, concurrent calls could lose an update.
 func (t *Tracker) hold(ctx context.Context) (release func(), err error) {
 	select {
 	case t.busy <- struct{}{}:
@@ -56,7 +56,7 @@ func (t *Tracker) hold(ctx context.Context) (release func(), err error) {
 	}
 }
 
-// read returns the state; an empty one when nothing was ever watched.
+// read returns the state, which is empty if nothing was ever watched.
 func (t *Tracker) read(ctx context.Context) (*state, error) {
 	release, err := t.hold(ctx)
 	if err != nil {
@@ -84,7 +84,7 @@ func (t *Tracker) load() (*state, error) {
 	return s, nil
 }
 
-// change lets fn change the state, and keeps it if it did.
+// change runs fn on the state, and saves the state if it has changed and this is not a dry run.
 func (t *Tracker) change(ctx context.Context, dry bool, fn func(*state) error) (Changed, error) {
 	release, err := t.hold(ctx)
 	if err != nil {
@@ -113,7 +113,7 @@ func (t *Tracker) change(ctx context.Context, dry bool, fn func(*state) error) (
 	kept := 0
 	for _, name := range s.Accepted.names() {
 		if kept += len(s.Accepted[name].Content); kept > maxAllKept {
-			s.Accepted[name].Content = nil // without its lines check still tells that it changed
+			s.Accepted[name].Content = nil // check still reports the change, but without a diff
 		}
 	}
 	out := Changed{Files: len(s.Accepted)}

@@ -1,6 +1,5 @@
-// Package track watches files for a machine's keepers: which ones, what they are now,
-// and what changed since somebody last said that all is well. It looks when it is asked,
-// and never by itself.
+// Package track watches files for administrators. It reports their current state, and the changes since
+// that state was last accepted. It scans only on request.
 package track
 
 import (
@@ -18,18 +17,18 @@ import (
 	"dominion/module"
 )
 
-// Limits of what is watched.
+// Limits.
 const (
 	maxWatches = 500
 	maxFiles   = 10_000
-	maxDepth   = 64       // directories within each other
-	maxDigest  = 1 << 30  // bytes of a file whose content is looked at
-	maxKept    = 64 << 10 // bytes of a content that is kept
-	maxAllKept = 4 << 20  // of all of them
+	maxDepth   = 64       // nested directories
+	maxDigest  = 1 << 30  // bytes of the largest file that gets a digest
+	maxKept    = 64 << 10 // bytes of the largest content that is kept
+	maxAllKept = 4 << 20  // bytes of all kept contents
 	maxAnswer  = module.MaxOutput / 2
 )
 
-// store keeps what is watched. *pki.Dir is the real one.
+// store persists the state. *pki.Dir is the real implementation.
 type store interface {
 	ReadFile(name string) ([]byte, error)
 	WriteFile(name string, data []byte) error
@@ -38,16 +37,16 @@ type store interface {
 // Tracker watches the files of this machine.
 type Tracker struct {
 	dir  store
-	busy chan struct{} // of one: held by who reads or writes the state
+	busy chan struct{} // capacity 1; the lock on the state
 	now  func() time.Time
 }
 
-// New makes a tracker that keeps its state in dir, in the file "track".
+// New returns a tracker that keeps its state in dir, in the file "track".
 func New(dir store) *Tracker {
 	return &Tracker{dir: dir, busy: make(chan struct{}, 1), now: time.Now}
 }
 
-// Module is the table of the methods; that of a nil Tracker is for its schemas alone.
+// Module returns the module's method table. On a nil Tracker it is good only for its schemas.
 func (t *Tracker) Module() module.Module {
 	long := module.MethodOptions{Timeout: 10 * time.Minute}
 	return module.Module{
@@ -73,7 +72,7 @@ type AddIn struct {
 	DryRun    bool     `json:"dry_run" doc:"only say what would change"`
 }
 
-// Changed is the answer of methods that change what is watched or accepted.
+// Changed is the answer of add, remove and accept.
 type Changed struct {
 	Changed bool `json:"changed" doc:"whether anything was changed, or would be"`
 	Files   int  `json:"files" doc:"files that are watched afterwards, as far as they were there when they were last looked at"`
@@ -138,7 +137,7 @@ type List struct {
 	Cut     int      `json:"cut,omitempty" doc:"files that do not fit into the answer"`
 }
 
-// Entry is a file that is watched.
+// Entry is a watched file.
 type Entry struct {
 	Path string `json:"path" doc:"where it is"`
 	File
@@ -185,7 +184,7 @@ type Checked struct {
 	Cut      int        `json:"cut,omitempty" doc:"changes that do not fit into the answer"`
 }
 
-// Change is what happened to a file.
+// Change describes how a file differs from its accepted state.
 type Change struct {
 	Path   string   `json:"path" doc:"the file"`
 	Change string   `json:"change" doc:"added, removed or changed"`
@@ -230,7 +229,7 @@ func (t *Tracker) check(ctx context.Context, _ *module.Env, _ none) (Checked, er
 	return out, nil
 }
 
-// compare says what changed between two states, of which one may be missing.
+// compare returns the change between two states, and whether there is one. One state may be nil.
 func compare(name string, was, now *known) (Change, bool) {
 	c := Change{Path: text(name), Change: "changed"}
 	switch {
@@ -241,7 +240,7 @@ func compare(name string, was, now *known) (Change, bool) {
 		c.Change, c.Was = "removed", &was.File
 		return c, true
 	}
-	directory := was.Kind == "directory" && now.Kind == "directory" // its size and time tell of what is in it
+	directory := was.Kind == "directory" && now.Kind == "directory" // its size and time only reflect its entries
 	for _, x := range []struct {
 		what    string
 		differs bool
@@ -285,7 +284,7 @@ func (t *Tracker) accept(ctx context.Context, _ *module.Env, in AcceptIn) (Chang
 	})
 }
 
-// below reports whether a file is, or lies in, a directory.
+// below reports whether name is dir or lies below it.
 func below(dir, name string) bool {
 	return dir == name || strings.HasPrefix(name, strings.TrimSuffix(dir, "/")+"/")
 }

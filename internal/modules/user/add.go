@@ -65,7 +65,7 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 	return out, err
 }
 
-// options are the arguments of useradd(8).
+// options returns the arguments of useradd(8).
 func (in AddIn) options() []string {
 	var args []string
 	option := func(name, value string) {
@@ -90,7 +90,7 @@ func (in AddIn) options() []string {
 	return append(args, "--create-home")
 }
 
-// mayAdd names what useradd would refuse, before a dry run promises it.
+// mayAdd returns an error if useradd would refuse, so that a dry run does not promise success.
 func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 	if err := account.CheckNewName(in.Name); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 	return nil
 }
 
-// groupWord returns the word by which useradd finds a group. It reads a name of digits as a number.
+// groupWord returns useradd's argument for a group. useradd reads an all-digit name as a gid.
 func (m machine) groupWord(name string) (string, error) {
 	g, err := m.NeedGroup(name)
 	if strings.Trim(name, "0123456789 ") == "" {
@@ -117,7 +117,7 @@ func (m machine) groupWord(name string) (string, error) {
 	return name, err
 }
 
-// findGroups returns the input with the groups as useradd takes them. They must exist.
+// findGroups returns the input with its groups in the form that useradd needs. They must exist.
 func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
 	in.Groups = slices.Clone(in.Groups)
 	for i, name := range in.Groups {
@@ -131,8 +131,8 @@ func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
 	return in, err
 }
 
-// same says whether an account that is there is the one that was asked for.
-// Its password is not looked at: its owner may have changed it.
+// same returns an error unless an existing account matches the input. It ignores the password, which the
+// user may have changed.
 func (m machine) same(u account.User, in AddIn) error {
 	differs := func(what, is string) error {
 		return call.Errorf(call.Failed, "user %s is there with another %s: %s", u.Name, what, is)

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// errKey is wrapped, or is, every error about a line that is no key.
+// errKey is the error for a line that is not a key.
 var errKey = errors.New("not a line of authorized_keys(5): [options] type base64 [comment]")
 
 // key is a line of authorized_keys, as sshd(8) describes it.
@@ -16,7 +16,7 @@ type key struct {
 	options, kind, blob, comment string // blob is base64
 }
 
-// parseKey reads one line without its end.
+// parseKey parses one line, without its line end.
 func parseKey(line string) (key, error) {
 	line = strings.Trim(line, " \t\r")
 	if line == "" || line[0] == '#' || strings.ContainsAny(line, "\n\x00") {
@@ -34,7 +34,7 @@ func parseKey(line string) (key, error) {
 	return k, err
 }
 
-// optionsEnd is where the options end: at a blank outside of quotes.
+// optionsEnd returns the end of the options: the first space or tab outside quotes.
 func optionsEnd(line string) int {
 	quoted := false
 	for i := 0; i < len(line); i++ {
@@ -50,8 +50,7 @@ func optionsEnd(line string) int {
 	return len(line)
 }
 
-// parseBare reads a key without options. Its data begin with its type
-// (RFC 4253 section 6.6).
+// parseBare parses a key without options. The key's data must begin with its type (RFC 4253 section 6.6).
 func parseBare(line string) (key, error) {
 	kind, rest := word(line)
 	blob, comment := word(rest)
@@ -66,7 +65,7 @@ func parseBare(line string) (key, error) {
 	return key{kind: kind, blob: blob, comment: comment}, nil
 }
 
-// word takes the first word off a line.
+// word cuts the first word from a line.
 func word(s string) (first, rest string) {
 	i := strings.IndexAny(s, " \t")
 	if i < 0 {
@@ -75,7 +74,7 @@ func word(s string) (first, rest string) {
 	return s[:i], strings.Trim(s[i:], " \t")
 }
 
-// String is the line.
+// String formats the key as a line.
 func (k key) String() string {
 	s := k.kind + " " + k.blob
 	if k.options != "" {
@@ -87,11 +86,11 @@ func (k key) String() string {
 	return s
 }
 
-// fingerprint is what ssh-keygen -l shows.
+// fingerprint returns the fingerprint that ssh-keygen -l shows.
 func (k key) fingerprint() string {
 	data, err := base64.StdEncoding.DecodeString(k.blob)
 	if err != nil {
-		return "" // parseKey did not make it
+		return "" // impossible for a key from parseKey
 	}
 	sum := sha256.Sum256(data)
 	return "SHA256:" + base64.RawStdEncoding.EncodeToString(sum[:])

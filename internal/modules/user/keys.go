@@ -29,8 +29,7 @@ const (
 	maxOptionText = 4096 // bytes of each
 )
 
-// writing is held by who changes keys, so that of two calls at once neither
-// loses what the other wrote.
+// writing is the lock for changes of keys. Without it, concurrent calls could lose an update.
 var writing = make(chan struct{}, 1)
 
 // Keys is the answer of keys.
@@ -41,7 +40,7 @@ type Keys struct {
 	Cut  int    `json:"cut,omitempty" doc:"keys that were left out"`
 }
 
-// Key is a key that opens an account.
+// Key is an authorized ssh key of an account.
 type Key struct {
 	Type        string `json:"type" doc:"its kind, such as ssh-ed25519"`
 	Fingerprint string `json:"fingerprint" doc:"SHA256:… as ssh-keygen -l shows it"`
@@ -90,7 +89,7 @@ func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) 
 		if err != nil {
 			continue
 		}
-		size += 6 * (len(k.comment) + len(k.options)) // at most, as JSON
+		size += 6 * (len(k.comment) + len(k.options)) // worst case in JSON
 		if len(out.Keys) == maxKeys || size > module.MaxOutput/2 {
 			out.Cut++
 			continue
@@ -129,7 +128,7 @@ func (m machine) keyAdd(ctx context.Context, _ *module.Env, in KeyIn) (KeyChange
 	return out, nil
 }
 
-// withKey returns the file with a key in it, and the options of each line that had the key before.
+// withKey returns the file with a key added, and the options of each line that already had the key.
 func withKey(text []byte, k key) (after []byte, options []string) {
 	for line := range bytes.Lines(text) {
 		old, err := parseKeyLine(line)
@@ -146,7 +145,7 @@ func withKey(text []byte, k key) (after []byte, options []string) {
 		return lineend.Append(after, k.String()), nil
 	case k.options == "":
 		return text, options
-	case slices.Contains(options, k.options) && !slices.Contains(options, ""): // a line without options would undo them
+	case slices.Contains(options, k.options) && !slices.Contains(options, ""): // a line without options would override them
 		return text, options
 	}
 	return after, options
@@ -173,7 +172,7 @@ func (m machine) keyRemove(ctx context.Context, _ *module.Env, in KeyRemoveIn) (
 	})
 }
 
-// changeKeys replaces the text of a user's file by the result of change.
+// changeKeys replaces a user's authorized_keys with the result of change.
 func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, change func([]byte) []byte) (KeyChanged, error) {
 	u, err := m.NeedUser(name)
 	if err != nil {
@@ -208,12 +207,12 @@ func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, c
 	return out, nil
 }
 
-// ssh is the directory of a user's keys.
+// ssh returns the path of a user's .ssh directory.
 func (m machine) ssh(u account.User) string {
 	return filepath.Join("/", m.Root, u.Home, ".ssh")
 }
 
-// readKeys returns the text of a user's file; none when it is not there.
+// readKeys returns the content of a user's authorized_keys, or nil if the file is missing.
 func (m machine) readKeys(u account.User) (text []byte, file string, err error) {
 	file = filepath.Join(m.ssh(u), "authorized_keys")
 	if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 {
@@ -256,8 +255,7 @@ func owner(info fs.FileInfo) (uint32, bool) {
 	return st.Uid, true
 }
 
-// writeKeys replaces a user's file as a whole, and makes its directory first
-// when that is not there.
+// writeKeys atomically replaces a user's authorized_keys. It creates ~/.ssh if necessary.
 func (m machine) writeKeys(u account.User, text []byte) error {
 	if err := m.makeSSH(u); err != nil {
 		return err
@@ -285,8 +283,8 @@ func (m machine) writeKeys(u account.User, text []byte) error {
 	return d.Commit(place.As{Mode: new(fs.FileMode(0o600)), UID: new(int(u.UID)), GID: new(int(u.GID))})
 }
 
-// makeSSH makes ~/.ssh. Its owner is changed by the directory itself, not by
-// its name: the user can put something else there meanwhile.
+// makeSSH creates ~/.ssh. It changes the owner through a descriptor, because the user could swap the
+// directory behind the name.
 func (m machine) makeSSH(u account.User) error {
 	p, err := place.Open(m.ssh(u))
 	if err != nil {

@@ -12,10 +12,10 @@ import (
 	"dominion/module"
 )
 
-// never is the text for a date or time that does not come.
+// never is the value of expires or inactive that turns the limit off.
 const never = "never"
 
-// ModifyIn is the input of modify. What is left out stays.
+// ModifyIn is the input of modify. Omitted fields stay unchanged.
 type ModifyIn struct {
 	Which
 	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep theirs" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
@@ -32,7 +32,6 @@ type ModifyIn struct {
 	DryRun    bool   `json:"dry_run" doc:"only say what would change"`
 }
 
-// modify changes what differs from what is asked for.
 func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
 	u, s, err := m.secret(in.Name)
 	if err != nil {
@@ -61,7 +60,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 	return out, nil
 }
 
-// differing returns the arguments of usermod(8) for what is not as wanted.
+// differing returns the arguments of usermod(8) for the fields that differ.
 func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]string, error) {
 	var args []string
 	option := func(name, want, is string) {
@@ -113,7 +112,7 @@ func (m machine) differing(u account.User, s account.Secret, in ModifyIn) ([]str
 	return args, nil
 }
 
-// mayModify names what usermod would refuse, before a dry run promises it.
+// mayModify returns an error if usermod would refuse, so that a dry run does not promise success.
 func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User, in ModifyIn) error {
 	if in.Comment != "" && in.NoComment {
 		return call.Errorf(call.Invalid, "comment and no_comment exclude each other")

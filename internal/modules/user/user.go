@@ -1,5 +1,4 @@
-// Package user looks after the accounts of a machine: who there is, making and
-// removing them, passwords by their hashes, and the keys that open them by ssh.
+// Package user manages a machine's accounts, their password hashes and their ssh keys.
 package user
 
 import (
@@ -14,7 +13,7 @@ import (
 	"dominion/module"
 )
 
-// Module is the table of the methods.
+// Module is the module's method table.
 var Module = module.Module{
 	Name: "user",
 	Doc: "Accounts of the machine's own, those of /etc/passwd, changed with the programs of the shadow suite. Accounts of a directory service are not shown. " +
@@ -36,7 +35,7 @@ var Module = module.Module{
 
 const (
 	maxUsers = 2500         // in one list, which leaves some 400 bytes for each
-	dayOne   = "1970-01-02" // an expiry that is over; shadow(5) says not to use 0
+	dayOne   = "1970-01-02" // an expiry date in the past; shadow(5) advises against 0
 )
 
 type machine struct{ account.Machine }
@@ -83,7 +82,7 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Users, error
 	if err != nil {
 		return Users{}, fmt.Errorf("read groups: %w", err)
 	}
-	secrets, secretErr := m.Secrets() // an agent that is not root cannot
+	secrets, secretErr := m.Secrets() // fails unless the agent is root
 	names, member := map[uint32]string{}, map[string][]string{}
 	for _, g := range groups {
 		names[g.GID] = g.Name
@@ -116,7 +115,7 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Users, error
 	return out, nil
 }
 
-// Which is an account that is there.
+// Which names an account.
 type Which struct {
 	Name string `json:"name" doc:"the account" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 }
@@ -240,7 +239,7 @@ func (m machine) password(ctx context.Context, env *module.Env, in PasswordIn) (
 	return out, nil
 }
 
-// setHash gives the hash to chpasswd as input: everybody can see arguments.
+// setHash passes the hash on chpasswd's standard input, because every user can see arguments.
 func (m machine) setHash(ctx context.Context, env *module.Env, name, hash string) error {
 	return m.Tool(ctx, env, name+":"+hash+"\n", "chpasswd", "--encrypted")
 }
