@@ -14,9 +14,8 @@ import (
 	"dominion/call"
 )
 
-// Audit appends a leaf when the transaction is committed, and gives its index.
-// A record without a time gets the present one. While AuditProblem is set the
-// error has code Unavailable.
+// Audit appends a leaf when the transaction commits, and returns its index. A record without a time gets
+// the current time. While AuditProblem is set, the error has code Unavailable.
 func (tx *Tx) Audit(r *auditpb.Record) (int64, error) { return tx.AuditNoted(r, nil) }
 
 // AuditNoted is Audit for a record with a note beside it. It sets the record's digest.
@@ -40,8 +39,7 @@ func (tx *Tx) AuditNoted(r *auditpb.Record, note audit.Note) (int64, error) {
 
 const recordColumns = "idx, hash, leaf, note"
 
-// seal appends the group's leaves to the log, and signs what it is then. The
-// note is nil when there are none.
+// seal appends the group's leaves to the log and returns the new signed checkpoint; nil without leaves.
 func (tx *Tx) seal(ctx context.Context) ([]byte, error) {
 	if err := tx.countOutputs(ctx); err != nil || len(tx.leaves) == 0 {
 		return nil, err
@@ -80,7 +78,7 @@ func (r *reader) Record(ctx context.Context, index int64) (audit.Row, error) {
 	return one(ctx, r.q, scanRow, fmt.Sprintf("audit record %d", index), "SELECT idx, leaf, hash, note FROM records WHERE idx = $1", index)
 }
 
-// rowsPerPage are read at once: a leaf has at most 16 MiB, and seldom 1 KiB.
+// rowsPerPage is the page size for reading leaves. A leaf has at most 16 MiB, and seldom 1 KiB.
 const rowsPerPage = 64
 
 // LogRows yields the leaves with from <= index < to, in their order.
@@ -115,8 +113,8 @@ func scanRow(s scanner) (audit.Row, error) {
 	return row, nil
 }
 
-// hashOf takes a stored hash. One of another length was changed by a stranger
-// and becomes the zero hash, which fits nothing.
+// hashOf converts a stored hash. One of the wrong length has been tampered with and becomes the zero hash,
+// which matches nothing.
 func hashOf(b []byte) audit.Hash {
 	if len(b) != len(audit.Hash{}) {
 		return audit.Hash{}
@@ -129,8 +127,7 @@ func scanHash(s scanner) (audit.Hash, error) {
 	return hashOf(b), err
 }
 
-// LogHead returns the newest stored checkpoint (nil: none), and one more than
-// the highest index of a record.
+// LogHead returns the newest stored checkpoint (nil: none) and the highest record index plus one.
 func (r *reader) LogHead(ctx context.Context) (note []byte, size int64, err error) {
 	type head struct {
 		note []byte
@@ -143,8 +140,7 @@ func (r *reader) LogHead(ctx context.Context) (note []byte, size int64, err erro
 	return h.note, h.size, err
 }
 
-// LogCheckpoints yields the stored checkpoints of at most size records, the
-// smallest first.
+// LogCheckpoints yields the stored checkpoints that cover at most size records, the smallest first.
 func (r *reader) LogCheckpoints(ctx context.Context, size int64) iter.Seq2[[]byte, error] {
 	const n = 1000
 	type row struct {
@@ -186,11 +182,10 @@ func (r *reader) hashes(ctx context.Context) audit.Hashes {
 	}
 }
 
-// HeadFor returns the newest checkpoint with what a minion that remembers a
-// note of this log (nil: none) needs to believe it: a proof, or the root's
-// statements since its epoch. The log key's certificate is the caller's to add.
-// When nothing can be proved, or the log is damaged, the head comes without a
-// proof or a checkpoint, and the minion refuses it.
+// HeadFor returns the newest checkpoint for a minion that remembers an earlier one (nil: none). It adds a
+// consistency proof and the root's recovery statements since that checkpoint's epoch. The caller adds the
+// log key's certificate. If nothing can be proved or the log is damaged, the head lacks a proof or a
+// checkpoint, and the minion refuses it.
 func (db *DB) HeadFor(ctx context.Context, remembered []byte) (*fleetpb.LogHead, error) {
 	c, note := db.Checkpoint()
 	head := &fleetpb.LogHead{Checkpoint: note}
@@ -252,7 +247,7 @@ func (db *DB) openNote(note []byte) (audit.Checkpoint, error) {
 	return audit.Checkpoint{}, err
 }
 
-// opensFirst is openNote while the id of the log is not known yet: it is the note's.
+// opensFirst is openNote for the time before the log's id is known. It takes the id from the note.
 func (db *DB) opensFirst(note []byte) error {
 	c, err := audit.PeekCheckpoint(note)
 	if err != nil {
@@ -265,7 +260,7 @@ func (db *DB) opensFirst(note []byte) error {
 	return err
 }
 
-// Redact removes the note of a record, and appends the record that says so.
+// Redact removes the note of a record and logs the removal in a new record.
 func (tx *Tx) Redact(ctx context.Context, actor string, index int64) error {
 	row, err := tx.Record(ctx, index)
 	if err != nil && !errors.Is(err, ErrNotFound) {

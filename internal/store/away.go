@@ -8,29 +8,28 @@ import (
 	"dominion/internal/await"
 )
 
-// awayRetry is the time between two looks for a database that is away.
+// awayRetry is the interval between attempts to reconnect to the database.
 const awayRetry = time.Second
 
-// A returner is an engine whose database can be away for a while.
+// A returner is an engine that can lose its connection and reconnect.
 type returner interface {
-	// again makes the writer's connection anew. kept says whether the group was
-	// committed whose commit had no answer. The error is faultFenced when the
-	// database is not as this writer left it.
+	// again reconnects the writer. kept reports whether the unanswered commit took effect. The error is
+	// faultFenced if the database is not as this writer left it.
 	again(ctx context.Context) (l link, kept bool, err error)
 }
 
-// absence is the time in which the database is away.
+// absence is the state of a database outage.
 type absence struct {
-	text   string       // what writers are told
-	tried  bool         // it was looked for in vain
-	ops    []*op        // that were under way when the connection was lost
-	tx     *Tx          // of ops, when its commit was under way; nil: nothing of them was written
-	note   []byte       // of tx
-	look   chan arrival // what was found
+	text   string       // the error text for writers
+	tried  bool         // a reconnection has failed
+	ops    []*op        // in progress when the connection was lost
+	tx     *Tx          // of ops, if its commit was in progress; nil: none of them was written
+	note   []byte       // the checkpoint of tx
+	look   chan arrival // results of reconnecting
 	giveUp func()
 }
 
-// arrival is what a look for the database found: a link, or why there is none.
+// arrival is the result of an attempt to reconnect.
 type arrival struct {
 	link link
 	kept bool
@@ -45,8 +44,8 @@ func (a *absence) news() <-chan arrival {
 	return a.look
 }
 
-// left returns the channel that says when nobody may wait for the database any longer, nil
-// when nobody does; see Leave.
+// left returns a channel that is closed when waiting for the database must end (see Leave). It returns nil
+// if no write is waiting.
 func (a *absence) left(ctx context.Context) <-chan struct{} {
 	if a == nil || a.tried && len(a.ops) == 0 {
 		return nil
@@ -54,10 +53,10 @@ func (a *absence) left(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-// lost begins an absence. ops were under way; see transact for tx and note.
+// lost begins an absence. ops were in progress; see transact for tx and note.
 func (w *writer) lost(ctx context.Context, err error, ops []*op, tx *Tx, note []byte) {
 	e, ok := w.db.engine.(returner)
-	if !ok { // only such an engine has this fault
+	if !ok { // only a returner has this fault
 		w.finish(ctx, ops, nil, nil, err)
 		return
 	}
@@ -83,13 +82,13 @@ func (w *writer) lost(ctx context.Context, err error, ops []*op, tx *Tx, note []
 	w.db.running.Go(func() { lookFor(ctx, e, a.look) })
 }
 
-// gone makes the reason of an absence known.
+// gone records and reports the reason for an absence.
 func (w *writer) gone(err error) {
 	w.away.text = fmt.Sprintf("the database %s is away (%v): start it, or mend the way to it; nothing is written until it is back", w.db.place, err)
 	w.complain(w.away.text, err)
 }
 
-// lookFor tells of the first look, and of the one that found the database.
+// lookFor reconnects until it succeeds or is fenced. It reports the first attempt and the last.
 func lookFor(ctx context.Context, e returner, out chan<- arrival) {
 	for first := true; ; first = false {
 		l, kept, err := again(ctx, e)
@@ -113,7 +112,7 @@ func lookFor(ctx context.Context, e returner, out chan<- arrival) {
 	}
 }
 
-// again has a limit, for those who wait for the first look.
+// again reconnects with a timeout, because writes wait for the first attempt.
 func again(ctx context.Context, e returner) (link, bool, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("it has not ended a write for %s", patience))
 	defer cancel()
@@ -124,7 +123,7 @@ func again(ctx context.Context, e returner) (link, bool, error) {
 	return l, kept, err
 }
 
-// returned goes on after a look for the database.
+// returned handles the result of an attempt to reconnect.
 func (w *writer) returned(ctx context.Context, found arrival) {
 	a := w.away
 	if found.err != nil && faultOf(found.err) != faultFenced {
@@ -133,7 +132,7 @@ func (w *writer) returned(ctx context.Context, found arrival) {
 		if a.tx == nil {
 			refuse(a.ops, unavailable(a.text))
 			a.ops = nil
-		} // else nobody knows what to tell them yet
+		} // otherwise their outcome is still unknown
 		return
 	}
 	a.giveUp()
@@ -144,16 +143,16 @@ func (w *writer) returned(ctx context.Context, found arrival) {
 		w.finish(ctx, a.ops, nil, nil, found.err)
 	case a.tx != nil && found.kept:
 		w.finish(ctx, a.ops, a.tx, a.note, nil)
-	case a.tried || len(a.ops) > 0 && a.ops[0].lost >= tries: // or they are what ends the connection
+	case a.tried || len(a.ops) > 0 && a.ops[0].lost >= tries: // or these ops break the connection
 		w.works()
 		refuse(a.ops, unavailable(a.text))
-	default: // it was away for a moment only
+	default: // a brief outage
 		w.works()
 		w.carryOut(ctx, a.ops)
 	}
 }
 
-// leave gives up an absence, if there is one: nobody looks for the database any longer.
+// leave stops reconnecting, if the database is away, and fails the ops that were in progress.
 func (w *writer) leave() {
 	a := w.away
 	if a == nil {

@@ -11,16 +11,16 @@ import (
 	"dominion/call"
 )
 
-// The index of the audit log has one row for each full block of records. It is written behind the
-// log, so it costs an order no write, and an order to 100,000 machines is one folded name in it.
-// A search reads a block that has no row.
+// The index of the audit log has one row for each full block of records. It is written after the log, so
+// it adds no write to an order. An order to 100,000 machines is one folded name in the index. A search
+// scans any block that has no row.
 const (
 	blockSize    = 64
 	blocksAtOnce = 64 // in one transaction
 	blockColumns = "block, newest_ms, machines, methods, operators"
 )
 
-// block says what some records are about. Each text has one entry on each line.
+// block summarises some records. Each string has one entry a line.
 type block struct {
 	number, newest               int64
 	machines, methods, operators string
@@ -31,7 +31,6 @@ func scanBlock(s scanner) (b block, err error) {
 	return b, err
 }
 
-// add takes a record into the block.
 func (b *block) add(r *audit.Record) {
 	b.newest = max(b.newest, r.TimeMs)
 	for _, folded := range machinesOf(r) {
@@ -84,7 +83,7 @@ func machinesOf(r *audit.Record) (lists []string) {
 	return lists
 }
 
-// callOf returns the method that a record concerns, if any, and who acted.
+// callOf returns the method that a record concerns, if any, and the caller.
 func callOf(r *audit.Record) (method, caller string) {
 	switch {
 	case r.Order != nil:

@@ -8,7 +8,7 @@ import (
 	"dominion/call"
 )
 
-// KeptVersions is how many versions of the cluster data are kept, the newest.
+// KeptVersions is how many of the newest versions of the cluster data are kept.
 const KeptVersions = 10
 
 // ClusterVersion is one version of the cluster data.
@@ -26,8 +26,8 @@ func scanClusterVersion(s scanner) (ClusterVersion, error) {
 	return v, err
 }
 
-// AddClusterVersion stores a version and removes the oldest ones. When one of the
-// same or a higher serial is there, the error has code Conflict.
+// AddClusterVersion stores a version and removes the oldest ones. If a version with the same or a higher
+// serial exists, the error has code Conflict.
 func (tx *Tx) AddClusterVersion(ctx context.Context, v ClusterVersion) error {
 	newest, err := one(ctx, tx.q, scanInt, "newest version", "SELECT serial FROM cluster_versions ORDER BY serial DESC LIMIT 1")
 	if err == nil && uint64(newest) >= v.Serial {
@@ -40,7 +40,7 @@ func (tx *Tx) AddClusterVersion(ctx context.Context, v ClusterVersion) error {
 	if err != nil {
 		return err
 	}
-	// Records of versions outlive their neighbours, and go with them.
+	// Pruning spares the audit record of a kept version, so that record is emptied here.
 	if err := tx.exec(ctx, `UPDATE records SET leaf = $1 WHERE idx < $2 AND idx IN (SELECT record FROM cluster_versions
 		WHERE serial NOT IN (SELECT serial FROM cluster_versions ORDER BY serial DESC LIMIT $3))`, []byte{}, emptied, KeptVersions-1); err != nil {
 		return err
@@ -51,24 +51,22 @@ func (tx *Tx) AddClusterVersion(ctx context.Context, v ClusterVersion) error {
 	return tx.exec(ctx, "INSERT INTO cluster_versions (serial, record, made_ms, header, data) VALUES ("+params(5)+")", int64(v.Serial), v.Record, ms(v.Made), bytesOrEmpty(v.Header), bytesOrEmpty(v.Data))
 }
 
-// ClusterVersion returns the newest version of the cluster data. The error wraps
-// ErrNotFound when there is none.
+// ClusterVersion returns the newest version of the cluster data, or an error that wraps ErrNotFound.
 func (r *reader) ClusterVersion(ctx context.Context) (ClusterVersion, error) {
 	return one(ctx, r.q, scanClusterVersion, "cluster data", "SELECT serial, record, made_ms, header, data FROM cluster_versions ORDER BY serial DESC LIMIT 1")
 }
 
-// SetClusterKey stores the key of confd in the place of another.
+// SetClusterKey stores the key of confd, replacing the old one.
 func (tx *Tx) SetClusterKey(ctx context.Context, key []byte, made time.Time) error {
 	return tx.exec(ctx, "INSERT INTO cluster_key (id, made_ms, key) VALUES (1, $1, $2) ON CONFLICT (id) DO UPDATE SET made_ms = excluded.made_ms, key = excluded.key", ms(made), bytesOrEmpty(key))
 }
 
-// ClusterKey returns the key of confd. The error wraps ErrNotFound when there is
-// none.
+// ClusterKey returns the key of confd, or an error that wraps ErrNotFound.
 func (r *reader) ClusterKey(ctx context.Context) ([]byte, error) {
 	return one(ctx, r.q, scanBytes, "key of confd", "SELECT key FROM cluster_key WHERE id = 1")
 }
 
-// SetClusterHeader puts another signature in the place of that of a version.
+// SetClusterHeader replaces the signed header of a version.
 func (tx *Tx) SetClusterHeader(ctx context.Context, serial uint64, header []byte) error {
 	return tx.changed(ctx, "version of the cluster data", "UPDATE cluster_versions SET header = $1 WHERE serial = $2", bytesOrEmpty(header), int64(serial))
 }

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// A column joins a column of a table to a field. One list of them serves reading and writing.
+// A column maps a table column to a field. The same list serves for reading and writing.
 type column struct {
 	name  string
 	field any // a pointer to the field, or a converter
 }
 
-// A converter stores a field that is no text, number or []byte.
+// A converter stores a field that is not a string, a number or a []byte.
 type converter interface {
 	Scan(src any) error
 	stored() any
@@ -45,7 +45,7 @@ func (t columnsOf[T]) scan(s scanner) (row T, err error) {
 	return row, err
 }
 
-// upsert stores a row, or replaces the one that has the same values in the columns of key.
+// upsert stores a row, replacing any that has the same values in the key columns.
 func (tx *Tx) upsert(ctx context.Context, table, key string, columns []column) error {
 	var names, changes []string
 	var values []any
@@ -72,7 +72,7 @@ func (tx *Tx) upsert(ctx context.Context, table, key string, columns []column) e
 func (a at) stored() any   { return ms(*a.t) }
 func (f flag) stored() any { return bit(*f.b) }
 
-// durationField is a duration in a column of durationFieldeconds.
+// durationField stores a duration as milliseconds.
 type durationField struct{ d *time.Duration }
 
 func (m durationField) stored() any { return m.d.Milliseconds() }
@@ -87,7 +87,7 @@ func (m durationField) Scan(src any) error {
 	return nil
 }
 
-// addressField is an IP address in a column of text. An invalid one is stored as "".
+// addressField stores an IP address as text, an invalid one as "".
 type addressField struct{ a *netip.Addr }
 
 func (a addressField) stored() any {
@@ -98,7 +98,7 @@ func (a addressField) stored() any {
 // Scan implements sql.Scanner.
 func (a addressField) Scan(src any) error { return a.a.UnmarshalText(fmt.Appendf(nil, "%s", src)) }
 
-// networksField holds prefixes in a column of text, separated by blanks.
+// networksField stores prefixes as text, separated by spaces.
 type networksField struct{ list *[]netip.Prefix }
 
 func (n networksField) stored() any { return strings.Trim(fmt.Sprint(*n.list), "[]") }
@@ -115,7 +115,7 @@ func (n networksField) Scan(src any) error {
 	return nil
 }
 
-// hashField is a SHA-256 in a column of bytes.
+// hashField stores a SHA-256 as bytes.
 type hashField struct{ s *[32]byte }
 
 func (s hashField) stored() any { return s.s[:] }

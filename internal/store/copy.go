@@ -13,18 +13,16 @@ import (
 	"dominion/audit"
 )
 
-// Copied says what Copy did.
+// Copied is the result of Copy.
 type Copied struct {
 	Tables int
 	Rows   int64
-	Log    *audit.Report // over what was copied
+	Log    *audit.Report // the verification of the copy
 }
 
-// Copy copies the store in one place to another, which has to be empty, and verifies
-// the audit log there as DB.Verify does, with the keys and the checkpoint of opt. It
-// is one transaction: there is all of it in the end, or nothing. Nobody else may use
-// either place. progress is called now and then; what is "rows copied" or "records
-// verified".
+// Copy copies a store to an empty database and verifies the audit log there as DB.Verify does, with the
+// keys and the checkpoint of opt. The copy is one transaction. Neither database may be in use. progress is
+// called periodically, with what set to "rows copied" or "records verified".
 func Copy(ctx context.Context, from, to string, opt Options, progress func(done, total int64, what string)) (Copied, error) {
 	src, err := openSide(ctx, from, true)
 	if err != nil {
@@ -35,7 +33,7 @@ func Copy(ctx context.Context, from, to string, opt Options, progress func(done,
 	if err != nil {
 		return Copied{}, fmt.Errorf("open store %s: %w", to, err)
 	}
-	defer dst.close() // which takes back what is not committed
+	defer dst.close() // rolls back unless committed
 	c := copier{src: src, dst: dst, progress: progress}
 	if err := c.prepare(ctx); err != nil {
 		return Copied{}, err
@@ -55,7 +53,7 @@ func Copy(ctx context.Context, from, to string, opt Options, progress func(done,
 	return c.did, nil
 }
 
-// side is one of both places.
+// side is the source or the destination of a copy.
 type side struct {
 	engine engine
 	link   link
@@ -68,7 +66,7 @@ func openSide(ctx context.Context, place string, there bool) (*side, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, file := e.(sqliteFile); file && there { // it would be made
+	if _, file := e.(sqliteFile); file && there { // opening would create it
 		if _, err := os.Stat(place); errors.Is(err, fs.ErrNotExist) {
 			return nil, errors.New("there is none")
 		}
@@ -84,7 +82,7 @@ func openSide(ctx context.Context, place string, there bool) (*side, error) {
 	return s, nil
 }
 
-func (s *side) close() { _ = s.link.close() } // what was written is committed
+func (s *side) close() { _ = s.link.close() } // nothing is left to commit
 
 // QueryContext implements querier, in and outside of a transaction.
 func (s *side) QueryContext(ctx context.Context, query string, args ...any) (rows, error) {
@@ -112,7 +110,7 @@ type copier struct {
 	did      Copied
 }
 
-// prepare looks whether both sides are what they should be.
+// prepare checks that the source is a store and the destination is empty, and counts the rows.
 func (c *copier) prepare(ctx context.Context) (err error) {
 	if len(c.dst.tables) > 0 {
 		return fmt.Errorf("%s has tables already; give an empty database", c.dst.engine)
@@ -133,7 +131,7 @@ func (c *copier) prepare(ctx context.Context) (err error) {
 	return nil
 }
 
-// copy makes the schema as the source has it, and fills it.
+// copy creates the schema at the source's version and fills it.
 func (c *copier) copy(ctx context.Context) error {
 	steps, err := migrationSteps(c.version)
 	if err != nil {
@@ -154,8 +152,8 @@ func (c *copier) copy(ctx context.Context) error {
 }
 
 const (
-	copyRows  = 50      // in one INSERT at most
-	copyBytes = 1 << 20 // after which no row is added to one
+	copyRows  = 50      // at most, in one INSERT
+	copyBytes = 1 << 20 // an INSERT of this size gets no more rows
 )
 
 func (c *copier) table(ctx context.Context, name string) error {
@@ -205,7 +203,7 @@ func (c *copier) table(ctx context.Context, name string) error {
 	return errors.Join(found.Err(), flush())
 }
 
-// value returns a value as the destination takes it, and its size.
+// value converts a value for the destination, and also returns its size.
 func (c *copier) value(v any) (any, int) {
 	switch v := v.(type) {
 	case string:
@@ -217,7 +215,7 @@ func (c *copier) value(v any) (any, int) {
 		}
 		return v, len(v)
 	case []byte:
-		return bytesOrEmpty(v), len(v) // null is no []byte
+		return bytesOrEmpty(v), len(v) // NULL does not scan as []byte
 	}
 	return v, 8
 }

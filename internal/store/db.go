@@ -16,32 +16,31 @@ import (
 	"dominion/internal/seal"
 )
 
-// Options are what a store needs besides its file.
+// Options configure a store.
 type Options struct {
 	Log      *slog.Logger       // nil: discarded
 	Now      func() time.Time   // nil: time.Now
-	LogID    string             // of the audit log; empty: the stored one, or a new one for a new store. Another than the stored one is refused.
+	LogID    string             // of the audit log; must match the stored one; empty: the stored one, or a new one for a new store
 	Overlord string             // required; its name goes into checkpoints and into the records of results
 	LogKey   ed25519.PrivateKey // required; signs the checkpoints
-	LogKeys  []audit.LogKey     // further keys that may have signed this log: of overlords that share it, of former keys
+	LogKeys  []audit.LogKey     // other keys that may have signed this log: former keys, and those of overlords that share it
 
-	// Outside gives the newest checkpoint kept outside the database, a signed note; nil,
-	// as without it: none is there, which a store with records reports as a problem. It is asked when Open
-	// has the database: while that waited another host may have told of a newer one.
+	// Outside returns the newest signed checkpoint kept outside the database. A nil result or function
+	// means that there is none, which is a problem if the store has records. Open calls it only once it
+	// holds the database, because another host may report a newer checkpoint during the wait.
 	Outside func() ([]byte, error)
-	// OnCheckpoint keeps a signed checkpoint outside the database, durably. It
-	// is called after commits, one call at a time; when checkpoints come faster
-	// than it returns, only with the newest. Nil: they are not kept.
+	// OnCheckpoint durably saves a signed checkpoint outside the database. It is called after commits, one
+	// call at a time, and skips to the newest if it falls behind. Nil: none are saved.
 	OnCheckpoint func(note []byte) error
 
-	// Standby makes Open wait while another overlord has the database, and is told why it
-	// waits, each time that it has looked. Nil: that is an error.
+	// Standby makes Open wait while another overlord holds the database. It is called with the reason
+	// after each attempt. Nil: Open fails instead.
 	Standby func(text string)
 
-	Reserve   int64 // bytes that are held beside a SQLite file for Urgent writes, at most 1/16 of its disk; 0: none
-	MaxOutput int64 // bytes of kept outputs of closed jobs, after which the oldest are dropped; 0: 2 GiB
+	Reserve   int64 // bytes reserved beside a SQLite file for Urgent writes, at most 1/16 of its disk; 0: none
+	MaxOutput int64 // bytes of output kept for closed jobs, beyond which the oldest are dropped; 0: 2 GiB
 
-	commit func(ctx context.Context, commit func(context.Context) error) error // in its place; for tests of what a disk can do
+	commit func(ctx context.Context, commit func(context.Context) error) error // wraps the commit, so that tests can inject disk faults
 }
 
 func (o *Options) outside() ([]byte, error) {
@@ -51,11 +50,10 @@ func (o *Options) outside() ([]byte, error) {
 	return o.Outside()
 }
 
-// DB is an open store. Its methods are safe for concurrent use; those that
-// read see what is committed.
+// DB is an open store. Its methods are safe for concurrent use. Reads see only committed data.
 type DB struct {
 	reader
-	place  string // for people
+	place  string // for messages
 	engine engine
 	opt    Options
 	log    *slog.Logger
@@ -63,9 +61,9 @@ type DB struct {
 	pool   readers
 	writer *writer
 
-	queue   chan *op    // of one group: what the writer takes next
-	kept    []byte      // what Options.Outside gave, at the start
-	latest  chan []byte // of one: the checkpoint to be kept outside
+	queue   chan *op    // waiting writes, at most one group
+	kept    []byte      // the result of Options.Outside at the start
+	latest  chan []byte // capacity 1: the next checkpoint to keep outside
 	running sync.WaitGroup
 	fenced  chan struct{} // see Fenced
 	giveUp  func()        // see Leave
@@ -83,7 +81,7 @@ type DB struct {
 	sealKey seal.Key // of the arguments of open jobs
 }
 
-// problems are what a human must hear of; empty: nothing.
+// problems are faults that an operator must hear of. An empty text means none.
 type problems struct {
 	forGood string // until restart
 	write   string // until a group is committed
@@ -91,17 +89,16 @@ type problems struct {
 	outside string // until a checkpoint is kept outside
 	audit   string // until Recover
 
-	away time.Time // since when the database is; zero: it is not
+	away time.Time // when the outage began; zero: there is none
 }
 
-// readerConns is how many connections read.
+// readerConns is the size of the read pool.
 const readerConns = 4
 
-// Open opens the store in a place: the path of a SQLite file, which is made with
-// mode 0600 when it is not there, or the URL of a database (see IsURL). What is
-// wrong with the place, or with its schema, is an error; what is wrong with the
-// audit log is not: see AuditProblem. The caller holds the lock that keeps other
-// processes away from a file, and closes the DB.
+// Open opens the store at place: the URL of a database (see IsURL), or the path of a SQLite file, which is
+// created with mode 0600 if it is missing. A fault of the place or its schema is an error. A fault of the
+// audit log is not: see AuditProblem. The caller holds the lock that keeps other processes away from a
+// file, and closes the DB.
 func Open(ctx context.Context, place string, opt Options) (*DB, error) {
 	e, err := engineOf(place)
 	if err != nil {
@@ -176,20 +173,20 @@ func open(ctx context.Context, e engine, opt Options) (_ *DB, err error) {
 	return db, nil
 }
 
-// leaveTime is for writes that are under way when the process wants to end.
+// leaveTime is the grace period for writes in progress at shutdown.
 const leaveTime = 5 * time.Second
 
-// Leave is called before Close, while there may still be those who wait for a write. What a
-// database has not ended leaveTime later is given up, and nothing more is written: nobody
-// can say whether that write is there, and its waiters are told so.
+// Leave is called before Close, while callers may still wait for writes. A write that the database has not
+// finished after leaveTime is abandoned, and nothing more is written. Its callers are told that its
+// outcome is unknown.
 func (db *DB) Leave() {
-	if _, ok := db.engine.(returner); ok { // nothing interrupts a disk
+	if _, ok := db.engine.(returner); ok { // disk I/O cannot be interrupted
 		time.AfterFunc(leaveTime, db.giveUp)
 	}
 }
 
-// Close takes no new writes, finishes those that wait, keeps the newest
-// checkpoint outside, and closes the files.
+// Close refuses new writes, finishes the waiting ones, keeps the newest checkpoint outside, and closes the
+// files.
 func (db *DB) Close() error {
 	db.closing.Lock()
 	if db.closed {
@@ -208,20 +205,19 @@ func (db *DB) Close() error {
 func (db *DB) closeAll() error {
 	err := db.writer.close()
 	if db.pool != nil {
-		err = errors.Join(db.pool.close(), err) // first: the last to leave a SQLite file tidies it up
+		err = errors.Join(db.pool.close(), err) // the last connection to close cleans up a SQLite file
 	}
 	return err
 }
 
-// Fenced is closed when another overlord has taken the store over: nothing that this DB
-// is given will be written.
+// Fenced is closed when another overlord has taken over the store. This DB then writes nothing more.
 func (db *DB) Fenced() <-chan struct{} { return db.fenced }
 
 // LogID names the audit log that belongs to this store.
 func (db *DB) LogID() string { return db.signer.Key().LogID }
 
-// Problem says why the store takes no writes, or did not take the last ones,
-// or can't keep checkpoints outside; empty: all is well.
+// Problem returns why the store refuses writes, failed the last ones, or cannot keep checkpoints outside.
+// It is empty if all is well.
 func (db *DB) Problem() string {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -233,8 +229,8 @@ func (db *DB) Problem() string {
 	return ""
 }
 
-// Away says for how long the database has not been reached; 0: it is there, as far as is
-// known. One that hangs counts when it has done so for 20 s.
+// Away returns how long the database has been unreachable, or 0 if no outage is known. A database that
+// hangs counts as unreachable after 20 s.
 func (db *DB) Away() time.Duration {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -244,28 +240,27 @@ func (db *DB) Away() time.Duration {
 	return time.Since(db.problems.away)
 }
 
-// A warner is an engine that can be set up so that it works, but is not safe.
+// A warner is an engine whose configuration can be unsafe although it works.
 type warner interface {
 	warning(ctx context.Context, q querier) (string, error)
 }
 
-// Warning says how the database can lose what it acknowledged, or be read by others,
-// although it works now; empty: nothing is known of that.
+// Warning describes how a working database could lose acknowledged writes or be read by others. It is
+// empty if no such risk is known.
 func (db *DB) Warning(ctx context.Context) string {
 	e, ok := db.engine.(warner)
 	if !ok {
 		return ""
 	}
 	text, err := e.warning(ctx, db.q)
-	if err != nil { // it is away, or another kind of server
+	if err != nil { // the server is away, or of another kind
 		db.log.Debug("standbys of the database not known", "error", err)
 	}
 	return text
 }
 
-// AuditProblem says what is wrong with the audit log as found at the start;
-// empty: nothing. While there is a problem, no leaf is appended, so orders and
-// enrolments are refused, until Recover. Reads and Verify work.
+// AuditProblem describes the fault found in the audit log at the start; empty: none. From then until
+// Recover no leaf is appended, so orders and enrolments are refused. Reads and Verify work.
 func (db *DB) AuditProblem() string {
 	db.mu.Lock()
 	defer db.mu.Unlock()
@@ -285,24 +280,24 @@ func (db *DB) report(change func(*problems)) {
 	change(&db.problems)
 }
 
-// outsideEvery is how far apart checkpoints are kept outside: one costs a sync of a
-// file, as much as the transaction itself on most disks.
+// outsideEvery is the minimum interval between checkpoints kept outside. Each costs an fsync, which on
+// most disks takes as long as the transaction.
 const outsideEvery = 3 * time.Second
 
-// keepOutside hands checkpoints to OnCheckpoint until the writer ends: the first at
-// once, and of those that follow close upon it the newest.
+// keepOutside passes checkpoints to OnCheckpoint until the writer ends. Of a burst it passes the first at
+// once, and then the newest every outsideEvery.
 func (db *DB) keepOutside() {
 	var last time.Time
 	for note := range db.latest {
 		note = db.newest(note, time.Until(last.Add(outsideEvery)))
 		last = time.Now()
-		if db.outside(note) != nil { // reported; the next one shows whether it is mended
+		if db.outside(note) != nil { // already reported; try the next one at once
 			last = time.Time{}
 		}
 	}
 }
 
-// newest waits that long, or until the writer ends, for newer checkpoints than note.
+// newest returns the newest checkpoint after wait has passed or the writer has ended.
 func (db *DB) newest(note []byte, wait time.Duration) []byte {
 	if wait <= 0 {
 		return note
@@ -348,13 +343,13 @@ func (db *DB) publish(c audit.Checkpoint, note []byte) {
 	db.head, db.headNote = c, note
 	db.mu.Unlock()
 	select {
-	case <-db.latest: // an older one that nobody took yet
+	case <-db.latest: // discard an older one that is still waiting
 	default:
 	}
 	db.latest <- note
 }
 
-// unavailable is the error of writes while the store takes none.
+// unavailable returns the error for a write that the store refuses.
 func unavailable(text string) error { return &call.Error{Code: call.Unavailable, Detail: text} }
 
 func newLogID() string {

@@ -7,20 +7,19 @@ import (
 	"strings"
 )
 
-// An engine is a database of one kind: a file of SQLite's, or a database of a
-// PostgreSQL server.
+// An engine is a SQLite file or a PostgreSQL database.
 type engine interface {
-	// String names the place for people, without secrets.
+	// String names the database for messages, without secrets.
 	String() string
-	// link makes the writer's connection, of which there is one at a time.
+	// link opens the writer's connection. There is only one at a time.
 	link(ctx context.Context) (link, error)
-	// readers makes the connections of those who only read.
+	// readers opens the read pool.
 	readers(ctx context.Context) (readers, error)
-	// ddl turns the words of a migration, which are PostgreSQL's, into the engine's.
+	// ddl translates a migration from PostgreSQL's dialect into the engine's.
 	ddl(text string) string
-	// tables gives the names of all tables.
+	// tables returns the names of all tables.
 	tables(ctx context.Context, conn *sql.Conn) ([]string, error)
-	// places gives the places of an INSERT's rows: "($1, $2), ($3, $4)".
+	// places returns the placeholders for an INSERT's rows: "($1, $2), ($3, $4)".
 	places(rows, width int) string
 }
 
@@ -37,22 +36,19 @@ func IsURL(place string) bool {
 	return strings.HasPrefix(place, "postgres://") || strings.HasPrefix(place, "postgresql://")
 }
 
-// A link is the writer's connection. It carries out the transaction of one
-// group at a time; the ops of a group of several are between begin and commit,
-// each between mark and release or undo.
+// A link is the writer's connection. It runs one group's transaction at a time, from begin to commit. In a
+// group of several ops, each op runs between mark and release or undo.
 type link interface {
 	querier // in the transaction
-	// ready is called once, when the schema is there, before the first transaction.
+	// ready is called once, after the migrations and before the first transaction.
 	ready(ctx context.Context) error
-	// begin starts a transaction. again says that this group failed before, for
-	// faultAgain.
+	// begin starts a transaction. again is set when the group is retried after faultAgain.
 	begin(ctx context.Context, again bool) error
-	// exec writes, at the latest before the next query or at flush; an error may
-	// come as late.
+	// exec writes. The write, and so its error, may be deferred until the next query or flush.
 	exec(ctx context.Context, query string, args ...any) error
-	// insert writes rows as exec writes, and keeps args.
+	// insert writes rows as exec does, and takes ownership of args.
 	insert(ctx context.Context, t into, args []any) error
-	// execCount writes and gives how many rows it changed.
+	// execCount writes and returns the number of changed rows.
 	execCount(ctx context.Context, query string, args ...any) (int64, error)
 	mark(ctx context.Context) error
 	release(ctx context.Context) error
@@ -60,7 +56,7 @@ type link interface {
 	flush(ctx context.Context) error
 	commit(ctx context.Context) error
 	rollback(ctx context.Context) error
-	// raw is for what happens outside of these transactions.
+	// raw returns the connection, for use outside of these transactions.
 	raw() *sql.Conn
 	close() error
 }
@@ -71,21 +67,21 @@ type readers interface {
 	close() error
 }
 
-// fault says what an error of the engine means for the store.
+// fault classifies an engine's error by its effect on the store.
 type fault int
 
 const (
 	faultNone    fault = iota // the write's own error
-	faultFull                 // no room: this group fails, a later one may succeed
+	faultFull                 // disk full: this group fails, a later one may succeed
 	faultIO                   // the disk or its file failed: this group fails
-	faultDamaged              // the file is not what was written
-	faultFsync                // what is durable is not known: nothing is written until restart
-	faultAway                 // the connection is lost: nothing is written until there is another
-	faultFenced               // somebody else writes to the database: nothing is written until restart
-	faultAgain                // nothing is wrong with the database: the group has to run once more
+	faultDamaged              // the file is corrupt
+	faultFsync                // durability is unknown: nothing is written until restart
+	faultAway                 // the connection is lost: nothing is written until it is back
+	faultFenced               // another process writes to the database: nothing is written until restart
+	faultAgain                // the database is fine, but the group must be retried
 )
 
-// engineError is an error of an engine that says itself what it means.
+// engineError is an error that carries its fault.
 type engineError struct {
 	fault
 	err error

@@ -1,17 +1,15 @@
-// Package store keeps the state of an overlord in SQLite or PostgreSQL: jobs and
-// their results, the inventory, certificates, tokens, groups, and the audit log.
+// Package store keeps the state of an overlord in SQLite or PostgreSQL: jobs and their results, the
+// inventory, certificates, tokens, groups, and the audit log.
 //
-// All writes go through one goroutine. An idle store commits at once; what
-// arrives meanwhile forms the next group of up to 512, which is one
-// transaction with one fsync. Each write runs in a savepoint of its own, so
-// that an error of one is nobody else's. The leaves of the audit log that a
-// group appends, the hashes over them, and one signed checkpoint are written in
-// the same transaction; after the commit the checkpoint goes outside the
-// database too.
+// All writes go through one goroutine. An idle store commits at once. Writes that arrive meanwhile form
+// the next group of up to 512, which is one transaction with one fsync. Each write runs in its own
+// savepoint, so its error does not affect the others. The same transaction writes the group's audit
+// leaves, the hashes over them and one signed checkpoint. After the commit the checkpoint is also saved
+// outside the database.
 //
-// Reads use a pool of their own and never wait for the writer. The SQL is what
-// SQLite and PostgreSQL have in common; what differs is in dialect.go. Times
-// are Unix milliseconds, 0 for the zero time. There is one file per table.
+// Reads use their own pool and never wait for the writer. The SQL is the subset that SQLite and PostgreSQL
+// share; dialect.go abstracts the differences. Times are Unix milliseconds, 0 for the zero time. There is
+// one file per table.
 //
 // The package checks no names, certificates or orders: its callers do.
 package store

@@ -7,24 +7,22 @@ import (
 	"dominion/internal/pki"
 )
 
-// CertEnd is how long somebody's certificates last: from when the newest is valid, and
-// until when the last of them is.
+// CertEnd holds the latest start and the latest expiry among the certificates of one identity.
 type CertEnd struct {
 	Role, Name  string
 	From, Until time.Time
 }
 
-// EndsQuery says whose certificates are looked for.
+// EndsQuery holds the parameters of CertEnds.
 type EndsQuery struct {
 	Now  time.Time
-	Kept time.Duration // how long they are still given after their end
-	Life time.Duration // certificates that were made for less are left out
+	Kept time.Duration // how long an expired certificate is still listed
+	Life time.Duration // certificates with a shorter lifetime are left out
 }
 
-// CertEnds returns whose certificates have ended or are near it, with less than 7/30 of their
-// life left, and of all others the one that ends first. Renewals are due with a third left.
-// Certificates that were revoked, or are not valid yet, do not count, nor does who was revoked
-// and has got none since.
+// CertEnds returns the identities whose certificates have expired or have less than 7/30 of their lifetime
+// left, and also the next one to expire. Renewal is due with a third left. Certificates that are revoked
+// or not yet valid do not count, nor does a revoked identity that has no newer one.
 func (r *reader) CertEnds(ctx context.Context, q EndsQuery) ([]CertEnd, error) {
 	scan := func(s scanner) (c CertEnd, err error) {
 		return c, s.Scan(&c.Role, &c.Name, at{&c.From}, at{&c.Until})

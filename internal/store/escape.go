@@ -7,11 +7,11 @@ import (
 	"unicode/utf8"
 )
 
-// escapeByte begins a byte that PostgreSQL's texts cannot hold, in hexadecimal:
-// zero, what is no UTF-8, and itself.
+// escapeByte precedes the hexadecimal form of a byte that PostgreSQL text cannot hold (NUL or invalid
+// UTF-8), and of escapeByte itself.
 const escapeByte = '\x01'
 
-// escapeAll returns the arguments of a statement with their texts escaped.
+// escapeAll returns the arguments of a statement with their strings escaped.
 func escapeAll(args []any) []any {
 	out := args
 	for i, a := range args {
@@ -29,7 +29,7 @@ func escapeAll(args []any) []any {
 	return out
 }
 
-// escape returns a text that PostgreSQL takes, a different one for each.
+// escape encodes a string reversibly as text that PostgreSQL accepts.
 func escape(s string) string {
 	if utf8.ValidString(s) && strings.IndexByte(s, 0) < 0 && strings.IndexByte(s, escapeByte) < 0 {
 		return s
@@ -48,7 +48,7 @@ func escape(s string) string {
 	return b.String()
 }
 
-// unescape takes back what escape did; what is left of a text that was cut stays.
+// unescape reverses escape. It tolerates a truncated text.
 func unescape(s string) string {
 	if strings.IndexByte(s, escapeByte) < 0 {
 		return s

@@ -8,9 +8,9 @@ import (
 
 // Event is an event of a machine's rule.
 type Event struct {
-	ID       int64  // ascending; given by AddEvent
+	ID       int64  // ascending; assigned by AddEvent
 	Source   string // the machine, or the sub-overlord that passed it up
-	Way      string // overlords between, with a slash between them; empty: none
+	Way      string // the overlords in between, separated by slashes; empty: none
 	Machine  string
 	Name     string // of the rule
 	Level    int    // 0: ok; the higher, the worse
@@ -20,7 +20,7 @@ type Event struct {
 	Time     time.Time // by the machine's clock
 	Since    time.Time // likewise
 	Received time.Time
-	Machines string // folded; set if it tells of several, of which Machine is the first
+	Machines string // folded; set if the event concerns several machines, of which Machine is the first
 }
 
 const eventColumns = "id, source, way, machine, name, level, open, text, value, time_ms, since_ms, received_ms, machines"
@@ -31,9 +31,8 @@ func scanEvent(s scanner) (Event, error) {
 	return e, err
 }
 
-// AddEvent stores an event, which ends the one of its rule that was open. One that is
-// there already, by machine, rule and time, is not stored again, and becomes the newest:
-// then the id is zero.
+// AddEvent stores an event and closes the open event of its rule. A duplicate (same machine, rule and
+// time) is not stored again: the stored event becomes the current one, and the id is zero.
 func (tx *Tx) AddEvent(ctx context.Context, e Event) (id int64, err error) {
 	err = tx.exec(ctx, "UPDATE events SET open = 0 WHERE open = 1 AND source = $1 AND way = $2 AND machine = $3 AND name = $4", e.Source, e.Way, e.Machine, e.Name)
 	if err != nil {
@@ -56,19 +55,18 @@ func (tx *Tx) AddEvent(ctx context.Context, e Event) (id int64, err error) {
 		id, e.Source, e.Way, e.Machine, e.Name, e.Level, bit(e.Level > 0), e.Text, e.Value, ms(e.Time), ms(e.Since), ms(e.Received), e.Machines)
 }
 
-// CloseEvents ends all events that a source brought: it will not say that they are over.
+// CloseEvents closes all events from a source that will never report their end.
 func (tx *Tx) CloseEvents(ctx context.Context, source string) error {
 	return tx.exec(ctx, "UPDATE events SET open = 0 WHERE open = 1 AND source = $1", source)
 }
 
 // EventBounds say how many events are kept, and for how long.
 type EventBounds struct {
-	Before time.Time // what came before is removed, unless it is open
-	Most   int64     // rows of all; the oldest go, open or not
+	Before time.Time // older events are removed, unless they are open
+	Most   int64     // rows in total; the oldest are removed, open or not
 }
 
-// PruneEvents removes what is beyond the bounds, but never the newest event: ids are
-// not given twice.
+// PruneEvents removes events beyond the bounds. It keeps the newest, so that ids are never reused.
 func (tx *Tx) PruneEvents(ctx context.Context, b EventBounds) error {
 	last, err := tx.LastEvent(ctx)
 	if err != nil {
@@ -85,13 +83,12 @@ func (tx *Tx) PruneEventsOf(ctx context.Context, source string, most int64) erro
 	return tx.exec(ctx, "DELETE FROM events WHERE source = $1 AND id <= (SELECT id FROM events WHERE source = $1 ORDER BY id DESC LIMIT 1 OFFSET $2)", source, max(most, 1))
 }
 
-// OpenEventsOf returns the open events that a source brought.
+// OpenEventsOf returns the open events from a source.
 func (r *reader) OpenEventsOf(ctx context.Context, source string) ([]Event, error) {
 	return all(ctx, r.q, scanEvent, "SELECT "+eventColumns+" FROM events WHERE open = 1 AND source = $1 ORDER BY id", source)
 }
 
-// EventSources returns the sources that brought more events than most, of those that are
-// kept.
+// EventSources returns the sources whose number of stored events exceeds most.
 func (r *reader) EventSources(ctx context.Context, most int64) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT source FROM events GROUP BY source HAVING count(*) > $1 ORDER BY source", most)
 }
@@ -101,19 +98,19 @@ func (r *reader) LastEvent(ctx context.Context) (int64, error) {
 	return one(ctx, r.q, scanInt, "events", "SELECT coalesce(max(id), 0) FROM events")
 }
 
-// EventQuery chooses events.
+// EventQuery selects events.
 type EventQuery struct {
 	After int64     // only those with a higher id, the oldest first
-	Until int64     // only those with a lower id, the newest first; zero: After counts
-	Since time.Time // only those that came then or later; zero: all
+	Until int64     // only those with a lower id, the newest first; zero: After applies
+	Since time.Time // only those received then or later; zero: all
 	Level int       // only those at least as bad
 	Open  bool      // only those that are open
-	Limit int       // most rows; required
+	Limit int       // maximum number of rows; required
 }
 
-// Events returns events that fit.
+// Events returns the events that match q.
 func (r *reader) Events(ctx context.Context, q EventQuery) ([]Event, error) {
-	// One text for each of four kinds of question: all are prepared once.
+	// There are only four query texts, so each is prepared once.
 	text := "SELECT " + eventColumns + " FROM events WHERE received_ms >= $1 AND level >= $2"
 	if q.Open {
 		text += " AND open = 1"
@@ -128,7 +125,7 @@ func (r *reader) Events(ctx context.Context, q EventQuery) ([]Event, error) {
 	return all(ctx, r.q, scanEvent, text, ms(q.Since), q.Level, from, q.Limit)
 }
 
-// CountEvents returns how many events a source has brought since a moment.
+// CountEvents counts the events received from a source since a time.
 func (r *reader) CountEvents(ctx context.Context, source string, since time.Time) (int64, error) {
 	return one(ctx, r.q, scanInt, "events", "SELECT count(*) FROM events WHERE source = $1 AND received_ms >= $2", source, ms(since))
 }
@@ -148,7 +145,7 @@ func (r *reader) OpenEvents(ctx context.Context) (map[int]int64, error) {
 	return out, err
 }
 
-// EventMachines returns folded lists of the machines that there are events of, sorted.
+// EventMachines returns the machines that have events, as sorted, folded lists.
 func (r *reader) EventMachines(ctx context.Context) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT machine FROM events UNION SELECT machines FROM events WHERE machines <> '' ORDER BY 1")
 }

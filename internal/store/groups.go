@@ -6,7 +6,7 @@ import "context"
 type Group struct {
 	Name    string
 	Members string // folded names
-	Live    string // in place of Members: an expression that names them at each use
+	Live    string // in place of Members: an expression that is resolved at each use
 	Where   string // with Live: a condition over facts
 }
 
@@ -16,7 +16,7 @@ func scanGroup(s scanner) (Group, error) {
 	return g, err
 }
 
-// PutGroup stores a group, whether it was there or not.
+// PutGroup creates or replaces a group.
 func (tx *Tx) PutGroup(ctx context.Context, g Group) error {
 	return tx.exec(ctx, "INSERT INTO machine_groups (name, members, live, live_where) VALUES ($1, $2, $3, $4) ON CONFLICT (name) "+
 		"DO UPDATE SET members = excluded.members, live = excluded.live, live_where = excluded.live_where", g.Name, g.Members, g.Live, g.Where)

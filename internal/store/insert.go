@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// into is where rows go.
+// into is the target of an INSERT.
 type into struct {
 	table   string
 	columns string // with ", " between them
@@ -14,8 +14,7 @@ type into struct {
 
 func (t into) width() int { return strings.Count(t.columns, ",") + 1 }
 
-// insert writes rows, whose values follow each other in args; they belong to the
-// link from now on.
+// insert writes rows whose values are concatenated in args. The link takes ownership of args.
 func (tx *Tx) insert(ctx context.Context, t into, args []any) error {
 	if err := tx.w.link.insert(context.WithoutCancel(ctx), t, args); err != nil {
 		return fmt.Errorf("write to the store: %w", err)
@@ -23,11 +22,11 @@ func (tx *Tx) insert(ctx context.Context, t into, args []any) error {
 	return nil
 }
 
-// rowsAtOnce is how many rows one INSERT takes. 8 measured faster than 1, 16 and
-// 32: the driver looks for each value among all of the statement.
+// rowsAtOnce is the number of rows in one INSERT. 8 measured faster than 1, 16 and 32, because the driver
+// searches all of a statement's arguments for each value.
 const rowsAtOnce = 8
 
-// inserts divide rows among INSERTs, whose texts are made once.
+// inserts splits rows among INSERT statements and caches their texts.
 type inserts struct {
 	engine engine
 	texts  map[insertKey]string

@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 )
 
-// Job is one order with what became of it.
+// Job is one order and its outcome.
 type Job struct {
 	ID           call.JobID
 	Record       int64 // index of its audit record
@@ -26,7 +26,7 @@ type Job struct {
 	Salt         []byte // nil once the job is closed
 	Target       string // as the operator wrote it
 	Names        string // folded; the signed set
-	Unknown      string // folded; named by the operator, known to nobody
+	Unknown      string // folded; named by the operator, but not known
 	Created      time.Time
 	Expires      time.Time
 	Closed       time.Time // zero: not yet
@@ -35,10 +35,10 @@ type Job struct {
 	OutputBytes  int64         // of its stored outputs
 	Dropped      bool          // the outputs were removed to make room
 	Timeout      time.Duration // of each call; zero: none
-	Wait         bool          // machines that are away get it when they are back, until Expires
+	Wait         bool          // machines that are away get the order when they return, until Expires
 	Cancelled    time.Time     // when it was withdrawn; zero: it was not
 	Bare         bool          // its arguments were {}; set by AddJob
-	Delegated    []byte        // an encoded fleetpb.Delegate without what is in other fields; nil: it goes through no sub-overlord
+	Delegated    []byte        // an encoded fleetpb.Delegate, less the data in other fields; nil: no sub-overlord is involved
 	Late         int           // results that came after their machines were given up
 	Note         audit.Note    // of its audit record
 }
@@ -47,10 +47,10 @@ const jobColumns = `id, record, operator, method, order_bytes, signature, operat
 	created_ms, expires_ms, closed_ms, targeted, answered, failed, unreachable, skipped, reason, output_bytes, dropped,
 	timeout_ms, wait, cancelled_ms, bare, delegated`
 
-// readColumns are jobColumns with what is added later, or kept elsewhere.
+// readColumns adds the columns that are set later or kept in another table.
 const readColumns = jobColumns + ", late, (SELECT note FROM records WHERE idx = jobs.record)"
 
-// briefColumns are readColumns without what can be large or secret.
+// briefColumns is readColumns without the large or secret columns.
 var briefColumns = strings.NewReplacer("signature, operator_cert, args, salt", "NULL, NULL, NULL, NULL",
 	"target, names, unknown_names", "substr(target, 1, 1000), '', ''", "bare, delegated", "bare, NULL").Replace(readColumns)
 
@@ -70,8 +70,8 @@ func scanJob(s scanner) (Job, error) {
 	return j, err
 }
 
-// AddJob stores a new job, which must be neither closed nor cancelled. A job id that is there
-// already is an error of code Repeated.
+// AddJob stores a new job, which must be neither closed nor cancelled. If the id exists already, the error
+// has code Repeated.
 func (tx *Tx) AddJob(ctx context.Context, j Job) error {
 	c := j.Counts
 	n, err := tx.execCount(ctx, "INSERT INTO jobs (num, "+jobColumns+") VALUES ("+params(29)+") ON CONFLICT (id) DO NOTHING",
@@ -90,9 +90,8 @@ func (tx *Tx) AddJob(ctx context.Context, j Job) error {
 	return nil
 }
 
-// CloseJob stores how an open job ended, removes its arguments and their salt,
-// and appends the audit record that vouches for the counts. A job that is closed
-// stays as it is.
+// CloseJob stores the outcome of an open job, removes its arguments and their salt, and appends the audit
+// record that vouches for the counts. It leaves a closed job unchanged.
 func (tx *Tx) CloseJob(ctx context.Context, id call.JobID, closed time.Time, c call.Counts, reason string) error {
 	n, err := tx.execCount(ctx, `UPDATE jobs SET closed_ms = $1, targeted = $2, answered = $3, failed = $4, unreachable = $5, skipped = $6,
 		reason = $7, args = NULL, salt = NULL WHERE id = $8 AND closed_ms = 0`,
@@ -101,7 +100,7 @@ func (tx *Tx) CloseJob(ctx context.Context, id call.JobID, closed time.Time, c c
 		return err
 	}
 	if n == 0 {
-		_, err = jobNumber(ctx, &tx.reader, id) // it is closed, or not there
+		_, err = jobNumber(ctx, &tx.reader, id) // the job is closed or missing
 		return err
 	}
 	tx.w.wiped = false
@@ -116,8 +115,8 @@ func (tx *Tx) CloseJob(ctx context.Context, id call.JobID, closed time.Time, c c
 	return err
 }
 
-// ClosedJob returns the end of a job for the check of the audit log; the error
-// wraps audit.ErrNoResult when there is none.
+// ClosedJob returns a job's outcome for the verification of the audit log. The error wraps
+// audit.ErrNoResult if the job is open or missing.
 func (r *reader) ClosedJob(ctx context.Context, job string) (audit.ClosedJob, error) {
 	none := fmt.Errorf("job %s: %w", job, audit.ErrNoResult)
 	id, err := call.ParseJobID(job)
@@ -138,8 +137,7 @@ func (r *reader) ClosedJob(ctx context.Context, job string) (audit.ClosedJob, er
 	return j, err
 }
 
-// CancelJob notes that an open job was withdrawn, the first time it is; false
-// when it is closed.
+// CancelJob records when an open job was first withdrawn. It returns false if the job is closed.
 func (tx *Tx) CancelJob(ctx context.Context, id call.JobID, now time.Time) (bool, error) {
 	n, err := tx.execCount(ctx, `UPDATE jobs SET cancelled_ms = CASE WHEN cancelled_ms = 0 THEN $1 ELSE cancelled_ms END
 		WHERE id = $2 AND closed_ms = 0`, ms(now), id[:])
@@ -165,7 +163,7 @@ func (db *DB) sealArgs(j Job) []byte {
 func (db *DB) scanWholeJob(s scanner) (Job, error) {
 	j, err := scanJob(s)
 	if sealed := j.Args; sealed != nil && j.Salt == nil {
-		j.Args = nil // the job cannot go on, unless they open
+		j.Args = nil // if decryption fails, the job cannot resume
 		if plain, err := db.sealKey.Open(j.ID[:], sealed); err == nil {
 			n := 1 + int(plain[0])
 			j.Salt, j.Args = plain[1:n], plain[n:]
@@ -174,18 +172,17 @@ func (db *DB) scanWholeJob(s scanner) (Job, error) {
 	return j, err
 }
 
-// JobQuery says which jobs are wanted.
+// JobQuery selects jobs.
 type JobQuery struct {
-	Before   call.JobID // the last one of the page before; zero: from the newest
+	Before   call.JobID // the last job of the previous page; zero: start at the newest
 	Limit    int        // jobs at most
 	Open     bool       // only those that are not closed
-	Operator string     // only hers; empty: everybody's
-	Search   *Search    // only those whose audit record fits; nil: all
+	Operator string     // only this operator's; empty: everybody's
+	Search   *Search    // only those whose audit record matches; nil: all
 }
 
-// Jobs returns jobs, the newest first. Their signatures, certificates, arguments,
-// salts and machines are left out, and of a target there are the first 1,000
-// characters: a page must not grow with the fleet.
+// Jobs returns jobs, the newest first. So that a page does not grow with the fleet, it omits signatures,
+// certificates, arguments, salts and machines, and cuts targets to 1,000 characters.
 func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 	if q.Search != nil {
 		return r.searchJobs(ctx, q)
@@ -211,8 +208,8 @@ func (r *reader) Jobs(ctx context.Context, q JobQuery) ([]Job, error) {
 	return all(ctx, r.q, scanJob, query, args...)
 }
 
-// OpenJobs returns the jobs that are not closed: at the start, those that the
-// overlord was carrying out when it died.
+// OpenJobs returns the jobs that are not closed. At startup these are the jobs that the previous process
+// left unfinished.
 func (db *DB) OpenJobs(ctx context.Context) ([]Job, error) {
 	return all(ctx, db.q, db.scanWholeJob, "SELECT "+readColumns+" FROM jobs WHERE closed_ms = 0 ORDER BY num")
 }

@@ -12,8 +12,8 @@ import (
 	"dominion/call"
 )
 
-// AddLate stores the result of one machine that the job had given up, unless it has a late one.
-// The job's counts stay. Late groups are numbered downwards from the highest number.
+// AddLate stores the first late result of a machine that the job had given up on. The job's counts do not
+// change. Late groups are numbered downwards from the highest number.
 func (tx *Tx) AddLate(ctx context.Context, job call.JobID, r call.Result, sent [sha256.Size]byte) error {
 	num, err := tx.jobNumber(ctx, job)
 	if err != nil {
@@ -44,8 +44,8 @@ func (r *reader) LateResults(ctx context.Context, job call.JobID) iter.Seq2[Resu
 	return r.results(ctx, job, 0, true)
 }
 
-// Unheard returns the machines that a job gave up although they may have run it, and those with a
-// late result. Both are folded.
+// Unheard returns the machines that a job gave up on although they may have run it, and the machines with
+// a late result. Both lists are folded.
 func (r *reader) Unheard(ctx context.Context, job call.JobID) (givenUp, late string, err error) {
 	num, err := jobNumber(ctx, r, job)
 	if err != nil {

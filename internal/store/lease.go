@@ -12,24 +12,22 @@ import (
 	"dominion/internal/await"
 )
 
-// Several overlords may have the same store, and one of them writes: the one whose
-// link holds the lock. The others stand by, and look whether it does still. A link
-// that is idle says a word to the server every leaseEvery; when the server has heard
-// nothing for leaseTime, by its own clock, a standby has it end that link, and the lock
-// with it. Should the other overlord be alive after all, its next group does not find
-// its stamp.
+// Several overlords may share a store. Only the one whose link holds the lock writes; the others stand by
+// and poll the lock. An idle link sends a heartbeat every leaseEvery. When the server has heard nothing
+// for leaseTime, by its own clock, a standby has it terminate that link, which frees the lock. If the old
+// holder is still alive, its next group fails to find its stamp.
 const (
 	leaseEvery = 3 * time.Second
 	leaseTime  = 9 * time.Second
-	lookEvery  = time.Second // of a standby
+	lookEvery  = time.Second // how often a standby polls
 
-	leaving = 3 * time.Second // the server may take so long to notice that a connection is gone
+	leaving = 3 * time.Second // how long the server may take to notice that a connection is gone
 )
 
-// errLeaving says that the lock ends in a moment.
+// errLeaving means that the lock is about to be released.
 var errLeaving = errors.New("somebody who used the store is just leaving")
 
-// heldError says that another overlord has the lock.
+// heldError means that another overlord holds the lock.
 type heldError struct {
 	pid    uint32
 	where  string
@@ -41,8 +39,8 @@ func (e *heldError) Error() string {
 	return fmt.Sprintf("another overlord uses the store, connected from %s since %s", e.where, e.since.Format(time.DateTime))
 }
 
-// lock keeps other overlords from writing, as the lock of the state directory does for
-// a file. It ends with the connection. The error is a *heldError when another has it.
+// lock keeps other overlords from writing, as the state directory's lock does for a SQLite file. The lock
+// ends with the connection. The error is a *heldError if another overlord holds it.
 func (l *postgresLink) lock(ctx context.Context) error {
 	var (
 		got    bool
@@ -64,7 +62,7 @@ func (l *postgresLink) lock(ctx context.Context) error {
 			CASE WHEN a.state LIKE 'idle%' THEN extract(epoch FROM clock_timestamp() - a.state_change) ELSE 0 END
 		FROM pg_locks k JOIN pg_stat_activity a ON a.pid = k.pid
 		WHERE k.locktype = 'advisory' AND k.granted AND k.classid = $1 AND k.objid::bigint = hashtext(current_schema())::bigint & 4294967295
-			AND k.database = (SELECT oid FROM pg_database WHERE datname = current_database())`, // the server shows the locks of all
+			AND k.database = (SELECT oid FROM pg_database WHERE datname = current_database())`, // pg_locks covers all databases
 		lockClass).Scan(&pid, &h.where, &h.since, &silent)
 	if errors.Is(err, sql.ErrNoRows) {
 		return errLeaving
@@ -79,14 +77,14 @@ func (l *postgresLink) lock(ctx context.Context) error {
 	return &h
 }
 
-// endOther has the server end the link of a process of its own, and so of an overlord.
+// endOther terminates a server process, and with it an overlord's link.
 func (l *postgresLink) endOther(ctx context.Context, pid uint32) error {
 	_, err := l.conn.ExecContext(ctx, "SELECT pg_terminate_backend($1)", int64(pid))
 	return err
 }
 
-// take is dial, but waits for those who are leaving. Without standby another overlord
-// may be one, who was killed a moment ago.
+// take is dial, but waits briefly for a departing lock holder. Without standby it waits for any holder,
+// which may have been killed a moment ago.
 func (p *postgres) take(ctx context.Context) (*postgresLink, error) {
 	for late := time.Now().Add(leaving); ; {
 		l, err := p.dial(ctx)
@@ -128,9 +126,9 @@ func (p *postgres) link(ctx context.Context) (link, error) {
 	}
 }
 
-// ours makes sure that the other overlord is another host of this one: nobody else can
-// take its place. It is not known while nothing can be read, nor at first when nothing was
-// written: then it may be this host, which was killed in its first moment.
+// ours checks that the lock holder is another host of this overlord, since only such a host can be taken
+// over from. known is false while the store cannot be read. It is also false for an empty store until late
+// is set: the holder may be this host, killed just after its start.
 func (p *postgres) ours(ctx context.Context, held *heldError, late bool) (known bool, err error) {
 	r, err := p.readers(ctx)
 	if err != nil {
@@ -150,8 +148,8 @@ func (p *postgres) ours(ctx context.Context, held *heldError, late bool) (known 
 	return false, fmt.Errorf("%w, and is no host of this one (%v); give this one a database of its own, or make it another host of that one with --join", held, err)
 }
 
-// overdue ends the link of an overlord that has been silent for too long. What is left is
-// a *heldError all the same: its lock ends in a moment.
+// overdue terminates the link of a lock holder that has been silent for too long. It still returns the
+// *heldError, because the lock is released a moment later.
 func (l *postgresLink) overdue(ctx context.Context, err error) error {
 	if held, ok := errors.AsType[*heldError](err); ok && l.place.standby != nil && held.silent > leaseTime {
 		return errors.Join(err, l.endOther(ctx, held.pid))
@@ -169,12 +167,12 @@ func (l *postgresLink) word(ctx context.Context) error {
 	})
 }
 
-// A talker is a link that has to say a word now and then.
+// A talker is a link that needs a heartbeat.
 type talker interface {
 	word(ctx context.Context) error
 }
 
-// talk says a word for a link that nobody else uses, until stop is called.
+// talk sends heartbeats on an otherwise unused link until stop is called.
 func talk(ctx context.Context, l link) (stop func()) {
 	t, ok := l.(talker)
 	if !ok {
@@ -189,14 +187,14 @@ func talk(ctx context.Context, l link) (stop func()) {
 			case <-ctx.Done():
 				return
 			case <-time.After(leaseEvery):
-				_ = t.word(context.WithoutCancel(ctx)) // the next group finds out
+				_ = t.word(context.WithoutCancel(ctx)) // the next group detects a lost link
 			}
 		}
 	}()
 	return func() { cancel(); <-done }
 }
 
-// word has the idle link say a word, and finds out when it is lost.
+// word sends a heartbeat on the idle link, and begins an absence if that fails.
 func (w *writer) word(ctx context.Context) {
 	t, ok := w.link.(talker)
 	if !ok {

@@ -2,8 +2,7 @@ package store
 
 import "context"
 
-// SetMeta stores a text under a name. The names "schema" and "log_id" are the
-// store's own.
+// SetMeta stores a text under a name. The names "schema" and "log_id" are reserved for the store.
 func (tx *Tx) SetMeta(ctx context.Context, name, value string) error {
 	return tx.exec(ctx, "INSERT INTO meta (name, value) VALUES ($1, $2) ON CONFLICT (name) DO UPDATE SET value = excluded.value", name, value)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Minion is what is known of an enrolled machine.
+// Minion is the inventory entry of an enrolled machine.
 type Minion struct {
 	Name         string
 	Fingerprint  string // sha256:… of its key
@@ -19,7 +19,7 @@ type Minion struct {
 	Facts        []byte // JSON; nil when there are none, or they were not asked for
 	FactsAt      time.Time
 	FactsDigest  []byte // SHA-256 of Facts; empty: none
-	Away         string // why its last session ended, at LastSeen; empty: it has one
+	Away         string // why its last session ended, at LastSeen; empty: it is connected
 }
 
 const minionColumns = "name, fingerprint, first_seen_ms, last_seen_ms, agent_version, address, dial_address, facts_ms, facts_digest, away"
@@ -30,7 +30,7 @@ func scanMinion(s scanner) (Minion, error) {
 	return m, err
 }
 
-// PutMinion stores a machine, whether it was known or not.
+// PutMinion creates or replaces a machine's row.
 func (tx *Tx) PutMinion(ctx context.Context, m Minion) error {
 	return tx.exec(ctx, "INSERT INTO minions ("+minionColumns+", facts) VALUES ("+params(11)+`) ON CONFLICT (name) DO UPDATE SET
 		fingerprint = excluded.fingerprint, first_seen_ms = excluded.first_seen_ms, last_seen_ms = excluded.last_seen_ms,
@@ -39,8 +39,8 @@ func (tx *Tx) PutMinion(ctx context.Context, m Minion) error {
 		m.Name, m.Fingerprint, ms(m.FirstSeen), ms(m.LastSeen), m.AgentVersion, m.Address, m.DialAddress, ms(m.FactsAt), bytesOrEmpty(m.FactsDigest), m.Away, m.Facts)
 }
 
-// SeeMinion notes a session of a known machine: when, which agent, from where.
-// Nothing else of the row changes; the error wraps ErrNotFound when there is none.
+// SeeMinion records the time, agent version and address of a known machine's session, and clears Away. The
+// error wraps ErrNotFound if the machine is unknown.
 func (tx *Tx) SeeMinion(ctx context.Context, name string, seen time.Time, agentVersion, address string) error {
 	return tx.changed(ctx, "machine "+name, "UPDATE minions SET last_seen_ms = $1, agent_version = $2, address = $3, away = '' WHERE name = $4", ms(seen), agentVersion, address, name)
 }
@@ -50,12 +50,12 @@ func (tx *Tx) PutFacts(ctx context.Context, name string, gathered time.Time, dig
 	return tx.changed(ctx, "machine "+name, "UPDATE minions SET facts_ms = $1, facts_digest = $2, facts = $3 WHERE name = $4", ms(gathered), bytesOrEmpty(digest), facts, name)
 }
 
-// SetDialAddress stores where the overlord dials a known machine; empty: nowhere.
+// SetDialAddress stores the address at which the overlord dials a known machine; empty: none.
 func (tx *Tx) SetDialAddress(ctx context.Context, name, address string) error {
 	return tx.changed(ctx, "machine "+name, "UPDATE minions SET dial_address = $1 WHERE name = $2", address, name)
 }
 
-// DeleteMinion forgets a machine; one that is not known is no error.
+// DeleteMinion removes a machine. An unknown one is no error.
 func (tx *Tx) DeleteMinion(ctx context.Context, name string) error {
 	return tx.exec(ctx, "DELETE FROM minions WHERE name = $1", name)
 }
@@ -74,8 +74,7 @@ func (r *reader) Minions(ctx context.Context, facts bool) ([]Minion, error) {
 	return all(ctx, r.q, scanMinion, "SELECT "+minionColumns+", "+column+" FROM minions ORDER BY name")
 }
 
-// Facts returns the names of all machines with their facts, in no order; nil for
-// those that sent none.
+// Facts yields all machines with their facts, unordered. Facts is nil for a machine that sent none.
 func (r *reader) Facts(ctx context.Context) iter.Seq2[MachineFacts, error] {
 	return each(ctx, r.q, func(s scanner) (MachineFacts, error) {
 		var m MachineFacts
@@ -90,7 +89,7 @@ type MachineFacts struct {
 	Facts []byte
 }
 
-// changed writes, and returns an error that wraps ErrNotFound when no row was there.
+// changed runs a write, and returns an error that wraps ErrNotFound if it changed no row.
 func (tx *Tx) changed(ctx context.Context, what, query string, args ...any) error {
 	n, err := tx.execCount(ctx, query, args...)
 	if err == nil && n == 0 {

@@ -7,7 +7,6 @@ import (
 	"dominion/internal/provision"
 )
 
-// nodeColumns joins the columns of their table to the fields of provision.Node.
 var nodeColumns = columnsOf[provision.Node](func(n *provision.Node) []column {
 	return []column{
 		{"name", &n.Name},
@@ -37,13 +36,12 @@ var nodeColumns = columnsOf[provision.Node](func(n *provision.Node) []column {
 	}
 })
 
-// SaveNode stores a node, or changes the one of its name. Another node's
-// hardware address is an error.
+// SaveNode creates or replaces a node by name. It fails if another node has the same MAC address.
 func (tx *Tx) SaveNode(ctx context.Context, n provision.Node) error {
 	return tx.upsert(ctx, "provision_nodes", "name", nodeColumns(&n))
 }
 
-// DeleteNode forgets a node and its nonce; one that is not there is no error.
+// DeleteNode removes a node and its nonce. A missing node is no error.
 func (tx *Tx) DeleteNode(ctx context.Context, name string) error {
 	if err := tx.DeleteNonce(ctx, name); err != nil {
 		return err
@@ -56,13 +54,12 @@ func (r *reader) Node(ctx context.Context, name string) (provision.Node, error) 
 	return one(ctx, r.q, nodeColumns.scan, "node "+name, nodeColumns.selection()+" FROM provision_nodes WHERE name = $1", name)
 }
 
-// NodeOf returns the node of a hardware address.
+// NodeOf returns the node with a MAC address.
 func (r *reader) NodeOf(ctx context.Context, hwaddr string) (provision.Node, error) {
 	return one(ctx, r.q, nodeColumns.scan, "node of "+hwaddr, nodeColumns.selection()+" FROM provision_nodes WHERE hwaddr = $1", hwaddr)
 }
 
-// NodeAt returns, of the approved nodes whose last contact came from an address,
-// the one heard of last.
+// NodeAt returns the most recently seen approved node whose last contact came from address.
 func (r *reader) NodeAt(ctx context.Context, address string) (provision.Node, error) {
 	return one(ctx, r.q, nodeColumns.scan, "node at "+address,
 		nodeColumns.selection()+" FROM provision_nodes WHERE address = $1 AND approved_ms > 0 ORDER BY contact_ms DESC, name LIMIT 1", address)
@@ -71,8 +68,8 @@ func (r *reader) NodeAt(ctx context.Context, address string) (provision.Node, er
 // NodeCounts says how many nodes there are.
 type NodeCounts struct {
 	All     int64
-	Held    int64 // nobody approved them
-	Claimed int64 // somebody else wanted to boot as one of these
+	Held    int64 // not approved yet
+	Claimed int64 // a second machine tried to boot as one of these
 }
 
 // NodeCounts counts nodes.
@@ -98,8 +95,7 @@ func (r *reader) NodeNames(ctx context.Context) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes ORDER BY name")
 }
 
-// HeldNodes counts the nodes that nobody approved; with a source, those that
-// came from there.
+// HeldNodes counts the unapproved nodes; if source is set, only those that came from there.
 func (r *reader) HeldNodes(ctx context.Context, source string) (int, error) {
 	query, args := "SELECT count(*) FROM provision_nodes WHERE approved_ms = 0", []any(nil)
 	if source != "" {
@@ -109,20 +105,17 @@ func (r *reader) HeldNodes(ctx context.Context, source string) (int, error) {
 	return int(n), err
 }
 
-// StaleNodes returns the names of nodes that are held and were not heard of
-// since a moment.
+// StaleNodes returns the names of the held nodes whose last contact was before since.
 func (r *reader) StaleNodes(ctx context.Context, since time.Time) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_ms = 0 AND contact_ms > 0 AND contact_ms < $1 ORDER BY name", ms(since))
 }
 
-// UnusedApprovals returns the nodes that somebody approved for provisioning and that have not been
-// heard of since.
+// UnusedApprovals returns the nodes that by approved for provisioning and that have not been seen since.
 func (r *reader) UnusedApprovals(ctx context.Context, by string) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_by = $1 AND boot = 'provision' AND contact_ms <= approved_ms ORDER BY name", by)
 }
 
-// DropPrimary takes a group from the nodes whose primary one it is; keep says
-// of which it stays.
+// DropPrimary clears the primary group of the nodes that have this one, unless keep reports true.
 func (tx *Tx) DropPrimary(ctx context.Context, group string, keep func(name string) bool) error {
 	names, err := all(ctx, tx.q, scanText, "SELECT name FROM provision_nodes WHERE grp = $1 ORDER BY name", group)
 	if err != nil {
@@ -139,7 +132,6 @@ func (tx *Tx) DropPrimary(ctx context.Context, group string, keep func(name stri
 	return nil
 }
 
-// nonceColumns joins the columns of their table to the fields of provision.Nonce.
 var nonceColumns = columnsOf[provision.Nonce](func(n *provision.Nonce) []column {
 	return []column{
 		{"node", &n.Node},
@@ -153,17 +145,17 @@ var nonceColumns = columnsOf[provision.Nonce](func(n *provision.Nonce) []column 
 	}
 })
 
-// PutNonce stores the nonce of a node, in the place of the one it had.
+// PutNonce stores a node's nonce, replacing the old one.
 func (tx *Tx) PutNonce(ctx context.Context, n provision.Nonce) error {
 	return tx.upsert(ctx, "provision_nonces", "node", nonceColumns(&n))
 }
 
-// DeleteNonce withdraws the nonce of a node; none is no error.
+// DeleteNonce withdraws a node's nonce. A missing one is no error.
 func (tx *Tx) DeleteNonce(ctx context.Context, node string) error {
 	return tx.exec(ctx, "DELETE FROM provision_nonces WHERE node = $1", node)
 }
 
-// UseNonce marks the nonce whose join token was used; none is no error.
+// UseNonce marks the nonce of a join token as used. A missing one is no error.
 func (tx *Tx) UseNonce(ctx context.Context, token string, used time.Time) error {
 	return tx.exec(ctx, "UPDATE provision_nonces SET used_ms = $1 WHERE token = $2 AND used_ms = 0", ms(used), token)
 }
@@ -183,8 +175,7 @@ func (r *reader) Nonces(ctx context.Context) ([]provision.Nonce, error) {
 	return all(ctx, r.q, nonceColumns.scan, nonceColumns.selection()+" FROM provision_nonces ORDER BY node")
 }
 
-// NameTaken reports whether a certificate was ever granted to a machine or an
-// overlord of that name.
+// NameTaken reports whether a machine or an overlord of that name was ever granted a certificate.
 func (r *reader) NameTaken(ctx context.Context, name string) (bool, error) {
 	n, err := one(ctx, r.q, scanInt, "name", "SELECT count(*) FROM certs WHERE name = $1 AND role IN ('minion', 'overlord')", name)
 	return n > 0, err

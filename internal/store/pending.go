@@ -6,7 +6,6 @@ import (
 	"dominion/internal/enrol"
 )
 
-// pendingColumns joins the columns of their table to the fields of enrol.Pending.
 var pendingColumns = columnsOf[enrol.Pending](func(p *enrol.Pending) []column {
 	return []column{
 		{"role", (*string)(&p.Identity.Role)},
@@ -21,12 +20,12 @@ var pendingColumns = columnsOf[enrol.Pending](func(p *enrol.Pending) []column {
 	}
 })
 
-// PutPending stores a request, whether it was there or not.
+// PutPending creates or replaces a request.
 func (tx *Tx) PutPending(ctx context.Context, p enrol.Pending) error {
 	return tx.upsert(ctx, "pending", "role, name, fingerprint", pendingColumns(&p))
 }
 
-// DeletePending removes a request; one that is not there is no error.
+// DeletePending removes a request. A missing one is no error.
 func (tx *Tx) DeletePending(ctx context.Context, role, name, fingerprint string) error {
 	return tx.exec(ctx, "DELETE FROM pending WHERE role = $1 AND name = $2 AND fingerprint = $3", role, name, fingerprint)
 }

@@ -20,33 +20,32 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// postgres is a database of a PostgreSQL server. What it keeps besides its
-// configuration is the writer's, or lookFor's while that looks.
+// postgres is a PostgreSQL database. Its mutable fields belong to the writer, or to lookFor while that
+// runs.
 type postgres struct {
 	config *pgx.ConnConfig
 	name   string
 
-	// Each group leaves a stamp in meta, and begins by finding that of the one
-	// before. So nobody can write between two groups unnoticed, and a commit that
-	// had no answer can be found out about.
+	// Each group writes a stamp to meta, after checking that the previous group's stamp is still there.
+	// This detects another writer between two groups, and shows whether an unanswered commit succeeded.
 	stamp  string // of the newest group known to be committed
 	next   string // of the group after it
-	run    string // begins the stamps of this writer
-	groups uint64 // that were begun
+	run    string // the prefix of this writer's stamps
+	groups uint64 // how many groups have begun
 
 	pid   uint32    // of the link's process on the server
-	since time.Time // when that began: another may have its number later
+	since time.Time // when that process began, since pids are reused
 
 	standby func(text string)       // see Options.Standby
-	opens   func(note []byte) error // with standby: says whether a checkpoint is this overlord's
+	opens   func(note []byte) error // with standby: checks that a checkpoint is this overlord's
 }
 
 const (
-	connectTimeout = 5 * time.Second  // when the URL says nothing
-	silence        = 20 * time.Second // after which a peer that acknowledges nothing is taken for dead
+	connectTimeout = 5 * time.Second  // unless the URL sets one
+	silence        = 20 * time.Second // a peer that acknowledges nothing for this long counts as dead
 )
 
-// CheckURL says what is wrong with the URL of a database, without looking for it.
+// CheckURL validates the URL of a database without connecting.
 func CheckURL(url string) error {
 	if !IsURL(url) {
 		return fmt.Errorf("%.200q is not the URL of a database, such as postgres://dominion@db1/dominion", url)
@@ -55,8 +54,7 @@ func CheckURL(url string) error {
 	return err
 }
 
-// newPostgres reads a URL as libpq does, with its environment, password file and
-// service file.
+// newPostgres parses a URL as libpq does, with its environment, password file and service file.
 func newPostgres(place string) (*postgres, error) {
 	if hasPassword(place) {
 		return nil, errors.New("the URL holds a password, which others may read: put it into the file that PGPASSFILE names, or ~/.pgpass, as HOST:PORT:DATABASE:USER:PASSWORD")
@@ -68,7 +66,7 @@ func newPostgres(place string) (*postgres, error) {
 	if c.ConnectTimeout == 0 {
 		c.ConnectTimeout = connectTimeout
 	}
-	if c.ValidateConnect == nil { // of several servers only one is written to
+	if c.ValidateConnect == nil { // of several servers, pick the writable one
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
 	c.DialFunc = (&net.Dialer{
@@ -77,7 +75,7 @@ func newPostgres(place string) (*postgres, error) {
 	if c.RuntimeParams["application_name"] == "" {
 		c.RuntimeParams["application_name"] = "dominion"
 	}
-	// The server must notice, too, when we are gone: the old link holds locks.
+	// The server must also notice when this client is gone, because the old link holds locks.
 	for name, value := range map[string]string{"tcp_keepalives_idle": "10", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "2"} {
 		if _, set := c.RuntimeParams[name]; !set {
 			c.RuntimeParams[name] = value
@@ -86,14 +84,14 @@ func newPostgres(place string) (*postgres, error) {
 	return &postgres{config: c, name: placeName(c)}, nil
 }
 
-// hasPassword does not parse the URL: errors of that would show it.
+// hasPassword avoids the URL parser, whose errors would show the password.
 func hasPassword(place string) bool {
 	_, rest, _ := strings.Cut(place, "://")
 	authority := rest
 	if end := strings.IndexAny(rest, "/?"); end >= 0 {
 		authority = rest[:end]
 	}
-	// A password may hold "/" or "?" where it should have been escaped.
+	// A password may contain an unescaped "/" or "?".
 	user, _, found := strings.Cut(rest, "@")
 	return found && strings.Contains(user, ":") || strings.Contains(authority, "@") && strings.Contains(authority[:strings.LastIndex(authority, "@")], ":") ||
 		strings.Contains(strings.ToLower(rest), "password=")
@@ -119,14 +117,13 @@ func servers(c *pgx.ConnConfig) []string {
 		hosts = append(hosts, host)
 	}
 	add(c.Host, c.Port)
-	for _, f := range c.Fallbacks { // with and without TLS they are two
+	for _, f := range c.Fallbacks { // a server appears twice: with and without TLS
 		add(f.Host, f.Port)
 	}
 	return hosts
 }
 
-// limitSilence lets the kernel give up a connection on which what was sent stays
-// unacknowledged.
+// limitSilence makes the kernel drop a connection whose data stays unacknowledged.
 func limitSilence(network, _ string, c syscall.RawConn) error {
 	if !strings.HasPrefix(network, "tcp") {
 		return nil
@@ -166,7 +163,7 @@ func (*postgres) places(rows, width int) string {
 	return b.String()
 }
 
-// tables implements engine: those of the schema that ours go into.
+// tables implements engine, for the current schema.
 func (*postgres) tables(ctx context.Context, conn *sql.Conn) ([]string, error) {
 	return all(ctx, connQuerier{conn}, scanText, "SELECT tablename::text FROM pg_tables WHERE schemaname = current_schema()")
 }
@@ -205,15 +202,15 @@ func (p *postgres) dial(ctx context.Context) (*postgresLink, error) {
 // again implements returner.
 func (p *postgres) again(ctx context.Context) (link, bool, error) {
 	l, err := p.take(ctx)
-	if _, held := errors.AsType[*heldError](err); held && p.standby != nil { // it was quicker
+	if _, held := errors.AsType[*heldError](err); held && p.standby != nil { // another host took the lock first
 		return nil, false, &engineError{faultFenced, err}
 	}
 	if err != nil {
 		return nil, false, err
 	}
-	// FOR UPDATE waits for the transaction of the old link, should it still be under
-	// way there, and is itself one that waits for synchronous standbys: what was found
-	// is there, too. Hence all, which reads to the end.
+	// FOR UPDATE waits for the old link's transaction, if that still runs on the server. It also waits for
+	// synchronous standbys, so they have the stamp that is found. That wait comes at the end of the rows,
+	// hence all and not one.
 	found, err := all(ctx, connQuerier{l.conn}, scanText, "SELECT value FROM meta WHERE name = 'writer' FOR UPDATE")
 	switch {
 	case err != nil:
@@ -228,7 +225,7 @@ func (p *postgres) again(ctx context.Context) (link, bool, error) {
 	return nil, false, errors.Join(err, l.close())
 }
 
-// checkSettings makes sure that what is committed is durable.
+// checkSettings ensures that commits are durable.
 func (l *postgresLink) checkSettings(ctx context.Context) error {
 	var fsync, sync string
 	err := l.conn.QueryRowContext(ctx, "SELECT coalesce(current_setting('fsync', true), ''), coalesce(current_setting('synchronous_commit', true), '')").Scan(&fsync, &sync)
@@ -238,14 +235,13 @@ func (l *postgresLink) checkSettings(ctx context.Context) error {
 	if fsync == "off" {
 		return errors.New("the server runs with fsync = off and would lose what it acknowledged; set fsync = on there")
 	}
-	if sync == "off" || sync == "local" { // nobody waits for the disk, or for a standby
+	if sync == "off" || sync == "local" { // commits would not wait for the disk, or for a standby
 		_, err = l.conn.ExecContext(ctx, "SET synchronous_commit = on")
 	}
 	return err
 }
 
-// warning implements warner. Without the rights to see how standbys follow, their
-// number can be seen.
+// warning implements warner. A user who may not see the state of the standbys can still count them.
 func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 	var texts []string
 	if host := unchecked(p.config); host != "" {
@@ -259,8 +255,7 @@ func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 	return strings.Join(texts, "; and "), err
 }
 
-// unchecked names a server on another machine that may be reached without knowing that it
-// is the one; empty: none.
+// unchecked returns a remote server whose identity may go unverified; empty: none.
 func unchecked(c *pgx.ConnConfig) string {
 	ways := append([]*pgconn.FallbackConfig{{Host: c.Host, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
 	for _, w := range ways {
@@ -277,7 +272,7 @@ func unchecked(c *pgx.ConnConfig) string {
 // lockClass sets our advisory locks apart from those of others.
 const lockClass = 51235
 
-// ready implements link: from now on this writer's groups follow each other.
+// ready implements link. It writes this writer's first stamp.
 func (l *postgresLink) ready(ctx context.Context) error {
 	l.place.run = rand.Text()
 	l.place.stamp = l.place.run + "/0"
@@ -285,7 +280,7 @@ func (l *postgresLink) ready(ctx context.Context) error {
 	return err
 }
 
-// postgresReaders read what is committed.
+// postgresReaders is the read pool.
 type postgresReaders struct {
 	*sql.DB
 	name string
@@ -295,7 +290,7 @@ type postgresReaders struct {
 func (r *postgresReaders) QueryContext(ctx context.Context, query string, args ...any) (rows, error) {
 	args = escapeAll(args)
 	out, err := r.DB.QueryContext(ctx, query, args...)
-	for range readerConns { // each that was idle may have been lost meanwhile
+	for range readerConns { // every idle connection may have been lost
 		if _, dialled := errors.AsType[*pgconn.ConnectError](err); err == nil || dialled || ctx.Err() != nil || postgresFault(err) != faultAway {
 			break
 		}
@@ -312,8 +307,7 @@ func (r *postgresReaders) QueryContext(ctx context.Context, query string, args .
 
 func (r *postgresReaders) close() error { return r.DB.Close() }
 
-// postgresRows give texts as they were before escape, and no bytes as nil, as
-// SQLite does.
+// postgresRows unescapes strings, and returns empty bytes as nil, as SQLite does.
 type postgresRows struct{ *sql.Rows }
 
 // Scan implements scanner.

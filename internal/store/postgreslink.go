@@ -14,43 +14,42 @@ import (
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// postgresLink puts off what only writes, and sends it together: each journey to
-// the server costs as much as many rows. So the error of a write may come when
-// its op is over. Then the whole group is carried out again, and this time each
-// statement at once, each op in a savepoint.
+// postgresLink queues writes and sends them in a batch, because a round trip costs as much as many rows.
+// The error of a write may therefore arrive after its op has ended. The whole group is then retried
+// without batching, each op in a savepoint.
 type postgresLink struct {
 	place *postgres
 	pool  *sql.DB
 	conn  *sql.Conn
-	pg    *pgconn.PgConn // conn, without database/sql's locks: to look at its state
+	pg    *pgconn.PgConn // conn without database/sql's locks, for reading its state
 
 	inserts inserts
 
 	queued  []statement
 	size    int   // bytes of queued
-	changed int64 // rows, by the last statement that was sent
+	changed int64 // rows changed by the last statement sent
 	begun   bool  // the transaction has begun on the server
 	wrote   bool  // it changed rows
 	again   bool  // see begin
-	failed  error // of the first statement that did, which ended the transaction there; with again, the op
+	failed  error // the first statement error; it aborts the transaction, or with again only the op
 
-	// Of the present op.
+	// State of the current op.
 	first int  // where it begins in queued
 	dirty bool // it changed rows on the server
 }
 
-// statement is one with its arguments, or rows for a table.
+// statement is a query with its arguments, or rows for a table.
 type statement struct {
 	query string
 	into  into
 	args  []any
 }
 
-// maxQueued is how many bytes are put off at most.
+// maxQueued is the number of queued bytes that forces a flush.
 const maxQueued = 1 << 20
 
-// copiedRows is from how many rows on they are copied (COPY): that takes two journeys
-// more, and a third of the time for each row.
+// copiedRows is the row count from which COPY is used. It takes two more round trips, but a third of the
+// time for each row.
 const copiedRows = 256
 
 func (l *postgresLink) begin(_ context.Context, again bool) error {
@@ -99,8 +98,8 @@ func (l *postgresLink) execCount(ctx context.Context, query string, args ...any)
 	return l.send(ctx)
 }
 
-// QueryContext implements querier. The rows have to be closed before the next
-// statement: there is one connection, and it is busy with them.
+// QueryContext implements querier. The rows occupy the only connection, so the caller must close them
+// before the next statement.
 func (l *postgresLink) QueryContext(ctx context.Context, query string, args ...any) (rows, error) {
 	if err := l.flush(ctx); err != nil {
 		return nil, err
@@ -147,7 +146,7 @@ func (l *postgresLink) flush(ctx context.Context) error {
 	return err
 }
 
-// send carries out what was put off, and gives how many rows the last of it changed.
+// send runs the queued statements and returns the number of rows that the last one changed.
 func (l *postgresLink) send(ctx context.Context) (int64, error) {
 	if l.failed != nil || len(l.queued) == 0 {
 		return 0, l.failed
@@ -171,13 +170,13 @@ func (l *postgresLink) sendAll(ctx context.Context, c *pgx.Conn) error {
 			b.Queue(s.query, s.args...).Exec(func(tag pgconn.CommandTag) error { return l.did(i, tag.RowsAffected()) })
 			continue
 		}
-		parts := [][]any{s.args} // the rows of one table that follow each other go together
+		parts := [][]any{s.args} // merge consecutive inserts into one table
 		for ; i+1 < len(l.queued) && l.queued[i+1].into == s.into; i++ {
 			parts = append(parts, l.queued[i+1].args)
 		}
 		rows := slices.Concat(parts...)
 		if len(rows) < copiedRows*s.into.width() {
-			_ = l.inserts.each(s.into, rows, func(query string, args []any) error { // no error comes of queueing
+			_ = l.inserts.each(s.into, rows, func(query string, args []any) error { // queueing cannot fail
 				b.Queue(query, args...).Exec(func(tag pgconn.CommandTag) error { return l.did(i, tag.RowsAffected()) })
 				return nil
 			})
@@ -205,11 +204,11 @@ func copyIn(ctx context.Context, c *pgx.Conn, t into, args []any) (int64, error)
 	}))
 }
 
-// did takes note that a statement, given by its place in queued, changed n rows.
+// did records that statement i of queued changed n rows.
 func (l *postgresLink) did(i int, n int64) error {
 	l.changed = n
 	switch {
-	case !l.begun && i == 1 && n == 0: // its stamp
+	case !l.begun && i == 1 && n == 0: // the stamp did not match
 		return &engineError{faultFenced, errors.New("its newest write is not ours")}
 	case !l.begun && i <= 1:
 	case n > 0:
@@ -220,8 +219,8 @@ func (l *postgresLink) did(i int, n int64) error {
 }
 
 func (l *postgresLink) commit(ctx context.Context) error {
-	if !l.wrote { // not worth a sync of the disk
-		if err := l.rollback(ctx); faultOf(err) != faultAway { // the next group finds that out
+	if !l.wrote { // not worth an fsync
+		if err := l.rollback(ctx); faultOf(err) != faultAway { // the next group detects a lost link
 			return err
 		}
 		return nil
@@ -246,7 +245,7 @@ func (l *postgresLink) rollback(ctx context.Context) error {
 	return err
 }
 
-// simple carries out a statement without arguments, and gives the server's answer.
+// simple runs a statement without arguments and returns its command tag.
 func (l *postgresLink) simple(ctx context.Context, query string) (tag string, err error) {
 	err = l.direct(func(c *pgx.Conn) error {
 		t, err := c.Exec(ctx, query)
@@ -265,7 +264,7 @@ func (l *postgresLink) close() error {
 	return errors.Join(l.conn.Close(), l.pool.Close())
 }
 
-// direct calls f with the connection below database/sql, which knows no batches.
+// direct calls f with the pgx connection, because database/sql has no batches.
 func (l *postgresLink) direct(f func(*pgx.Conn) error) error {
 	return l.conn.Raw(func(c any) error {
 		conn, ok := c.(*stdlib.Conn)
@@ -276,7 +275,7 @@ func (l *postgresLink) direct(f func(*pgx.Conn) error) error {
 	})
 }
 
-// fail takes note that a statement failed, and with it the transaction.
+// fail records that a statement failed, which aborts the transaction.
 func (l *postgresLink) fail(err error) error {
 	f := postgresFault(err)
 	if _, told := errors.AsType[*pgconn.PgError](err); !told && f == faultAway && !l.pg.IsClosed() {
@@ -292,8 +291,8 @@ func (l *postgresLink) fail(err error) error {
 	return err
 }
 
-// postgresFault classifies an error by its code (PostgreSQL's documentation,
-// appendix A). What does not come from the server comes from the connection.
+// postgresFault classifies an error by its code (PostgreSQL's documentation, appendix A). An error that is
+// not from the server counts as a lost connection.
 func postgresFault(err error) fault {
 	if f, ok := errors.AsType[*engineError](err); ok {
 		return f.fault
@@ -311,19 +310,19 @@ func postgresFault(err error) fault {
 		return faultDamaged
 	case "25006", "53300": // it became a standby; too many connections
 		return faultAway
-	case "57014", "42501", "25P03": // a time limit of the server, missing rights
+	case "57014", "42501", "25P03": // a server timeout, missing rights
 		return faultIO
 	}
 	switch pg.Code[:2] {
 	case "08", "57": // connection; an operator stops the server
 		return faultAway
-	case "53", "58": // resources, the system below
+	case "53", "58": // insufficient resources, system error
 		return faultIO
 	}
 	return faultNone
 }
 
-// plain gives the cause of an error that else names every attempt, in many lines.
+// plain shortens a connection error, which lists every attempt, to its last line.
 func plain(err error) error {
 	if c, ok := errors.AsType[*pgconn.ConnectError](err); ok {
 		lines := strings.Split(c.Unwrap().Error(), "\n")

@@ -12,46 +12,45 @@ import (
 	"dominion/internal/await"
 )
 
-// Retention says what a store keeps; zero values keep everything. Records are kept
-// as long as a job in the store needs them, whatever it says.
+// Retention sets what a store keeps; zero values keep everything. Whatever it says, a record is kept as
+// long as a stored job needs it.
 type Retention struct {
 	Jobs       time.Duration // closed jobs with their results, after their end
 	Records    time.Duration // the content of audit records
-	RecordSize int64         // bytes of that
+	RecordSize int64         // bytes of such content
 }
 
-// Pruned is what was removed.
+// Pruned counts what a Pruner removed.
 type Pruned struct {
 	Jobs    int64
-	Records int64 // that lost their content
-	Certs   int64 // that ended CertsKept ago and more
+	Records int64 // records whose content was removed
+	Certs   int64 // certificates that expired at least CertsKept ago
 }
 
-// Bounds of what one transaction removes, so that nobody waits long behind it:
-// see DESIGN.md for what was measured.
+// Limits on what one transaction removes, so that other writes do not wait long. DESIGN.md has the
+// measurements.
 const (
 	pruneJobs  = 16
 	pruneRows  = 256
-	pruneBytes = 1 << 20 // after which no row is added
+	pruneBytes = 1 << 20 // no row is added beyond this size
 )
 
-// pruneRest is the longest pause after a transaction: one that took longer, on a disk that
-// stalled or a host that slept, says nothing about the next.
+// pruneRest caps the pause after a transaction. A slow one, on a stalled disk or a suspended host, does
+// not predict the next.
 const pruneRest = time.Second
 
-// A Pruner removes what a store is not to keep any more. The audit log keeps the
-// hashes of all records, and says what was removed: in the transaction that does it, or
-// before it. What the tables say of a job's or a record's age is not believed, since a
-// stranger may have written that: the time in a job's id and the log's own tree are.
+// A Pruner removes data that is past its retention. The audit log keeps the hashes of all records, and
+// records each removal in the same transaction or an earlier one. The ages in the tables may be forged, so
+// the Pruner trusts only the time in a job's id and the log's own tree.
 type Pruner struct {
 	db   *DB
 	keep Retention
 
-	counted *audit.Tree // of the records whose content is in bytes; nil: not counted yet
+	counted *audit.Tree // the records counted in bytes; nil: not counted yet
 	bytes   int64
 }
 
-// Pruner returns one for a retention. There should be one at a time.
+// Pruner returns a Pruner for a retention. Use only one at a time.
 func (db *DB) Pruner(keep Retention) *Pruner { return &Pruner{db: db, keep: keep} }
 
 // Run is RunAt by this host's clock.
@@ -59,10 +58,9 @@ func (p *Pruner) Run(ctx context.Context) (did Pruned, err error) {
 	return p.RunAt(ctx, p.db.opt.Now())
 }
 
-// RunAt removes what is too old or too much at now, in small groups, between which
-// other writes have at least half of the time. The caller is sure of now: by a clock that is
-// ahead all is too old. While the log has a problem everything
-// stays: it may be evidence.
+// RunAt removes what is too old or too large at now. It works in small transactions and leaves at least
+// half of the time to other writes. The caller must be sure of now, because a clock that is ahead makes
+// everything too old. While the log has a problem, everything stays as evidence.
 func (p *Pruner) RunAt(ctx context.Context, now time.Time) (did Pruned, err error) {
 	if p.db.AuditProblem() != "" {
 		return did, nil
@@ -83,8 +81,7 @@ func (p *Pruner) RunAt(ctx context.Context, now time.Time) (did Pruned, err erro
 	return did, nil
 }
 
-// steps writes group after group until one has nothing left to remove, and gives how
-// much they did.
+// steps runs step in one transaction after another until it is done, and returns the total removed.
 func (p *Pruner) steps(ctx context.Context, step func(tx *Tx) (did int64, more bool, err error)) (int64, error) {
 	for total := int64(0); ; {
 		began, did, more := time.Now(), int64(0), false
@@ -106,7 +103,7 @@ func (p *Pruner) steps(ctx context.Context, step func(tx *Tx) (did int64, more b
 
 func (p *Pruner) jobs(ctx context.Context, now time.Time) (int64, error) {
 	return p.steps(ctx, func(tx *Tx) (int64, bool, error) {
-		// An order that can still be given must be known, so that it is not taken twice. (An age below the tolerance is one of a test.)
+		// A job stays while its order is valid, to prevent a replay. Only tests set Jobs below Tolerance.
 		ids, whole, err := tx.pruneJobs(ctx, now.Add(-p.keep.Jobs), now.Add(-min(p.keep.Jobs, call.Tolerance)))
 		if err != nil || len(ids) == 0 {
 			return 0, false, err
@@ -119,8 +116,8 @@ func (p *Pruner) jobs(ctx context.Context, now time.Time) (int64, error) {
 	})
 }
 
-// pruneJobs removes some jobs that were closed and whose orders expired before given
-// times, and names all of which it removed something; whole is how many are gone.
+// pruneJobs removes some jobs that were closed before closed and whose orders expired before expired. ids
+// names every job that it touched; whole counts those removed completely.
 func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []byte, whole int64, err error) {
 	type old struct {
 		num, output int64
@@ -150,12 +147,12 @@ func (tx *Tx) pruneJobs(ctx context.Context, closed, expired time.Time) (ids []b
 			return nil, 0, err
 		}
 		if end < to {
-			break // the rest is the next group's
+			break // the next transaction removes the rest
 		}
 		if err := errors.Join(tx.exec(ctx, "DELETE FROM rollouts WHERE job = $1", j.id), tx.exec(ctx, "DELETE FROM jobs WHERE num = $1", j.num)); err != nil {
 			return nil, 0, err
 		}
-		clear(tx.w.jobs) // of those that results may come for, this is none
+		clear(tx.w.jobs) // the cache may hold this job
 		tx.outputBytes -= j.output
 		whole++
 	}
@@ -167,8 +164,8 @@ type pruneBudget struct{ rows, bytes int64 }
 
 func (r *pruneBudget) none() bool { return r.rows <= 0 || r.bytes <= 0 }
 
-// take returns the key before which rows fit in, and counts them. The query gives keys
-// with sizes, from a key to another, and at most so many.
+// take charges rows to the budget and returns the first key that does not fit, or to. The query takes
+// from, to and a limit, and returns keys with sizes.
 func (r *pruneBudget) take(ctx context.Context, tx *Tx, query string, from, to int64) (end int64, err error) {
 	type row struct{ key, size int64 }
 	rows, err := all(ctx, tx, func(s scanner) (o row, err error) {

@@ -7,15 +7,15 @@ import (
 	"dominion/internal/pki"
 )
 
-// CertsKept is how long a certificate stays after its end. For longer stay
+// CertsKept is how long a certificate is kept after it expires. Two kinds are kept longer:
 //
-//   - the last one of each name that was not revoked: by it a machine belongs to the fleet,
-//     and its key is known when it comes back;
-//   - the last one of each key that was revoked, but not replaced: neither that key nor, by a
-//     rule, that name gets another.
+//   - the last unrevoked one of each name, which makes a machine a member of the fleet and
+//     identifies its key when it returns;
+//   - the last one of each key that was revoked but not replaced, so that this key gets no other,
+//     and no rule grants one to this name.
 const CertsKept = 90 * 24 * time.Hour
 
-// oldCerts finds those that can go.
+// oldCerts selects the certificates that can be removed.
 const oldCerts = `SELECT serial FROM certs c WHERE not_after_ms < $1 AND (
 	revoked_ms = 0 AND EXISTS (SELECT 1 FROM certs n WHERE n.role = c.role AND n.name = c.name AND n.revoked_ms = 0
 		AND (n.not_after_ms > c.not_after_ms OR n.not_after_ms = c.not_after_ms AND n.serial > c.serial))
@@ -24,11 +24,10 @@ const oldCerts = `SELECT serial FROM certs c WHERE not_after_ms < $1 AND (
 		AND n.reason <> '` + pki.Replaced + `' AND (n.revoked_ms > c.revoked_ms OR n.revoked_ms = c.revoked_ms AND n.serial > c.serial))
 ) LIMIT $2`
 
-const pruneCerts = 100_000 // at one look; the next one goes on
+const pruneCerts = 100_000 // in one run; the next run continues
 
-// certs removes certificates that ended long ago. The audit log has a record of each, from
-// when it was granted. They are looked for outside of the transactions, so that nobody waits
-// for that.
+// certs removes certificates that expired long ago. The audit log keeps the record of each grant. The
+// search runs outside of the transactions, so that it does not block writes.
 func (p *Pruner) certs(ctx context.Context, now time.Time) (int64, error) {
 	old, err := all(ctx, p.db.q, scanText, oldCerts, ms(now.Add(-CertsKept)), pruneCerts)
 	if err != nil || len(old) == 0 {

@@ -11,10 +11,10 @@ import (
 	"dominion/audit"
 )
 
-// metaEmptied names the text that says before which index records have no content.
+// metaEmptied is the meta key of the index before which records have no content.
 const metaEmptied = "audit_pruned"
 
-// errChanged says that the log is not the one that was signed.
+// errChanged means that the log differs from the one that was signed.
 var errChanged = errors.New("the audit log does not hold; see: dominion audit verify")
 
 // emptied returns the index before which records have no content.
@@ -29,17 +29,16 @@ func (r *reader) emptied(ctx context.Context) (int64, error) {
 	return strconv.ParseInt(text, 10, 64)
 }
 
-// stretch is a part of the log whose content may go.
+// stretch is a range of the log whose content may be removed.
 type stretch struct {
 	from, to int64
 	bytes    int64
 	newest   time.Time // of its records
-	worth    bool      // something in it is no record of such a removal: those alone would bring forth others for ever
+	worth    bool      // it holds more than records of pruning; pruning only those would never end
 	why      string
 }
 
-// records removes the content of the oldest records. First the log says so, then it is
-// done, group by group.
+// records removes the content of the oldest records. It logs the removal first, then works in batches.
 func (p *Pruner) records(ctx context.Context, now time.Time) (int64, error) {
 	s, err := p.choose(ctx, now)
 	if err != nil || !s.worth {
@@ -67,7 +66,7 @@ func (p *Pruner) records(ctx context.Context, now time.Time) (int64, error) {
 	return n, err
 }
 
-// choose finds what is old enough to go, and makes sure that it is what was signed.
+// choose finds the records that are old enough to remove, and checks them against the signed head.
 func (p *Pruner) choose(ctx context.Context, now time.Time) (s stretch, err error) {
 	db := p.db
 	head, _ := db.Checkpoint()
@@ -107,7 +106,7 @@ func (p *Pruner) choose(ctx context.Context, now time.Time) (s stretch, err erro
 		tree.Append(nil, row.Hash)
 		next.to, next.bytes, next.why = row.Index+1, next.bytes+int64(len(row.Leaf)), why
 		next.worth = next.worth || r.Pruned == nil
-		if why == "" { // of a time to come: a clock is wrong, or was. It goes with the next one that is old
+		if why == "" { // dated in the future by a wrong clock; it is removed with the next old record
 			continue
 		}
 		if t.After(next.newest) {
@@ -125,8 +124,8 @@ func (p *Pruner) choose(ctx context.Context, now time.Time) (s stretch, err erro
 	return s, err
 }
 
-// why says by which rule the content of a record of an age goes; empty: it stays. What
-// is younger than jobs are kept may vouch for one, whatever the tables say.
+// why returns the reason to remove the content of a record of this age; empty: it stays. A record younger
+// than the retention of jobs may vouch for a job, whatever the tables say.
 func (p *Pruner) why(age time.Duration, excess int64) string {
 	switch {
 	case p.keep.Jobs == 0 || age < p.keep.Jobs:
@@ -139,14 +138,14 @@ func (p *Pruner) why(age time.Duration, excess int64) string {
 	return ""
 }
 
-// excess returns how many bytes of content are to go: a tenth more than there are too many,
-// so that it is not again a few each time. It reads what came since it was asked last.
+// excess returns how many bytes of content to remove. It aims a tenth below the limit, so that not every
+// run has to prune. It reads only the records added since its last call.
 func (p *Pruner) excess(ctx context.Context, from int64, head audit.Checkpoint) (int64, error) {
 	if p.keep.RecordSize == 0 {
 		return 0, nil
 	}
 	tree := p.counted
-	p.counted = nil // until all is well
+	p.counted = nil // restored on success
 	if tree == nil {
 		var err error
 		if tree, err = audit.LoadTree(from, p.db.hashes(ctx)); err != nil {
@@ -174,8 +173,8 @@ func (p *Pruner) excess(ctx context.Context, from int64, head audit.Checkpoint) 
 	return p.bytes - p.keep.RecordSize/10*9, nil
 }
 
-// emptyRecords removes the content of some records, and what was signed over fewer, and
-// gives the index before which it is done. The records of cluster data that is kept stay.
+// emptyRecords removes the content of some records, and the checkpoints before their end. It returns the
+// index that it reached. The records of kept cluster versions stay.
 func (tx *Tx) emptyRecords(ctx context.Context, from, to int64) (end int64, err error) {
 	left := pruneBudget{pruneRows, pruneBytes}
 	end, err = left.take(ctx, tx, "SELECT idx, length(leaf) FROM records WHERE idx >= $1 AND idx < $2 ORDER BY idx LIMIT $3", from, to)

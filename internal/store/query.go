@@ -17,7 +17,7 @@ type querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (rows, error)
 }
 
-// rows are what *sql.Rows has of use here.
+// rows is the part of *sql.Rows that this package uses.
 type rows interface {
 	scanner
 	Next() bool
@@ -25,7 +25,7 @@ type rows interface {
 	Close() error
 }
 
-// someRows keeps a nil *sql.Rows from becoming rows that are not nil.
+// someRows keeps a nil *sql.Rows from becoming a non-nil interface.
 func someRows(r *sql.Rows, err error) (rows, error) {
 	if err != nil {
 		return nil, err
@@ -33,7 +33,7 @@ func someRows(r *sql.Rows, err error) (rows, error) {
 	return r, nil
 }
 
-// connQuerier reads with a connection on which no transaction is under way.
+// connQuerier reads on a connection outside of a transaction.
 type connQuerier struct{ conn *sql.Conn }
 
 // QueryContext implements querier.
@@ -41,8 +41,8 @@ func (c connQuerier) QueryContext(ctx context.Context, query string, args ...any
 	return someRows(c.conn.QueryContext(ctx, query, args...))
 }
 
-// reader has the methods that read tables. DB has them on what is committed,
-// Tx on what its transaction sees.
+// reader has the methods that read tables. Through DB they see committed data, through Tx the state of the
+// transaction.
 type reader struct{ q querier }
 
 // scanner is a row.
@@ -74,9 +74,8 @@ func each[T any](ctx context.Context, q querier, scan func(scanner) (T, error), 
 	}
 }
 
-// paged yields rows as each does, but reads them size at a time: neither a
-// connection nor the database's past is held while the caller is slow. page
-// gives the next rows; last is the one before, nil at first.
+// paged yields rows as each does, but reads size rows at a time, so that a slow caller holds neither a
+// connection nor a snapshot. page returns the rows after last, which is nil at first.
 func paged[T any](size int, page func(last *T) ([]T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var last *T
@@ -185,7 +184,7 @@ func bit(b bool) int64 {
 	return 0
 }
 
-// bytesOrEmpty is for columns that are not null.
+// bytesOrEmpty is for NOT NULL columns.
 func bytesOrEmpty(b []byte) []byte {
 	if b == nil {
 		return []byte{}

@@ -13,8 +13,8 @@ import (
 	"dominion/call"
 )
 
-// loadLog reads the end of the audit log, compares it with the newest
-// checkpoints inside and outside the database, and reports what does not fit.
+// loadLog reads the end of the audit log, compares it with the newest checkpoints inside and outside the
+// database, and reports any mismatch.
 func (db *DB) loadLog(ctx context.Context) error {
 	if err := db.loadSigner(ctx); err != nil {
 		return err
@@ -48,7 +48,7 @@ func (db *DB) loadLog(ctx context.Context) error {
 		}
 	}
 	if problem != "" {
-		// Nothing is signed over a damaged log: shown is what was signed before.
+		// Never sign a damaged log: show the last stored checkpoint instead.
 		if stored, err := db.openNote(note); err == nil {
 			db.head, db.headNote = stored, note
 		}
@@ -94,7 +94,7 @@ func (r *reader) lastEpoch(ctx context.Context) (uint64, error) {
 	return uint64(n), err
 }
 
-// compareInside says what is wrong between the log and its newest checkpoint.
+// compareInside describes any mismatch between the log and its newest checkpoint.
 func (db *DB) compareInside(c audit.Checkpoint, note []byte) string {
 	if note == nil {
 		if c.Size > 0 {
@@ -114,9 +114,8 @@ func (db *DB) compareInside(c audit.Checkpoint, note []byte) string {
 	return ""
 }
 
-// compareOutside says what is wrong between the log and the checkpoint that
-// was kept outside the database, which may be older when the overlord was
-// killed, but never newer.
+// compareOutside describes any mismatch between the log and the checkpoint kept outside the database. That
+// checkpoint may be older if the overlord was killed, but never newer.
 func (db *DB) compareOutside(ctx context.Context, c audit.Checkpoint) (string, error) {
 	if db.kept == nil {
 		if c.Size > 0 {
@@ -151,11 +150,11 @@ func (db *DB) compareOutside(ctx context.Context, c audit.Checkpoint) (string, e
 	return "", err
 }
 
-// Recovery is a statement of the root key that the log goes on from a back-up.
+// Recovery is the root key's statement that the log continues from a backup.
 type Recovery struct {
 	Epoch     uint64
 	Abandoned int64  // records of the log that was lost
-	Restored  int64  // records of the log that goes on
+	Restored  int64  // records of the log that continues
 	Statement []byte // signed fleetpb.Recovery
 }
 
@@ -172,14 +171,14 @@ func (r *reader) Recoveries(ctx context.Context, after uint64) ([]Recovery, erro
 	return all(ctx, r.q, scanRecovery, selectRecoveries+" WHERE epoch > $1 ORDER BY epoch", int64(after))
 }
 
-// RecoveryPlan says what a recovery would do.
+// RecoveryPlan describes what a recovery would do.
 type RecoveryPlan struct {
-	Epoch     uint64           // that would begin
+	Epoch     uint64           // the epoch that would begin
 	Abandoned audit.Checkpoint // the newest one known
-	Restored  audit.Checkpoint // what is there
+	Restored  audit.Checkpoint // the log as it is stored
 }
 
-// Recovery is the statement that explains the plan; its time is zero.
+// Recovery returns the statement for the plan, with a zero time.
 func (p *RecoveryPlan) Recovery() *fleetpb.Recovery {
 	return &fleetpb.Recovery{
 		LogId: p.Restored.LogID, Epoch: p.Epoch,
@@ -188,8 +187,8 @@ func (p *RecoveryPlan) Recovery() *fleetpb.Recovery {
 	}
 }
 
-// Explained returns for Recover a statement that was signed before. What Recover then
-// finds must be what was planned: otherwise the error has code Busy.
+// Explained returns a sign function for Recover that supplies a statement signed in advance. If Recover
+// finds anything other than the plan, the error has code Busy.
 func (p *RecoveryPlan) Explained(statement []byte) func(*fleetpb.Recovery) ([]byte, error) {
 	planned := p.Recovery()
 	return func(r *fleetpb.Recovery) ([]byte, error) {
@@ -200,11 +199,10 @@ func (p *RecoveryPlan) Explained(statement []byte) func(*fleetpb.Recovery) ([]by
 	}
 }
 
-// PlanRecovery compares the log with the checkpoint kept outside the database
-// and with seen, notes that minions remember, and says what Recover would
-// abandon. When nothing newer is known and the log has no problem, the error
-// has code Conflict: there is nothing to recover from. When a record is missing
-// in the middle, the log cannot go on; the error names it.
+// PlanRecovery returns what Recover would abandon. It compares the log with the checkpoint kept outside
+// the database and with seen, the checkpoints that minions remember. If nothing newer is known and the log
+// has no problem, the error has code Conflict. If a record in the middle is missing, the log cannot
+// continue, and the error names the record.
 func (db *DB) PlanRecovery(ctx context.Context, seen [][]byte) (RecoveryPlan, error) {
 	plan, _, err := db.plan(ctx, &db.reader, seen)
 	return plan, err
@@ -217,7 +215,7 @@ type node struct {
 	hash   audit.Hash
 }
 
-// plan returns with the plan the nodes of the tree that are stored wrongly.
+// plan is PlanRecovery, but also returns the rebuilt tree and the nodes that are stored wrongly.
 func (db *DB) plan(ctx context.Context, r *reader, seen [][]byte) (RecoveryPlan, rebuilt, error) {
 	got, err := rebuild(ctx, r)
 	if err != nil {
@@ -233,7 +231,7 @@ func (db *DB) plan(ctx context.Context, r *reader, seen [][]byte) (RecoveryPlan,
 	if err != nil {
 		return RecoveryPlan{}, got, err
 	}
-	newest, _ := db.Checkpoint() // as of now: db.kept is as of the start
+	newest, _ := db.Checkpoint() // current, whereas db.kept dates from the start
 	notes := append([][]byte{note, db.kept}, seen...)
 	if db.AuditProblem() == "" {
 		notes[1] = nil
@@ -297,10 +295,9 @@ func rebuild(ctx context.Context, r *reader) (rebuilt, error) {
 	return out, nil
 }
 
-// Recover makes the log go on from what is there: it appends the statement
-// that sign makes of what is abandoned (package pki signs it with the root
-// key), begins a new epoch, and ends AuditProblem. actor is who asked for it,
-// for the record. See PlanRecovery for seen and for the errors.
+// Recover continues the log from its stored state. It appends the statement about the abandoned part,
+// begins a new epoch and clears AuditProblem. sign signs the statement with the root key (see package
+// pki). actor goes into the audit record. See PlanRecovery for seen and for the errors.
 func (db *DB) Recover(ctx context.Context, actor string, seen [][]byte, sign func(*fleetpb.Recovery) ([]byte, error)) (RecoveryPlan, error) {
 	var p RecoveryPlan
 	err := db.update(ctx, &op{recover: true, done: make(chan struct{}), fn: func(tx *Tx) error {

@@ -15,8 +15,7 @@ import (
 	"dominion/internal/diskfree"
 )
 
-// A SQLite store holds some room of its disk in a file beside it. When the disk is full, an urgent
-// write gets a piece of it.
+// A SQLite store reserves disk space in a file beside it. On a full disk an urgent write gets a piece.
 const (
 	reserveSuffix = ".reserve"
 	reservePiece  = 64 << 10
@@ -24,7 +23,7 @@ const (
 
 type urgentKey struct{}
 
-// Urgent marks the writes of a context as those that may use the reserve: see Options.Reserve.
+// Urgent returns a context whose writes may use the reserve: see Options.Reserve.
 func Urgent(ctx context.Context) context.Context { return context.WithValue(ctx, urgentKey{}, true) }
 
 // reservePath returns the file of the reserve; empty: there is none.
@@ -35,7 +34,7 @@ func (w *writer) reservePath() string {
 	return ""
 }
 
-// fillReserve makes the reserve whole, if the disk has room for it twice.
+// fillReserve refills the reserve if twice its size is free on the disk.
 func (w *writer) fillReserve() {
 	path := w.reservePath()
 	if path == "" || w.reserved {
@@ -46,13 +45,13 @@ func (w *writer) fillReserve() {
 	if !ok || free < 2*size {
 		return
 	}
-	w.reserved = true // after an error too: it would come again
+	w.reserved = true // even after an error, which would only repeat
 	if err := allocate(path, size); err != nil {
 		w.db.log.Warn("no room is reserved for revocations on a full disk", "error", err)
 	}
 }
 
-// allocate gives a file blocks up to a size, if need be by writing bytes that cannot be compressed.
+// allocate extends a file to size with real blocks, if need be by writing incompressible bytes.
 func allocate(path string, size int64) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
@@ -76,8 +75,8 @@ func (w *writer) spendReserve() bool {
 	return os.Truncate(path, max(info.Size()-reservePiece, 0)) == nil
 }
 
-// retryUrgent carries out again the urgent writes of a group that met a full disk, and refuses the
-// others. It reports whether it did.
+// retryUrgent retries the urgent writes of a group that hit a full disk, and refuses the others. It
+// reports whether it did so.
 func (w *writer) retryUrgent(ctx context.Context, ops []*op, err error) bool {
 	urgent := slices.DeleteFunc(slices.Clone(ops), func(o *op) bool { return !o.urgent })
 	if len(urgent) == 0 || !w.spendReserve() {

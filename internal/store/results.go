@@ -70,7 +70,7 @@ func (tx *Tx) addResults(ctx context.Context, job call.JobID, groups []ResultGro
 	return nil
 }
 
-// countOutputs writes what the group added to the outputs of each job.
+// countOutputs adds the group's output sizes to the total of each job.
 func (tx *Tx) countOutputs(ctx context.Context) error {
 	sums := make(map[int64]int64)
 	for _, o := range tx.outputs {
@@ -87,8 +87,7 @@ func (tx *Tx) countOutputs(ctx context.Context) error {
 // maxJobs bounds the job numbers kept in memory.
 const maxJobs = 1024
 
-// jobNumber is the function of that name for the writer, which asks for the
-// same jobs again and again.
+// jobNumber caches the function of that name, because the writer looks up the same jobs repeatedly.
 func (tx *Tx) jobNumber(ctx context.Context, id call.JobID) (int64, error) {
 	jobs := tx.w.jobs
 	if num, ok := jobs[id]; ok {
@@ -101,7 +100,7 @@ func (tx *Tx) jobNumber(ctx context.Context, id call.JobID) (int64, error) {
 	return num, err
 }
 
-// keepJob remembers the number of a job that results will come for.
+// keepJob caches the number of a job that expects results.
 func (w *writer) keepJob(id call.JobID, num int64) {
 	if len(w.jobs) >= maxJobs {
 		clear(w.jobs)
@@ -131,7 +130,6 @@ func (g *ResultGroup) stored(sum audit.Hash) audit.StoredResult {
 	}
 }
 
-// storedGroup is a row of results.
 type storedGroup struct {
 	ResultGroup
 	sum audit.Hash
@@ -146,7 +144,7 @@ func scanResult(s scanner) (storedGroup, error) {
 	return g, err
 }
 
-// resultsPerPage are read at once: an output has at most 1 MiB.
+// resultsPerPage is the page size for reading results. An output has at most 1 MiB.
 const resultsPerPage = 16
 
 // Results yields the groups of a job from number first on, in their order.
@@ -186,8 +184,8 @@ func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) 
 	return int(n), err
 }
 
-// StoredResult returns one group for the check of the audit log; the error wraps
-// audit.ErrNoResult when there is none.
+// StoredResult returns one group for the verification of the audit log. The error wraps audit.ErrNoResult
+// if the group is missing.
 func (r *reader) StoredResult(ctx context.Context, job []byte, group uint64) (audit.StoredResult, error) {
 	g, err := one(ctx, r.q, scanResult, "result", "SELECT "+resultColumns+" FROM results WHERE id = (SELECT num FROM jobs WHERE id = $1) * 1048576 + $2", job, int64(group))
 	if errors.Is(err, ErrNotFound) {
@@ -201,15 +199,15 @@ func (r *reader) StoredResults(ctx context.Context, size int64) (int64, error) {
 	return one(ctx, r.q, scanInt, "results", "SELECT count(*) FROM results WHERE record < $1", size)
 }
 
-// oldestOutputs finds the jobs whose outputs go next. An operator who has more than $1 bytes loses
-// his first, so that he cannot push out those of the others.
+// oldestOutputs finds the jobs whose outputs are dropped next. An operator with more than $1 bytes loses
+// outputs first, and so cannot push out those of others.
 const oldestOutputs = `SELECT num, output_bytes, id FROM jobs WHERE closed_ms > 0 AND output_bytes > 0 AND operator = COALESCE((
 	SELECT operator FROM jobs WHERE closed_ms > 0 AND output_bytes > 0
 	GROUP BY operator HAVING SUM(output_bytes) > CAST($1 AS BIGINT) ORDER BY SUM(output_bytes) DESC LIMIT 1
 ), operator) ORDER BY closed_ms LIMIT 64`
 
-// dropOldest removes outputs of the jobs that were closed first, until excess
-// bytes are gone. The rows stay and say so, and so does an audit record.
+// dropOldest removes the outputs of the oldest closed jobs until excess bytes are freed. The rows stay,
+// marked as dropped, and an audit record notes the removal.
 func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
 	type old struct {
 		num, size int64
@@ -244,7 +242,7 @@ func (tx *Tx) dropOldest(ctx context.Context, excess int64) error {
 	return nil
 }
 
-// packTook returns microseconds as uvarints.
+// packTook encodes durations as uvarints of microseconds.
 func packTook(took []time.Duration) []byte {
 	b := make([]byte, 0, 3*len(took))
 	for _, t := range took {
@@ -253,7 +251,7 @@ func packTook(took []time.Duration) []byte {
 	return b
 }
 
-// unpackTook reads what packTook wrote, and stops at what it did not.
+// unpackTook reverses packTook, and stops at invalid input.
 func unpackTook(b []byte) []time.Duration {
 	var out []time.Duration
 	for len(b) > 0 {

@@ -21,8 +21,8 @@ func scanRevocations(s scanner) (Revocations, error) {
 	return l, err
 }
 
-// PutRevocations stores a list and removes the older ones. When a list of the
-// same or a higher number is there, the error has code Conflict.
+// PutRevocations stores a list and removes the older ones. If a list with the same or a higher number
+// exists, the error has code Conflict.
 func (tx *Tx) PutRevocations(ctx context.Context, l Revocations) error {
 	newest, err := tx.Revocations(ctx)
 	if err == nil && newest.Number >= l.Number {

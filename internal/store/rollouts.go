@@ -7,16 +7,16 @@ import (
 	"dominion/call"
 )
 
-// Rollout is how a job goes over its machines in stages, and how far it is.
+// Rollout holds the stages of a job and its progress through them.
 type Rollout struct {
 	Job       call.JobID
 	Rules     string    // as package rollout writes them
-	Stages    string    // a line for each: the rack or group that it is of, a tab, its machines folded
+	Stages    string    // one a line: the stage's rack or group, a tab, its folded machines
 	Begun     int       // stages that have begun
-	Since     time.Time // when the newest of them did
+	Since     time.Time // when the latest stage began
 	Rested    time.Time // when the pause after it began; zero: it has not, or there is none
-	Confirmed int       // stages that may begin as far as somebody was asked
-	PausedBy  string    // who holds it up; empty: nobody
+	Confirmed int       // how many stages are confirmed, and so may begin
+	PausedBy  string    // the user who paused it; empty: not paused
 }
 
 const rolloutColumns = "job, rules, stages, begun, since_ms, rested_ms, confirmed, paused_by"
@@ -35,14 +35,14 @@ func (tx *Tx) AddRollout(ctx context.Context, r Rollout) error {
 		r.Job[:], r.Rules, r.Stages, r.Begun, ms(r.Since), ms(r.Rested), r.Confirmed, r.PausedBy)
 }
 
-// SetStage notes that a stage has begun, or that the pause after it has. The error
-// wraps ErrNotFound when the job has no stages.
+// SetStage records that a stage, or the pause after it, has begun. The error wraps ErrNotFound if the job
+// has no stages.
 func (tx *Tx) SetStage(ctx context.Context, job call.JobID, begun int, since, rested time.Time) error {
 	return tx.changed(ctx, "roll-out "+job.String(), "UPDATE rollouts SET begun = $1, since_ms = $2, rested_ms = $3 WHERE job = $4", begun, ms(since), ms(rested), job[:])
 }
 
-// SteerRollout notes who holds a roll-out up, if anybody does, and which stages may
-// begin; that number never becomes less. Errors are those of SetStage.
+// SteerRollout records who has paused a rollout, if anybody, and how many stages may begin. That number
+// never decreases. The errors are those of SetStage.
 func (tx *Tx) SteerRollout(ctx context.Context, job call.JobID, pausedBy string, confirmed int) error {
 	return tx.changed(ctx, "roll-out "+job.String(), "UPDATE rollouts SET paused_by = $1, confirmed = CASE WHEN confirmed < $2 THEN $2 ELSE confirmed END WHERE job = $3",
 		pausedBy, confirmed, job[:])
@@ -53,13 +53,13 @@ func (r *reader) Rollout(ctx context.Context, job call.JobID) (Rollout, error) {
 	return one(ctx, r.q, scanRollout, "roll-out "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
 }
 
-// Outcome is a group of results without them.
+// Outcome is the machines and the status of a result group, without its output.
 type Outcome struct {
 	Names  string // folded
 	Status call.Status
 }
 
-// Outcomes returns what became of the machines of a job so far.
+// Outcomes returns the outcomes of a job's machines so far.
 func (r *reader) Outcomes(ctx context.Context, job call.JobID) ([]Outcome, error) {
 	num, err := jobNumber(ctx, r, job)
 	if err != nil {

@@ -33,8 +33,7 @@ func migrate(ctx context.Context, e engine, conn *sql.Conn) error {
 	return nil
 }
 
-// migrationSteps returns all migrations; have is the version of a store, which has to
-// be among them.
+// migrationSteps returns all migrations. It fails if have, a store's version, is newer than they are.
 func migrationSteps(have int) ([]string, error) {
 	names, err := fs.Glob(migrations, "migrations/*.sql")
 	if err != nil {

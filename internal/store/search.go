@@ -14,7 +14,7 @@ import (
 	"dominion/call"
 )
 
-// Search chooses audit records. Each field that is set must fit.
+// Search selects audit records. Every field that is set must match.
 type Search struct {
 	Machines func(folded string) bool // reports whether a folded list has a wanted machine
 	Method   func(name string) bool
@@ -43,7 +43,7 @@ func (s *Search) fitsRow(row audit.Row) bool {
 	return s.Text == nil || slices.ContainsFunc([]string{line, comment, r.Detail, r.GetResults().GetDetail()}, s.Text.MatchString)
 }
 
-// Search yields the records with from <= index < to that fit, the oldest or the newest first.
+// Search yields the matching records with from <= index < to, the oldest or the newest first.
 func (r *reader) Search(ctx context.Context, s *Search, from, to int64, newest bool) iter.Seq2[audit.Row, error] {
 	return func(yield func(audit.Row, error) bool) {
 		for number, err := range r.candidates(ctx, s, from/blockSize, (to+blockSize-1)/blockSize, newest) {

@@ -20,14 +20,13 @@ type sqliteFile string
 // String implements engine.
 func (f sqliteFile) String() string { return string(f) }
 
-// ddl implements engine: a BIGINT key becomes the row id, and bytes have another
-// name.
+// ddl implements engine. A BIGINT key becomes the row id, and BYTEA becomes BLOB.
 func (sqliteFile) ddl(text string) string {
 	return strings.NewReplacer("BIGINT NOT NULL PRIMARY KEY", "INTEGER PRIMARY KEY", "BYTEA", "BLOB").Replace(text)
 }
 
-// places implements engine. Statements elsewhere number their places ($1), which
-// both engines take; here it would cost a fifth of the time of storing results.
+// places implements engine. Other statements use numbered placeholders ($1), which both engines accept.
+// Here they would cost a fifth of the time of storing results.
 func (sqliteFile) places(rows, width int) string {
 	row := "(?" + strings.Repeat(", ?", width-1) + ")"
 	return row + strings.Repeat(", "+row, rows-1)
@@ -66,8 +65,8 @@ func (f sqliteFile) readers(context.Context) (readers, error) {
 
 const busyTimeout = "busy_timeout(5000)"
 
-// sqlitePool opens a pool on the file at path, which it makes with mode 0600
-// if it does not exist; SQLite gives the files beside it the same mode.
+// sqlitePool opens a pool on the file at path, which it creates with mode 0600 if it is missing. SQLite
+// gives the files beside it the same mode.
 func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -83,7 +82,7 @@ func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 	query := url.Values{"_pragma": append([]string{
 		busyTimeout, "journal_mode(wal)", "synchronous(full)", "foreign_keys(1)",
 		"cache_size(-16000)", "journal_size_limit(67108864)", "trusted_schema(0)",
-		"secure_delete(1)", // what is removed may be a secret: arguments of closed jobs
+		"secure_delete(1)", // deleted data may be secret, such as the arguments of closed jobs
 	}, pragmas...)}
 	dsn := (&url.URL{Scheme: "file", Path: path, OmitHost: true, RawQuery: query.Encode()}).String()
 	connector, err := sqlite.NewConnector(dsn)
@@ -96,7 +95,7 @@ func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 	return pool, nil
 }
 
-// sqliteLink carries out each statement at once: it is a call, not a journey.
+// sqliteLink runs each statement at once, since there is no round trip to save.
 type sqliteLink struct {
 	pool    *sql.DB
 	conn    *sql.Conn
@@ -151,8 +150,7 @@ func (l *sqliteLink) QueryContext(ctx context.Context, query string, args ...any
 	return someRows(s.QueryContext(ctx, args...))
 }
 
-// prepare keeps every statement that was ever used: they are all constant, or
-// one of few lengths.
+// prepare caches every statement for good. Their texts are constant or come in a few lengths.
 func (l *sqliteLink) prepare(ctx context.Context, query string) (*sql.Stmt, error) {
 	if s, ok := l.stmts[query]; ok {
 		return s, nil
@@ -173,7 +171,7 @@ func (l *sqliteLink) close() error {
 	return errors.Join(err, l.conn.Close(), l.pool.Close())
 }
 
-// sqliteReaders prepare each statement once: all are constant texts, and few.
+// sqliteReaders prepares each statement once. The texts are constant, and few.
 type sqliteReaders struct {
 	*sql.DB
 
@@ -203,7 +201,7 @@ func (p *sqliteReaders) prepare(ctx context.Context, query string) (*sql.Stmt, e
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if s := p.stmts[query]; s != nil { // somebody was faster
+	if s := p.stmts[query]; s != nil { // another goroutine was faster
 		return s, fresh.Close()
 	}
 	p.stmts[query] = fresh
@@ -232,7 +230,7 @@ const (
 	codeNotADB   = 26
 	codeFsync    = codeIOErr | 4<<8
 	codeDirFsync = codeIOErr | 5<<8
-	codeShmSize  = codeIOErr | 19<<8 // the index of the WAL cannot grow: there is no room
+	codeShmSize  = codeIOErr | 19<<8 // the disk has no room for the WAL index to grow
 )
 
 func sqliteFault(code int) fault {
@@ -249,8 +247,7 @@ func sqliteFault(code int) fault {
 	return faultNone
 }
 
-// checkPragmas makes sure that the engine took the settings that durability
-// depends on; some file systems cannot do WAL.
+// checkPragmas checks that the durability settings took effect. Some file systems cannot do WAL.
 func checkPragmas(ctx context.Context, conn *sql.Conn) error {
 	var mode string
 	if err := conn.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode); err != nil {

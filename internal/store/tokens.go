@@ -6,7 +6,6 @@ import (
 	"dominion/internal/enrol"
 )
 
-// tokenColumns joins the columns of their table to the fields of enrol.Token.
 var tokenColumns = columnsOf[enrol.Token](func(t *enrol.Token) []column {
 	return []column{
 		{"id", &t.ID},
@@ -23,12 +22,12 @@ var tokenColumns = columnsOf[enrol.Token](func(t *enrol.Token) []column {
 	}
 })
 
-// PutToken stores a token, or changes the one of its id.
+// PutToken stores a token, replacing any with the same id.
 func (tx *Tx) PutToken(ctx context.Context, t enrol.Token) error {
 	return tx.upsert(ctx, "tokens", "id", tokenColumns(&t))
 }
 
-// DeleteToken removes a token; one that is not there is no error.
+// DeleteToken removes a token. A missing one is no error.
 func (tx *Tx) DeleteToken(ctx context.Context, id string) error {
 	return tx.exec(ctx, "DELETE FROM tokens WHERE id = $1", id)
 }

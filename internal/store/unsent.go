@@ -7,18 +7,16 @@ import (
 	"dominion/call"
 )
 
-// metaUnsent names the text in which the store keeps who was never sent the order of an
-// open job.
+// metaUnsent returns the meta key under which SetUnsent stores a job's names.
 func metaUnsent(job call.JobID) string { return "unsent/" + job.String() }
 
-// SetUnsent stores the folded names of those that were never sent the order of an open
-// job. It is forgotten when the job is closed.
+// SetUnsent stores the folded names of the machines that were never sent an open job's order. CloseJob
+// removes them.
 func (tx *Tx) SetUnsent(ctx context.Context, job call.JobID, names string) error {
 	return tx.SetMeta(ctx, metaUnsent(job), names)
 }
 
-// ChangeUnsent is SetUnsent for a job that has such names; of one that was closed meanwhile
-// nothing is stored.
+// ChangeUnsent replaces the names that SetUnsent stored. It does nothing once the job is closed.
 func (tx *Tx) ChangeUnsent(ctx context.Context, job call.JobID, names string) error {
 	return tx.exec(ctx, "UPDATE meta SET value = $1 WHERE name = $2", names, metaUnsent(job))
 }

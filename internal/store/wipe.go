@@ -5,8 +5,8 @@ import (
 	"errors"
 )
 
-// wipeLog empties SQLite's write-ahead log, in which the arguments of closed jobs would stay readable.
-// It waits for no reader, and is tried again if one is in the way.
+// wipeLog empties SQLite's write-ahead log, where the arguments of closed jobs would stay readable. It
+// does not wait for readers: if one blocks it, the next call tries again.
 func (w *writer) wipeLog(ctx context.Context) {
 	l, ok := w.link.(*sqliteLink)
 	if !ok || w.wiped || w.db.Problem() != "" {

@@ -17,25 +17,24 @@ import (
 // maxGroup is how many writes share one transaction at most.
 const maxGroup = 512
 
-// op is one write on its way.
+// op is one pending write.
 type op struct {
 	fn      func(*Tx) error
-	claimed atomic.Bool // by the writer, or by the waiter who gave up
+	claimed atomic.Bool // by the writer, or by a caller that gave up
 	recover bool        // may append although the log has a problem
 	urgent  bool        // see Urgent
-	lost    int         // connections, each in the middle of it
+	lost    int         // how often the connection was lost during this op
 	err     error
 	done    chan struct{}
 }
 
-// Update runs fn in a transaction and returns when what it wrote is durable.
-// When fn returns an error, nothing of it is kept and Update returns that
-// error. fn may run together with others in one transaction and sees what they
-// wrote; it runs on the writer's goroutine and must not wait for anything but
-// its Tx, which it must not keep. It may run again from its beginning, when the
-// transaction has to: what it leaves outside must not depend on what it left
-// there before. When ctx ends before fn began, it never runs. While the store
-// can't write, the error has code Unavailable.
+// Update runs fn in a transaction and returns when its writes are durable. If fn returns an error, its
+// writes are discarded and Update returns that error. If ctx ends before fn begins, fn never runs. While
+// the store cannot write, the error has code Unavailable.
+//
+// fn may share the transaction with other writes, and sees their effects. It runs on the writer's
+// goroutine, so it must wait for nothing but its Tx, and must not keep the Tx. A retried transaction runs
+// fn again, so the side effects of fn must not depend on those of an earlier run.
 func (db *DB) Update(ctx context.Context, fn func(tx *Tx) error) error {
 	return db.update(ctx, &op{fn: fn, urgent: ctx.Value(urgentKey{}) != nil, done: make(chan struct{})})
 }
@@ -76,28 +75,27 @@ func (db *DB) enqueue(ctx context.Context, o *op) error {
 	}
 }
 
-// writer is the one goroutine that writes, and what only it touches.
+// writer holds the state that only the writing goroutine touches.
 type writer struct {
 	db   *DB
 	link link     // nil while the database is away
-	away *absence // nil: it is not
+	away *absence // nil while connected
 
-	tree        *audit.Tree // of what is committed
+	tree        *audit.Tree // over the committed records
 	epoch       uint64
 	nextJob     int64
 	outputBytes int64
-	jobs        map[call.JobID]int64 // numbers of jobs that results came for lately
+	jobs        map[call.JobID]int64 // cache of the numbers of jobs with recent results
 
-	reserved bool // the reserve is whole
-	wiped    bool // no job was closed since wipeLog
+	reserved bool // the reserve is full
+	wiped    bool // no job was closed and no note redacted since wipeLog
 
-	told     time.Time // of the last complaint about the disk
-	toldText string    // what it said
-	failing  bool      // that was told, and nothing was committed since
+	told     time.Time // when a fault was last logged
+	toldText string    // the text of that fault
+	failing  bool      // a fault was logged, and nothing was committed since
 }
 
-// tellFault is the time between two complaints about the same fault of the
-// disk: those whose writes fail try again and again.
+// tellFault is the minimum interval between log lines about the same fault, since callers keep retrying.
 const tellFault = time.Minute
 
 func (w *writer) run(ctx context.Context) {
@@ -109,7 +107,7 @@ func (w *writer) run(ctx context.Context) {
 	for {
 		queue := w.db.queue
 		if w.away != nil && !w.away.tried {
-			queue = nil // it may be back at once
+			queue = nil // hold writes back: the first reconnection may succeed
 		}
 		select {
 		case first, ok := <-queue:
@@ -135,7 +133,7 @@ func (w *writer) run(ctx context.Context) {
 	}
 }
 
-// gather adds what waits.
+// gather appends the queued ops, without blocking.
 func (w *writer) gather(ops []*op) []*op {
 	for len(ops) < maxGroup {
 		select {
@@ -151,7 +149,7 @@ func (w *writer) gather(ops []*op) []*op {
 	return ops
 }
 
-// group carries out ops in one transaction and wakes those who wait.
+// group runs ops in one transaction and wakes their callers.
 func (w *writer) group(ctx context.Context, ops []*op) {
 	claimed := ops[:0]
 	for _, o := range ops {
@@ -164,7 +162,7 @@ func (w *writer) group(ctx context.Context, ops []*op) {
 	}
 }
 
-// tries is how often a group is carried out that has to run once more each time.
+// tries limits the attempts at one group.
 const tries = 10
 
 func (w *writer) carryOut(ctx context.Context, ops []*op) {
@@ -188,7 +186,7 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 		}
 		w.db.log.Debug("store transaction runs again", "error", err)
 		w.takeBack(ctx)
-		if i > 0 { // the first time it is mostly a write's own error
+		if i > 0 { // the first failure is usually a write's own error
 			time.Sleep(rand.N(time.Millisecond << i))
 		}
 	}
@@ -202,13 +200,13 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 	w.finish(ctx, ops, tx, note, err)
 }
 
-// patience is how long a group may take before those behind it are refused.
+// patience is how long a group may take before the writes behind it are refused.
 const patience = 20 * time.Second
 
-// watch refuses writes, those that wait included, when the group that begins now
-// takes too long. Nobody can say what becomes of the group itself.
+// watch starts a watchdog for the next group. If the group takes too long, new and queued writes are
+// refused. The outcome of the group itself stays unknown.
 func (w *writer) watch() (ended func()) {
-	db, over := w.db, false // over is under db.mu
+	db, over := w.db, false // db.mu guards over
 	t := time.AfterFunc(patience, func() {
 		text := fmt.Sprintf("the store %s has not ended a write for %s: its disk hangs, or a synchronous standby is away", db.place, patience)
 		late := false
@@ -221,7 +219,7 @@ func (w *writer) watch() (ended func()) {
 			return
 		}
 		db.log.Error("store does not answer", "problem", text)
-		for ops := w.gather(nil); len(ops) > 0; ops = w.gather(nil) { // others wait for their places
+		for ops := w.gather(nil); len(ops) > 0; ops = w.gather(nil) { // blocked callers refill the queue
 			for _, o := range ops {
 				if o.claimed.CompareAndSwap(false, true) {
 					refuse([]*op{o}, unavailable(text))
@@ -239,8 +237,7 @@ func (w *writer) watch() (ended func()) {
 	}
 }
 
-// finish makes a committed group what the store knows, or takes it back when
-// there is an error, and wakes those who wait.
+// finish publishes a committed group, or rolls it back if err is set, and wakes the callers.
 func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err error) {
 	if err != nil {
 		refuse(ops, w.failed(ctx, err))
@@ -257,8 +254,7 @@ func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err
 	}
 }
 
-// refuse tells those who wait that nothing was written; whose op has an error of
-// its own keeps that.
+// refuse fails ops with err and wakes their callers. An op with an error of its own keeps it.
 func refuse(ops []*op, err error) {
 	for _, o := range ops {
 		if o.err == nil || faultOf(o.err) != faultNone {
@@ -268,9 +264,9 @@ func refuse(ops []*op, err error) {
 	}
 }
 
-// transact runs the group. Without an error it is committed, and each op has
-// its own error; note is the checkpoint over what was appended, if anything.
-// With an error there is a transaction only when its commit was under way.
+// transact runs the group. If the error is nil, the group is committed and each op has its own error. The
+// bytes are the new checkpoint, if anything was appended. With an error, the Tx is non-nil only if the
+// commit had begun.
 func (w *writer) transact(ctx context.Context, ops []*op, again bool) (*Tx, []byte, error) {
 	w.db.mu.Lock()
 	broken, damaged := w.db.problems.forGood, w.db.problems.audit
@@ -308,7 +304,6 @@ func (w *writer) transact(ctx context.Context, ops []*op, again bool) (*Tx, []by
 	return tx, note, w.commit(ctx)
 }
 
-// newTx returns a transaction in which nothing was done yet.
 func (w *writer) newTx() *Tx {
 	tx := &Tx{w: w, tree: w.tree.Clone(), epoch: w.epoch, nextJob: w.nextJob}
 	tx.q = tx
@@ -323,7 +318,7 @@ func (w *writer) commit(ctx context.Context) error {
 	return w.link.commit(ctx)
 }
 
-// savepoint runs one op of several; its error is that of the whole group.
+// savepoint runs one op of several. An error that it returns fails the whole group.
 func (w *writer) savepoint(ctx context.Context, tx *Tx, o *op) error {
 	if err := w.link.mark(ctx); err != nil {
 		return err
@@ -336,22 +331,22 @@ func (w *writer) savepoint(ctx context.Context, tx *Tx, o *op) error {
 		return o.err
 	}
 	*tx = before
-	clear(w.jobs) // may hold one that is not stored now
+	clear(w.jobs) // the cache may hold a job that is being rolled back
 	return w.link.undo(ctx)
 }
 
-// takeBack ends a transaction that is not to be.
+// takeBack rolls back the transaction.
 func (w *writer) takeBack(ctx context.Context) {
 	clear(w.jobs)
 	if w.link == nil {
 		return
 	}
 	if err := w.link.rollback(ctx); err != nil {
-		w.db.log.Debug("rollback", "error", err) // the engine has done it already
+		w.db.log.Debug("rollback", "error", err) // the engine has rolled back already
 	}
 }
 
-// failed rolls a group back, and says what its waiters are told.
+// failed rolls a group back and returns the error for its callers.
 func (w *writer) failed(ctx context.Context, err error) error {
 	w.takeBack(ctx)
 	if _, ok := errors.AsType[*call.Error](err); ok {
@@ -395,7 +390,7 @@ func (w *writer) complain(text string, err error) {
 	w.db.report(func(p *problems) { p.write = text })
 }
 
-// works takes note that a group was committed.
+// works clears the write problem.
 func (w *writer) works() {
 	w.db.report(func(p *problems) { p.write = "" })
 	if w.failing {
@@ -404,7 +399,7 @@ func (w *writer) works() {
 	}
 }
 
-// makeRoom drops outputs of old jobs when there are too many bytes of them.
+// makeRoom drops the outputs of old jobs while they exceed MaxOutput.
 func (w *writer) makeRoom(ctx context.Context) {
 	for w.away == nil && w.outputBytes > w.db.opt.MaxOutput && w.db.AuditProblem() == "" {
 		before := w.outputBytes
@@ -426,8 +421,8 @@ func (w *writer) close() error {
 	return w.link.close()
 }
 
-// Tx is a write in progress. It is valid while the function that got it runs,
-// and has the methods that read, too: they see what the transaction wrote.
+// Tx is a write in progress. It is valid only until the function that received it returns. Its read
+// methods see the transaction's own writes.
 type Tx struct {
 	reader
 	w       *writer
@@ -436,8 +431,7 @@ type Tx struct {
 	nextJob int64
 	refused string // why no leaf may be appended; empty: it may
 
-	// What is written when the group is sealed. These only grow, so that taking
-	// back an op is taking back their lengths.
+	// These are written when the group is sealed. They only grow, so restoring their lengths undoes an op.
 	leaves  []audit.Row
 	outputs []output
 
@@ -447,8 +441,7 @@ type Tx struct {
 // output is what one write added to the outputs of a job.
 type output struct{ job, bytes int64 }
 
-// QueryContext implements querier. The end of ctx does not interrupt it: the
-// transaction is others' too.
+// QueryContext implements querier. Cancelling ctx does not interrupt it: the transaction is shared.
 func (tx *Tx) QueryContext(ctx context.Context, query string, args ...any) (rows, error) {
 	return tx.w.link.QueryContext(context.WithoutCancel(ctx), query, args...)
 }
@@ -461,7 +454,7 @@ func (tx *Tx) exec(ctx context.Context, query string, args ...any) error {
 	return nil
 }
 
-// execCount writes and says how many rows it changed.
+// execCount writes and returns the number of changed rows.
 func (tx *Tx) execCount(ctx context.Context, query string, args ...any) (int64, error) {
 	n, err := tx.w.link.execCount(context.WithoutCancel(ctx), query, args...)
 	if err != nil {
