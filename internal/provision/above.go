@@ -15,34 +15,34 @@ import (
 	"dominion/internal/truncate"
 )
 
-// FileInfo describes a file that nodes may have.
+// FileInfo describes a file that nodes may fetch.
 type FileInfo struct {
 	Size int64
 	Sum  [32]byte  // SHA-256 of its bytes
 	Mod  time.Time // zero: not known
 }
 
-// Body is an open file. Close may come from any goroutine and ends a Read that waits.
+// Body is an open file. Close may be called from any goroutine, and interrupts a blocked Read.
 type Body interface {
 	io.ReadSeeker
 	io.Closer
 }
 
-// Remote is a file that the overlord above has.
+// Remote is a file on the parent overlord.
 type Remote struct {
 	FileInfo
-	// Open gives its bytes, also while they are still on their way. A Body that has
-	// a method Err() error says with it why it could not be read to its end.
+	// Open returns the content, even while it is still arriving. If the Body has a method Err() error,
+	// that method returns the reason for an incomplete read.
 	Open func(ctx context.Context) (Body, error)
 }
 
-// Above looks up a file that is not here at the overlord above; the error wraps
-// fs.ErrNotExist when there is none. hops is how many overlords have asked on, and
-// stranger says that it is not for a node that has proved itself.
+// Above looks up a missing file at the parent overlord. The error wraps fs.ErrNotExist if the parent has
+// none either. hops counts the overlords that have forwarded the request. stranger is set if the client is
+// not an authenticated node.
 type Above func(ctx context.Context, name string, hops int, stranger bool) (*Remote, error)
 
-// Look describes a file that nodes may have, for the overlord below which asks: ours,
-// or that of the overlord above. The error is a *Refusal when there is none for it.
+// Look describes a file for a sub-overlord: the local file, or else the parent's. The error is a *Refusal
+// if the file is missing or forbidden.
 func (s *Service) Look(ctx context.Context, name string, hops int) (FileInfo, error) {
 	info, body, err := s.own(ctx, "", s.anyFile(name))
 	if err == nil {
@@ -55,20 +55,20 @@ func (s *Service) Look(ctx context.Context, name string, hops int) (FileInfo, er
 	return r.FileInfo, nil
 }
 
-// Open is Look that gives the bytes as well; the caller closes them.
+// Open is Look, but also returns the content. The caller closes it.
 func (s *Service) Open(ctx context.Context, name string) (FileInfo, Body, error) {
 	return s.open(ctx, "", s.anyFile(name))
 }
 
-// Handed notes on the audit log that an overlord below gets a file: once an hour.
+// Handed records in the audit log that a sub-overlord gets a file, at most once an hour.
 func (s *Service) Handed(ctx context.Context, overlord, name string, info FileInfo) error {
 	return s.noteFile(ctx, "overlord/"+overlord, overlord, seenKey{node: "overlord/" + overlord, path: name, sum: info.Sum}, fmt.Sprintf("%s, %d bytes", truncate.Bytes(name, 1000), info.Size))
 }
 
-// anyFile asks for a file of the directory of files.
+// anyFile returns a request that may name any file in the state directory.
 func (s *Service) anyFile(name string) fileAsk { return fileAsk{root: s.root, below: name, name: name} }
 
-// open opens a file: ours, or that of the overlord above if any file may be asked for.
+// open opens a local file. It falls back to the parent's only for a request that may name any file.
 func (s *Service) open(ctx context.Context, node string, a fileAsk) (FileInfo, Body, error) {
 	info, f, err := s.own(ctx, node, a)
 	if err == nil {
@@ -88,7 +88,7 @@ func (s *Service) open(ctx context.Context, node string, a fileAsk) (FileInfo, B
 	return r.FileInfo, body, nil
 }
 
-// own opens a file of ours, of which nobody else may change what is read.
+// own opens a local file and computes its digest.
 func (s *Service) own(ctx context.Context, node string, a fileAsk) (FileInfo, *os.File, error) {
 	f, st, err := s.openFile(node, a)
 	if err != nil {
@@ -102,7 +102,7 @@ func (s *Service) own(ctx context.Context, node string, a fileAsk) (FileInfo, *o
 	return FileInfo{Size: st.Size(), Sum: sum, Mod: st.ModTime()}, f, nil
 }
 
-// above asks for a file when the reason why it is not ours is that it does not exist.
+// above asks the parent for a file if reason, the local error, is "not found".
 func (s *Service) above(ctx context.Context, reason error, node, name string, hops int, stranger bool) (*Remote, error) {
 	if f, ok := errors.AsType[*Refusal](reason); s.cfg.Above == nil || !ok || f.Status != http.StatusNotFound {
 		return nil, reason
@@ -117,8 +117,8 @@ func (s *Service) above(ctx context.Context, reason error, node, name string, ho
 	return r, nil
 }
 
-// serve answers with a file. One that comes from above and does not arrive whole ends
-// the connection, so that nobody takes a part for all.
+// serve sends a file. If one from the parent arrives incomplete, serve aborts the connection, so that the
+// client cannot mistake a part for the whole.
 func (s *Service) serve(w http.ResponseWriter, r *http.Request, body Body) {
 	ours, here := body.(*os.File)
 	if here {
@@ -133,10 +133,10 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, body Body) {
 	}
 }
 
-// bootAbove is the file of a capsule that is not here.
+// bootAbove opens the parent's boot file for a capsule that is not here.
 func (s *Service) bootAbove(ctx context.Context, name string) (Body, error) {
 	dir := name[:strings.LastIndexByte(name, '/')]
-	if _, err := s.root.Stat(dir); err == nil && dir != "boot" { // the capsule is ours: so is what it lacks
+	if _, err := s.root.Stat(dir); err == nil && dir != "boot" { // a local capsule never borrows from the parent
 		return nil, fs.ErrNotExist
 	}
 	if s.cfg.Above == nil {
@@ -149,7 +149,7 @@ func (s *Service) bootAbove(ctx context.Context, name string) (Body, error) {
 	return r.Open(ctx)
 }
 
-// noteFile writes the record of a file that somebody gets, unless it is there.
+// noteFile records a download in the audit log, unless it is recorded already.
 func (s *Service) noteFile(ctx context.Context, actor, subject string, key seenKey, detail string) error {
 	now := s.cfg.Now()
 	if s.seen.has(key, now) {

@@ -13,7 +13,7 @@ import (
 	"dominion/target"
 )
 
-// Spec is a node that an operator adds. It is approved.
+// Spec describes a node that an operator adds. Such a node is approved at once.
 type Spec struct {
 	HWAddr  string
 	Name    string // empty: the next free one
@@ -23,7 +23,7 @@ type Spec struct {
 	Debug   int
 }
 
-// Change is what an operator changes of nodes; nil: nothing.
+// Change is an operator's edit of nodes. A nil field stays unchanged.
 type Change struct {
 	Group       *string // empty: none
 	VNFS        *string // empty: none
@@ -36,7 +36,7 @@ type Change struct {
 // maxDescription is how long a description may be, in bytes.
 const maxDescription = 1000
 
-// check brings the fields to their form.
+// check validates and normalises the fields.
 func (c *Change) check() error {
 	if c.Group != nil && *c.Group != "" {
 		g, err := target.GroupName(*c.Group)
@@ -62,7 +62,7 @@ func (c *Change) check() error {
 	return nil
 }
 
-// String says what is changed, for people.
+// String lists the changes as key=value.
 func (c *Change) String() string {
 	var b []string
 	add := func(key, value string) { b = append(b, key+"="+value) }
@@ -87,7 +87,7 @@ func (c *Change) String() string {
 	return strings.Join(b, " ")
 }
 
-// Nodes returns all nodes, sorted by name, and the boots that are under way.
+// Nodes returns all nodes, sorted by name, and the boots in progress.
 func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Nonce, err error) {
 	boots = make(map[string]Nonce)
 	err = s.cfg.Store.View(ctx, func(v View) error {
@@ -105,7 +105,7 @@ func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Non
 	return nodes, boots, err
 }
 
-// Add makes a node that is approved. Codes: Invalid, Conflict, Busy.
+// Add creates an approved node. Codes: Invalid, Conflict, Busy.
 func (s *Service) Add(ctx context.Context, actor string, spec Spec) (Node, error) {
 	hw, err := ParseHWAddr(spec.HWAddr)
 	if err != nil {
@@ -165,8 +165,8 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 	})
 }
 
-// of changes each of the named nodes, in one transaction with one record, and
-// gives those that it changed. What is done once for all of them goes into g. Code: NotFound.
+// of applies change to each named node, in one transaction with one audit record, and returns the changed
+// nodes. change collects its edits of groups in g. Code: NotFound.
 func (s *Service) of(ctx context.Context, actor, action, detail string, names []string, change func(tx Tx, n *Node, g *regrouping) (bool, error)) (out []Node, err error) {
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
 		out = out[:0]
@@ -198,8 +198,7 @@ func (s *Service) of(ctx context.Context, actor, action, detail string, names []
 	return out, err
 }
 
-// Set changes nodes. One that is not set to provision any more ends its boot.
-// Codes: Invalid, NotFound.
+// Set changes nodes. A node that is not set to provision loses its nonce. Codes: Invalid, NotFound.
 func (s *Service) Set(ctx context.Context, actor string, names []string, c Change) ([]Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
@@ -228,14 +227,14 @@ func set[T any](to *T, v *T) {
 	}
 }
 
-// regrouping is what becomes of groups when nodes change. A group is read and written
-// as a whole, so it is done once for all nodes.
+// regrouping collects changes of group membership. A group is read and written as a whole, so the changes
+// for all nodes are applied together.
 type regrouping struct {
 	leave, join map[string][]string // by group
 	gone        []string
 }
 
-// move makes a node a member of its new primary group in the place of the old.
+// move moves a node from its old primary group to a new one.
 func (g *regrouping) move(n *Node, to string) {
 	if g.leave == nil {
 		g.leave, g.join = make(map[string][]string), make(map[string][]string)
@@ -248,8 +247,7 @@ func (g *regrouping) move(n *Node, to string) {
 	}
 }
 
-// forget takes a node that is deleted out of its groups, unless it is a machine
-// of that name as well, which stays what it is.
+// forget removes a deleted node from its groups, unless a machine of that name has enrolled.
 func (g *regrouping) forget(tx Tx, name string) error {
 	taken, err := tx.Taken(name)
 	if err == nil && !taken {
@@ -275,8 +273,8 @@ func (g *regrouping) do(tx Tx) error {
 	return tx.LeaveAll(g.gone...)
 }
 
-// Approve lets nodes in that are held, and gives those whose boot somebody else
-// claimed to the next who asks. Code: NotFound.
+// Approve approves held nodes. If a second machine claimed a node's boot, Approve gives that boot to the
+// next machine that asks. Code: NotFound.
 func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]Node, error) {
 	return s.of(ctx, actor, "node.approve", "", names, func(tx Tx, n *Node, _ *regrouping) (bool, error) {
 		if !n.held() && !n.Claim.IsValid() {
@@ -295,8 +293,8 @@ func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]
 	})
 }
 
-// Delete forgets nodes, in groups too. Machines that have enrolled under their names
-// stay what they are, members of groups among it. Code: NotFound.
+// Delete removes nodes, also from their groups. Machines that enrolled under their names are not affected,
+// and stay in their groups. Code: NotFound.
 func (s *Service) Delete(ctx context.Context, actor string, names []string) ([]Node, error) {
 	return s.of(ctx, actor, "node.delete", "", names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
 		if err := g.forget(tx, n.Name); err != nil {
@@ -306,9 +304,8 @@ func (s *Service) Delete(ctx context.Context, actor string, names []string) ([]N
 	})
 }
 
-// Replace puts a node on other hardware: that of another node, which is
-// forgotten, or of a hardware address that no node has. Codes: Invalid,
-// NotFound, Conflict.
+// Replace moves a node to other hardware. by is another node, which is then deleted, or an unused MAC
+// address. Codes: Invalid, NotFound, Conflict.
 func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, err error) {
 	hw, hwErr := ParseHWAddr(by)
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
@@ -347,7 +344,7 @@ func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, 
 	return n, err
 }
 
-// yield forgets a node and gives its hardware address.
+// yield deletes the node by and returns its MAC address.
 func yield(tx Tx, name, by string) (string, error) {
 	other, ok, err := tx.Node(strings.ToLower(by))
 	switch {

@@ -13,13 +13,13 @@ import (
 	"dominion/api/auditpb"
 )
 
-// BootScript is what the script says that a node boots with.
+// BootScript holds the values for the iPXE script that a node boots with.
 type BootScript struct {
 	Boot   Boot
-	Node   string // empty with BootHold: who asks may not know more
+	Node   string // empty if the client may not know it, with BootHold
 	HWAddr string
-	Why    string // with BootHold: for people
-	// What follows is for BootProvision.
+	Why    string // with BootHold: the reason to display
+	// The rest is for BootProvision.
 	VNFS   string // empty: none
 	Nonce  string
 	Pin    string
@@ -27,7 +27,7 @@ type BootScript struct {
 	Files  string // host:port of /boot/
 }
 
-// holdAll is what is told to a node that gets nothing, whatever the reason.
+// holdAll is the one reason that every refused machine is shown.
 const holdAll = "waiting for approval"
 
 // boot is GET /boot/ipxe?mac=….
@@ -40,7 +40,7 @@ func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	leave, err := s.enter("") // who asks has not proved to be that node, and must not use up its places
+	leave, err := s.enter("") // the client is unauthenticated, so it must not use up the node's slots
 	if err != nil {
 		return err
 	}
@@ -55,11 +55,11 @@ func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	w.Header().Set("Cache-Control", "no-store")
-	_, _ = w.Write(text) // who left does not need it
+	_, _ = w.Write(text) // the client is gone
 	return nil
 }
 
-// begin gives a node its nonce, in the place of the one it had.
+// begin gives a node a new nonce, replacing the old one.
 func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
 	if err := tx.DeleteNonce(n.Name); err != nil {
 		return "", err
@@ -81,7 +81,7 @@ func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
 	})
 }
 
-// heard notes when a node that gets nothing was heard of, not each time.
+// heard records the contact of a refused node, at most every contactEvery from one address.
 func (s *Service) heard(tx Tx, n Node, from netip.Addr) error {
 	now := s.cfg.Now()
 	if n.Addr == from && now.Sub(n.Contact).Abs() < contactEvery {

@@ -9,9 +9,8 @@ import (
 	"syscall"
 )
 
-// BootHandler serves /boot/ over plain HTTP: what firmware asks for. Kernels
-// and initial file systems are everybody's, and hold no secrets. With the old
-// protocol it serves LegacyPath, too.
+// BootHandler serves /boot/ to firmware over plain HTTP. Kernels and initramfs images are public and hold
+// no secrets. If the old protocol is enabled, it also serves LegacyPath.
 func (s *Service) BootHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /boot/ipxe", s.handle("node.boot", s.boot))
@@ -25,7 +24,7 @@ func (s *Service) BootHandler() http.Handler {
 	}
 	legacy := s.handle("node.file", s.legacyFile)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if strings.HasPrefix(r.URL.Path, LegacyPath) { // as it came: the mux would answer those with ".."
+		if strings.HasPrefix(r.URL.Path, LegacyPath) { // bypass the mux, which would redirect paths with ".."
 			legacy(w, r)
 			return
 		}
@@ -60,13 +59,13 @@ func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) 
 		s.serve(w, r, body)
 		return nil
 	}
-	if s.lacks.AllowN(s.cfg.Now(), 1) { // anybody can ask
+	if s.lacks.AllowN(s.cfg.Now(), 1) { // limited, because anybody can ask
 		s.cfg.Log.Warn("a machine that boots asks for a file that is not there", "file", names[0], "otherwise", names[len(names)-1], "from", r.RemoteAddr)
 	}
 	return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: "there is no " + what + "; put it to " + names[0] + " in the directory of node scripts", quiet: true}
 }
 
-// openBoot opens a file of ours; the error wraps fs.ErrNotExist when there is none.
+// openBoot opens a local file. The error wraps fs.ErrNotExist if there is none.
 func (s *Service) openBoot(name string) (Body, error) {
 	f, err := s.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if errors.Is(err, syscall.ENOTDIR) {

@@ -10,19 +10,19 @@ import (
 	"dominion/call"
 )
 
-// step is what a claim on a node changes.
+// step is the change that a claim on a node requires.
 type step int
 
 const (
 	stepNone   step = iota
-	stepMeet        // nobody knows the machine
-	stepHeard       // it gets nothing, and when it was heard of is to be noted
-	stepSecond      // somebody else boots as this node, or did when it was claimed
-	stepBegin       // it gets a nonce
+	stepMeet        // register an unknown machine
+	stepHeard       // record the contact of a refused node
+	stepSecond      // another machine boots as this node, or did when it was claimed
+	stepBegin       // issue a nonce
 )
 
-// next says what a machine that boots from an address gets, and what that
-// changes. It changes nothing itself.
+// next decides the answer for a machine that boots from an address, and the step that it requires. It
+// writes nothing.
 func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out BootScript, what step, err error) {
 	out, now := BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdAll}, s.cfg.Now()
 	n, ok, err := v.NodeOf(hwaddr)
@@ -53,17 +53,17 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 	return n, out, what, err
 }
 
-// second reports whether somebody else than from boots as a node, or did when it was
-// claimed; and gives the node's nonce.
+// second reports whether another address than from boots as the node, or did when it was claimed. It also
+// returns the node's nonce.
 func (s *Service) second(v View, n Node, from netip.Addr) (second bool, old Nonce, had bool, err error) {
 	old, had, err = v.NonceOf(n.Name)
 	second = from == n.Claim || had && old.Source != from && (old.open(s.cfg.Now()) || n.Claim.IsValid())
 	return second && err == nil, old, had, err
 }
 
-// Claim says what a machine that boots from an address does, and begins its
-// boot if it may: the nonce in the answer is the node's only one. What changes
-// nothing does not trouble the store's one writer: anybody can ask.
+// Claim decides how a machine boots from an address, and begins the boot if it is allowed. The nonce in
+// the answer is then the node's only one. Anybody can ask, so a claim that changes nothing does not occupy
+// the store's single writer.
 func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (out BootScript, err error) {
 	var what step
 	err = s.cfg.Store.View(ctx, func(v View) error {
@@ -111,7 +111,7 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 	return out, err
 }
 
-// busyText returns what an error of code Busy says.
+// busyText returns the detail of an error of code Busy.
 func busyText(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail
@@ -119,7 +119,7 @@ func busyText(err error) string {
 	return err.Error()
 }
 
-// claimed puts a second claim on the audit log.
+// claimed records a second claim in the audit log.
 func (s *Service) claimed(ctx context.Context, hwaddr string, from netip.Addr) {
 	rec := &auditpb.Record{Actor: "address/" + from.String(), Action: "node.claim", Subject: hwaddr, Detail: from.String() + " wants to boot as a node that is claimed; held"}
 	err := s.cfg.Store.View(ctx, func(v View) error {

@@ -1,9 +1,7 @@
-// Package provision decides what a machine gets while it is made from bare
-// metal: nodes by hardware address, held until they are approved; the nonce of
-// a boot; scripts, join tokens and files over provision/1; scripts, kernels and
-// initial file systems for iPXE.
+// Package provision serves machines that are installed from bare metal. It tracks nodes by MAC address,
+// holds them until they are approved, and issues a nonce for each boot. It serves scripts, join tokens and
+// files over provision/1, and scripts, kernels and initramfs images to iPXE.
 //
-// It declares what it needs of a store, listens nowhere, and leaves to its
-// caller which certificate a connection shows. docs/protocol/provision.md is
-// the protocol.
+// It declares the store interface that it needs and opens no listener. The caller identifies the
+// certificate of a connection. docs/protocol/provision.md describes the protocol.
 package provision

@@ -44,12 +44,12 @@ func (s *Service) file(w http.ResponseWriter, r *http.Request) error {
 	return s.serveFile(w, r, n, fileAsk{root: s.root, below: name, name: name, session: session, from: from})
 }
 
-// fileAsk is a file that a node asks for, and may have.
+// fileAsk is a node's authorised request for a file.
 type fileAsk struct {
 	root    *os.Root
 	below   string // its path in root
-	name    string // its path in the directory of files
-	session string // what tells this boot, or this certificate, from others
+	name    string // its path in the state directory
+	session string // identifies the boot; empty with a certificate
 	from    netip.Addr
 	how     string // for the audit log
 }
@@ -63,7 +63,7 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 	defer f.Close()
 	if a.how != "" && r.URL.RawQuery == sumQuery {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		_, _ = fmt.Fprintf(w, "%s  %s\n", hex.EncodeToString(info.Sum[:]), path.Base(a.name)) // who left does not need it
+		_, _ = fmt.Fprintf(w, "%s  %s\n", hex.EncodeToString(info.Sum[:]), path.Base(a.name)) // the client is gone
 		return nil
 	}
 	if err := s.handFile(r, n, a, info); err != nil {
@@ -79,8 +79,7 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 	return nil
 }
 
-// mayRead returns the node that asks for a file, and what tells this boot, or
-// this certificate, from others.
+// mayRead authenticates the node that asks for a file. session is the nonce of its boot, if it has one.
 func (s *Service) mayRead(r *http.Request, from netip.Addr) (n Node, session string, err error) {
 	auth := r.Header.Get("Authorization")
 	if auth == "" {
@@ -101,11 +100,10 @@ func (s *Service) mayRead(r *http.Request, from netip.Addr) (n Node, session str
 	return n, c.nonce, err
 }
 
-// scriptsFolder holds what makes the scripts of all nodes, and no node reads.
+// scriptsFolder holds the node scripts, which no node may read.
 const scriptsFolder = "nodescripts"
 
-// openFile opens a regular file below the directory of files, without ever
-// leaving that.
+// openFile opens a regular file in the state directory, and never follows a path out of it.
 func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error) {
 	name := a.name
 	clean := path.Clean("/" + name)[1:]
@@ -115,12 +113,12 @@ func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error
 	case clean == scriptsFolder || strings.HasPrefix(clean, scriptsFolder+"/"):
 		return nil, nil, denied(node, "node scripts are not for nodes: "+truncate.Bytes(name, 200))
 	}
-	// What is no file, such as a pipe, must not be waited for.
+	// Opening a pipe must not block.
 	f, err := a.root.OpenFile(a.below, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), errors.Is(err, syscall.ENAMETOOLONG):
 		return nil, nil, noFile(node, name)
-	case err != nil: // it leads out, is no file, or may not be read
+	case err != nil: // it leads outside, is not a file, or is unreadable
 		return nil, nil, denied(node, fmt.Sprintf("%s: %v", truncate.Bytes(name, 200), err))
 	}
 	st, err := f.Stat()
@@ -139,8 +137,8 @@ func noFile(node, name string) *Refusal {
 	return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: fmt.Sprintf("there is no file %.200q here", name), node: node}
 }
 
-// handFile notes that a node gets a file: once for each boot, or for each hour,
-// and content, however many parts it asks for.
+// handFile records that a node gets a file. It does so once an hour for each boot and content, however
+// many ranges the node requests.
 func (s *Service) handFile(r *http.Request, n Node, a fileAsk, info FileInfo) error {
 	if r.Method == http.MethodHead {
 		return nil
@@ -149,7 +147,7 @@ func (s *Service) handFile(r *http.Request, n Node, a fileAsk, info FileInfo) er
 	return s.noteFile(r.Context(), "node/"+n.Name, n.Name, key, fmt.Sprintf("%s to %s, %d bytes%s", truncate.Bytes(a.name, 1000), a.from, info.Size, a.how))
 }
 
-// sums keeps the digests of files, as long as they look unchanged.
+// sums caches the digests of files while they look unchanged.
 type sums struct {
 	mu   sync.Mutex
 	done map[string]*sum
@@ -165,11 +163,9 @@ type sum struct {
 	err      error
 }
 
-// maxSums is how many digests are kept.
 const maxSums = 4096
 
-// settled is how long a file must not have changed before its digest is kept:
-// times of files are not exact.
+// settled is how long a file must be unchanged before its digest is cached. File times are coarse.
 const settled = 2 * time.Second
 
 func (d *sum) is(st fs.FileInfo) bool {
@@ -184,8 +180,7 @@ func inode(st fs.FileInfo) (dev, ino uint64) {
 	return 0, 0
 }
 
-// of returns the digest of an open file. Those that ask while it is being read
-// wait for the one that reads; f is left at its beginning.
+// of returns the digest of an open file, and leaves f at offset 0. Concurrent callers share one read.
 func (c *sums) of(ctx context.Context, name string, f *os.File, st fs.FileInfo) ([sha256.Size]byte, error) {
 	for {
 		c.mu.Lock()
@@ -209,7 +204,7 @@ func (c *sums) of(ctx context.Context, name string, f *os.File, st fs.FileInfo) 
 		if d.err == nil {
 			return d.sum, nil
 		}
-		if ctx.Err() != nil { // d's reader left, or failed: this one reads itself
+		if ctx.Err() != nil { // d's reader gave up or failed, so retry unless cancelled
 			return [sha256.Size]byte{}, context.Cause(ctx)
 		}
 	}
@@ -233,10 +228,9 @@ func (c *sums) drop(name string, d *sum) {
 	}
 }
 
-// errChanged is for a file that changed while it was read.
 var errChanged = errors.New("the file changed while it was read")
 
-// digest reads a file and goes back to its beginning.
+// digest hashes a file and rewinds it.
 func digest(ctx context.Context, f *os.File, st fs.FileInfo) (out [sha256.Size]byte, err error) {
 	h, buf := sha256.New(), make([]byte, 1<<20)
 	var read int64
@@ -268,20 +262,20 @@ func digest(ctx context.Context, f *os.File, st fs.FileInfo) (out [sha256.Size]b
 	return out, nil
 }
 
-// seenKey is one file in the hands of one node.
+// seenKey identifies a node's download of one file.
 type seenKey struct {
 	node, session, path string
 	sum                 [sha256.Size]byte
 	from                netip.Addr
 }
 
-// seen is what the audit log says already.
+// seen caches the downloads that the audit log has recorded.
 type seen struct {
 	mu sync.Mutex
 	at map[seenKey]time.Time
 }
 
-// Bounds of seen: it forgets everything when it is full, and one by one.
+// Limits of seen. It is cleared when full, and each entry expires.
 const (
 	maxSeen = 16384
 	seenFor = time.Hour

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// join is POST join. A nonce gives one token; its use ends the nonce.
+// join is POST join. A nonce yields one token, and using the token ends the nonce.
 func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 	req, err := body(w, r)
 	if err != nil {
@@ -56,12 +56,11 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	h.Set("Cache-Control", "no-store")
-	_, _ = w.Write(b) // who left has none; its next boot gets another
+	_, _ = w.Write(b) // a client that is gone gets another token at its next boot
 	return nil
 }
 
-// token makes the join token of a boot that has claimed it, and notes that it is
-// given.
+// token creates and records the join token for a boot that has claimed it.
 func (s *Service) token(ctx context.Context, p proof, name string) (string, error) {
 	token, id, err := s.cfg.Token(ctx, name)
 	if err != nil {
@@ -84,20 +83,20 @@ func (s *Service) token(ctx context.Context, p proof, name string) (string, erro
 	return token, err
 }
 
-// unclaim lets a boot ask again for the token that could not be made.
+// unclaim lets a boot ask again after its token could not be created.
 func (s *Service) unclaim(ctx context.Context, p proof) error {
 	return s.cfg.Store.Update(context.WithoutCancel(ctx), func(tx Tx) error {
 		_, nonce, err := s.bootingNow(tx, p)
 		if err != nil || nonce.Token != "" {
-			return nil // it is over: nobody asks again
+			return nil // the boot has ended or has its token
 		}
 		nonce.Claimed = time.Time{}
 		return tx.PutNonce(nonce)
 	})
 }
 
-// result is POST result. In init it counts also after the nonce was used: the
-// new system may be up before the script has ended.
+// result is POST result. In init it accepts a used nonce too, because the new system may enrol before the
+// script ends.
 func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 	req, err := body(w, r)
 	if err != nil {

@@ -9,29 +9,25 @@ import (
 	"dominion/internal/provision/nodescript"
 )
 
-// Words of the old protocol that ask for no script.
+// Requests of the old protocol that ask for no script.
 const (
 	legacyPing = "ping"
 	legacyLog  = "log"
 )
 
-// MaxLegacy is how long a request of the old protocol may be, in bytes. The old
-// daemon's longest was 1,023.
+// MaxLegacy limits a request of the old protocol, in bytes. The old daemon's limit was 1,023.
 const MaxLegacy = 4096
 
-// LegacyRequest is what a node says in the old protocol: one line, and that is
-// all.
+// LegacyRequest is a request of the old protocol, which is a single line:
 //
 //	STATE [nodeid=HWADDR] [nodename=NAME] [word]...
 type LegacyRequest struct {
 	State string   // a state, or ping, or log
-	Words []string // all that follow
+	Words []string // the words after it
 }
 
-// ParseLegacy reads a request: words between white space, of which a zero byte
-// is one here. Line ends and what follows them are nothing special; so the old
-// daemon read it, too. The first word has the form of a state. Every error wraps
-// ErrRequest.
+// ParseLegacy splits a request into words at white space and zero bytes. As in the old daemon, a newline
+// is only white space. The first word must have the form of a state. Every error wraps ErrRequest.
 func ParseLegacy(b []byte) (LegacyRequest, error) {
 	if len(b) > MaxLegacy {
 		return LegacyRequest{}, fmt.Errorf("%w: more than %d bytes", ErrRequest, MaxLegacy)
@@ -46,8 +42,7 @@ func ParseLegacy(b []byte) (LegacyRequest, error) {
 	return LegacyRequest{State: words[0], Words: words[1:]}, nil
 }
 
-// Append appends the request as the old client sends it, with a zero byte after
-// its line.
+// Append appends the request as the old client sends it: a line, then a zero byte.
 func (r LegacyRequest) Append(b []byte) []byte {
 	b = append(b, r.State...)
 	for _, w := range r.Words {
@@ -56,7 +51,7 @@ func (r LegacyRequest) Append(b []byte) []byte {
 	return append(b, '\n', 0)
 }
 
-// value returns the last word KEY=VALUE's value.
+// value returns the value of the last KEY=VALUE word with this key.
 func (r LegacyRequest) value(key string) (v string, ok bool) {
 	for _, w := range r.Words {
 		if s, is := strings.CutPrefix(w, key+"="); is {
@@ -69,11 +64,10 @@ func (r LegacyRequest) value(key string) (v string, ok bool) {
 //go:embed legacy/getfile
 var legacyGetfile []byte
 
-// legacyReply returns what follows the banner: the script in its frame. Under the
-// documented rules it begins with a function that fetches files from boot,
-// host:port.
+// legacyReply returns the framed script that follows the banner. Under the documented rules it begins with
+// a shell function that fetches files from boot (host:port).
 func legacyReply(rules nodescript.Rules, text []byte, boot string) []byte {
-	if rules == nodescript.Perceus193 { // the frame is in it
+	if rules == nodescript.Perceus193 { // the text is framed already
 		return append(bytes.Clone(text), nodescript.WireEnd...)
 	}
 	out := append([]byte(nodescript.ScriptStart), bytes.ReplaceAll(legacyGetfile, []byte("@MASTER@"), []byte(boot))...)

@@ -16,17 +16,16 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Legacy says how nodes are served that speak the old protocol.
+// Legacy configures the service for nodes that speak the old protocol.
 type Legacy struct {
-	Rules nodescript.Rules // that the Assembler has
-	// Neighbour gives the hardware address of who has an address on a network of
-	// this host, as ARP knows it.
+	Rules nodescript.Rules // the same as the Assembler's
+	// Neighbour looks up the MAC address of a local IP address in the ARP table.
 	Neighbour func(addr netip.Addr) (hwaddr string, ok bool)
-	// Enrolled says whether a machine of this name is enrolled.
+	// Enrolled reports whether a machine of this name is enrolled.
 	Enrolled func(name string) bool
 }
 
-// legacyAsk is a request of the old protocol, and who it is about.
+// legacyAsk is a request of the old protocol with its sender.
 type legacyAsk struct {
 	LegacyRequest
 	from   netip.Addr
@@ -34,8 +33,7 @@ type legacyAsk struct {
 	note   string // for the audit log
 }
 
-// legacyAsker says which hardware address a request is about: the one that it
-// names, or that ARP knows.
+// legacyAsker finds the MAC address of a request: its nodeid, or else the sender's ARP entry.
 func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a legacyAsk, err error) {
 	a = legacyAsk{LegacyRequest: req, from: from}
 	arp, _ := s.cfg.Legacy.Neighbour(from)
@@ -62,8 +60,7 @@ func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a leg
 	return a, err
 }
 
-// legacyID reads a nodeid. In init the old daemon took 01: before an address for
-// nothing, of machines that it did not know yet.
+// legacyID parses a nodeid. In init, like the old daemon, it ignores a prefix 01: on an unknown address.
 func (s *Service) legacyID(v View, id string, init bool) (string, error) {
 	hwaddr, err := ParseHWAddr(id)
 	bare, ok := strings.CutPrefix(id, "01:")
@@ -80,8 +77,8 @@ func (s *Service) legacyID(v View, id string, init bool) (string, error) {
 	return hwaddr, err
 }
 
-// legacyNode says which node asks, and whether it gets its script. What it
-// refuses with a step other than stepNone is to be noted first.
+// legacyNode returns the node that asks, and an error if it gets no script. With a step other than
+// stepNone, the caller must apply that step before it refuses.
 func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error) {
 	n, known, err := v.NodeOf(a.hwaddr)
 	switch {
@@ -116,8 +113,8 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 	return n, what, err
 }
 
-// legacyAsks is legacyNode that also notes what has to be noted: machines become
-// known, are heard of, and claim what others boot as.
+// legacyAsks is legacyNode, but also applies the step: it records a new machine, a contact or a second
+// claim.
 func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.Addr) (a legacyAsk, n Node, err error) {
 	var what step
 	verr := s.cfg.Store.View(ctx, func(v View) error {
@@ -167,16 +164,15 @@ func busy(node, why string) *Refusal {
 	return &Refusal{Status: http.StatusTooManyRequests, Code: "busy", Detail: "too many requests at once; ask again", node: node, why: why, quiet: true}
 }
 
-// legacyHand notes that a node gets a script over the old protocol, before it
-// does. In init that is a boot which has a source, as others have, though
-// nobody knows a nonce that opens it.
+// legacyHand records a script for a node before it is sent over the old protocol. In init it begins a boot
+// that is tied to the source address as usual, but whose nonce nobody knows.
 func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.Script) error {
 	var n Node
 	err := s.cfg.Store.Update(ctx, func(tx Tx) (err error) {
 		if n, _, err = s.legacyNode(tx, a); err != nil {
 			return err
 		}
-		if err := s.mayRecord("legacy/" + n.Name); err != nil { // a share of its own: anybody can ask in its name
+		if err := s.mayRecord("legacy/" + n.Name); err != nil { // a separate quota: anybody can use the node's name
 			return err
 		}
 		now := s.cfg.Now()
@@ -200,7 +196,7 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 	return err
 }
 
-// legacyBoot begins the boot of a node, unless one is under way.
+// legacyBoot begins a node's boot, unless one is in progress.
 func (s *Service) legacyBoot(tx Tx, n Node, from netip.Addr) error {
 	now := s.cfg.Now()
 	old, had, err := tx.NonceOf(n.Name)
@@ -211,6 +207,6 @@ func (s *Service) legacyBoot(tx Tx, n Node, from netip.Addr) error {
 		return err
 	}
 	nonce := Nonce{Node: n.Name, Source: from, Created: now, Expires: now.Add(NonceLife)}
-	rand.Read(nonce.Hash[:]) // of no text
+	rand.Read(nonce.Hash[:]) // no known text has this hash
 	return tx.PutNonce(nonce)
 }

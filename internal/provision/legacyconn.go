@@ -13,7 +13,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// legacyAction is what refusals of the old protocol are called on the audit log.
+// legacyAction names refusals of the old protocol in the audit log.
 const legacyAction = "node.script over the old protocol"
 
 // serve answers one connection.
@@ -25,7 +25,7 @@ func (l *legacyServer) serve(ctx context.Context, c *legacyConn) {
 	}
 	b, err := c.receive()
 	if err != nil {
-		return // it went, or said nothing
+		return // the client left or sent nothing
 	}
 	req, err := ParseLegacy(b)
 	switch {
@@ -40,7 +40,7 @@ func (l *legacyServer) serve(ctx context.Context, c *legacyConn) {
 	}
 }
 
-// pong gives back the words of a ping.
+// pong echoes the words of a ping.
 func (c *legacyConn) pong(req LegacyRequest) {
 	text := legacyPing
 	if len(req.Words) > 0 {
@@ -51,8 +51,8 @@ func (c *legacyConn) pong(req LegacyRequest) {
 	}
 }
 
-// refuse ends a request that gets nothing. Who has to go away waits, so that it
-// does not ask again at once; who would only lose time by that does not.
+// refuse ends a refused request. A denied or busy client is kept waiting, so that it does not retry at
+// once. Other refusals end at once, since waiting would only waste the client's time.
 func (l *legacyServer) refuse(ctx context.Context, c *legacyConn, err error) {
 	s := l.s
 	if f, ok := errors.AsType[*Refusal](err); ok && s.old.has(f.node+" "+c.from.String()+" "+f.why+f.Detail, s.cfg.Now()) {
@@ -72,7 +72,7 @@ func (l *legacyServer) refuse(ctx context.Context, c *legacyConn, err error) {
 	}
 }
 
-// message puts into the log what a node says for it.
+// message logs the text of a node's log request.
 func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyRequest) {
 	s := l.s
 	var n Node
@@ -97,7 +97,7 @@ func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyReq
 	c.finish()
 }
 
-// errCrowded refuses a request when as many are worked on as there may be.
+// errCrowded refuses a request at maxLegacyWork or maxLegacyOfNode.
 var errCrowded = errors.New("too many requests over the old protocol at once")
 
 // script answers a request for a script.
@@ -140,8 +140,8 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 	}
 }
 
-// waiting does work while it keeps the client waiting: many who are new at once wait
-// for each other, and scripts take their time.
+// waiting runs work and sends the client heartbeats meanwhile. New nodes may have to queue, and scripts
+// can be slow.
 func (c *legacyConn) waiting(ctx context.Context, work func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, c.times.assembly, errors.New("the time for a script is over"))
 	defer cancel()
@@ -163,7 +163,7 @@ func (c *legacyConn) waiting(ctx context.Context, work func(ctx context.Context)
 	}
 }
 
-// assemble makes a script, and notes that it is handed out.
+// assemble builds a script and records that the node gets it.
 func (l *legacyServer) assemble(ctx context.Context, c *legacyConn, a legacyAsk, n Node) (*nodescript.Script, error) {
 	n.Addr = c.from
 	made, err := l.s.cfg.Scripts.Assemble(ctx, n.forScripts(c.reached.String()), a.State)
@@ -173,20 +173,20 @@ func (l *legacyServer) assemble(ctx context.Context, c *legacyConn, a legacyAsk,
 	return made, l.s.legacyHand(ctx, a, made)
 }
 
-// legacySeen is which refusals are on the audit log already: the old client asks
-// again and again, a machine that waits for approval every six seconds.
+// legacySeen caches the refusals that the audit log has recorded. The old client keeps retrying, every six
+// seconds while it waits for approval.
 type legacySeen struct {
 	mu sync.Mutex
 	at map[string]time.Time
 }
 
-// Bounds of legacySeen: it forgets everything when it is full, and one by one.
+// Limits of legacySeen. It is cleared when full, and each entry expires.
 const (
 	maxLegacySeen = 4096
 	legacySeenFor = time.Hour
 )
 
-// has reports whether a refusal was there, and notes it if not.
+// has reports whether a refusal is cached, and adds it if not.
 func (s *legacySeen) has(key string, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

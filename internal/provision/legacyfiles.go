@@ -13,17 +13,17 @@ import (
 	"dominion/internal/truncate"
 )
 
-// LegacyPath is where files of capsules are served over plain HTTP, to the
-// addresses of nodes that are approved, while the old protocol is.
+// LegacyPath serves the files of capsules over plain HTTP to the addresses of approved nodes, if the old
+// protocol is enabled.
 const LegacyPath = "/legacy/"
 
-// Words of LegacyPath.
+// Parts of a URL below LegacyPath.
 const (
-	legacyFolder = "vnfs"   // all that is served there
+	legacyFolder = "vnfs"   // the only folder that is served
 	sumQuery     = "sha256" // asks for the digest of a file, as sha256sum prints it
 )
 
-// Searches for the node of an address: it is not indexed.
+// The rate limit for looking up a node by its address, which has no index.
 const (
 	lookBurst = 200
 	lookEvery = 10 * time.Millisecond
@@ -47,7 +47,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 		}
 		return err
 	}
-	leave, err := s.enter("legacy/" + n.Name) // places of its own: an address proves little
+	leave, err := s.enter("legacy/" + n.Name) // separate slots: an address proves little
 	if err != nil {
 		return err
 	}
@@ -67,9 +67,8 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	return s.serveFile(w, r, n, fileAsk{root: root, below: below, name: name, session: LegacyPath, from: from, how: " over plain HTTP"})
 }
 
-// nodeAt returns the node that is approved and was heard of last from an address,
-// or that boots from it: somebody else who asks in its name meanwhile does not
-// take its files away.
+// nodeAt returns the approved node that was last seen at an address, or that is booting from it. A node
+// thus keeps its files even if another machine asks in its name during the boot.
 func (s *Service) nodeAt(r *http.Request, from netip.Addr) (n Node, err error) {
 	name, hint := s.at.get(from)
 	err = s.cfg.Store.View(r.Context(), func(v View) error {
@@ -93,7 +92,7 @@ func (s *Service) nodeAt(r *http.Request, from netip.Addr) (n Node, err error) {
 	return n, err
 }
 
-// isAt returns a node, and says whether it is approved and at an address.
+// isAt returns a node, and reports whether it is approved and at the address.
 func (s *Service) isAt(v View, name string, from netip.Addr) (n Node, is bool, err error) {
 	n, known, err := v.Node(name)
 	if err != nil || !known || n.held() || n.Addr == from {
@@ -103,11 +102,9 @@ func (s *Service) isAt(v View, name string, from netip.Addr) (n Node, is bool, e
 	return n, has && nonce.open(s.cfg.Now()) && nonce.Source == from, err
 }
 
-// maxAddresses is how many nodes of addresses are remembered.
 const maxAddresses = 4096
 
-// addresses remembers which node was found at an address; it is looked at again
-// each time.
+// addresses caches which node was found at an address. Each hit is checked against the store.
 type addresses struct {
 	mu   sync.Mutex
 	node map[netip.Addr]string

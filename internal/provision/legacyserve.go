@@ -11,30 +11,29 @@ import (
 	"time"
 )
 
-// Bounds of the old protocol. A connection that waits, be it for its request or,
-// refused, for its end, makes room for a new one, the first to come first.
+// Limits of the old protocol. At maxLegacyConns a new connection evicts the oldest idle one, which is
+// either waiting for its request or lingering after a refusal.
 const (
 	maxLegacyConns  = 1024
-	maxLegacySource = 64                     // of one address
-	maxLegacyWork   = 256                    // requests that are worked on, or answered
-	maxLegacyOfNode = 4                      // of these of one node
-	legacyRetry     = 100 * time.Millisecond // after an Accept that failed
+	maxLegacySource = 64                     // connections from one address
+	maxLegacyWork   = 256                    // requests in progress
+	maxLegacyOfNode = 4                      // requests in progress for one node
+	legacyRetry     = 100 * time.Millisecond // after a failed Accept
 	legacyWait      = "# WAIT\n"
 )
 
-// legacyTimes are the limits of one connection.
+// legacyTimes are the timeouts of one connection.
 type legacyTimes struct {
-	request  time.Duration // for a request to come
-	pause    time.Duration // after which a line without an end is whole
-	open     time.Duration // since it came, of who gets nothing: then the old daemon closed a connection, too
-	last     time.Duration // for the client to close, too
-	write    time.Duration // for a line to leave
-	read     time.Duration // for the client to read its script: it reads as its shell runs
-	alive    time.Duration // between comments: the old client gives up after 5 s of silence
+	request  time.Duration // for the request to arrive
+	pause    time.Duration // of silence, after which an unterminated line counts as complete
+	open     time.Duration // from Accept until a refused client is disconnected, as by the old daemon
+	last     time.Duration // for the client to close its side
+	write    time.Duration // for writing a line
+	read     time.Duration // for the client to read its script, which it does as its shell runs
+	alive    time.Duration // between heartbeat comments: the old client gives up after 5 s of silence
 	assembly time.Duration
 }
 
-// defaultLegacyTimes are those that hold but in tests.
 func defaultLegacyTimes() legacyTimes {
 	return legacyTimes{
 		request: 10 * time.Second, pause: 300 * time.Millisecond, open: 15 * time.Second, last: 2 * time.Second,
@@ -42,32 +41,30 @@ func defaultLegacyTimes() legacyTimes {
 	}
 }
 
-// legacyServer is the connections of the old protocol.
+// legacyServer tracks the connections of the old protocol.
 type legacyServer struct {
 	s *Service
 
 	mu     sync.Mutex
 	conns  map[*legacyConn]struct{}
 	from   map[netip.Addr]int
-	idle   list.List // of *legacyConn, the first to come in front
+	idle   list.List // of *legacyConn, the oldest first
 	work   int
 	ofNode map[string]int
 	ends   bool
 }
 
-// legacyConn is one of them.
 type legacyConn struct {
 	net.Conn
 	times   legacyTimes
 	from    netip.Addr
 	reached netip.Addr
 	came    time.Time
-	place   *list.Element // in idle; nil: it is worked on, or not counted any more
+	place   *list.Element // in idle; nil: busy, or no longer tracked
 }
 
-// ServeLegacy answers nodes that speak the old protocol until ctx ends, and then
-// those that are being answered for at most the grace. It closes the listener.
-// All of its goroutines have ended when it returns.
+// ServeLegacy serves the old protocol until ctx ends, then gives requests in progress at most grace to
+// finish. It closes the listener. All of its goroutines have ended when it returns.
 func (s *Service) ServeLegacy(ctx context.Context, ln net.Listener, grace time.Duration) error {
 	l := &legacyServer{s: s, conns: make(map[*legacyConn]struct{}), from: make(map[netip.Addr]int), ofNode: make(map[string]int)}
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
@@ -90,7 +87,7 @@ func (s *Service) ServeLegacy(ctx context.Context, ln net.Listener, grace time.D
 	return err
 }
 
-// accept takes connections until ctx ends, or the listener does.
+// accept accepts connections until ctx ends or the listener is closed.
 func (l *legacyServer) accept(ctx context.Context, ln net.Listener, serve func(*legacyConn)) error {
 	for {
 		conn, err := ln.Accept()
@@ -102,7 +99,7 @@ func (l *legacyServer) accept(ctx context.Context, ln net.Listener, serve func(*
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
-		case err != nil: // of this connection, or there are no file descriptors left
+		case err != nil: // this connection failed, or file descriptors ran out
 			l.s.cfg.Log.Warn("no connection of the old protocol taken", "error", err)
 			t := time.NewTimer(legacyRetry)
 			select {
@@ -130,8 +127,7 @@ func addrOf(a net.Addr) netip.Addr {
 	return ap.Addr().Unmap()
 }
 
-// enter counts a connection, in the place of one that waits when there is no
-// room. Not ok: it has to go.
+// enter tracks a new connection, and evicts an idle one if need be. On false the caller closes it.
 func (l *legacyServer) enter(c *legacyConn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -139,7 +135,7 @@ func (l *legacyServer) enter(c *legacyConn) bool {
 		return false
 	}
 	if len(l.conns) >= maxLegacyConns {
-		first, _ := l.idle.Front().Value.(*legacyConn) // not all are worked on: see maxLegacyWork
+		first, _ := l.idle.Front().Value.(*legacyConn) // some are always idle: see maxLegacyWork
 		l.leaveLocked(first)
 		first.Close()
 	}
@@ -169,7 +165,7 @@ func (l *legacyServer) leaveLocked(c *legacyConn) {
 	}
 }
 
-// begin takes a place for a node's request; done gives it back.
+// begin takes a slot for a node's request. done releases it.
 func (l *legacyServer) begin(c *legacyConn, node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -183,7 +179,7 @@ func (l *legacyServer) begin(c *legacyConn, node string) bool {
 	return true
 }
 
-// done gives the place back: the connection waits again.
+// done releases the slot and makes the connection idle again.
 func (l *legacyServer) done(c *legacyConn, node string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -196,7 +192,7 @@ func (l *legacyServer) done(c *legacyConn, node string) {
 	}
 }
 
-// end closes what waits, and lets nobody in any more.
+// end closes the idle connections and refuses new ones.
 func (l *legacyServer) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -208,7 +204,7 @@ func (l *legacyServer) end() {
 	}
 }
 
-// cut closes everything.
+// cut closes all connections.
 func (l *legacyServer) cut() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -217,7 +213,7 @@ func (l *legacyServer) cut() {
 	}
 }
 
-// send writes to a client that is to read it within a time.
+// send writes with a timeout.
 func (c *legacyConn) send(b []byte, within time.Duration) error {
 	if err := c.SetWriteDeadline(time.Now().Add(within)); err != nil {
 		return err
@@ -226,8 +222,8 @@ func (c *legacyConn) send(b []byte, within time.Duration) error {
 	return err
 }
 
-// receive reads a request: until its line ends, or the client makes a pause. It
-// is empty when nothing came.
+// receive reads a request up to the end of its line, or until the client pauses. It fails if nothing
+// arrives.
 func (c *legacyConn) receive() ([]byte, error) {
 	end := c.came.Add(c.times.request)
 	buf := make([]byte, MaxLegacy+1)
@@ -258,20 +254,20 @@ func (c *legacyConn) receive() ([]byte, error) {
 	}
 }
 
-// finish ends a reply. What the client sent meanwhile is read, because the reply
-// would be lost to a connection that is closed before that.
+// finish ends a reply. It drains the client's input, because closing a connection with unread data would
+// lose the reply.
 func (c *legacyConn) finish() {
 	if t, ok := c.Conn.(interface{ CloseWrite() error }); ok && t.CloseWrite() == nil {
 		c.wait(time.Now().Add(c.times.last))
 	}
 }
 
-// linger waits for who gets nothing to go: then it asks again later.
+// linger waits for a refused client to disconnect, which delays its retry.
 func (c *legacyConn) linger() { c.wait(c.came.Add(c.times.open)) }
 
 func (c *legacyConn) wait(until time.Time) {
 	const most = 64 << 10
 	if c.SetReadDeadline(until) == nil {
-		_, _ = io.CopyN(io.Discard, c.Conn, most) // it went, or has to
+		_, _ = io.CopyN(io.Discard, c.Conn, most) // the client left, or its time is up
 	}
 }

@@ -50,7 +50,7 @@ func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error
 	})
 }
 
-// wished returns the name that a machine wishes for; empty: it cannot have it.
+// wished returns the name that a machine asks for, or "" if it is invalid or taken.
 func wished(tx Tx, wish string) (string, error) {
 	name, err := call.ParseName(wish)
 	if err != nil {
@@ -65,9 +65,8 @@ func wished(tx Tx, wish string) (string, error) {
 	return name, nil
 }
 
-// forget makes room of nodes that were held and not heard of for long. They leave
-// their primary groups alone: who else asked for their names to be in groups may await
-// machines of these names.
+// forget deletes held nodes that have been silent for long. It removes them only from their primary
+// groups, since other groups may list these names for machines that are still expected.
 func (s *Service) forget(tx Tx, stale []string) error {
 	var g regrouping
 	for _, name := range stale {
@@ -90,7 +89,7 @@ func (s *Service) forget(tx Tx, stale []string) error {
 	})
 }
 
-// room sees to it that there is room for a new node.
+// room checks the limits for a new node. At a limit for held nodes it first deletes the stale ones.
 func (s *Service) room(tx Tx, n Node) error {
 	count, err := tx.Count()
 	if err != nil {

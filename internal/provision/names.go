@@ -8,14 +8,13 @@ import (
 	"dominion/call"
 )
 
-// Pattern gives nodes their names: a run of "#" stands for a number with as
-// many digits, and more when they do not suffice.
+// Pattern generates node names. A run of "#" stands for a number, padded with zeros to that width.
 type Pattern struct {
 	Text  string // such as n####
 	First int    // the lowest number
 }
 
-// Check says whether the pattern gives names.
+// Check returns an error unless the pattern yields valid names.
 func (p Pattern) Check() error {
 	before, width, after := p.parts()
 	if width == 0 || strings.Contains(after, "#") || p.First < 0 {
@@ -40,7 +39,6 @@ func (p Pattern) parts() (before string, width int, after string) {
 	return p.Text[:i], j - i, p.Text[j:]
 }
 
-// name returns the name of a number.
 func (p Pattern) name(number int) string {
 	before, width, after := p.parts()
 	digits := strconv.Itoa(number)
@@ -57,7 +55,7 @@ func (p Pattern) next(tx RoomTx) (string, error) {
 	for _, n := range names {
 		have[n] = struct{}{}
 	}
-	// Of that many numbers one is free unless machines have the names of many.
+	// One of this many numbers is free, unless machines have taken many of the names.
 	for number := p.First; number <= p.First+2*MaxNodes; number++ {
 		name := p.name(number)
 		if _, is := have[name]; is {

@@ -14,7 +14,7 @@ import (
 // Boot is what a node does when it boots by network.
 type Boot string
 
-// What a node can do.
+// The boot modes.
 const (
 	BootProvision Boot = "provision" // it runs the scripts of state init
 	BootLocal     Boot = "local"     // it boots from its own disk
@@ -24,14 +24,14 @@ const (
 // Valid reports whether b is one of the three.
 func (b Boot) Valid() bool { return b == BootProvision || b == BootLocal || b == BootHold }
 
-// StateInit is the state in which a node is provisioned. It is the one that a
-// nonce opens, and the one in which a node becomes known.
+// StateInit is the state in which a node is provisioned. A nonce grants access to this state only, and new
+// nodes are registered in it.
 const StateInit = "init"
 
 // Node is a machine known to provisioning.
 type Node struct {
 	Name        string
-	HWAddr      string // as ParseHWAddr gives it
+	HWAddr      string // as ParseHWAddr returns it
 	Group       string // its primary group; empty: none
 	VNFS        string // its capsule; empty: none
 	Enabled     bool
@@ -43,16 +43,16 @@ type Node struct {
 	Approved    time.Time  // zero: it is held
 	ApprovedBy  string     // an operator, or "rule"
 	Addr        netip.Addr // of its last contact
-	State       string     // that it asked for last; empty: none
+	State       string     // the last one that it asked for; empty: none
 	Contact     time.Time  // zero: never
 	Script      []byte     // SHA-256 of the last script that it was given; empty: none
-	Failure     string     // why that one could not be assembled, so that it got a report instead
-	Claim       netip.Addr // who wanted to boot as this node while it booted; invalid: nobody
+	Failure     string     // why that script could not be assembled, so that the node got a report instead
+	Claim       netip.Addr // a second machine that tried to boot as this node during its boot; invalid: none
 	ClaimAt     time.Time
 	Ended       Run
 }
 
-// Run is how a node's last run of a script ended, as it says itself.
+// Run is the result that a node reported for its last script.
 type Run struct {
 	State  string
 	At     time.Time // zero: nothing was reported yet
@@ -61,10 +61,10 @@ type Run struct {
 	Detail string
 }
 
-// held reports whether nobody approved the node yet.
+// held reports whether the node still waits for approval.
 func (n *Node) held() bool { return n.Approved.IsZero() }
 
-// forScripts returns what node scripts are told of a node.
+// forScripts returns the node as node scripts see it.
 func (n *Node) forScripts(master string) nodescript.Node {
 	addr := ""
 	if n.Addr.IsValid() {
@@ -75,27 +75,26 @@ func (n *Node) forScripts(master string) nodescript.Node {
 	}
 }
 
-// Nonce opens the state init to one boot of one node, from one address.
+// Nonce grants one boot of one node, from one address, access to the state init.
 type Nonce struct {
 	Node    string
 	Hash    [32]byte // SHA-256 of its text
 	Source  netip.Addr
 	Created time.Time
 	Expires time.Time
-	Claimed time.Time // when its join token was asked for; zero: it was not
-	Token   string    // id of that
-	Used    time.Time // when that token was used, and the nonce with it; zero: it was not
+	Claimed time.Time // when its join token was requested; zero: not yet
+	Token   string    // the id of that token
+	Used    time.Time // when that token was used, which ends the nonce; zero: not yet
 }
 
-// open reports whether the nonce still opens anything.
+// open reports whether the nonce is unused and unexpired.
 func (n *Nonce) open(now time.Time) bool { return n.Used.IsZero() && now.Before(n.Expires) }
 
-// ErrHWAddr is wrapped by every error about a hardware address.
+// ErrHWAddr is wrapped by every error about a MAC address.
 var ErrHWAddr = errors.New("not a hardware address")
 
-// ParseHWAddr reads the hardware address of one Ethernet interface, six octets
-// with colons or hyphens between them, and gives it with capitals and colons.
-// Addresses of groups, and all zeros, are nobody's.
+// ParseHWAddr parses a MAC address of six octets, separated by colons or hyphens. It returns the address
+// in upper case with colons, and refuses multicast and all-zero addresses.
 func ParseHWAddr(s string) (string, error) {
 	const form = 17 // bytes
 	if len(s) != form || strings.Contains(s, ".") {
@@ -114,11 +113,11 @@ func ParseHWAddr(s string) (string, error) {
 	return strings.ToUpper(hw.String()), nil
 }
 
-// maxVNFS is the length of the longest name of a capsule, in bytes.
+// maxVNFS limits the name of a capsule, in bytes.
 const maxVNFS = 128
 
-// ParseVNFS checks the name of a capsule, which is that of a folder: letters,
-// digits, "-", "_" and ".", the first not ".". Empty: none.
+// ParseVNFS checks the name of a capsule, which is also a folder name. It may hold letters, digits, "-",
+// "_" and ".", but not begin with "." or "-". Empty means no capsule.
 func ParseVNFS(s string) (string, error) {
 	if len(s) > maxVNFS || strings.HasPrefix(s, ".") || strings.HasPrefix(s, "-") {
 		return "", fmt.Errorf("%.140q is not a VNFS: at most %d bytes, the first a letter or a digit", s, maxVNFS)

@@ -15,17 +15,17 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Refusal is the answer to who gets nothing.
+// Refusal is the answer to a refused request.
 type Refusal struct {
 	Status int    `json:"-"`      // of HTTP
 	Code   string `json:"code"`   // invalid, denied, not_found, conflict, busy, unavailable, internal
 	Detail string `json:"detail"` // text for people
 
-	node  string // that is meant: a name or a hardware address; empty: none is known
+	node  string // the node's name or MAC address; empty: unknown
 	why   string // for the audit log; empty: Detail
-	quiet bool   // it is no news for the audit log
+	quiet bool   // leave it out of the audit log
 
-	notAdded bool // the old protocol has a line for it
+	notAdded bool // the old protocol answers "Could not add node to DB."
 }
 
 // Error implements error.
@@ -40,13 +40,12 @@ func invalid(err error) *Refusal {
 	return &Refusal{Status: http.StatusBadRequest, Code: "invalid", Detail: err.Error()}
 }
 
-// refuse makes a refusal of an error, and puts it on the audit log, as far as
-// that is not full of them already.
+// refuse turns an error into a refusal and records it in the audit log, within the rate limit.
 func (s *Service) refuse(r *http.Request, action string, err error) *Refusal {
 	return s.refuseTo(r.Context(), r.RemoteAddr, action, err)
 }
 
-// refuseTo is refuse for who asks from host:port.
+// refuseTo is refuse for a client at from (host:port).
 func (s *Service) refuseTo(ctx context.Context, from, action string, err error) *Refusal {
 	f, ok := errors.AsType[*Refusal](err)
 	if !ok {
@@ -61,7 +60,7 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 	}
 	s.cfg.Log.Warn("node refused", "from", from, "action", action, "node", f.node, "why", truncate.Bytes(why, 500))
 	meter := s.meter
-	if f.Status == http.StatusNotFound { // of a node, so that it does not hide what strangers do
+	if f.Status == http.StatusNotFound { // a separate quota, so that nodes do not hide what strangers do
 		meter = s.asked
 	}
 	s.record(ctx, meter, &auditpb.Record{
@@ -70,7 +69,7 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 	return f
 }
 
-// broken is the refusal for what is no fault of the node.
+// broken returns the refusal for an error that is not the node's fault.
 func (s *Service) broken(ctx context.Context, from, action string, err error) *Refusal {
 	if ctx.Err() != nil {
 		return &Refusal{Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: "the request was given up"}
@@ -83,8 +82,8 @@ func (s *Service) broken(ctx context.Context, from, action string, err error) *R
 	return &Refusal{Status: http.StatusInternalServerError, Code: "internal", Detail: "the overlord's log says more"}
 }
 
-// record puts what strangers cause on the audit log: at most 60 records a
-// minute; the next one says how many were left out.
+// record writes an audit record that a stranger can cause, at most 60 a minute. The next record says how
+// many were left out.
 func (s *Service) record(ctx context.Context, meter *audit.Meter, rec *auditpb.Record) {
 	more, ok := meter.Take()
 	if !ok {
@@ -94,7 +93,7 @@ func (s *Service) record(ctx context.Context, meter *audit.Meter, rec *auditpb.R
 		rec.Detail += fmt.Sprintf(" (%d records like this before it were left out)", more)
 	}
 	rec.TimeMs = s.cfg.Now().UnixMilli()
-	// Who is refused must not be able to prevent the record by leaving.
+	// A refused client must not be able to prevent the record by disconnecting.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
 	defer cancel()
 	if err := s.cfg.Store.Update(last, func(tx Tx) error { return tx.Audit(rec) }); err != nil {
@@ -119,7 +118,7 @@ func (f *Refusal) write(w http.ResponseWriter) {
 		h.Set("Retry-After", "5")
 	}
 	w.WriteHeader(f.Status)
-	_, _ = w.Write(append(b, '\n')) // who left does not need it
+	_, _ = w.Write(append(b, '\n')) // the client is gone
 }
 
 // recordsPerMinute bounds the scripts and results of one node, each of which is an audit record.

@@ -15,25 +15,24 @@ import (
 	"dominion/internal/provision/wire"
 )
 
-// Bounds of what nodes send.
+// Limits of what nodes send.
 const (
 	MaxBody   = 64 << 10 // bytes of a request
-	MaxAddrs  = 16       // hardware addresses in it
+	MaxAddrs  = 16       // MAC addresses in it
 	MaxArgs   = 64       // words after the state
 	MaxArg    = 1024     // bytes of one
-	MaxDetail = 4 << 10  // bytes of what a result says
+	MaxDetail = 4 << 10  // bytes of a result's detail
 	maxDigest = 128      // bytes of its digest
 )
 
-// ErrRequest is wrapped by every error about a request that is malformed.
+// ErrRequest is wrapped by every error about a malformed request.
 var ErrRequest = errors.New("malformed request")
 
 // nonceLen is the length of a nonce's text: 256 random bits in hex.
 const nonceLen = 64
 
-// ParseRequest reads a body. Fields that are not known are left alone, so that
-// a newer client may add some. Hardware addresses come out as ParseHWAddr
-// gives them. Every error wraps ErrRequest.
+// ParseRequest parses a request body. It ignores unknown fields, so that a newer client may add some, and
+// normalises MAC addresses with ParseHWAddr. Every error wraps ErrRequest.
 func ParseRequest(body []byte) (wire.Request, error) {
 	var r wire.Request
 	if len(body) > MaxBody {
@@ -87,10 +86,10 @@ func isNonce(s string) bool {
 	return err == nil && len(s) == nonceLen && s == strings.ToLower(s)
 }
 
-// credential is what shows that a request is of a node that boots.
+// credential authenticates a booting node.
 type credential struct{ hwaddr, nonce string }
 
-// parseAuthorization reads it. Every error wraps ErrRequest.
+// parseAuthorization parses the Authorization header. Every error wraps ErrRequest.
 func parseAuthorization(s string) (credential, error) {
 	b64, ok := strings.CutPrefix(s, wire.NonceScheme)
 	if !ok || len(b64) > 256 {

@@ -21,8 +21,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// body reads a request. Afterwards the connection has no deadline for reading:
-// what follows may take longer than a body may.
+// body reads a request. It then clears the read deadline, because the answer may take longer.
 func body(w http.ResponseWriter, r *http.Request) (wire.Request, error) {
 	b, err := io.ReadAll(http.MaxBytesReader(w, r.Body, MaxBody))
 	if err != nil {
@@ -36,17 +35,15 @@ func body(w http.ResponseWriter, r *http.Request) (wire.Request, error) {
 	return req, nil
 }
 
-// noReadDeadline takes the deadline for reading from a connection: with it the server
-// would end a request that takes longer.
+// noReadDeadline clears the read deadline, at which the server would cancel a slow request.
 func noReadDeadline(w http.ResponseWriter) {
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // tests' writers have none
 }
 
-// digestHeader returns a SHA-256 as the header Digest has it (RFC 3230).
+// digestHeader formats a SHA-256 for the Digest header (RFC 3230).
 func digestHeader(sum []byte) string { return "sha-256=" + base64.StdEncoding.EncodeToString(sum) }
 
-// asks says which node a request of a state comes from: by the nonce of its
-// boot in init, by its minion's certificate in every other.
+// asks authenticates a node: in init by its nonce, in other states by its minion's certificate.
 func (s *Service) asks(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State == StateInit {
 		n, _, err := s.bootingNow(v, p)
@@ -59,7 +56,7 @@ func (s *Service) asks(v View, r *http.Request, req wire.Request, p proof) (Node
 	return n, err
 }
 
-// noState is the answer to a node that asks in a state that is not on the list.
+// noState refuses a node that asks for a state that is not configured.
 func (s *Service) noState(n Node, state string) *Refusal {
 	return &Refusal{
 		Status: http.StatusNotFound, Code: "not_found", node: n.Name,
@@ -115,12 +112,12 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	h.Set("Digest", digestHeader(made.SHA256[:]))
 	h.Set(wire.HeaderNode, n.Name)
 	h.Set("Cache-Control", "no-store")
-	_, _ = w.Write(made.Text) // who left runs none of it
+	_, _ = w.Write(made.Text) // a client that is gone runs none of it
 	return nil
 }
 
-// hand notes that a node gets a script, before it does. What opened the state
-// may have been withdrawn while the script was assembled.
+// hand records a script for a node before it is sent. It authenticates the node again, because its access
+// may have been withdrawn during the assembly.
 func (s *Service) hand(ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script) error {
 	return s.cfg.Store.Update(ctx, func(tx Tx) error {
 		n, err := s.asks(tx, r, req, p)
@@ -138,11 +135,10 @@ func (s *Service) hand(ctx context.Context, r *http.Request, req wire.Request, p
 	})
 }
 
-// maxList is how many bytes of an audit record list scripts.
+// maxList limits the list of scripts in an audit record, in bytes.
 const maxList = 3500
 
-// scriptDetail says which scripts made a node's, with the digests of their
-// files, the first 16 digits of each.
+// scriptDetail lists the scripts that ran for a node, each with the first 16 digits of its digest.
 func scriptDetail(state, to string, made *nodescript.Script) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s to %s, %d bytes", state, to, len(made.Text))
@@ -159,8 +155,8 @@ func scriptDetail(state, to string, made *nodescript.Script) string {
 	return truncate.Bytes(b.String(), maxList)
 }
 
-// firstContact makes a node known that asks for init without having booted by
-// us. It gets nothing all the same.
+// firstContact registers a node that asks for init without having booted from this overlord. The request
+// is still refused.
 func (s *Service) firstContact(r *http.Request, req wire.Request, from netip.Addr, why error) error {
 	if req.State != StateInit || req.Nonce != "" {
 		return why

@@ -24,48 +24,47 @@ import (
 	"dominion/internal/provision/wire"
 )
 
-// Bounds of what nodes cost.
+// Limits on the resources that nodes can use.
 const (
 	MaxNodes      = 20_000
 	MaxHeld       = 1_000              // nodes that are not approved
-	MaxHeldSource = 50                 // of these from one address
-	HeldFor       = 7 * 24 * time.Hour // without a word, when there is no room for others
+	MaxHeldSource = 50                 // of these, from one address
+	HeldFor       = 7 * 24 * time.Hour // a held node that is silent for this long may be evicted
 	NonceLife     = time.Hour
-	nonceEvery    = 2 * time.Second  // of one node
-	contactEvery  = 10 * time.Second // between writes of when a node that gets nothing was heard of
-	meetBurst     = 500              // machines that become known at once
+	nonceEvery    = 2 * time.Second  // between two nonces of one node
+	contactEvery  = 10 * time.Second // between writes of a refused node's contact time
+	meetBurst     = 500              // new machines registered at once
 	meetEvery     = 20 * time.Millisecond
-	maxAtOnce     = 1024             // requests that are worked on
-	maxOfNode     = 16               // of these of one node
-	recordTime    = 10 * time.Second // for the record of a refusal
+	maxAtOnce     = 1024             // requests in progress
+	maxOfNode     = 16               // requests in progress for one node
+	recordTime    = 10 * time.Second // the timeout for recording a refusal
 )
 
-// Config is what a Service needs. Everything is required unless it says otherwise.
+// Config configures a Service. Every field is required unless its comment says otherwise.
 type Config struct {
 	Store    Store
 	Scripts  Assembler
-	Statedir string   // the directory of files
+	Statedir string   // holds the files that are served
 	States   []string // in which nodes may ask for scripts
 	Approve  []Rule   // that approve nodes at first contact; empty: an operator does
 	Names    Pattern
 
-	// Peer gives the name of the minion whose certificate a connection shows; the
-	// error says why there is none that counts, for the log alone.
+	// Peer returns the name of the minion whose certificate the connection presents. If there is no valid
+	// one, the error gives the reason, which is only logged.
 	Peer func(r *http.Request) (name string, err error)
-	// Proven is told of each request whose node has proved itself. Nil: nobody is.
+	// Proven is called for each request of an authenticated node. It may be nil.
 	Proven func(r *http.Request)
-	// Token makes a join token for the minion of a node, which it may use once, in
-	// the place of one that it had.
+	// Token creates a single-use join token for a node's minion, replacing any earlier one.
 	Token func(ctx context.Context, node string) (text, id string, err error)
-	// Above looks up files that are not here. Nil: there is nobody to ask.
+	// Above looks up files that are not here. Nil: there is no parent.
 	Above Above
 	// IPXE writes the script that a node boots with.
 	IPXE func(b BootScript) []byte
-	// At gives the addresses, host:port, of provision/1 and of /boot/ for who
-	// reached this host at an address.
+	// At returns the host:port of provision/1 and of /boot/ for a client that reached this host at the
+	// given address.
 	At  func(reached netip.Addr) (server, boot string)
 	Pin string // of the fleet's root
-	// Legacy says how the old protocol is served; nil: it is not.
+	// Legacy configures the old protocol; nil: it is not served.
 	Legacy *Legacy
 
 	Now func() time.Time // nil: time.Now
@@ -79,8 +78,8 @@ type Assembler interface {
 
 // Rule approves nodes at their first contact.
 type Rule struct {
-	MAC     string       // glob of hardware addresses; empty: any
-	Network netip.Prefix // of the asking address; invalid: any
+	MAC     string       // glob of MAC addresses; empty: any
+	Network netip.Prefix // of the client's address; invalid: any
 }
 
 // covers reports whether the rule approves a node.
@@ -95,32 +94,31 @@ func (r Rule) covers(hwaddr string, source netip.Addr) bool {
 	return err == nil && ok
 }
 
-// Service answers nodes. Its methods may be called at the same time.
+// Service answers nodes. It is safe for concurrent use.
 type Service struct {
 	cfg     Config
 	records limit.PerMinute // by node
 	root    *os.Root
 	sums    sums
-	seen    seen          // files of which the audit log says already that a node got them
-	meets   *rate.Limiter // of machines that are not known yet
-	lacks   *rate.Limiter // of what is asked for and is not there, on the log
-	meter   *audit.Meter  // of refusals and claims on the audit log
-	asked   *audit.Meter  // of what nodes asked for that is not there
+	seen    seen          // downloads that are already in the audit log
+	meets   *rate.Limiter // limits registrations of new machines
+	lacks   *rate.Limiter // limits log lines about missing boot files
+	meter   *audit.Meter  // limits audit records of refusals and claims
+	asked   *audit.Meter  // limits audit records of "not found" answers
 
 	approve  atomic.Pointer[approval]
 	times    legacyTimes
 	old      legacySeen
 	at       addresses
-	looks    *rate.Limiter // of the nodes of addresses
-	messages *audit.Meter  // of what nodes say for the log
+	looks    *rate.Limiter // limits lookups of nodes by address
+	messages *audit.Meter  // limits the log requests of nodes
 
 	mu     sync.Mutex
-	all    int            // requests that are worked on
-	ofNode map[string]int // of these, by node
+	all    int            // requests in progress
+	ofNode map[string]int // the same, by node
 }
 
-// New checks the configuration and opens the directory of files; the caller
-// closes the Service.
+// New checks the configuration and opens the state directory. The caller closes the Service.
 func New(cfg Config) (*Service, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
@@ -155,7 +153,7 @@ func New(cfg Config) (*Service, error) {
 	return s, nil
 }
 
-// approval is the rules that approve nodes at first contact.
+// approval holds the rules that approve nodes at first contact.
 type approval struct{ rules []Rule }
 
 func checkRules(rules []Rule) error {
@@ -167,8 +165,7 @@ func checkRules(rules []Rule) error {
 	return nil
 }
 
-// SetApprove takes other rules for approval, from now on: nodes that are held
-// stay so, and those that a rule approved are approved.
+// SetApprove replaces the approval rules. Nodes that are already held or approved stay so.
 func (s *Service) SetApprove(rules []Rule) error {
 	if err := checkRules(rules); err != nil {
 		return err
@@ -177,12 +174,11 @@ func (s *Service) SetApprove(rules []Rule) error {
 	return nil
 }
 
-// Close ends the use of the directory of files.
+// Close closes the state directory.
 func (s *Service) Close() error { return s.root.Close() }
 
-// Handler serves provision/1, whose paths begin with Path. It must get them as
-// they came: an http.ServeMux in front of it would answer those with ".." in
-// them, and nobody would hear of it.
+// Handler serves provision/1, whose paths begin with wire.Path. It must get the paths unchanged. An
+// http.ServeMux in front of it would redirect those with "..", and the attempt would go unrecorded.
 func (s *Service) Handler() http.Handler {
 	script, join, result := s.handle("node.script", s.script), s.handle("node.join", s.join), s.handle("node.result", s.result)
 	file := s.handle("node.file", s.file)
@@ -207,10 +203,10 @@ func (s *Service) Handler() http.Handler {
 	})
 }
 
-// filesPath is where files begin below Path.
+// filesPath is the prefix of files below wire.Path.
 const filesPath = "files/"
 
-// handle answers with what a part of the protocol refuses, if it does.
+// handle adapts a handler that returns an error, and answers that error with a refusal.
 func (s *Service) handle(action string, h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if err := h(w, r); err != nil {
@@ -228,7 +224,7 @@ func source(r *http.Request) (netip.Addr, error) {
 	return ap.Addr().Unmap(), nil
 }
 
-// reached returns the address of ours that a request came to.
+// reached returns the local address that a request arrived at.
 func reached(r *http.Request) netip.Addr {
 	a, _ := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if a == nil {
@@ -241,7 +237,7 @@ func reached(r *http.Request) netip.Addr {
 	return ap.Addr().Unmap()
 }
 
-// admit is enter for a node that has proved itself.
+// admit is enter for an authenticated node.
 func (s *Service) admit(r *http.Request, node string) (leave func(), err error) {
 	leave, err = s.enter(node)
 	if err == nil {
@@ -250,8 +246,7 @@ func (s *Service) admit(r *http.Request, node string) (leave func(), err error) 
 	return leave, err
 }
 
-// enter takes a place for a request, which leave gives back: of a node, or, when
-// that is empty, of anybody.
+// enter takes a request slot, which leave releases. If node is empty, only the overall limit applies.
 func (s *Service) enter(node string) (leave func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -270,14 +265,14 @@ func (s *Service) enter(node string) (leave func(), err error) {
 	}, nil
 }
 
-// proof is what a request shows of who asks.
+// proof holds the credentials of a request.
 type proof struct {
 	hwaddrs []string
 	nonce   string
 	source  netip.Addr
 }
 
-// booting returns the node that a nonce proves to be asking while it boots.
+// booting authenticates a booting node by its nonce, even a used or expired one.
 func (s *Service) booting(v View, p proof) (Node, Nonce, error) {
 	if p.nonce == "" {
 		return Node{}, Nonce{}, denied(first(p.hwaddrs), "without a nonce")
@@ -307,7 +302,7 @@ func (s *Service) booting(v View, p proof) (Node, Nonce, error) {
 	return node, nonce, nil
 }
 
-// bootingNow is booting for a nonce that opens something still.
+// bootingNow is booting, but refuses a used or expired nonce.
 func (s *Service) bootingNow(v View, p proof) (Node, Nonce, error) {
 	node, nonce, err := s.booting(v, p)
 	if err != nil {
@@ -329,7 +324,7 @@ func first(list []string) string {
 	return list[0]
 }
 
-// running returns the node whose minion's certificate a connection shows.
+// running authenticates a node by its minion's certificate.
 func (s *Service) running(v View, r *http.Request) (Node, error) {
 	name, err := s.cfg.Peer(r)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// The types of what a cpio archive holds, as in st_mode.
+// The file types in a cpio archive, as in st_mode.
 const (
 	typeDir  = 0o040000
 	typeFile = 0o100000
@@ -16,8 +16,8 @@ const (
 	typeChar = 0o020000
 )
 
-// archive writes cpio "newc". Everything belongs to root and is of no time, so
-// that the same content gives the same bytes.
+// archive writes cpio "newc". Every entry belongs to root and has time zero, so the same content gives the
+// same bytes.
 type archive struct {
 	w     io.Writer
 	inode uint32
@@ -30,7 +30,7 @@ func newArchive(w io.Writer) *archive {
 	return &archive{w: w, dirs: map[string]bool{".": true, "": true}}
 }
 
-// dir makes a folder and those above it.
+// dir adds a folder and its parents.
 func (a *archive) dir(name string, mode uint32) {
 	name = strings.Trim(name, "/")
 	if a.dirs[name] {
@@ -63,7 +63,7 @@ func (a *archive) device(name string, mode, major, minor uint32) {
 	a.entry(name, typeChar|mode, major, minor, nil)
 }
 
-// close writes the end, and gives the first error.
+// close writes the trailer and returns the first error.
 func (a *archive) close() error {
 	a.inode = 0
 	a.entry("TRAILER!!!", 0, 0, 0, nil)

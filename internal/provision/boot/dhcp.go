@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// DHCP says what a site's DHCP server is to do for machines that boot. IPv4 only.
+// DHCP describes the settings of a site's DHCP server for network boot. IPv4 only.
 type DHCP struct {
 	Network   netip.Prefix // required
-	First     netip.Addr   // of the addresses that machines get, when they have none of their own; required
+	First     netip.Addr   // start of the range for machines without a fixed address; required
 	Last      netip.Addr   // required
 	Files     string       // host:port that serves /boot/; required
 	Interface string       // to listen on; empty: all
@@ -21,22 +21,22 @@ type DHCP struct {
 	// TFTPRoot is a folder with undionly.kpxe and ipxe.efi (Debian: ipxe), for
 	// firmware without iPXE. Empty: all machines have iPXE, as virtual ones do.
 	TFTPRoot string
-	TFTP     netip.Addr // of the TFTP server; dnsmasq is one itself, ISC names its own host without it, Kea needs it
+	TFTP     netip.Addr // the TFTP server; dnsmasq is its own, ISC defaults to its own host, Kea requires it
 	Hosts    []Host
 }
 
-// Host is a machine that is known.
+// Host is a known machine.
 type Host struct {
 	HWAddr string
 	Name   string
-	Addr   netip.Addr // zero: one of the range
+	Addr   netip.Addr // zero: one from the range
 }
 
-// MaxHosts is how many bytes ParseHosts reads.
+// MaxHosts limits the input of ParseHosts, in bytes.
 const MaxHosts = 16 << 20
 
-// ParseHosts reads machines, one on a line: HARDWARE-ADDRESS NAME [ADDRESS]. What
-// follows # does not count. Errors wrap ErrText and tell the line.
+// ParseHosts parses one machine a line: MAC-ADDRESS NAME [ADDRESS]. # begins a comment. Errors wrap
+// ErrText and name the line.
 func ParseHosts(text []byte) ([]Host, error) {
 	if len(text) > MaxHosts {
 		return nil, fmt.Errorf("%w: more than %d bytes", ErrText, MaxHosts)
@@ -138,7 +138,7 @@ func (d DHCP) mask() string {
 	return net.IP(net.CIDRMask(d.Network.Bits(), 32)).String()
 }
 
-// script is what iPXE is told to load; iPXE puts the address of its interface in.
+// script returns the URL that iPXE loads. iPXE fills in the MAC address of its interface.
 func (d DHCP) script() string { return "http://" + d.Files + "/boot/ipxe?mac=${netX/mac}" }
 
 func joined(addrs []netip.Addr, sep string) string {
@@ -221,7 +221,7 @@ func (d DHCP) isc() []byte {
 	return []byte(s.String())
 }
 
-// kea is JSON as Kea's own tools take it, without comments.
+// kea returns JSON without comments, as Kea's own tools accept it.
 func (d DHCP) kea() ([]byte, error) {
 	type object = map[string]any
 	options := []object{}

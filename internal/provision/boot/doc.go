@@ -1,17 +1,16 @@
-// Package boot makes what a machine boots with: scripts for iPXE, an initial
-// file system for a stock kernel, and the configuration of DHCP servers. Nothing
-// in it listens, and nothing asks an overlord.
+// Package boot builds what a machine needs to boot: iPXE scripts, an initramfs for a stock kernel, and the
+// configuration of DHCP servers. It opens no listener and contacts no overlord.
 //
-// A boot goes so:
+// A boot has these steps:
 //
-//	DHCP    the server of the site, configured by DHCP.Config, names iPXE's script
+//	DHCP    the site's server, configured by DHCP.Config, names iPXE's script
 //	iPXE    GET /boot/ipxe?mac=…: an IPXE script: provision, local disk, hold
-//	kernel  with the initramfs of Initramfs.Write, whose /init loads the drivers of
-//	        the network, gets an address, and calls provisiond
-//	script  the overlord's, for state init, puts the new system together in /newroot
-//	system  /init gives the machine to /newroot/sbin/init
+//	kernel  with the initramfs of Initramfs.Write, whose /init loads the network
+//	        drivers, gets an address, and calls provisiond
+//	script  the overlord's, for state init, assembles the new system in /newroot
+//	system  /init hands over to /newroot/sbin/init
 //
-// The archive format is cpio "newc" (kernel documentation, driver-api/early-userspace/
-// buffer-format), written here: it is a header of 110 digits before each name and
-// content. The one library for it that is kept comes with all of u-root.
+// The archive format is cpio "newc" (kernel documentation, driver-api/early-userspace/buffer-format): a
+// header of 110 digits before each name and content. The package writes it itself, because the only
+// maintained library comes with all of u-root.
 package boot

@@ -21,27 +21,25 @@ var initScript []byte
 //go:embed initramfs/udhcpc.script
 var dhcpScript []byte
 
-// Initramfs says what an initial file system is made of.
+// Initramfs lists the parts of an initramfs.
 type Initramfs struct {
 	Busybox    []byte // a static busybox with modprobe, ip, udhcpc and switch_root; required
 	Provisiond []byte // the static program; required
-	// Modules is the folder of one kernel's modules, lib/modules/VERSION of a
-	// Debian kernel package, unpacked or installed; Version its name. Without it
-	// the kernel must have its drivers built in.
+	// Modules is lib/modules/VERSION of a Debian kernel package, unpacked or installed, and Version is
+	// that VERSION. Without Modules the kernel must have its drivers built in.
 	Modules fs.FS
 	Version string
 	Extra   []string // more modules, by name
-	Pin     string   // of the fleet's root, kept as /etc/dominion/pin, which wins over the kernel's command line; empty: none
+	Pin     string   // of the fleet's root, stored as /etc/dominion/pin; overrides the kernel's command line; empty: none
 }
 
-// Built is what was put into an initial file system.
+// Built describes a finished initramfs.
 type Built struct {
-	Modules []string // names, each after those that it needs
+	Modules []string // names, each after its dependencies
 	Size    int64    // bytes before compression
 }
 
-// Write writes the archive, compressed by gzip, which every kernel reads. The
-// same parts give the same bytes.
+// Write writes the archive with gzip, which every kernel reads. The same parts give the same bytes.
 func (i Initramfs) Write(ctx context.Context, w io.Writer) (Built, error) {
 	var built Built
 	if err := i.check(); err != nil {
@@ -95,7 +93,7 @@ func (i Initramfs) check() error {
 	return nil
 }
 
-// checkStatic refuses a program that needs a loader: there is none.
+// checkStatic refuses a dynamically linked program, since the initramfs has no loader.
 func checkStatic(b []byte) error {
 	f, err := elf.NewFile(bytes.NewReader(b))
 	if err != nil {

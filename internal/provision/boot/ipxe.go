@@ -12,34 +12,33 @@ import (
 // Kind is what a machine does when it boots.
 type Kind string
 
-// What a machine can do.
+// The kinds of boot.
 const (
 	Provision Kind = "provision" // load kernel and initramfs, and ask for its script
 	Local     Kind = "local"     // its own disk
 	Hold      Kind = "hold"      // wait, and ask again
 )
 
-// IPXE says what an iPXE script is for. Texts are checked: none can add a command.
+// IPXE holds the values for an iPXE script. They are checked, so none can inject a command.
 type IPXE struct {
 	Kind   Kind
 	Files  string // host:port that serves /boot/; required
 	HWAddr string // of the interface that booted; required
 	Node   string // its name, for the screen; empty: none is shown
-	Why    string // with Hold: for people; what is not printable ASCII is left out
+	Why    string // with Hold: the reason to display; only printable ASCII is kept
 
-	// What follows is for Provision.
-	VNFS   string // whose kernel and initramfs; empty: the default ones
+	// The rest is for Provision.
+	VNFS   string // the capsule whose kernel and initramfs are used; empty: the default ones
 	Server string // host:port of provision/1, for dominion.server=; required
 	Pin    string // for dominion.pin=; required
 	Nonce  string // for dominion.nonce=; required
-	Args   string // more words for the kernel
+	Args   string // extra kernel arguments
 }
 
-// ErrText is wrapped by every error about a text that may not stand where it
-// should.
+// ErrText is wrapped by every error about a value that is not allowed in its place.
 var ErrText = errors.New("not usable for a boot")
 
-// HoldTime is how many seconds a machine that is held waits before it asks again.
+// HoldTime is how many seconds a held machine waits before it asks again.
 const HoldTime = 15
 
 // Script returns the text. Errors wrap ErrText.
@@ -58,7 +57,7 @@ func (b IPXE) Script() ([]byte, error) {
 	switch b.Kind {
 	case Local:
 		line("echo dominion: %s boots from its own disk", who)
-		// Firmware of today goes on with the next device; a BIOS is told to.
+		// UEFI moves on to the next device. A BIOS has to be told to boot the disk.
 		line("iseq ${platform} efi && exit 1 ||")
 		line("sanboot --no-describe --drive 0x80 || exit 1")
 	case Hold:
@@ -70,7 +69,7 @@ func (b IPXE) Script() ([]byte, error) {
 			of = "/" + b.VNFS
 		}
 		args := "initrd=initramfs dominion.mac=" + b.HWAddr + " dominion.server=" + b.Server + " dominion.pin=" + b.Pin + " dominion.nonce=" + b.Nonce
-		args += " dominion.ip=${netX/ip}" // the nonce is bound to it, so the same address is asked for again
+		args += " dominion.ip=${netX/ip}" // the nonce is bound to this address, so init requests it again
 		if b.Args != "" {
 			args += " " + b.Args
 		}
@@ -86,7 +85,7 @@ func (b IPXE) Script() ([]byte, error) {
 	return []byte(s.String()), nil
 }
 
-// again asks anew after a while; when not even that works, firmware goes on.
+// again retries after HoldTime. If that fails too, the script returns to the firmware.
 func (b IPXE) again(line func(string, ...any)) {
 	line("sleep %d", HoldTime)
 	line("chain --replace --autofree http://%s/boot/ipxe?mac=%s || exit 1", b.Files, b.HWAddr)
@@ -121,8 +120,8 @@ func (b IPXE) check() error {
 	return CheckArgs(b.Args)
 }
 
-// CheckArgs says whether words for a kernel may stand in a script: printable
-// ASCII, and nothing that iPXE takes for its own.
+// CheckArgs checks kernel arguments for a script: at most 1,024 bytes of printable ASCII, without the
+// special characters of iPXE.
 func CheckArgs(args string) error {
 	for _, c := range []byte(args) {
 		if c < ' ' || c > '~' || strings.IndexByte("${}|&#\\", c) >= 0 {
@@ -135,7 +134,7 @@ func CheckArgs(args string) error {
 	return nil
 }
 
-// checkAddress takes HOST:PORT only.
+// checkAddress accepts only HOST:PORT.
 func checkAddress(what, s string) error {
 	host, port, err := net.SplitHostPort(s)
 	if n, perr := strconv.ParseUint(port, 10, 16); err != nil || perr != nil || n == 0 {
@@ -150,7 +149,7 @@ func checkAddress(what, s string) error {
 	return nil
 }
 
-// word says that s has letters, digits, and some others, and is not empty.
+// word reports whether s is 1 to 255 letters, digits and bytes of others.
 func word(s, others string) bool {
 	for _, c := range []byte(s) {
 		switch {
@@ -162,7 +161,7 @@ func word(s, others string) bool {
 	return s != "" && len(s) <= 255
 }
 
-// printable keeps what iPXE takes for plain text.
+// printable keeps only the characters that iPXE treats as plain text.
 func printable(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' || strings.ContainsRune("${}|&#\\\"'", r) {

@@ -16,9 +16,8 @@ import (
 	"time"
 )
 
-// networkModules are the modules that an initramfs gets as far as the kernel has
-// them: the buses and drivers of the network cards of virtual machines and of
-// common servers. A name that ends in / means all modules of that folder below
+// networkModules go into every initramfs if the kernel has them. They are the buses and network drivers of
+// virtual machines and common servers. A name that ends in / means all modules in that folder below
 // kernel/.
 var networkModules = []string{
 	"virtio_pci", "virtio_mmio", "virtio_net", "virtio_rng", "af_packet", "vmxnet3", "xen-netfront", "hv_netvsc", "ena", "gve", "e1000", "8139cp", "8139too", "pcnet32", "ne2k-pci",
@@ -30,7 +29,7 @@ var networkModules = []string{
 // ErrModule is wrapped by every error about a kernel module that cannot be read.
 var ErrModule = errors.New("not a kernel module")
 
-// Bounds of what is read of modules.
+// Limits on reading modules.
 const (
 	maxModule  = 64 << 20
 	maxModules = 20_000
@@ -39,23 +38,23 @@ const (
 // module is one kernel module.
 type module struct {
 	name    string // as the kernel calls it: _ for -
-	file    string // below lib/modules/VERSION/, without what compresses it
+	file    string // below lib/modules/VERSION/, without a compression suffix
 	content []byte // the object itself
 	needs   []string
-	likes   []string // to be loaded before, where there are any
+	likes   []string // soft dependencies, loaded first if they exist
 	aliases []string
 }
 
 // canonical returns a module's name as the kernel has it.
 func canonical(s string) string { return strings.ReplaceAll(s, "-", "_") }
 
-// catalog is where the modules of a kernel are.
+// catalog indexes the modules of a kernel.
 type catalog struct {
 	fsys    fs.FS
 	files   map[string]string // canonical name to path below the tree
 	builtin map[string]bool
 	taken   map[string]*module
-	order   []*module // each after those that it needs
+	order   []*module // each after its dependencies
 }
 
 // readCatalog finds the modules below the folder of one kernel.
@@ -104,7 +103,7 @@ func moduleName(p string) (string, bool) {
 	return "", false
 }
 
-// match returns the modules that a word of the list means: one, or those of a folder.
+// match returns the modules for an entry of networkModules: one, or those of a folder.
 func (c *catalog) match(word string) []string {
 	if !strings.HasSuffix(word, "/") {
 		if name := canonical(word); c.files[name] != "" {
@@ -122,7 +121,7 @@ func (c *catalog) match(word string) []string {
 	return names
 }
 
-// take adds a module and what it needs.
+// take adds a module and its dependencies.
 func (c *catalog) take(ctx context.Context, name string) error {
 	if _, ok := c.taken[name]; ok || c.builtin[name] {
 		return nil
@@ -156,8 +155,7 @@ func (c *catalog) take(ctx context.Context, name string) error {
 	return nil
 }
 
-// read returns a module's object. What xz or zstd compressed is read with their
-// programs.
+// read returns a module, decompressed. It runs the programs xz and zstd for their formats.
 func (c *catalog) read(ctx context.Context, p string) ([]byte, error) {
 	b, err := fs.ReadFile(c.fsys, p)
 	if err != nil {
@@ -188,9 +186,8 @@ func (c *catalog) read(ctx context.Context, p string) ([]byte, error) {
 	return b, nil
 }
 
-// parseModule reads the section .modinfo, texts NAME=VALUE that end with a zero
-// byte: what the module needs, and the devices that it is for. Errors wrap
-// ErrModule.
+// parseModule reads the dependencies and device aliases from the section .modinfo, which holds
+// NUL-terminated NAME=VALUE strings. Errors wrap ErrModule.
 func parseModule(b []byte) (*module, error) {
 	f, err := elf.NewFile(bytes.NewReader(b))
 	if err != nil {
@@ -246,8 +243,8 @@ func plainLine(s string) bool {
 	return s != ""
 }
 
-// dep returns the file modules.dep, which busybox's modprobe reads: each file, and
-// those that it needs, at any depth, to be loaded from the last one on.
+// dep returns modules.dep for busybox's modprobe. Each line lists a module and its transitive
+// dependencies, which are loaded from last to first.
 func (c *catalog) dep() []byte {
 	var out []byte
 	for _, m := range c.order {
@@ -266,7 +263,7 @@ func (c *catalog) dep() []byte {
 	return out
 }
 
-// below adds what a module needs, at any depth.
+// below adds a module's transitive dependencies to all.
 func (c *catalog) below(m *module, all map[*module]bool) {
 	for _, n := range m.needs {
 		if d := c.taken[n]; d != nil && !all[d] {

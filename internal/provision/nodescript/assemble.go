@@ -14,14 +14,13 @@ import (
 	"time"
 )
 
-// What an Assembler does when its Config does not say.
+// Defaults for Config.
 const (
-	DefaultTime   = 15 * time.Second // after which Perceus cut a connection
+	DefaultTime   = 15 * time.Second // Perceus's connection timeout
 	DefaultOutput = 16 << 20
 )
 
-// Perceus193 frames what scripts print by these lines, and so does the old
-// protocol under every set of rules.
+// These lines frame the output of the scripts under Perceus193, and in the old protocol under any rules.
 const (
 	ScriptStart = "# NODESCRIPT START\n"
 	ScriptEnd   = "# NODESCRIPT END\n"
@@ -33,17 +32,17 @@ const (
 	WireEnd   = "# PROVISIOND END\n"
 )
 
-// Config is what an Assembler needs.
+// Config configures an Assembler.
 type Config struct {
 	Statedir  string        // required; the directory that holds nodescripts/
 	Rules     Rules         // zero: Documented
 	OnFailure OnFailure     // zero: as the rules say
 	Shell     string        // absolute path; runs the scripts that say #!/bin/sh. Empty: /bin/sh
 	Transfer  Transfer      // how nodes get files
-	Places    int           // assemblies at once. Zero: twice the processors, 4 at least
-	Time      time.Duration // of one script. Zero: DefaultTime
+	Places    int           // concurrent assemblies. Zero: twice the CPUs, at least 4
+	Time      time.Duration // the timeout of one script. Zero: DefaultTime
 	Output    int           // bytes of one assembled script. Zero: DefaultOutput
-	Log       *slog.Logger  // gets what scripts write to their standard error, and failures. Nil: nobody does
+	Log       *slog.Logger  // gets the scripts' standard error, and failures. Nil: discarded
 }
 
 // check returns the configuration with its defaults.
@@ -79,38 +78,34 @@ func (c Config) check() (Config, error) {
 	return c, nil
 }
 
-// Script is what a node gets, and what it came from.
+// Script is the assembled script for a node, with its sources.
 type Script struct {
-	// Text is the script, also when Failure is set: then it is one that says so
-	// on the node and ends with status 1.
+	// Text is the script. If Failure is set, it reports the failure on the node and exits with status 1.
 	Text   []byte
 	SHA256 [sha256.Size]byte // of Text
 	Ran    []Ran             // in order
-	// Failure is why nothing of what the scripts printed is in Text. Empty: all
-	// of it is.
+	// Failure is why Text holds none of the scripts' output. Empty: it holds all of it.
 	Failure string
 }
 
-// Ran is a script that had a part in an assembly, or should have had.
+// Ran is a script that took part in an assembly, or should have.
 type Ran struct {
 	Path    string            // relative to nodescripts/, such as init/all/00-init
 	SHA256  [sha256.Size]byte // of the file before it ran; zero when it could not be read
-	Bytes   int               // that it gave
+	Bytes   int               // of its output
 	Took    time.Duration
 	Problem string // why it failed; empty: it did not
-	Stderr  []byte // what it wrote to its standard error: the first 16 KiB
+	Stderr  []byte // the first 16 KiB of its standard error
 	Cut     int    // bytes of standard error beyond Stderr
 }
 
-// Assembler makes scripts for nodes, a limited number at a time. Its methods
-// may be called at the same time.
+// Assembler builds scripts for nodes, a limited number at a time. It is safe for concurrent use.
 type Assembler struct {
 	cfg  Config
 	fair *fair
 }
 
-// New checks the configuration. It also sees to it that files that this process
-// inherited open are closed in every program that it starts from now on.
+// New checks the configuration. It also marks the files that this process inherited as close-on-exec.
 func New(cfg Config) (*Assembler, error) {
 	cfg, err := cfg.check()
 	if err != nil {
@@ -122,11 +117,10 @@ func New(cfg Config) (*Assembler, error) {
 	return &Assembler{cfg: cfg, fair: newFair(cfg.Places)}, nil
 }
 
-// Assemble runs the scripts of a node in a state and gives what they print. It
-// waits for a place; each node has one at most, and nodes that wait take turns.
-// Scripts that fail are no error but in Script: Text is then, unless failures
-// are ignored, a script that reports it. An error wraps ErrRequest, is that of
-// ctx, or says that STATEDIR cannot be read.
+// Assemble runs a node's scripts for a state and returns their output. It waits for a slot: each node has
+// at most one, and waiting nodes take turns. A failed script is reported in Script, not as an error, and
+// unless failures are ignored Text then reports it on the node. An error wraps ErrRequest, comes from ctx,
+// or means that STATEDIR cannot be read.
 func (a *Assembler) Assemble(ctx context.Context, n Node, state string) (*Script, error) {
 	what := func(err error) error {
 		return fmt.Errorf("node script of %.253q for state %.64q: %w", n.Name, state, err)
@@ -191,7 +185,7 @@ func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, e
 		ran, text := w.one(ctx, c, max(0, w.Output-len(s.Text)-len(ScriptEnd)))
 		ran.Bytes, ran.Took = len(text), time.Since(start)
 		if err := context.Cause(ctx); err != nil {
-			return nil, err // whatever came of it, nobody waits for it
+			return nil, err // the caller no longer waits for the result
 		}
 		w.tell(ran)
 		s.Ran = append(s.Ran, ran)
@@ -239,7 +233,7 @@ func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 	switch {
 	case errors.Is(o.err, errOutput):
 		ran.Problem = fmt.Sprintf("the script of the node would have more than %d bytes; nothing of this one is in it", w.Output)
-		return ran, nil // a part of it could be anything
+		return ran, nil // truncated output could do anything
 	case errors.Is(o.err, errTime), errors.Is(o.err, errHeld):
 		ran.Problem = fmt.Sprintf("after %v %v", w.Time, o.err)
 	case o.err != nil:
@@ -250,8 +244,8 @@ func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 	return ran, o.stdout
 }
 
-// absolute is the path by which a script is called. Perceus has two slashes
-// there, which a script can see.
+// absolute returns the path that a script is run by. Perceus has a double slash in it, which a script can
+// see.
 func (w *work) absolute(file string) string {
 	if w.Rules == Perceus193 {
 		return w.tree.path + "/" + file
@@ -259,7 +253,7 @@ func (w *work) absolute(file string) string {
 	return w.tree.path + file
 }
 
-// plainError leaves out what a path error says about where.
+// plainError returns an error's text without the operation and path of a PathError.
 func plainError(err error) string {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		return pe.Err.Error()
@@ -267,7 +261,7 @@ func plainError(err error) string {
 	return err.Error()
 }
 
-// tell writes to the log what a script complained about, and its failure.
+// tell logs a script's standard error and its failure.
 func (w *work) tell(ran Ran) {
 	if len(ran.Stderr) > 0 {
 		w.Log.Info("node script wrote to standard error", "script", ran.Path, "node", w.node.Name, "text", string(ran.Stderr), "cut", ran.Cut)
@@ -277,8 +271,7 @@ func (w *work) tell(ran Ran) {
 	}
 }
 
-// report makes the script that tells the node of a failure. Nothing of what
-// other scripts printed is in it.
+// report replaces all output with a script that reports a failure on the node.
 func (w *work) report(s *Script, ran Ran) *Script {
 	s.Failure = fmt.Sprintf("%s: %s", visible(ran.Path), visible(ran.Problem))
 	s.Text = []byte("# The scripts of this state could not be put together, so none of them runs.\n" +
@@ -290,10 +283,10 @@ func (w *work) report(s *Script, ran Ran) *Script {
 	return s
 }
 
-// quote makes a word of a POSIX shell of a text.
+// quote quotes s as one word for a POSIX shell.
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-// visible escapes what is not to be seen in a line.
+// visible escapes unprintable characters.
 func visible(s string) string {
 	q := strconv.Quote(s)
 	return strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`)

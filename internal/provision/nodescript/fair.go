@@ -6,21 +6,21 @@ import (
 	"sync"
 )
 
-// fair gives out places. Each key has one at most, and keys that wait take
-// turns, so that one that asks often delays the others by one place only.
+// fair is a semaphore in which each key holds at most one slot. Waiting keys take turns, so a key that
+// asks often delays the others by only one slot.
 type fair struct {
 	mu      sync.Mutex
 	free    int
 	running map[string]bool
-	waiting map[string][]chan struct{} // closed when the place is given; never empty
-	turn    []string                   // keys that wait and have no place, the longest waiting first
+	waiting map[string][]chan struct{} // each is closed when it gets the slot; no list is empty
+	turn    []string                   // waiting keys without a slot, the longest waiting first
 }
 
 func newFair(places int) *fair {
 	return &fair{free: places, running: make(map[string]bool), waiting: make(map[string][]chan struct{})}
 }
 
-// acquire waits for a place; who gets nil gives it back with release.
+// acquire waits for a slot. If it returns nil, the caller must call release.
 func (f *fair) acquire(ctx context.Context, key string) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
@@ -57,7 +57,7 @@ func (f *fair) release(key string) {
 	f.takeBack(key)
 }
 
-// takeBack ends the use of a key's place. The lock is held.
+// takeBack frees a key's slot. The caller holds mu.
 func (f *fair) takeBack(key string) {
 	delete(f.running, key)
 	f.free++
@@ -67,7 +67,7 @@ func (f *fair) takeBack(key string) {
 	f.give()
 }
 
-// give gives free places to those whose turn it is. The lock is held.
+// give hands free slots to the next keys in turn. The caller holds mu.
 func (f *fair) give() {
 	for f.free > 0 && len(f.turn) > 0 {
 		key := f.turn[0]

@@ -16,7 +16,7 @@ var (
 	initFinish []byte
 )
 
-// Installed is a script of our own, and what Install did with it.
+// Installed is a built-in script, and what Install did with it.
 type Installed struct {
 	Path string // relative to nodescripts/
 	Did  Did
@@ -25,18 +25,17 @@ type Installed struct {
 // Did is what Install did with a script.
 type Did string
 
-// What Install can do.
+// The outcomes of Install.
 const (
 	Wrote     Did = "wrote"     // it was missing
-	Unchanged Did = "unchanged" // it is there already, as it should be
-	Replaced  Did = "replaced"  // another was there, and replacing it was asked for
-	Kept      Did = "kept"      // another is there
+	Unchanged Did = "unchanged" // it was up to date
+	Replaced  Did = "replaced"  // a different file was there, and replace was set
+	Kept      Did = "kept"      // a different file is there
 )
 
-// Install writes the scripts of our own, init/all/00-init and
-// init/all/90-finish, below STATEDIR, which it makes if it is missing. Another
-// file of such a name is kept, unless replace is set. Each file takes its place
-// as a whole.
+// Install writes the built-in scripts init/all/00-init and init/all/90-finish below STATEDIR, which it
+// creates if need be. It keeps a different file of the same name unless replace is set. Each file is
+// written atomically.
 func Install(statedir string, replace bool) ([]Installed, error) {
 	if err := os.MkdirAll(statedir, 0o700); err != nil {
 		return nil, fmt.Errorf("install node scripts: %w", err)
@@ -64,7 +63,6 @@ func Install(statedir string, replace bool) ([]Installed, error) {
 	return all, nil
 }
 
-// install writes one script.
 func install(root *os.Root, path string, text []byte, replace bool) (Did, error) {
 	did := Wrote
 	info, err := root.Lstat(path)
@@ -87,7 +85,7 @@ func install(root *os.Root, path string, text []byte, replace bool) (Did, error)
 		}
 		did = Replaced
 	}
-	fresh := path + ".new~" // a name that never runs, should it be left
+	fresh := path + ".new~" // a leftover of this name never runs
 	if err := root.Remove(fresh); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return "", err
 	}

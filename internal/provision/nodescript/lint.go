@@ -11,7 +11,7 @@ import (
 	"syscall"
 )
 
-// maxLint bounds how much of a script is read for traps, in bytes.
+// maxLint limits the bytes that Lint reads of a script.
 const maxLint = 1 << 20
 
 // Trap is a kind of finding.
@@ -19,13 +19,13 @@ type Trap string
 
 // What Lint looks for.
 const (
-	TrapName     Trap = "name"     // it does not begin with two digits, or is not what it should be
-	TrapNumber   Trap = "number"   // the number is one for other scripts
-	TrapMode     Trap = "mode"     // it is not executable, or somebody else may write to it
+	TrapName     Trap = "name"     // it does not begin with two digits, or is otherwise unusable
+	TrapNumber   Trap = "number"   // the number is in the range of another kind of script
+	TrapMode     Trap = "mode"     // it is not executable, or other users may write to it
 	TrapPlace    Trap = "place"    // no node ever runs it there
 	TrapLink     Trap = "link"     // a symbolic link that leads nowhere, or out of STATEDIR
 	TrapStatus   Trap = "status"   // its last command can end with a status other than 0
-	TrapOverlord Trap = "overlord" // something runs on the overlord that looks as if meant for the node
+	TrapOverlord Trap = "overlord" // a command runs on the overlord but looks meant for the node
 	TrapUnset    Trap = "unset"    // a variable that nothing sets on the overlord
 	TrapShell    Trap = "shell"    // the shell would complain
 )
@@ -46,23 +46,21 @@ func (f Finding) String() string {
 	return fmt.Sprintf("%s:%d: %s", f.Path, f.Line, f.Text)
 }
 
-// linter gathers findings.
 type linter struct {
 	tree  *Tree
 	rules Rules
 	found []Finding
 }
 
-// add notes a finding about a file as a whole.
+// add records a finding about a whole file.
 func (l *linter) add(path string, trap Trap, format string, args ...any) {
 	l.found = append(l.found, Finding{path, 0, trap, fmt.Sprintf(format, args...)})
 }
 
-// Lint looks for the traps of node scripts in all states, or in one: what
-// Perceus's documentation warns of, and what else has been fallen into. Nothing
-// is run. Of scripts in other languages than that of the POSIX shell it looks
-// at name and mode alone. A line with a comment that holds "lint:ok" has no
-// findings. They are sorted by path and line.
+// Lint checks the node scripts of one state, or of all if state is empty, without running them. It finds
+// the traps that Perceus's documentation warns of, and other known ones. Of scripts that are not POSIX
+// shell it checks only the name and mode. A comment with "lint:ok" suppresses the findings on its line.
+// Findings are sorted by path and line.
 func (t *Tree) Lint(r Rules, state string) ([]Finding, error) {
 	l := &linter{tree: t, rules: r}
 	states, err := t.list(scripts)
@@ -86,7 +84,7 @@ func (t *Tree) Lint(r Rules, state string) ([]Finding, error) {
 	return l.found, nil
 }
 
-// state looks at the folder of one state.
+// state checks the folder of one state.
 func (l *linter) state(e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
 		l.add(e.name, TrapPlace, "it is not the folder of a state: nothing of it runs")
@@ -117,7 +115,7 @@ func (l *linter) state(e entry) error {
 	return nil
 }
 
-// fields looks at vnfs/, group/ or node/ of a state.
+// fields checks vnfs/, group/ or node/ of a state.
 func (l *linter) fields(path string, e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
 		l.add(path, TrapPlace, "it should be a folder: nothing of it runs")
@@ -144,7 +142,7 @@ func (l *linter) fields(path string, e entry) error {
 	return nil
 }
 
-// folder looks at the scripts in a folder.
+// folder checks the scripts in a folder.
 func (l *linter) folder(path string, e entry) error {
 	if e.err != nil || !e.mode.IsDir() {
 		l.add(path, TrapPlace, "it should be a folder: nothing of it runs")
@@ -166,7 +164,6 @@ func (l *linter) folder(path string, e entry) error {
 	return nil
 }
 
-// script looks at one script.
 func (l *linter) script(path, kind string, e entry) error {
 	l.number(path, kind, e.name)
 	switch {
@@ -206,7 +203,7 @@ func (l *linter) script(path, kind string, e entry) error {
 	return nil
 }
 
-// mode looks at who may run and write a script.
+// mode checks a script's permissions and owner.
 func (l *linter) mode(path string, info fs.FileInfo, text []byte) {
 	if mode := info.Mode(); mode&0o111 == 0 {
 		sent, _ := fromShebang(strings.NewReader(string(text))) // a string cannot fail
@@ -227,7 +224,7 @@ func (l *linter) mode(path string, info fs.FileInfo, text []byte) {
 	}
 }
 
-// number looks at the name: two digits and a hyphen, from the range of its kind.
+// number checks that a name begins with two digits and a hyphen, in the range for its kind.
 func (l *linter) number(path, kind, name string) {
 	digits := len(name) - len(strings.TrimLeft(name, "0123456789"))
 	if digits != 2 || len(name) < 4 || name[2] != '-' {
@@ -240,8 +237,8 @@ func (l *linter) number(path, kind, name string) {
 	}
 }
 
-// ranges holds a number against the ranges: 00-09 initialisation, 10-79 VNFS,
-// 05-95 everything else, 80-89 clean-up, 90-99 the VNFS's last steps.
+// ranges checks a number against the ranges: 00-09 initialisation, 10-79 VNFS, 05-95 everything else,
+// 80-89 clean-up, 90-99 the VNFS's last steps.
 func (l *linter) ranges(path, kind string, n int) {
 	switch vnfs := strings.HasPrefix(kind, "vnfs/"); {
 	case vnfs && n < 10:
@@ -253,8 +250,7 @@ func (l *linter) ranges(path, kind string, n int) {
 	}
 }
 
-// isShell reports whether a script is one for a POSIX shell, or for none in
-// particular, which a shell then runs.
+// isShell reports whether a POSIX shell runs the script, which it also does without a #! line.
 func isShell(h head) bool {
 	name := h.interpreter[strings.LastIndexByte(h.interpreter, '/')+1:]
 	if name == "env" {

@@ -5,15 +5,13 @@ import (
 	"strings"
 )
 
-// given are the variables that every script finds in its environment, and those
-// that a shell sets by itself.
+// given lists the variables in every script's environment, and those that a shell sets itself.
 var given = []string{
 	"PATH", "STATE", "NODENAME", "VNFS", "ENABLED", "DEBUG", "GROUPNAME", "NODEID", "IPADDR", "STATEDIR", "VNFSMETHOD", "VNFSMASTER", "VNFSPREFIX",
 	"IFS", "OPTIND", "OPTARG", "PPID", "PWD", "PS1", "PS2", "PS4", "LINENO", "RANDOM", "BASH_VERSION",
 }
 
-// nodeOnly are programs that have no business on the overlord while a script is
-// made there.
+// nodeOnly lists programs that a node script should never run on the overlord.
 var nodeOnly = []string{
 	"reboot", "halt", "poweroff", "shutdown", "telinit", "kexec", "switch_root", "pivot_root", "mkswap", "swapon", "sfdisk", "modprobe", "insmod", "udhcpc", "getfile",
 }
@@ -25,7 +23,7 @@ type shellLint struct {
 	commands []command
 	set      map[string]bool // variables that something sets on the overlord
 	printed  map[string]bool // variables that the output sets on the node
-	sources  bool            // another file is read in, which may set anything
+	sources  bool            // the script sources or evaluates code, which may set anything
 	found    []Finding
 	fine     map[int]bool // lines with a comment lint:ok
 }
@@ -62,7 +60,7 @@ func (s *shellLint) add(line int, trap Trap, text string) {
 	}
 }
 
-// learn notes what a command sets, on the overlord or on the node.
+// learn records the variables that a command sets, on the overlord or on the node.
 func (s *shellLint) learn(c command) {
 	name := func(t token) string { return t.plain[:nameLen(t.plain)] }
 	for _, t := range c.assigns {
@@ -96,13 +94,12 @@ func (s *shellLint) learn(c command) {
 	}
 }
 
-// prints reports whether what the command is given becomes a part of the node's
-// script.
+// prints reports whether the command's arguments or here-document become part of the node's script.
 func (c command) prints() bool {
 	return (c.name() == "echo" || c.name() == "printf" || c.name() == "cat" && len(c.here) > 0) && len(c.targets) == 0 && c.after != "|"
 }
 
-// command looks at one command.
+// command checks one command.
 func (s *shellLint) command(c command) {
 	if slices.Contains(nodeOnly, c.name()) {
 		s.add(c.line, TrapOverlord, c.name()+" runs on the overlord, not on the node; print it to have it run there")
@@ -123,7 +120,7 @@ func (s *shellLint) command(c command) {
 	}
 }
 
-// portable looks for what the shells that sh can be take differently.
+// portable finds constructs that differ between implementations of sh.
 func (s *shellLint) portable(c command) {
 	switch c.name() {
 	case "[", "test":
@@ -142,7 +139,7 @@ func (s *shellLint) portable(c command) {
 	}
 }
 
-// use looks at something that the overlord's shell replaces.
+// use checks an expansion that the overlord's shell performs.
 func (s *shellLint) use(c command, e expansion) {
 	switch {
 	case e.command && c.prints():
@@ -163,7 +160,7 @@ func (s *shellLint) use(c command, e expansion) {
 	}
 }
 
-// short is the beginning of a text on one line.
+// short returns the beginning of a text, on one line.
 func short(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
 	if len(text) > 40 {
@@ -172,14 +169,14 @@ func short(text string) string {
 	return text
 }
 
-// last looks at the command whose status is the script's.
+// last checks the command that determines the script's exit status.
 func (s *shellLint) last() {
 	if len(s.commands) == 0 {
 		return
 	}
 	c := s.commands[len(s.commands)-1]
 	if c.closes {
-		return // only a function is defined there
+		return // the script ends with a function definition
 	}
 	const but = "; a status other than 0 stops the assembly"
 	arg := ""

@@ -10,18 +10,17 @@ import (
 	"strings"
 )
 
-// What Perl's open with two arguments, which Perceus runs and reads scripts
-// with, does to their names (perlfunc, open; perlopentut).
+// Perceus runs and reads scripts with Perl's two-argument open, which interprets these bytes in their
+// names (perlfunc, open; perlopentut).
 const (
-	// shellBytes in the name of a program let a shell have it. Others that do
-	// so too, *?[]{}~, mean nothing to the shell as long as there is no second
-	// file that they match.
+	// shellBytes make Perl pass a program's name to a shell. So do *?[]{}~, but those have no effect
+	// unless they match a second file.
 	shellBytes = "$&()'\";\\|<>`\n"
 	blanks     = " \t\n\r\f\v"
 )
 
-// perlWords takes the name of a program apart as Perl does without a shell. It
-// gives nothing when the folder alone would be the program.
+// perlWords splits a program's name as Perl does without a shell. It returns nil if the folder itself
+// would be the program.
 func perlWords(name string) []string {
 	if name == "" || strings.IndexByte(blanks, name[0]) >= 0 {
 		return nil
@@ -32,12 +31,12 @@ func perlWords(name string) []string {
 // maxLiteral bounds a script that is sent as it is, in bytes.
 const maxLiteral = 16 << 20
 
-// literal returns what Perceus sends of a script that is not executable: all from
-// the first line that begins with #!/bin/sh, and a line end. It gives nil when
-// there is no such line. The path is relative to nodescripts/.
+// literal returns what Perceus sends of a non-executable script: everything from the first line that
+// begins with #!/bin/sh, plus a newline. It returns nil if there is no such line. name is relative to
+// nodescripts/.
 func (t *Tree) literal(name string) ([]byte, error) {
 	if trimmed := strings.TrimRight(name, blanks); strings.HasSuffix(trimmed, "|") {
-		return nil, nil // Perl would run it, which it cannot
+		return nil, nil // Perl would try to run it, and fail
 	} else if path.Base(trimmed) != path.Base(name) {
 		name = trimmed
 	}
@@ -52,7 +51,7 @@ func (t *Tree) literal(name string) ([]byte, error) {
 	return fromShebang(io.LimitReader(f, maxLiteral))
 }
 
-// fromShebang does what literal says with what r gives.
+// fromShebang is literal for a reader.
 func fromShebang(r io.Reader) ([]byte, error) {
 	lines := bufio.NewReader(r)
 	var text []byte

@@ -8,14 +8,14 @@ import (
 	"strings"
 )
 
-// Does says what becomes of a file in a folder that counts for a node.
+// Does is the role of a file in a folder that applies to a node.
 type Does uint8
 
-// What becomes of a file.
+// The roles of a file.
 const (
 	Runs          Does = iota // its output is part of the script
 	Sent                      // Perceus193: not executable, so what follows its line #!/bin/sh is part of the script
-	Fails                     // it should have a part and cannot: Candidate.Note says why
+	Fails                     // it should take part but cannot: Candidate.Note says why
 	Overridden                // Perceus193: a file of this name in a later folder takes its place
 	NotExecutable             // Documented: it does not run
 	Backup                    // its name ends in ~
@@ -28,38 +28,36 @@ var doesWords = [...]string{"runs", "sent", "fails", "overridden", "not executab
 // String returns the word for it, such as "not executable".
 func (d Does) String() string { return doesWords[d] }
 
-// Candidate is one file in a folder that counts for a node, and what becomes
-// of it.
+// Candidate is one file in a folder that applies to a node, with its role.
 type Candidate struct {
-	Folder string // relative to the state's own: all, vnfs/V, group/G, node/N
+	Folder string // relative to the state's folder: all, vnfs/V, group/G, node/N
 	Name   string
 	Does   Does
-	Order  int      // from 1, among those that Run, are Sent or Fail; 0: it has no part
-	Ties   []string // Documented: the folders that have this name too, and whose script runs too
+	Order  int      // from 1, among those that Run, are Sent or Fail; 0: it takes no part
+	Ties   []string // Documented: other folders whose script of this name also runs
 	By     string   // Overridden: the folder of the file that takes its place
 	Over   []string // Perceus193: the folders whose file of this name it replaces
-	Link   string   // what it says if it is a symbolic link
-	Note   string   // Fails: why; and what is odd about others
+	Link   string   // its target, if it is a symbolic link
+	Note   string   // Fails: the reason; otherwise any oddity
 
 	words []string // Perceus193: its name and arguments when that is not Name
 }
 
-// Path is the file's, relative to nodescripts/.
+// Path returns the file's path relative to nodescripts/.
 func (c Candidate) Path(state string) string { return state + "/" + c.Folder + "/" + c.Name }
 
 // part reports whether it is part of the script, or should be.
 func (c Candidate) part() bool { return c.Does == Runs || c.Does == Sent || c.Does == Fails }
 
-// listing is what is in one folder that counts.
+// listing is the content of one folder that applies.
 type listing struct {
 	folder  string
 	entries []entry
 	err     error // why the folder cannot be read
 }
 
-// plan decides what becomes of the files in the folders, which are in the order
-// of Node.folders. The result is sorted: first those that have a part, in the
-// order in which they have it, then the others by name.
+// plan assigns a role to each file in folders, which are in the order of Node.folders. The result lists
+// the files that take part first, in running order, and then the others by name.
 func plan(r Rules, folders []listing) []Candidate {
 	var all []Candidate
 	for _, l := range folders {
@@ -94,7 +92,7 @@ func plan(r Rules, folders []listing) []Candidate {
 	return all
 }
 
-// tie marks those that have a part and are of one name, which stand together.
+// tie marks participating files that share a name. They are adjacent in all.
 func tie(all []Candidate) {
 	for from := 0; from < len(all); {
 		to := from + 1
@@ -112,7 +110,7 @@ func tie(all []Candidate) {
 	}
 }
 
-// judge decides about one file, without regard to others of its name.
+// judge assigns a role to one file, ignoring others of its name.
 func judge(r Rules, folder string, e entry) Candidate {
 	c := Candidate{Folder: folder, Name: e.name, Link: e.link}
 	switch {
@@ -120,7 +118,7 @@ func judge(r Rules, folder string, e entry) Candidate {
 		c.Does = Hidden
 	case e.err == nil && e.mode.IsDir():
 		c.Does = Folder
-	// As Perl's /~$/, which looks before a line end too.
+	// As Perl's /~$/, which also matches before a final newline.
 	case strings.HasSuffix(strings.TrimSuffix(e.name, "\n"), "~"):
 		c.Does = Backup
 	case errors.Is(e.err, ErrOutside):
@@ -141,8 +139,8 @@ func judge(r Rules, folder string, e entry) Candidate {
 	return c
 }
 
-// override lets each file replace those of its name in the folders before its
-// own, whatever its mode. Folders, hidden files and backups replace nothing.
+// override lets each file, whatever its mode, replace files of the same name in earlier folders. Folders,
+// hidden files and backups replace nothing.
 func override(all []Candidate) {
 	last := make(map[string]int)
 	for i, c := range all {
@@ -162,9 +160,8 @@ func override(all []Candidate) {
 	}
 }
 
-// Explain says of every file in the folders that count for the node in a state
-// what becomes of it, in the order in which they run, and then those that do
-// not. Nothing is run. An error wraps ErrRequest.
+// Explain returns the role of every file in the folders that apply to a node in a state: first the files
+// that run, in order, then the others. It runs nothing. An error wraps ErrRequest.
 func (t *Tree) Explain(r Rules, n Node, state string) ([]Candidate, error) {
 	if err := checkRequest(n, state); err != nil {
 		return nil, err
@@ -185,8 +182,7 @@ func (t *Tree) Explain(r Rules, n Node, state string) ([]Candidate, error) {
 	return all, nil
 }
 
-// asPerceus corrects what is decided about a file by what Perl's open does with
-// its name, and by what is in it.
+// asPerceus corrects a file's role for its content, and for the way Perl's open treats its name.
 func (t *Tree) asPerceus(c Candidate, state string) Candidate {
 	switch words := perlWords(c.Name); {
 	case c.Does == Runs && strings.ContainsAny(c.Name, shellBytes):

@@ -37,15 +37,14 @@ func (r Rules) String() string {
 	return "documented"
 }
 
-// OnFailure says what happens after a script failed, was killed, or exceeded
-// its time.
+// OnFailure selects what happens after a script fails, is killed or times out.
 type OnFailure uint8
 
-// What happens after a failure.
+// The values of OnFailure.
 const (
 	ByRules OnFailure = iota // Stop under Documented, Ignore under Perceus193
 	Stop                     // the node gets a script that reports the failure, and nothing else
-	Ignore                   // what it printed stays, and the next one runs
+	Ignore                   // the script's output is kept, and the next one runs
 )
 
 // ParseOnFailure reads "stop" or "ignore"; an empty word is ByRules.
@@ -64,7 +63,7 @@ func ParseOnFailure(s string) (OnFailure, error) {
 // String returns the word that ParseOnFailure reads.
 func (o OnFailure) String() string { return [...]string{"", "stop", "ignore"}[o] }
 
-// under returns what holds under rules.
+// under resolves ByRules for a set of rules.
 func (o OnFailure) under(r Rules) OnFailure {
 	switch {
 	case o != ByRules:
@@ -75,19 +74,18 @@ func (o OnFailure) under(r Rules) OnFailure {
 	return Stop
 }
 
-// Bounds of what is asked for.
+// Limits of a request.
 const (
 	MaxState = 64  // bytes of a state
-	maxField = 255 // bytes of a name that is a folder (NAME_MAX)
+	maxField = 255 // bytes of a folder's name (NAME_MAX)
 	maxValue = 4096
 )
 
-// ErrRequest is wrapped by every error about a request that no folder could be
-// meant by.
+// ErrRequest is wrapped by every error about an invalid state or node.
 var ErrRequest = errors.New("not a request for a node script")
 
-// ParseState checks the word of a state: letters, digits, _ and, not at its
-// beginning, -; at most MaxState bytes. It is the name of a folder.
+// ParseState checks the name of a state, which is also a folder name. It has at most MaxState letters,
+// digits, _ and -, and does not begin with -.
 func ParseState(s string) (string, error) {
 	if s == "" || len(s) > MaxState || s[0] == '-' {
 		return "", fmt.Errorf("%w: %.80q is not a state: it has 1 to %d bytes and begins with a letter, digit or _", ErrRequest, s, MaxState)
@@ -100,22 +98,20 @@ func ParseState(s string) (string, error) {
 	return s, nil
 }
 
-// Node is what is known of a node that asks.
+// Node describes the node that asks for a script.
 type Node struct {
 	Name    string // required; a machine's name (call.ParseName)
-	ID      string // its hardware address, AA:BB:CC:DD:EE:FF
+	ID      string // its MAC address, AA:BB:CC:DD:EE:FF
 	Group   string // its primary group; empty: it has none
 	VNFS    string // its capsule; empty: it has none
 	Enabled bool
 	Debug   int    // 0 to 9
 	Addr    string // its address; under Perceus193 the scripts never see it
-	// Master is the overlord's address as the node reached it: VNFSMASTER where
-	// the configuration names no other.
+	// Master is the overlord's address as the node reached it. It is the default for VNFSMASTER.
 	Master string
 }
 
-// check refuses what could name another folder than its own, or could not
-// stand in an environment.
+// check refuses values that could name another folder, or that an environment cannot hold.
 func (n Node) check() error {
 	for _, f := range []struct {
 		what, value string
@@ -148,8 +144,8 @@ func checkRequest(n Node, state string) error {
 	return n.check()
 }
 
-// bare is a name as Perceus looks for its folder: without blanks. Other white
-// space no name has (Node.check).
+// bare removes spaces from a name, as Perceus does to find its folder. Node.check refuses other white
+// space.
 func bare(s string) string { return strings.ReplaceAll(s, " ", "") }
 
 // checkValue refuses what a program's environment could not hold.
@@ -160,8 +156,7 @@ func checkValue(v string) error {
 	return nil
 }
 
-// as returns the node as scripts see it under rules. Perceus takes the value 0
-// of a field for an empty one.
+// as returns the node as scripts see it under the rules. Perceus treats a field of "0" as empty.
 func (n Node) as(r Rules) Node {
 	if r == Perceus193 {
 		n.Addr = ""
@@ -174,12 +169,11 @@ func (n Node) as(r Rules) Node {
 	return n
 }
 
-// folders are those whose scripts may run for the node, relative to the state's
-// own, in the order in which equal names run, or replace each other.
+// folders returns the folders that apply to the node, relative to the state's folder. Scripts of the same
+// name run, or replace each other, in this order.
 func (n Node) folders(r Rules) []string {
 	if r == Perceus193 {
-		// An empty field leaves the folder that holds the others' folders, and
-		// the files that lie in it.
+		// An empty field selects the parent folder, and so the files directly in it.
 		n = n.as(r)
 		return []string{"vnfs/" + bare(n.VNFS), "all", "group/" + bare(n.Group), "node/" + bare(n.Name)}
 	}
@@ -192,7 +186,7 @@ func (n Node) folders(r Rules) []string {
 	return folders
 }
 
-// Transfer says how nodes get files: the configuration's vnfs part.
+// Transfer describes how nodes get files. It is the vnfs part of the configuration.
 type Transfer struct {
 	Method string // VNFSMETHOD: http or nfs
 	Master string // VNFSMASTER; empty: the node's Master
@@ -202,7 +196,7 @@ type Transfer struct {
 // scriptPath is the PATH of every node script.
 const scriptPath = "/bin:/usr/bin:/sbin:/usr/sbin"
 
-// environment is all that a script finds in its environment.
+// environment returns a script's whole environment.
 func environment(r Rules, n Node, state, statedir string, t Transfer) []string {
 	n = n.as(r)
 	enabled, debug, master := "", "", t.Master

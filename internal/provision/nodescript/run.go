@@ -17,13 +17,13 @@ import (
 	"time"
 )
 
-// Bounds of one script.
+// Limits of one script.
 const (
 	chunk      = 32 << 10               // bytes read at once
 	maxStderr  = 16 << 10               // bytes of its standard error that are kept
 	headBytes  = 256                    // of a file that Linux looks at for #! (BINPRM_BUF_SIZE)
-	drainTime  = 200 * time.Millisecond // for what is left in a pipe that somebody holds open
-	busyTime   = 500 * time.Millisecond // for a file that is being written, or whose writer was copied by a fork, to be closed
+	drainTime  = 200 * time.Millisecond // for draining a pipe that another process holds open
+	busyTime   = 500 * time.Millisecond // for ETXTBSY to clear: the file is being written, or a fork inherited its writer
 	busyTick   = 5 * time.Millisecond
 	fallbackSh = "/bin/sh"
 )
@@ -39,13 +39,13 @@ type program struct {
 	path  string   // absolute
 	args  []string // after the path
 	env   []string
-	shell string        // for #!/bin/sh; empty: that one
-	time  time.Duration // it may take
+	shell string        // replaces #!/bin/sh; empty: /bin/sh
+	time  time.Duration // the timeout
 	room  int           // bytes that it may print
-	spare bool          // what it leaves behind in the background lives on
+	spare bool          // its background processes are not killed
 }
 
-// output is what a program did.
+// output is the result of a program.
 type output struct {
 	stdout []byte
 	stderr []byte
@@ -79,7 +79,7 @@ func parseHead(b []byte) head {
 	return h
 }
 
-// identity tells whether a file was changed.
+// identity is the metadata that reveals a change to a file.
 type identity struct {
 	dev, ino        uint64
 	size            int64
@@ -94,7 +94,7 @@ func identityOf(info fs.FileInfo) identity {
 	return identity{uint64(st.Dev), st.Ino, st.Size, st.Mtim, st.Ctim} //nolint:unconvert // Dev is narrower on some machines
 }
 
-// look reads what has to be known of a script before it runs.
+// look reads a script's head, digest and identity before it runs.
 func (t *Tree) look(name string) (h head, sum [sha256.Size]byte, id identity, err error) {
 	f, info, err := t.open(name)
 	if err != nil {
@@ -118,8 +118,7 @@ func (t *Tree) look(name string) (h head, sum [sha256.Size]byte, id identity, er
 	return parseHead(first[:n]), sum, id, nil
 }
 
-// unchanged reports whether the file at a path is still the one that was looked
-// at: the same, or at least with the same content.
+// unchanged reports whether a file still has the identity, or at least the digest, that look returned.
 func (t *Tree) unchanged(name string, id identity, sum [sha256.Size]byte) bool {
 	_, info, err := t.resolve(name)
 	if err == nil && identityOf(info) == id {
@@ -129,7 +128,7 @@ func (t *Tree) unchanged(name string, id identity, sum [sha256.Size]byte) bool {
 	return err == nil && now == sum
 }
 
-// argv returns the words to start a script with.
+// argv returns the command line for a script.
 func (p program) argv(h head) []string {
 	argv := []string{p.path}
 	if h.interpreter == fallbackSh && p.shell != "" {
@@ -142,9 +141,8 @@ func (p program) argv(h head) []string {
 	return append(argv, p.args...)
 }
 
-// run runs a script in a process group of its own, which is killed as a whole
-// when its time is over, when it prints too much, or when ctx ends, and which
-// is no longer there afterwards. No goroutine is left.
+// run runs a script in its own process group. It kills the group on timeout, on too much output, when ctx
+// ends, and, unless spare is set, after the script exits. It leaves no goroutine behind.
 func (p program) run(ctx context.Context, h head) output {
 	r := running{program: p, exited: make(chan struct{}), closed: make(chan struct{}), over: make(chan struct{})}
 	if err := r.start(ctx, h); err != nil {
@@ -156,18 +154,17 @@ func (p program) run(ctx context.Context, h head) output {
 	return r.end(why)
 }
 
-// running is a script that runs.
 type running struct {
 	program
 	cmd      *exec.Cmd
-	out, err *os.File // our ends of its standard output and error
+	out, err *os.File // the read ends of its standard output and error
 	copies   sync.WaitGroup
-	exited   chan struct{} // closed when it has ended; its id is still taken
-	closed   chan struct{} // closed when its standard output has
+	exited   chan struct{} // closed when it has exited, before it is reaped
+	closed   chan struct{} // closed when its standard output ends
 	over     chan struct{} // closed when it printed too much
 
-	stdout []byte // owned by its copy until closed is
-	stderr []byte // owned by its copy until copies is done
+	stdout []byte // owned by copyOut until closed is closed
+	stderr []byte // owned by copyErr until copies is done
 	cut    int    // likewise
 }
 
@@ -194,8 +191,8 @@ func (r *running) start(ctx context.Context, h head) error {
 	r.copies.Go(r.copyErr)
 	r.copies.Go(func() {
 		defer close(r.exited)
-		// Without reaping: as long as its id is taken, its group can be
-		// signalled without meeting a stranger (waitid(2)).
+		// Do not reap it: while its pid is taken, a signal to its group cannot hit another process
+		// (waitid(2)).
 		const pid, exitedNoWait = 1, syscall.WEXITED | 0x01000000
 		for {
 			if _, _, e := syscall.Syscall6(syscall.SYS_WAITID, pid, uintptr(r.cmd.Process.Pid), 0, exitedNoWait, 0, 0); e != syscall.EINTR {
@@ -206,9 +203,8 @@ func (r *running) start(ctx context.Context, h head) error {
 	return nil
 }
 
-// begin starts the process. A file that somebody is writing, or that a process
-// which is being started still has open, is tried again; one that is no program
-// is given to a shell, as a shell does.
+// begin starts the process. It retries on ETXTBSY (see busyTime). Like a shell, it passes a text file that
+// is not a program to a shell.
 func (r *running) begin(ctx context.Context, h head, stdout, stderr *os.File) error {
 	try := func(argv []string) error {
 		r.cmd = &exec.Cmd{
@@ -285,8 +281,8 @@ func (r *running) copyErr() {
 	}
 }
 
-// wait returns when the script has ended and nobody holds its output, and nil;
-// or before, and why it has to be ended.
+// wait returns nil once the script has exited and its output is closed. It returns early with the reason
+// if the script has to be killed.
 func (r *running) wait(ctx context.Context, late <-chan time.Time) error {
 	for _, done := range []chan struct{}{r.exited, r.closed} {
 		select {
@@ -317,14 +313,14 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// end kills what is left, takes what is left in the pipes, and says how it went.
+// end kills the remaining processes, drains the pipes and returns the result.
 func (r *running) end(why error) output {
 	if why != nil || !r.spare {
 		_ = syscall.Kill(-r.cmd.Process.Pid, syscall.SIGKILL) // ESRCH: nothing is left
 		_ = syscall.Kill(r.cmd.Process.Pid, syscall.SIGKILL)  // it may have left its group
 	}
 	<-r.exited
-	_ = r.out.SetReadDeadline(time.Now().Add(drainTime)) // who left the group may hold them for ever
+	_ = r.out.SetReadDeadline(time.Now().Add(drainTime)) // a process outside the group may hold them for ever
 	_ = r.err.SetReadDeadline(time.Now().Add(drainTime))
 	r.copies.Wait()
 	r.out.Close()
@@ -337,7 +333,7 @@ func (r *running) end(why error) output {
 	return o
 }
 
-// statusOf gives nil for status 0.
+// statusOf returns nil for exit status 0.
 func statusOf(state *os.ProcessState) error {
 	if state == nil {
 		return errors.New("its status is lost")
@@ -354,8 +350,8 @@ func statusOf(state *os.ProcessState) error {
 	return nil
 }
 
-// closeOnExec sees to it that no file that this process itself inherited is
-// handed on to the programs that it starts. Go's own are closed anyway.
+// closeOnExec keeps child processes from inheriting the files that this process inherited. Files that Go
+// opens are close-on-exec already.
 func closeOnExec() error {
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {

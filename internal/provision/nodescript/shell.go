@@ -6,52 +6,49 @@ import (
 	"strings"
 )
 
-// This is a reader of POSIX shell (XCU 2.3) that knows words, quotes,
-// expansions and here-documents, and no more: what Lint needs. It keeps every
-// byte, so that the tokens' raw texts put together are the input.
+// This lexer for POSIX shell (XCU 2.3) knows only what Lint needs: words, quotes, expansions and
+// here-documents. It keeps every byte, so the tokens' raw texts concatenate to the input.
 
-// errShell is wrapped by every error of the reader.
+// errShell is wrapped by every error of the lexer.
 var errShell = errors.New("not readable as a shell script")
 
-const maxDepth = 64 // of substitutions in each other
+const maxDepth = 64 // of nested substitutions
 
 type tokenKind uint8
 
 const (
-	tokBlank    tokenKind = iota // blanks, and line ends that a backslash takes away
-	tokNewline                   // a line end that ends a command
-	tokComment                   // without its line end
+	tokBlank    tokenKind = iota // blanks and escaped newlines
+	tokNewline                   // a newline that ends a command
+	tokComment                   // without its newline
 	tokOperator                  // ; & && | || ;; ( ) and those of redirections
 	tokWord
-	tokHere // the lines of a here-document, with that which ends it
+	tokHere // the lines of a here-document, with its delimiter
 )
 
 // token is a piece of a script.
 type token struct {
 	kind  tokenKind
 	raw   string
-	line  int    // its first one; 1 is the first of the script
-	plain string // of a word: its text without quotes, an expansion being \x00
+	line  int    // its first line, counted from 1
+	plain string // of a word: its text without quotes, with \x00 for each expansion
 	uses  []expansion
 }
 
-// expansion is something in a word or a here-document that the shell that reads
-// the script replaces.
+// expansion is a variable or a command substitution in a word or a here-document.
 type expansion struct {
 	line    int
-	command bool   // a substitution of a command
+	command bool   // a command substitution
 	name    string // the variable's, or the command's text
-	given   bool   // ${name:-…} and the like: what holds when it is not set is said
+	given   bool   // ${name:-…} and the like, which handle an unset variable
 	assigns bool   // ${name:=…}
 }
 
-// lexer reads a script.
 type lexer struct {
 	src    string
 	at     int
 	line   int
 	tokens []token
-	here   []pendingHere // here-documents that begin after the line end
+	here   []pendingHere // here-documents that begin after the next newline
 	want   int           // index in here+1 of the one whose delimiter comes next; 0: none
 }
 
@@ -61,7 +58,7 @@ type pendingHere struct {
 	tabs    bool // <<-
 }
 
-// readShell takes a script apart. An error wraps errShell and names the line.
+// readShell splits a script into tokens. An error wraps errShell and names the line.
 func readShell(src string) ([]token, error) {
 	l := &lexer{src: src, line: 1}
 	for l.at < len(l.src) {
@@ -76,7 +73,7 @@ func (l *lexer) fail(line int, what string) error {
 	return fmt.Errorf("%w: line %d: %s", errShell, line, what)
 }
 
-// peek returns the byte n after the next one; 0 behind the end.
+// peek returns the byte n after the next one; 0 past the end.
 func (l *lexer) peek(n int) byte {
 	if l.at+n < len(l.src) {
 		return l.src[l.at+n]
@@ -84,7 +81,7 @@ func (l *lexer) peek(n int) byte {
 	return 0
 }
 
-// skip goes over n bytes, and counts lines.
+// skip advances by n bytes and counts lines.
 func (l *lexer) skip(n int) {
 	n = min(n, len(l.src)-l.at)
 	l.line += strings.Count(l.src[l.at:l.at+n], "\n")
@@ -138,7 +135,6 @@ func (l *lexer) next() error {
 	return l.word(from, line)
 }
 
-// word reads up to what ends a word.
 func (l *lexer) word(from, line int) error {
 	w := token{kind: tokWord, line: line}
 	var plain strings.Builder
@@ -224,8 +220,7 @@ func (l *lexer) piece(plain *strings.Builder, uses *[]expansion, quoted bool, de
 	}
 }
 
-// expansion reads what begins with $ or `. It reads nothing when a $ stands for
-// itself.
+// expansion reads what begins with $ or `. It consumes nothing for a literal $.
 func (l *lexer) expansion(uses *[]expansion, quoted bool, depth int) error {
 	if depth >= maxDepth {
 		return l.fail(l.line, fmt.Sprintf("more than %d substitutions in each other", maxDepth))
@@ -283,8 +278,8 @@ func (l *lexer) backquoted(uses *[]expansion) error {
 	return l.fail(line, "a quote ` is not closed")
 }
 
-// nested reads to the parenthesis that closes the first of those in the next n
-// bytes. What is used in it is a matter of the commands in it.
+// nested reads to the parenthesis that closes the first one in the next n bytes. It discards the
+// expansions inside, which belong to the inner commands.
 func (l *lexer) nested(n, line, depth int) error {
 	open := n - 1
 	l.skip(n)
@@ -375,7 +370,7 @@ func (l *lexer) parameter() string {
 	return name
 }
 
-// bodies reads the here-documents that begin after a line end.
+// bodies reads the here-documents that begin after a newline.
 func (l *lexer) bodies() {
 	for _, h := range l.here {
 		l.body(h)

@@ -2,21 +2,20 @@ package nodescript
 
 import "strings"
 
-// command is a simple command of a shell script (XCU 2.9.1), seen from far
-// enough for Lint: which program, with which words, where its output goes.
+// command is a simple command (XCU 2.9.1), in as much detail as Lint needs.
 type command struct {
 	line    int
 	assigns []token // NAME=… before the program
 	words   []token // the program and its arguments
 	here    []token // here-documents
 	targets []token // files that > and >> write to
-	before  string  // the operator or reserved word that it follows; ";" for a line end
+	before  string  // the operator or reserved word before it; ";" for a newline
 	after   string  // the operator that follows it
 	inFunc  bool    // it is in the body of a function
-	closes  bool    // a function's } comes after it, and no command
+	closes  bool    // it is the last command before a function's }
 }
 
-// name is the program's, without its folders.
+// name returns the base name of the program.
 func (c command) name() string {
 	if len(c.words) == 0 {
 		return ""
@@ -25,7 +24,7 @@ func (c command) name() string {
 	return p[strings.LastIndexByte(p, '/')+1:]
 }
 
-// reserved words after which a command begins, or which end one.
+// reserved lists the reserved words that begin or end a command.
 const reserved = " ! { } if then elif else fi while until do done in "
 
 // parser gathers commands from tokens.
@@ -33,12 +32,12 @@ type parser struct {
 	commands []command
 	now      command
 	redirect string // the redirection whose file comes next
-	number   string // the descriptor that is redirected; empty: the operator's own
+	number   string // the descriptor that is redirected; empty: the operator's default
 	parens   int    // open (
-	skip     bool   // words up to a line end or operator are no command: those of for and case
-	braces   []bool // the open {: whether it is that of a function
+	skip     bool   // words up to a newline or operator belong to for or case, not to a command
+	braces   []bool // for each open {, whether it begins a function
 	function bool   // f() was read, its { comes next
-	awaits   []int  // the commands, by index, whose here-documents come after the line end; -1: the one being read
+	awaits   []int  // indexes of the commands whose here-documents follow the newline; -1: the current one
 }
 
 // parse returns the simple commands of a script, in order.
@@ -67,7 +66,7 @@ func (p *parser) empty() bool { return len(p.now.words) == 0 && len(p.now.assign
 func (p *parser) finish(after string) {
 	p.redirect = ""
 	if p.empty() && len(p.now.targets) == 0 {
-		// Nothing between a line end and the next word; && and the like go on.
+		// An empty command. && and the like continue across a newline.
 		if after == ";" && p.now.before != ";" {
 			return
 		}
@@ -87,7 +86,7 @@ func (p *parser) finish(after string) {
 	p.now = command{before: after}
 }
 
-// operator takes an operator; adjacent says that a word ends where it begins.
+// operator handles an operator. adjacent is set if it directly follows a word.
 func (p *parser) operator(t token, adjacent bool) {
 	switch t.raw {
 	case "<", "<&", "<>", ">", ">>", ">|", ">&", "<<", "<<-":
@@ -170,7 +169,7 @@ func (p *parser) word(t token) {
 	}
 }
 
-// brace follows the { and } of functions.
+// brace tracks the { and } of functions.
 func (p *parser) brace(word string) {
 	switch word {
 	case "{":

@@ -12,31 +12,29 @@ import (
 	"syscall"
 )
 
-// Bounds of a tree.
+// Limits of a tree.
 const (
 	maxLinks  = 40   // symbolic links on the way to a file, as path_resolution(7)
 	maxFolder = 4096 // entries of one folder
 )
 
 var (
-	// ErrOutside is wrapped by the error about a symbolic link that leaves
-	// STATEDIR.
+	// ErrOutside is wrapped by the error about a symbolic link that leaves STATEDIR.
 	ErrOutside = errors.New("the link leaves the state directory")
 	errSpecial = errors.New("it is no regular file")
 	errTooMany = fmt.Errorf("more than %d entries", maxFolder)
 )
 
-// Tree is STATEDIR, opened for reading. Symbolic links are followed as long as
-// they stay in it; absolute ones may lead to where STATEDIR is by either of its
-// names, as given and without links.
+// Tree is STATEDIR, opened for reading. It follows symbolic links that stay inside. An absolute link may
+// name STATEDIR either as given or by its real path.
 type Tree struct {
 	root *os.Root
 	dirs []string // the names of STATEDIR, clean
-	path string   // STATEDIR as scripts are told, with a slash at its end
+	path string   // STATEDIR as scripts see it, with a trailing slash
 }
 
-// Open opens STATEDIR; the caller closes it. That nodescripts/ is missing there
-// is no error: no script runs then.
+// Open opens STATEDIR; the caller closes it. If nodescripts/ is missing, no script runs, but that is no
+// error.
 func Open(statedir string) (*Tree, error) {
 	dir, err := filepath.Abs(statedir)
 	if err != nil {
@@ -53,15 +51,14 @@ func Open(statedir string) (*Tree, error) {
 	return t, nil
 }
 
-// Close ends the use of the directory.
+// Close closes the directory.
 func (t *Tree) Close() error { return t.root.Close() }
 
 // scripts is where node scripts are in STATEDIR.
 const scripts = "nodescripts"
 
-// resolve follows the symbolic links of a path relative to STATEDIR. What it
-// gives has none, and is relative to STATEDIR too. A link that leaves STATEDIR
-// is ErrOutside; a missing file is fs.ErrNotExist.
+// resolve resolves the symbolic links in a path. Both paths are relative to STATEDIR. The error is
+// ErrOutside for a link that leaves STATEDIR, and fs.ErrNotExist for a missing file.
 func (t *Tree) resolve(name string) (string, fs.FileInfo, error) {
 	var at []string
 	rest := strings.Split(name, "/")
@@ -126,12 +123,12 @@ func (t *Tree) within(to string) (string, error) {
 // entry is one name in a folder.
 type entry struct {
 	name string
-	mode fs.FileMode // of what a link leads to
-	link string      // what a symbolic link says; empty: it is none
-	err  error       // why what a link leads to cannot be used
+	mode fs.FileMode // of the target, for a link
+	link string      // the target of a symbolic link; empty: not a link
+	err  error       // why the link's target is unusable
 }
 
-// list returns what is in a folder, sorted by name; nothing when it is missing.
+// list returns a folder's entries, sorted by name, or none if the folder is missing.
 func (t *Tree) list(folder string) ([]entry, error) {
 	where, info, err := t.resolve(folder)
 	switch {
@@ -169,7 +166,7 @@ func (t *Tree) list(folder string) ([]entry, error) {
 	return entries, nil
 }
 
-// entry looks at one name in a folder without links in its path.
+// entry examines one name in a folder. The folder's path must be free of links.
 func (t *Tree) entry(folder, name string) (entry, error) {
 	e := entry{name: name}
 	fi, err := t.root.Lstat(folder + "/" + name)
@@ -190,13 +187,13 @@ func (t *Tree) entry(folder, name string) (entry, error) {
 	return e, nil
 }
 
-// open opens the file that a path leads to, which is regular.
+// open opens the regular file that a path leads to.
 func (t *Tree) open(name string) (*os.File, fs.FileInfo, error) {
 	where, info, err := t.resolve(name)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !info.Mode().IsRegular() { // opening a device can act on it
+	if !info.Mode().IsRegular() { // opening a device can have side effects
 		return nil, nil, errSpecial
 	}
 	f, err := t.root.OpenFile(where, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for its writer

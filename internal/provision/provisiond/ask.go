@@ -18,17 +18,16 @@ import (
 	"dominion/internal/truncate"
 )
 
-// script is one that arrived whole.
+// script is a script that arrived complete.
 type script struct {
 	text   []byte
 	digest digest
-	node   string // what the overlord calls this machine; may be empty
-	server string // host:port of who gave it
+	node   string // the overlord's name for this machine; may be empty
+	server string // host:port of the server that sent it
 	join   []byte // content of the file DOMINION_JOIN; state init
 }
 
-// fetch asks one server for the script, and in init for what the minion needs to
-// enrol.
+// fetch asks one server for the script, and in init also for the minion's join token.
 func (l *link) fetch(ctx context.Context, server string, args []string) (*script, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no script within %s", askTime))
 	defer cancel()
@@ -51,7 +50,7 @@ func (l *link) fetch(ctx context.Context, server string, args []string) (*script
 	return s, nil
 }
 
-// readScript takes a reply that is whole, and nothing of any other.
+// readScript returns the script only if its length and digest match the headers.
 func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 	switch n := resp.ContentLength; {
 	case n < 0:
@@ -76,7 +75,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 	return &script{text: text, digest: want, node: truncate.Line(resp.Header.Get(wire.HeaderNode), maxDetail)}, nil
 }
 
-// askJoin asks for the join token, and gives the file DOMINION_JOIN.
+// askJoin asks for the join token, and returns the content of the file DOMINION_JOIN.
 func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 	resp, err := l.post(ctx, server, wire.Path+"join", wire.Request{HWAddr: l.HWAddr, Nonce: l.Nonce}, http.StatusOK)
 	if err != nil {
@@ -99,8 +98,7 @@ func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 // errJoin is wrapped by every error about the answer with the join token.
 var errJoin = errors.New("bad join answer")
 
-// parseJoin reads and checks the answer with the join token. None of its texts
-// needs quotes in a shell.
+// parseJoin parses the answer with the join token, and checks that no value needs shell quoting.
 func parseJoin(b []byte) (wire.Joining, error) {
 	var j wire.Joining
 	if len(b) > maxAnswer {
@@ -134,7 +132,7 @@ func joinFile(j wire.Joining) []byte {
 		j.Name, j.Pin, strings.Join(j.Overlords, ","), j.Token)
 }
 
-// result tells the server what became of its script.
+// result reports the outcome of a script to the server that sent it.
 func (l *link) result(ctx context.Context, s *script, r ran) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 30*time.Second, errors.New("no answer within 30 s"))
 	defer cancel()
@@ -148,7 +146,7 @@ func (l *link) result(ctx context.Context, s *script, r ran) error {
 	return resp.Body.Close()
 }
 
-// stallReader reads a body that must not stay silent.
+// stallReader reads a body with an idle timeout.
 type stallReader struct {
 	r    io.ReadCloser
 	idle time.Duration
@@ -169,7 +167,7 @@ func (p *stallReader) Read(b []byte) (int, error) {
 
 func (p *stallReader) stop() { p.t.Stop() }
 
-// address returns HOST:PORT of a server that may be without a port.
+// address adds port to a server that has none.
 func address(server, port string) string {
 	if _, _, err := net.SplitHostPort(server); err == nil {
 		return server

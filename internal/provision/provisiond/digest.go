@@ -17,8 +17,8 @@ var errDigest = errors.New("no usable digest")
 // String returns "sha-256=BASE64".
 func (d digest) String() string { return "sha-256=" + base64.StdEncoding.EncodeToString(d[:]) }
 
-// parseDigest reads the header Digest: a list of ALGORITHM=BASE64, of which
-// sha-256 counts and must be there once (RFC 3230 section 4.3.2, RFC 5843).
+// parseDigest parses the Digest header, a list of ALGORITHM=BASE64 that must have sha-256 exactly once
+// (RFC 3230 section 4.3.2, RFC 5843).
 func parseDigest(s string) (digest, error) {
 	var d digest
 	found := false
@@ -31,7 +31,7 @@ func parseDigest(s string) (digest, error) {
 			continue
 		}
 		b, err := base64.StdEncoding.DecodeString(v)
-		if err != nil || len(b) != len(d) || base64.StdEncoding.EncodeToString(b) != v || found { // the decoder passes over line ends
+		if err != nil || len(b) != len(d) || base64.StdEncoding.EncodeToString(b) != v || found { // the decoder ignores newlines
 			return digest{}, fmt.Errorf("%w: %.100q", errDigest, s)
 		}
 		found = true

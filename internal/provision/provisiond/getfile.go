@@ -22,10 +22,10 @@ import (
 	"dominion/internal/provision/wire"
 )
 
-// session is what getfile knows: the file DOMINION_SESSION.
+// session is the content of the file DOMINION_SESSION, which getfile reads.
 type session struct {
 	identity
-	Servers []string `json:"servers"` // host:port; first the one that gave the script
+	Servers []string `json:"servers"` // host:port; the one that sent the script comes first
 }
 
 const getfileUsage = `usage: getfile PATH...
@@ -35,7 +35,7 @@ under its last name. One that is there already with the right content is kept;
 one that was interrupted is continued.
 `
 
-// How often a file is tried again without a byte more.
+// Limits on retrying a download that makes no progress.
 const (
 	fileTries   = 10
 	maxFileWait = 10 * time.Second
@@ -94,7 +94,7 @@ func (p *program) session() (session, error) {
 	return s, nil
 }
 
-// fetcher brings one file.
+// fetcher downloads one file.
 type fetcher struct {
 	*link
 	servers []string
@@ -102,14 +102,14 @@ type fetcher struct {
 	pause   time.Duration
 }
 
-// remote is what a server says of a file.
+// remote is a server's description of a file.
 type remote struct {
 	digest digest
 	size   int64
 	etag   string
 }
 
-// get fetches the file, and tries again as long as there is progress.
+// get downloads the file. It gives up after fileTries attempts without progress.
 func (f *fetcher) get(ctx context.Context) error {
 	name := path.Base(f.path)
 	if name == "." || name == ".." || name == "/" {
@@ -139,7 +139,7 @@ func (f *fetcher) get(ctx context.Context) error {
 	}
 }
 
-// once makes one attempt. grew says that there is more of the file than before.
+// once makes one attempt. grew reports whether it made progress.
 func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) {
 	resp, err := f.request(ctx, http.MethodHead, nil)
 	if err != nil {
@@ -186,7 +186,7 @@ func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) 
 	return true, os.Rename(part, name)
 }
 
-// same says that the file is here already.
+// same reports whether the local file already matches r.
 func same(name string, r remote) bool {
 	info, err := os.Lstat(name)
 	if err != nil || !info.Mode().IsRegular() || info.Size() != r.size {
@@ -202,7 +202,7 @@ func same(name string, r remote) bool {
 	return err == nil && digest(sum.Sum(nil)) == r.digest
 }
 
-// rest appends what is missing from have on.
+// rest downloads the file from offset have on.
 func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remote, have int64) (int64, error) {
 	var header http.Header
 	if have > 0 {
@@ -216,7 +216,7 @@ func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remo
 		return 0, err
 	}
 	defer resp.Body.Close()
-	if resp.StatusCode == http.StatusOK && have > 0 { // it begins anew
+	if resp.StatusCode == http.StatusOK && have > 0 { // the server sends the whole file
 		have = 0
 		sum.Reset()
 		if err := file.Truncate(0); err != nil {
@@ -241,8 +241,7 @@ func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remo
 	return n, cause(ctx, err)
 }
 
-// remoteOf reads what a server says of a file. Without length and digest it is
-// not fetched.
+// remoteOf reads a file's description from the headers. Length and digest are required.
 func remoteOf(resp *http.Response) (remote, error) {
 	r := remote{size: resp.ContentLength, etag: resp.Header.Get("ETag")}
 	if r.size < 0 {

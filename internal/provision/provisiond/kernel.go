@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// kernelArgs are the words of the kernel's command line that are ours.
+// kernelArgs are the dominion.* words of the kernel's command line.
 type kernelArgs struct {
 	pin     string
 	servers []string
@@ -15,7 +15,7 @@ type kernelArgs struct {
 	mac     string // lower case, with colons
 }
 
-// Bounds of the kernel's command line.
+// Limits of the kernel's command line.
 const (
 	maxCmdline = 64 << 10
 	maxNonce   = 256
@@ -25,9 +25,8 @@ const (
 // errCmdline is wrapped by every error about the kernel's command line.
 var errCmdline = errors.New("bad kernel command line")
 
-// parseCmdline reads the words dominion.* of a kernel's command line. Of a word
-// that is there twice the last one counts, as in the kernel; words of others are
-// not looked at.
+// parseCmdline parses the dominion.* words of a kernel's command line and ignores the rest. As in the
+// kernel, the last of a repeated word wins.
 func parseCmdline(line string) (kernelArgs, error) {
 	var k kernelArgs
 	if len(line) > maxCmdline {
@@ -67,8 +66,7 @@ func parseCmdline(line string) (kernelArgs, error) {
 	return k, nil
 }
 
-// parseMAC reads a hardware address of six bytes, of any case, with colons or
-// hyphens.
+// parseMAC parses a MAC address of six bytes, in either case, with colons or hyphens.
 func parseMAC(s string) (string, error) {
 	hw, err := net.ParseMAC(s)
 	if err != nil || len(hw) != 6 {
@@ -77,8 +75,7 @@ func parseMAC(s string) (string, error) {
 	return hw.String(), nil
 }
 
-// plainWord says that a text is not empty and has only what needs no quotes
-// anywhere: a shell, systemd, a header and a URL take it as it is.
+// plainWord reports whether s is non-empty and needs no quoting in a shell, systemd, a header or a URL.
 func plainWord(s string) bool {
 	for _, c := range []byte(s) {
 		switch {

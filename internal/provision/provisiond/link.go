@@ -19,7 +19,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Times and sizes of the exchange.
+// Timeouts and size limits.
 const (
 	dialTime   = 2 * time.Second // as the old client
 	tlsTime    = 20 * time.Second
@@ -28,12 +28,12 @@ const (
 	askTime    = 10 * time.Minute
 	maxScript  = 32 << 20
 	maxAnswer  = 64 << 10 // of JSON
-	maxDetail  = 300      // bytes of a refusal's text that are told
+	maxDetail  = 300      // bytes of a refusal's text that are shown
 )
 
 const stateInit = "init"
 
-// identity is what a node shows of itself.
+// identity holds a node's credentials.
 type identity struct {
 	HWAddr   []string `json:"hwaddr"` // lower case; the first is the one that booted
 	State    string   `json:"state"`
@@ -42,7 +42,7 @@ type identity struct {
 	StateDir string   `json:"state_dir,omitempty"` // of the minion; other states
 }
 
-// refusal is an answer of an overlord that is not the one wished for.
+// refusal is an overlord's answer with an unexpected status.
 type refusal struct {
 	status int
 	code   string
@@ -60,13 +60,12 @@ func (r *refusal) Error() string {
 	return s
 }
 
-// final says that this server will not say anything else when it is asked again
-// at once.
+// final reports whether an immediate retry at this server would get the same answer.
 func (r *refusal) final() bool {
 	return r.status < 500 && r.status != http.StatusTooManyRequests && r.status != http.StatusRequestTimeout
 }
 
-// link is the way to overlords: one HTTP client that believes nobody else.
+// link is an HTTP client that trusts only the fleet's overlords.
 type link struct {
 	identity
 	trust  *pki.Trust
@@ -111,8 +110,8 @@ func (l *link) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return conn, nil
 }
 
-// tlsConfig is for one connection. Which certificate is shown depends on which
-// overlord the server is, and it is verified before.
+// tlsConfig is for one connection. The client certificate depends on which overlord the server is, which
+// VerifyConnection establishes first.
 func (l *link) tlsConfig() *tls.Config {
 	var overlord string
 	cfg := &tls.Config{
@@ -133,8 +132,7 @@ func (l *link) tlsConfig() *tls.Config {
 	return cfg
 }
 
-// verify believes overlords directly under the root. In init, as in enrolment,
-// dates are not looked at.
+// verify accepts overlords directly under the root. In init, as in enrolment, it ignores validity dates.
 func (l *link) verify(cs tls.ConnectionState, now time.Time) (pki.Verified, error) {
 	if l.State == stateInit {
 		now = time.Time{}
@@ -149,8 +147,7 @@ func (l *link) verify(cs tls.ConnectionState, now time.Time) (pki.Verified, erro
 	return v, nil
 }
 
-// post sends JSON and gives the answer when its status is the one wanted. The
-// caller closes the body.
+// post sends JSON and returns the response if it has the wanted status. The caller closes the body.
 func (l *link) post(ctx context.Context, server, path string, msg any, want int) (*http.Response, error) {
 	body, err := json.Marshal(msg)
 	if err != nil {
@@ -172,7 +169,7 @@ func (l *link) post(ctx context.Context, server, path string, msg any, want int)
 	return resp, nil
 }
 
-// cause prefers whose limit ended ctx.
+// cause returns the cause of ctx if that has ended, and otherwise err.
 func cause(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -190,8 +187,7 @@ func readRefusal(resp *http.Response) *refusal {
 	return r
 }
 
-// parseRefusal reads {"code": …, "detail": …} as far as it is that. What it gives
-// is short and printable.
+// parseRefusal extracts {"code": …, "detail": …} if it can. The results are short and printable.
 func parseRefusal(b []byte) (code, detail string) {
 	var msg struct {
 		Code   any    `json:"code"`
@@ -206,8 +202,8 @@ func parseRefusal(b []byte) (code, detail string) {
 	return code, truncate.Line(msg.Detail, maxDetail)
 }
 
-// minionCertificate reads the certificate that this machine's minion has from an
-// overlord, or else one from another that may share its store.
+// minionCertificate reads the minion's certificate from this overlord. It falls back to one from another
+// overlord, which may share the store.
 func minionCertificate(dir, overlord string) (*tls.Certificate, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -227,7 +223,7 @@ func minionCertificate(dir, overlord string) (*tls.Certificate, error) {
 		names = append(names, overlord+".crt")
 	}
 	if d, err := root.Open("certs"); err == nil {
-		others, _ := d.Readdirnames(64) // what cannot be listed is not there
+		others, _ := d.Readdirnames(64) // on an error there are no others
 		_ = d.Close()
 		names = append(names, others...)
 	}
@@ -270,5 +266,5 @@ func minionPin(dir string) (string, error) {
 	return pki.Pin(certs[0]), nil
 }
 
-// errNotWhole is wrapped when a reply is not what its headers say.
+// errNotWhole is wrapped when a reply does not match its headers.
 var errNotWhole = errors.New("the reply did not arrive whole")

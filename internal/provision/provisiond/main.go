@@ -22,19 +22,19 @@ const (
 	Getfile = "getfile"
 )
 
-// Exit codes.
+// Exit statuses.
 const (
 	exitUsage    = 1
 	exitNoScript = 255
 )
 
-// The variables of a script.
+// Environment variables of a script.
 const (
 	sessionEnv = "DOMINION_SESSION"
 	joinEnv    = "DOMINION_JOIN"
 )
 
-// How often servers are tried before a round ends without a script.
+// How often the list of servers is tried, and the pause in between.
 const (
 	rounds = 5
 	pause  = 2 * time.Second
@@ -49,7 +49,7 @@ type Invocation struct {
 	Stderr  *os.File
 }
 
-// Main runs the program and gives its exit code.
+// Main runs the program and returns its exit status.
 func Main(ctx context.Context, inv Invocation) int {
 	p := &program{
 		Invocation: inv, pause: pause, cmdline: "/proc/cmdline", pinFile: "/etc/dominion/pin",
@@ -61,7 +61,7 @@ func Main(ctx context.Context, inv Invocation) int {
 	return p.main(ctx)
 }
 
-// program is the program with what tests replace.
+// program is an invocation plus the parts that tests replace.
 type program struct {
 	Invocation
 	pause      time.Duration // between rounds
@@ -93,7 +93,7 @@ func (p *program) main(ctx context.Context) int {
 	return d.run(ctx)
 }
 
-// background starts this program once more, in a session of its own.
+// background starts this program again in a new session.
 func (p *program) background() int {
 	self, err := p.executable()
 	if err != nil {
@@ -112,7 +112,7 @@ func (p *program) background() int {
 	return 0
 }
 
-// daemon asks, once or again and again.
+// daemon asks for a script, once or at intervals.
 type daemon struct {
 	*program
 	options
@@ -182,8 +182,8 @@ func (p *program) findPin(o options, k kernelArgs) (string, error) {
 	return "", errors.New("the root's pin is not known: give --pin, " + p.pinFile + ", or dominion.pin= on the kernel's command line")
 }
 
-// addresses returns this machine's hardware addresses, first the one that is named:
-// nodeid=MAC among the arguments, as the old one had it, or dominion.mac=.
+// addresses returns this machine's MAC addresses. The first is the one named by the argument nodeid=MAC,
+// as for the old client, or else by dominion.mac=.
 func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 	first := k.mac
 	for _, a := range args {
@@ -214,9 +214,9 @@ func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 	return all, nil
 }
 
-const maxHWAddrs = 16 // more are refused
+const maxHWAddrs = 16 // the overlord refuses more
 
-// hardwareAddresses returns those of devices; of all interfaces when there are none.
+// hardwareAddresses returns the MAC addresses of real devices, or of all interfaces if there are none.
 func hardwareAddresses() ([]string, error) {
 	list, err := net.Interfaces()
 	if err != nil {
@@ -250,11 +250,10 @@ func (d *daemon) warnf(format string, args ...any) {
 	}
 }
 
-// errUnresolved is wrapped when not one server's name is known.
 var errUnresolved = errors.New("no server's name can be resolved")
 
-// run asks until it is told to stop; once without an interval. SIGINT ends it at
-// once; SIGTERM and SIGHUP after the script that runs.
+// run asks at each interval until it is stopped, or once if there is no interval. SIGINT stops it at once,
+// SIGTERM and SIGHUP after the current script.
 func (d *daemon) run(ctx context.Context) int {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt)
 	defer stop()
@@ -269,14 +268,14 @@ func (d *daemon) run(ctx context.Context) int {
 		if d.interval == 0 {
 			return code
 		}
-		// Up to a tenth earlier, so that machines that started together spread.
+		// Up to a tenth earlier, so that machines that started together drift apart.
 		if !d.sleep(ctx, d.interval-rand.N(d.interval/10+1), soon) {
 			return code
 		}
 	}
 }
 
-// sleep says false when it ended early.
+// sleep returns false if it was interrupted.
 func (d *daemon) sleep(ctx context.Context, length time.Duration, soon chan os.Signal) bool {
 	t := time.NewTimer(length)
 	defer t.Stop()
@@ -285,15 +284,15 @@ func (d *daemon) sleep(ctx context.Context, length time.Duration, soon chan os.S
 		return true
 	case <-ctx.Done():
 	case s := <-soon:
-		select { // whoever looks next is to know it, too
+		select { // put the signal back for the next check
 		case soon <- s:
-		default: // another came meanwhile
+		default: // another has arrived meanwhile
 		}
 	}
 	return false
 }
 
-// round fetches the script, runs it, tells the result, and gives the exit code.
+// round fetches the script, runs it, reports the result and returns the exit status.
 func (d *daemon) round(ctx context.Context, soon chan os.Signal) int {
 	s, err := d.search(ctx, soon)
 	switch {
@@ -340,8 +339,7 @@ func (d *daemon) execute(ctx context.Context, s *script) ran {
 	return r.run(ctx, d.shell, s.text, d.Stdout, d.Stderr)
 }
 
-// search asks the servers one after the other, in rounds. One that refuses is
-// asked only once.
+// search asks the servers in turn, for several rounds. It does not retry a server that refuses.
 func (d *daemon) search(ctx context.Context, soon chan os.Signal) (*script, error) {
 	servers := append([]string(nil), d.servers...)
 	if d.random {
@@ -380,7 +378,7 @@ func (d *daemon) search(ctx context.Context, soon chan os.Signal) (*script, erro
 	return nil, last
 }
 
-// hopeless says that asking again within seconds changes nothing.
+// hopeless reports whether a retry within seconds would fail too.
 func hopeless(err error) bool {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		return r.final()

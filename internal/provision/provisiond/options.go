@@ -33,7 +33,7 @@ SERVER is HOST or HOST:PORT; "-" means dominion.server= of the kernel's command 
   --state DIR   state directory of the minion, for its certificate (/var/lib/dominion/minion)
 `
 
-// options are a command line that was read.
+// options are the parsed command line.
 type options struct {
 	interval   time.Duration // zero: once
 	port       string

@@ -14,21 +14,20 @@ import (
 	"time"
 )
 
-// ran is what became of a script.
+// ran is the outcome of a script.
 type ran struct {
 	exit   int
 	took   time.Duration
 	detail string // empty when all went well
 }
 
-// scriptDir is a private directory for the time of one script.
+// scriptDir is a private directory that lasts as long as one script.
 type scriptDir struct {
 	dir string
 	env []string
 }
 
-// makeScriptDir writes what the script finds: getfile, its session, and the file for
-// the minion that enrols.
+// makeScriptDir writes the files for a script: getfile, its session, and the minion's join file.
 func makeScriptDir(self string, s *script, sess session, environ []string) (*scriptDir, error) {
 	dir, err := privateDir()
 	if err != nil {
@@ -41,7 +40,7 @@ func makeScriptDir(self string, s *script, sess session, environ []string) (*scr
 	return r, nil
 }
 
-// privateDir prefers memory to a disk: there are secrets in it.
+// privateDir prefers memory to a disk, because the directory holds secrets.
 func privateDir() (string, error) {
 	if dir, err := os.MkdirTemp("/run", "provisiond-"); err == nil {
 		return dir, nil
@@ -89,8 +88,7 @@ func (r *scriptDir) fill(self string, s *script, sess session, environ []string)
 
 func (r *scriptDir) remove() error { return os.RemoveAll(r.dir) }
 
-// run gives the script to a shell. When ctx ends the shell gets SIGINT, and 5 s
-// later SIGKILL.
+// run pipes the script to a shell. When ctx ends, the shell gets SIGINT, and SIGKILL 5 s later.
 func (r *scriptDir) run(ctx context.Context, shell string, text []byte, out, errs *os.File) ran {
 	began := time.Now()
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", shell) //nolint:gosec // the shell is the administrator's own word, and running what the overlord sends is the purpose

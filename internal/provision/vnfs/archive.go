@@ -24,8 +24,7 @@ import (
 // -22 asks for 128 MiB.
 const maxWindow = 128 << 20
 
-// decompress reads a tar that may be compressed, by its first bytes. end frees what
-// the reading took.
+// decompress detects a tar's compression by its first bytes. end frees the decoder.
 func decompress(in io.Reader) (out io.Reader, end func(), err error) {
 	b := bufio.NewReaderSize(in, 1<<16)
 	head, err := b.Peek(6)
@@ -54,7 +53,7 @@ func decompress(in io.Reader) (out io.Reader, end func(), err error) {
 // inode is a file that may have several names.
 type inode struct{ dev, ino uint64 }
 
-// fromDir packs a directory, without what is mounted below it.
+// fromDir packs a directory, without crossing mount points.
 func (p *packer) fromDir(w *tar.Writer, root *os.Root) error {
 	top, err := root.Stat(".")
 	if err != nil {
@@ -76,7 +75,7 @@ func (p *packer) fromDir(w *tar.Writer, root *os.Root) error {
 		if err := p.fromFile(w, root, name, info, links); err != nil {
 			return err
 		}
-		if e.IsDir() && statOf(info).Dev != device { // the mount point itself is there
+		if e.IsDir() && statOf(info).Dev != device { // the mount point itself is packed
 			return fs.SkipDir
 		}
 		return nil
@@ -103,7 +102,7 @@ func (p *packer) fromFile(w *tar.Writer, root *os.Root, name string, info fs.Fil
 	if err != nil {
 		return err
 	}
-	h.Name, h.Uname, h.Gname = name, "", "" // the numbers are those of the node
+	h.Name, h.Uname, h.Gname = name, "", "" // names of this host do not apply to the node
 	st := statOf(info)
 	id := inode{uint64(st.Dev), st.Ino} //nolint:unconvert // Dev is narrower on some machines
 	if first, ok := links[id]; ok {
@@ -127,13 +126,13 @@ func (p *packer) fromFile(w *tar.Writer, root *os.Root, name string, info fs.Fil
 	if info.IsDir() {
 		return p.entry(w, h, bytes.NewReader(nil))
 	}
-	// A file that grows meanwhile is cut, one that shrinks is an error.
+	// A file that grows meanwhile is truncated. One that shrinks is an error.
 	return p.entry(w, h, io.LimitReader(f, h.Size))
 }
 
 // attributes returns an open file's extended attributes as tar's PAX records.
 func attributes(fd int) (map[string]string, error) {
-	list := make([]byte, 64<<10) // as large as Linux lets it be
+	list := make([]byte, 64<<10) // the maximum on Linux
 	n, err := unix.Flistxattr(fd, list)
 	if errors.Is(err, unix.ENOTSUP) || err == nil && n == 0 {
 		return nil, nil
@@ -171,8 +170,8 @@ func (s *Store) Export(ctx context.Context, name string, to io.Writer, c Compres
 	return s.export(ctx, name, to, c, nil)
 }
 
-// ExportPerceus writes a capsule as the tar that Perceus compresses with bzip2: without
-// vnfs.img, when there is the rootfs that it is made of.
+// ExportPerceus writes a capsule as the tar that Perceus compresses with bzip2. It omits vnfs.img if the
+// capsule has the rootfs that the image is built from.
 func (s *Store) ExportPerceus(ctx context.Context, name string, to io.Writer) error {
 	var skip func(string) bool
 	if info, err := s.root.Lstat(path.Join(folder, name, "rootfs")); err == nil && info.IsDir() {
@@ -181,7 +180,7 @@ func (s *Store) ExportPerceus(ctx context.Context, name string, to io.Writer) er
 	return s.export(ctx, name, to, Plain, skip)
 }
 
-// export is Export without the files at the top for which skip, if not nil, says so.
+// export is Export without the files that skip selects. skip may be nil.
 func (s *Store) export(ctx context.Context, name string, to io.Writer, c Compression, skip func(string) bool) (err error) {
 	if _, err := s.Get(name); err != nil {
 		return err

@@ -12,11 +12,10 @@ import (
 	"time"
 )
 
-// randomText is part of a name that nobody else uses.
+// randomText returns a unique part for a name.
 func randomText() string { return strings.ToLower(rand.Text()) }
 
-// copyTree copies the directories, files and links below one directory to another,
-// which is there.
+// copyTree copies the directories, files and links below one directory into an existing one.
 func (s *Store) copyTree(from, to string) error {
 	return fs.WalkDir(s.root.FS(), from, func(p string, e fs.DirEntry, err error) error {
 		if err != nil || p == from {
@@ -37,7 +36,7 @@ func (s *Store) copyTree(from, to string) error {
 			}
 			return s.root.Symlink(link, at)
 		case !e.Type().IsRegular():
-			return nil // sockets, pipes and devices are nothing that a node could fetch
+			return nil // a node cannot fetch sockets, pipes or devices
 		}
 		f, err := s.root.Open(p)
 		if err != nil {
@@ -48,7 +47,7 @@ func (s *Store) copyTree(from, to string) error {
 	})
 }
 
-// writeFile makes a file, durable.
+// writeFile creates a file and syncs it.
 func (s *Store) writeFile(at string, from io.Reader, mode fs.FileMode, modified time.Time) error {
 	f, err := s.root.OpenFile(at, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

@@ -20,23 +20,22 @@ import (
 const (
 	maxEntries = 5_000_000
 	maxPath    = 4096     // bytes of one entry's name
-	maxTail    = 16 << 20 // bytes behind the last entry: padding to the size of a tape's block
+	maxTail    = 16 << 20 // bytes after the last entry: padding to a tape block
 )
 
-// Import is what Store.Import makes a capsule of.
+// Import holds the inputs of Store.Import.
 type Import struct {
 	// Source is a directory, or a tar, which may be compressed with gzip, bzip2 or
 	// zstd: a capsule, or a root file system. Required.
 	Source string
-	// Kernel and Initramfs are files with which its nodes boot for provisioning, in
-	// the place of those of the source; empty: none.
+	// Kernel and Initramfs, if set, name files that replace the source's own for the provisioning boot.
 	Kernel, Initramfs string
-	// Progress, when not nil, is called now and then with the bytes packed so far.
+	// Progress, if not nil, is called periodically with the bytes packed so far.
 	Progress func(bytes int64)
 }
 
-// Import makes a capsule. Until it is whole nothing of it is to be seen. Errors wrap
-// ErrName, ErrExists and ErrSource, besides those of reading and writing.
+// Import creates a capsule, which stays invisible until it is complete. Errors wrap ErrName, ErrExists or
+// ErrSource, or come from reading and writing.
 func (s *Store) Import(ctx context.Context, name string, in Import) (Capsule, error) {
 	at, end, err := s.claim(name)
 	if err != nil {
@@ -77,7 +76,7 @@ func (s *Store) build(ctx context.Context, at string, in Import) error {
 	return nil
 }
 
-// takeFile copies a file from outside over one in STATEDIR.
+// takeFile copies an outside file into STATEDIR, replacing any of that name.
 func (s *Store) takeFile(from, to string) error {
 	f, err := os.Open(from)
 	if err != nil {
@@ -90,7 +89,7 @@ func (s *Store) takeFile(from, to string) error {
 	return s.writeFile(to, f, 0o644, time.Time{})
 }
 
-// packer reads a source into a tar of our own, and notes what is in it.
+// packer repacks a source as a normalised tar, and records its top-level names.
 type packer struct {
 	s        *Store
 	at       string
@@ -116,7 +115,7 @@ func (p *packer) pack(source string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, out.Close()) }()
-	z := gzip.NewWriter(out) // which a busybox in an initramfs unpacks
+	z := gzip.NewWriter(out) // busybox in an initramfs can unpack gzip
 	w := tar.NewWriter(z)
 	p.top = make(map[string]bool)
 	if info.IsDir() {
@@ -145,7 +144,7 @@ func (p *packer) fromTar(w *tar.Writer, source string) error {
 	return entries(f, func(h *tar.Header, content io.Reader) error { return p.entry(w, h, content) })
 }
 
-// entries gives each entry of a tar, packed or not, to the end of the file.
+// entries calls take for each entry of a tar, compressed or not, and reads the file to its end.
 func entries(f *os.File, take func(h *tar.Header, content io.Reader) error) error {
 	in, end, err := decompress(f)
 	if err != nil {
@@ -166,8 +165,7 @@ func entries(f *os.File, take func(h *tar.Header, content io.Reader) error) erro
 	}
 }
 
-// ended reads what is behind the last entry, so that a compressed tar is known to be
-// whole.
+// ended reads past the last entry, which verifies that a compressed tar is complete.
 func ended(in io.Reader) error {
 	n, err := io.Copy(io.Discard, io.LimitReader(in, maxTail+1))
 	if err != nil {
@@ -220,7 +218,7 @@ func (p *packer) entry(w *tar.Writer, h *tar.Header, content io.Reader) error {
 	return nil
 }
 
-// within makes a name relative to the top of a tar; one that leads out is refused.
+// within makes a name relative to the top of a tar, and refuses one that leads outside.
 func within(name string) (string, error) {
 	if len(name) > maxPath || strings.IndexByte(name, 0) >= 0 {
 		return "", fmt.Errorf("an entry's name of %d bytes: %.80q", len(name), name)
@@ -242,7 +240,7 @@ func (p *packer) looksLikeCapsule() bool {
 	return slices.ContainsFunc(slices.Concat([]string{kernelName, initramfsName, scripts, perceusKernel}, imageNames), func(n string) bool { return p.top[n] })
 }
 
-// shown names what is at the top, for people.
+// shown lists the top-level names for a message.
 func (p *packer) shown() string {
 	names := make([]string, 0, len(p.top))
 	for n := range p.top {
@@ -259,7 +257,7 @@ func (p *packer) shown() string {
 	return fmt.Sprintf("%q", names)
 }
 
-// read gives each entry of what was packed.
+// read calls take for each packed entry.
 func (p *packer) read(take func(h *tar.Header, content io.Reader) error) error {
 	f, err := p.s.root.Open(p.file())
 	if err != nil {
@@ -269,8 +267,8 @@ func (p *packer) read(take func(h *tar.Header, content io.Reader) error) error {
 	return entries(f, take)
 }
 
-// unpack makes the files of a capsule of what was packed: directories, files and
-// links that stay inside. Owners do not matter: nodes fetch contents.
+// unpack extracts the packed capsule: directories, files, and links that stay inside. It ignores owners,
+// since nodes fetch only contents.
 func (p *packer) unpack() error {
 	err := p.read(func(h *tar.Header, content io.Reader) error {
 		name := strings.Trim(strings.TrimPrefix(h.Name, "./"), "/")

@@ -1,21 +1,19 @@
-// Package vnfs keeps capsules: what a node boots and runs, in a directory of its
-// own below STATEDIR/vnfs. STATEDIR is that of provisioning, so that nodes fetch
-// a capsule's files as vnfs/NAME/FILE.
+// Package vnfs stores capsules. A capsule is what a node boots and runs, in its own directory below
+// STATEDIR/vnfs. STATEDIR is the one of provisioning, so nodes fetch its files as vnfs/NAME/FILE.
 //
-// A capsule has these files, each of which may be missing, and whatever else its maker
-// put there:
+// A capsule has these optional files, and any others that its author added:
 //
 //	rootfs.tar.gz  or another rootfs.tar*, rootfs.squashfs, vnfs.img: the root file system
 //	kernel         what its nodes boot to be provisioned
 //	initramfs      likewise: it holds provisiond and the modules of that kernel
 //	nodescripts/   STATE/FILE: node scripts that apply to nodes with this capsule
 //
-// A root file system is imported by packing it into rootfs.tar.gz, with owners,
-// modes, times, hard links, devices and extended attributes. What is a capsule
-// already, a directory or what Export or Perceus wrote, is copied file by file.
+// Import packs a root file system into rootfs.tar.gz, with owners, modes, times, hard links, devices and
+// extended attributes. It copies an existing capsule file by file, from a directory or from an archive by
+// Export or Perceus.
 //
-// Perceus' capsules (.vnfs, a bzip2 tar) are read, too. Their programs (mount,
-// configure, install …) are kept and never run.
+// Perceus's capsules (.vnfs, a bzip2 tar) hold programs (mount, configure, install …). These are kept but
+// never run.
 package vnfs
 
 import (
@@ -34,13 +32,13 @@ import (
 const (
 	folder  = "vnfs"
 	scripts = "nodescripts"
-	temp    = ".new-" // begins the names of what is not complete
+	temp    = ".new-" // the prefix of incomplete directories and files
 )
 
 // MaxName is the longest name of a capsule, in bytes.
 const MaxName = 64
 
-// The errors that a user can mend. What wraps them says more.
+// Errors that a user can correct. They are wrapped with details.
 var (
 	ErrName   = errors.New("no name of a capsule")
 	ErrExists = errors.New("there is a capsule of that name")
@@ -48,8 +46,8 @@ var (
 	ErrSource = errors.New("neither a capsule nor a root file system")
 )
 
-// CheckName says whether a capsule can be called so: letters, digits, "-", "_" and
-// ".", not first, at most MaxName. The error wraps ErrName.
+// CheckName checks the name of a capsule: at most MaxName letters, digits, "-", "_" and ".", not beginning
+// with "." or "-". The error wraps ErrName.
 func CheckName(name string) error {
 	ok := name != "" && len(name) <= MaxName && name[0] != '.' && name[0] != '-' &&
 		strings.Trim(name, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") == ""
@@ -59,8 +57,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Capsule is what is known of one. Paths are relative to STATEDIR, as getfile takes
-// them; an empty one means that there is no such file.
+// Capsule describes one capsule. Paths are relative to STATEDIR, as getfile takes them, and empty if the
+// file is missing.
 type Capsule struct {
 	Name      string
 	Kernel    string
@@ -71,14 +69,14 @@ type Capsule struct {
 	Made      time.Time
 }
 
-// Store is the capsules of one STATEDIR. Several may be changed at a time; a
-// capsule is there as a whole or not at all.
+// Store holds the capsules of one STATEDIR. Several may be changed concurrently. A capsule appears and
+// disappears atomically.
 type Store struct {
 	root *os.Root
 	dir  string
 }
 
-// Open opens the capsules below a directory, which must be there.
+// Open opens the capsules below an existing directory.
 func Open(statedir string) (*Store, error) {
 	dir, err := filepath.Abs(statedir)
 	if err != nil {
@@ -91,13 +89,13 @@ func Open(statedir string) (*Store, error) {
 	return &Store{root: root, dir: dir}, nil
 }
 
-// Dir is the directory that the capsules are below, STATEDIR.
+// Dir returns STATEDIR.
 func (s *Store) Dir() string { return s.dir }
 
-// Close ends the use of the directory.
+// Close closes the directory.
 func (s *Store) Close() error { return s.root.Close() }
 
-// names returns the names of the entries of a directory; none when it is not there.
+// names lists a directory. A missing one is empty.
 func (s *Store) names(dir string) ([]string, error) {
 	entries, err := fs.ReadDir(s.root.FS(), dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -130,7 +128,7 @@ func (s *Store) List() ([]Capsule, error) {
 	return out, nil
 }
 
-// Names returns the names of all capsules, sorted, without looking into them.
+// Names returns the sorted names of all capsules, without reading their contents.
 func (s *Store) Names() ([]string, error) {
 	entries, err := fs.ReadDir(s.root.FS(), folder)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -180,17 +178,17 @@ func (s *Store) Get(name string) (Capsule, error) {
 	return c, nil
 }
 
-// Names of files with a role; of the images the first that is there counts.
+// Files with a role. The first of imageNames that exists is the image.
 const (
 	kernelName    = "kernel"
 	initramfsName = "initramfs"
-	perceusKernel = "vmlinuz" // of a Perceus capsule, for kexec: nothing that provisions a node
+	perceusKernel = "vmlinuz" // in a Perceus capsule, for kexec; it cannot provision a node
 	perceusImage  = "vnfs.img"
 )
 
 var imageNames = []string{"rootfs.tar.gz", "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
 
-// take notes a file of the capsule.
+// take records a file of the capsule.
 func (c *Capsule) take(file string) {
 	at := path.Join(folder, c.Name, file)
 	switch rank, had := slices.Index(imageNames, file), slices.Index(imageNames, path.Base(c.Image)); {
@@ -225,13 +223,12 @@ func (s *Store) link(c Capsule) error {
 	return nil
 }
 
-// linkTo is where the link of a capsule's script leads: from nodescripts/STATE/vnfs/NAME.
+// linkTo returns the link target of a capsule's script, relative to nodescripts/STATE/vnfs/NAME.
 func linkTo(name, script string) string {
 	return path.Join("../../../..", folder, name, scripts, script)
 }
 
-// unlink removes the links that lead into a capsule, and gives what else is in their
-// place, which stays.
+// unlink removes the links into a capsule. It returns the other files in their folders, which stay.
 func (s *Store) unlink(name string) (stays []string, err error) {
 	states, err := s.names(scripts)
 	if err != nil {
@@ -265,8 +262,7 @@ func (s *Store) unlink(name string) (stays []string, err error) {
 	return stays, nil
 }
 
-// leadsInto reports whether a link in a directory leads into a capsule, written
-// relatively or, as Perceus did, absolutely.
+// leadsInto reports whether a link in dir leads into a capsule. Perceus's links are absolute.
 func (s *Store) leadsInto(dir, to, name string) bool {
 	if path.IsAbs(to) {
 		rest, ok := strings.CutPrefix(path.Clean(to), s.dir+"/")
@@ -275,8 +271,8 @@ func (s *Store) leadsInto(dir, to, name string) bool {
 	return strings.HasPrefix(path.Join(dir, to), folder+"/"+name+"/")
 }
 
-// Delete removes a capsule and the links to its scripts. It gives node scripts of its
-// nodes that are not the capsule's and stay.
+// Delete removes a capsule and the links to its scripts. It returns the node scripts for this capsule that
+// were not part of it, which stay.
 func (s *Store) Delete(name string) (stays []string, err error) {
 	if _, err := s.Get(name); err != nil {
 		return nil, err
@@ -292,8 +288,8 @@ func (s *Store) Delete(name string) (stays []string, err error) {
 	return stays, err
 }
 
-// claim returns a temporary directory for a new capsule, and what puts it in its place
-// or, without keep, away.
+// claim creates a temporary directory for a new capsule. end moves it into place if keep is set, and
+// otherwise removes it.
 func (s *Store) claim(name string) (at string, end func(keep bool) error, err error) {
 	if err := CheckName(name); err != nil {
 		return "", nil, err
@@ -309,7 +305,7 @@ func (s *Store) claim(name string) (at string, end func(keep bool) error, err er
 		if !keep {
 			return s.root.RemoveAll(at)
 		}
-		// A directory does not take the place of one that is not empty (rename(2)).
+		// rename(2) does not replace a directory that is not empty.
 		if err := s.root.Rename(at, path.Join(folder, name)); err != nil {
 			if errors.Is(err, fs.ErrExist) {
 				err = fmt.Errorf("%q: %w", name, ErrExists)

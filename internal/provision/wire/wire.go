@@ -4,13 +4,13 @@ package wire
 
 import "encoding/base64"
 
-// Path is where provision/1 begins on the overlord's port.
+// Path is the URL prefix of provision/1 on the overlord's port.
 const Path = "/provision/v1/"
 
-// HeaderNode is the HTTP header with the name that the overlord has for a node.
+// HeaderNode is the HTTP header that carries the overlord's name for a node.
 const HeaderNode = "Dominion-Node"
 
-// Request is the body of every request of provision/1; each uses its part.
+// Request is the body of every request of provision/1. Each kind uses some of the fields.
 type Request struct {
 	HWAddr []string `json:"hwaddr"` // of the node's interfaces, the one it booted from first
 	State  string   `json:"state,omitempty"`
@@ -28,13 +28,13 @@ type Joining struct {
 	Token     string   `json:"token"` // enrols the minion of the node, once
 	Pin       string   `json:"pin"`   // of the fleet's root
 	Overlords []string `json:"overlords"`
-	Name      string   `json:"name"` // that the minion is to enrol with
+	Name      string   `json:"name"` // the name that the minion must enrol with
 }
 
-// NonceScheme begins the Authorization header of a file's request in init.
+// NonceScheme begins the Authorization header of a file request in init.
 const NonceScheme = "Dominion-Nonce "
 
-// Authorization returns the header for requests of files in state init.
+// Authorization returns the header for file requests in init.
 func Authorization(hwaddr, nonce string) string {
 	return NonceScheme + base64.StdEncoding.EncodeToString([]byte(hwaddr+"\x00"+nonce))
 }
