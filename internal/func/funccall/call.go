@@ -14,27 +14,27 @@ import (
 	"dominion/module"
 )
 
-// Options say how a call is made.
+// Options configure a call.
 type Options struct {
 	client.Options // the endpoint is the connection's
-	// Facts is a query as Func has it, ["AND", [["runlevel", "3"]]]: only machines whose
-	// facts match run the method. Nil: all do.
+	// Facts is a query in Func's form, ["AND", [["runlevel", "3"]]]. Only machines whose facts match run
+	// the method. Nil: all do.
 	Facts any
 }
 
-// Result is what one machine gave.
+// Result is the value from one machine.
 type Result struct {
 	Machine string
 	Value   any
 }
 
-// Job is a call on its way. Its results are read once, by one goroutine.
+// Job is a call in progress. Its results can be read once, by one goroutine.
 type Job struct {
-	// Job is the order; its events are not to be read. Nil when there is none, as no
-	// machine has the method, or the facts of none match.
+	// Job is the order; do not read its events. It is nil if no order was sent, because no machine has the
+	// method or matches the facts.
 	*client.Job
-	// Other is told what else than results happens, from the goroutine that reads them:
-	// client.Output, Progress, Reconnecting, Resumed and Closed. Nil: nobody is.
+	// Other, if not nil, gets the events that are not results: client.Output, Progress, Reconnecting,
+	// Resumed and Closed. It runs on the goroutine that reads the results.
 	Other func(client.Event)
 
 	method  string
@@ -42,9 +42,8 @@ type Job struct {
 	results []Result // known before any machine is asked
 }
 
-// Call calls a method, "command.run", on all machines that the target names now, and
-// waits for the value of each. When an error ends it early, the values known until then
-// come with it.
+// Call calls a method, such as "command.run", on all machines that the target names now, and waits for
+// their values. On an error it also returns the values received so far.
 func Call(ctx context.Context, conn *client.Conn, target string, opt Options, method string, args ...any) (map[string]any, error) {
 	job, err := Start(ctx, conn, target, opt, method, args...)
 	if err != nil {
@@ -54,8 +53,8 @@ func Call(ctx context.Context, conn *client.Conn, target string, opt Options, me
 	return job.Values()
 }
 
-// Start is Call without the waiting. Errors are those of client.Client.Call, but that a
-// method that no machine has is no error: it is the value of each.
+// Start is Call without the waiting. Its errors are those of client.Client.Call, except that an unknown
+// method is reported as each machine's value.
 func Start(ctx context.Context, conn *client.Conn, target string, opt Options, method string, args ...any) (*Job, error) {
 	schemas, err := conn.Schemas(ctx)
 	if err != nil {
@@ -88,7 +87,7 @@ func Start(ctx context.Context, conn *client.Conn, target string, opt Options, m
 	return &Job{Job: job, method: order, facts: opt.Facts != nil, results: failed}, nil
 }
 
-// refused returns every machine of the target the same error, and asks none.
+// refused returns a Job with the same error for every machine of the target. It sends no order.
 func refused(ctx context.Context, conn *client.Conn, target string, opt Options, e *funcd.Exception) (*Job, error) {
 	c, err := conn.Target(target, opt.Options)
 	if err != nil {
@@ -107,8 +106,8 @@ func refused(ctx context.Context, conn *client.Conn, target string, opt Options,
 	return job, nil
 }
 
-// match leaves in opt the machines whose facts match, for a method that cannot look at
-// them itself, and gives the errors of those that did not say.
+// match narrows opt to the machines whose facts match, for a method that cannot check them itself. It
+// returns the errors of the machines that did not answer.
 func match(ctx context.Context, conn *client.Conn, target string, opt *Options) ([]Result, error) {
 	first := *opt
 	first.Confirmed, first.Stream = 0, false
@@ -128,7 +127,7 @@ func match(ctx context.Context, conn *client.Conn, target string, opt *Options) 
 	return failed, nil
 }
 
-// Watch shows a call that was made before, whichever it was.
+// Watch follows an earlier call of any method.
 func Watch(ctx context.Context, conn *client.Conn, id call.JobID, opt client.WatchOptions) (*Job, error) {
 	info, err := conn.Job(ctx, id)
 	if err != nil {
@@ -141,7 +140,7 @@ func Watch(ctx context.Context, conn *client.Conn, id call.JobID, opt client.Wat
 	return &Job{Job: job, method: info.Method, facts: true}, nil
 }
 
-// Close lets go of the job without waiting for its end, as client.Job has it.
+// Close releases the job without waiting for its end, as client.Job's Close does.
 func (j *Job) Close() error {
 	if j.Job == nil {
 		return nil
@@ -149,8 +148,8 @@ func (j *Job) Close() error {
 	return j.Job.Close()
 }
 
-// Results returns one result for each machine as they come, those whose facts did not
-// match left out. A pair with an error is the last.
+// Results yields each machine's result as it arrives, except for machines whose facts did not match. An
+// error ends the sequence.
 func (j *Job) Results() iter.Seq2[Result, error] {
 	return func(yield func(Result, error) bool) {
 		for _, r := range j.results {
@@ -182,8 +181,8 @@ func (j *Job) Results() iter.Seq2[Result, error] {
 	}
 }
 
-// Values waits for the end and gives the value of each machine. When an error ends it
-// early, the values known until then come with it.
+// Values waits for the end and returns each machine's value. On an error it also returns the values
+// received so far.
 func (j *Job) Values() (map[string]any, error) {
 	out := make(map[string]any)
 	for r, err := range j.Results() {
@@ -195,7 +194,7 @@ func (j *Job) Values() (map[string]any, error) {
 	return out, nil
 }
 
-// value returns what a machine answered as Func would; false: its facts did not match.
+// value converts a machine's answer to Func's form. It returns false if the facts did not match.
 func (j *Job) value(r call.Result) (any, bool) {
 	trace := fmt.Sprintf("see: dominion job results %s", j.ID)
 	if j.ID.IsZero() {
@@ -221,7 +220,7 @@ func (j *Job) value(r call.Result) (any, bool) {
 	return v, true
 }
 
-// IsError reports whether a value tells of an error: ["REMOTE_ERROR", TYPE, MESSAGE, TRACE].
+// IsError reports whether a value is an error: ["REMOTE_ERROR", TYPE, MESSAGE, TRACE].
 func IsError(v any) bool {
 	list, _ := v.([]any)
 	return len(list) > 0 && list[0] == "REMOTE_ERROR"
@@ -240,8 +239,8 @@ func ErrorText(v any) (kind, message string) {
 	return at(1), at(2)
 }
 
-// Declared reports whether machines have a method, "process.grep", that is its module's own,
-// and not only what every module has.
+// Declared reports whether a module declares a method, such as "process.grep", itself. The methods that
+// every module has by default do not count.
 func Declared(ctx context.Context, conn *client.Conn, method string) (bool, error) {
 	schemas, err := conn.Schemas(ctx)
 	if err != nil {

@@ -22,8 +22,7 @@ const (
 	XML    Format = "xmlrpc" // <params> with the value and an empty text, as Func wrote it
 )
 
-// Text writes a value, without a line end behind it. Only XML can give an error: it has
-// limits (package xmlrpc).
+// Text formats a value, without a trailing newline. XML fails beyond the limits of package xmlrpc.
 func (f Format) Text(v any) (string, error) {
 	switch f {
 	case Pretty, "":
@@ -46,7 +45,7 @@ func (f Format) Text(v any) (string, error) {
 	return "", fmt.Errorf("format %q: known are pretty, raw, json and xmlrpc", string(f))
 }
 
-// referred writes what a terminal could act on as references to characters.
+// referred replaces characters that a terminal could interpret with XML character references.
 func referred(doc string) string {
 	var b strings.Builder
 	for _, r := range doc {
@@ -59,7 +58,7 @@ func referred(doc string) string {
 	return b.String()
 }
 
-// sendable brings a value into one that XML can carry.
+// sendable converts a value so that XML can carry it.
 func sendable(v any) any {
 	switch v := v.(type) {
 	case string:

@@ -7,16 +7,15 @@ import (
 	"dominion/client"
 )
 
-// The codes of a job, as Func had them; 0 (running) and 4 (an error of its own) do not
-// occur.
+// Func's status codes of a job. 0 (running) and 4 (an error of the job itself) do not occur.
 const (
 	Finished = 1
-	Lost     = 2 // nobody knows it
+	Lost     = 2 // the job is unknown
 	Partial  = 3 // some machines have yet to answer
 )
 
-// Status tells how far a job is, known by its id or enough of its beginning or end, and
-// what machines have answered until now.
+// Status returns a job's status code and the answers so far. word is the job's id, or a unique prefix or
+// suffix of it.
 func Status(ctx context.Context, conn *client.Conn, word string) (code int, values map[string]any, err error) {
 	info, err := conn.FindJob(ctx, word)
 	if c := call.CodeOf(err); c == call.NotFound || c == call.Invalid {

@@ -29,10 +29,9 @@ type Entry struct {
 // String returns the line again.
 func (e Entry) String() string { return e.Identity + " = " + strings.Join(e.Methods, ", ") }
 
-// ParseACL reads an access list in Func's format: lines IDENTITY = METHOD[, METHOD…],
-// methods apart by commas or blanks; lines that begin with # and blank ones are
-// skipped. A line that cannot be read grants nothing, and the others count: they
-// are given beside the error, which joins one for each such line, all of which wrap
+// ParseACL parses an access list in Func's format: lines of IDENTITY = METHOD[, METHOD…], with commas or
+// blanks between methods. It skips blank lines and those that begin with #. A bad line grants nothing, but
+// the other entries are still returned. The error joins one error for each bad line, and each wraps
 // ErrACL.
 func ParseACL(text []byte) ([]Entry, error) {
 	if len(text) > MaxACL {
@@ -52,7 +51,7 @@ func ParseACL(text []byte) ([]Entry, error) {
 		}
 		if why != "" {
 			if problems = append(problems, fmt.Errorf("%w: line %d: %s", ErrACL, n, why)); len(problems) > 20 {
-				break // whoever mends twenty lines looks again
+				break // enough to report; later lines grant nothing
 			}
 			continue
 		}
@@ -61,7 +60,7 @@ func ParseACL(text []byte) ([]Entry, error) {
 	return entries, errors.Join(problems...)
 }
 
-// ParseLine reads one line of an access list that is no comment. The error wraps ErrACL.
+// ParseLine parses one line of an access list that is not a comment. The error wraps ErrACL.
 func ParseLine(line string) (Entry, error) {
 	e, why := parseEntry(line)
 	if why != "" {
@@ -91,20 +90,18 @@ func parseEntry(line string) (e Entry, why string) {
 	return e, ""
 }
 
-// Peer is who is at the other end of a connection, from its certificate.
+// Peer is the client of a connection, identified by its certificate.
 type Peer struct {
 	Identity pki.Identity
 	Address  string // where the connection came from; for records
 
 	hash  string              // CN-HASH, in lower case; empty for an operator
-	certs []*x509.Certificate // as they came over the connection; nil: it was verified elsewhere
+	certs []*x509.Certificate // as presented on the connection; nil: verified elsewhere
 }
 
-// NewPeer takes the identity out of a verified certificate. A machine (a minion or
-// an overlord) is also known as CN-HASH, as Func writes identities, if its CN is
-// the name in its identity: CN and hash alone are whatever the CA that signed it
-// wrote there. An operator is not: a CA of minions could give a machine the
-// operator's name.
+// NewPeer takes the identity from a verified certificate. A minion or overlord also gets Func's identity
+// CN-HASH, but only if its CN equals its name, because the signing CA can write any CN. An operator gets
+// none, because a CA for minions could give a machine the operator's name.
 func NewPeer(v pki.Verified, address string) Peer {
 	p := Peer{Identity: v.Identity, Address: address}
 	if v.Identity.Role != pki.Operator {
@@ -124,9 +121,8 @@ func CertHash(cert *x509.Certificate) (string, error) {
 	return cert.Subject.CommonName + "-" + strconv.FormatUint(uint64(h), 10), nil
 }
 
-// HashOf returns the CN-HASH of the certificates that a machine of this name has in this
-// fleet, whoever signs them; false when the name is too long for a CN, so that only
-// ROLE/NAME means the machine.
+// HashOf returns the CN-HASH that a machine of this name has in this fleet, under any CA. It returns false
+// if the name is too long for a CN. Then only ROLE/NAME matches the machine.
 func HashOf(name string) (string, bool) {
 	subject := pki.LeafSubject(name)
 	if subject.CommonName == "" {
@@ -143,8 +139,8 @@ func HashOf(name string) (string, bool) {
 // String returns the identity: "minion/web2".
 func (p Peer) String() string { return p.Identity.String() }
 
-// is reports whether a pattern of an access list names the peer: * everybody, one
-// with a slash ROLE/NAME, any other CN-HASH.
+// is reports whether a pattern of an access list matches the peer. * matches everybody. A pattern with a
+// slash is matched against ROLE/NAME, any other against CN-HASH.
 func (p Peer) is(pattern string) bool {
 	switch {
 	case pattern == "*":
@@ -155,17 +151,17 @@ func (p Peer) is(pattern string) bool {
 	return p.hash != "" && match(pattern, p.hash)
 }
 
-// Rules are access lists that were read. They do not change.
+// Rules are parsed access lists. They are immutable.
 type Rules struct{ entries []Entry }
 
-// NewRules makes rules of entries.
+// NewRules returns rules with these entries.
 func NewRules(entries ...Entry) *Rules { return &Rules{entries} }
 
-// Entries returns the lines; they are not to be changed.
+// Entries returns the lines. The caller must not change them.
 func (r *Rules) Entries() []Entry { return r.entries }
 
-// Allow reports whether any line that names the peer names the method, by its whole
-// name without async. Nothing is allowed that no line allows.
+// Allow reports whether any line matches both the peer and the method, by its full name without "async.".
+// The default is to deny.
 func (r *Rules) Allow(p Peer, method string) bool {
 	for _, e := range r.entries {
 		if !p.is(e.Identity) {

@@ -17,25 +17,25 @@ import (
 
 const (
 	maxFiles = 1000            // access lists in a directory
-	unsure   = 2 * time.Second // a file changed this lately may change again without a trace
+	unsure   = 2 * time.Second // a file this new may change again without a new timestamp
 )
 
-// ACL is a directory of access lists, files named *.acl. They are read again when
-// one of them, or the directory, has changed: each question looks. What cannot be
-// read, or others than root and this user may write, grants nothing.
+// ACL is a directory of access lists, files named *.acl. Each query checks the files and the directory,
+// and rereads them after a change. A file grants nothing if it is unreadable, or writable by anyone but
+// root and this user.
 type ACL struct {
 	path string
 	log  *slog.Logger
 
 	mu    sync.Mutex
 	rules *Rules
-	seen  []stamp // what the rules were made of
+	seen  []stamp // the files that the rules came from
 	names []string
-	again bool   // the rules may be older than the files although nothing shows it
+	again bool   // reread even if the stamps are unchanged
 	said  string // the problems that were logged last
 }
 
-// stamp is what changes when a file does.
+// stamp is the metadata that reveals a change to a file.
 type stamp struct {
 	name         string
 	size         int64
@@ -45,8 +45,8 @@ type stamp struct {
 	uid          uint32
 }
 
-// OpenACL reads the access lists of a directory. There is no error: a directory
-// that is missing is logged, and grants nothing until it is there.
+// OpenACL reads the access lists of a directory. It never fails: a missing directory is logged, and grants
+// nothing until it exists.
 func OpenACL(path string, log *slog.Logger) *ACL {
 	a := &ACL{path: path, log: log, rules: NewRules()}
 	a.Reload()
@@ -69,7 +69,7 @@ func (a *ACL) Rules() *Rules {
 	return a.rules
 }
 
-// look reads the lists again if they changed; a.mu is held.
+// look rereads the lists if they changed. The caller holds a.mu.
 func (a *ACL) look() {
 	now := time.Now()
 	seen, err := a.stamps()
@@ -121,8 +121,8 @@ func (a *ACL) say(err error) {
 	a.said = text
 }
 
-// stamps looks at the directory and its files without opening them. The names are
-// listed anew only when the directory has changed.
+// stamps stats the directory and its files. It lists the names again only if the directory may have
+// changed.
 func (a *ACL) stamps() ([]stamp, error) {
 	dir, err := os.Stat(a.path)
 	if err != nil {
@@ -146,7 +146,7 @@ func (a *ACL) stamps() ([]stamp, error) {
 	for _, name := range a.names {
 		info, err := os.Stat(a.path + "/" + name)
 		switch {
-		case errors.Is(err, fs.ErrNotExist): // reading it says so
+		case errors.Is(err, fs.ErrNotExist): // readACL reports it
 			seen = append(seen, stamp{name: name})
 		case err != nil:
 			return nil, err
@@ -184,7 +184,7 @@ func stampOf(info fs.FileInfo) stamp {
 	return s
 }
 
-// trusted wants a file that only root, or the user that we are, can change.
+// trusted checks that only root or this process's user can change a file.
 func trusted(info fs.FileInfo) error {
 	switch {
 	case !ours(info):
@@ -195,10 +195,8 @@ func trusted(info fs.FileInfo) error {
 	return nil
 }
 
-// above wants that nobody but root, or the user that we are, can put another
-// directory in the place of this one: neither in the directories above it nor, where
-// there are links on the way, above what they lead to. Directories in which all may
-// write are good when they are sticky, as /tmp is.
+// above checks that only root or this process's user can replace a directory. It checks the ancestors of
+// both the given and the resolved path. A sticky directory, such as /tmp, may be world-writable.
 func above(path string) error {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -221,7 +219,7 @@ func above(path string) error {
 	return nil
 }
 
-// ours reports whether a file belongs to root or to the user that we are.
+// ours reports whether a file belongs to root or to this process's user.
 func ours(info fs.FileInfo) bool {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	return ok && (st.Uid == 0 || int(st.Uid) == os.Geteuid())

@@ -8,15 +8,15 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
-// Args reads the arguments of a call with Func's shape. Its command line sends only
-// texts, so a text is taken for a number or a boolean where one is wanted. What does
-// not fit is an *Exception, as Python would raise one. A nil counts as left out.
+// Args reads the arguments of a call with Func's shape. Func's command line sends only strings, so they
+// are converted to numbers and booleans as needed. A failed conversion is an *Exception, as in Python. A
+// nil counts as omitted.
 type Args []any
 
 // Has reports whether argument i was given.
 func (a Args) Has(i int) bool { return i < len(a) && a[i] != nil }
 
-// Text returns argument i as str() of Python would; other when it was left out.
+// Text returns argument i as Python's str() would, or other if it was omitted.
 func (a Args) Text(i int, other string) string {
 	if !a.Has(i) {
 		return other
@@ -44,8 +44,8 @@ func (a Args) Float(i int, other float64) (float64, error) {
 	return asFloat(a[i])
 }
 
-// Bool returns argument i as a boolean: of texts, "", 0, false, f, no, n, off and none are
-// false, whatever their case, and every other one is true.
+// Bool returns argument i as a boolean. The strings "", 0, false, f, no, n, off and none are false, in any
+// case. Every other string is true.
 func (a Args) Bool(i int, other bool) bool {
 	if !a.Has(i) {
 		return other
@@ -68,8 +68,7 @@ func (a Args) Bool(i int, other bool) bool {
 	return true
 }
 
-// Bytes returns argument i as bytes: those of a Binary, or of a text. It is nil only when
-// the argument was left out.
+// Bytes returns the bytes of argument i, a Binary or a string. It is nil only for an omitted argument.
 func (a Args) Bytes(i int) []byte {
 	if !a.Has(i) {
 		return nil
@@ -80,7 +79,7 @@ func (a Args) Bytes(i int) []byte {
 	return []byte(text(a[i]))
 }
 
-// Texts returns argument i as a list of texts: its elements, or itself when it is none.
+// Texts returns argument i as a list of strings. A value that is not a list becomes its only element.
 func (a Args) Texts(i int) []string {
 	if !a.Has(i) {
 		return nil
@@ -108,7 +107,7 @@ func texts(list []any) []string {
 	return out
 }
 
-// Map returns argument i as texts by name; nil when it is no struct.
+// Map returns argument i as a map of strings, or nil if it is not a struct.
 func (a Args) Map(i int) map[string]string {
 	if !a.Has(i) {
 		return nil

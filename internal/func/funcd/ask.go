@@ -12,15 +12,13 @@ import (
 	"dominion/module"
 )
 
-// Ask finds the order that reaches the method of a name on Func's wire ("command.run"),
-// and gives its method and its arguments: a machine's own methods come after those with
-// Func's shapes, and what every module has comes last, as on the wire. schemas are those
-// of all methods of orders; args are xmlrpc values. facts is a query as __fact__ has it,
-// on which the call depends; nil: none. Only a method of the module func, which is all
-// but a machine's own, takes one: for another one it is not in the arguments.
+// Ask translates a Func call, such as "command.run", into the method and arguments of an order. It looks
+// up the name as the XML-RPC server does: first among the methods with Func's shapes, then the machine's
+// own, then those that every module has. schemas describe all methods of orders, and args are xmlrpc
+// values. facts is a __fact__ query that guards the call, or nil. It is left out for a machine's own
+// method, since only the module func accepts one.
 //
-// When nothing answers to the name, or the arguments cannot be meant, the error is an
-// *Exception.
+// The error is an *Exception if the name is unknown or the arguments are invalid.
 func Ask(schemas []module.Schema, name string, facts any, args []any) (method string, doc json.RawMessage, err error) {
 	mod, base, ok := split(name)
 	if !ok {
@@ -53,7 +51,7 @@ func Ask(schemas []module.Schema, name string, facts any, args []any) (method st
 	return AboutName, doc, err
 }
 
-// listArgs returns the arguments of a method that Orders made.
+// listArgs encodes the arguments for a method that Orders created.
 func listArgs(facts any, args []any) (json.RawMessage, error) {
 	args = slices.Concat([]any{}, args)
 	if facts != nil {
@@ -70,8 +68,8 @@ func listArgs(facts any, args []any) (json.RawMessage, error) {
 	return json.Marshal(map[string]string{"args": string(list)})
 }
 
-// Answer returns the value in the answer to an order that Ask made: xmlrpc values, in
-// which a text may have characters that XML cannot carry (xmlrpc.Text).
+// Answer decodes the answer to an order from Ask into xmlrpc values. Their strings may hold characters
+// that XML cannot carry (see xmlrpc.Text).
 func Answer(method string, doc []byte) (any, error) {
 	v, err := decode(doc, func(s string) any { return s })
 	if err != nil {
@@ -87,8 +85,8 @@ func Answer(method string, doc []byte) (any, error) {
 	return v, nil
 }
 
-// Guarded takes apart the answer to a call that depended on facts: whether they matched,
-// and what the method then gave. ok says that v is such an answer.
+// Guarded splits the answer to a call that was guarded by facts into the method's value and whether the
+// facts matched. ok reports whether v is such an answer.
 func Guarded(v any) (value any, matched, ok bool) {
 	list, _ := v.([]any)
 	if len(list) == 0 || len(list) > 2 {
@@ -109,12 +107,11 @@ func Guarded(v any) (value any, matched, ok bool) {
 	return value, matched, true
 }
 
-// raised is how the failure of a method with Func's shape begins that was an *Exception.
+// raised matches the "TYPE: " that begins the detail of a failure caused by an *Exception.
 var raised = regexp.MustCompile(`^((?:[A-Za-z_]\w*\.)+[A-Z]\w*):(?: |$)`)
 
-// ErrorOf returns Func's form of an error, ["REMOTE_ERROR", TYPE, MESSAGE, TRACE], for a
-// machine that did not answer an order, or an error of Ask. trace says where more is
-// known.
+// ErrorOf converts the error of a machine, or of Ask, to Func's form: ["REMOTE_ERROR", TYPE, MESSAGE,
+// TRACE]. trace tells the user where to find more.
 func ErrorOf(err error, trace string) []any {
 	kind, message := typeFor(err)
 	if e, ok := errors.AsType[*call.Error](err); ok {

@@ -8,20 +8,20 @@ import (
 	"dominion/module"
 )
 
-// orderModule is the module by which orders reach the methods with Func's shapes. The
-// face does not show it: they have their own names there.
+// orderModule is the module through which orders reach the methods with Func's shapes. The Func face hides
+// it, because there they have their own names.
 const orderModule = "func"
 
-// catalogue is what can be called under Func's names: modules with its shapes, and
-// every other method of the machine's.
+// catalogue holds everything callable under Func's names: the modules with Func's shapes, and the
+// machine's other methods.
 type catalogue struct {
 	version string // of the agent
 	shapes  map[string]*Module
 	system  map[string]*Method
-	table   func() *module.Table // as it is now
+	table   func() *module.Table // returns the current table
 }
 
-// newCatalogue makes one. The error names a module that is there twice.
+// newCatalogue fails if two modules have the same name.
 func newCatalogue(modules []Module, table func() *module.Table, version string) (*catalogue, error) {
 	c := &catalogue{version: version, shapes: make(map[string]*Module), table: table}
 	for _, m := range modules {

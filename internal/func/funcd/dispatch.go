@@ -17,14 +17,14 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Record is what a call leaves on the machine's own log.
+// Record is a call's entry in the machine's own log.
 type Record struct {
 	ID      call.JobID
 	Caller  string // "operator/alice"
 	Address string
 	Method  string // without async.
 	Args    []byte // SHA-256 over the call's id and its arguments; nil: none were given, or one is a secret
-	// Whole says that no record of the end follows: the call only tells what there is.
+	// Whole means that no end record follows, because the call is only introspection.
 	Whole  bool
 	Code   call.Code
 	Detail string
@@ -33,13 +33,11 @@ type Record struct {
 
 // A recorder keeps the machine's own log.
 type recorder interface {
-	// Begin returns when a call that is about to run is on the disk. With an error
-	// it must not run.
+	// Begin returns once the record of a call is on disk. If it fails, the call must not run.
 	Begin(Record) error
-	// End records how a call ended that Begin took.
+	// End records the outcome of a call that Begin accepted.
 	End(Record)
-	// Refused records, and logs, a call that was not carried out, as far as the rate
-	// allows.
+	// Refused records and logs a call that did not run, within a rate limit.
 	Refused(Record)
 }
 
@@ -50,21 +48,21 @@ const (
 	maxTrace       = 1024 // bytes
 )
 
-// outcome is how a call ended: with an encoded answer, or a fault.
+// outcome is the result of a call: an encoded answer or a fault.
 type outcome struct {
 	value any
 	doc   []byte
 	fault *xmlrpc.Fault
 }
 
-// found is a method that a name on the wire leads to.
+// found is the method that a wire name resolves to.
 type found struct {
 	*Method
-	own   bool // the server's: it tells what there is, waits for nothing, and may run beside any number
-	quiet bool // how a call fares, or several calls that are recorded themselves: not recorded
+	own   bool // the server's own introspection, which never blocks and needs no slot
+	quiet bool // not recorded: a job query, or a multicall, whose parts are recorded
 }
 
-// running is one call on its way.
+// running is one call in progress.
 type running struct {
 	s      *Server
 	peer   Peer
@@ -77,7 +75,7 @@ type running struct {
 	spared bool // the facts did not match: the method was not run
 }
 
-// dispatch judges, records and runs one call, of a request of so many bytes.
+// dispatch authorises, records and runs one call. size is the length of the request in bytes.
 func (s *Server) dispatch(peer Peer, wire string, args []any, size int64) outcome {
 	name, background := strings.CutPrefix(wire, "async.")
 	c := &running{s: s, peer: peer, name: name, args: args, size: size}
@@ -103,8 +101,7 @@ func (s *Server) dispatch(peer Peer, wire string, args []any, size int64) outcom
 	return c.run()
 }
 
-// allowed asks the access lists, and whether the certificate still holds: a call may
-// have waited.
+// allowed checks the access lists. It also checks the certificate again, since the call may have waited.
 func (c *running) allowed() error {
 	if c.peer.certs != nil {
 		if _, err := c.s.opt.Admit(c.peer.certs); err != nil {
@@ -118,8 +115,7 @@ func (c *running) allowed() error {
 	return call.Errorf(call.Denied, "no access list lets %s call %s", c.peer, truncate.Bytes(c.name, call.MaxMethod))
 }
 
-// refuse answers a call that does not run. A denial is a fault, as with Func;
-// anything else is a value.
+// refuse answers a call that does not run. As in Func, a denial is a fault and any other error a value.
 func (c *running) refuse(err error) outcome {
 	r := c.record
 	r.Code, r.Detail = codeOf(err), detailOf(err)
@@ -174,8 +170,7 @@ func (c *running) run() outcome {
 	return out
 }
 
-// background runs a call without waiting; what it gives is asked for by its id. With
-// a failure it is over already.
+// background starts a call and returns the id of its job. If failure is set, the job only reports that.
 func (c *running) background(failure error) outcome {
 	if !c.s.parked.TryAcquire(c.size) {
 		return c.refuse(Raise("busy: the arguments of calls in the background have %d bytes already", maxParked))
@@ -186,7 +181,7 @@ func (c *running) background(failure error) outcome {
 		return c.refuse(err)
 	}
 	c.log = j.log
-	c.s.tasks.Add(1) // Run waits for it: the request that brought the call is counted still
+	c.s.tasks.Add(1) // safe while Run waits: the request is still counted
 	go func() {
 		defer c.s.tasks.Done()
 		defer c.s.parked.Release(c.size)
@@ -204,8 +199,8 @@ func (c *running) background(failure error) outcome {
 	return seal(j.id)
 }
 
-// perform asks for the facts that guard the call, and runs the method. The error is
-// the one that the value tells of.
+// perform checks the facts that guard the call, and runs the method. If there is an error, the value
+// reports it too.
 func (c *running) perform() (any, error) {
 	var failure error
 	value, spared, err := guarded(c.s.facts, c.args, func(args []any) (any, error) {
@@ -222,7 +217,7 @@ func (c *running) perform() (any, error) {
 	return value, failure
 }
 
-// invoke runs the method within its time.
+// invoke runs the method with its timeout.
 func (c *running) invoke(args []any) (value any, err error) {
 	if err := c.method.arity(args); err != nil {
 		return nil, err
@@ -250,7 +245,7 @@ func (c *running) invoke(args []any) (value any, err error) {
 	return value, err
 }
 
-// seal encodes a value; one that cannot be sent becomes a fault, as with Func.
+// seal encodes a value. As in Func, one that cannot be sent becomes a fault.
 func seal(v any) outcome {
 	doc, err := xmlrpc.AppendAnswer(nil, v)
 	switch {
@@ -297,7 +292,7 @@ func codeOf(err error) call.Code {
 	return call.CodeOf(err)
 }
 
-// detailOf returns what stands beside the code in a record.
+// detailOf returns the detail for a record.
 func detailOf(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail
@@ -305,21 +300,21 @@ func detailOf(err error) string {
 	return err.Error()
 }
 
-// digest binds arguments to a call. It holds the id, which is no secret, so that
-// equal arguments do not show.
+// digest hashes a call's arguments. It is salted with the public call id, so that equal arguments have
+// different digests.
 func digest(id call.JobID, name string, args []any) []byte {
 	if len(args) == 0 {
 		return nil
 	}
 	doc, err := xmlrpc.Call{Method: name, Params: args}.Append(slices.Clone(id[:]))
-	if err != nil { // what came over the wire can be written again, but for its size
+	if err != nil { // parsed arguments fail to encode only because of their size
 		return nil
 	}
 	sum := sha256.Sum256(doc)
 	return sum[:]
 }
 
-// enter waits for a place to run in.
+// enter waits for a free slot.
 func (s *Server) enter() error {
 	select {
 	case s.slots <- struct{}{}:

@@ -18,23 +18,21 @@ type Env struct {
 	Version string // of the agent
 	Caller  string // "operator/alice"
 	ID      call.JobID
-	Log     *JobLog // of a call in the background; nil: nobody reads
-	// Facts gives what is known of the machine.
+	Log     *JobLog // of a background call; nil: lines are discarded
+	// Facts returns the machine's facts.
 	Facts func() []Fact
 
 	peer  Peer // of a call over XML-RPC
 	size  int64
 	log   *slog.Logger // the machine's; nil: none
 	book  *catalogue
-	order *module.Env // of a call that came as an order; nil: it did not
+	order *module.Env // set if the call came as an order
 }
 
-// Call runs one of the machine's own methods, "service.status", on the authority of
-// the call that is being carried out: modules with Func's shapes are put together of
-// these. in has the values of its fields; one that is nil is left out. out, unless it
-// is nil, is where the answer is decoded, by the JSON names of the method's output;
-// some methods give one beside an error (command.run for a program that fails). The
-// error is the method's, a *call.Error.
+// Call runs one of the machine's own methods, such as "service.status", with the authority of the current
+// call. Modules with Func's shapes are built from these. in holds the fields; nil values are omitted. The
+// JSON answer is decoded into out, unless that is nil. Some methods answer even with an error, as
+// command.run does for a failed program. The error is the method's *call.Error.
 func (e *Env) Call(ctx context.Context, name string, in map[string]any, out any) error {
 	m, ok := e.book.own(name)
 	if !ok {
@@ -59,8 +57,8 @@ func (e *Env) Call(ctx context.Context, name string, in map[string]any, out any)
 	return err
 }
 
-// Arguments names those of a method that has a Func name, "mount.umount", in their
-// order. The error is an *Exception.
+// Arguments returns the argument names of a Func method, such as "mount.umount", in order. The error is an
+// *Exception.
 func (e *Env) Arguments(name string) ([]string, error) {
 	m, err := e.book.find(name)
 	if err != nil {
@@ -73,12 +71,11 @@ func (e *Env) Arguments(name string) ([]string, error) {
 	return names, nil
 }
 
-// Tell gives a line to whoever follows the call: it is in the log of one in the
-// background, and on the standard error of an order. Modules tell there why they
-// answer with a -1.
+// Tell writes a line to the log of a background call, or to the standard error of an order. Modules use it
+// to explain an answer such as -1.
 func (e *Env) Tell(format string, args ...any) {
 	if e.order != nil && e.order.Stderr != nil {
-		_, _ = fmt.Fprintf(e.order.Stderr, format+"\n", args...) // he may have gone
+		_, _ = fmt.Fprintf(e.order.Stderr, format+"\n", args...) // the reader may be gone
 	}
 	e.Log.Info(format, args...)
 }

@@ -11,8 +11,7 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
-// guardKey is the key of the struct in front of the arguments of a call that runs
-// only where facts match.
+// guardKey is the key of the struct that precedes the arguments of a call guarded by facts.
 const guardKey = "__fact__"
 
 // Limits of a query.
@@ -28,16 +27,15 @@ type Fact struct {
 	Value any    // string, int, float64 or bool
 }
 
-// A query asks for facts: each Server's own, made for one call.
+// A query is the state of one evaluation of a fact query.
 type query struct {
 	facts  map[string]any // by name and by tag
-	found  map[string]any // what was asked for
+	found  map[string]any // the facts that the query used
 	leaves int
 }
 
-// guard evaluates a query of __fact__: [CONNECTOR, ITEMS], and gives the answer
-// that goes in front of the result. Every leaf is evaluated, and a query leaves
-// nothing behind.
+// guard evaluates a __fact__ query, [CONNECTOR, ITEMS], and returns the struct that precedes the result.
+// It evaluates every leaf, and keeps no state.
 func guard(facts []Fact, q any) (holds bool, answer map[string]any, err error) {
 	e := query{facts: make(map[string]any, 2*len(facts)), found: make(map[string]any)}
 	for _, f := range facts {
@@ -57,8 +55,8 @@ func guard(facts []Fact, q any) (holds bool, answer map[string]any, err error) {
 	return holds, map[string]any{guardKey: []any{holds, e.found}}, nil
 }
 
-// guarded runs a call whose arguments may begin with a query of facts: only where it
-// holds; spared says that it did not. The answer then begins with what the query found.
+// guarded runs a call whose arguments may begin with a fact query. If the query is false, the call does
+// not run and spared is set. The answer to a guarded call begins with the query's findings.
 func guarded(facts func() []Fact, args []any, run func([]any) (any, error)) (value any, spared bool, err error) {
 	if len(args) > 0 {
 		if m, ok := args[0].(map[string]any); ok {
@@ -79,7 +77,7 @@ func guarded(facts func() []Fact, args []any, run func([]any) (any, error)) (val
 // Wire returns the value as XML-RPC can carry it.
 func (f Fact) Wire() any { return wire(f.Value) }
 
-// wire makes a fact's value one that XML-RPC can carry.
+// wire converts a fact's value so that XML-RPC can carry it.
 func wire(v any) any {
 	switch v := v.(type) {
 	case int:
@@ -154,8 +152,7 @@ func (e *query) leaf(key string, want any) (bool, error) {
 	return test(fact, want), nil
 }
 
-// operators say whether a fact stands in a relation to a value of its type. The
-// table is never written.
+// operators compare a fact with a value of its type. The table is read-only.
 var operators = map[string]func(fact, value any) bool{
 	"":           func(f, v any) bool { return compare(f, v) == 0 },
 	"contains":   func(f, v any) bool { return strings.Contains(text(f), text(v)) },
@@ -170,7 +167,7 @@ var operators = map[string]func(fact, value any) bool{
 
 func lower(v any) string { return strings.ToLower(text(v)) }
 
-// text is str() of Python.
+// text is Python's str().
 func text(v any) string {
 	switch v := v.(type) {
 	case bool:
@@ -190,7 +187,7 @@ func text(v any) string {
 	return fmt.Sprint(v)
 }
 
-// convert makes a value one of the fact's type.
+// convert converts a value to the fact's type.
 func convert(v, fact any) (any, error) {
 	switch fact.(type) {
 	case bool:
@@ -219,7 +216,7 @@ func convert(v, fact any) (any, error) {
 	return nil, &Exception{"exceptions.ValueError", fmt.Sprintf("%.60q does not compare with the fact's value", text(v))}
 }
 
-// compare orders a fact and a value that convert gave.
+// compare orders a fact and a value from convert.
 func compare(f, v any) int {
 	switch f := f.(type) {
 	case bool:
@@ -238,10 +235,9 @@ func compare(f, v any) int {
 	return cmp.Compare(text(f), text(v))
 }
 
-// FactsOf makes facts of a document of the machine's facts: those that Func knew,
-// as texts under Func's names and tags, as far as they are in it (the members os,
-// version, kernel, runlevel, cpu_vendor, and model of cpu), and every plain value
-// of it as facts.NAME.
+// FactsOf converts the machine's facts document. Every scalar becomes facts.NAME. The facts that Func knew
+// also appear as strings under Func's names and tags, if the document has them (os, version, kernel,
+// runlevel, cpu_vendor, and model of cpu).
 func FactsOf(doc map[string]any) []Fact {
 	inner := func(m map[string]any, key string) string {
 		s, _ := m[key].(string)

@@ -2,15 +2,14 @@ package funcd
 
 import "strings"
 
-// Match holds a text against a pattern of Func's, as its access lists and groups have them.
+// Match reports whether s matches a pattern of Func's access lists and groups.
 func Match(pattern, s string) bool { return match(pattern, s) }
 
-// match is fnmatch of Python, which Func's access lists are written for: * any
-// text, dots and slashes included, ? one character, [seq] and [!seq] one of a set,
-// with ranges. There is no escape; a [ without its ] is itself. It compares bytes,
-// and takes at most len(pattern)*len(s) steps.
+// match is Python's fnmatch, for which Func's access lists are written. * matches any text, including dots
+// and slashes, ? one character, and [seq] and [!seq] one of a set, with ranges. There is no escape, and an
+// unclosed [ is literal. It compares bytes, in at most len(pattern)*len(s) steps.
 func match(pattern, s string) bool {
-	star, from := -1, 0 // the last * in pattern, and where in s what follows it was tried
+	star, from := -1, 0 // the last * in pattern, and the position in s at which the rest was tried
 	p, i := 0, 0
 	for i < len(s) {
 		if p < len(pattern) && pattern[p] == '*' {
@@ -32,7 +31,7 @@ func match(pattern, s string) bool {
 	return strings.Trim(pattern[p:], "*") == ""
 }
 
-// one holds a byte against the first element of a pattern, and gives its length.
+// one matches a byte against the first element of a pattern, and returns that element's length.
 func one(pattern string, c byte) (length int, ok bool) {
 	if pattern == "" {
 		return 0, false
@@ -49,8 +48,7 @@ func one(pattern string, c byte) (length int, ok bool) {
 	return 1, pattern[0] == c
 }
 
-// class takes [seq] off the beginning of a pattern; a length of zero says that
-// there is none.
+// class parses a leading [seq]. The length is zero if there is none.
 func class(pattern string) (set string, not bool, length int) {
 	from := 1
 	if from < len(pattern) && pattern[from] == '!' {
@@ -58,7 +56,7 @@ func class(pattern string) (set string, not bool, length int) {
 		from++
 	}
 	first := from
-	if first < len(pattern) && pattern[first] == ']' { // one at the beginning belongs to the set
+	if first < len(pattern) && pattern[first] == ']' { // a leading ] belongs to the set
 		first++
 	}
 	if first > len(pattern) {

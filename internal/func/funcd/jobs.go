@@ -11,24 +11,24 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
-// How long, and how many, calls in the background are remembered.
+// Limits on background calls and their retention.
 const (
 	jobKeep    = time.Hour // after their end, as Func did
-	maxJobs    = 10_000    // with those that have ended
-	maxOpen    = 1024      // that have not ended
-	maxOwned   = 256       // of one identity, that have not ended
-	maxResults = 64 << 20  // bytes of results; the oldest go
+	maxJobs    = 10_000    // including finished ones
+	maxOpen    = 1024      // unfinished ones
+	maxOwned   = 256       // unfinished ones of one identity
+	maxResults = 64 << 20  // bytes of results; the oldest are dropped
 )
 
-// States of a job, as jobs.job_status gives them.
+// States of a job, as jobs.job_status returns them.
 const (
 	jobRunning  = 0
 	jobFinished = 1
-	jobLost     = 2 // nobody knows it
+	jobLost     = 2 // the job is unknown
 )
 
-// jobs are calls in the background. They are in memory: those of an earlier process
-// are lost, and what they did is on the machine's log.
+// jobs holds the background calls in memory. A restart loses them, but the machine's log keeps their
+// records.
 type jobs struct {
 	now func() time.Time
 
@@ -44,17 +44,17 @@ type jobs struct {
 // job is one call in the background.
 type job struct {
 	id    string
-	owner string // the identity that called: nobody else is told of it
+	owner string // the caller's identity; nobody else can see the job
 	log   *JobLog
 
-	// Covered by jobs.mu.
+	// Guarded by jobs.mu.
 	done  bool
 	at    time.Time // of its end
 	value any
 	size  int
 }
 
-// add makes a job. The error says that there are too many.
+// add creates a job. It fails if too many are running.
 func (j *jobs) add(owner string) (*job, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -69,7 +69,7 @@ func (j *jobs) add(owner string) (*job, error) {
 	if j.byID == nil {
 		j.byID, j.open = make(map[string]*job), make(map[string]int)
 	}
-	// Func's form: the time with microseconds, and where it runs. Programs read the time.
+	// Func's form: the time with microseconds, then where it runs. Programs parse the time.
 	j.last = max(now.UnixMicro(), j.last+1)
 	id := fmt.Sprintf("%d.%06d-minion", j.last/1e6, j.last%1e6)
 	n := &job{id: id, owner: owner, log: &JobLog{id: id, now: j.now}}
@@ -79,7 +79,7 @@ func (j *jobs) add(owner string) (*job, error) {
 	return n, nil
 }
 
-// end keeps a job's value, which takes size bytes.
+// end stores a job's value, which takes size bytes.
 func (j *jobs) end(n *job, value any, size int) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -93,8 +93,7 @@ func (j *jobs) end(n *job, value any, size int) {
 	j.forget(n.at)
 }
 
-// forget drops what ended long ago, and the oldest when there is too much; j.mu is
-// held.
+// forget drops expired jobs, and the oldest ones beyond the limits. The caller holds j.mu.
 func (j *jobs) forget(now time.Time) {
 	for len(j.ended) > 0 {
 		oldest := j.ended[0]
@@ -108,7 +107,7 @@ func (j *jobs) forget(now time.Time) {
 	}
 }
 
-// find returns a job of an identity; nil when it has none of that id.
+// find returns the job with this id if it belongs to owner, or else nil.
 func (j *jobs) find(owner, id string) *job {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -139,8 +138,7 @@ const (
 	logLine  = 1024 // bytes of one
 )
 
-// JobLog is what a call in the background says while it runs: its newest lines,
-// and how far it has come. A nil JobLog takes everything and keeps nothing.
+// JobLog holds the newest lines and the progress of a background call. A nil JobLog discards everything.
 type JobLog struct {
 	id  string
 	now func() time.Time
@@ -167,7 +165,7 @@ func (l *JobLog) Info(format string, args ...any) {
 	}
 }
 
-// Progress says that current of all steps are done.
+// Progress records that current of all steps are done.
 func (l *JobLog) Progress(current, all int) {
 	if l == nil {
 		return
@@ -178,7 +176,7 @@ func (l *JobLog) Progress(current, all int) {
 	l.current, l.all = current, all
 }
 
-// tail is jobs.tail_output: the lines, and the complaints of whatever read them.
+// tail is jobs.tail_output: the lines, and an empty error text.
 func (l *JobLog) tail() []any {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -195,7 +193,7 @@ func (l *JobLog) progress() []any {
 	return []any{l.current, l.all}
 }
 
-// writer makes lines of live output.
+// writer returns a writer that splits live output into log lines.
 func (l *JobLog) writer() *lineWriter { return &lineWriter{log: l} }
 
 type lineWriter struct {

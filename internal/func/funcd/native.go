@@ -17,8 +17,7 @@ import (
 	"dominion/module"
 )
 
-// native makes a method of the minion's table one of this face: arguments go to
-// the fields of its input in their order.
+// native adapts a method of the minion's table to the Func face. Arguments fill its fields in order.
 func native(m module.Method) *Method {
 	schema := m.Schema()
 	out := &Method{Name: baseName(schema.Name), Doc: schema.Doc, Effect: m.Effect(), Timeout: m.Timeout(), loose: true}
@@ -43,7 +42,7 @@ func native(m module.Method) *Method {
 	return out
 }
 
-// argOf describes a field in Func's words.
+// argOf describes a field in Func's terms.
 func argOf(f module.Field) Arg {
 	a := Arg{Name: f.Name, Doc: f.Doc, Optional: !f.Required, Options: f.Enum, Validator: f.Pattern, Type: "string"}
 	switch f.Type {
@@ -101,10 +100,9 @@ func number(v int64) any {
 	return int(v)
 }
 
-// fieldsOf makes the JSON object of a method's input: one argument for each field,
-// in the schema's order, a nil for one that is left out. A single struct whose
-// members are all names of fields gives them by name, unless the first field is a
-// map. Values that do not fit are left to the schema to refuse.
+// fieldsOf builds the JSON input of a method. Arguments fill the fields in the schema's order, and nil
+// omits one. A single struct whose members are all field names sets them by name instead, unless the first
+// field is a map. The schema refuses unsuitable values later.
 func fieldsOf(schema module.Schema, args []any) ([]byte, error) {
 	values := make(map[string]json.RawMessage, len(args))
 	give := func(f module.Field, v any) error {
@@ -149,9 +147,8 @@ func byName(schema module.Schema, args []any) (map[string]any, bool) {
 	return m, ok
 }
 
-// fieldJSON writes one value for a field; nil for nil. func's command line sends
-// every argument as a text, so a text for a field of another type is read as a
-// person would type it.
+// fieldJSON encodes one value for a field; nil for nil. Func's command line sends only strings, so a
+// string is parsed if the field has another type.
 func fieldJSON(f module.Field, v any) (json.RawMessage, error) {
 	switch v := v.(type) {
 	case nil:
@@ -181,7 +178,7 @@ func fieldJSON(f module.Field, v any) (json.RawMessage, error) {
 	return json.Marshal(plain)
 }
 
-// typed reads a text for a field of another type; nil: it stays a text.
+// typed parses a string for a field of another type. It returns nil if the string stays a string.
 func typed(kind, text string) json.RawMessage {
 	switch kind {
 	case "int":
@@ -201,7 +198,7 @@ func typed(kind, text string) json.RawMessage {
 	return nil
 }
 
-// toJSON returns what encoding/json writes for a value.
+// toJSON converts an xmlrpc value for encoding/json.
 func toJSON(v any) (any, error) {
 	switch v := v.(type) {
 	case []byte:
@@ -236,12 +233,11 @@ func toJSON(v any) (any, error) {
 	return v, nil
 }
 
-// fromJSON returns the value of a method's answer. Numbers of more than 32 bits
-// become Longs, which Python reads and Func could not send; bytes that are no text
-// become base64.
+// fromJSON decodes a method's answer. Numbers of more than 32 bits become Longs, which Python reads
+// although Func could not send them. Strings that XML cannot carry become base64.
 func fromJSON(doc []byte) (any, error) { return decode(doc, xmlrpc.Text) }
 
-// decode reads a document; each text in it becomes what given makes of it.
+// decode parses JSON into xmlrpc values, and passes each string through given.
 func decode(doc []byte, given func(string) any) (any, error) {
 	d := json.NewDecoder(bytes.NewReader(doc))
 	d.UseNumber()
@@ -295,7 +291,6 @@ func split(name string) (mod, method string, ok bool) {
 	return name[:i], name[i+1:], true
 }
 
-// sortedUnique sorts names and drops doubles.
 func sortedUnique(names []string) []string {
 	slices.Sort(names)
 	return slices.Compact(names)

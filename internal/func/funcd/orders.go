@@ -14,26 +14,22 @@ import (
 	"dominion/module"
 )
 
-// OrderName returns the method by which an order reaches the method with Func's shape
-// of a name on the wire: "func.command_run" for command.run.
+// OrderName returns the method of orders for a Func name: "func.command_run" for command.run.
 func OrderName(name string) string {
 	return orderModule + "." + strings.ToLower(strings.ReplaceAll(name, ".", "_"))
 }
 
-// AboutName is the method of orders that answers with what every module tells of
-// itself: its arguments are a module's name and get_method_args, module_version and
-// so on.
+// AboutName is the method of orders for the methods that every module has. Its arguments are the module's
+// name, and then get_method_args, module_version and so on.
 const AboutName = orderModule + ".about"
 
-// Orders makes the module by which signed orders reach methods with Func's shapes, so
-// that the old command line gives the old answers: one method for each, named by
-// OrderName, which takes its arguments as a list in JSON. table gives the machine's
-// own methods and facts what is known of it, as they are at a call; both may be nil
-// where only the schemas are wanted.
+// Orders builds the module through which signed orders reach the methods with Func's shapes, so that the
+// old command line gives the old answers. Each method is named by OrderName and takes its arguments as a
+// JSON list. table and facts return the machine's current methods and facts at each call. Both may be nil
+// if only the schemas are needed.
 //
-// The values are those of XML-RPC in JSON: bytes are {"base64": "…"}, a float has a
-// point. An *Exception becomes a failure whose text is "TYPE: MESSAGE",
-// and what an error that wraps it says after that.
+// Values are those of XML-RPC, in JSON: bytes are {"base64": "…"}, and a float has a decimal point. An
+// *Exception becomes a failure with the text "TYPE: MESSAGE", plus whatever a wrapping error adds.
 func Orders(modules []Module, table func() *module.Table, facts func() []Fact) (module.Module, error) {
 	out := module.Module{Name: orderModule, Doc: "Methods with the names and shapes that Func gave them, for its command line: the arguments are one list in JSON."}
 	c, err := newCatalogue(modules, table, "")
@@ -76,7 +72,7 @@ type orderBridge struct {
 	facts func() []Fact
 }
 
-// method makes one method of orders of one with Func's shape.
+// method wraps a method with Func's shape as a method of orders.
 func (b orderBridge) method(name string, missing func() string, m *Method) module.Method {
 	schema := module.Schema{
 		Name: strings.TrimPrefix(OrderName(name), orderModule+"."), Doc: m.Doc, Effect: m.Effect, Timeout: m.timeout().String(),
@@ -128,7 +124,7 @@ func (b orderBridge) run(ctx context.Context, env *module.Env, m *Method, raw []
 			return nil, err
 		}
 		inner := *env
-		inner.Keep = nil // a note would be given to another method after a restart
+		inner.Keep = nil // after a restart, a note would reach the wrong method
 		return m.Run(ctx, &Env{
 			Machine: env.Machine, Version: env.Version, Caller: "operator/" + env.Operator, ID: env.Job, log: env.Log, book: b.catalogue, order: &inner, Facts: b.facts,
 		}, args)
@@ -136,7 +132,7 @@ func (b orderBridge) run(ctx context.Context, env *module.Env, m *Method, raw []
 	return value, err
 }
 
-// signature names arguments for people: "command, env?, words…".
+// signature lists arguments for help texts: "command, env?, words…".
 func signature(args []Arg) string {
 	words := make([]string, len(args))
 	for i, a := range args {
@@ -154,7 +150,7 @@ func signature(args []Arg) string {
 	return strings.Join(words, ", ")
 }
 
-// pointed keeps floats apart from whole numbers in JSON.
+// pointed gives whole floats a decimal point, so that JSON tells them from integers.
 func pointed(v any) any {
 	switch v := v.(type) {
 	case float64:

@@ -26,35 +26,34 @@ import (
 const (
 	maxConns    = 256              // at a time
 	maxPerPeer  = 64               // of one certificate
-	maxBodies   = 64 << 20         // bytes of requests that are carried out
-	maxParked   = 32 << 20         // and of those in the background
-	maxStranger = 64 << 10         // bytes of a request of somebody whom no access list names
+	maxBodies   = 64 << 20         // bytes of requests in progress
+	maxParked   = 32 << 20         // bytes of requests for background calls
+	maxStranger = 64 << 10         // bytes of a request from a peer that no access list names
 	readTime    = time.Minute      // for a request to arrive
-	writeTime   = time.Minute      // for an answer to be taken
+	writeTime   = time.Minute      // for writing an answer
 	idleTime    = 2 * time.Minute  // between two requests
-	roomTime    = 10 * time.Second // for others' requests to make room
+	roomTime    = 10 * time.Second // for waiting below maxBodies
 )
 
-// Options say what a Server is made of.
+// Options configure a Server.
 type Options struct {
 	Machine string // its name; required
 	Version string // of the agent
-	// Table gives the minion's methods as they are now; required.
+	// Table returns the minion's current methods; required.
 	Table func() *module.Table
-	// Modules have Func's names and shapes, and come before those of the table. The
-	// server adds jobs and the pseudo-module system.
+	// Modules have Func's names and shapes, and take precedence over the table. The server adds jobs and
+	// the pseudo-module system.
 	Modules []Module
 	// ACL says who may call what; required.
 	ACL *ACL
-	// Override names identities that may call everything, whatever the ACL says; nil:
-	// nobody.
+	// Override reports whether an identity may call everything, despite the ACL; nil: none may.
 	Override func(pki.Identity) bool
-	// Admit verifies a chain, and that nothing in it was revoked. It is asked at each
-	// handshake, each request, and before each call that waited. Required.
+	// Admit verifies a chain, including revocations. It is called at each handshake and request, and
+	// before each call that waited. Required.
 	Admit func([]*x509.Certificate) (pki.Verified, error)
 	// Record keeps the machine's own log; required.
 	Record recorder
-	// Facts gives what is known of the machine; nil: nothing is.
+	// Facts returns the machine's facts; nil: there are none.
 	Facts func() []Fact
 	// Running bounds the calls that run at a time; zero: 64.
 	Running int
@@ -76,8 +75,8 @@ type Server struct {
 	log    *slog.Logger
 	http   *http.Server
 	slots  chan struct{}       // held by calls that run
-	bodies *semaphore.Weighted // bytes of requests that somebody waits for
-	parked *semaphore.Weighted // and of those in the background
+	bodies *semaphore.Weighted // bytes of requests whose callers are waiting
+	parked *semaphore.Weighted // bytes of requests for background calls
 	jobs   jobs
 	tasks  sync.WaitGroup // requests, and calls in the background
 
@@ -89,7 +88,7 @@ type Server struct {
 	conns    map[net.Conn][sha256.Size]byte // to the digest of the certificate
 }
 
-// New makes a Server. The error names what is missing.
+// New returns a Server. It fails if a required option is missing.
 func New(opt Options) (*Server, error) {
 	if opt.Machine == "" || opt.Table == nil || opt.ACL == nil || opt.Admit == nil || opt.Record == nil {
 		return nil, errors.New("make the Func face: something that is required is missing")
@@ -118,21 +117,19 @@ func New(opt Options) (*Server, error) {
 	return s, nil
 }
 
-// Verify decides at the end of a handshake whether a peer may speak: any
-// certificate that Options.Admit takes.
+// Verify ends a handshake. It accepts any certificate that Options.Admit accepts.
 func (s *Server) Verify(cs tls.ConnectionState) error {
 	_, err := s.opt.Admit(cs.PeerCertificates)
 	return err
 }
 
-// Run serves the connections of ln, *tls.Conn with their handshakes done, until ctx
-// ends. Then it takes no more, lets calls end for up to grace, and cancels what still
-// runs.
+// Run serves ln until ctx ends. ln must return *tls.Conn with completed handshakes. Run then stops
+// accepting, waits up to grace for running calls, and cancels the rest.
 func (s *Server) Run(ctx context.Context, ln net.Listener, grace time.Duration) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		err := s.http.Serve(ln)
-		if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) { // whose port it is has closed it
+		if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) { // the listener's owner closed it
 			return nil
 		}
 		return err
@@ -149,7 +146,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener, grace time.Duration) 
 			s.tasks.Wait()
 			close(done)
 		}()
-		_ = s.http.Shutdown(last) // an error: some still run
+		_ = s.http.Shutdown(last) // on an error some are still running
 		select {
 		case <-done:
 		case <-last.Done():
@@ -162,7 +159,7 @@ func (s *Server) Run(ctx context.Context, ln net.Listener, grace time.Duration) 
 	return g.Wait()
 }
 
-// begin counts something that Run waits for; false when the server shuts down.
+// begin adds a task that Run waits for. It returns false during shutdown.
 func (s *Server) begin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,19 +169,19 @@ func (s *Server) begin() bool {
 	return !s.stopping
 }
 
-// Recheck closes the connections of those that Options.Admit takes no more: it is
-// for when a list of revocations has come.
+// Recheck closes the connections that Options.Admit no longer accepts. Call it after a new revocation
+// list.
 func (s *Server) Recheck() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for c := range s.conns {
 		if t, ok := c.(*tls.Conn); ok && s.Verify(t.ConnectionState()) != nil {
-			t.NetConn().Close() // without a word: a peer that does not read must not hold us up
+			t.NetConn().Close() // no TLS alert: a peer that does not read must not block this
 		}
 	}
 }
 
-// connection counts connections, in all and of each certificate.
+// connection limits the connections, in total and for each certificate.
 func (s *Server) connection(c net.Conn, state http.ConnState) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,7 +205,7 @@ func (s *Server) connection(c net.Conn, state http.ConnState) {
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
 			}
-			c.Close() // without a word: a peer that does not read must not hold us up
+			c.Close() // no TLS alert: a peer that does not read must not block this
 		}
 	case http.StateClosed, http.StateHijacked:
 		delete(s.conns, c)
@@ -222,15 +219,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer s.tasks.Done()
-	// One that was set for the answer before would hold for this one.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTime)) // a connection that has none is gone
+	// Otherwise the previous answer's deadline would apply.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTime)) // fails only on a closed connection
 	peer, err := s.peer(r)
 	if err != nil {
 		closing(w, http.StatusForbidden, err.Error())
 		return
 	}
 	switch {
-	case r.Method != http.MethodPost: // Func's own tools take it for a sign of life
+	case r.Method != http.MethodPost: // Func's own tools use this answer as a liveness check
 		http.Error(w, "this port speaks XML-RPC by POST", http.StatusNotImplemented)
 	case r.URL.Path != "/RPC2" && r.URL.Path != "/":
 		http.Error(w, "post to /RPC2", http.StatusNotFound)
@@ -239,7 +236,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// peer reads who is at the other end of the connection on which the request came.
+// peer identifies the client of a request by its certificate.
 func (s *Server) peer(r *http.Request) (Peer, error) {
 	if r.TLS == nil {
 		return Peer{}, errors.New("no TLS")
@@ -272,7 +269,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, peer Peer) {
 		return
 	}
 	defer s.bodies.Release(room)
-	_ = ctl.SetReadDeadline(time.Now().Add(readTime)) // a connection that has none is gone
+	_ = ctl.SetReadDeadline(time.Now().Add(readTime)) // fails only on a closed connection
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if err != nil {
 		status := http.StatusBadRequest
@@ -295,11 +292,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request, peer Peer) {
 	w.Header().Set("Content-Type", "text/xml")
 	w.Header().Set("Content-Length", fmt.Sprint(len(out.doc)))
 	_ = ctl.SetWriteDeadline(time.Now().Add(writeTime))
-	_, _ = w.Write(out.doc) // an error: nobody is there any more
+	_, _ = w.Write(out.doc) // on an error the client is gone
 }
 
-// limit is the size of the largest request of a peer: whom no access list names is
-// only told so.
+// limit returns a peer's maximum request size. One that no access list names needs only enough to be
+// denied.
 func (s *Server) limit(peer Peer) int64 {
 	if s.opt.Override != nil && s.opt.Override(peer.Identity) || s.opt.ACL.Rules().Names(peer) {
 		return xmlrpc.MaxDocument
@@ -307,14 +304,12 @@ func (s *Server) limit(peer Peer) int64 {
 	return maxStranger
 }
 
-// closing answers with an error and ends the connection: what is left of the request
-// is not read.
+// closing answers with an error and closes the connection, without reading the rest of the request.
 func closing(w http.ResponseWriter, status int, text string) {
 	w.Header().Set("Connection", "close")
 	http.Error(w, text, status)
 }
 
-// facts returns what is known of the machine.
 func (s *Server) facts() []Fact {
 	if s.opt.Facts == nil {
 		return nil

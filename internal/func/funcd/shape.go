@@ -16,46 +16,46 @@ type Module struct {
 	APIVersion string
 	Doc        string // module_description
 	Methods    []Method
-	// Missing says why the module is not there on this machine; nil, or an empty
-	// text: it is. Asked at each call.
+	// Missing returns why the module is unavailable on this machine, or "" if it is available. It is
+	// called at each call, and may be nil.
 	Missing func() string
 }
 
-// Method is one of a Module.
+// Method is a method of a Module.
 type Method struct {
 	Name string // without the module's
 	Doc  string
-	// Effect says what it does to the machine: orders are journalled, confirmed and
-	// shown by it. Required.
+	// Effect is the method's effect on the machine. It decides how orders are journalled, confirmed and
+	// shown. Required.
 	Effect module.Effect
-	// Args are its arguments in their order; those that are optional come last.
-	// Calls with too few or too many are refused; types are the method's to check.
+	// Args are the arguments in order, the optional ones last. A call with too few or too many is refused.
+	// The method checks the types itself.
 	Args []Arg
-	// Secret keeps the digest of the arguments off the log: one that holds a password
-	// could be guessed from it.
+	// Secret keeps the digest of the arguments out of the log, because a password could be guessed from
+	// it.
 	Secret bool
 	// Timeout of a call; zero: 60 s; negative: none.
 	Timeout time.Duration
-	// Run carries out a call. args are xmlrpc values, one for each that was given; so
-	// is the result. An error that is an *Exception keeps its type.
+	// Run carries out a call. args holds the given arguments. They and the result are xmlrpc values. An
+	// *Exception keeps its type.
 	Run func(ctx context.Context, env *Env, args []any) (any, error)
 
-	loose bool // Run checks their number
+	loose bool // Run checks the number of arguments
 }
 
 // Arg is one argument, for get_method_args.
 type Arg struct {
 	Name string
-	// Type is int, float, string, boolean, hash, list, or list* for one that takes all
-	// that are left; empty: any, and the method is not in get_method_args.
+	// Type is int, float, string, boolean, hash, list, or list* for all remaining arguments. Empty means
+	// any type, and omits the method from get_method_args.
 	Type     string
 	Doc      string
 	Optional bool
 	Default  any      // nil: none
-	Options  []string // the only values
+	Options  []string // the allowed values
 	// Min and Max of a number, or of the bytes of a text; nil: none.
 	Min, Max  any
-	Validator string // an expression for texts, or the elements of lists and maps
+	Validator string // a regular expression for strings, or for the elements of lists and maps
 }
 
 // Exception is an error with the type that Func's programs see.
@@ -83,7 +83,7 @@ const (
 	defaultDescription = "No Description provided"
 )
 
-// Raise gives an *Exception of Func's general type.
+// Raise returns an *Exception of Func's general type.
 func Raise(format string, args ...any) error {
 	return &Exception{TypeFuncException, fmt.Sprintf(format, args...)}
 }

@@ -11,9 +11,8 @@ import (
 	"dominion/module"
 )
 
-// find returns the method of a name on the wire: those of the server itself, of the
-// modules with Func's shapes, of the minion's table, and at last what every module
-// has.
+// find resolves a wire name. It tries the server's own methods, the modules with Func's shapes, the
+// minion's table, and last the methods that every module has.
 func (c *catalogue) find(name string) (found, error) {
 	if m, ok := c.system[name]; ok {
 		return found{m, true, name == "system.multicall"}, nil
@@ -26,7 +25,7 @@ func (c *catalogue) find(name string) (found, error) {
 	if shape != nil {
 		for i := range shape.Methods {
 			if m := &shape.Methods[i]; m.Name == base {
-				own := mod == "jobs" // how calls fare that are on the log already
+				own := mod == "jobs" // queries about calls that are already in the log
 				return found{m, own, own}, nil
 			}
 		}
@@ -48,7 +47,7 @@ func (c *catalogue) has(mod string) bool {
 	return c.shape(mod) != nil || slices.ContainsFunc(c.schemas(), func(d module.Schema) bool { return strings.HasPrefix(d.Name, mod+".") })
 }
 
-// shape returns the module with Func's shape of this name, if it is there.
+// shape returns the module with Func's shape of this name, or nil if it is unavailable.
 func (c *catalogue) shape(mod string) *Module {
 	m := c.shapes[mod]
 	if m == nil || m.Missing != nil && m.Missing() != "" {
@@ -57,8 +56,7 @@ func (c *catalogue) shape(mod string) *Module {
 	return m
 }
 
-// methods returns every module's methods by name, those that all modules have left
-// out.
+// methods returns every module's methods by name, without commonNames.
 func (c *catalogue) methods() map[string]map[string]*Method {
 	out := make(map[string]map[string]*Method)
 	add := func(mod, name string, m *Method) {
@@ -88,12 +86,12 @@ func (c *catalogue) methods() map[string]map[string]*Method {
 	return out
 }
 
-// commonNames are what every module has.
+// commonNames are the methods that every module has.
 var commonNames = []string{
 	"config_items", "get_method_args", "grep", "list_methods", "module_api_version", "module_description", "module_version", "save_config",
 }
 
-// common returns a method that every module has; nil: no such one.
+// common returns one of commonNames for a module, or nil for any other name.
 func (c *catalogue) common(mod, name string) *Method {
 	if !slices.Contains(commonNames, name) {
 		return nil
@@ -120,7 +118,7 @@ func (c *catalogue) common(mod, name string) *Method {
 	return m
 }
 
-// about returns a module's version, version of its interface, or description.
+// about returns a module's version, API version or description.
 func (c *catalogue) about(mod, what string) string {
 	version, api, doc := c.version, defaultVersion, ""
 	if shape := c.shape(mod); shape != nil {
@@ -145,7 +143,7 @@ func (c *catalogue) about(mod, what string) string {
 	return text
 }
 
-// methodArgs is get_method_args: what is registered about each method's arguments.
+// methodArgs is get_method_args, which describes each method's arguments.
 func (c *catalogue) methodArgs(mod string) any {
 	out := map[string]any{}
 	for name, m := range c.methods()[mod] {
@@ -194,7 +192,7 @@ func (a Arg) spec(order int) map[string]any {
 	return out
 }
 
-// systemMethods makes the pseudo-module system, and what Python's proxies ask for.
+// systemMethods returns the pseudo-module system, and the methods that Python's proxies probe for.
 func (c *catalogue) systemMethods() map[string]*Method {
 	all := func(context.Context, *Env, []any) (any, error) { return listOf(c.allNames()), nil }
 	mods := func(context.Context, *Env, []any) (any, error) {
@@ -261,8 +259,8 @@ func (c *catalogue) methodHelp(_ context.Context, _ *Env, args []any) (any, erro
 	return m.Doc, nil
 }
 
-// methodSignature returns one signature whose result is of any type, or "undef" when
-// a type is not known, as the convention has it.
+// methodSignature returns one signature with an untyped result. By convention it returns "undef" if an
+// argument's type is unknown.
 func (c *catalogue) methodSignature(_ context.Context, _ *Env, args []any) (any, error) {
 	m, err := c.find(text(args[0]))
 	if err != nil {
@@ -280,7 +278,7 @@ func (c *catalogue) methodSignature(_ context.Context, _ *Env, args []any) (any,
 	return []any{sig}, nil
 }
 
-// multicall runs calls one after the other, each judged and recorded by itself.
+// multicall runs calls in sequence. Each is authorised and recorded separately.
 func (s *Server) multicall(_ context.Context, env *Env, args []any) (any, error) {
 	calls, ok := args[0].([]any)
 	if !ok || len(calls) > maxParts {
@@ -312,7 +310,7 @@ func (s *Server) multicall(_ context.Context, env *Env, args []any) (any, error)
 
 func faulty(text string) map[string]any { return map[string]any{"faultCode": 1, "faultString": text} }
 
-// listOf sorts names and makes them a value.
+// listOf returns names as an xmlrpc list, sorted and without duplicates.
 func listOf(names []string) []any {
 	names = sortedUnique(names)
 	out := make([]any, len(names))

@@ -13,15 +13,14 @@ import (
 	"dominion/module"
 )
 
-// Trial returns the modules by which Func's programs are tried out: test, echo and
-// func_module.
+// Trial returns the modules for trying out Func's programs: test, echo and func_module.
 func Trial() []Module {
 	return []Module{testModule(), echoModule(), {
 		Name: baseModule, Version: defaultVersion, APIVersion: defaultVersion, Doc: defaultDescription,
 	}}
 }
 
-// baseModule has only what every module has.
+// baseModule has only the methods that every module has.
 const baseModule = "func_module"
 
 func testModule() Module {
@@ -46,7 +45,7 @@ func testModule() Module {
 
 func same(_ context.Context, _ *Env, args []any) (any, error) { return args[0], nil }
 
-// add is + of Python, as far as values of XML-RPC have it.
+// add is Python's + for XML-RPC values.
 func add(_ context.Context, _ *Env, args []any) (any, error) {
 	switch a := args[0].(type) {
 	case string:
@@ -70,7 +69,6 @@ func add(_ context.Context, _ *Env, args []any) (any, error) {
 	return nil, &Exception{typeArguments, "unsupported operand type(s) for +"}
 }
 
-// float reads a number.
 func float(v any) (float64, bool) {
 	switch v := v.(type) {
 	case int:
@@ -83,7 +81,7 @@ func float(v any) (float64, bool) {
 	return 0, false
 }
 
-// asFloat is float() of Python: a text counts, too.
+// asFloat is Python's float(), which also parses strings.
 func asFloat(v any) (float64, error) {
 	if f, ok := float(v); ok {
 		return f, nil
@@ -165,8 +163,7 @@ func slowly(ctx context.Context, env *Env, args []any) (any, error) {
 	return xmlrpc.Text(text(args[0])), nil
 }
 
-// jobsModule tells how calls in the background fare, each to the identity that made
-// it.
+// jobsModule reports on background calls, each only to the identity that started it.
 func (s *Server) jobsModule() Module {
 	id := []Arg{{Name: "job_id", Type: "string", Doc: "what the call in the background answered"}}
 	log := func(tell func(*JobLog) []any, none []any) func(context.Context, *Env, []any) (any, error) {

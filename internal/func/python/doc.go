@@ -1,6 +1,6 @@
-// Package python writes values as Python's programs print them: as literals, on one
-// line (repr) or laid out (pprint), and as its modules json and yaml write them. Scripts
-// that were written for Func read such texts, and write the latter two.
+// Package python formats values as Python prints them: as literals on one line (repr) or laid out
+// (pprint), and as its json and yaml modules write them. Scripts for Func read all of these formats, and
+// write the last two.
 //
 // Values are those of package xmlrpc, and Tuple:
 //
@@ -12,7 +12,7 @@
 //	[]any, Tuple                         list, tuple
 //	map[string]any                       dict, in the order of its keys
 //
-// Any other value is written as the text that package fmt makes of it.
+// Any other value is written as the string that fmt.Sprint returns.
 package python
 
 import (
@@ -24,8 +24,7 @@ import (
 // Tuple is a list that Python writes with round brackets.
 type Tuple []any
 
-// simple brings a value into one of a few types: nil, bool, int64, float64, string,
-// []byte, []any, Tuple or map[string]any.
+// simple normalises a value to nil, bool, int64, float64, string, []byte, []any, Tuple or map[string]any.
 func simple(v any) any {
 	switch v := v.(type) {
 	case int:

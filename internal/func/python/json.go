@@ -58,7 +58,7 @@ func appendJSON(b []byte, v any) []byte {
 		}
 		return append(b, '}')
 	}
-	return b // simple gives no other type
+	return b // simple returns no other type
 }
 
 func appendText(b []byte, s string) []byte {

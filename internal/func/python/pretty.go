@@ -8,14 +8,13 @@ import (
 	"unicode/utf8"
 )
 
-const columns = 80 // of a line, as pprint has it unless told otherwise
+const columns = 80 // pprint's default width
 
-// Pretty lays a value out as pprint.pformat does: on one line when it fits into 80
-// columns, and otherwise one element on each. Long texts are cut where they have
-// blanks, into literals that Python reads as one.
+// Pretty lays out a value as pprint.pformat does: on one line if it fits into 80 columns, and otherwise
+// one element a line. Long strings are split at blanks into adjacent literals.
 //
-// Python indents below the end of a key, however long that is. Where this would make many
-// megabytes of blanks, elements stay on one line.
+// Python indents to the end of a key, however long that is. Where this would produce many megabytes of
+// blanks, elements stay on one line.
 func Pretty(v any) string {
 	p := layout{}
 	p.value(v, 0, 0, 0)
@@ -24,16 +23,16 @@ func Pretty(v any) string {
 
 type layout struct {
 	b      strings.Builder
-	blanks int // bytes of b that indent
+	blanks int // bytes of indentation in b
 }
 
-// Blanks are written up to this many bytes, and up to this many times what they indent.
+// Indentation stops once it exceeds both maxBlanks bytes and blanksRatio times the content.
 const (
 	maxBlanks   = 16 << 20
 	blanksRatio = 32
 )
 
-// line returns a value on one line, if that has at most so many characters.
+// line returns a value on one line, and whether that fits into most characters.
 func line(v any, most int) (string, bool) {
 	if most < 0 {
 		return "", false
@@ -43,9 +42,8 @@ func line(v any, most int) (string, bool) {
 	return string(w.b), !w.full() && utf8.RuneCount(w.b) <= most
 }
 
-// value writes v. indent is the column at which it begins, closing the number of
-// characters that have to follow it on its last line, and depth how many values are
-// around it.
+// value writes v from column indent. closing is the number of characters that must follow on its last
+// line, and depth its nesting level.
 func (p *layout) value(v any, indent, closing, depth int) {
 	if s, fits := line(v, columns-indent-closing); fits {
 		p.b.WriteString(s)
@@ -117,8 +115,7 @@ func (p *layout) list(begin string, v []any, end string, indent, closing, depth 
 	p.b.WriteString(end)
 }
 
-// pieces writes literals below each other; around those that stand for themselves go
-// brackets.
+// pieces writes one literal a line. If alone is set, several literals get parentheses.
 func (p *layout) pieces(alone bool, indent, closing int, cut func(indent, closing int) []string) {
 	if alone {
 		indent, closing = indent+1, closing+1
@@ -139,7 +136,7 @@ func (p *layout) pieces(alone bool, indent, closing int, cut func(indent, closin
 	}
 }
 
-// cutText cuts a text at its line ends, and lines that are too long behind blanks.
+// cutText splits a string at its line ends, and splits long lines after blanks.
 func cutText(s string, width, closing int) []string {
 	if s == "" {
 		return []string{"''"}
@@ -178,7 +175,7 @@ func cutText(s string, width, closing int) []string {
 	return out
 }
 
-// splitLines cuts behind everything that Python takes for a line's end.
+// splitLines splits after every character that Python treats as a line end.
 func splitLines(s string) []string {
 	var out []string
 	from := 0
@@ -202,7 +199,7 @@ func splitLines(s string) []string {
 	return out
 }
 
-// splitWords cuts before each word but the first.
+// splitWords splits before each word but the first.
 func splitWords(s string) []string {
 	var out []string
 	from, blank := 0, false
@@ -232,7 +229,7 @@ func (p *layout) bytes(v []byte, indent, closing, depth int) {
 	}
 }
 
-// cutBytes cuts between groups of four.
+// cutBytes splits between groups of four bytes.
 func cutBytes(v []byte, width, closing int) []string {
 	var out []string
 	from := 0

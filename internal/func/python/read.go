@@ -15,13 +15,13 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
-// MaxDocument is the most bytes of a document that is read.
+// MaxDocument limits the size of a document, in bytes.
 const MaxDocument = 4 << 20
 
 // ErrDocument is wrapped by every error about a document.
 var ErrDocument = errors.New("bad document")
 
-// ReadJSON reads one document of JSON, at most MaxDocument bytes, and gives the value in it.
+// ReadJSON parses one JSON document of at most MaxDocument bytes.
 func ReadJSON(b []byte) (any, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
@@ -31,13 +31,13 @@ func ReadJSON(b []byte) (any, error) {
 	})
 }
 
-// ReadYAML is ReadJSON for YAML. Keys that are no texts, and dates, become texts.
+// ReadYAML is ReadJSON for YAML. Dates and non-string keys become strings.
 func ReadYAML(b []byte) (any, error) {
 	d := yaml.NewDecoder(bytes.NewReader(b))
 	return read(b, d.Decode, func() error { return d.Decode(new(yaml.Node)) })
 }
 
-// read decodes a document and wants nothing behind it.
+// read decodes a document and refuses trailing data.
 func read(b []byte, decode func(any) error, more func() error) (any, error) {
 	if len(b) > MaxDocument {
 		return nil, fmt.Errorf("%w: it has more than %d bytes", ErrDocument, MaxDocument)
@@ -55,7 +55,7 @@ func read(b []byte, decode func(any) error, more func() error) (any, error) {
 	return taken(v), nil
 }
 
-// taken makes of what a decoder gives the values that methods take.
+// taken converts a decoded value to xmlrpc values.
 func taken(v any) any {
 	switch v := v.(type) {
 	case json.Number:
@@ -91,7 +91,7 @@ func taken(v any) any {
 	return v
 }
 
-// whole returns a number as package xmlrpc has it.
+// whole returns an int, or a Long beyond 32 bits.
 func whole(n int64) any {
 	if n < math.MinInt32 || n > math.MaxInt32 {
 		return xmlrpc.Long(n)

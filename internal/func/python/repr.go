@@ -17,8 +17,8 @@ func Repr(v any) string {
 	return string(w.b)
 }
 
-// reprWriter writes one line, and stops soon after most bytes: whoever only asks
-// whether a value fits has no use for the rest.
+// reprWriter writes one line. It stops soon after most bytes, which is enough to tell whether a value
+// fits.
 type reprWriter struct {
 	b    []byte
 	most int
@@ -87,8 +87,7 @@ func (w *reprWriter) list(begin byte, list []any, end byte) {
 	w.b = append(w.b, end)
 }
 
-// quote is the mark that a text is put between: the other one when only the usual one
-// is in it.
+// quote returns the quotation mark for s: ", if s contains ' but no ", and otherwise '.
 func quote[T string | []byte](s T) byte {
 	single := false
 	for i := range len(s) {
@@ -105,7 +104,7 @@ func quote[T string | []byte](s T) byte {
 	return '\''
 }
 
-// ascii writes a character below 0x80, as it is in literals of both texts and bytes.
+// ascii writes a character below 0x80, which is escaped alike in str and bytes literals.
 func (w *reprWriter) ascii(c, mark byte) {
 	switch {
 	case c == '\\' || c == mark:
@@ -140,7 +139,7 @@ func (w *reprWriter) text(s string) {
 		case r < utf8.RuneSelf:
 			w.ascii(byte(r), mark)
 		case r == utf8.RuneError && !strings.HasPrefix(s[i:], "\ufffd"):
-			w.escape('u', 0xdc00+rune(s[i]), 4) // as Python keeps a byte that is no text
+			w.escape('u', 0xdc00+rune(s[i]), 4) // Python's surrogateescape for an invalid byte
 		case unicode.IsPrint(r):
 			w.b = utf8.AppendRune(w.b, r)
 		case r < 0x100:
@@ -170,8 +169,7 @@ func (w *reprWriter) bytes(s []byte) {
 	w.b = append(w.b, mark)
 }
 
-// float writes the fewest digits that tell the number from its neighbours, with an
-// exponent where Python has one.
+// float returns the shortest digits that round-trip, with an exponent where Python uses one.
 func float(v float64) string {
 	switch {
 	case math.IsNaN(v):

@@ -14,8 +14,7 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
-// YAML writes a value as one document of YAML, with a line end. Python's yaml reads what
-// it was, too.
+// YAML writes a value as one YAML document with a final newline. Python's yaml reads back the same value.
 func YAML(v any) (string, error) {
 	n, err := yamlOf(v)
 	if err != nil {
@@ -28,7 +27,6 @@ func YAML(v any) (string, error) {
 	return string(doc), nil
 }
 
-// yamlOf makes the node of a value.
 func yamlOf(v any) (*yaml.Node, error) {
 	n := &yaml.Node{Kind: yaml.ScalarNode}
 	switch v := v.(type) {
@@ -73,7 +71,7 @@ func yamlOf(v any) (*yaml.Node, error) {
 	return n, nil
 }
 
-// yamlFloat writes a float with a point, without which Python reads something else.
+// yamlFloat always writes a decimal point, without which Python would not read a float.
 func yamlFloat(v float64) string {
 	switch {
 	case math.IsNaN(v):

@@ -11,7 +11,7 @@ import (
 
 const header = "<?xml version='1.0'?>\n"
 
-// Append writes a <methodCall> behind dst. The error wraps ErrValue.
+// Append appends a <methodCall> to dst. The error wraps ErrValue.
 func (c Call) Append(dst []byte) ([]byte, error) {
 	if !methodName(c.Method) {
 		return nil, fmt.Errorf("%w: method name %.40q", ErrValue, c.Method)
@@ -30,8 +30,7 @@ func (c Call) Append(dst []byte) ([]byte, error) {
 	return w.b, w.whole(len(dst))
 }
 
-// AppendAnswer writes a <methodResponse> with a value behind dst. The error wraps
-// ErrValue.
+// AppendAnswer appends a <methodResponse> with a value to dst. The error wraps ErrValue.
 func AppendAnswer(dst []byte, v any) ([]byte, error) {
 	w := writer{b: append(dst, header+"<methodResponse>\n<params>\n<param>\n"...)}
 	if err := w.value(v, 1); err != nil {
@@ -41,15 +40,14 @@ func AppendAnswer(dst []byte, v any) ([]byte, error) {
 	return w.b, w.whole(len(dst))
 }
 
-// AppendFault writes a <methodResponse> with a fault behind dst. What XML cannot
-// carry of its text is replaced.
+// AppendFault appends a <methodResponse> with a fault to dst. A text that XML cannot carry is quoted.
 func AppendFault(dst []byte, f Fault) []byte {
 	if !carries(f.Text) {
 		f.Text = strconv.QuoteToASCII(f.Text)
 	}
 	w := writer{b: append(dst, header+"<methodResponse>\n<fault>\n"...)}
 	code := min(max(f.Code, minInt), maxInt)
-	// Neither has a value that cannot be written.
+	// Both members can always be encoded.
 	_ = w.value(map[string]any{"faultCode": code, "faultString": f.Text}, 1)
 	w.raw("</fault>\n</methodResponse>\n")
 	return w.b
@@ -165,7 +163,7 @@ func (w *writer) members(m map[string]any, depth int) error {
 	return nil
 }
 
-// double writes no exponent: the specification knows none.
+// double writes no exponent, because the specification has none.
 func (w *writer) double(v float64) {
 	switch {
 	case math.IsNaN(v):
@@ -179,7 +177,7 @@ func (w *writer) double(v float64) {
 	}
 }
 
-// text escapes what XML gives a meaning to.
+// text escapes XML's special characters.
 func (w *writer) text(s string) {
 	from := 0
 	for i := range len(s) {

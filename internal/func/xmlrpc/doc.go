@@ -1,6 +1,5 @@
-// Package xmlrpc reads and writes XML-RPC (xmlrpc.com/spec.md, with <nil/> and
-// <i8>) as Python's xmlrpc.client speaks it, which Func's programs use. It is a
-// codec: it opens no connection.
+// Package xmlrpc reads and writes XML-RPC (xmlrpc.com/spec.md, with <nil/> and <i8>) in the dialect of
+// Python's xmlrpc.client, which Func's programs use. It is a codec: it opens no connection.
 //
 // # Values
 //
@@ -18,12 +17,11 @@
 //
 // # Limits
 //
-// A document has at most MaxDocument bytes, MaxValues values and MaxDepth levels
-// of values. It is UTF-8. It has no document type, no entity but the five of XML
-// and character references, no attribute, no name space, and no member of a struct
-// twice. Comments are skipped.
+// A document is UTF-8, with at most MaxDocument bytes, MaxValues values and MaxDepth levels of values. It
+// has no document type, attribute, namespace or duplicate struct member, and no entity but XML's five and
+// character references. Comments are skipped.
 //
-// XML cannot carry most control characters: see Text. A carriage return is written
-// as a character reference, so that it arrives; one that a peer wrote as it is (as
-// Python does) comes as a line feed, by the rules of XML.
+// XML cannot carry most control characters: see Text. A carriage return is written as a character
+// reference, so that it survives. A literal one, as Python writes it, is read as a line feed by the rules
+// of XML.
 package xmlrpc

@@ -26,8 +26,8 @@ func ParseCall(doc []byte) (Call, error) {
 	return c, nil
 }
 
-// ParseAnswer reads a <methodResponse>: its value, or a fault, which is an error
-// of type *Fault. Any other error wraps ErrMalformed.
+// ParseAnswer reads a <methodResponse> and returns its value, or its fault as a *Fault. Any other error
+// wraps ErrMalformed.
 func ParseAnswer(doc []byte) (any, error) {
 	p, err := newParser(doc)
 	if err != nil {
@@ -53,7 +53,6 @@ func malformed(err error) error {
 	return fmt.Errorf("%w: %v", ErrMalformed, err)
 }
 
-// parser walks through one document.
 type parser struct {
 	d      *xml.Decoder
 	values int
@@ -67,8 +66,7 @@ func newParser(doc []byte) (*parser, error) {
 	return &parser{d: xml.NewDecoder(bytes.NewReader(doc))}, nil
 }
 
-// token returns the next start or end of an element, or text. What has no place in
-// XML-RPC is an error.
+// token returns the next start tag, end tag or text. XML that XML-RPC does not allow is an error.
 func (p *parser) token() (xml.Token, error) {
 	for {
 		t, err := p.d.Token()
@@ -93,8 +91,7 @@ func (p *parser) token() (xml.Token, error) {
 	}
 }
 
-// tag returns the next start or end of an element; the text before it must be
-// blank.
+// tag returns the next start or end tag. Only white space may precede it.
 func (p *parser) tag() (name string, start bool, err error) {
 	for {
 		t, err := p.token()
@@ -114,7 +111,7 @@ func (p *parser) tag() (name string, start bool, err error) {
 	}
 }
 
-// open wants the start of one element.
+// open expects the start tag want.
 func (p *parser) open(want string) error {
 	name, start, err := p.tag()
 	if err == nil && (!start || name != want) {
@@ -123,7 +120,7 @@ func (p *parser) open(want string) error {
 	return err
 }
 
-// close wants the end of the element that is open.
+// close expects the end tag of the open element.
 func (p *parser) close() error {
 	name, start, err := p.tag()
 	if err == nil && start {
@@ -139,7 +136,7 @@ func shown(name string, start bool) string {
 	return fmt.Sprintf("</%.40s>", name)
 }
 
-// end wants nothing more.
+// end expects the end of the document.
 func (p *parser) end() error {
 	name, start, err := p.tag()
 	if errors.Is(err, io.EOF) {
@@ -151,7 +148,7 @@ func (p *parser) end() error {
 	return err
 }
 
-// text reads to the end of the element that is open, in which there is only text.
+// text reads the rest of the open element, which may hold only text.
 func (p *parser) text() (string, error) {
 	var b strings.Builder
 	for {
@@ -209,8 +206,7 @@ func (p *parser) call() (c Call, err error) {
 	}
 }
 
-// item reports whether another element of this name begins, and with it its value,
-// or the list ends.
+// item opens the next element named want, and its <value>. It returns false at the end of the list.
 func (p *parser) item(want string) (bool, error) {
 	name, start, err := p.tag()
 	switch {
@@ -272,7 +268,7 @@ func (p *parser) fault() (*Fault, error) {
 	return &Fault{Code: code, Text: text}, nil
 }
 
-// value reads what is in a <value> that is open, and its end.
+// value reads the content and the end tag of an open <value>.
 func (p *parser) value() (any, error) {
 	if p.values++; p.values > MaxValues {
 		return nil, fmt.Errorf("more than %d values", MaxValues)
@@ -305,7 +301,7 @@ func (p *parser) value() (any, error) {
 	}
 }
 
-// typed reads what is in an element that names a type, and its end.
+// typed reads the content and the end tag of an element that names a type.
 func (p *parser) typed(name string) (any, error) {
 	switch name {
 	case "array":

@@ -14,7 +14,7 @@ import (
 const (
 	MaxDocument = 8 << 20  // bytes
 	MaxValues   = 100_000  // in one document
-	MaxDepth    = 64       // values within values
+	MaxDepth    = 64       // levels of nested values
 	MaxMethod   = 255      // bytes of a method's name
 	maxMember   = 64 << 10 // bytes of the name of a member
 	minInt      = -(1 << 31)
@@ -33,8 +33,7 @@ var (
 // Long is a whole number of 64 bits, <i8>.
 type Long int64
 
-// DateTime is a date and time without a zone, as it is written: 20261121T21:24:06,
-// also with dashes, or with a zone at its end.
+// DateTime is a date and time in its written form: 20261121T21:24:06, optionally with dashes or a zone.
 type DateTime string
 
 // dateLayout is how Python and the specification write it.
@@ -54,9 +53,8 @@ func (d DateTime) Time() (time.Time, error) {
 	return t, nil
 }
 
-// Text returns s, or its bytes when XML cannot carry it: control characters but
-// for tab, line feed and carriage return, or bytes that are not UTF-8. The
-// receiver gets such a text as <base64>.
+// Text returns s, or its bytes if XML cannot carry it: s has invalid UTF-8, or control characters other
+// than tab, line feed and carriage return. The receiver gets such a text as <base64>.
 func Text(s string) any {
 	if carries(s) {
 		return s
@@ -64,7 +62,7 @@ func Text(s string) any {
 	return []byte(s)
 }
 
-// carries reports whether every character of s is one of XML 1.0, section 2.2.
+// carries reports whether XML 1.0, section 2.2, allows every character of s.
 func carries(s string) bool {
 	for i, r := range s {
 		switch {
@@ -80,8 +78,7 @@ func carries(s string) bool {
 	return true
 }
 
-// Fault is an answer that is no value. It is an error, so that ParseAnswer can
-// give it as one.
+// Fault is an XML-RPC fault. ParseAnswer returns it as an error.
 type Fault struct {
 	Code int
 	Text string
@@ -90,7 +87,7 @@ type Fault struct {
 // Error implements error.
 func (f *Fault) Error() string { return fmt.Sprintf("fault %d: %s", f.Code, f.Text) }
 
-// Call is what a client asks for.
+// Call is a client's request.
 type Call struct {
 	Method string // letters, digits and _.:/, 1 to MaxMethod bytes
 	Params []any
@@ -125,7 +122,7 @@ func parseWhole(s string, bits int) (int64, bool) {
 	return v, err == nil
 }
 
-// parseDouble takes a number beyond the range for infinite, as Python does.
+// parseDouble reads an out-of-range number as infinity, as Python does.
 func parseDouble(s string) (float64, bool) {
 	s = strings.TrimSpace(s)
 	if !doubleShape.MatchString(s) {

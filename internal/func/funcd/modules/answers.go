@@ -15,8 +15,8 @@ import (
 	"dominion/module"
 )
 
-// instead returns the value that Func's modules have for a failure, and tells the reason
-// to whoever follows the call. One that was ended has no such value.
+// instead returns value, Func's answer for a failure, and passes the reason to env.Tell. A timeout, a
+// cancellation or an internal error stays an error.
 func instead(env *funcd.Env, err error, value any) (any, error) {
 	switch call.CodeOf(err) {
 	case call.Timeout, call.Cancelled, call.Internal:
@@ -26,7 +26,7 @@ func instead(env *funcd.Env, err error, value any) (any, error) {
 	return value, nil
 }
 
-// reason is what one of the machine's own methods said about its failure.
+// reason returns the detail of a method's error.
 func reason(err error) string {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		return e.Detail
@@ -42,7 +42,7 @@ func number(n uint64) any {
 	return int(n)
 }
 
-// lines are those of a program's output, with an empty one after the last line feed.
+// lines splits a program's output into lines, with an empty one after the last line feed.
 func lines(text string) []any {
 	out := []any{}
 	for line := range strings.SplitSeq(text, "\n") {
@@ -51,19 +51,18 @@ func lines(text string) []any {
 	return out
 }
 
-// nobody is whom programs run as whose arguments are the caller's, so that he learns and
-// does no more than any user of the machine: as root dig reads him every file, ps shows
-// the environment of every process, and ping floods. nil, which is the agent's user, when
-// that is not root.
+// nobody returns the user for programs whose arguments the caller controls, so that the caller can do no
+// more than any local user. As root, dig would read any file, ps would show any environment, and ping
+// could flood. If the agent is not root, it returns nil, which means the agent's user.
 func nobody(group uint32) *syscall.Credential {
 	if os.Geteuid() != 0 {
 		return nil
 	}
-	return &syscall.Credential{Uid: 65534, Gid: group} // so on every Linux, whatever its name
+	return &syscall.Credential{Uid: 65534, Gid: group} // the same id on every Linux, whatever its name
 }
 
-// program runs one that is installed, without a shell, and gives what it wrote and the
-// status with which it ended. as is nil for the agent's user.
+// program runs an installed program without a shell, and returns its output and exit status. as is nil for
+// the agent's user.
 func program(ctx context.Context, env *funcd.Env, as *syscall.Credential, name string, args ...string) (stdout, stderr string, exit int, err error) {
 	file, err := run.Find(name)
 	if err != nil {

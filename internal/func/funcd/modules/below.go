@@ -10,16 +10,16 @@ import (
 	"dominion/module"
 )
 
-// Fleet is what a machine that is an overlord, too, knows of those below it.
+// Fleet describes the machines below a machine that is also an overlord.
 type Fleet interface {
-	// Map asks all below; with alive it has only those that answer.
+	// Map queries all machines below. With alive it returns only those that answer.
 	Map(ctx context.Context, alive bool) (delegation.Map, error)
 	// Waiting names the machines that ask for a certificate, Enrolled those that have one.
 	Waiting(ctx context.Context) ([]string, error)
 	Enrolled(ctx context.Context) ([]string, error)
 }
 
-// overlord tells what is below the machine. fleet is nil on one that leads nobody.
+// overlord reports the machines below this one. fleet is nil unless this machine is an overlord.
 func overlord(fleet Fleet) funcd.Module {
 	return funcd.Module{
 		Name: "overlord", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tells which machines are below this one.",
@@ -45,8 +45,8 @@ func nested(nodes []delegation.Node) map[string]any {
 	return out
 }
 
-// certmastermod shows who asked the machine for a certificate and who has one. Granting
-// is for operators, whose orders say who did it.
+// certmastermod lists certificate requests and certificates. It grants none: operators do that, with
+// orders that record who did it.
 func certmastermod(fleet Fleet) funcd.Module {
 	names := func(of func(Fleet, context.Context) ([]string, error)) func(context.Context, *funcd.Env, []any) (any, error) {
 		return func(ctx context.Context, _ *funcd.Env, _ []any) (any, error) {
@@ -81,8 +81,8 @@ func certmastermod(fleet Fleet) funcd.Module {
 	return m
 }
 
-// delegationModule only tells how orders reach machines below others: whoever may call
-// a method that passes on any other could do everything below.
+// delegationModule only explains how orders reach machines below others. A method that forwarded any call
+// would let its callers do everything below.
 func delegationModule() funcd.Module {
 	run := signpost("run", "", []funcd.Arg{
 		{Name: "module", Type: "string"},
@@ -101,7 +101,7 @@ func delegationModule() funcd.Module {
 	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Says how to call machines below others.", Methods: []funcd.Method{run}}
 }
 
-// signpost is a method that does nothing but name what to use.
+// signpost returns a method that only names its replacement.
 func signpost(name, what string, args []funcd.Arg) funcd.Method {
 	return funcd.Method{
 		Name: name, Doc: "Does nothing, and says what to use.", Effect: module.Read, Args: args,

@@ -39,7 +39,7 @@ func runCommand(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	out := ended{Exit: -1}
 	err := env.Call(ctx, "command.shell", map[string]any{"script": a.Text(0, ""), "env": a.Map(1)}, &out)
-	if out.Exit < 0 || err != nil && ctx.Err() != nil { // it did not end by itself
+	if out.Exit < 0 || err != nil && ctx.Err() != nil { // it did not exit by itself
 		return nil, err
 	}
 	return out.triple(), nil
@@ -54,7 +54,7 @@ type ended struct {
 	StderrBase64 string `json:"stderr_base64"`
 }
 
-// triple is Func's form of it: [exit status, stdout, stderr].
+// triple returns Func's form: [exit status, stdout, stderr].
 func (e ended) triple() []any {
 	return []any{e.Exit, output(e.Stdout, e.StdoutBase64), output(e.Stderr, e.StderrBase64)}
 }

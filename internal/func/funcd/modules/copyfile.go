@@ -61,7 +61,7 @@ func sum(b []byte) string {
 	return hex.EncodeToString(h[:])
 }
 
-// kindOf says what has a name: file, directory …; nothing when there is none.
+// kindOf returns the kind of a path (file, directory …), or "" if it does not exist.
 func kindOf(ctx context.Context, env *funcd.Env, name string) string {
 	var is struct {
 		Info struct {
@@ -122,7 +122,7 @@ func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 		return 0, nil
 	}
 	if old != "" {
-		// The new file takes the place of the old one, which keeps its second name.
+		// The hard link keeps the old content when the new file replaces it.
 		backup := name + time.Now().Format(".2006-01-02@15:04~")
 		if err := env.Call(ctx, "file.link", map[string]any{"path": backup, "target": name, "hard": true, "replace": true}, nil); err != nil {
 			return instead(env, err, -1)
@@ -134,8 +134,7 @@ func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return 1, nil
 }
 
-// put writes a file, and makes the directories above it. fields has its mode and whose
-// it is.
+// put writes a file and creates its parent directories. fields holds its mode and owner.
 func put(ctx context.Context, env *funcd.Env, name string, data []byte, fields map[string]any) error {
 	if dir := path.Dir(name); kindOf(ctx, env, dir) == "" {
 		if err := env.Call(ctx, "file.mkdir", map[string]any{"path": dir, "parents": true}, nil); err != nil {
@@ -146,7 +145,7 @@ func put(ctx context.Context, env *funcd.Env, name string, data []byte, fields m
 	return env.Call(ctx, "file.write", fields, nil)
 }
 
-// access reads mode, uid and gid, for file.write; -1 leaves an id as it is.
+// access reads mode, uid and gid for file.write. -1 leaves an id unchanged.
 func access(a funcd.Args, mode string, id int) (map[string]any, error) {
 	out := map[string]any{"mode": mode}
 	if a.Has(0) {
@@ -164,7 +163,7 @@ func access(a funcd.Args, mode string, id int) (map[string]any, error) {
 	return out, nil
 }
 
-// octal returns a mode as people write it. A number has its bits, as os.chmod takes them.
+// octal returns a mode as octal digits. An int holds the bits, as for os.chmod.
 func octal(v any, text string) string {
 	if bits, ok := v.(int); ok {
 		return fmt.Sprintf("%04o", bits&0o7777)

@@ -43,7 +43,7 @@ func cpu() funcd.Module {
 // states are the fields of a processor in /proc/stat (proc_stat(5)).
 var states = [...]string{"user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal", "guest", "guest_nice"}
 
-const counted = 8 // the first states: time of guests is in user and nice, too
+const counted = 8 // the states in the total: guest time is also counted in user and nice
 
 func total(ticks []uint64) (sum uint64) {
 	for _, n := range ticks[:min(counted, len(ticks))] {
@@ -96,7 +96,7 @@ func load(ctx context.Context, _ *funcd.Env, args []any) (any, error) {
 	out := map[string]any{}
 	for name, now := range after {
 		then := before[name]
-		if len(then) != len(now) { // it was switched on meanwhile
+		if len(then) != len(now) { // it came online meanwhile
 			continue
 		}
 		all := float64(total(now)) - float64(total(then))

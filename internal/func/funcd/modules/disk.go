@@ -48,7 +48,7 @@ func usage(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	units := func(n uint64) string { return strconv.FormatUint((n+1023)/1024, 10) }
 	for _, f := range all.Filesystems {
 		point := f.Mount
-		if _, ok := xmlrpc.Text(point).(string); !ok { // anybody's who may mount something in his own directory
+		if _, ok := xmlrpc.Text(point).(string); !ok { // any user who may mount can choose such a name
 			point = strconv.Quote(point)
 		}
 		out[point] = map[string]any{

@@ -9,7 +9,7 @@ import (
 	"dominion/module"
 )
 
-// factModule tells of the facts by which calls are guarded.
+// factModule lists the facts that can guard a call.
 func factModule() funcd.Module {
 	name := []funcd.Arg{{Name: "name", Type: "string"}}
 	about := func(show func(funcd.Fact) any) func(context.Context, *funcd.Env, []any) (any, error) {

@@ -14,7 +14,7 @@ import (
 	"dominion/module"
 )
 
-// filetracker is the module track in its old form.
+// filetracker is the module track in Func's shape.
 func filetracker() funcd.Module {
 	flag := func(name, doc string, value int) funcd.Arg {
 		return funcd.Arg{Name: name, Type: "boolean", Optional: true, Default: value == 1, Doc: doc}
@@ -72,7 +72,7 @@ func track(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return 1, env.Call(ctx, "track.add", map[string]any{"paths": paths, "keep": a.Bool(1, false), "recursive": a.Bool(2, false), "files_only": a.Bool(3, false)}, nil)
 }
 
-// expand returns what a glob matches now; a path without one is itself.
+// expand returns the current matches of a glob. A plain path matches itself.
 func expand(ctx context.Context, env *funcd.Env, glob string) ([]string, error) {
 	if !strings.HasPrefix(glob, "/") {
 		return nil, funcd.Raise("%q is no absolute path", glob)
@@ -89,7 +89,7 @@ func expand(ctx context.Context, env *funcd.Env, glob string) ([]string, error) 
 			if err != nil && len(paths) == 1 {
 				return nil, err
 			}
-			for _, name := range inner { // of many directories, those that cannot be read have nothing
+			for _, name := range inner { // an unreadable directory among several has no matches
 				next = append(next, path.Join(dir, name))
 			}
 		}
@@ -132,7 +132,7 @@ type tracked struct {
 	entries []string // of a directory
 }
 
-// findTracked lists what is watched, by path.
+// findTracked lists the watched files, sorted by path.
 func findTracked(ctx context.Context, env *funcd.Env, hash bool) ([]tracked, error) {
 	var out struct {
 		Watches []struct {
@@ -212,8 +212,8 @@ func trackedFiles(ctx context.Context, env *funcd.Env, args []any) (any, error) 
 	return rows, nil
 }
 
-// open reads what is in a file, as far as it is shown: 512 KiB at most. What is gone
-// meanwhile, or cannot be read, shows nothing.
+// open reads a directory's entries, or up to 512 KiB of a file whose content is shown. A missing or
+// unreadable file shows nothing.
 func (f *tracked) open(ctx context.Context, env *funcd.Env) {
 	switch {
 	case f.Kind == "directory":

@@ -56,7 +56,7 @@ type content struct {
 	End     bool         `json:"end"`
 }
 
-// piece reads a part of a file: all of size bytes, unless the file ends before.
+// piece reads size bytes of a file, or fewer at its end.
 func piece(ctx context.Context, env *funcd.Env, name string, offset, size int) (content, error) {
 	var all content
 	for {
@@ -66,7 +66,7 @@ func piece(ctx context.Context, env *funcd.Env, name string, offset, size int) (
 			return content{}, err
 		}
 		all.Content, all.Size, all.End = append(all.Content, p.Content...), p.Size, p.End
-		if p.End || len(p.Content) == 0 || len(all.Content) == size { // file.read stops before half a character
+		if p.End || len(p.Content) == 0 || len(all.Content) == size { // file.read stops before a partial character
 			return all, nil
 		}
 	}

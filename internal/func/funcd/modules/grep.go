@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// grepped returns the answer of a module's grep: the items in which the word is, whatever
-// its case, under the name of the method that gives them; nothing when there are none.
+// grepped builds the answer of a module's grep: the items that contain word, ignoring case, keyed by the
+// method that returns them. Methods without a match are omitted.
 func grepped(word, module string, lists map[string][]any) map[string]any {
 	word = strings.ToLower(strings.TrimSpace(word))
 	out := map[string]any{}

@@ -19,7 +19,7 @@ import (
 func hardware() funcd.Module {
 	inventory := func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 		info, err := profile(ctx, env, true)
-		delete(info, "bogomips") // it is another one after each start
+		delete(info, "bogomips") // it changes at each boot
 		return info, err
 	}
 	return funcd.Module{
@@ -111,7 +111,7 @@ func halInfo(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 	return out, err
 }
 
-// grepHardware returns a struct of one member for each value in which the word is.
+// grepHardware returns a one-member struct for each value that contains the word.
 func grepHardware(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	info, err := profile(ctx, env, true)
 	if err != nil {
@@ -141,8 +141,7 @@ func grepHardware(ctx context.Context, env *funcd.Env, args []any) (any, error) 
 	return out, nil
 }
 
-// RunLevel returns the number that systemd's default target has had among run levels;
-// empty when there is none.
+// RunLevel returns the runlevel that corresponds to systemd's default target; empty if none does.
 func RunLevel() string {
 	for _, dir := range []string{"/etc/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system"} {
 		to, err := os.Readlink(dir + "/default.target")
@@ -154,7 +153,7 @@ func RunLevel() string {
 	return ""
 }
 
-// selinux reads whether it is there, and what it does.
+// selinux returns whether SELinux is enabled, and its mode.
 func selinux(file string) (enabled, enforce string) {
 	switch first(file) {
 	case "":

@@ -14,14 +14,13 @@ import (
 	"dominion/internal/modules/place"
 )
 
-// Machines without systemd have scripts that start and stop services. A script's
-// exit status is what Func answers with.
+// scriptName matches the init scripts of machines without systemd. Func answers with their exit status.
 
 var scriptName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9:_.@+-]*$`)
 
 const maxScript = 1 << 20 // bytes
 
-// script runs that of a service, and gives what it wrote and its exit status.
+// script runs a service's init script, and returns its output and exit status.
 func (m machine) script(ctx context.Context, env *funcd.Env, name, verb string) (output string, status int, err error) {
 	file := filepath.Join(m.scripts, name)
 	info, err := os.Stat(file)
@@ -35,7 +34,7 @@ func (m machine) script(ctx context.Context, env *funcd.Env, name, verb string) 
 	return output, status, err
 }
 
-// services names the scripts that know a state.
+// services lists the init scripts that mention "status".
 func (m machine) services() ([]string, error) {
 	entries, err := os.ReadDir(m.scripts)
 	if err != nil {
@@ -83,7 +82,7 @@ func (m machine) scriptsEnabled() ([]any, error) {
 	return out, err
 }
 
-// linked tells the levels of a script by the links that start it, S20name.
+// linked returns a script's runlevels, judged by its start links (S20name).
 func (m machine) linked(name string) []any {
 	return levels(func(n int) bool {
 		for _, dir := range []string{"rc%d.d", "rc.d/rc%d.d"} {

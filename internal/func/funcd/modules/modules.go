@@ -1,13 +1,11 @@
-// Package modules has the modules of Func under their old names, with the arguments
-// and answers that its programs know. Most of their methods are put together of the
-// machine's own (Env.Call), so that there is one way to do each thing; the shapes are
-// all that is here. docs/modules/func.md lists them.
+// Package modules provides Func's modules under their old names, with the arguments and answers that
+// Func's programs expect. Most methods only adapt the machine's own (Env.Call), so each operation has one
+// implementation. docs/modules/func.md lists them.
 package modules
 
 import "dominion/internal/func/funcd"
 
-// All returns every module with Func's shape. Reading it shows what runs. fleet is what is
-// below the machine; nil: nothing.
+// All returns every module with Func's shape. fleet describes the machines below this one, and may be nil.
 func All(fleet Fleet) []funcd.Module {
 	return append(
 		funcd.Trial(),

@@ -67,8 +67,8 @@ func mounts(ctx context.Context, env *funcd.Env) ([]any, error) {
 	return out, nil
 }
 
-// joinOptions makes one list of the options of a mount and those of its file system, as
-// /proc/mounts has it: either can make it read-only.
+// joinOptions merges the options of a mount and of its file system, as /proc/mounts does. Either can make
+// it read-only.
 func joinOptions(mount, super string) string {
 	access, mount, _ := strings.Cut(mount, ",")
 	more, super, _ := strings.Cut(super, ",")
@@ -117,9 +117,8 @@ func unmount(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return answer(env, env.Call(ctx, "mount.umount", map[string]any{"path": dir, "force": a.Bool(2, false), "lazy": a.Bool(3, false)}, nil))
 }
 
-// killUsers kills who uses what is mounted on dir; the agent never kills itself, nor the first
-// process. -M: of a directory on which nothing is mounted any more they would be those
-// that use the file system which it lies on.
+// killUsers kills the processes that use the mount at dir, except the agent and process 1. Without -M,
+// fuser would list the users of the enclosing file system if dir had just been unmounted.
 func killUsers(ctx context.Context, env *funcd.Env, dir string) error {
 	pids, _, _, err := program(ctx, env, nil, "fuser", "-M", "-m", dir)
 	if err != nil {
@@ -131,13 +130,13 @@ func killUsers(ctx context.Context, env *funcd.Env, dir string) error {
 			continue
 		}
 		if err := env.Call(ctx, "process.kill", map[string]any{"pid": n, "signal": "KILL", "wait": "5s"}, nil); err != nil {
-			env.Tell("%s", reason(err)) // it may have ended; what remains keeps the mount in use
+			env.Tell("%s", reason(err)) // it may have exited; a survivor keeps the mount busy
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// answer is true, or false with the reason told.
+// answer returns true, or false after passing the reason to env.Tell.
 func answer(env *funcd.Env, err error) (any, error) {
 	if err != nil {
 		return instead(env, err, false)

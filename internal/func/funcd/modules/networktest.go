@@ -16,7 +16,7 @@ func networktest() funcd.Module {
 	m := funcd.Module{Name: "networktest", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Looks at the network with the machine's programs."}
 	for _, name := range []string{"ping", "netstat", "traceroute", "dig"} {
 		doc, as := "Runs "+name+" as the user nobody, and gives the lines that it writes.", nobody(65534)
-		if name == "netstat" { // whose -p is for root alone
+		if name == "netstat" { // its -p needs root
 			doc, as = "Runs netstat, and gives the lines that it writes.", nil
 		}
 		m.Methods = append(m.Methods, funcd.Method{
@@ -44,7 +44,7 @@ func networktest() funcd.Module {
 	return m
 }
 
-// written returns the lines of a program, however it ended.
+// written returns a program's output lines, whatever its exit status.
 func written(ctx context.Context, env *funcd.Env, as *syscall.Credential, name string, args ...string) ([]any, error) {
 	stdout, stderr, status, err := program(ctx, env, as, name, args...)
 	if err != nil {

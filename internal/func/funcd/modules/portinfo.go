@@ -53,7 +53,7 @@ func portinfo() funcd.Module {
 	}
 }
 
-// commandOf returns the arguments of a process; the name of one that has none.
+// commandOf returns the command line of a process, or its name if it has none.
 func commandOf(ctx context.Context, env *funcd.Env, pid int) (string, error) {
 	var found struct {
 		Processes []struct{ Name, Command string }
@@ -78,13 +78,13 @@ func listeners(ctx context.Context, env *funcd.Env) ([][3]string, error) {
 	if err := env.Call(ctx, "network.ports", nil, &found); err != nil {
 		return nil, err
 	}
-	commands := map[int]string{0: "-"} // as netstat says it of what the kernel holds
+	commands := map[int]string{0: "-"} // as netstat shows the kernel's sockets
 	var rows [][3]string
 	for _, p := range found.Ports {
 		if commands[p.PID] == "" {
 			text, err := commandOf(ctx, env, p.PID)
 			if err != nil {
-				text = p.Program // it has ended
+				text = p.Program // the process has exited
 			}
 			commands[p.PID] = text
 		}

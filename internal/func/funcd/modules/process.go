@@ -60,8 +60,7 @@ func wordsOf(line string) []any {
 	return out
 }
 
-// processes is what ps says. The group root sees all of them where /proc hides those of
-// others (hidepid).
+// processes returns the output of ps. It runs in the group root, which sees all processes despite hidepid.
 func processes(ctx context.Context, env *funcd.Env, flags string) ([]any, error) {
 	stdout, stderr, _, err := program(ctx, env, nobody(0), "ps", strings.Fields(flags)...)
 	if err != nil {
@@ -98,7 +97,7 @@ func memoryRows(ctx context.Context, env *funcd.Env) ([]any, error) {
 		return nil, err
 	}
 	out := []any{}
-	for _, p := range slices.Backward(m.Programs) { // the least first
+	for _, p := range slices.Backward(m.Programs) { // the smallest first
 		name := p.Name
 		if p.Processes > 1 {
 			name += fmt.Sprintf(" (%d)", p.Processes)
@@ -128,7 +127,7 @@ func kill(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	}
 	signal := signalName(a.Text(1, "TERM"))
 	fields := map[string]any{"pid": pid, "signal": signal}
-	if signal == "0" { // only asks whether it is there
+	if signal == "0" { // only checks that it exists
 		fields = map[string]any{"pid": pid, "dry_run": true}
 	}
 	if err := env.Call(ctx, "process.kill", fields, nil); err != nil {
@@ -154,7 +153,7 @@ func killByName(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return 1, nil
 }
 
-// signalName reads what kill takes: -9, KILL, SIGKILL.
+// signalName normalises the forms that kill accepts: -9, KILL, SIGKILL.
 func signalName(s string) string {
 	s = strings.TrimPrefix(strings.TrimSpace(s), "-")
 	if n, err := strconv.Atoi(s); err == nil && n > 0 {

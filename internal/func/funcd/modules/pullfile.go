@@ -44,7 +44,7 @@ func pullfile() funcd.Module {
 	}
 }
 
-// pull fetches one file. Func's messages say which side it was; why, stands behind them.
+// pull fetches one file. Func's messages say only which side failed, so the reason is appended.
 func pull(ctx context.Context, env *funcd.Env, url, file string) error {
 	if dir := path.Dir(file); kindOf(ctx, env, dir) != "directory" {
 		return fmt.Errorf("%w: there is no directory %s", funcd.Raise("Error opening local file"), dir)

@@ -43,7 +43,7 @@ func reboot() funcd.Module {
 	}
 }
 
-// until reads a time as shutdown(8) does, and says how long it is from now.
+// until parses a time as shutdown(8) does, and returns the delay from now.
 func until(when string, now time.Time) (time.Duration, bool) {
 	when = strings.TrimSpace(when)
 	if when == "now" {

@@ -11,7 +11,7 @@ import (
 	"dominion/module"
 )
 
-// rpms shows the packages of any machine in the form that those of rpm have.
+// rpms shows the packages of any machine in rpm's form.
 func rpms() funcd.Module {
 	flatten := funcd.Arg{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "texts in place of lists"}
 	pattern := funcd.Arg{Name: "pattern", Type: "string", Doc: "glob that the names match"}

@@ -14,11 +14,11 @@ import (
 
 func service() funcd.Module { return here.module() }
 
-// machine is where services are; tests have some of their own.
+// machine holds the paths of the init system. Tests use their own.
 type machine struct {
-	booted  string // is there when systemd runs (sd_booted(3))
-	scripts string // of init
-	links   string // has the directories of the runlevels, rc3.d or rc.d/rc3.d
+	booted  string // exists if systemd runs (sd_booted(3))
+	scripts string // the directory of init scripts
+	links   string // holds the runlevel directories, rc3.d or rc.d/rc3.d
 }
 
 var here = machine{booted: "/run/systemd/system", scripts: "/etc/init.d", links: "/etc"}
@@ -92,17 +92,16 @@ func (m machine) both(ctx context.Context, env *funcd.Env) (running, enabled []a
 	return running, enabled, err
 }
 
-// systemd reports whether that runs here.
+// systemd reports whether systemd runs.
 func (m machine) systemd() bool {
 	_, err := os.Stat(m.booted)
 	return err == nil
 }
 
-// unit is one of service.list and service.status.
+// unit is an entry in the answers of service.list and service.status.
 type unit struct{ Name, Description, Active, Sub, Enabled string }
 
-// state returns the words and the exit status that scripts of init have for a unit's
-// state.
+// state returns the word and the exit status that an init script would have for a unit's state.
 func (u unit) state() (word string, status int) {
 	switch u.Active {
 	case "active", "reloading":
@@ -119,7 +118,7 @@ func units(ctx context.Context, env *funcd.Env) ([]unit, error) {
 	return found.Units, err
 }
 
-// act returns the exit status that the script of a service would have.
+// act applies verb to a service, and returns the exit status that its init script would have.
 func (m machine) act(ctx context.Context, env *funcd.Env, name, verb string) (any, error) {
 	if !m.systemd() {
 		_, status, err := m.script(ctx, env, name, verb)
@@ -155,7 +154,7 @@ func (m machine) running(ctx context.Context, env *funcd.Env) ([]any, error) {
 	out := []any{}
 	for _, u := range all {
 		name := strings.TrimSuffix(u.Name, ".service")
-		if strings.HasSuffix(name, "@") || u.Enabled == "alias" { // what services are made of, and second names
+		if strings.HasSuffix(name, "@") || u.Enabled == "alias" { // templates and aliases
 			continue
 		}
 		if u.Active == "" {
@@ -180,14 +179,14 @@ func (m machine) enabled(ctx context.Context, env *funcd.Env) ([]any, error) {
 			out = append(out, []any{name, levels(func(n int) bool { return n >= 2 && n <= 5 })})
 		case "disabled", "masked", "masked-runtime", "indirect":
 			out = append(out, []any{name, levels(func(int) bool { return false })})
-		case "generated": // of a script
+		case "generated": // from an init script
 			out = append(out, []any{name, m.linked(name)})
 		}
 	}
 	return out, err
 }
 
-// levels is how chkconfig writes the levels in which a service is on.
+// levels formats a service's runlevels as chkconfig does.
 func levels(on func(n int) bool) []any {
 	out := make([]any, 7)
 	for n := range out {

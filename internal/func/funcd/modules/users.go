@@ -12,8 +12,8 @@ import (
 	"dominion/module"
 )
 
-// users answers false where the machine's own methods say why not: an account that is
-// not there, a name or number that is taken.
+// users answers false where the machine's own methods refuse, as for a missing account or a name or number
+// that is taken.
 func users() funcd.Module {
 	m := funcd.Module{Name: "users", Version: "0,5", APIVersion: "0.0.1", Doc: "Looks after users and groups."}
 	for _, c := range changes() {
@@ -37,20 +37,20 @@ func users() funcd.Module {
 	return withQueries(m)
 }
 
-// change is something that is done to a user or group. Its method for one takes the
-// name first and then a value, that for many the value first.
+// change is an operation on a user or group. Its method for one takes the name and then the value. Its
+// method for many takes the value first.
 type change struct {
 	one, many string
 	doc       string
 	effect    module.Effect
-	method    string     // of the machine's own
-	fresh     bool       // it is false unless something changed
+	method    string     // the machine's own method
+	fresh     bool       // the answer is false unless something changed
 	value     *funcd.Arg // nil: there is none
-	// fields gives those of method.
+	// fields builds the input of method.
 	fields func(ctx context.Context, env *funcd.Env, name string, value funcd.Args) (map[string]any, error)
 }
 
-// sets gives fields: the name, one that has the value as a text, and flags that are true.
+// sets returns a fields function that sets the name, field to the value as a string, and flags to true.
 func sets(field string, flags ...string) func(context.Context, *funcd.Env, string, funcd.Args) (map[string]any, error) {
 	return func(_ context.Context, _ *funcd.Env, name string, value funcd.Args) (map[string]any, error) {
 		out := map[string]any{"name": name}
@@ -95,7 +95,7 @@ func member(_ context.Context, _ *funcd.Env, name string, value funcd.Args) (map
 	return map[string]any{"name": value.Text(0, ""), "users": []string{name}}, nil
 }
 
-// primary finds the name of a group by its number.
+// primary is the fields function that sets the primary group by its number.
 func primary(ctx context.Context, env *funcd.Env, name string, value funcd.Args) (map[string]any, error) {
 	groups, err := kinds[3].find(ctx, env, value)
 	if err != nil {
@@ -162,7 +162,7 @@ func (c change) single() funcd.Method {
 	}}
 }
 
-// plural is that for many: ([value, ]names…), which answers for each.
+// plural is the method for many: ([value, ]names…). It returns one answer for each name.
 func (c change) plural() funcd.Method {
 	what, _, _ := strings.Cut(c.many, "_")
 	args, lead := []funcd.Arg{{Name: what, Type: "list*"}}, 0
@@ -194,8 +194,8 @@ func (c change) do(ctx context.Context, env *funcd.Env, name string, value funcd
 	return ok && (out.Changed || !c.fresh), err
 }
 
-// done makes the refusal of a method false, and leaves its reason to the log of the
-// call. Other errors, such as a time that is over, stay errors.
+// done turns a method's refusal into false, and writes the reason to the call's log. Other errors, such as
+// a timeout, stay errors.
 func done(env *funcd.Env, err error) (bool, error) {
 	if code := call.CodeOf(err); err != nil && (code == call.Failed || code == call.Invalid) {
 		env.Log.Info("%v", err)

@@ -10,12 +10,12 @@ import (
 	"dominion/module"
 )
 
-// kind is a way to name users or groups. The table is never written.
+// kind is a way to identify users or groups. The table kinds is read-only.
 type kind struct {
 	one, many string
 	list      string // the machine's own method that lists them
-	number    string // its field, when the key is a number
-	other     int    // the kind that names the same otherwise
+	number    string // that method's field, if the key is a number
+	other     int    // index in kinds of the other key for the same entries
 }
 
 var kinds = [...]kind{
@@ -32,7 +32,7 @@ type entry struct {
 	row  []any // as passwd(5) or group(5) has it; the password is always x
 }
 
-// key is what names it.
+// key returns an entry's name or number.
 func (k kind) key(e entry) any {
 	if k.number != "" {
 		return e.id
@@ -40,7 +40,7 @@ func (k kind) key(e entry) any {
 	return e.name
 }
 
-// find returns those that a key names, or all when key is empty.
+// find returns the entries that match key, or all if key is empty.
 func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry, error) {
 	if len(key) > 0 && key[0] == nil {
 		return nil, nil
@@ -56,7 +56,7 @@ func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry
 	name := key.Text(0, "")
 	if key.Has(0) && k.number == "" {
 		if len(name) > 32 || strings.ContainsAny(name, `*?[\`) {
-			return nil, nil // nobody's name
+			return nil, nil // not a valid name
 		}
 		in["pattern"] = name
 	}
@@ -88,7 +88,7 @@ func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry
 	return all, nil
 }
 
-// id is a number that may need more than the 32 bits of Func's integers.
+// id returns an int, or a Long beyond Func's 32 bits.
 func id(n int64) any {
 	if n > 1<<31-1 {
 		return xmlrpc.Long(n)
@@ -104,7 +104,7 @@ func plainList(texts []string) []any {
 	return out
 }
 
-// withQueries adds the methods that only look.
+// withQueries adds the read-only methods.
 func withQueries(m funcd.Module) funcd.Module {
 	for _, k := range kinds {
 		other := kinds[k.other]

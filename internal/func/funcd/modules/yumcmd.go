@@ -11,8 +11,7 @@ import (
 	"dominion/module"
 )
 
-// yumcmd changes packages on any machine, and answers with the text that yum's
-// programs read.
+// yumcmd changes packages on any machine, and answers in the format that programs written for yum parse.
 func yumcmd() funcd.Module {
 	m := funcd.Module{Name: "yumcmd", Version: "0.0.1", APIVersion: "0.1.0", Doc: "Installs, updates and removes packages."}
 	config := funcd.Arg{Name: "config_dict", Type: "hash", Optional: true, Doc: "nothing comes of it"}
@@ -52,7 +51,7 @@ func yumcmd() funcd.Module {
 		funcd.Method{
 			Name: "grep", Doc: "Lists updates that the machine knows of, in whose names a word is.", Effect: module.Read, Timeout: -1, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
-				all, err := updates(ctx, env, false, nil, "") // a search asks many modules, and should not wait for servers
+				all, err := updates(ctx, env, false, nil, "") // grep asks many modules, and should not wait for repositories
 				return grepped(funcd.Args(args).Text(0, ""), "yumcmd", map[string][]any{"check_update": all}), err
 			},
 		},
@@ -60,13 +59,13 @@ func yumcmd() funcd.Module {
 	return m
 }
 
-// words returns those of argument i, be it a text or a list.
+// words splits argument i, a string or a list, into words.
 func words(args funcd.Args, i int) []string {
 	return strings.Fields(strings.Join(args.Texts(i), " "))
 }
 
-// packageWork installs, updates or removes, and tells of it in lines: the command,
-// what matched nothing, and each package that changed.
+// packageWork installs, updates or removes packages. It returns a line for the command, for each pattern
+// without a match, and for each changed package.
 func packageWork(ctx context.Context, env *funcd.Env, action string, patterns []string) (string, error) {
 	if len(patterns) == 0 && action != "update" {
 		return "", funcd.Raise("%s requires at least one pkg", action)
@@ -81,7 +80,7 @@ func packageWork(ctx context.Context, env *funcd.Env, action string, patterns []
 	}
 	changes, err := packageCall(ctx, env, action, names, len(patterns) == 0, false)
 	if code := call.CodeOf(err); action == "install" && err != nil && (code == call.Failed || code == call.Invalid) {
-		// One name that nobody knows ends all: find out which, and do the rest.
+		// One unknown name fails the whole call, so find the bad ones and install the rest.
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 			_, bad := packageCall(ctx, env, action, []string{name}, false, true)
 			if bad != nil {
@@ -183,8 +182,8 @@ func multiple(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	return text, nil
 }
 
-// updates lists the packages due for one, whose names some of the globs match; with refresh
-// it fetches the lists of what there is before.
+// updates lists the pending updates whose names match a glob in filter. With refresh it first updates the
+// package lists.
 func updates(ctx context.Context, env *funcd.Env, refresh bool, filter []string, repo string) ([]any, error) {
 	var found struct {
 		Updates []struct{ Name, Arch, To, Origin string }
