@@ -81,7 +81,7 @@ func Start(t testing.TB, cfg settings.Config) *Fleet {
 	return f
 }
 
-// logger writes to the test's log when it fails or is verbose.
+// logger writes warnings to the test's output, or everything if DOMINION_TEST_LOG is set.
 func logger(t testing.TB) *slog.Logger {
 	level := slog.LevelWarn
 	if os.Getenv("DOMINION_TEST_LOG") != "" {
@@ -90,11 +90,10 @@ func logger(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: level}))
 }
 
-// SetStore puts the overlord's store elsewhere, from the next Up on: into the database
-// of a URL, or, when that is empty, into its state directory.
+// SetStore selects the overlord's store for the next Up: a database URL, or "" for the state directory.
 func (f *Fleet) SetStore(url string) { f.cfg.Store = url }
 
-// Up starts the overlord, again after Down. It keeps its address.
+// Up starts the overlord, or restarts it after Down at the same address.
 func (f *Fleet) Up() {
 	f.T.Helper()
 	ready := make(chan string, 1)
@@ -124,7 +123,7 @@ func (f *Fleet) Up() {
 	f.Pin = st.Msg.Pin
 }
 
-// Down stops the overlord in order.
+// Down stops the overlord gracefully.
 func (f *Fleet) Down() {
 	f.T.Helper()
 	f.Conn.Close()
@@ -136,7 +135,7 @@ func (f *Fleet) Down() {
 			f.T.Errorf("overlord: %v", err)
 		}
 	case <-time.After(wait.Patience + 30*time.Second):
-		_ = pprof.Lookup("goroutine").WriteTo(f.T.Output(), 1) // what it waits for
+		_ = pprof.Lookup("goroutine").WriteTo(f.T.Output(), 1) // shows where it hangs
 		f.T.Fatal("the overlord does not stop")
 	}
 }
@@ -161,10 +160,10 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 	}
 	cfg.Name, cfg.Pin = name, f.Pin
 	if cfg.Confd.Listen == "" {
-		cfg.Confd.Listen = "127.0.0.1:0" // there is one port 1814, and many fleets
+		cfg.Confd.Listen = "127.0.0.1:0" // many fleets cannot share port 1814
 	}
 	if cfg.ModulesDir == "" {
-		cfg.ModulesDir = filepath.Join(cfg.State, "modules.d") // and not this machine's; it need not be there
+		cfg.ModulesDir = filepath.Join(cfg.State, "modules.d") // not the host's own; it need not exist
 	}
 	if len(cfg.Overlords) == 0 && cfg.Listen == "" {
 		cfg.Overlords = []string{f.Address}
@@ -178,7 +177,7 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 	return m
 }
 
-// Stop ends the minion in order and gives what its Run returned.
+// Stop stops the minion gracefully and returns the result of its Run.
 func (m *Minion) Stop() error {
 	m.stop()
 	err := <-m.done
@@ -202,7 +201,7 @@ func (f *Fleet) Await(n int) {
 	f.Until(fmt.Sprintf("%d minions are connected", n), func() bool { return f.Connected() == n })
 }
 
-// Until waits for what must come true, and fails the test when it does not.
+// Until waits for a condition, and fails the test on timeout.
 func (f *Fleet) Until(what string, ok func() bool) {
 	f.T.Helper()
 	wait.Until(f.T, what, ok)
@@ -214,7 +213,7 @@ func Exists(path string) bool {
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// Config is that of an overlord which signs the requests of minions m*.
+// Config returns the configuration of an overlord that autosigns minions named m*.
 func Config() settings.Config {
 	return settings.Config{Autosign: []settings.AutosignRule{{Names: "m*"}}}
 }

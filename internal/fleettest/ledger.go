@@ -9,26 +9,26 @@ import (
 	"dominion/call"
 )
 
-// Ledger is what is known of one order after its end: what the machines did,
-// as their files tell it, and what was said about it.
+// Ledger holds the evidence about a finished order: what the machines did, according to their files, and
+// what was reported.
 type Ledger struct {
 	Machines map[string]*Fate
 	Runs     time.Duration // how long the method runs once it has written its line
-	Slack    time.Duration // how late a busy machine may be with anything
+	Slack    time.Duration // the delay that a busy machine is allowed
 	Counts   call.Counts   // by the overlord, of the closed job
 }
 
 // Fate is one machine's part in an order.
 type Fate struct {
 	Lines  int           // that the method wrote: how often it ran
-	Wrote  time.Time     // the first of them; zero: there is none
+	Wrote  time.Time     // the time of the first line; zero: there is none
 	Stored []call.Result // in the overlord's store
 	Told   []call.Result // to the client that gave the order
-	Kills  []time.Time   // of the machine's agent by the test since the order was given
-	Paused time.Duration // how long it was stopped in that time: it did not notice the method's end then
+	Kills  []time.Time   // when the test killed the agent after the order was given
+	Paused time.Duration // how long the agent was stopped meanwhile, and so could not notice the method's end
 }
 
-// Check returns everything that must not be.
+// Check returns every violated invariant.
 func (l *Ledger) Check() []error {
 	var bad []error
 	say := func(format string, args ...any) { bad = append(bad, fmt.Errorf(format, args...)) }
@@ -74,8 +74,8 @@ func (l *Ledger) Check() []error {
 	return bad
 }
 
-// killedInside reports whether an agent was killed when its method may have been
-// running: shortly before its line was written, or from then until its end.
+// killedInside reports whether an agent was killed while its method may have been running: from shortly
+// before its line until its end.
 func (l *Ledger) killedInside(f *Fate) bool {
 	return slices.ContainsFunc(f.Kills, func(k time.Time) bool {
 		return f.Wrote.IsZero() || k.After(f.Wrote.Add(-l.Slack)) && k.Before(f.Wrote.Add(l.Runs+f.Paused+l.Slack))

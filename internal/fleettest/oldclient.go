@@ -12,16 +12,14 @@ import (
 	"time"
 )
 
-// OldClient is a node's provisiond as it was before Dominion: the client of the
-// plain-text protocol on TCP 987. It does what that program does on the wire, no
-// more and no less: one line with a zero byte after it, and then whatever comes
-// goes straight into a shell, until the server closes or says nothing for five
-// seconds. A script that broke off is run as far as it came.
+// OldClient imitates Perceus's provisiond, the client of the plain-text protocol on TCP 987. It sends one
+// line and a zero byte. It then pipes the reply straight into a shell, until the server closes or is
+// silent for five seconds. A truncated script runs as far as it arrived.
 type OldClient struct {
 	Server string // host:port
-	From   string // address that it has; empty: any
+	From   string // source address; empty: any
 	Shell  string // command that reads the script; empty: /bin/sh
-	Dir    string // that it runs in; empty: this process's
+	Dir    string // working directory; empty: this process's
 	// Silence is how long it waits for the next byte; zero: five seconds.
 	Silence time.Duration
 }
@@ -33,7 +31,7 @@ const (
 	oldTries   = 5
 )
 
-// OldReply is what came of one round.
+// OldReply is the result of one request.
 type OldReply struct {
 	Wire   []byte        // all that the server sent
 	Silent bool          // it gave up after five seconds of silence
@@ -97,7 +95,7 @@ func (c OldClient) dial(ctx context.Context) (conn net.Conn, err error) {
 	return nil, err
 }
 
-// feed copies what comes to a shell, which begins before the rest is there.
+// feed streams the reply to a shell, which starts before the reply is complete.
 func feed(conn net.Conn, shell io.Writer, begin time.Time, silence time.Duration) (r OldReply, err error) {
 	last := time.Now()
 	buf := make([]byte, 1024)

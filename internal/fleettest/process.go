@@ -28,10 +28,10 @@ import (
 	"dominion/internal/tuning"
 )
 
-// roleEnv makes a test binary that was started again play a part.
+// roleEnv holds the part that a re-executed test binary plays.
 const roleEnv = "DOMINION_FLEETTEST"
 
-// part is what a child process plays: one of both.
+// part is the role of a child process. One of the two fields is set.
 type part struct {
 	Overlord *overlordPart
 	Crowd    []Simulation
@@ -43,8 +43,8 @@ type overlordPart struct {
 	Autosign            string // names of minions; empty: none
 }
 
-// Play plays the part that a parent gave this process, and then ends it; with
-// no part it returns. TestMain of a package that starts processes calls it first.
+// Play plays the part that a parent gave this process, and then exits. Without a part it returns. A
+// package that starts processes calls it first in TestMain.
 func Play() {
 	text := os.Getenv(roleEnv)
 	if text == "" {
@@ -68,7 +68,7 @@ func Play() {
 func (p part) play(ctx context.Context) error {
 	usr1 := make(chan os.Signal, 1)
 	signal.Notify(usr1, syscall.SIGUSR1)
-	go func() { // for the life of the process: SIGUSR1 gives memory back, so that it can be measured
+	go func() { // for the life of the process: SIGUSR1 frees memory before a measurement
 		for range usr1 {
 			runtime.GC()
 			runtime.GC()
@@ -135,7 +135,7 @@ func profile(name string, toggle <-chan os.Signal) {
 	}
 }
 
-// writeHeap writes a heap profile, and says how much memory stacks take.
+// writeHeap writes a heap profile and prints memory statistics.
 func writeHeap(name string) {
 	f, err := os.Create(name)
 	if err == nil {
@@ -156,12 +156,12 @@ func writeHeap(name string) {
 type Process struct {
 	t     testing.TB
 	cmd   *exec.Cmd
-	lines chan string // of its standard output; closed at its end
+	lines chan string // of its standard output
 	ended chan struct{}
 }
 
-// StartOverlord starts an overlord in a process of its own and gives its
-// address. listen may be "127.0.0.1:0".
+// StartOverlord starts an overlord in its own process and returns its address. listen may be
+// "127.0.0.1:0".
 func StartOverlord(t testing.TB, state, listen string) (*Process, string) {
 	t.Helper()
 	p := start(t, part{Overlord: &overlordPart{State: state, Name: "overlord", Listen: listen}})
@@ -178,14 +178,13 @@ func StartOverlord(t testing.TB, state, listen string) (*Process, string) {
 	return nil, ""
 }
 
-// StartCrowd starts simulated minions in a process of their own: one crowd, or
-// some beside each other.
+// StartCrowd starts one or more crowds of simulated minions in one new process.
 func StartCrowd(t testing.TB, crowds ...Simulation) *Process {
 	t.Helper()
 	return start(t, part{Crowd: crowds})
 }
 
-// command is how a process is started that plays the part.
+// command returns the command for a process that plays the part.
 func (p part) command(env ...string) (*exec.Cmd, error) {
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -204,8 +203,8 @@ func start(t testing.TB, p part) *Process {
 	}
 	proc := &Process{t: t, cmd: cmd, lines: make(chan string, 16), ended: make(chan struct{})}
 	if p.Crowd != nil {
-		// Thousands of agents share a collector that a real one has for itself,
-		// and it would shrink all their stacks between orders.
+		// Thousands of agents share one garbage collector here, which would shrink all their stacks
+		// between orders.
 		proc.cmd.Env = append(proc.cmd.Env, "GOGC=800")
 	}
 	proc.cmd.Stderr = os.Stderr
@@ -222,7 +221,7 @@ func start(t testing.TB, p part) *Process {
 		for sc := bufio.NewScanner(out); sc.Scan(); {
 			proc.lines <- sc.Text()
 		}
-		_ = proc.cmd.Wait() // how it ended is the test's affair
+		_ = proc.cmd.Wait() // the test checks the exit status
 	}()
 	t.Cleanup(proc.Kill)
 	return proc

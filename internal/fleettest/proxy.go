@@ -14,8 +14,8 @@ import (
 // two bytes of length (RFC 8446, section 5.1).
 const recordHeader = 5
 
-// Proxy forwards TCP connections that carry TLS to one address, whole records
-// at a time, and cuts them when it is told to. It ends with the test.
+// Proxy forwards TLS connections to one address, whole records at a time, and cuts them on demand. It ends
+// with the test.
 type Proxy struct {
 	to string
 	ln net.Listener
@@ -35,8 +35,7 @@ type pair struct {
 	once      sync.Once
 }
 
-// NewProxy starts a proxy on a loopback address of its own. What it does at
-// random follows from seed.
+// NewProxy starts a proxy on its own loopback address. seed determines its random choices.
 func NewProxy(t testing.TB, to string, seed uint64) *Proxy {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -59,9 +58,8 @@ func NewProxy(t testing.TB, to string, seed uint64) *Proxy {
 // Address is where the proxy listens.
 func (p *Proxy) Address() string { return p.ln.Addr().String() }
 
-// CutAfter cuts each connection once a number of records from least to most,
-// chosen for each direction of each connection, has passed; 0, 0: none is cut.
-// Half of the cuts are resets, and half leave a part of the next record behind.
+// CutAfter cuts each connection after least to most records, drawn for each direction; 0, 0: never. Half
+// of the cuts are resets, and half deliver a part of the next record.
 func (p *Proxy) CutAfter(least, most int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -104,7 +102,7 @@ func (p *Proxy) accept() {
 func (p *Proxy) forward(near *net.TCPConn) {
 	far, err := net.Dial("tcp", p.to)
 	if err != nil {
-		_ = near.SetLinger(0) // refused, as it would be without us
+		_ = near.SetLinger(0) // look refused, as without the proxy
 		near.Close()
 		return
 	}
@@ -133,7 +131,7 @@ func (c *pair) close() {
 	})
 }
 
-// cut ends a connection; both ends see a reset, or an end in the middle.
+// cut ends a connection. Both ends see a reset or an unexpected EOF.
 func (p *Proxy) cut(c *pair, reset bool) {
 	c.once.Do(func() {
 		if reset {
@@ -148,7 +146,7 @@ func (p *Proxy) cut(c *pair, reset bool) {
 	})
 }
 
-// limit draws when a direction is cut; 0: not now.
+// limit draws the number of records after which a direction is cut; 0: none for now.
 func (p *Proxy) limit() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -180,7 +178,7 @@ func (p *Proxy) copy(c *pair, from, to *net.TCPConn) {
 		}
 		if limit == 0 {
 			if limit = p.limit(); limit > 0 && limit < seen {
-				limit += seen // it was told while the connection lasted
+				limit += seen // CutAfter was called during the connection
 			}
 		}
 		if limit > 0 && seen > limit {

@@ -22,27 +22,25 @@ import (
 	"dominion/module"
 )
 
-// Simulation is a crowd of minions in one process: the agent's real code over
-// real sessions, each with a key and certificate of its own, without state
-// directories.
+// Simulation is a crowd of minions in one process. They run the agent's real code over real sessions, each
+// with its own key and certificate, but without state directories.
 type Simulation struct {
 	Overlord string // host:port
 	Name     string // of the overlord; empty: "overlord"
 	State    string // of the overlord; its issuing CA signs the crowd
 	Prefix   string // of the names: s0001 and on
-	First    int    // how many of these names another crowd has
+	First    int    // how many of these names to skip, for another crowd
 	Count    int
-	// Journals is a directory in which each minion has a journal of its own, on
-	// real files; empty: they remember their jobs in memory. With journals
-	// command.run, which counts as a change, only answers: it starts no process.
+	// Journals is a directory for real journal files, one for each minion. Empty: they keep their jobs in
+	// memory. With journals, command.run still counts as a change but starts no process.
 	Journals string
-	// Outputs makes command.run, without starting a process, print what a command
-	// would: the same everywhere, but for every hundredth machine.
+	// Outputs makes command.run print typical output without starting a process. Every hundredth machine
+	// prints something different.
 	Outputs bool
 }
 
-// syncing is how many journals of a crowd wait for the disk at a time: more only
-// queue for it, each with a thread.
+// syncing limits the journals of a crowd that sync at once. More would only queue for the disk, each
+// holding a thread.
 const syncing = 8
 
 // Run keeps the crowd connected until ctx ends.
@@ -81,7 +79,7 @@ func (s Simulation) Run(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			defer func() { _ = j.Close() }() // what was promised is on the disk already
+			defer func() { _ = j.Close() }() // all promised data is on disk already
 			opt.Journal = j
 		}
 		one, err := newSimulated(opt, ca)
@@ -94,7 +92,7 @@ func (s Simulation) Run(ctx context.Context) error {
 	return nil
 }
 
-// standIn has a method of the name and effect of the real one, and costs nothing.
+// standIn replaces command.run with a no-op that declares the same effect.
 var standIn = module.Module{Name: "command", Doc: "Runs nothing.", Methods: []module.Method{
 	module.Func("run", "Answers as a command would that ended well.", module.Change,
 		func(context.Context, *module.Env, standInArgs) (standInAnswer, error) { return standInAnswer{}, nil }, module.MethodOptions{}),
@@ -108,8 +106,7 @@ type standInAnswer struct {
 	Status int `json:"status" doc:"always 0"`
 }
 
-// printing has a method of the name and effect of the real one that prints what a
-// command would.
+// printing is like standIn, but prints what a command would.
 var printing = module.Module{Name: "command", Doc: "Prints what a command would.", Methods: []module.Method{
 	module.Func("run", "Answers as a command would that prints some lines.", module.Change,
 		func(_ context.Context, env *module.Env, _ standInArgs) (printed, error) {
@@ -178,11 +175,11 @@ func (s *simulated) run(ctx context.Context, addr string) {
 			continue
 		}
 		b.Reset()
-		_ = s.agent.Serve(ctx, conn) // never nil: the session is over, and the next one begins
+		_ = s.agent.Serve(ctx, conn) // never nil: the session ended, so reconnect
 	}
 }
 
-// Reachable reports whether somebody listens at addr.
+// Reachable reports whether addr accepts TCP connections.
 func Reachable(addr string) bool {
 	c, err := net.DialTimeout("tcp", addr, time.Second)
 	if err == nil {

@@ -19,34 +19,32 @@ import (
 	"dominion/internal/pki"
 )
 
-// TreeConfig says what a Tree is made of.
+// TreeConfig describes a Tree.
 type TreeConfig struct {
-	// Binary is the program to run. Empty: this test binary, which then calls
-	// Play at its start; its trees have no machines but simulated ones.
+	// Binary is the program to run. Empty: this test binary, which must call Play at its start. Such a
+	// tree has only simulated machines.
 	Binary string
-	// Levels is how many overlords are below each one of the level above: 3, 3 makes
-	// three below the top and three below each of these.
+	// Levels is the fan-out of overlords at each level: 3, 3 puts three below the top, and three below
+	// each of those.
 	Levels []int
 	// Machines is how many agents, each a process, are below each of the lowest overlords.
 	Machines int
-	// Rooms gives each agent that is a process of its own a working directory of its
-	// own, State and ".room", so that /proc/self/cwd is another place on each.
+	// Rooms gives each agent process its own working directory, State plus ".room", so that /proc/self/cwd
+	// differs on each.
 	Rooms bool
-	// Config is what overlord.yaml says at every overlord. Empty: nothing.
+	// Config is the content of every overlord's overlord.yaml. It may be empty.
 	Config string
 	// Env is added to the environment of every process.
 	Env []string
-	// Patience is how long the whole tree may take to come up, and anything that is
-	// awaited of it; 0: twice wait.Patience.
+	// Patience is the timeout for starting the tree, and for every wait; 0: twice wait.Patience.
 	Patience time.Duration
 }
 
-// Tree is overlords in levels and machines below the lowest, each a process of
-// its own on loopback. It ends with the test.
+// Tree is levels of overlords, with machines below the lowest. Each is its own process on loopback. It
+// ends with the test.
 //
-// The top is called "top", the overlords of the next levels dc1, dc2 …, rack1 …,
-// shelf1 …, and the machines m1 …, numbered through from left to right, with as
-// many digits as the highest number has.
+// The top is called "top", the next levels dc1, dc2 …, rack1 …, shelf1 …, and the machines m1 …. Numbers
+// run from left to right across a level, padded to the width of the highest.
 type Tree struct {
 	T   testing.TB
 	Dir string // of logs and state directories
@@ -55,13 +53,13 @@ type Tree struct {
 
 	cfg    TreeConfig
 	began  time.Time
-	empty  string // a configuration file with nothing in it
-	config string // that of the overlords
+	empty  string // an empty configuration file
+	config string // the overlords' configuration file
 	all    []*TreeNode
 	named  map[string]*TreeNode
 }
 
-// NewTree starts a tree and returns when everybody has a session.
+// NewTree starts a tree and returns when every node is connected.
 func NewTree(t testing.TB, cfg TreeConfig) *Tree {
 	t.Helper()
 	cfg.Patience = cmp.Or(cfg.Patience, 2*wait.Patience)
@@ -87,17 +85,17 @@ func NewTree(t testing.TB, cfg TreeConfig) *Tree {
 	return tr
 }
 
-// In makes t, a part of the test, the one that fails, until back is called.
+// In reports failures to the subtest t until back is called.
 func (tr *Tree) In(t testing.TB) (back func()) {
 	whole := tr.T
 	tr.T = t
 	return func() { tr.T = whole }
 }
 
-// levelNames are those of the overlords below the top.
+// levelNames are the name prefixes of the levels below the top.
 var levelNames = [...]string{"dc", "rack", "shelf", "box"}
 
-// plan makes the nodes, the levels one after the other.
+// plan creates the nodes, level by level.
 func (tr *Tree) plan() {
 	tr.Top = tr.node("top", nil, false)
 	level := []*TreeNode{tr.Top}
@@ -126,7 +124,7 @@ func (tr *Tree) node(name string, parent *TreeNode, machine bool) *TreeNode {
 	return n
 }
 
-// Node returns that of a name.
+// Node returns the node of a name.
 func (tr *Tree) Node(name string) *TreeNode {
 	tr.T.Helper()
 	n := tr.named[name]
@@ -136,7 +134,7 @@ func (tr *Tree) Node(name string) *TreeNode {
 	return n
 }
 
-// Overlords returns all of them, the top first, level by level.
+// Overlords returns all overlords, level by level from the top.
 func (tr *Tree) Overlords() []*TreeNode { return tr.pick(false) }
 
 // Machines returns the agents that are processes of their own, in the order of their names.
@@ -161,8 +159,8 @@ func (tr *Tree) Lowest() (list []*TreeNode) {
 	return list
 }
 
-// grow starts the top, and then each one as soon as its parent has a session
-// with its own: what it asks for is passed on there.
+// grow starts the top, and then each node once its parent is connected, because the parent forwards the
+// node's requests upwards.
 func (tr *Tree) grow(ctx context.Context) error {
 	if err := tr.Top.start(ctx); err != nil {
 		return err
@@ -200,8 +198,7 @@ func (n *TreeNode) grow(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Machine starts one more agent, whose sessions are with several overlords, and
-// returns when it has them all.
+// Machine starts one more agent below several overlords, and returns when it is connected to all.
 func (tr *Tree) Machine(name string, parents ...*TreeNode) *TreeNode {
 	tr.T.Helper()
 	n := tr.node(name, parents[0], true)
@@ -217,13 +214,12 @@ func (tr *Tree) Machine(name string, parents ...*TreeNode) *TreeNode {
 	return n
 }
 
-// limit is the time that may be waited for something.
+// limit returns a context that times out after Patience.
 func (tr *Tree) limit() (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(tr.T.Context(), tr.cfg.Patience, fmt.Errorf("not within %s", tr.cfg.Patience))
 }
 
-// Await waits until everybody who runs has a session with the overlord above,
-// unless that one does not run.
+// Await waits until every running node is connected to its parent, if that runs too.
 func (tr *Tree) Await() {
 	tr.T.Helper()
 	ctx, cancel := tr.limit()
@@ -239,8 +235,7 @@ func (tr *Tree) Await() {
 	}
 }
 
-// Timing tells how long the tree took to come up, and level by level when the
-// processes were started, ready to be asked, and connected: the first and the last of them.
+// Timing reports for each level when its first and last process started, became ready and connected.
 func (tr *Tree) Timing() string {
 	var b strings.Builder
 	level := []*TreeNode{tr.Top}
@@ -269,9 +264,8 @@ func (tr *Tree) Timing() string {
 	return b.String()
 }
 
-// Crowd starts simulated machines in one process, each below one of the lowest
-// overlords, whose issuing CA signs them, and returns when all have sessions.
-// They are called m0001 and on, numbered through from left to right.
+// Crowd starts simulated machines in one process, and returns when all are connected. each is their number
+// for every lowest overlord, whose issuing CA signs them. They are named m0001 and on, from left to right.
 func (tr *Tree) Crowd(each int) *Process {
 	tr.T.Helper()
 	var crowds []Simulation
@@ -296,7 +290,7 @@ func (tr *Tree) Crowd(each int) *Process {
 	return p
 }
 
-// span is from the first to the last of some times since the beginning.
+// span is the range of some times since the tree's start.
 type span struct {
 	any         bool
 	first, last time.Duration
@@ -313,7 +307,7 @@ func (s span) String() string {
 	return fmt.Sprintf("%.2f to %.2f s", s.first.Seconds(), s.last.Seconds())
 }
 
-// Resident is the memory of all overlords and of all machines that run, in bytes.
+// Resident returns the resident memory of the running overlords and machines, in bytes.
 func (tr *Tree) Resident() (overlords, machines int64) {
 	tr.T.Helper()
 	for _, n := range tr.all {
@@ -332,8 +326,8 @@ func (tr *Tree) Resident() (overlords, machines int64) {
 // tailBytes is how much of a log is shown when a test failed.
 const tailBytes = 3000
 
-// end ends all processes by their ids, and looks at what they told. With
-// DOMINION_TEST_LOG, a directory, the logs are kept there.
+// end kills all processes and checks their logs for crashes and races. If DOMINION_TEST_LOG names a
+// directory, it copies the logs there.
 func (tr *Tree) end() {
 	var wg sync.WaitGroup
 	for _, n := range tr.all {
@@ -355,7 +349,7 @@ func (tr *Tree) end() {
 		}
 		if dir := os.Getenv("DOMINION_TEST_LOG"); dir != "" {
 			if err := os.WriteFile(filepath.Join(dir, n.Name+".log"), []byte(said), 0o600); err != nil {
-				tr.T.Log(err) // DOMINION_TEST_LOG may be only a word
+				tr.T.Log(err) // DOMINION_TEST_LOG need not be a directory
 			}
 		}
 		if tr.T.Failed() {

@@ -25,11 +25,11 @@ import (
 // TreeNode is an overlord or a machine of a Tree.
 type TreeNode struct {
 	Name    string
-	Machine bool   // an agent without an overlord around it
+	Machine bool   // a plain agent, not an overlord
 	State   string // directory
 	Parent  *TreeNode
 	Below   []*TreeNode // in the order of their names
-	// Address of an overlord, host:port; it is kept when the overlord is started again.
+	// Address of an overlord, host:port. It stays the same across restarts.
 	Address string
 	Conn    *client.Conn // to an overlord as root of its host; it outlives the process
 
@@ -42,7 +42,7 @@ type TreeNode struct {
 	steps steps
 }
 
-// steps are when a process came to them, at the latest.
+// steps are the times by which a process had reached each stage.
 type steps struct{ started, ready, connected time.Time }
 
 func (n *TreeNode) log() string { return n.State + ".log" }
@@ -88,8 +88,7 @@ func (n *TreeNode) joined(ctx context.Context, parent *TreeNode) error {
 	return err
 }
 
-// holds reports whether an overlord has a session with a machine. One that does
-// not answer has none.
+// holds reports whether an overlord has a session with a machine; false if the overlord does not answer.
 func (n *TreeNode) holds(ctx context.Context, name string) (bool, error) {
 	resp, err := n.Conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{Target: name}))
 	if err != nil {
@@ -98,7 +97,7 @@ func (n *TreeNode) holds(ctx context.Context, name string) (bool, error) {
 	return len(resp.Msg.Minions) == 1 && resp.Msg.Minions[0].Connected, nil
 }
 
-// until polls for what must come true while the process runs.
+// until polls a condition. It fails if the process exits first.
 func (n *TreeNode) until(ctx context.Context, what string, ok func() (bool, error)) error {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -122,7 +121,7 @@ func (n *TreeNode) until(ctx context.Context, what string, ok func() (bool, erro
 	}
 }
 
-// launch starts the process unless it runs. What it tells goes on in its log.
+// launch starts the process unless it is running. Its output is appended to its log.
 func (n *TreeNode) launch() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -151,14 +150,14 @@ func (n *TreeNode) launch() error {
 	}
 	p := &Process{t: n.tree.T, cmd: cmd, ended: make(chan struct{})}
 	go func() { // ends with the process, which the test ends
-		_ = cmd.Wait() // how it ended is asked of ProcessState
+		_ = cmd.Wait() // ProcessState has the exit status
 		close(p.ended)
 	}()
 	n.proc, n.steps = p, steps{started: time.Now()}
 	return nil
 }
 
-// command is how the process is started: the program, or this test binary.
+// command returns the command for the process: the program, or this test binary.
 func (n *TreeNode) command() (*exec.Cmd, error) {
 	listen := n.Address
 	if listen == "" {
@@ -218,7 +217,7 @@ func (n *TreeNode) Up() {
 	}
 }
 
-// Process is the running one; it fails the test when there is none.
+// Process returns the running process, and fails the test if there is none.
 func (n *TreeNode) Process() *Process {
 	n.tree.T.Helper()
 	n.mu.Lock()
@@ -254,7 +253,7 @@ func (n *TreeNode) Kill() {
 	n.kill()
 }
 
-// kill is Kill, and nothing when there is no process.
+// kill is Kill, but does nothing without a process.
 func (n *TreeNode) kill() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -264,7 +263,7 @@ func (n *TreeNode) kill() {
 	}
 }
 
-// Stop ends the process with SIGTERM and wants it to say that all went well.
+// Stop ends the process with SIGTERM and expects exit status 0.
 func (n *TreeNode) Stop() {
 	n.tree.T.Helper()
 	p := n.Process()
@@ -296,7 +295,7 @@ func (n *TreeNode) tail() string {
 	return said[max(0, len(said)-tailBytes):]
 }
 
-// Connected returns the names of those that have a session with an overlord, sorted.
+// Connected returns the sorted names of the machines that have a session with this overlord.
 func (n *TreeNode) Connected() (names []string) {
 	n.tree.T.Helper()
 	resp, err := n.Conn.Fleet.Minions(n.tree.T.Context(), connect.NewRequest(&apipb.MinionsRequest{}))
@@ -311,8 +310,7 @@ func (n *TreeNode) Connected() (names []string) {
 	return names
 }
 
-// Audit returns the records of an overlord's audit log about a subject, a job's id
-// for one; all when it is empty.
+// Audit returns an overlord's audit records about a subject, such as a job id; all if it is empty.
 func (n *TreeNode) Audit(subject string) (list []*audit.Record) {
 	n.tree.T.Helper()
 	stream, err := n.Conn.Audit.List(n.tree.T.Context(), connect.NewRequest(&apipb.AuditListRequest{Subject: subject}))
@@ -333,8 +331,8 @@ func (n *TreeNode) Audit(subject string) (list []*audit.Record) {
 	return list
 }
 
-// OwnLog returns what an agent has written into its own log of what it ran: that of
-// a machine, or the one that is embedded in an overlord. The process may run.
+// OwnLog returns the records in an agent's own log, on a machine or embedded in an overlord. The process
+// may be running.
 func (n *TreeNode) OwnLog() []*audit.MinionRecord {
 	n.tree.T.Helper()
 	list, err := n.ownLog()
@@ -344,7 +342,7 @@ func (n *TreeNode) OwnLog() []*audit.MinionRecord {
 	return list
 }
 
-// ownLog reads a copy: opening a log may mend it.
+// ownLog reads a copy, because opening a log may repair it.
 func (n *TreeNode) ownLog() (list []*audit.MinionRecord, err error) {
 	from := filepath.Join(n.State, "log")
 	if !n.Machine {
@@ -380,7 +378,7 @@ func (n *TreeNode) ownLog() (list []*audit.MinionRecord, err error) {
 	return list, nil
 }
 
-// Ran says how often an agent's own log has a job.
+// Ran counts the records of a job in an agent's own log.
 func (n *TreeNode) Ran(id call.JobID) (times int) {
 	n.tree.T.Helper()
 	for _, r := range n.OwnLog() {

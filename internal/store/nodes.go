@@ -110,7 +110,7 @@ func (r *reader) StaleNodes(ctx context.Context, since time.Time) ([]string, err
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_ms = 0 AND contact_ms > 0 AND contact_ms < $1 ORDER BY name", ms(since))
 }
 
-// UnusedApprovals returns the nodes that by approved for provisioning and that have not been seen since.
+// UnusedApprovals returns the nodes to provision that an operator approved and that have not been seen since.
 func (r *reader) UnusedApprovals(ctx context.Context, by string) ([]string, error) {
 	return all(ctx, r.q, scanText, "SELECT name FROM provision_nodes WHERE approved_by = $1 AND boot = 'provision' AND contact_ms <= approved_ms ORDER BY name", by)
 }
