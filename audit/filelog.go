@@ -161,12 +161,12 @@ func (l *FileLog) write(b *batch) error {
 	frame := frameOf(b.first, b.payload)
 	if _, err := l.file.WriteAt(frame, l.offset); err != nil {
 		if again := l.file.Truncate(l.offset); again != nil {
-			return l.breakDown(again)
+			return l.markBroken(again)
 		}
 		return call.Errorf(call.Unavailable, "write to the audit log of this machine: %v", err)
 	}
 	if err := l.file.Sync(); err != nil {
-		return l.breakDown(err)
+		return l.markBroken(err)
 	}
 	var buf []Hash
 	for _, h := range b.hashes {
@@ -180,7 +180,7 @@ func (l *FileLog) write(b *batch) error {
 	return nil
 }
 
-func (l *FileLog) breakDown(cause error) error {
+func (l *FileLog) markBroken(cause error) error {
 	err := call.Errorf(call.Unavailable, "the disk under the audit log of this machine lost data (%v); restart the agent once the disk is in order", cause)
 	l.opt.Log.Error("audit log stopped", "error", cause)
 	l.mu.Lock()

@@ -74,7 +74,7 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 	}
 	s, err := scan(f, last.size, nil)
 	if err == nil && s.tree == nil {
-		err = l.headless(f, last, s.bad)
+		err = l.checkHeaderless(f, last, s.bad)
 		return false, errors.Join(err, f.Close())
 	}
 	if err == nil && s.tree.Size() < last.first {
@@ -91,8 +91,8 @@ func (l *FileLog) loadLast(last segment) (bool, error) {
 	return true, nil
 }
 
-// headless returns nil if a file without a header may be removed: it has no good frame.
-func (l *FileLog) headless(f *os.File, last segment, bad error) error {
+// checkHeaderless returns nil if a file without a header may be removed: it has no good frame.
+func (l *FileLog) checkHeaderless(f *os.File, last segment, bad error) error {
 	at, found, err := frameAfter(f, 0, last.size, -1)
 	if err != nil {
 		return err

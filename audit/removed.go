@@ -10,8 +10,8 @@ import (
 // maxGone is the default of VerifyOptions.MaxGone. It takes about 50 MB.
 const maxGone = 1 << 20
 
-// miss notes that a job, or one of its results, is missing. A later record has to explain that.
-func (v *verifier) miss(i int64, job call.JobID) error {
+// noteMissing notes that a job, or one of its results, is missing. A later record has to explain that.
+func (v *verifier) noteMissing(i int64, job call.JobID) error {
 	if _, known := v.gone[job]; known {
 		return nil
 	}
@@ -19,11 +19,11 @@ func (v *verifier) miss(i int64, job call.JobID) error {
 	if len(v.gone) < cmp.Or(v.opt.MaxGone, maxGone) {
 		return nil
 	}
-	return v.explained()
+	return v.checkRemovals()
 }
 
-// explained returns a problem if anything was removed and no record explains it.
-func (v *verifier) explained() error {
+// checkRemovals returns a problem if anything was removed and no record explains it.
+func (v *verifier) checkRemovals() error {
 	if len(v.dropped) == 0 && len(v.gone) == 0 && v.emptied < v.below {
 		return nil
 	}
@@ -38,10 +38,10 @@ func (v *verifier) explained() error {
 			return v.firstEmptied()
 		}
 	}
-	if job, i := first(v.gone, v.below); i >= 0 {
+	if job, i := earliestJob(v.gone, v.below); i >= 0 {
 		return bad(i, "record %d: job %s, or a result of it, is missing in the store, and no record says that it was removed", i, job)
 	}
-	if job, i := first(v.dropped, v.below); i >= 0 {
+	if job, i := earliestJob(v.dropped, v.below); i >= 0 {
 		return bad(i, "record %d: the stored output of job %s was removed, and no record says so", i, job)
 	}
 	clear(v.gone)
@@ -107,9 +107,9 @@ func (v *verifier) firstEmptied() error {
 	return nil // the content has reappeared
 }
 
-// first returns the job with the lowest index that is at least below, or index -1. It skips earlier
+// earliestJob returns the job with the lowest index that is at least below, or index -1. It skips earlier
 // records: they, and the records that explained them, may have been pruned meanwhile.
-func first[J comparable](jobs map[J]int64, below int64) (job J, index int64) {
+func earliestJob[J comparable](jobs map[J]int64, below int64) (job J, index int64) {
 	index = -1
 	for j, i := range jobs {
 		if i >= below && (index < 0 || i < index) {

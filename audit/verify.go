@@ -183,7 +183,7 @@ func (v *verifier) run() error {
 	if v.tree.Size() < v.total {
 		return bad(v.tree.Size(), "records %d to %d are missing: %s", v.tree.Size(), v.total-1, v.cut)
 	}
-	if err := v.explained(); err != nil {
+	if err := v.checkRemovals(); err != nil {
 		return err
 	}
 	n, err := v.results.StoredResults(v.ctx, size)
@@ -378,7 +378,7 @@ func (v *verifier) result(i int64, rec *Record) error {
 	what := fmt.Sprintf("group %d of job %x", r.GetGroup(), r.GetJob())
 	s, err := v.results.StoredResult(v.ctx, r.GetJob(), r.GetGroup())
 	if errors.Is(err, ErrNoResult) && len(r.GetJob()) == len(call.JobID{}) {
-		return v.miss(i, call.JobID(r.GetJob()))
+		return v.noteMissing(i, call.JobID(r.GetJob()))
 	}
 	if err != nil {
 		return err
@@ -407,7 +407,7 @@ func (v *verifier) closed(i int64, rec *Record) error {
 		if err != nil {
 			return bad(i, "record %d: %v", i, err)
 		}
-		return v.miss(i, id)
+		return v.noteMissing(i, id)
 	}
 	if err != nil {
 		return err

@@ -23,8 +23,8 @@ const (
 // piece is the buffer size for reading, hashing and writing.
 const piece = 128 << 10
 
-// flight is a download in progress.
-type flight struct {
+// download is a download in progress.
+type download struct {
 	s      *Store
 	f      *file
 	size   int64
@@ -37,8 +37,8 @@ type flight struct {
 	sum  hash.Hash
 }
 
-// launch starts to download a file. The caller holds mu.
-func (s *Store) launch(ctx context.Context, f *file, size int64, from From) error {
+// startDownload starts to download a file. The caller holds mu.
+func (s *Store) startDownload(ctx context.Context, f *file, size int64, from From) error {
 	if size > s.opt.Max {
 		return call.Errorf(call.Busy, "a file of %d bytes is larger than all that is kept here: %d", size, s.opt.Max)
 	}
@@ -46,7 +46,7 @@ func (s *Store) launch(ctx context.Context, f *file, size int64, from From) erro
 		s.used -= f.have
 		f.have = 0
 	}
-	if err := s.room(size-f.have, f, ""); err != nil {
+	if err := s.makeRoom(size-f.have, f, ""); err != nil {
 		return err
 	}
 	h, err := s.root.OpenFile(f.name(), os.O_RDWR|os.O_CREATE, 0o600)
@@ -55,7 +55,7 @@ func (s *Store) launch(ctx context.Context, f *file, size int64, from From) erro
 	}
 	s.used += size - f.have
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-	fl := &flight{s: s, f: f, size: size, from: from, cancel: cancel, file: h, have: f.have, sum: sha256.New()}
+	fl := &download{s: s, f: f, size: size, from: from, cancel: cancel, file: h, have: f.have, sum: sha256.New()}
 	f.size, f.flight, f.err = size, fl, nil
 	s.files[f.digest] = f
 	s.flights.Go(func() {
@@ -68,7 +68,7 @@ func (s *Store) launch(ctx context.Context, f *file, size int64, from From) erro
 var errBytes = errors.New("the bytes that came are not those of the digest")
 
 // run downloads the file, checks its digest and makes it durable.
-func (fl *flight) run(ctx context.Context) error {
+func (fl *download) run(ctx context.Context) error {
 	defer fl.file.Close()
 	if err := fl.file.Truncate(fl.have); err != nil {
 		return err
@@ -101,11 +101,11 @@ func (fl *flight) run(ctx context.Context) error {
 type onlyReader struct{ io.Reader }
 
 // fill retries the source until all bytes have arrived.
-func (fl *flight) fill(ctx context.Context, buf []byte) error {
+func (fl *download) fill(ctx context.Context, buf []byte) error {
 	wait, last := firstWait, time.Now()
 	for fl.have < fl.size {
 		before := fl.have
-		err := fl.ask(ctx, buf)
+		err := fl.fetchOnce(ctx, buf)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -156,8 +156,8 @@ type writeError struct{ error }
 // Unwrap returns the disk's error.
 func (w *writeError) Unwrap() error { return w.error }
 
-// ask makes one request to the source and writes the response to the file.
-func (fl *flight) ask(ctx context.Context, buf []byte) error {
+// fetchOnce makes one request to the source and writes the response to the file.
+func (fl *download) fetchOnce(ctx context.Context, buf []byte) error {
 	src, err := fl.from(ctx, fl.have)
 	if err != nil {
 		return err
@@ -192,18 +192,18 @@ func (fl *flight) ask(ctx context.Context, buf []byte) error {
 }
 
 // arrived makes the downloaded bytes available to readers.
-func (fl *flight) arrived(have int64, whole bool) {
+func (fl *download) arrived(have int64, whole bool) {
 	fl.s.mu.Lock()
 	defer fl.s.mu.Unlock()
 	fl.f.have = have
 	if whole {
 		fl.f.whole = true
 	}
-	fl.f.news()
+	fl.f.wakeReaders()
 }
 
 // end records the outcome and wakes the readers.
-func (fl *flight) end(ctx context.Context, err error) {
+func (fl *download) end(ctx context.Context, err error) {
 	s, f := fl.s, fl.f
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -222,5 +222,5 @@ func (fl *flight) end(ctx context.Context, err error) {
 		}
 	}
 	f.at = time.Now()
-	f.news()
+	f.wakeReaders()
 }

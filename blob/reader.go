@@ -148,14 +148,14 @@ func (r *Reader) Whole(ctx context.Context) error {
 func (r *Reader) Close() error {
 	r.once.Do(func() {
 		close(r.closed)
-		r.s.left(r.f)
+		r.s.readerClosed(r.f)
 		r.file.Close()
 	})
 	return nil
 }
 
-// left records that a reader has closed.
-func (s *Store) left(f *file) {
+// readerClosed records that a reader has closed.
+func (s *Store) readerClosed(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f.readers--
@@ -173,7 +173,7 @@ func (s *Store) left(f *file) {
 }
 
 // abandon cancels a download that still has no readers.
-func (s *Store) abandon(f *file, fl *flight) {
+func (s *Store) abandon(f *file, fl *download) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if f.flight == fl && f.readers == 0 {

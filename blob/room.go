@@ -29,9 +29,9 @@ func (s *Store) count(owner string, n int64) {
 	}
 }
 
-// room frees space for more bytes by evicting the least recently used files, except keep. An owner may use
+// makeRoom frees space for more bytes by evicting the least recently used files, except keep. An owner may use
 // three quarters of the space; beyond that, it evicts only its own files. The caller holds mu.
-func (s *Store) room(more int64, keep *file, owner string) error {
+func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 	s.oldUploads(uploadLife)
 	most, bound := s.opt.Max, ""
 	if s.opt.Disk != nil && more > 0 {

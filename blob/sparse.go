@@ -17,7 +17,7 @@ var zeros [block]byte
 func WriteSparse(f *os.File, b []byte, offset int64) error {
 	hole := false
 	for len(b) > 0 {
-		zero, n := run(b, offset)
+		zero, n := zeroRun(b, offset)
 		if hole = zero; !zero {
 			if _, err := f.WriteAt(b[:n], offset); err != nil {
 				return err
@@ -31,8 +31,8 @@ func WriteSparse(f *os.File, b []byte, offset int64) error {
 	return nil
 }
 
-// run returns the length of the leading blocks of b that are all zero, or all not zero.
-func run(b []byte, offset int64) (zero bool, n int) {
+// zeroRun returns the length of the leading blocks of b that are all zero, or all not zero.
+func zeroRun(b []byte, offset int64) (zero bool, n int) {
 	for n < len(b) {
 		end := min(n+block-int((offset+int64(n))%block), len(b))
 		z := bytes.Equal(b[n:end], zeros[:end-n])

@@ -69,7 +69,7 @@ type file struct {
 	noted  time.Time // the value of at that was last written to disk
 
 	readers int
-	flight  *flight       // nil: no download is running
+	flight  *download     // nil: no download is running
 	err     error         // why the download stopped
 	change  chan struct{} // closed and replaced to wake readers when a field above changes
 }
@@ -83,8 +83,8 @@ func (f *file) name() string {
 	return f.digest.hex() + partSuffix
 }
 
-// news wakes the waiting readers. The caller holds mu.
-func (f *file) news() {
+// wakeReaders wakes the waiting readers. The caller holds mu.
+func (f *file) wakeReaders() {
 	close(f.change)
 	f.change = make(chan struct{})
 }
@@ -114,7 +114,7 @@ func Open(dir string, opt Options) (*Store, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	_ = s.room(0, nil, "") // room logs an excess that it cannot evict
+	_ = s.makeRoom(0, nil, "") // room logs an excess that it cannot evict
 	return s, nil
 }
 
@@ -220,7 +220,7 @@ func (s *Store) Fetch(ctx context.Context, d Digest, size int64, from From) (*Re
 		return nil, call.Errorf(call.Conflict, "blob %s has %d bytes, not %d", d, f.size, size)
 	}
 	if !f.whole && f.flight == nil {
-		if err := s.launch(ctx, f, size, from); err != nil {
+		if err := s.startDownload(ctx, f, size, from); err != nil {
 			return nil, err
 		}
 	}

@@ -54,7 +54,7 @@ func (s *Store) Receive(ctx context.Context, id UploadID, offset int64, from io.
 // ReceiveFrom is Receive, charged to an owner's share. If there is no room, it drops the upload at once,
 // and the error wraps ErrNoRoom.
 func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offset int64, from io.Reader) (int64, error) {
-	u, err := s.grab(id, owner, true)
+	u, err := s.acquireUpload(id, owner, true)
 	if err != nil {
 		return 0, err
 	}
@@ -94,7 +94,7 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 
 func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	s.mu.Lock()
-	err := s.room(int64(len(b)), nil, u.owner)
+	err := s.makeRoom(int64(len(b)), nil, u.owner)
 	if err == nil {
 		s.count(u.owner, int64(len(b)))
 	}
@@ -131,7 +131,7 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 // Commit turns an upload into the file with digest d. If the digest or the size does not match, it drops
 // the upload, and the error has code Failed.
 func (s *Store) Commit(id UploadID, d Digest, size int64) error {
-	u, err := s.grab(id, "", size == 0)
+	u, err := s.acquireUpload(id, "", size == 0)
 	if err != nil {
 		return err
 	}
@@ -172,8 +172,8 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	return nil
 }
 
-// grab reserves an upload for one caller until release. If begin is set, it creates a missing one.
-func (s *Store) grab(id UploadID, owner string, begin bool) (*upload, error) {
+// acquireUpload reserves an upload for one caller until release. If begin is set, it creates a missing one.
+func (s *Store) acquireUpload(id UploadID, owner string, begin bool) (*upload, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	u := s.uploads[id]

@@ -142,7 +142,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 	if opt.Limit < 0 {
 		return nil, call.Errorf(call.Invalid, "limit %d: give a number of machines", opt.Limit)
 	}
-	if err := cmp.Or(cl.settle(), opt.checkNotes()); err != nil {
+	if err := cmp.Or(cl.checkFilters(), opt.checkNotes()); err != nil {
 		return nil, err
 	}
 	if opt.MapFile != "" && !opt.Delegate {
@@ -317,7 +317,7 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
 	if len(r.Names) == 0 {
-		job.first = c.nobody(r)
+		job.first = c.unreachableEvents(r)
 		job.counts.Unreachable = len(job.Unknown)
 		clear(job.awaited)
 		return job, nil
@@ -393,9 +393,9 @@ func (c *Client) order(method string, args []byte, r Resolved, confirmed int) (*
 	}, o.Job, nil
 }
 
-// outlives returns an error if the certificate expires before until. Machines would wait for the order and
+// checkCertLasts returns an error if the certificate expires before until. Machines would wait for the order and
 // then refuse it, because the certificate must be valid when a call starts. Timely renewal prevents this.
-func outlives(cert []byte, until time.Time) error {
+func checkCertLasts(cert []byte, until time.Time) error {
 	leaf, err := x509.ParseCertificate(cert)
 	if err != nil {
 		return fmt.Errorf("make the order: %w", err)

@@ -95,11 +95,11 @@ func Dial(ctx context.Context, e Endpoint) (*Conn, error) {
 		return nil, err
 	}
 	if c.context != nil {
-		if err := c.fresh(ctx); err != nil {
+		if err := c.renewIfDue(ctx); err != nil {
 			_ = c.Close() // nothing was sent but the renewal
 			return nil, err
 		}
-		c.keepLooking(ctx)
+		c.startRenewalChecks(ctx)
 	}
 	return c, nil
 }
@@ -201,7 +201,7 @@ func openContext(oc *Context) (*Conn, error) {
 		tr.DialTLSContext, alert = h.dial, func(ctx context.Context) error { return readAlert(ctx, h.addrs[h.good.Load()], cfg) }
 	}
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
-		c.context, c.trust, c.transports.fresh = oc, trust, c.fresh
+		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
 	}), nil
 }
 

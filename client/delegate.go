@@ -69,8 +69,8 @@ func (r Resolved) unreached() []string {
 	return slices.Compact(all)
 }
 
-// nobody returns the results of an order that is not sent, because its whole target is unreachable.
-func (c *Client) nobody(r Resolved) []Event {
+// unreachableEvents returns the results of an order that is not sent, because its whole target is unreachable.
+func (c *Client) unreachableEvents(r Resolved) []Event {
 	why := "no minion of this name is enrolled"
 	if c.opt.Delegate {
 		why = "it is not in the map"

@@ -21,4 +21,4 @@ func (c *Conn) PingEvery(after, wait time.Duration) {
 func (c *Conn) Clock(now func() time.Time) { c.renewal.clock = now }
 
 // Look is the look at the certificate that comes once an hour.
-func (c *Conn) Look(ctx context.Context) error { return c.fresh(ctx) }
+func (c *Conn) Look(ctx context.Context) error { return c.renewIfDue(ctx) }

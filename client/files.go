@@ -139,7 +139,7 @@ func (s *sender) walk(top string) error {
 			return nil
 		}
 		if e.Type != blob.Link {
-			s.dress(&e, info)
+			s.setMetadata(&e, info)
 		}
 		s.m.Entries, s.paths, s.all = append(s.m.Entries, e), append(s.paths, p), s.all+e.Size
 		if len(s.paths) > blob.MaxEntries {
@@ -149,8 +149,8 @@ func (s *sender) walk(top string) error {
 	})
 }
 
-// dress sets the entry's mode, time and, with opt.Owner, its owner.
-func (s *sender) dress(e *blob.Entry, info fs.FileInfo) {
+// setMetadata sets the entry's mode, time and, with opt.Owner, its owner.
+func (s *sender) setMetadata(e *blob.Entry, info fs.FileInfo) {
 	e.Mode, e.Mtime = uint32(info.Mode().Perm()), info.ModTime().UnixNano()
 	if info.Mode()&fs.ModeSticky != 0 {
 		e.Mode |= 0o1000
@@ -215,7 +215,7 @@ func (r *section) Read(p []byte) (int, error) {
 func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err error) {
 	src.sum = sha256.New()
 	if src.size > smallFile {
-		have, err := s.c.ask(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
+		have, err := s.c.fileRequest(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
 		if err != nil {
 			return d, err
 		}
@@ -228,7 +228,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		return d, err
 	}
 	d = blob.Digest(src.sum.Sum(nil))
-	have, err := s.c.ask(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil)
+	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil)
 	if err != nil {
 		return d, err
 	}
@@ -251,7 +251,7 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		if err == nil {
 			break
 		}
-		now, askErr := s.c.ask(ctx, http.MethodGet, at, nil, nil)
+		now, askErr := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
 		switch {
 		case ctx.Err() != nil:
 			return d, context.Cause(ctx)
@@ -279,7 +279,7 @@ func (s *sender) rest(ctx context.Context, at string, src *source, have int64) e
 		return nil
 	}
 	body := &counted{r: src.section(have), tell: func(n int64) { s.progress(have + n) }}
-	got, err := s.c.ask(ctx, http.MethodPut, at, url.Values{"offset": {strconv.FormatInt(have, 10)}}, body)
+	got, err := s.c.fileRequest(ctx, http.MethodPut, at, url.Values{"offset": {strconv.FormatInt(have, 10)}}, body)
 	if err == nil && got.Have != src.size {
 		err = &brokenError{call.Errorf(call.Unavailable, "the overlord has %d of %d bytes", got.Have, src.size)}
 	}
@@ -299,10 +299,10 @@ func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int6
 			}
 		}
 		q := url.Values{"digest": {d.String()}, "size": {strconv.FormatInt(size, 10)}}
-		if _, err = s.c.ask(ctx, http.MethodPost, at, q, nil); err == nil {
+		if _, err = s.c.fileRequest(ctx, http.MethodPost, at, q, nil); err == nil {
 			return nil
 		}
-		if have, askErr := s.c.ask(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil); askErr == nil && have.All {
+		if have, askErr := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil); askErr == nil && have.All {
 			return nil
 		}
 		if !IsBroken(err) {
@@ -348,9 +348,9 @@ type haveFile struct {
 // maxAnswer limits that reply, in bytes.
 const maxAnswer = 16 << 10
 
-// ask makes one request to the upload endpoint. The error is the overlord's *call.Error, or a
+// fileRequest makes one request to the upload endpoint. The error is the overlord's *call.Error, or a
 // *brokenError.
-func (c *Conn) ask(ctx context.Context, method, what string, query url.Values, body io.Reader) (have haveFile, err error) {
+func (c *Conn) fileRequest(ctx context.Context, method, what string, query url.Values, body io.Reader) (have haveFile, err error) {
 	where := c.base + pathFiles + what
 	if len(query) > 0 {
 		where += "?" + query.Encode()

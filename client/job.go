@@ -89,7 +89,7 @@ type Job struct {
 	Conflicts, Silent []string
 
 	conn    *Conn
-	line    line        // unused if nothing was sent
+	line    reconnector // unused if nothing was sent
 	stream  eventStream // nil while disconnected
 	live    bool        // live output is wanted, and was not lost
 	now     bool        // WatchOptions.Now
@@ -223,7 +223,7 @@ func (j *Job) lostSight() string {
 func (j *Job) take(m *apipb.CallEvent) (Event, error) {
 	fresh := !j.accepted.Swap(true)
 	if fresh || m.GetAccepted() == nil {
-		j.line.news()
+		j.line.resetBackoff()
 	}
 	switch e := m.GetEvent().(type) {
 	case *apipb.CallEvent_Output:

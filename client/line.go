@@ -24,8 +24,8 @@ type eventStream interface {
 	Close() error
 }
 
-// line opens a job's stream, and reopens it after the connection breaks. The job's reader owns it.
-type line struct {
+// reconnector opens a job's stream, and reopens it after the connection breaks. The job's reader owns it.
+type reconnector struct {
 	order  func() (eventStream, error)            // sends the order; nil for a watched job
 	watch  func(seen uint64) (eventStream, error) // opens the stream after the first seen groups
 	pause  func(time.Duration) error              // sleeps; fails once the caller's context has ended
@@ -42,11 +42,11 @@ type line struct {
 }
 
 // newLine returns the line of a job. The job's events end with ctx.
-func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, now bool) line {
+func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, now bool) reconnector {
 	if limit == 0 {
 		limit = DefaultReconnect
 	}
-	return line{
+	return reconnector{
 		watch: func(seen uint64) (eventStream, error) {
 			return c.Fleet.Watch(ctx, connect.NewRequest(&apipb.WatchRequest{Job: id.String(), Seen: seen, Now: now}))
 		},
@@ -56,13 +56,13 @@ func (c *Conn) newLine(ctx context.Context, id call.JobID, limit time.Duration, 
 	}
 }
 
-// news records progress, which ends the outage and resets the backoff.
-func (l *line) news() {
+// resetBackoff records progress, which ends the outage and resets the backoff.
+func (l *reconnector) resetBackoff() {
 	l.since, l.wait, l.resumed = time.Time{}, l.first, false
 }
 
-// begun reads a new stream's first message.
-func begun(s eventStream, err error) (eventStream, *apipb.CallEvent, error) {
+// firstMessage reads a new stream's first message.
+func firstMessage(s eventStream, err error) (eventStream, *apipb.CallEvent, error) {
 	if err != nil {
 		return nil, nil, err
 	}
@@ -79,7 +79,7 @@ func begun(s eventStream, err error) (eventStream, *apipb.CallEvent, error) {
 // start opens the stream for the first time. A broken connection is left to Events to retry, unless
 // reconnecting is disabled.
 func (j *Job) start(open func() (eventStream, error)) error {
-	stream, m, err := begun(open())
+	stream, m, err := firstMessage(open())
 	switch {
 	case err == nil:
 	case j.line.limit >= 0 && j.line.pause(0) == nil && IsBroken(err):
@@ -207,7 +207,7 @@ func (j *Job) resumed() Event {
 // bytes, which is safe because no machine runs a job twice.
 func (j *Job) open() (*apipb.CallEvent, error) {
 	l := &j.line
-	stream, m, err := begun(l.watch(l.seen))
+	stream, m, err := firstMessage(l.watch(l.seen))
 	if call.CodeOf(err) == call.NotFound && l.order != nil && !j.accepted.Load() {
 		if j.withdrawn.Load() {
 			return nil, &refusedError{call.Errorf(call.Cancelled, "it was cancelled before the overlord had it; nothing was run")}
@@ -240,7 +240,7 @@ func (e *refusedError) Error() string { return e.err.Error() }
 func (e *refusedError) Unwrap() error { return e.err }
 
 func (j *Job) sendAgain() (eventStream, *apipb.CallEvent, error) {
-	stream, m, err := begun(j.line.order())
+	stream, m, err := firstMessage(j.line.order())
 	switch {
 	case err == nil, IsBroken(err), call.CodeOf(err) == call.Cancelled:
 		return stream, m, err

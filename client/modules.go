@@ -83,7 +83,7 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.learnt[method] {
-		if err := c.learn(ctx, method[:strings.IndexByte(method, '.')]); err != nil {
+		if err := c.loadSchemas(ctx, method[:strings.IndexByte(method, '.')]); err != nil {
 			return module.Schema{}, err
 		}
 	}
@@ -98,15 +98,15 @@ func (c *Conn) Schema(ctx context.Context, method string) (module.Schema, error)
 func (c *Conn) Schemas(ctx context.Context) ([]module.Schema, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.learn(ctx, ""); err != nil {
+	if err := c.loadSchemas(ctx, ""); err != nil {
 		return nil, err
 	}
 	return slices.SortedFunc(maps.Values(c.schemas), func(a, b module.Schema) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
 
-// learn fetches the schemas of a module once; an empty name means all modules. Parsing all of them would
+// loadSchemas fetches the schemas of a module once; an empty name means all modules. Parsing all of them would
 // take half of a command's CPU time. The caller holds c.mu.
-func (c *Conn) learn(ctx context.Context, name string) error {
+func (c *Conn) loadSchemas(ctx context.Context, name string) error {
 	if c.learnt[""] || c.learnt[name] {
 		return nil
 	}

@@ -10,8 +10,8 @@ import (
 	"dominion/target"
 )
 
-// settle validates Options.Where and Options.Sample.
-func (c *Client) settle() error {
+// checkFilters validates Options.Where and Options.Sample.
+func (c *Client) checkFilters() error {
 	if c.opt.Where != "" && strings.TrimSpace(c.opt.Where) == "" {
 		return call.Errorf(call.Invalid, "--where: the condition is empty")
 	}

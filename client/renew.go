@@ -34,9 +34,9 @@ type renewal struct {
 	tried time.Time  // time of the last failed renewal
 }
 
-// keepLooking checks the certificate periodically until Close, because a program may only read one stream
+// startRenewalChecks checks the certificate periodically until Close, because a program may only read one stream
 // for months. It holds c weakly, so an abandoned Conn can be garbage collected.
-func (c *Conn) keepLooking(ctx context.Context) {
+func (c *Conn) startRenewalChecks(ctx context.Context) {
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	done, kept := make(chan struct{}), weak.Make(c)
 	c.renewal.stop = func() { end(); <-done }
@@ -54,7 +54,7 @@ func (c *Conn) keepLooking(ctx context.Context) {
 			if c == nil {
 				return
 			}
-			_ = c.fresh(life) // the next request reports the error
+			_ = c.renewIfDue(life) // the next request reports the error
 		}
 	}()
 }
@@ -62,9 +62,9 @@ func (c *Conn) keepLooking(ctx context.Context) {
 // renewalKey marks the context of the request that renews a certificate.
 type renewalKey struct{}
 
-// fresh renews the certificate once two thirds of its life are over. While the certificate is valid, a
+// renewIfDue renews the certificate once two thirds of its life are over. While the certificate is valid, a
 // failed renewal only sets a warning.
-func (c *Conn) fresh(ctx context.Context) error {
+func (c *Conn) renewIfDue(ctx context.Context) error {
 	if c.context == nil || ctx.Value(renewalKey{}) != nil || !pki.Due(c.context.certificate().Leaf, c.renewal.clock()) {
 		return nil
 	}
@@ -165,13 +165,13 @@ func (c *Conn) renewNow(ctx context.Context) error {
 		return err
 	}
 	c.transports.renew()
-	return c.context.keep(key, chain, c.trust.Root(), c.renewal.clock())
+	return c.context.saveRenewed(key, chain, c.trust.Root(), c.renewal.clock())
 }
 
-// keep writes a renewed certificate, unless the directory has a fresher one, or another key from a new
+// saveRenewed writes a renewed certificate, unless the directory has a fresher one, or another key from a new
 // login. It also writes the newest root seen, because the root is periodically re-signed with the same
 // key.
-func (c *Context) keep(key *ecdsa.PrivateKey, chain []*x509.Certificate, root *x509.Certificate, now time.Time) error {
+func (c *Context) saveRenewed(key *ecdsa.PrivateKey, chain []*x509.Certificate, root *x509.Certificate, now time.Time) error {
 	d, err := lockContext(c.dir)
 	if err != nil {
 		return err

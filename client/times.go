@@ -34,7 +34,7 @@ func (o *Options) times(now time.Time, cert []byte) (start, expiry time.Time, er
 		life = min(rollout.Life, call.MaxLife-start.Sub(now))
 	}
 	if expiry = start.Add(life); o.Wait > 0 || start.After(now) {
-		err = outlives(cert, expiry)
+		err = checkCertLasts(cert, expiry)
 	}
 	return start, expiry, err
 }

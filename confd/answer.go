@@ -57,7 +57,7 @@ type answerer struct {
 // answer appends the reply datagram for the last parsed request to dst. It appends nothing where Ganeti
 // sends no reply.
 func (a *answerer) answer(dst []byte, s *state) []byte {
-	p := a.look(s)
+	p := a.lookupAnswer(s)
 	if p == nil {
 		return dst
 	}
@@ -80,8 +80,8 @@ func tooLarge() prepared {
 	return failureText("The answer is too large for a datagram, which holds " + strconv.Itoa(MaxReply) + " bytes")
 }
 
-// look finds the answer; nil means no reply.
-func (a *answerer) look(s *state) *prepared {
+// lookupAnswer finds the answer; nil means no reply.
+func (a *answerer) lookupAnswer(s *state) *prepared {
 	c := s.cluster
 	if c == nil {
 		return &s.none

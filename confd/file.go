@@ -29,7 +29,7 @@ type Follower struct{ follower }
 // valid data, the server answers with the reason.
 func (s *Server) Load(path string) *Follower {
 	f := &Follower{follower{s: s, path: path}}
-	f.look()
+	f.pollFile()
 	return f
 }
 
@@ -44,7 +44,7 @@ func (f *Follower) Follow(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			f.look()
+			f.pollFile()
 		}
 	}
 }
@@ -76,8 +76,8 @@ func versionOf(info fs.FileInfo) version {
 	return v
 }
 
-// look reads the file if it may have changed.
-func (f *follower) look() {
+// pollFile reads the file if it may have changed.
+func (f *follower) pollFile() {
 	info, err := os.Stat(f.path)
 	if err != nil {
 		f.missing(err)
@@ -111,13 +111,13 @@ func (f *follower) take(b []byte) {
 		return
 	}
 	if old := f.s.Data(); old != nil {
-		if !f.told(err) {
+		if !f.alreadyLogged(err) {
 			f.s.log.Error("cluster data broken, serving the last good ones", "file", f.path, "error", err, "serial", old.Serial())
 		}
 		return
 	}
 	f.s.SetError(fmt.Sprintf("Cannot load configuration from %s: %v", f.path, err))
-	if !f.told(err) {
+	if !f.alreadyLogged(err) {
 		f.s.log.Error("cluster data broken, and there are none to serve", "file", f.path, "error", err)
 	}
 }
@@ -138,13 +138,13 @@ func (f *follower) missing(err error) {
 	}
 	f.s.SetError(text)
 	f.seen, f.have = version{}, false
-	if !f.told(err) {
+	if !f.alreadyLogged(err) {
 		f.s.log.Error("cluster data cannot be read", "file", f.path, "error", err)
 	}
 }
 
-// told reports whether err repeats the last logged error, and remembers it.
-func (f *follower) told(err error) bool {
+// alreadyLogged reports whether err repeats the last logged error, and remembers it.
+func (f *follower) alreadyLogged(err error) bool {
 	before := f.last
 	f.last = err.Error()
 	return f.last == before

@@ -177,18 +177,18 @@ func TestFollowShortAbsence(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range goneAfter - 1 {
-		f.look()
+		f.pollFile()
 	}
 	if s.Data() == nil {
 		t.Fatalf("data are gone after %d looks", goneAfter-1)
 	}
-	if f.look(); s.Data() != nil {
+	if f.pollFile(); s.Data() != nil {
 		t.Errorf("data are there after %d looks", goneAfter)
 	}
 	if err := os.Mkdir(path, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	f.look()
+	f.pollFile()
 	if s.Data() != nil {
 		t.Error("a directory gives data")
 	}

@@ -191,7 +191,7 @@ func (p *poll) run(ctx context.Context) (Result, error) {
 			if res.Agreed >= res.Needed { // no newer answer has reached a quorum meanwhile
 				return res, nil
 			}
-			p.again()
+			p.retrySilent()
 			wait = min(2*wait, retryLast)
 			retry.Reset(wait)
 		case <-ctx.Done():
@@ -209,8 +209,8 @@ func verdict(res Result) (Result, error) {
 	return res, nil
 }
 
-// again retries the silent peers, and asks as many new ones.
-func (p *poll) again() {
+// retrySilent retries the silent peers, and asks as many new ones.
+func (p *poll) retrySilent() {
 	var silent []netip.Addr
 	p.mu.Lock()
 	for addr, a := range p.asked {

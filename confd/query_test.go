@@ -299,7 +299,7 @@ func TestServeAllAddresses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if raw, err := four.SyscallConn(); err != nil || askInfo(raw) != nil { // as Listen does
+	if raw, err := four.SyscallConn(); err != nil || enablePktinfo(raw) != nil { // as Listen does
 		t.Fatal(err)
 	}
 	for name, port := range map[string]int{"IPv4": serveOn(t, four, labServer(t)), "both": serve(t, "", 0, labServer(t))} {

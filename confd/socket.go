@@ -24,7 +24,7 @@ type socket struct {
 // arrive before Serve starts.
 func Listen(ctx context.Context, addr string) (*net.UDPConn, error) {
 	lc := net.ListenConfig{Control: func(_, _ string, raw syscall.RawConn) error {
-		_ = askInfo(raw) // without it the kernel chooses the source address
+		_ = enablePktinfo(raw) // without it the kernel chooses the source address
 		return nil
 	}}
 	conn, err := lc.ListenPacket(ctx, "udp", addr)
@@ -34,8 +34,8 @@ func Listen(ctx context.Context, addr string) (*net.UDPConn, error) {
 	return conn.(*net.UDPConn), nil // always so for udp
 }
 
-// askInfo makes a socket report each datagram's destination address.
-func askInfo(raw syscall.RawConn) error {
+// enablePktinfo makes a socket report each datagram's destination address.
+func enablePktinfo(raw syscall.RawConn) error {
 	var failed error
 	err := raw.Control(func(fd uintptr) {
 		// An IPv6 socket reports both families; an IPv4 socket rejects the first option.
@@ -55,7 +55,7 @@ func newSocket(conn *net.UDPConn) *socket {
 		return s
 	}
 	raw, err := conn.SyscallConn()
-	s.info = err == nil && askInfo(raw) == nil
+	s.info = err == nil && enablePktinfo(raw) == nil
 	return s
 }
 

@@ -187,7 +187,7 @@ func (b *builder) ask(ctx context.Context) error {
 	self := strings.ToLower(b.opts.Name)
 	b.top = &site{node: Node{Name: self, Fingerprint: b.opts.Fingerprint, Life: Alive, Overlord: true}}
 	b.observe(Event{Kind: Probing})
-	r := b.once(ctx, b.top, nil)
+	r := b.probeOnce(ctx, b.top, nil)
 	if err := ctx.Err(); err != nil {
 		return context.Cause(ctx)
 	}
@@ -197,7 +197,7 @@ func (b *builder) ask(ctx context.Context) error {
 	if r.err != nil {
 		return r.err
 	}
-	b.settle(r, nil)
+	b.addAnswer(r, nil)
 	for {
 		b.start(ctx)
 		if b.inFlight == 0 {
@@ -246,14 +246,14 @@ func (b *builder) start(ctx context.Context) {
 			br.inFlight++
 			b.inFlight++
 			b.observe(Event{Kind: Probing, Path: path})
-			b.workers.Go(func() { b.results <- b.once(br.ctx, s, path) })
+			b.workers.Go(func() { b.results <- b.probeOnce(br.ctx, s, path) })
 		}
-		b.turn(br)
+		b.scheduleBranch(br)
 	}
 }
 
-// turn appends a branch to ready if it may start a probe, or ends it if it is done.
-func (b *builder) turn(br *branch) {
+// scheduleBranch appends a branch to ready if it may start a probe, or ends it if it is done.
+func (b *builder) scheduleBranch(br *branch) {
 	switch {
 	case br.waiting:
 	case len(br.queue) > 0 && br.inFlight < b.share:
@@ -265,8 +265,8 @@ func (b *builder) turn(br *branch) {
 	}
 }
 
-// once runs one probe.
-func (b *builder) once(ctx context.Context, s *site, path Path) result {
+// probeOnce runs one probe.
+func (b *builder) probeOnce(ctx context.Context, s *site, path Path) result {
 	ctx, cancel := context.WithTimeoutCause(ctx, b.opts.Timeout, fmt.Errorf("%w %v", errProbeTime, b.opts.Timeout))
 	defer cancel()
 	start := time.Now()
@@ -288,9 +288,9 @@ func (b *builder) take(r result) {
 	if r.err != nil {
 		b.fail(r.site, path, r.err, r.took)
 	} else {
-		b.settle(r, path)
+		b.addAnswer(r, path)
 	}
-	b.turn(br)
+	b.scheduleBranch(br)
 }
 
 // fail records a failed probe.
@@ -329,8 +329,8 @@ func clean(s string) string {
 	return s
 }
 
-// settle adds a checked answer below its site, and queues the sub-overlords in it.
-func (b *builder) settle(r result, path Path) {
+// addAnswer adds a checked answer below its site, and queues the sub-overlords in it.
+func (b *builder) addAnswer(r result, path Path) {
 	b.observe(Event{Kind: Answered, Path: path, Machines: len(r.answer.Machines), Took: r.took})
 	s := r.site
 	for _, m := range r.answer.Machines {
@@ -346,12 +346,12 @@ func (b *builder) settle(r result, path Path) {
 		if s.branch != nil {
 			s.branch.nodes++
 		}
-		b.consider(below, m)
+		b.queueProbe(below, m)
 	}
 }
 
-// consider queues a sub-overlord for a probe, or records why a machine is silent or not probed.
-func (b *builder) consider(s *site, m Machine) {
+// queueProbe queues a sub-overlord for a probe, or records why a machine is silent or not probed.
+func (b *builder) queueProbe(s *site, m Machine) {
 	switch {
 	case !m.Alive:
 		s.node.Life, s.node.Problem = Silent, cmp.Or(clean(m.Problem), "no session with the overlord above it")
@@ -378,7 +378,7 @@ func (b *builder) consider(s *site, m Machine) {
 	}
 	s.branch.queue = append(s.branch.queue, s)
 	if s.depth == 1 {
-		b.turn(s.branch)
+		b.scheduleBranch(s.branch)
 	}
 }
 

@@ -29,7 +29,7 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 			rest = append(rest, w)
 			continue
 		}
-		if err := s.give(values, i, text); err != nil {
+		if err := s.addWord(values, i, text); err != nil {
 			return nil, err
 		}
 	}
@@ -60,7 +60,7 @@ func (s *spec) positional(values []any, words []string) error {
 			take = len(words)
 		}
 		for _, w := range words[:take] {
-			if err := s.give(values, i, w); err != nil {
+			if err := s.addWord(values, i, w); err != nil {
 				return err
 			}
 		}
@@ -72,8 +72,8 @@ func (s *spec) positional(values []any, words []string) error {
 	return nil
 }
 
-// give parses one word and adds it to field i.
-func (s *spec) give(values []any, i int, word string) error {
+// addWord parses one word and adds it to field i.
+func (s *spec) addWord(values []any, i int, word string) error {
 	f := &s.fields[i]
 	if f.Type == "map[string]string" {
 		m, _ := values[i].(map[string]string)

@@ -45,14 +45,14 @@ func jsonCost(c byte) int {
 
 // Bytes returns the kept bytes, which l owns. After a cut, it omits a partial character at the end.
 func (l *Limit) Bytes() []byte {
-	return l.kept[:len(l.kept)-l.half()]
+	return l.kept[:len(l.kept)-l.partialRuneLen()]
 }
 
 // Cut returns the number of written bytes that are not in Bytes.
-func (l *Limit) Cut() uint64 { return l.cut + uint64(l.half()) }
+func (l *Limit) Cut() uint64 { return l.cut + uint64(l.partialRuneLen()) }
 
-// half returns the length of a partial character at the cut.
-func (l *Limit) half() int {
+// partialRuneLen returns the length of a partial character at the cut.
+func (l *Limit) partialRuneLen() int {
 	if l.cut == 0 {
 		return 0
 	}

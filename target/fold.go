@@ -22,7 +22,7 @@ const hole = 0
 // The names must be valid (call.ParseName). Fold quotes an invalid one, so that Expand refuses the text
 // instead of reading another set.
 func Fold(names []string) string {
-	families, odd := sortOut(names)
+	families, odd := groupFamilies(names)
 	var b []byte
 	for _, f := range families {
 		b = f.append(b)
@@ -50,8 +50,8 @@ type family struct {
 // compare orders families as Fold writes them.
 func (f *family) compare(other *family) int { return cmp.Compare(f.skeleton, other.skeleton) }
 
-// sortOut returns the families, sorted by skeleton, and the invalid names.
-func sortOut(names []string) (families []*family, odd []string) {
+// groupFamilies returns the families, sorted by skeleton, and the invalid names.
+func groupFamilies(names []string) (families []*family, odd []string) {
 	index := make(map[string]*family)
 	var skeleton []byte
 	var row []number

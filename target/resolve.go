@@ -37,17 +37,17 @@ func (e *Expr) Resolve(env Env) (Result, error) {
 	res := Result{UsedGroups: len(groups) > 0}
 	var strangers []string
 	if e.narrow {
-		known, strangers = apart(e.among, known)
+		known, strangers = splitKnown(e.among, known)
 	} else {
-		strangers = normal(e.strangers(known, groups))
+		strangers = normal(e.unknownNames(known, groups))
 	}
-	res.Names = pick(known, e.over(known, groups))
-	res.Unknown = pick(strangers, e.over(strangers, groups))
+	res.Names = pick(known, e.markMatches(known, groups))
+	res.Unknown = pick(strangers, e.markMatches(strangers, groups))
 	return res, nil
 }
 
-// apart splits names into known and unknown ones. All lists are sorted.
-func apart(names, known []string) (are, not []string) {
+// splitKnown splits names into known and unknown ones. All lists are sorted.
+func splitKnown(names, known []string) (are, not []string) {
 	for _, n := range names {
 		for len(known) > 0 && known[0] < n {
 			known = known[1:]
@@ -128,8 +128,8 @@ func (e *Expr) fetch(env Env, groups map[string][]string) error {
 	return nil
 }
 
-// over marks the names that e matches. names must be sorted and unique.
-func (e *Expr) over(names []string, groups map[string][]string) []bool {
+// markMatches marks the names that e matches. names must be sorted and unique.
+func (e *Expr) markMatches(names []string, groups map[string][]string) []bool {
 	in := make([]bool, len(names))
 	if len(names) == 0 {
 		return in
@@ -152,7 +152,7 @@ func (e *Expr) over(names []string, groups map[string][]string) []bool {
 		}
 	}
 	for _, x := range e.without {
-		for i, out := range x.over(names, groups) {
+		for i, out := range x.markMatches(names, groups) {
 			in[i] = in[i] && !out
 		}
 	}
@@ -206,9 +206,9 @@ func search(names []string, name []byte) int {
 	return -1
 }
 
-// strangers returns the unknown names that e spells out in names, ranges and groups, except after "!". The
+// unknownNames returns the unknown names that e spells out in names, ranges and groups, except after "!". The
 // result is unsorted and may have duplicates.
-func (e *Expr) strangers(known []string, groups map[string][]string) []string {
+func (e *Expr) unknownNames(known []string, groups map[string][]string) []string {
 	var out []string
 	for i := range e.steps {
 		switch st := &e.steps[i]; {

@@ -81,7 +81,7 @@ func (a *App) callCmd() *cobra.Command {
 			return Usagef("--args gives all arguments; leave out %q", words[2])
 		}
 		v := &JobView{App: a, Name: cmd.CommandPath(), target: words[0], async: how.async, dry: how.dryRun, way: how.way, view: view}
-		v.of(words[1])
+		v.setMethod(words[1])
 		if live && !how.async {
 			v.aside, v.seen, opt.Stream = newLiveWriter(a.Stderr, a.Stderr, false), liveBytes{}, true
 		}
@@ -111,8 +111,8 @@ func bodyOf(method string) func([]byte) []string {
 	return resultLines
 }
 
-// of sets the view up for the results of a method.
-func (v *JobView) of(method string) {
+// setMethod sets the view up for the results of a method.
+func (v *JobView) setMethod(method string) {
 	v.method, v.body, v.tabular = method, bodyOf(method), !strings.HasPrefix(method, "command.")
 }
 

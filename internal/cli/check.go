@@ -79,7 +79,7 @@ func (a *App) runPlugin(ctx context.Context, opt client.Options, way Way, words 
 	}
 	a.Reconnect = -1 // the monitoring server retries
 	v := &JobView{App: a, Name: "dominion check", target: machine, method: "check.run", way: way, Bar: a.Bar()}
-	defer v.hangUp()
+	defer v.closeConn()
 	job, err := v.order(ctx, opt, func(module.Schema) ([]byte, error) {
 		return marshalPlain(map[string]any{"plugin": words[1], "args": words[2:]})
 	})

@@ -28,8 +28,8 @@ type comparison struct {
 	emptied  int64 // the overlord's log has only hashes up to this time, in Unix milliseconds; 0: none
 
 	// The jobs being compared.
-	ran    map[call.JobID]map[string]*told
-	orders map[call.JobID]*ordered
+	ran    map[call.JobID]map[string]*signedRun
+	orders map[call.JobID]*orderSummary
 
 	compared    int
 	older       int // records not compared because their orders may have been pruned
@@ -55,14 +55,14 @@ type difference struct {
 	text  string
 }
 
-// told is a minion's signed record of a job that it ran.
-type told struct {
+// signedRun is a minion's signed record of a job that it ran.
+type signedRun struct {
 	rec     *audit.MinionRecord
 	matched bool // the overlord's log has the order
 }
 
-// ordered holds the fields of an order that the comparison needs.
-type ordered struct {
+// orderSummary holds the fields of an order that the comparison needs.
+type orderSummary struct {
 	index  int64
 	method string
 	digest [sha256.Size]byte
@@ -84,12 +84,12 @@ func (c *comparison) close() { _ = c.spool.close() } // the spool is temporary
 
 func (c *comparison) differ(at logPlace, format string, args ...any) {
 	if c.found = append(c.found, difference{at, fmt.Sprintf(format, args...)}); len(c.found) >= 2*maxDifferences {
-		c.first()
+		c.trimDifferences()
 	}
 }
 
-// first keeps the first maxDifferences differences in log order, and counts the rest.
-func (c *comparison) first() {
+// trimDifferences keeps the first maxDifferences differences in log order, and counts the rest.
+func (c *comparison) trimDifferences() {
 	slices.SortStableFunc(c.found, func(a, b difference) int {
 		return cmp.Or(cmp.Compare(a.place.log, b.place.log), cmp.Compare(a.place.index, b.place.index))
 	})
@@ -109,9 +109,9 @@ func didRun(code call.Code) bool {
 	return false
 }
 
-// lost reports whether the machine went down while the method ran. Such a record has no outcome, and the
+// outcomeUnknown reports whether the machine went down while the method ran. Such a record has no outcome, and the
 // machine's journal held neither operator nor arguments.
-func lost(r *audit.MinionRecord) bool { return call.Code(r.GetCode()) == call.Unknown }
+func outcomeUnknown(r *audit.MinionRecord) bool { return call.Code(r.GetCode()) == call.Unknown }
 
 // keep spools a record until all records of its job can be compared.
 func (c *comparison) keep(r spooled) {
@@ -148,23 +148,23 @@ func (c *comparison) minion(l *minionLog) {
 	c.minions[l.name] = l
 }
 
-// ranHere notes a machine's signed record of a job.
-func (c *comparison) ranHere(s spooled) error {
+// addMinionRun notes a machine's signed record of a job.
+func (c *comparison) addMinionRun(s spooled) error {
 	r, err := audit.DecodeMinion(s.leaf)
 	if err != nil || s.log < 0 || s.log >= len(c.logs) {
 		return errors.Join(errSpool, err)
 	}
 	name := c.logs[s.log].name
 	if c.ran[s.job] == nil {
-		c.ran[s.job] = make(map[string]*told)
+		c.ran[s.job] = make(map[string]*signedRun)
 	}
 	if before := c.ran[s.job][name]; before != nil {
-		if !lost(before.rec) && !lost(r) { // a crash may record a loss twice
+		if !outcomeUnknown(before.rec) && !outcomeUnknown(r) { // a crash may record a loss twice
 			c.differ(logPlace{s.log, s.index}, "%s ran job %s twice", name, s.job)
 		}
 		return nil
 	}
-	c.ran[s.job][name] = &told{rec: r}
+	c.ran[s.job][name] = &signedRun{rec: r}
 	c.compared++
 	return nil
 }
@@ -184,7 +184,7 @@ func (c *comparison) record(index int64, r *audit.Record) {
 		}
 		job, part = o.Job, &audit.Record{Order: &auditpb.Order{Order: r.GetOrder().GetOrder()}}
 	case r.GetMinionLeaf() != nil:
-		c.face(index, r)
+		c.compareFuncCall(index, r)
 		return
 	case p == nil || len(p.GetJob()) != len(call.JobID{}):
 		return
@@ -203,8 +203,8 @@ func (c *comparison) record(index int64, r *audit.Record) {
 	c.keep(spooled{job, overlordLog, index, leaf})
 }
 
-// recorded compares an order or a result in the overlord's log with the machines' records.
-func (c *comparison) recorded(s spooled) error {
+// compareRecord compares an order or a result in the overlord's log with the machines' records.
+func (c *comparison) compareRecord(s spooled) error {
 	r, err := audit.Decode(s.leaf)
 	if err != nil {
 		return errors.Join(errSpool, err)
@@ -215,10 +215,10 @@ func (c *comparison) recorded(s spooled) error {
 		if err != nil {
 			return errors.Join(errSpool, err)
 		}
-		c.orders[o.Job] = &ordered{index: s.index, method: o.Method, digest: o.ArgsDigest, at: o.IssuedAt.UnixMilli()}
+		c.orders[o.Job] = &orderSummary{index: s.index, method: o.Method, digest: o.ArgsDigest, at: o.IssuedAt.UnixMilli()}
 		for name, t := range c.ran[o.Job] {
 			t.matched = true
-			if t.rec.GetMethod() != o.Method || !lost(t.rec) && string(t.rec.GetArgsDigest()) != string(o.ArgsDigest[:]) {
+			if t.rec.GetMethod() != o.Method || !outcomeUnknown(t.rec) && string(t.rec.GetArgsDigest()) != string(o.ArgsDigest[:]) {
 				c.differ(at, "%s ran %s in job %s, and the overlord's log has another order there: %s", name, t.rec.GetMethod(), o.Job, o.Method)
 			}
 		}
@@ -232,9 +232,9 @@ func (c *comparison) recorded(s spooled) error {
 	return err
 }
 
-// face compares the overlord's record of a call on a machine's Func face with the machine's own record. It
+// compareFuncCall compares the overlord's record of a call on a machine's Func face with the machine's own record. It
 // does nothing if the machine's log has been replaced or lacks that index.
-func (c *comparison) face(index int64, r *audit.Record) {
+func (c *comparison) compareFuncCall(index int64, r *audit.Record) {
 	if c.err != nil {
 		return
 	}
@@ -281,7 +281,7 @@ func (c *comparison) result(at logPlace, job call.JobID, name string, code call.
 		return
 	}
 	switch said := call.Code(t.rec.GetCode()); {
-	case lost(t.rec): // it may have answered before
+	case outcomeUnknown(t.rec): // it may have answered before
 	case said != code:
 		c.differ(at, "%s ended job %s with %q, and the overlord records %q", name, job, said, code)
 	case digestOf(t.rec.GetOutputSha256()) != output:
@@ -298,9 +298,9 @@ func digestOf(b []byte) string {
 	return hex.EncodeToString(b)
 }
 
-// forgotten reports whether a job's order may have been pruned from the overlord's log. It checks the
+// orderPruned reports whether a job's order may have been pruned from the overlord's log. It checks the
 // machine's own timestamp too, because a job id can be forged.
-func (c *comparison) forgotten(job call.JobID, r *audit.MinionRecord) bool {
+func (c *comparison) orderPruned(job call.JobID, r *audit.MinionRecord) bool {
 	until := time.UnixMilli(c.emptied).Add(call.Tolerance)
 	return c.emptied > 0 && job.Time().Before(until) && time.UnixMilli(r.GetTimeMs()).Before(until.Add(call.MaxLife))
 }
@@ -312,12 +312,12 @@ func (c *comparison) end() error {
 	if err == nil {
 		err = c.spool.groups(func(s spooled) error {
 			if s.log == overlordLog {
-				return c.recorded(s)
+				return c.compareRecord(s)
 			}
-			return c.ranHere(s)
+			return c.addMinionRun(s)
 		}, func() { c.unordered(); c.begin() }, 0)
 	}
-	c.first()
+	c.trimDifferences()
 	for _, d := range c.found {
 		c.differences = append(c.differences, d.text)
 	}
@@ -329,7 +329,7 @@ func (c *comparison) end() error {
 
 // begin resets the state for the next group of jobs.
 func (c *comparison) begin() {
-	c.ran, c.orders = make(map[call.JobID]map[string]*told), make(map[call.JobID]*ordered)
+	c.ran, c.orders = make(map[call.JobID]map[string]*signedRun), make(map[call.JobID]*orderSummary)
 }
 
 // unordered reports the jobs that minions ran but that have no order in the overlord's log.
@@ -338,7 +338,7 @@ func (c *comparison) unordered() {
 		for name, t := range machines {
 			switch {
 			case t.matched:
-			case c.forgotten(job, t.rec):
+			case c.orderPruned(job, t.rec):
 				c.older++
 				c.compared--
 			default:

@@ -173,7 +173,7 @@ func arguments(ctx context.Context, conn *client.Conn, method string, given []st
 	}
 	var out []string
 	next := true // the next positional field is still to be found
-	for _, f := range left(s, given) {
+	for _, f := range openFields(s, given) {
 		if next && f.Type != "map[string]string" {
 			next = false
 			out = append(out, withPrefix(valuesOf(f), "", word)...)
@@ -185,8 +185,8 @@ func arguments(ctx context.Context, conn *client.Conn, method string, given []st
 	return out, nil
 }
 
-// left returns the fields that the given arguments leave open, in schema order.
-func left(s module.Schema, given []string) []module.Field {
+// openFields returns the fields that the given arguments leave open, in schema order.
+func openFields(s module.Schema, given []string) []module.Field {
 	named := make(map[string]bool)
 	positional := 0
 	for _, w := range given {

@@ -66,7 +66,7 @@ func (a *App) writeCSV(doc any, columns []string) error {
 	}
 	w, cells := csv.NewWriter(a.Stdout), make([]string, len(s.columns))
 	for i, c := range s.columns {
-		cells[i] = inert(c)
+		cells[i] = escapeCSVCell(c)
 	}
 	err = w.Write(cells)
 	for _, row := range s.rows {
@@ -104,9 +104,9 @@ func (s *sheet) fill(row map[string]string, column string, v value) {
 		}
 		return
 	case v.list:
-		row[column] = inert(strings.Join(v.lines(), "\n"))
+		row[column] = escapeCSVCell(strings.Join(v.lines(), "\n"))
 	case v.text:
-		row[column] = inert(v.scalar)
+		row[column] = escapeCSVCell(v.scalar)
 	default:
 		row[column] = v.scalar
 	}
@@ -115,8 +115,8 @@ func (s *sheet) fill(row map[string]string, column string, v value) {
 	}
 }
 
-// inert escapes text so that neither a spreadsheet runs it as a formula nor a terminal acts on it.
-func inert(text string) string {
+// escapeCSVCell escapes text so that neither a spreadsheet runs it as a formula nor a terminal acts on it.
+func escapeCSVCell(text string) string {
 	text = EscapeText(text)
 	if first := strings.TrimSpace(text); first != "" && strings.ContainsRune("=+-@", rune(first[0])) {
 		return "'" + text

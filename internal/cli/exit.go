@@ -66,14 +66,14 @@ func Verdict(err error) (int, string) {
 	case call.NoMatch:
 		return ExitNoMatch, e.Detail + "; enrolled minions: dominion minions"
 	case call.Invalid, call.Unconfirmed:
-		return ExitUsage, plain(err, e)
+		return ExitUsage, messageWithoutCode(err, e)
 	default:
-		return ExitFailed, plain(err, e)
+		return ExitFailed, messageWithoutCode(err, e)
 	}
 }
 
-// plain drops the code's name from a message if the detail is enough. It keeps any mention of the job.
-func plain(err error, e *call.Error) string {
+// messageWithoutCode drops the code's name from a message if the detail is enough. It keeps any mention of the job.
+func messageWithoutCode(err error, e *call.Error) string {
 	switch e.Code {
 	case call.Invalid, call.NotFound, call.Unavailable, call.TooMany, call.Conflict, call.Unconfirmed, call.Cancelled:
 		if _, ok := errors.AsType[*client.JobError](err); ok && e.Detail != "" {

@@ -48,12 +48,12 @@ func (v value) grid() (grid, bool) {
 			return grid{}, false
 		}
 	}
-	return g, !g.hollow()
+	return g, !g.mostlyPadding()
 }
 
-// hollow reports whether the table would be mostly padding. An answer of 1 MiB must not grow to gigabytes
+// mostlyPadding reports whether the table would be mostly padding. An answer of 1 MiB must not grow to gigabytes
 // because its rows share few columns or one cell is very long.
-func (g grid) hollow() bool {
+func (g grid) mostlyPadding() bool {
 	widths, text := make([]int, len(g.columns)), 0
 	for _, row := range g.rows {
 		for j, c := range row {
@@ -197,5 +197,5 @@ func joinGrids(groups []*client.Group) (grid, bool) {
 			out.rows = append(out.rows, wide)
 		}
 	}
-	return out, len(out.rows) > 0 && !out.hollow()
+	return out, len(out.rows) > 0 && !out.mostlyPadding()
 }

@@ -23,7 +23,7 @@ func viewOf(t *testing.T, view viewFlags, method string, groups ...*client.Group
 	var out bytes.Buffer
 	a := &App{Stdout: bufio.NewWriter(&out), Stderr: &out, Output: OutText, Getenv: func(string) string { return "" }}
 	v := &JobView{App: a, view: view}
-	v.of(method)
+	v.setMethod(method)
 	var f client.Folder
 	for _, g := range groups {
 		f.Add(g)

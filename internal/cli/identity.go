@@ -52,7 +52,7 @@ func resetIdentity(state string) (former string, err error) {
 }
 
 // resetIdentity stops the agent of a clone and deletes its identity, unless it has the new name already.
-func (s *settingUp) resetIdentity(ctx context.Context, f *MinionFlags, file *setup.Config[minion.Config]) error {
+func (s *setupRun) resetIdentity(ctx context.Context, f *MinionFlags, file *setup.Config[minion.Config]) error {
 	state := cmp.Or(file.Value.State, minion.DefaultState)
 	if f.Name == "" {
 		return Usagef("--new-identity needs the machine's new --name")

@@ -61,14 +61,14 @@ func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, op
 		return InterruptedOr(ctx, err)
 	}
 	v := &JobView{App: a, Name: name, conn: conn, Bar: a.Bar(), watching: true, view: view}
-	defer v.hangUp()
+	defer v.closeConn()
 	defer v.Bar.Clear()
 	info, err := conn.FindJob(ctx, word)
 	if err != nil {
 		return InterruptedOr(ctx, err)
 	}
 	v.target = info.Target
-	v.of(info.Method)
+	v.setMethod(info.Method)
 	if err := v.readLate(ctx, &info); err != nil {
 		return InterruptedOr(ctx, err)
 	}
@@ -110,7 +110,7 @@ until the job is closed. What runs may still end well; job results says so.`,
 			return err
 		}
 		v := &JobView{App: a, Name: cmd.CommandPath(), conn: conn, Bar: a.Bar()}
-		defer v.hangUp()
+		defer v.closeConn()
 		defer v.Bar.Clear()
 		info, err := conn.FindJob(ctx, words[0])
 		if err != nil {
@@ -150,7 +150,7 @@ func (v *JobView) cancelJob(ctx context.Context, info *client.JobInfo, noWait bo
 				err = v.event(job, e)
 			}
 			if err != nil {
-				return v.lost(ctx, job, err)
+				return v.explainBreak(ctx, job, err)
 			}
 		}
 		doc.Closed, doc.Counts = true, new(countsDocOf(job.Counts()))
@@ -275,7 +275,7 @@ func (r *rerun) start(ctx context.Context, word string) (*client.Job, error) {
 	}
 	r.opt.Private = r.opt.Private || info.Line == info.Method+" (private)"
 	v.target = target.Fold(names)
-	v.of(info.Method)
+	v.setMethod(info.Method)
 	if v.way == WayUndecided { // route it like the earlier job
 		if r.opt.Delegate, v.way = info.Delegate, WayDirect; info.Delegate {
 			v.way = WayByMap

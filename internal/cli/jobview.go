@@ -90,7 +90,7 @@ func (v *JobView) follow(ctx context.Context, start func(context.Context) (*clie
 	ctx, in := WatchInterrupts(ctx, v.App.Teller(v.Name, v.Bar))
 	defer in.Stop()
 	defer v.Bar.Clear()
-	defer v.hangUp()
+	defer v.closeConn()
 	job, err := start(ctx)
 	if err != nil {
 		return InterruptedOr(ctx, err)
@@ -115,7 +115,7 @@ func (v *JobView) follow(ctx context.Context, start func(context.Context) (*clie
 	return in.Verdict(err, !slices.ContainsFunc(v.folder.Groups(), other))
 }
 
-func (v *JobView) hangUp() {
+func (v *JobView) closeConn() {
 	if v.conn != nil {
 		_ = v.conn.Close() // no request is outstanding
 	}
@@ -129,7 +129,7 @@ func (v *JobView) detach(ctx context.Context, job *client.Job) error {
 				err = v.event(job, e)
 			}
 			if err != nil {
-				return v.lost(ctx, job, err)
+				return v.explainBreak(ctx, job, err)
 			}
 			if job.Accepted() {
 				break
@@ -159,7 +159,7 @@ func (v *JobView) read(ctx context.Context, job *client.Job) error {
 		}
 		if err != nil {
 			_ = v.end(job, "") // show the results so far; err is the more useful error
-			return v.lost(ctx, job, err)
+			return v.explainBreak(ctx, job, err)
 		}
 		if c, ok := e.(*client.Closed); ok {
 			return v.end(job, c.Reason)
@@ -168,8 +168,8 @@ func (v *JobView) read(ctx context.Context, job *client.Job) error {
 	return v.open(job) // the caller asked only for the results so far
 }
 
-// lost explains the error that ended a job's events: the user quit, or the connection was lost.
-func (v *JobView) lost(ctx context.Context, job *client.Job, err error) error {
+// explainBreak explains the error that ended a job's events: the user quit, or the connection was lost.
+func (v *JobView) explainBreak(ctx context.Context, job *client.Job, err error) error {
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.watching:
 		return ExitWith(exitInterrupted, fmt.Sprintf("left; the job goes on; cancel it with: dominion job cancel %s", job.ID))

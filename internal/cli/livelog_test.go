@@ -17,7 +17,7 @@ func TestLiveLinesAreShownOnce(t *testing.T) {
 	var out bytes.Buffer
 	a := &App{Stdout: bufio.NewWriter(&out), Output: OutText, Getenv: func(string) string { return "" }}
 	v := &JobView{App: a, Bar: new(Progress), aside: newLiveWriter(io.Discard, io.Discard, false), seen: liveBytes{}}
-	v.of("log.tail")
+	v.setMethod("log.tail")
 	err := cmp.Or(
 		v.group(&client.Group{Names: []string{"a"}, Status: call.Answered, Output: []byte(`{"lines":1,"text":"shown\n"}`)}),
 		v.group(&client.Group{Names: []string{"b"}, Status: call.Answered, Output: []byte(`{"lines":1,"text":"missed\n"}`)}),

@@ -88,7 +88,7 @@ func renderMap(m client.FleetMap) string {
 	}
 	b.WriteByte('\n')
 	drawBelow(&b, &m.Self, "", m.Built.IsZero())
-	if names := several(m); len(names) > 0 {
+	if names := duplicateNames(m); len(names) > 0 {
 		fmt.Fprintf(&b, "\nKnown at several places, with their ways in dominion map route:\n  %s\n", FoldedNames(names))
 	}
 	if len(m.Conflicts) > 0 {
@@ -106,8 +106,8 @@ func renderMap(m client.FleetMap) string {
 	return b.String()
 }
 
-// several returns the machines that appear more than once in the map, except those in conflict.
-func several(m client.FleetMap) []string {
+// duplicateNames returns the machines that appear more than once in the map, except those in conflict.
+func duplicateNames(m client.FleetMap) []string {
 	at := make(map[string]int)
 	for _, n := range m.All() {
 		at[n.Name]++

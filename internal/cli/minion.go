@@ -131,6 +131,6 @@ func (a *App) runMinion(ctx context.Context, cfg minion.Config, path string) err
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer stop() // also ends the background goroutine
-	background.Go(func() { shrink(ctx) })
+	background.Go(func() { releaseStartupMemory(ctx) })
 	return minion.Run(ctx, cfg, log)
 }

@@ -17,7 +17,7 @@ func TestSizesOnATerminal(t *testing.T) {
 	var out bytes.Buffer
 	a := &App{Stdout: bufio.NewWriter(&out), OutTerm: true, Getenv: func(string) string { return "dumb" }}
 	v := &JobView{App: a, view: viewFlags{sort: "size_bytes"}}
-	v.of("disk.usage")
+	v.setMethod("disk.usage")
 	err := cmp.Or(v.folded([]*client.Group{
 		{Names: []string{"a"}, Status: call.Answered, Output: []byte(usage)},
 		{Names: []string{"b"}, Status: call.Answered, Output: []byte(`{"filesystems":[]}`)},

@@ -113,7 +113,7 @@ func (r *receiver) take(b []byte) {
 			r.err = errors.New("it sent something after the end")
 			return
 		}
-		n, err := r.some(b)
+		n, err := r.consumeSome(b)
 		if err != nil {
 			r.err = err
 			r.close()
@@ -123,8 +123,8 @@ func (r *receiver) take(b []byte) {
 	}
 }
 
-// some consumes at least one byte of b and returns the count.
-func (r *receiver) some(b []byte) (int, error) {
+// consumeSome consumes at least one byte of b and returns the count.
+func (r *receiver) consumeSome(b []byte) (int, error) {
 	switch {
 	case r.frame == nil:
 		return r.header(b)
@@ -170,7 +170,7 @@ var errFrame = errors.New("it sent something that cannot be read")
 func (r *receiver) begin(f *copy.Frame) (err error) {
 	if f.End {
 		r.done = true
-		r.forget("")
+		r.removeResumeNote("")
 		r.close()
 		return nil
 	}
@@ -321,15 +321,15 @@ func (r *receiver) note() error {
 	if r.frame.Size < minResume || r.frame.Gap || r.unwritten > 0 {
 		return nil
 	}
-	r.forget(r.frame.Path)
+	r.removeResumeNote(r.frame.Path)
 	r.noted = true
 	text := copy.Resume{Size: r.frame.Size, Mtime: r.frame.Mtime, Path: r.frame.Path}.String()
 	return r.root.WriteFile(notePath(r.path), []byte(text), 0o600)
 }
 
-// forget removes the note. It removes the noted part too, unless that belongs to the file
+// removeResumeNote removes the note. It removes the noted part too, unless that belongs to the file
 // keep: the machine may have lost the file since the last fetch broke off.
-func (r *receiver) forget(keep string) {
+func (r *receiver) removeResumeNote(keep string) {
 	if r.root == nil {
 		return
 	}

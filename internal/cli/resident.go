@@ -18,15 +18,15 @@ import (
 // startTime is the time allowed for an agent's start. Most pages touched by then are not needed again.
 const startTime = 3 * time.Second
 
-// shrink frees the memory that only the agent's start needed: garbage, and the mapped pages of the
+// releaseStartupMemory frees the memory that only the agent's start needed: garbage, and the mapped pages of the
 // executable. The executable includes the overlord, and a start touches all of its parts. A page that is
 // needed later is mapped again. shrink returns early if ctx ends.
-func shrink(ctx context.Context) {
+func releaseStartupMemory(ctx context.Context) {
 	if await.Sleep(ctx, startTime) != nil {
 		return
 	}
 	debug.FreeOSMemory()
-	if !fixed() {
+	if !linkedStatically() {
 		return
 	}
 	f, err := os.Open("/proc/self/maps")
@@ -35,24 +35,24 @@ func shrink(ctx context.Context) {
 	}
 	defer f.Close()
 	for lines := bufio.NewScanner(f); lines.Scan(); {
-		if from, size, ok := ofProgram(lines.Text()); ok {
+		if from, size, ok := parseReadOnlyMapping(lines.Text()); ok {
 			// Dropped read-only pages are reloaded from the file on demand. An error does no harm.
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, from, size, unix.MADV_DONTNEED)
 		}
 	}
 }
 
-// fixed reports whether the program is linked statically at a fixed address. In a position-independent
+// linkedStatically reports whether the program is linked statically at a fixed address. In a position-independent
 // executable or a library, the loader writes address tables and then makes them read-only. Those pages
 // differ from the file and must not be dropped.
-func fixed() bool {
+func linkedStatically() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-buildmode", Value: "exe"}) &&
 		slices.Contains(info.Settings, debug.BuildSetting{Key: "CGO_ENABLED", Value: "0"})
 }
 
-// ofProgram parses a line of /proc/self/maps. ok reports a private, read-only mapping of a file.
-func ofProgram(line string) (from, size uintptr, ok bool) {
+// parseReadOnlyMapping parses a line of /proc/self/maps. ok reports a private, read-only mapping of a file.
+func parseReadOnlyMapping(line string) (from, size uintptr, ok bool) {
 	var to, offset uint64
 	var start uint64
 	var perms, device string

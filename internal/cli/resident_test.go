@@ -17,7 +17,7 @@ func TestOfProgram(t *testing.T) {
 		{"", 0, 0, false},
 		{"x-y r-xp", 0, 0, false},
 	} {
-		if from, size, ok := ofProgram(tt.line); from != tt.from || size != tt.size || ok != tt.ok {
+		if from, size, ok := parseReadOnlyMapping(tt.line); from != tt.from || size != tt.size || ok != tt.ok {
 			t.Errorf("ofProgram(%q) = %x, %x, %v; want %x, %x, %v", tt.line, from, size, ok, tt.from, tt.size, tt.ok)
 		}
 	}

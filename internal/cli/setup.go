@@ -29,33 +29,33 @@ type setupDoc struct {
 	Install string   `json:"install,omitempty"` // the line that adds a machine
 }
 
-// settingUp is one run of setup.
-type settingUp struct {
+// setupRun is one run of setup.
+type setupRun struct {
 	a       *App
 	service setup.Service
 	doc     setupDoc
 }
 
 // beginSetup prepares the setup of a daemon: overlord or minion.
-func (a *App) beginSetup(daemon string) (*settingUp, error) {
+func (a *App) beginSetup(daemon string) (*setupRun, error) {
 	if a.Overlord != "" || a.Context != "" {
 		return nil, Usagef("setup works on this machine; leave out --overlord and --context")
 	}
 	if os.Geteuid() != 0 {
 		return nil, fmt.Errorf("it installs a service, which needs root: sudo dominion setup %s", daemon)
 	}
-	s := &settingUp{a: a, doc: setupDoc{Changes: []string{}}}
+	s := &setupRun{a: a, doc: setupDoc{Changes: []string{}}}
 	s.service = setup.Service{Unit: "dominion-" + daemon + ".service", Did: s.did}
 	return s, nil
 }
 
-func (s *settingUp) did(format string, args ...any) {
+func (s *setupRun) did(format string, args ...any) {
 	s.doc.Changes = append(s.doc.Changes, fmt.Sprintf(format, args...))
 	s.a.Note(format, args...)
 }
 
 // end prints the outcome.
-func (s *settingUp) end(format string, args ...any) error {
+func (s *setupRun) end(format string, args ...any) error {
 	if s.a.Output != OutText {
 		return s.a.Document(s.doc)
 	}

@@ -52,7 +52,7 @@ the overlord, and the exit status is 3.`,
 }
 
 // minionFile returns the configuration that the flags ask for.
-func (s *settingUp) minionFile(f *MinionFlags, token string) (*setup.Config[minion.Config], error) {
+func (s *setupRun) minionFile(f *MinionFlags, token string) (*setup.Config[minion.Config], error) {
 	keys := []setup.Key{{Name: "pin", Value: f.pin}, {Name: "state", Value: absolute(s.a.state)}}
 	if len(f.overlords) > 0 {
 		keys = append(keys, setup.Key{Name: "overlords", Value: f.overlords, Yield: true})
@@ -83,7 +83,7 @@ func (s *settingUp) minionFile(f *MinionFlags, token string) (*setup.Config[mini
 	return file, badConfig(file.Value.Check())
 }
 
-func (s *settingUp) minion(ctx context.Context, f *MinionFlags) error {
+func (s *setupRun) minion(ctx context.Context, f *MinionFlags) error {
 	token, err := s.a.readToken(f.tokenFile)
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (s *settingUp) minion(ctx context.Context, f *MinionFlags) error {
 }
 
 // enrol gets the certificate in this process, so that no file holds the token and the user sees a refusal.
-func (s *settingUp) enrol(ctx context.Context, cfg minion.Config, token string) (err error) {
+func (s *setupRun) enrol(ctx context.Context, cfg minion.Config, token string) (err error) {
 	if s.service.Running(ctx) { // the service locks the state directory
 		if err := s.service.Systemctl(ctx, "stop"); err != nil {
 			return err

@@ -72,7 +72,7 @@ Each flag becomes a key of the file. Setup never replaces a key that the file ha
 	return cmd
 }
 
-func (s *settingUp) overlord(ctx context.Context, want settings.Config) error {
+func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
 	if _, err := os.Stat(OverlordConfigFile); errors.Is(err, fs.ErrNotExist) && want.Address == "" && want.Listen == "" {
 		want.Address = resolvingName(ctx)
 	}
@@ -145,7 +145,7 @@ func overlordAt(ctx context.Context, state string) (*apipb.StatusResponse, error
 	return resp.Msg, nil
 }
 
-func (s *settingUp) awaitOverlord(ctx context.Context, state string) error {
+func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
 	standsBy := false
 	err := s.service.Await(ctx, func() bool {
 		status, err := overlordAt(ctx, state)
@@ -171,7 +171,7 @@ func (s *settingUp) awaitOverlord(ctx context.Context, state string) error {
 }
 
 // firstLine returns the paragraph with the install line. Only the first run makes a token.
-func (s *settingUp) firstLine(ctx context.Context, conn *client.Conn, file string) (string, error) {
+func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string) (string, error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		made, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: "*", Uses: installUses, LifeMs: uint64(installLife.Milliseconds())}))
 		if err != nil {

@@ -114,13 +114,13 @@ func (v *watchView) run(ctx context.Context) error {
 	left, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	v.job = &JobView{App: v.a, Name: v.name, target: v.target, method: "metric.watch", way: v.way, Bar: &Progress{}}
-	defer v.job.hangUp()
+	defer v.job.closeConn()
 	for done := 0; ; {
 		looks := max(int(watchLife/v.interval), 1)
 		if v.count > 0 {
 			looks = min(looks, v.count-done)
 		}
-		if err := v.look(ctx, left, looks); err != nil {
+		if err := v.watchJob(ctx, left, looks); err != nil {
 			return err
 		}
 		if done += looks; v.count > 0 && done >= v.count {
@@ -141,29 +141,29 @@ func (v *watchView) arguments(looks int) ([]byte, error) {
 	return marshalPlain(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
 }
 
-// watchNews is a message from the goroutine that reads a job's events to the one that draws.
-type watchNews struct {
+// watchUpdate is a message from the goroutine that reads a job's events to the one that draws.
+type watchUpdate struct {
 	machine string
 	sample  json.RawMessage // nil once the machine's call has ended
 	failed  string          // why the call failed; empty if it succeeded
 	err     error           // the job's error; no message follows it
 }
 
-// look sends one order and shows its job until the job ends or the user quits.
-func (v *watchView) look(ctx, left context.Context, looks int) error {
+// watchJob sends one order and shows its job until the job ends or the user quits.
+func (v *watchView) watchJob(ctx, left context.Context, looks int) error {
 	ctx, leave := context.WithCancel(ctx)
 	defer leave()
 	ordered := context.AfterFunc(left, leave)
 	job, err := v.job.order(ctx, v.opt, func(module.Schema) ([]byte, error) { return v.arguments(looks) })
 	ordered()
 	if e, ok := errors.AsType[*client.JobError](err); ok && e.What == client.Ordering && left.Err() != nil {
-		return v.withdraw(ctx, func(last context.Context) (client.Cancelled, error) { return v.recall(last, e.ID) })
+		return v.withdraw(ctx, func(last context.Context) (client.Cancelled, error) { return v.cancelInFlight(last, e.ID) })
 	}
 	if err != nil {
 		return InterruptedOr(left, err)
 	}
 	defer job.Close()
-	news := make(chan watchNews, 64) // buffered, so that reading goes on during a redraw
+	news := make(chan watchUpdate, 64) // buffered, so that reading goes on during a redraw
 	go func() {
 		defer close(news)
 		v.read(ctx, job, news)
@@ -207,9 +207,9 @@ func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (
 	return errInterrupted
 }
 
-// recall cancels a job whose order was in flight when the user quit. It retries, because the order may not
+// cancelInFlight cancels a job whose order was in flight when the user quit. It retries, because the order may not
 // have reached the overlord yet.
-func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled, error) {
+func (v *watchView) cancelInFlight(ctx context.Context, id call.JobID) (client.Cancelled, error) {
 	for tries := 1; ; tries++ {
 		c, err := v.job.conn.CancelJob(ctx, id)
 		if call.CodeOf(err) != call.NotFound || tries == 4 {
@@ -221,8 +221,8 @@ func (v *watchView) recall(ctx context.Context, id call.JobID) (client.Cancelled
 	}
 }
 
-func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watchNews) {
-	tell := func(n watchNews) bool {
+func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watchUpdate) {
+	tell := func(n watchUpdate) bool {
 		select {
 		case news <- n:
 			return true
@@ -233,7 +233,7 @@ func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watch
 	partial := make(map[string][]byte)
 	for e, err := range job.Events() {
 		if err != nil {
-			tell(watchNews{err: err})
+			tell(watchUpdate{err: err})
 			return
 		}
 		switch e := e.(type) {
@@ -250,7 +250,7 @@ func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watch
 				if !whole {
 					break
 				}
-				if json.Valid(line) && !tell(watchNews{machine: e.Machine, sample: bytes.Clone(line)}) {
+				if json.Valid(line) && !tell(watchUpdate{machine: e.Machine, sample: bytes.Clone(line)}) {
 					return
 				}
 				text = rest
@@ -265,7 +265,7 @@ func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watch
 				}
 			}
 			for _, m := range e.Names {
-				if !tell(watchNews{machine: m, failed: why}) {
+				if !tell(watchUpdate{machine: m, failed: why}) {
 					return
 				}
 			}

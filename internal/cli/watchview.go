@@ -148,7 +148,7 @@ type watchView struct {
 }
 
 // take stores a machine's sample, and prints it at once if no table is drawn.
-func (v *watchView) take(n watchNews) error {
+func (v *watchView) take(n watchUpdate) error {
 	r := v.rows[n.machine]
 	if r == nil {
 		r = &watchRow{machine: n.machine}
@@ -196,7 +196,7 @@ func (v *watchView) writeCSV(r *watchRow) error {
 		if n, ok := c.value(r.sample); ok {
 			cell = strconv.FormatFloat(n, 'f', -1, 64)
 		}
-		head, row = append(head, inert(c.title)), append(row, cell)
+		head, row = append(head, escapeCSVCell(c.title)), append(row, cell)
 	}
 	rows := [][]string{row}
 	if !v.headed {

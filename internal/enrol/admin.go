@@ -80,7 +80,7 @@ func (r *Registrar) Sign(ctx context.Context, actor, name, fingerprint string, r
 	r.announce(rev)
 	for _, c := range out.Certs {
 		if c.Identity.Role != pki.Overlord { // an overlord's parent is known only when it asks again
-			r.tell(c.Identity)
+			r.notifyGranted(c.Identity)
 		}
 	}
 	v.follow(ctx)
@@ -102,11 +102,11 @@ func (r *Registrar) vetSign(ctx context.Context, s signing) (*vetting, error) {
 	if !r.hooked(s.role, hookSign) {
 		return nil, nil
 	}
-	var about []subjectOf
+	var about []hookSubject
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		ready, _, err := r.signable(tx, s)
 		for _, a := range ready {
-			about = append(about, subjectOf{id: a.Identity, fingerprint: a.fingerprint, source: a.source, action: "sign", by: s.actor})
+			about = append(about, hookSubject{id: a.Identity, fingerprint: a.fingerprint, source: a.source, action: "sign", by: s.actor})
 		}
 		return err
 	})
@@ -135,7 +135,7 @@ func (r *Registrar) signAll(tx Tx, s signing, v *vetting) (out Signed, rev *revo
 			}
 			p.Conflict = vetoed + veto
 			out.Held = append(out.Held, p)
-			if err := errors.Join(tx.PutPending(p), r.recordVeto(tx, subjectOf{id: a.Identity, action: "sign", by: s.actor}, veto)); err != nil {
+			if err := errors.Join(tx.PutPending(p), r.recordVeto(tx, hookSubject{id: a.Identity, action: "sign", by: s.actor}, veto)); err != nil {
 				return Signed{}, nil, err
 			}
 			continue
@@ -156,7 +156,7 @@ func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending,
 		return nil, nil, err
 	}
 	for _, p := range chosen {
-		a, err := r.asks(tx, p)
+		a, err := r.askingOfPending(tx, p)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -175,14 +175,14 @@ func (r *Registrar) signable(tx Tx, s signing) (ready []*asking, held []Pending,
 	return ready, held, nil
 }
 
-// asks rebuilds the asking of a held request.
-func (r *Registrar) asks(tx Tx, p Pending) (*asking, error) {
+// askingOfPending rebuilds the asking of a held request.
+func (r *Registrar) askingOfPending(tx Tx, p Pending) (*asking, error) {
 	csr, err := pki.ParseRequest(p.CSR)
 	if err != nil {
 		return nil, fmt.Errorf("stored request of %s: %w", p.Identity, err)
 	}
 	a := &asking{Request: csr, fingerprint: p.Fingerprint, source: p.Source}
-	return a, r.known(tx, a)
+	return a, r.loadNameState(tx, a)
 }
 
 func (r *Registrar) signOne(tx Tx, a *asking, actor string, replace bool) (c Cert, rev *revoking, err error) {

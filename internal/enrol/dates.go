@@ -45,8 +45,8 @@ func (r *Registrar) unusable(a *asking, now time.Time) bool {
 	return found
 }
 
-// instead grants the request's key a certificate in place of an unusable or due one.
-func (r *Registrar) instead(tx Tx, a *asking) (Decision, error) {
+// grantReplacement grants the request's key a certificate in place of an unusable or due one.
+func (r *Registrar) grantReplacement(tx Tx, a *asking) (Decision, error) {
 	c, err := r.grant(tx, pki.Template{Identity: a.Identity, PublicKey: a.PublicKey}, "renewal"+a.over.passed(), a.Identity.String(), "renewed")
 	if err != nil {
 		return Decision{}, err

@@ -49,8 +49,8 @@ const (
 // vetoed is the prefix of Pending.Conflict for a request that a hook has vetoed.
 const vetoed = "a hook refuses it: "
 
-// subjectOf describes a machine and an action to the hooks.
-type subjectOf struct {
+// hookSubject describes a machine and an action to the hooks.
+type hookSubject struct {
 	id          pki.Identity
 	fingerprint string
 	source      netip.Addr
@@ -58,7 +58,7 @@ type subjectOf struct {
 	state       string // the decision about a request; empty: none
 }
 
-func (s subjectOf) env() []string {
+func (s hookSubject) env() []string {
 	env := []string{
 		"DOMINION_MACHINE=" + s.id.Name, "DOMINION_ROLE=" + string(s.id.Role), "DOMINION_ACTION=" + s.action, "DOMINION_BY=" + s.by,
 		"DOMINION_FINGERPRINT=" + s.fingerprint, "DOMINION_ADDRESS=",
@@ -79,7 +79,7 @@ func (r *Registrar) hooked(role pki.Role, what string) bool {
 
 // before runs the pre hooks and returns their veto, or "". It ignores the end of ctx, because a caller
 // that hangs up must not look like a veto.
-func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string {
+func (r *Registrar) before(ctx context.Context, what string, s hookSubject) string {
 	err := r.cfg.Hooks.Run(context.WithoutCancel(ctx), what+"/pre", []string{s.id.Name}, s.env(), nil)
 	if err == nil {
 		return ""
@@ -88,50 +88,50 @@ func (r *Registrar) before(ctx context.Context, what string, s subjectOf) string
 }
 
 // after runs the post hooks. The action is already done, so a failure is only logged.
-func (r *Registrar) after(ctx context.Context, what string, s subjectOf) {
+func (r *Registrar) after(ctx context.Context, what string, s hookSubject) {
 	if err := r.cfg.Hooks.Run(context.WithoutCancel(ctx), what+"/post", []string{s.id.Name}, s.env(), nil); err != nil {
 		r.cfg.Log.Warn("hook failed", "machine", s.id.Name, "error", err)
 	}
 }
 
-// unheard ends a transaction that needs a hook's answer first. No hook runs while a transaction
+// hookNeededError ends a transaction that needs a hook's answer first. No hook runs while a transaction
 // is open.
-type unheard struct{ what, by string }
+type hookNeededError struct{ what, by string }
 
 // Error implements error.
-func (u *unheard) Error() string { return "hooks have to be asked first" }
+func (u *hookNeededError) Error() string { return "hooks have to be asked first" }
 
-// hearing holds the hooks' answers about one request.
-type hearing struct {
-	on    bool               // there are hooks
-	said  map[unheard]string // vetoes; "" if the hooks agreed
-	leave func()             // releases the hook slot; nil: none is held
+// hookAnswers holds the hooks' answers about one request.
+type hookAnswers struct {
+	on    bool                       // there are hooks
+	said  map[hookNeededError]string // vetoes; "" if the hooks agreed
+	leave func()                     // releases the hook slot; nil: none is held
 }
 
 // hear returns the veto against a step of the request, or "". After an error the caller must abort the
 // transaction.
-func (h *hearing) hear(what, by string) (veto string, err error) {
+func (h *hookAnswers) hear(what, by string) (veto string, err error) {
 	if !h.on {
 		return "", nil
 	}
-	veto, ok := h.said[unheard{what, by}]
+	veto, ok := h.said[hookNeededError{what, by}]
 	if !ok {
-		return "", &unheard{what, by}
+		return "", &hookNeededError{what, by}
 	}
 	return veto, nil
 }
 
 // heard reports whether the hooks were asked about an action and agreed.
-func (h *hearing) heard(what string) bool {
+func (h *hookAnswers) heard(what string) bool {
 	return h.says(what, func(veto string) bool { return veto == "" })
 }
 
 // against reports whether the hooks vetoed an action.
-func (h *hearing) against(what string) bool {
+func (h *hookAnswers) against(what string) bool {
 	return h.says(what, func(veto string) bool { return veto != "" })
 }
 
-func (h *hearing) says(what string, is func(veto string) bool) bool {
+func (h *hookAnswers) says(what string, is func(veto string) bool) bool {
 	for u, veto := range h.said {
 		if u.what == what && is(veto) {
 			return true
@@ -144,15 +144,15 @@ func (h *hearing) says(what string, is func(veto string) bool) bool {
 // each answer of the hooks, so that the decision always rests on the current store.
 func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 	if role := a.Identity.Role; r.hooked(role, hookRequest) || r.hooked(role, hookSign) {
-		a.hooks.on, a.hooks.said = true, make(map[unheard]string)
+		a.hooks.on, a.hooks.said = true, make(map[hookNeededError]string)
 	}
 	for range maxHookRounds {
 		o, err := r.once(ctx, a)
-		u, ok := errors.AsType[*unheard](err)
+		u, ok := errors.AsType[*hookNeededError](err)
 		if !ok {
 			return o, err
 		}
-		if a.hooks.leave == nil && !r.enter(a) {
+		if a.hooks.leave == nil && !r.acquireHookSlot(a) {
 			return outcome{decision: Decision{State: StateWaiting, Detail: "the hooks of the overlord are busy", Retry: r.cfg.Retry}}, nil
 		}
 		// Finish even if the client has gone, so that its retry finds the decision.
@@ -162,12 +162,12 @@ func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 	return outcome{}, call.Errorf(call.Busy, "what lets %s in changes all the time", a.Identity)
 }
 
-func (a *asking) subject(what, by string) subjectOf {
-	return subjectOf{id: a.Identity, fingerprint: a.fingerprint, source: a.source, action: what, by: by}
+func (a *asking) subject(what, by string) hookSubject {
+	return hookSubject{id: a.Identity, fingerprint: a.fingerprint, source: a.source, action: what, by: by}
 }
 
-// enter takes a slot for running hooks, without blocking. A client that gets none retries later.
-func (r *Registrar) enter(a *asking) bool {
+// acquireHookSlot takes a slot for running hooks, without blocking. A client that gets none retries later.
+func (r *Registrar) acquireHookSlot(a *asking) bool {
 	places := r.invited
 	if a.token == "" {
 		if !r.strangers.take(r.cfg.Now(), bucket(a.source)) {
@@ -234,8 +234,8 @@ func (r *Registrar) admit(tx Tx, a *asking, p Pending, known bool, by string, us
 	return d, revoked, nil, err
 }
 
-// strangers limits the hooks that requests without a token start.
-type strangers struct {
+// tokenlessLimiter limits the hooks that requests without a token start.
+type tokenlessLimiter struct {
 	places chan struct{}
 
 	mu     sync.Mutex
@@ -244,7 +244,7 @@ type strangers struct {
 	from   map[netip.Prefix]int // at most strangerPace entries
 }
 
-func (s *strangers) take(now time.Time, source netip.Prefix) bool {
+func (s *tokenlessLimiter) take(now time.Time, source netip.Prefix) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if m := now.Truncate(time.Minute); !m.Equal(s.minute) {

@@ -81,7 +81,7 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	left := lasting(certs)
+	left := membershipCerts(certs)
 	if len(left) == 0 {
 		return "", nil
 	}
@@ -115,7 +115,7 @@ func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 		}
 	}
 	if known {
-		return r.instead(tx, a)
+		return r.grantReplacement(tx, a)
 	}
 	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it asks for another when it has had no session for some minutes, and that is to be signed", a.Identity)
 }
@@ -247,20 +247,20 @@ func (r *Registrar) relay(ctx context.Context, a *asking, req Request) (Decision
 	if err := r.keepRelayed(ctx, a, g.Leaf); err != nil {
 		return Decision{}, fmt.Errorf("keep the certificate of %s: %w", a.Identity, err)
 	}
-	r.tell(a.Identity)
+	r.notifyGranted(a.Identity)
 	return d, nil
 }
 
 // heldHere answers a request for a name that this overlord's own machines use.
 func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held bool, err error) {
-	done, err := r.turn(ctx)
+	done, err := r.acquireStoreSlot(ctx)
 	if err != nil {
 		return d, false, fmt.Errorf("decide about %s: %w", a.Identity, err)
 	}
 	defer done()
 	var refusal error
 	err = r.cfg.Store.Update(ctx, func(tx Tx) error {
-		if err := r.known(tx, a); err != nil || a.taken == "" {
+		if err := r.loadNameState(tx, a); err != nil || a.taken == "" {
 			return err
 		}
 		held = true
@@ -283,7 +283,7 @@ func (r *Registrar) heldHere(ctx context.Context, a *asking) (d Decision, held b
 func (r *Registrar) keepRelayed(ctx context.Context, a *asking, leaf *x509.Certificate) error {
 	c := certRow(a.Identity, leaf, "relay")
 	return r.cfg.Store.Update(ctx, func(tx Tx) error {
-		if err := r.known(tx, a); err != nil {
+		if err := r.loadNameState(tx, a); err != nil {
 			return err
 		}
 		if a.taken != "" && !a.over.renew { // taken while the request was at the parent

@@ -46,7 +46,7 @@ func (r *Registrar) RecoverBelow(ctx context.Context, req pki.RecoverRequest, so
 // recoverBelow is the transaction of RecoverBelow. It commits after a refusal, but not after an error.
 func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest, source netip.Addr) (statement []byte, refusal, err error) {
 	var want *fleetpb.Recovery
-	err = r.vouched(tx, id, func(pub crypto.PublicKey) (err error) {
+	err = r.checkOverlordSignature(tx, id, func(pub crypto.PublicKey) (err error) {
 		want, err = req.Check(pub)
 		return err
 	})

@@ -115,8 +115,8 @@ type Registrar struct {
 	root    atomic.Pointer[x509.Certificate] // cfg.RootCert, or its renewal
 	storing chan struct{}                    // semaphore for requests that use the store
 
-	invited   chan struct{} // semaphore for the hooks of requests with a token
-	strangers strangers     // the same for requests without one
+	invited   chan struct{}    // semaphore for the hooks of requests with a token
+	strangers tokenlessLimiter // the same for requests without one
 
 	listing sync.Mutex // held while another host signs the next list
 
@@ -369,7 +369,7 @@ func from(a netip.Addr) string {
 	return a.String()
 }
 
-func (r *Registrar) tell(id pki.Identity) {
+func (r *Registrar) notifyGranted(id pki.Identity) {
 	if r.cfg.OnGranted != nil {
 		r.cfg.OnGranted(id)
 	}

@@ -71,11 +71,11 @@ func (r *Registrar) vetReject(ctx context.Context, actor, name, fingerprint stri
 	if !r.hooked(pki.Minion, hookRemove) {
 		return nil, nil
 	}
-	var about []subjectOf
+	var about []hookSubject
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		all, err := r.rejectable(tx, name, fingerprint)
 		for _, p := range all {
-			about = append(about, subjectOf{id: p.Identity, fingerprint: p.Fingerprint, source: p.Source, action: "reject", by: actor})
+			about = append(about, hookSubject{id: p.Identity, fingerprint: p.Fingerprint, source: p.Source, action: "reject", by: actor})
 		}
 		return err
 	})

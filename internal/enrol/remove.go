@@ -44,7 +44,7 @@ func day(t time.Time) string { return t.UTC().Format(time.DateOnly) }
 // noneToRevoke says why there is nothing to revoke, and what to do.
 func noneToRevoke(id pki.Identity, serial string, certs []Cert) string {
 	why := fmt.Sprintf("%s has no valid certificate%s", id, ofSerial(serial))
-	left := lasting(certs)
+	left := membershipCerts(certs)
 	switch {
 	case len(certs) == 0:
 		return why + "; dominion cert list shows all, and dominion cert pending who waits for one"

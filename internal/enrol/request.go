@@ -67,7 +67,7 @@ type asking struct {
 	certs       []Cert // of the identity, newest first
 	taken       string // why the name is unavailable to any request; empty: it is available
 	over        *overlordAsk
-	hooks       hearing
+	hooks       hookAnswers
 	by          string // the authority for the grant; empty: not granted, or granted earlier
 	refused     string // refusalKey of a recorded refusal; empty: none
 }
@@ -114,7 +114,7 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 		d.RootHost = r.rootHost()
 	}
 	if d.State == StateGranted && (a.over == nil || len(a.over.via) == 0) {
-		r.tell(a.Identity)
+		r.notifyGranted(a.Identity)
 	}
 	r.follow(ctx, a, d)
 	return d, nil
@@ -122,14 +122,14 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 
 // once decides a request in one transaction.
 func (r *Registrar) once(ctx context.Context, a *asking) (o outcome, err error) {
-	done, err := r.turn(ctx)
+	done, err := r.acquireStoreSlot(ctx)
 	if err != nil {
 		return outcome{}, err
 	}
 	defer done()
 	err = r.update(ctx, func(tx Tx) error {
 		o = outcome{}
-		err := r.known(tx, a)
+		err := r.loadNameState(tx, a)
 		if err != nil {
 			return err
 		}
@@ -155,8 +155,8 @@ func (r *Registrar) once(ctx context.Context, a *asking) (o outcome, err error) 
 	return o, err
 }
 
-// turn waits for one of the maxStoring slots.
-func (r *Registrar) turn(ctx context.Context) (done func(), err error) {
+// acquireStoreSlot waits for one of the maxStoring slots.
+func (r *Registrar) acquireStoreSlot(ctx context.Context) (done func(), err error) {
 	select {
 	case r.storing <- struct{}{}:
 		return func() { <-r.storing }, nil
@@ -165,8 +165,8 @@ func (r *Registrar) turn(ctx context.Context) (done func(), err error) {
 	}
 }
 
-// known loads a.certs and a.taken from the store.
-func (r *Registrar) known(tx Tx, a *asking) (err error) {
+// loadNameState loads a.certs and a.taken from the store.
+func (r *Registrar) loadNameState(tx Tx, a *asking) (err error) {
 	if a.certs, err = tx.Certs(a.Identity); err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func (r *Registrar) decide(tx Tx, a *asking) (d Decision, revoked *revoking, ref
 		}
 	}
 	if r.unusable(a, now) {
-		d, err = r.instead(tx, a)
+		d, err = r.grantReplacement(tx, a)
 		return d, nil, nil, err
 	}
 	conflict := r.conflict(a)
@@ -269,7 +269,7 @@ func (r *Registrar) conflict(a *asking) string {
 	if owner := a.owner(); owner != nil && !owner.Live(now) {
 		return fmt.Sprintf("%s belongs to a machine with another key (%s), whose certificate ended on %s", a.Identity, owner.Fingerprint, day(owner.NotAfter))
 	}
-	out := len(lasting(a.certs)) == 0 // certificates from the same second come in any order
+	out := len(membershipCerts(a.certs)) == 0 // certificates from the same second come in any order
 	for i, c := range a.certs {
 		switch {
 		case c.Fingerprint == a.fingerprint:
@@ -305,7 +305,7 @@ func (a *asking) owner() *Cert {
 	if a.Identity.Role == pki.Operator || a.belongs() {
 		return nil
 	}
-	if left := lasting(a.certs); len(left) > 0 {
+	if left := membershipCerts(a.certs); len(left) > 0 {
 		return new(lastOf(left))
 	}
 	return nil
@@ -314,7 +314,7 @@ func (a *asking) owner() *Cert {
 // belongs reports whether the key's machine or overlord was admitted under this name and has not been
 // removed. Its certificate may have expired, for example during a long power cut.
 func (a *asking) belongs() bool {
-	return a.Identity.Role != pki.Operator && slices.ContainsFunc(lasting(a.certs), func(c Cert) bool { return c.Fingerprint == a.fingerprint })
+	return a.Identity.Role != pki.Operator && slices.ContainsFunc(membershipCerts(a.certs), func(c Cert) bool { return c.Fingerprint == a.fingerprint })
 }
 
 // fitting returns the request's token, or the reason why it does not admit the request.

@@ -85,7 +85,7 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 	if !r.hooked(id.Role, hookRemove) {
 		return nil, nil
 	}
-	s := subjectOf{id: id, action: "revoke", by: actor}
+	s := hookSubject{id: id, action: "revoke", by: actor}
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		certs, err := tx.Certs(id)
 		for _, c := range certs {
@@ -93,7 +93,7 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 				s.fingerprint = c.Fingerprint
 			}
 		}
-		if left := lasting(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // a removal
+		if left := membershipCerts(certs); s.fingerprint == "" && serial == "" && len(left) > 0 { // a removal
 			s.fingerprint = lastOf(left).Fingerprint
 		}
 		return err
@@ -101,7 +101,7 @@ func (r *Registrar) vetRevoke(ctx context.Context, actor string, id pki.Identity
 	if err != nil || s.fingerprint == "" { // revokeHere reports that there is nothing to revoke
 		return nil, err
 	}
-	return r.vetOrFail(ctx, hookRemove, []subjectOf{s})
+	return r.vetOrFail(ctx, hookRemove, []hookSubject{s})
 }
 
 // revokeHere is the transaction of Revoke.

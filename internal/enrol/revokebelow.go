@@ -68,7 +68,7 @@ func (r *Registrar) RevokeBelow(ctx context.Context, req pki.RevokeRequest) (num
 }
 
 func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (rev *revoking, number uint64, signed []byte, err error) {
-	if err := r.vouched(tx, id, req.Check); err != nil {
+	if err := r.checkOverlordSignature(tx, id, req.Check); err != nil {
 		return nil, 0, nil, err
 	}
 	leaves, err := r.signedBelow(tx, id, req.Leaves)
@@ -109,8 +109,8 @@ func (r *Registrar) revokeBelow(tx Tx, id pki.Identity, req pki.RevokeRequest) (
 	})
 }
 
-// vouched checks that the key of one of the overlord's live certificates signed a request.
-func (r *Registrar) vouched(tx Tx, id pki.Identity, signedBy func(crypto.PublicKey) error) error {
+// checkOverlordSignature checks that the key of one of the overlord's live certificates signed a request.
+func (r *Registrar) checkOverlordSignature(tx Tx, id pki.Identity, signedBy func(crypto.PublicKey) error) error {
 	certs, err := tx.Certs(id)
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func (r *Registrar) planRevoke(tx Tx, id pki.Identity, serial string) (v Revocat
 	if err != nil {
 		return v, err
 	}
-	member := len(lasting(certs)) > 0
+	member := len(membershipCerts(certs)) > 0
 	if id.Role == pki.Overlord { // revoking its issuing CAs revokes its machines too
 		issuing, err := tx.Certs(pki.Identity{Role: pki.Issuing, Name: id.Name})
 		if err != nil {

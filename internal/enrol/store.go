@@ -77,8 +77,8 @@ func latest(a, b time.Time) time.Time {
 	return b
 }
 
-// lasting returns all certificates that prove an identity's membership of the fleet.
-func lasting(certs []Cert) (out []Cert) {
+// membershipCerts returns all certificates that prove an identity's membership of the fleet.
+func membershipCerts(certs []Cert) (out []Cert) {
 	var m Membership
 	for _, c := range certs {
 		m.Add(c)

@@ -19,7 +19,7 @@ const hookWidth = 4
 type vetting struct {
 	r      *Registrar
 	what   string // hookSign, hookRemove
-	about  []subjectOf
+	about  []hookSubject
 	vetoes map[key]string // for each subject that was asked about; "": no veto
 }
 
@@ -29,13 +29,13 @@ type key struct {
 	fingerprint string
 }
 
-func (s subjectOf) key() key { return key{s.id, s.fingerprint} }
+func (s hookSubject) key() key { return key{s.id, s.fingerprint} }
 
 // vet runs the pre hooks for each machine. It starts no more of them once ctx ends.
-func (r *Registrar) vet(ctx context.Context, what string, about []subjectOf) (*vetting, error) {
+func (r *Registrar) vet(ctx context.Context, what string, about []hookSubject) (*vetting, error) {
 	v := &vetting{r: r, what: what, vetoes: make(map[key]string)}
 	said := make([]string, len(about))
-	v.each(about, func(i int, s subjectOf) {
+	v.each(about, func(i int, s hookSubject) {
 		if ctx.Err() == nil {
 			said[i] = r.before(ctx, what, s)
 		}
@@ -50,7 +50,7 @@ func (r *Registrar) vet(ctx context.Context, what string, about []subjectOf) (*v
 	return v, nil
 }
 
-func (v *vetting) each(about []subjectOf, do func(i int, s subjectOf)) {
+func (v *vetting) each(about []hookSubject, do func(i int, s hookSubject)) {
 	var g errgroup.Group
 	g.SetLimit(hookWidth)
 	for i, s := range about {
@@ -71,7 +71,7 @@ func (v *vetting) said(id pki.Identity, fingerprint string) (veto string, asked 
 }
 
 // first returns the first vetoed subject and its veto.
-func (v *vetting) first() (s subjectOf, veto string) {
+func (v *vetting) first() (s hookSubject, veto string) {
 	if v == nil {
 		return s, ""
 	}
@@ -88,17 +88,17 @@ func (v *vetting) follow(ctx context.Context) {
 	if v == nil {
 		return
 	}
-	var done []subjectOf
+	var done []hookSubject
 	for _, s := range v.about {
 		if v.vetoes[s.key()] == "" {
 			done = append(done, s)
 		}
 	}
-	v.each(done, func(_ int, s subjectOf) { v.r.after(ctx, v.what, s) })
+	v.each(done, func(_ int, s hookSubject) { v.r.after(ctx, v.what, s) })
 }
 
 // vetOrFail is vet, but any veto fails the whole command.
-func (r *Registrar) vetOrFail(ctx context.Context, what string, about []subjectOf) (*vetting, error) {
+func (r *Registrar) vetOrFail(ctx context.Context, what string, about []hookSubject) (*vetting, error) {
 	v, err := r.vet(ctx, what, about)
 	if err != nil {
 		return nil, err
@@ -110,7 +110,7 @@ func (r *Registrar) vetOrFail(ctx context.Context, what string, about []subjectO
 }
 
 // overrule records a hook's veto of an operator's action, and returns it as an error.
-func (r *Registrar) overrule(ctx context.Context, s subjectOf, veto string) error {
+func (r *Registrar) overrule(ctx context.Context, s hookSubject, veto string) error {
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error { return r.recordVeto(tx, s, veto) })
 	if err != nil {
 		return fmt.Errorf("record the veto of a hook: %w", err)
@@ -120,6 +120,6 @@ func (r *Registrar) overrule(ctx context.Context, s subjectOf, veto string) erro
 
 func errVeto(veto string) error { return call.Errorf(call.Denied, "%s%s", vetoed, veto) }
 
-func (r *Registrar) recordVeto(tx Tx, s subjectOf, veto string) error {
+func (r *Registrar) recordVeto(tx Tx, s hookSubject, veto string) error {
 	return r.record(tx, s.by, "vetoed", s.id, nil, "cert."+s.action+": "+veto)
 }

@@ -109,7 +109,7 @@ func (r *Runner) Run(ctx context.Context, point string, args, env []string, inpu
 	env = run.Environment(slices.Concat([]string{"DOMINION_POINT=" + point}, r.Env, env)...)
 	var failed []error
 	for _, file := range programs {
-		started, err := r.one(ctx, file, args, env, input)
+		started, err := r.runProgram(ctx, file, args, env, input)
 		switch {
 		case err == nil:
 		case veto:
@@ -196,8 +196,8 @@ func runs(file string) bool {
 	return err != nil || info.Mode().IsRegular() && info.Mode()&0o111 != 0
 }
 
-// one runs one program to completion.
-func (r *Runner) one(ctx context.Context, file string, args, env []string, input []byte) (started bool, err error) {
+// runProgram runs one program to completion.
+func (r *Runner) runProgram(ctx context.Context, file string, args, env []string, input []byte) (started bool, err error) {
 	real, err := filepath.EvalSymlinks(file)
 	if err == nil {
 		_, err = run.SafeFile(real)

@@ -15,10 +15,10 @@ const (
 	quietLimit = 10 * time.Minute // after this the session is replaced despite pending calls
 )
 
-// attend serves a session with the overlord at an address until it ends. After a renewal it dials again at
+// serveAcrossRenewals serves a session with the overlord at an address until it ends. After a renewal it dials again at
 // a moment without calls. The overlord gets the new session before the old one ends, so the machine stays
 // reachable.
-func (d *daemon) attend(accept, work context.Context, addr, overlord string, renewed <-chan struct{}, conn *tls.Conn) (opened bool, err error) {
+func (d *daemon) serveAcrossRenewals(accept, work context.Context, addr, overlord string, renewed <-chan struct{}, conn *tls.Conn) (opened bool, err error) {
 	type end struct {
 		opened bool
 		err    error
@@ -81,7 +81,7 @@ func (d *daemon) busy(overlord string) bool {
 
 // successor dials the connection for a session that replaces the current one.
 func (d *daemon) successor(ctx context.Context, addr, overlord string) (*tls.Conn, error) {
-	conn, err := session.Dial(ctx, addr, session.ParkTLS(d.shown(overlord), false))
+	conn, err := session.Dial(ctx, addr, session.ParkTLS(d.tlsOptionsFor(overlord), false))
 	if err != nil {
 		return nil, err
 	}

@@ -108,5 +108,5 @@ func TestEnrolAfterALongAbsenceOfAMachineThatIsDialled(t *testing.T) {
 		t.Fatalf("it asks again at %q; want %s", got, addr)
 	}
 	background(t, func(ctx context.Context) { d.enrolsAgain(ctx, addr) })
-	wait.Until(t, "it has another certificate", func() bool { return time.Now().Before(d.at(addr).leaf().NotAfter) })
+	wait.Until(t, "it has another certificate", func() bool { return time.Now().Before(d.credentialAt(addr).leaf().NotAfter) })
 }

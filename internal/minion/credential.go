@@ -176,16 +176,16 @@ func (d *daemon) enrolledWith() []string {
 	return names
 }
 
-// at returns our certificate from the overlord at an address, or nil if we must enrol there first.
-func (d *daemon) at(addr string) *credential {
+// credentialAt returns our certificate from the overlord at an address, or nil if we must enrol there first.
+func (d *daemon) credentialAt(addr string) *credential {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.certs[d.overlords[addr]]
 }
 
-// meet reports whether an address is another host of an overlord that this machine is enrolled with. If
+// recogniseHost reports whether an address is another host of an overlord that this machine is enrolled with. If
 // so, it saves the address.
-func (d *daemon) meet(ctx context.Context, addr string) bool {
+func (d *daemon) recogniseHost(ctx context.Context, addr string) bool {
 	if len(d.enrolledWith()) == 0 {
 		return false
 	}

@@ -126,11 +126,11 @@ func (d *daemon) open() error {
 	if err := d.loadCredentials(); err != nil {
 		return err
 	}
-	return d.openBooks()
+	return d.openLogAndJournal()
 }
 
-// openBooks opens the agent's own log and journal, and makes the agent.
-func (d *daemon) openBooks() error {
+// openLogAndJournal opens the agent's own log and journal, and makes the agent.
+func (d *daemon) openLogAndJournal() error {
 	pol, err := d.readPolicy()
 	if err != nil {
 		return err

@@ -37,9 +37,9 @@ func (d *daemon) keep(accept, work context.Context, addr string) {
 	var t tries
 	var told *credential // the certificate whose expiry was logged
 	for accept.Err() == nil {
-		c := d.at(addr)
-		if c == nil && d.meet(accept, addr) {
-			c = d.at(addr)
+		c := d.credentialAt(addr)
+		if c == nil && d.recogniseHost(accept, addr) {
+			c = d.credentialAt(addr)
 		}
 		if c == nil || d.cfg.now().After(c.leaf().NotAfter) {
 			if c != nil && c != told {
@@ -47,11 +47,11 @@ func (d *daemon) keep(accept, work context.Context, addr string) {
 				d.log.Warn("certificate expired; enrolling again", "overlord", c.overlord, "expired", stamp(c.leaf().NotAfter))
 			}
 			if err := d.enrol(accept, addr, 1); err != nil {
-				t.said = d.tell(accept, "not enrolled", addr, err, t.said)
+				t.said = d.logRetry(accept, "not enrolled", addr, err, t.said)
 				_ = t.wait.Wait(accept, 0) // the loop checks accept
 				continue
 			}
-			if c = d.at(addr); c == nil {
+			if c = d.credentialAt(addr); c == nil {
 				continue
 			}
 		}
@@ -80,8 +80,8 @@ func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tr
 		t.wait.Reset()
 		t.said = ""
 	} else {
-		t.said = d.tell(accept, "no session", addr, err, t.said)
-		if (d.early(overlord) || session.Alert(err) != nil) && d.instead(accept, addr, t) {
+		t.said = d.logRetry(accept, "no session", addr, err, t.said)
+		if (d.early(overlord) || session.Alert(err) != nil) && d.replaceRejectedCert(accept, addr, t) {
 			return
 		}
 	}
@@ -92,24 +92,24 @@ func (d *daemon) hold(accept, work context.Context, addr, overlord string, t *tr
 	_ = t.wait.Wait(accept, atLeast)
 }
 
-// instead asks to replace a certificate that the overlord rejects, and reports whether it got a new one.
+// replaceRejectedCert asks to replace a certificate that the overlord rejects, and reports whether it got a new one.
 // The old one was granted while a clock was ahead, or by an issuing CA that has been replaced.
-func (d *daemon) instead(ctx context.Context, addr string, t *tries) bool {
-	old := d.at(addr)
+func (d *daemon) replaceRejectedCert(ctx context.Context, addr string, t *tries) bool {
+	old := d.credentialAt(addr)
 	if d.cert != nil || !t.asked.IsZero() && time.Since(t.asked) < insteadAgain && !d.early(old.overlord) {
 		return false
 	}
 	t.asked = time.Now()
 	if err := d.enrol(ctx, addr, 1); err != nil {
-		t.why = d.tell(ctx, "the overlord refuses this machine's certificate and gives no other", addr, err, t.why)
+		t.why = d.logRetry(ctx, "the overlord refuses this machine's certificate and gives no other", addr, err, t.why)
 		return false
 	}
 	t.why = ""
-	return !d.at(addr).leaf().Equal(old.leaf())
+	return !d.credentialAt(addr).leaf().Equal(old.leaf())
 }
 
-// tell logs err as a warning if it differs from said, and returns the new value for said.
-func (d *daemon) tell(ctx context.Context, what, addr string, err error, said string) string {
+// logRetry logs err as a warning if it differs from said, and returns the new value for said.
+func (d *daemon) logRetry(ctx context.Context, what, addr string, err error, said string) string {
 	if ctx.Err() != nil || err == nil {
 		return said
 	}
@@ -125,7 +125,7 @@ func (d *daemon) tell(ctx context.Context, what, addr string, err error, said st
 // become active.
 func (d *daemon) connect(accept, work context.Context, addr, overlord string) (opened bool, err error) {
 	renewed := d.renewed(overlord) // before the handshake, so that no renewal is missed
-	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), false))
+	conn, err := session.Dial(accept, addr, session.ParkTLS(d.tlsOptionsFor(overlord), false))
 	if err != nil {
 		return false, err
 	}
@@ -134,11 +134,11 @@ func (d *daemon) connect(accept, work context.Context, addr, overlord string) (o
 			return false, err
 		}
 	}
-	return d.attend(accept, work, addr, overlord, renewed, conn)
+	return d.serveAcrossRenewals(accept, work, addr, overlord, renewed, conn)
 }
 
-// shown returns the TLS options for a connection to an overlord.
-func (d *daemon) shown(overlord string) session.TLSOptions {
+// tlsOptionsFor returns the TLS options for a connection to an overlord.
+func (d *daemon) tlsOptionsFor(overlord string) session.TLSOptions {
 	return session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) {
 			if d.cert != nil {
@@ -161,14 +161,14 @@ const parkAgain = 10 * time.Second
 // goes away.
 func (d *daemon) park(accept, work context.Context, addr, overlord string) bool {
 	renewed := d.renewed(overlord)
-	conn, err := session.Dial(accept, addr, session.ParkTLS(d.shown(overlord), true))
+	conn, err := session.Dial(accept, addr, session.ParkTLS(d.tlsOptionsFor(overlord), true))
 	if err != nil {
 		return false
 	}
 	if err := session.Await(accept, conn); err != nil {
 		return false
 	}
-	if _, err := d.attend(accept, work, addr, overlord, renewed, conn); err != nil && accept.Err() == nil {
+	if _, err := d.serveAcrossRenewals(accept, work, addr, overlord, renewed, conn); err != nil && accept.Err() == nil {
 		d.log.Debug("session ended", "address", addr, "error", err)
 	}
 	return true
@@ -189,7 +189,7 @@ func (d *daemon) hosts(overlord string) (n int) {
 // gatherFacts gathers facts at the start and then periodically.
 func (d *daemon) gatherFacts(ctx context.Context) {
 	for {
-		d.lacks(ctx)
+		d.reofferIfMissingChanged(ctx)
 		if err := d.gather(ctx); err != nil && ctx.Err() == nil {
 			d.log.Warn("facts not gathered", "error", err)
 		}

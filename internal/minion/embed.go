@@ -76,7 +76,7 @@ func NewEmbedded(e Embed) (*Embedded, error) {
 	m := &Embedded{d: d, parent: e.Parent, reload: e.Reload}
 	if d.dir, err = pki.OpenDir(s.state); err == nil {
 		if err = d.dir.Lock(); err == nil {
-			err = d.openBooks()
+			err = d.openLogAndJournal()
 		}
 	}
 	if err != nil {

@@ -44,7 +44,7 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 	if late := a.now().Sub(o.Expiry); late > call.Tolerance {
 		return call.Errorf(call.Expired, "it waited here until the order expired at %s", stamp(o.Expiry))
 	}
-	if err := a.verifier.still(w.verdict); err != nil {
+	if err := a.verifier.recheck(w.verdict); err != nil {
 		return err
 	}
 	if err := w.states.Start(o.Job); err != nil {

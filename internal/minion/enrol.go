@@ -87,9 +87,9 @@ func askOnce(ctx context.Context, o enrol.Options) (*enrol.Granted, error) {
 
 // validAt reports whether this machine has a valid certificate of the overlord at an address.
 func (d *daemon) validAt(ctx context.Context, addr string) bool {
-	c := d.at(addr)
-	if c == nil && d.meet(ctx, addr) {
-		c = d.at(addr)
+	c := d.credentialAt(addr)
+	if c == nil && d.recogniseHost(ctx, addr) {
+		c = d.credentialAt(addr)
 	}
 	return c != nil && d.cfg.now().Before(c.leaf().NotAfter) && !d.early(c.overlord)
 }
@@ -167,7 +167,7 @@ func (d *daemon) askWith(ctx context.Context, addr, token, read string, attempts
 		Key: crypto.Signer(d.key), Token: token, Attempts: attempts,
 		Progress: func(p enrol.Progress) {
 			said = d.progress(addr, p, said)
-			if p.Err != nil && d.meet(ctx, addr) && d.cfg.now().Before(d.at(addr).leaf().NotAfter) && !d.early(d.at(addr).overlord) {
+			if p.Err != nil && d.recogniseHost(ctx, addr) && d.cfg.now().Before(d.credentialAt(addr).leaf().NotAfter) && !d.early(d.credentialAt(addr).overlord) {
 				end(errKnown)
 			}
 			if now, err := d.token(); err == nil && now != "" && now != read {
@@ -187,7 +187,7 @@ func (d *daemon) take(addr string, g *enrol.Granted) error {
 	if err != nil {
 		return fmt.Errorf("take certificate from %s: %w", addr, err)
 	}
-	if old := d.at(addr); old != nil && slices.EqualFunc(old.chain, c.chain, (*x509.Certificate).Equal) {
+	if old := d.credentialAt(addr); old != nil && slices.EqualFunc(old.chain, c.chain, (*x509.Certificate).Equal) {
 		return nil // the same certificate again: this clock or the overlord's is wrong
 	}
 	d.asked.Delete(addr)
@@ -248,17 +248,17 @@ func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 	var t tries
 	var seen uint64 // d.refused at the last check
 	for ctx.Err() == nil {
-		c := d.at(addr)
+		c := d.credentialAt(addr)
 		switch {
 		case c == nil || d.cfg.now().Before(c.leaf().NotAfter):
 			if n := d.refused.Load(); c != nil && (n != seen || d.early(c.overlord)) {
 				seen = n
-				d.instead(ctx, addr, &t)
+				d.replaceRejectedCert(ctx, addr, &t)
 			}
 			_ = await.Sleep(ctx, renewLook) // the loop checks ctx
 		default:
 			if err := d.enrol(ctx, addr, 1); err != nil {
-				t.said = d.tell(ctx, "not enrolled", addr, err, t.said)
+				t.said = d.logRetry(ctx, "not enrolled", addr, err, t.said)
 				_ = t.wait.Wait(ctx, 0) // the loop checks ctx
 			}
 		}

@@ -222,7 +222,7 @@ func (l *link) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	if err != nil {
 		if call.CodeOf(err) == call.Repeated {
-			a.states.came(d.order.Job, l.peer)
+			a.states.addSecondSender(d.order.Job, l.peer)
 		}
 		l.refuse(s, id, d, err, now)
 	}
@@ -317,7 +317,7 @@ func (l *link) Ack(_ *session.Session, _ uint64, m *fleetpb.Ack) {
 		if len(b) != len(call.JobID{}) {
 			continue
 		}
-		if k := l.mine(call.JobID(b)); k != nil {
+		if k := l.statesOfOwnJob(call.JobID(b)); k != nil {
 			k.Release(call.JobID(b))
 		}
 	}
@@ -373,11 +373,11 @@ func (l *link) ask(s *session.Session, id uint64, c *fleetpb.Call) {
 		_ = s.Reply(id, failure(call.Errorf(call.Busy, "calls of this session with %d bytes are being answered", maxAsked))) // fails only if the session is over
 		return
 	}
-	l.wg.Go(func() { l.own(id, c, size) })
+	l.wg.Go(func() { l.answerSessionCall(id, c, size) })
 }
 
-// own answers a call of one of the session's own methods. size is its share of l.asked.
-func (l *link) own(id uint64, c *fleetpb.Call, size int) {
+// answerSessionCall answers a call of one of the session's own methods. size is its share of l.asked.
+func (l *link) answerSessionCall(id uint64, c *fleetpb.Call, size int) {
 	if c.Method == session.MethodJob {
 		l.withdraw(c.Args) // a cancellation must not wait for l.answers
 	}

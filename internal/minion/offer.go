@@ -117,7 +117,7 @@ func (d *daemon) siteModules(ctx context.Context) (rest func() error) {
 		if d.site.Load(ctx, false) {
 			d.offerModules(ctx)
 		} else {
-			d.lacks(ctx)
+			d.reofferIfMissingChanged(ctx)
 		}
 	}()
 	late := time.NewTimer(siteFirst)
@@ -160,8 +160,8 @@ func (d *daemon) offerModules(ctx context.Context) {
 	d.agent.tellOffer(ctx)
 }
 
-// lacks updates the offer if the missing prerequisites of the built-in modules have changed.
-func (d *daemon) lacks(ctx context.Context) {
+// reofferIfMissingChanged updates the offer if the missing prerequisites of the built-in modules have changed.
+func (d *daemon) reofferIfMissingChanged(ctx context.Context) {
 	d.offering.Lock()
 	same := slices.Equal(d.missing, d.agent.verifier.table().Missing())
 	d.offering.Unlock()

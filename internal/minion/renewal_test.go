@@ -230,7 +230,7 @@ func TestRenewalRefused(t *testing.T) {
 		return json.Marshal(session.RenewResult{Chain: chain(r)})
 	}
 	d := enrolledDaemon(t, f, o)
-	before := d.at(o.addr)
+	before := d.credentialAt(o.addr)
 	if err := d.renew(t.Context(), "dc1"); call.CodeOf(err) != call.NoSession {
 		t.Errorf("without a session: %v", err)
 	}
@@ -265,7 +265,7 @@ func TestRenewalRefused(t *testing.T) {
 			if err := d.renew(t.Context(), "dc1"); err == nil {
 				t.Error("the renewal is taken")
 			}
-			if d.at(o.addr) != before {
+			if d.credentialAt(o.addr) != before {
 				t.Error("another certificate is in use")
 			}
 		})

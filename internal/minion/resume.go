@@ -71,8 +71,8 @@ func (l *link) announce(jobs []call.JobID) {
 	}
 }
 
-// mine returns the callStates of a job that this overlord, or one that shares its store, has sent, or nil.
-func (l *link) mine(job call.JobID) callStates {
+// statesOfOwnJob returns the callStates of a job that this overlord, or one that shares its store, has sent, or nil.
+func (l *link) statesOfOwnJob(job call.JobID) callStates {
 	k, owner := l.agent.states.holding(job)
 	if k == nil || owner != l.peer && !l.agent.shares(l.peer, owner) {
 		return nil
@@ -83,7 +83,7 @@ func (l *link) mine(job call.JobID) callStates {
 // brought is mine, but also finds jobs that another overlord sent first. Only that other overlord may
 // release their results.
 func (l *link) brought(job call.JobID) callStates {
-	if k := l.mine(job); k != nil {
+	if k := l.statesOfOwnJob(job); k != nil {
 		return k
 	}
 	if k, _ := l.agent.states.holding(job); k != nil && l.agent.states.broughtBy(job, l.peer) {

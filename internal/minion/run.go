@@ -243,9 +243,9 @@ func (a *Agent) perform(ctx context.Context, w *work) *fleetpb.Result {
 			return a.blob(ctx, w, digest, offset)
 		},
 	}
-	var out, errs *live
+	var out, errs *liveWriter
 	if w.stream {
-		out, errs = &live{ctx: ctx, w: w, name: "stdout"}, &live{ctx: ctx, w: w, name: "stderr"}
+		out, errs = &liveWriter{ctx: ctx, w: w, name: "stdout"}, &liveWriter{ctx: ctx, w: w, name: "stderr"}
 		env.Stdout, env.Stderr = out, errs
 	}
 	begun := time.Now()
@@ -287,9 +287,9 @@ func failure(err error) *fleetpb.Result {
 	return &fleetpb.Result{Code: uint32(e.Code), Detail: truncate.Marked(e.Detail, maxDetail)}
 }
 
-// live sends output to the overlord while the method runs. It opens the stream at the first write. If the
+// liveWriter sends output to the overlord while the method runs. It opens the stream at the first write. If the
 // stream is lost, the method continues and further live output is discarded.
-type live struct {
+type liveWriter struct {
 	ctx  context.Context //nolint:containedctx // io.Writer has no parameter for it; live ends with the call
 	w    *work
 	name string
@@ -300,7 +300,7 @@ type live struct {
 }
 
 // Write implements io.Writer. It waits for credit, which slows the method to its reader's speed.
-func (l *live) Write(p []byte) (int, error) {
+func (l *liveWriter) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.lost {
@@ -320,7 +320,7 @@ func (l *live) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (l *live) close() {
+func (l *liveWriter) close() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.st != nil {

@@ -68,23 +68,23 @@ type jobStates struct {
 
 	mu    sync.Mutex
 	birth time.Time // used without a journal; zero: not set yet
-	also  []second
+	also  []secondSender
 	next  int // index of the oldest in also, once it is full
 }
 
 // maxAlso is the number of recent second senders that are remembered.
 const maxAlso = 1024
 
-// second records that an overlord sent an order that another had sent before.
-type second struct {
+// secondSender records that an overlord sent an order that another had sent before.
+type secondSender struct {
 	job      call.JobID
 	overlord string
 }
 
-// came records that an overlord sent a verified order that is already known here, which entitles it to ask
+// addSecondSender records that an overlord sent a verified order that is already known here, which entitles it to ask
 // for the outcome. If several routes lead to this machine, the first may have failed after delivery.
-func (b *jobStates) came(job call.JobID, overlord string) {
-	s := second{job, overlord}
+func (b *jobStates) addSecondSender(job call.JobID, overlord string) {
+	s := secondSender{job, overlord}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -101,7 +101,7 @@ func (b *jobStates) came(job call.JobID, overlord string) {
 func (b *jobStates) broughtBy(job call.JobID, overlord string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return slices.Contains(b.also, second{job, overlord})
+	return slices.Contains(b.also, secondSender{job, overlord})
 }
 
 // of returns the callStates of a method's jobs.

@@ -121,16 +121,16 @@ func (v *verifier) verify(c *fleetpb.Call, s sessionView, now time.Time) (verdic
 	if err := private.Error(c.Salt, m.Validate(c.Args)); err != nil {
 		return d, err
 	}
-	if err := v.oldEnough(m, o); err != nil {
+	if err := v.checkIssuedAfterBirth(m, o); err != nil {
 		return d, err
 	}
 	d.method = m
 	return d, nil
 }
 
-// oldEnough refuses an order that is older than this machine's memory of jobs, because it may have run
+// checkIssuedAfterBirth refuses an order that is older than this machine's memory of jobs, because it may have run
 // under an earlier journal. Read-only methods may run twice.
-func (v *verifier) oldEnough(m module.Method, o *call.Order) error {
+func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 	if m.Effect() == module.Read {
 		return nil
 	}
@@ -144,9 +144,9 @@ func (v *verifier) oldEnough(m module.Method, o *call.Order) error {
 	return nil
 }
 
-// still checks revocation and policy again just before a call starts, because they may have changed while
+// recheck checks revocation and policy again just before a call starts, because they may have changed while
 // it waited. The error is a *call.Error.
-func (v *verifier) still(d verdict) error {
+func (v *verifier) recheck(d verdict) error {
 	if reason, revoked := v.revocations().Revoked(d.cert); revoked {
 		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked while the call waited: %s", d.operator, reason)
 	}

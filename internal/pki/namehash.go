@@ -85,7 +85,7 @@ func canonicalPart(v asn1.RawValue) ([]byte, error) {
 		return nil, err
 	}
 	if ok {
-		value = tlv(asn1.TagUTF8String, squeeze(text))
+		value = tlv(asn1.TagUTF8String, canonicalText(text))
 	}
 	return tlv(0x30, append(slices.Clone(in[0].FullBytes), value...)), nil
 }
@@ -137,8 +137,8 @@ func textOf(v asn1.RawValue) ([]byte, bool, error) {
 	return nil, false, nil
 }
 
-// squeeze trims white space, collapses each inner run to one space, and lower-cases ASCII letters.
-func squeeze(s []byte) []byte {
+// canonicalText trims white space, collapses each inner run to one space, and lower-cases ASCII letters.
+func canonicalText(s []byte) []byte {
 	out := make([]byte, 0, len(s))
 	for _, word := range bytes.FieldsFunc(s, func(r rune) bool { return r == ' ' || r >= '\t' && r <= '\r' }) {
 		if len(out) > 0 {

@@ -148,7 +148,7 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 	if err != nil {
 		return err
 	}
-	if err := s.room(tx, *n); err != nil {
+	if err := s.ensureRoom(tx, *n); err != nil {
 		return err
 	}
 	if err := tx.PutNode(*n); err != nil {
@@ -165,9 +165,9 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 	})
 }
 
-// of applies change to each named node, in one transaction with one audit record, and returns the changed
+// changeNodes applies change to each named node, in one transaction with one audit record, and returns the changed
 // nodes. change collects its edits of groups in g. Code: NotFound.
-func (s *Service) of(ctx context.Context, actor, action, detail string, names []string, change func(tx Tx, n *Node, g *regrouping) (bool, error)) (out []Node, err error) {
+func (s *Service) changeNodes(ctx context.Context, actor, action, detail string, names []string, change func(tx Tx, n *Node, g *regrouping) (bool, error)) (out []Node, err error) {
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
 		out = out[:0]
 		var changed []string
@@ -203,7 +203,7 @@ func (s *Service) Set(ctx context.Context, actor string, names []string, c Chang
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	return s.of(ctx, actor, "node.set", c.String(), names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
+	return s.changeNodes(ctx, actor, "node.set", c.String(), names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
 		if c.Group != nil && *c.Group != n.Group {
 			g.move(n, *c.Group)
 		}
@@ -276,7 +276,7 @@ func (g *regrouping) do(tx Tx) error {
 // Approve approves held nodes. If a second machine claimed a node's boot, Approve gives that boot to the
 // next machine that asks. Code: NotFound.
 func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]Node, error) {
-	return s.of(ctx, actor, "node.approve", "", names, func(tx Tx, n *Node, _ *regrouping) (bool, error) {
+	return s.changeNodes(ctx, actor, "node.approve", "", names, func(tx Tx, n *Node, _ *regrouping) (bool, error) {
 		if !n.held() && !n.Claim.IsValid() {
 			return false, nil
 		}
@@ -296,7 +296,7 @@ func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]
 // Delete removes nodes, also from their groups. Machines that enrolled under their names are not affected,
 // and stay in their groups. Code: NotFound.
 func (s *Service) Delete(ctx context.Context, actor string, names []string) ([]Node, error) {
-	return s.of(ctx, actor, "node.delete", "", names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
+	return s.changeNodes(ctx, actor, "node.delete", "", names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
 		if err := g.forget(tx, n.Name); err != nil {
 			return false, err
 		}
@@ -317,7 +317,7 @@ func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, 
 			return err
 		}
 		if hwErr != nil {
-			hw, err = yield(tx, name, by)
+			hw, err = takeHardwareOf(tx, name, by)
 		} else if other, ok, oerr := tx.NodeOf(hw); oerr == nil && ok {
 			err = call.Errorf(call.Conflict, "%s is the hardware of node %q; name that", hw, other.Name)
 		} else {
@@ -344,8 +344,8 @@ func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, 
 	return n, err
 }
 
-// yield deletes the node by and returns its MAC address.
-func yield(tx Tx, name, by string) (string, error) {
+// takeHardwareOf deletes the node by and returns its MAC address.
+func takeHardwareOf(tx Tx, name, by string) (string, error) {
 	other, ok, err := tx.Node(strings.ToLower(by))
 	switch {
 	case err != nil:

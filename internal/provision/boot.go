@@ -81,8 +81,8 @@ func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
 	})
 }
 
-// heard records the contact of a refused node, at most every contactEvery from one address.
-func (s *Service) heard(tx Tx, n Node, from netip.Addr) error {
+// recordContact records the contact of a refused node, at most every contactEvery from one address.
+func (s *Service) recordContact(tx Tx, n Node, from netip.Addr) error {
 	now := s.cfg.Now()
 	if n.Addr == from && now.Sub(n.Contact).Abs() < contactEvery {
 		return nil

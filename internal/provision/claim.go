@@ -21,9 +21,9 @@ const (
 	stepBegin       // issue a nonce
 )
 
-// next decides the answer for a machine that boots from an address, and the step that it requires. It
+// decideBoot decides the answer for a machine that boots from an address, and the step that it requires. It
 // writes nothing.
-func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out BootScript, what step, err error) {
+func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, out BootScript, what step, err error) {
 	out, now := BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdAll}, s.cfg.Now()
 	n, ok, err := v.NodeOf(hwaddr)
 	if err != nil || !ok {
@@ -38,7 +38,7 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 		}
 		return n, out, what, nil
 	}
-	second, old, had, err := s.second(v, n, from)
+	second, old, had, err := s.isSecondClaim(v, n, from)
 	switch {
 	case err != nil:
 	case second:
@@ -53,9 +53,9 @@ func (s *Service) next(v View, hwaddr string, from netip.Addr) (n Node, out Boot
 	return n, out, what, err
 }
 
-// second reports whether another address than from boots as the node, or did when it was claimed. It also
+// isSecondClaim reports whether another address than from boots as the node, or did when it was claimed. It also
 // returns the node's nonce.
-func (s *Service) second(v View, n Node, from netip.Addr) (second bool, old Nonce, had bool, err error) {
+func (s *Service) isSecondClaim(v View, n Node, from netip.Addr) (second bool, old Nonce, had bool, err error) {
 	old, had, err = v.NonceOf(n.Name)
 	second = from == n.Claim || had && old.Source != from && (old.open(s.cfg.Now()) || n.Claim.IsValid())
 	return second && err == nil, old, had, err
@@ -67,7 +67,7 @@ func (s *Service) second(v View, n Node, from netip.Addr) (second bool, old Nonc
 func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (out BootScript, err error) {
 	var what step
 	err = s.cfg.Store.View(ctx, func(v View) error {
-		_, out, what, err = s.next(v, hwaddr, from)
+		_, out, what, err = s.decideBoot(v, hwaddr, from)
 		return err
 	})
 	if err != nil || what == stepNone {
@@ -79,9 +79,9 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 	}
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
 		var n Node
-		if n, out, what, err = s.next(tx, hwaddr, from); err == nil && what == stepMeet {
-			if err = s.meet(tx, hwaddr, from, ""); err == nil {
-				n, out, what, err = s.next(tx, hwaddr, from)
+		if n, out, what, err = s.decideBoot(tx, hwaddr, from); err == nil && what == stepMeet {
+			if err = s.registerNode(tx, hwaddr, from, ""); err == nil {
+				n, out, what, err = s.decideBoot(tx, hwaddr, from)
 			}
 		}
 		if err != nil {
@@ -89,7 +89,7 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 		}
 		switch what {
 		case stepHeard:
-			return s.heard(tx, n, from)
+			return s.recordContact(tx, n, from)
 		case stepSecond:
 			n.Claim, n.ClaimAt = from, s.cfg.Now()
 			return tx.PutNode(n)

@@ -66,7 +66,7 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 		_, _ = fmt.Fprintf(w, "%s  %s\n", hex.EncodeToString(info.Sum[:]), path.Base(a.name)) // the client is gone
 		return nil
 	}
-	if err := s.handFile(r, n, a, info); err != nil {
+	if err := s.recordDownload(r, n, a, info); err != nil {
 		return err
 	}
 	h := w.Header()
@@ -84,7 +84,7 @@ func (s *Service) mayRead(r *http.Request, from netip.Addr) (n Node, session str
 	auth := r.Header.Get("Authorization")
 	if auth == "" {
 		err = s.cfg.Store.View(r.Context(), func(v View) error {
-			n, err = s.running(v, r)
+			n, err = s.nodeByCertificate(v, r)
 			return err
 		})
 		return n, "", err
@@ -137,9 +137,9 @@ func noFile(node, name string) *Refusal {
 	return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: fmt.Sprintf("there is no file %.200q here", name), node: node}
 }
 
-// handFile records that a node gets a file. It does so once an hour for each boot and content, however
+// recordDownload records that a node gets a file. It does so once an hour for each boot and content, however
 // many ranges the node requests.
-func (s *Service) handFile(r *http.Request, n Node, a fileAsk, info FileInfo) error {
+func (s *Service) recordDownload(r *http.Request, n Node, a fileAsk, info FileInfo) error {
 	if r.Method == http.MethodHead {
 		return nil
 	}

@@ -138,7 +138,7 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 // ran returns the node that reports a result.
 func (s *Service) ran(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State != StateInit {
-		return s.asks(v, r, req, p)
+		return s.authenticate(v, r, req, p)
 	}
 	n, nonce, err := s.booting(v, p)
 	if err == nil && !s.cfg.Now().Before(nonce.Expires) {

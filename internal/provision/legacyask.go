@@ -103,7 +103,7 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 	case n.Boot != BootProvision:
 		return n, stepNone, denied(n.Name, "the node is not set to provision")
 	}
-	second, _, _, err := s.second(v, n, a.from)
+	second, _, _, err := s.isSecondClaim(v, n, a.from)
 	if err == nil && second {
 		if n.Claim != a.from || s.cfg.Now().Sub(n.ClaimAt).Abs() >= contactEvery {
 			what = stepSecond
@@ -132,14 +132,14 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 	uerr := s.cfg.Store.Update(ctx, func(tx Tx) error {
 		if n, what, err = s.legacyNode(tx, a); what == stepMeet {
 			name, _ := req.value("nodename")
-			if merr := s.meet(tx, a.hwaddr, from, name); merr != nil {
+			if merr := s.registerNode(tx, a.hwaddr, from, name); merr != nil {
 				return merr
 			}
 			n, what, err = s.legacyNode(tx, a)
 		}
 		switch what {
 		case stepHeard:
-			return s.heard(tx, n, from)
+			return s.recordContact(tx, n, from)
 		case stepSecond:
 			n.Claim, n.ClaimAt = from, s.cfg.Now()
 			return tx.PutNode(n)

@@ -108,7 +108,7 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 		made  *nodescript.Script
 		begun bool
 	)
-	err := c.waiting(ctx, func(ctx context.Context) error {
+	err := c.withHeartbeat(ctx, func(ctx context.Context) error {
 		a, asks, err := s.legacyAsks(ctx, req, c.from)
 		if n = asks; err != nil {
 			return err
@@ -140,9 +140,9 @@ func (l *legacyServer) script(ctx context.Context, c *legacyConn, req LegacyRequ
 	}
 }
 
-// waiting runs work and sends the client heartbeats meanwhile. New nodes may have to queue, and scripts
+// withHeartbeat runs work and sends the client heartbeats meanwhile. New nodes may have to queue, and scripts
 // can be slow.
-func (c *legacyConn) waiting(ctx context.Context, work func(ctx context.Context) error) error {
+func (c *legacyConn) withHeartbeat(ctx context.Context, work func(ctx context.Context) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, c.times.assembly, errors.New("the time for a script is over"))
 	defer cancel()
 	ready := make(chan error, 1)

@@ -11,9 +11,9 @@ import (
 	"dominion/target"
 )
 
-// meet registers an unknown machine as a node. Without room the code is Busy. The node gets the
+// registerNode registers an unknown machine as a node. Without room the code is Busy. The node gets the
 // name that it asks for if that name is free and no rule approves it, so an operator will see it.
-func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error {
+func (s *Service) registerNode(tx Tx, hwaddr string, from netip.Addr, wish string) error {
 	now := s.cfg.Now()
 	n := Node{
 		HWAddr: hwaddr, Enabled: true, Boot: BootProvision, Created: now, Source: from, Addr: from, Contact: now,
@@ -25,7 +25,7 @@ func (s *Service) meet(tx Tx, hwaddr string, from netip.Addr, wish string) error
 	if !revoked && slices.ContainsFunc(s.approve.Load().rules, func(r Rule) bool { return r.covers(hwaddr, from) }) {
 		n.Approved, n.ApprovedBy = now, "rule"
 	}
-	if err := s.room(tx, n); err != nil {
+	if err := s.ensureRoom(tx, n); err != nil {
 		return err
 	}
 	if n.held() {
@@ -89,8 +89,8 @@ func (s *Service) forget(tx Tx, stale []string) error {
 	})
 }
 
-// room checks the limits for a new node. At a limit for held nodes it first deletes the stale ones.
-func (s *Service) room(tx Tx, n Node) error {
+// ensureRoom checks the limits for a new node. At a limit for held nodes it first deletes the stale ones.
+func (s *Service) ensureRoom(tx Tx, n Node) error {
 	count, err := tx.Count()
 	if err != nil {
 		return err

@@ -49,7 +49,7 @@ func (s *Service) refuse(r *http.Request, action string, err error) *Refusal {
 func (s *Service) refuseTo(ctx context.Context, from, action string, err error) *Refusal {
 	f, ok := errors.AsType[*Refusal](err)
 	if !ok {
-		return s.broken(ctx, from, action, err)
+		return s.serverFault(ctx, from, action, err)
 	}
 	if f.quiet {
 		return f
@@ -69,8 +69,8 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 	return f
 }
 
-// broken returns the refusal for an error that is not the node's fault.
-func (s *Service) broken(ctx context.Context, from, action string, err error) *Refusal {
+// serverFault returns the refusal for an error that is not the node's fault.
+func (s *Service) serverFault(ctx context.Context, from, action string, err error) *Refusal {
 	if ctx.Err() != nil {
 		return &Refusal{Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: "the request was given up"}
 	}

@@ -43,13 +43,13 @@ func noReadDeadline(w http.ResponseWriter) {
 // digestHeader formats a SHA-256 for the Digest header (RFC 3230).
 func digestHeader(sum []byte) string { return "sha-256=" + base64.StdEncoding.EncodeToString(sum) }
 
-// asks authenticates a node: in init by its nonce, in other states by its minion's certificate.
-func (s *Service) asks(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
+// authenticate authenticates a node: in init by its nonce, in other states by its minion's certificate.
+func (s *Service) authenticate(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
 	if req.State == StateInit {
 		n, _, err := s.bootingNow(v, p)
 		return n, err
 	}
-	n, err := s.running(v, r)
+	n, err := s.nodeByCertificate(v, r)
 	if err == nil && !slices.Contains(s.cfg.States, req.State) {
 		return n, s.noState(n, req.State)
 	}
@@ -80,7 +80,7 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	p := proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from}
 	var n Node
 	err = s.cfg.Store.View(r.Context(), func(v View) error {
-		n, err = s.asks(v, r, req, p)
+		n, err = s.authenticate(v, r, req, p)
 		return err
 	})
 	if err != nil {
@@ -103,7 +103,7 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return fmt.Errorf("assemble the script of %s in state %s: %w", n.Name, req.State, err)
 	}
-	if err := s.hand(r.Context(), r, req, p, made); err != nil {
+	if err := s.recordScript(r.Context(), r, req, p, made); err != nil {
 		return err
 	}
 	h := w.Header()
@@ -116,11 +116,11 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// hand records a script for a node before it is sent. It authenticates the node again, because its access
+// recordScript records a script for a node before it is sent. It authenticates the node again, because its access
 // may have been withdrawn during the assembly.
-func (s *Service) hand(ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script) error {
+func (s *Service) recordScript(ctx context.Context, r *http.Request, req wire.Request, p proof, made *nodescript.Script) error {
 	return s.cfg.Store.Update(ctx, func(tx Tx) error {
-		n, err := s.asks(tx, r, req, p)
+		n, err := s.authenticate(tx, r, req, p)
 		if err != nil {
 			return err
 		}
@@ -187,9 +187,9 @@ func (s *Service) firstContact(r *http.Request, req wire.Request, from netip.Add
 			return err
 		}
 		if ok {
-			return s.heard(tx, n, from)
+			return s.recordContact(tx, n, from)
 		}
-		return s.meet(tx, req.HWAddr[0], from, "")
+		return s.registerNode(tx, req.HWAddr[0], from, "")
 	})
 	if err != nil && call.CodeOf(err) != call.Busy {
 		return err

@@ -324,8 +324,8 @@ func first(list []string) string {
 	return list[0]
 }
 
-// running authenticates a node by its minion's certificate.
-func (s *Service) running(v View, r *http.Request) (Node, error) {
+// nodeByCertificate authenticates a node by its minion's certificate.
+func (s *Service) nodeByCertificate(v View, r *http.Request) (Node, error) {
 	name, err := s.cfg.Peer(r)
 	if err != nil {
 		return Node{}, denied("", err.Error())

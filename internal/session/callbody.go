@@ -59,12 +59,12 @@ func decodeCall(body []byte) (*fleetpb.Call, error) {
 			rest = rest[n:]
 		}
 	}
-	release(c, len(body))
+	copyIfPadded(c, len(body))
 	return c, nil
 }
 
-// release copies the fields of c if they use only the smaller part of a body of size bytes.
-func release(c *fleetpb.Call, size int) {
+// copyIfPadded copies the fields of c if they use only the smaller part of a body of size bytes.
+func copyIfPadded(c *fleetpb.Call, size int) {
 	fields := []*[]byte{&c.Args, &c.Salt, &c.Order, &c.Signature, &c.OperatorCert, &c.Comment}
 	used := 0
 	for _, f := range fields {

@@ -112,7 +112,7 @@ func (s *Session) hearHello() error {
 	h, body, pooled, err := s.next(head[:])
 	if err != nil {
 		if errors.Is(err, ErrProtocol) {
-			return s.breach(err)
+			return s.protocolError(err)
 		}
 		return fmt.Errorf("wait for the peer's HELLO: %w", err)
 	}
@@ -122,16 +122,16 @@ func (s *Session) hearHello() error {
 	switch h.Type {
 	case TypeGoaway:
 		if err = s.onGoaway(body); errors.Is(err, ErrProtocol) {
-			return s.breach(err)
+			return s.protocolError(err)
 		}
 		return err
 	case TypeHello:
 	default:
-		return s.breach(fmt.Errorf("%w: %s before HELLO", ErrProtocol, h.Type))
+		return s.protocolError(fmt.Errorf("%w: %s before HELLO", ErrProtocol, h.Type))
 	}
 	hello, err := decodeHello(body)
 	if err != nil {
-		return s.breach(err)
+		return s.protocolError(err)
 	}
 	s.hello = hello
 	return nil
@@ -147,8 +147,8 @@ func (s *Session) refuse(err error) error {
 	return err
 }
 
-// breach ends the session because the peer broke the protocol.
-func (s *Session) breach(err error) error {
+// protocolError ends the session because the peer broke the protocol.
+func (s *Session) protocolError(err error) error {
 	s.stats.Protocol.Add(1)
 	s.end(err, call.Invalid, err.Error())
 	return err

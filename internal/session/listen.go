@@ -131,7 +131,7 @@ func (l *Listener) shut() {
 func (l *Listener) accept(ctx context.Context) error {
 	var pause time.Duration
 	for {
-		if !l.room(ctx) {
+		if !l.waitForRoom(ctx) {
 			return context.Cause(ctx)
 		}
 		c, err := l.ln.Accept()
@@ -152,9 +152,9 @@ func (l *Listener) accept(ctx context.Context) error {
 	}
 }
 
-// room waits until a handshake may begin. At the limit it drops the handshake that has waited longest for
+// waitForRoom waits until a handshake may begin. At the limit it drops the handshake that has waited longest for
 // its peer. Handshakes that wait for us are not dropped.
-func (l *Listener) room(ctx context.Context) bool {
+func (l *Listener) waitForRoom(ctx context.Context) bool {
 	for {
 		l.mu.Lock()
 		if len(l.pending) < l.opt.Pending {

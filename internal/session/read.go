@@ -50,7 +50,7 @@ func (s *Session) read() error {
 			bufPool.Put(pooled)
 		}
 		if err != nil {
-			return s.breach(err)
+			return s.protocolError(err)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func (s *Session) read() error {
 func (s *Session) readError(err error) error {
 	switch {
 	case errors.Is(err, ErrProtocol):
-		return s.breach(err)
+		return s.protocolError(err)
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return fmt.Errorf("the peer closed the connection: %w", io.ErrUnexpectedEOF)
 	}

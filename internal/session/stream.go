@@ -284,9 +284,9 @@ func (st *Stream) Read(p []byte) (int, error) {
 	for len(p) > 0 {
 		st.mu.Lock()
 		n := st.take(p)
-		grant := st.due(n)
+		grant := st.creditToGrant(n)
 		err := st.err
-		held, over := st.leave()
+		held, over := st.takeWindowIfDrained()
 		st.mu.Unlock()
 		if over {
 			st.release(held)
@@ -325,8 +325,8 @@ func (st *Stream) take(p []byte) int {
 	return n
 }
 
-// due returns the credit to grant after n bytes were read. The caller holds st.mu.
-func (st *Stream) due(n int) int {
+// creditToGrant returns the credit to grant after n bytes were read. The caller holds st.mu.
+func (st *Stream) creditToGrant(n int) int {
 	st.consumed += n
 	if n == 0 || st.err != nil || st.consumed < st.window/2 {
 		return 0
@@ -342,9 +342,9 @@ func (st *Stream) due(n int) int {
 	return grant
 }
 
-// leave reports, only once, that an incoming stream has ended and is drained, and returns the window that
+// takeWindowIfDrained reports, only once, that an incoming stream has ended and is drained, and returns the window that
 // it held. The caller holds st.mu.
-func (st *Stream) leave() (held int, over bool) {
+func (st *Stream) takeWindowIfDrained() (held int, over bool) {
 	if st.sender || st.released || st.err == nil || len(st.chunks) > 0 {
 		return 0, false
 	}
@@ -429,19 +429,19 @@ func (st *Stream) CloseWithReason(reason string) { st.end(ErrStreamClosed, reaso
 // Read returns ErrStreamClosed.
 func (st *Stream) Abandon(reason string) {
 	if st.finish(ErrStreamClosed, false) {
-		st.gone(reason)
+		st.sendClose(reason)
 	}
 }
 
 // end closes the stream from this side.
 func (st *Stream) end(err error, reason string) {
 	if st.finish(err, true) {
-		st.gone(reason)
+		st.sendClose(reason)
 	}
 }
 
-// gone tells the peer that this side ended the stream.
-func (st *Stream) gone(reason string) {
+// sendClose tells the peer that this side ended the stream.
+func (st *Stream) sendClose(reason string) {
 	if _, ok := st.s.takeStream(st.id); ok {
 		_ = st.s.write(TypeClose, st.id, encode(&fleetpb.Close{Reason: truncate.Bytes(reason, MaxReason)}))
 	}
@@ -462,7 +462,7 @@ func (st *Stream) finish(err error, discard bool) (first bool) {
 		}
 		st.chunks = nil
 	}
-	held, over := st.leave()
+	held, over := st.takeWindowIfDrained()
 	stop := st.stop
 	st.stop = nil
 	st.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 // awayRetry is the interval between attempts to reconnect to the database.
 const awayRetry = time.Second
 
-// A returner is an engine that can lose its connection and reconnect.
-type returner interface {
+// A reconnector is an engine that can lose its connection and reconnect.
+type reconnector interface {
 	// again reconnects the writer. kept reports whether the unanswered commit took effect. The error is
 	// faultFenced if the database is not as this writer left it.
 	again(ctx context.Context) (l link, kept bool, err error)
@@ -20,24 +20,24 @@ type returner interface {
 
 // absence is the state of a database outage.
 type absence struct {
-	text   string       // the error text for writers
-	tried  bool         // a reconnection has failed
-	ops    []*op        // in progress when the connection was lost
-	tx     *Tx          // of ops, if its commit was in progress; nil: none of them was written
-	note   []byte       // the checkpoint of tx
-	look   chan arrival // results of reconnecting
+	text   string               // the error text for writers
+	tried  bool                 // a reconnection has failed
+	ops    []*op                // in progress when the connection was lost
+	tx     *Tx                  // of ops, if its commit was in progress; nil: none of them was written
+	note   []byte               // the checkpoint of tx
+	look   chan reconnectResult // results of reconnecting
 	giveUp func()
 }
 
-// arrival is the result of an attempt to reconnect.
-type arrival struct {
+// reconnectResult is the result of an attempt to reconnect.
+type reconnectResult struct {
 	link link
 	kept bool
 	err  error
 }
 
 // news returns the channel of arrivals, nil when the database is not away.
-func (a *absence) news() <-chan arrival {
+func (a *absence) news() <-chan reconnectResult {
 	if a == nil {
 		return nil
 	}
@@ -53,16 +53,16 @@ func (a *absence) left(ctx context.Context) <-chan struct{} {
 	return ctx.Done()
 }
 
-// lost begins an absence. ops were in progress; see transact for tx and note.
-func (w *writer) lost(ctx context.Context, err error, ops []*op, tx *Tx, note []byte) {
-	e, ok := w.db.engine.(returner)
+// beginOutage begins an absence. ops were in progress; see transact for tx and note.
+func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, note []byte) {
+	e, ok := w.db.engine.(reconnector)
 	if !ok { // only a returner has this fault
 		w.finish(ctx, ops, nil, nil, err)
 		return
 	}
 	if ctx.Err() != nil { // see Leave
 		text := fmt.Sprintf("the database %s is away: it did not answer until the overlord ended, and whether this write is there is not known", w.db.place)
-		w.complain(text, err)
+		w.reportWriteProblem(text, err)
 		w.finish(ctx, ops, nil, nil, unavailable(text))
 		return
 	}
@@ -75,27 +75,27 @@ func (w *writer) lost(ctx context.Context, err error, ops []*op, tx *Tx, note []
 	}
 	w.link = nil
 	ctx, giveUp := context.WithCancel(ctx)
-	a := &absence{ops: append([]*op(nil), ops...), tx: tx, note: note, look: make(chan arrival), giveUp: giveUp}
+	a := &absence{ops: append([]*op(nil), ops...), tx: tx, note: note, look: make(chan reconnectResult), giveUp: giveUp}
 	w.away = a
 	w.db.report(func(p *problems) { p.away = time.Now() })
-	w.gone(err)
-	w.db.running.Go(func() { lookFor(ctx, e, a.look) })
+	w.reportOutage(err)
+	w.db.running.Go(func() { reconnectLoop(ctx, e, a.look) })
 }
 
-// gone records and reports the reason for an absence.
-func (w *writer) gone(err error) {
+// reportOutage records and reports the reason for an absence.
+func (w *writer) reportOutage(err error) {
 	w.away.text = fmt.Sprintf("the database %s is away (%v): start it, or mend the way to it; nothing is written until it is back", w.db.place, err)
-	w.complain(w.away.text, err)
+	w.reportWriteProblem(w.away.text, err)
 }
 
-// lookFor reconnects until it succeeds or is fenced. It reports the first attempt and the last.
-func lookFor(ctx context.Context, e returner, out chan<- arrival) {
+// reconnectLoop reconnects until it succeeds or is fenced. It reports the first attempt and the last.
+func reconnectLoop(ctx context.Context, e reconnector, out chan<- reconnectResult) {
 	for first := true; ; first = false {
 		l, kept, err := again(ctx, e)
 		end := err == nil || faultOf(err) == faultFenced
 		if first || end {
 			select {
-			case out <- arrival{l, kept, err}:
+			case out <- reconnectResult{l, kept, err}:
 			case <-ctx.Done():
 				if l != nil {
 					_ = l.close() // nothing was written
@@ -113,7 +113,7 @@ func lookFor(ctx context.Context, e returner, out chan<- arrival) {
 }
 
 // again reconnects with a timeout, because writes wait for the first attempt.
-func again(ctx context.Context, e returner) (link, bool, error) {
+func again(ctx context.Context, e reconnector) (link, bool, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("it has not ended a write for %s", patience))
 	defer cancel()
 	l, kept, err := e.again(ctx)
@@ -123,12 +123,12 @@ func again(ctx context.Context, e returner) (link, bool, error) {
 	return l, kept, err
 }
 
-// returned handles the result of an attempt to reconnect.
-func (w *writer) returned(ctx context.Context, found arrival) {
+// handleReconnect handles the result of an attempt to reconnect.
+func (w *writer) handleReconnect(ctx context.Context, found reconnectResult) {
 	a := w.away
 	if found.err != nil && faultOf(found.err) != faultFenced {
 		a.tried = true
-		w.gone(found.err)
+		w.reportOutage(found.err)
 		if a.tx == nil {
 			refuse(a.ops, unavailable(a.text))
 			a.ops = nil
@@ -144,10 +144,10 @@ func (w *writer) returned(ctx context.Context, found arrival) {
 	case a.tx != nil && found.kept:
 		w.finish(ctx, a.ops, a.tx, a.note, nil)
 	case a.tried || len(a.ops) > 0 && a.ops[0].lost >= tries: // or these ops break the connection
-		w.works()
+		w.clearWriteProblem()
 		refuse(a.ops, unavailable(a.text))
 	default: // a brief outage
-		w.works()
+		w.clearWriteProblem()
 		w.carryOut(ctx, a.ops)
 	}
 }

@@ -38,7 +38,7 @@ func BenchmarkStoredResults(b *testing.B) {
 				first := int(next.Add(int64(tt.groups))) - tt.groups
 				gs := make([]store.ResultGroup, tt.groups)
 				for i := range gs {
-					gs[i] = store.ResultGroup{Number: (first + i) % store.MaxGroups, Names: names, Count: tt.each, Status: call.Answered, Output: output, Took: took}
+					gs[i] = store.ResultGroup{Number: (first + i) % store.MaxGroups, Folded: names, Count: tt.each, Status: call.Answered, Output: output, Took: took}
 				}
 				return db.Update(b.Context(), func(tx *store.Tx) error { return tx.AddResults(b.Context(), j.ID, gs) })
 			})
@@ -86,7 +86,7 @@ func order(b *testing.B, db *store.DB) error {
 		return err
 	}
 	return db.Update(ctx, func(tx *store.Tx) error {
-		if err := tx.AddResults(ctx, j.ID, []store.ResultGroup{{Names: "web1", Count: 1, Status: call.Answered, Output: []byte("{}"), Took: []time.Duration{1}}}); err != nil {
+		if err := tx.AddResults(ctx, j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: []byte("{}"), Took: []time.Duration{1}}}); err != nil {
 			return err
 		}
 		return tx.CloseJob(ctx, j.ID, time.Now(), j.Counts, "")
@@ -124,7 +124,7 @@ func BenchmarkVerify(b *testing.B) {
 	storetest.Update(b, db, func(tx *store.Tx) error {
 		gs := make([]store.ResultGroup, n)
 		for i := range gs {
-			gs[i] = store.ResultGroup{Number: i, Names: "web1", Count: 1, Output: []byte("{}")}
+			gs[i] = store.ResultGroup{Number: i, Folded: "web1", Count: 1, Output: []byte("{}")}
 		}
 		return tx.AddResults(b.Context(), j.ID, gs)
 	})
@@ -157,7 +157,7 @@ func BenchmarkPrune(b *testing.B) {
 						storetest.Update(b, db, func(tx *store.Tx) error {
 							groups := make([]store.ResultGroup, tt.groups)
 							for i := range groups {
-								groups[i] = store.ResultGroup{Number: i, Names: "web1", Count: 1, Output: make([]byte, tt.output)}
+								groups[i] = store.ResultGroup{Number: i, Folded: "web1", Count: 1, Output: make([]byte, tt.output)}
 							}
 							return errors.Join(tx.AddResults(b.Context(), j.ID, groups), tx.CloseJob(b.Context(), j.ID, now, call.Counts{}, ""))
 						})

@@ -41,7 +41,7 @@ func budget(t *testing.T, engine string, fresh func(*testing.B) storetest.Place)
 			gs := make([]store.ResultGroup, each)
 			for i := range gs {
 				gs[i] = store.ResultGroup{
-					Number: (first + i) % store.MaxGroups, Names: "web1", Count: 1, Status: call.Answered, Output: output, Took: make([]time.Duration, 1),
+					Number: (first + i) % store.MaxGroups, Folded: "web1", Count: 1, Status: call.Answered, Output: output, Took: make([]time.Duration, 1),
 				}
 			}
 			return db.Update(b.Context(), func(tx *store.Tx) error { return tx.AddResults(b.Context(), j.ID, gs) })

@@ -155,7 +155,7 @@ func open(ctx context.Context, e engine, opt Options) (_ *DB, err error) {
 	if err = w.link.ready(ctx); err != nil {
 		return nil, err
 	}
-	defer talk(ctx, w.link)()
+	defer startHeartbeat(ctx, w.link)()
 	if db.pool, err = e.readers(ctx); err != nil {
 		return nil, err
 	}
@@ -180,7 +180,7 @@ const leaveTime = 5 * time.Second
 // finished after leaveTime is abandoned, and nothing more is written. Its callers are told that its
 // outcome is unknown.
 func (db *DB) Leave() {
-	if _, ok := db.engine.(returner); ok { // disk I/O cannot be interrupted
+	if _, ok := db.engine.(reconnector); ok { // disk I/O cannot be interrupted
 		time.AfterFunc(leaveTime, db.giveUp)
 	}
 }

@@ -99,7 +99,7 @@ func TestFullDisk(t *testing.T) {
 func fillUp(t *testing.T, db *store.DB, job call.JobID) (int, error) {
 	for i := range 1000 {
 		err := db.Update(t.Context(), func(tx *store.Tx) error {
-			return tx.AddResults(t.Context(), job, []store.ResultGroup{{Number: i, Names: "web1", Count: 1, Output: bytes.Repeat([]byte{byte(i)}, 50_000)}})
+			return tx.AddResults(t.Context(), job, []store.ResultGroup{{Number: i, Folded: "web1", Count: 1, Output: bytes.Repeat([]byte{byte(i)}, 50_000)}})
 		})
 		if err != nil {
 			return i, err

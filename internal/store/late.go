@@ -30,8 +30,8 @@ func (tx *Tx) AddLate(ctx context.Context, job call.JobID, r call.Result, sent [
 		return err
 	}
 	g := ResultGroup{
-		Number: int(number), Names: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,
-		Output: r.Output, Cut: r.Cut, SentSum: sent, Took: []time.Duration{r.Took},
+		Number: int(number), Folded: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,
+		Output: r.Output, Cut: r.Cut, Sum: sent, Took: []time.Duration{r.Took},
 	}
 	if err := tx.addResults(ctx, job, []ResultGroup{g}, audit.ActionLate); err != nil {
 		return err

@@ -111,7 +111,7 @@ func (p *postgres) link(ctx context.Context) (link, error) {
 			return nil, err
 		}
 		if isHeld && !known {
-			if known, err = p.ours(ctx, held, time.Since(began) > leaving); err != nil {
+			if known, err = p.checkLockHolder(ctx, held, time.Since(began) > leaving); err != nil {
 				return nil, err
 			}
 		}
@@ -126,10 +126,10 @@ func (p *postgres) link(ctx context.Context) (link, error) {
 	}
 }
 
-// ours checks that the lock holder is another host of this overlord, since only such a host can be taken
+// checkLockHolder checks that the lock holder is another host of this overlord, since only such a host can be taken
 // over from. known is false while the store cannot be read. It is also false for an empty store until late
 // is set: the holder may be this host, killed just after its start.
-func (p *postgres) ours(ctx context.Context, held *heldError, late bool) (known bool, err error) {
+func (p *postgres) checkLockHolder(ctx context.Context, held *heldError, late bool) (known bool, err error) {
 	r, err := p.readers(ctx)
 	if err != nil {
 		return false, err
@@ -148,9 +148,9 @@ func (p *postgres) ours(ctx context.Context, held *heldError, late bool) (known 
 	return false, fmt.Errorf("%w, and is no host of this one (%v); give this one a database of its own, or make it another host of that one with --join", held, err)
 }
 
-// overdue terminates the link of a lock holder that has been silent for too long. It still returns the
+// evictSilentHolder terminates the link of a lock holder that has been silent for too long. It still returns the
 // *heldError, because the lock is released a moment later.
-func (l *postgresLink) overdue(ctx context.Context, err error) error {
+func (l *postgresLink) evictSilentHolder(ctx context.Context, err error) error {
 	if held, ok := errors.AsType[*heldError](err); ok && l.place.standby != nil && held.silent > leaseTime {
 		return errors.Join(err, l.endOther(ctx, held.pid))
 	}
@@ -167,14 +167,14 @@ func (l *postgresLink) word(ctx context.Context) error {
 	})
 }
 
-// A talker is a link that needs a heartbeat.
-type talker interface {
+// A heartbeater is a link that needs a heartbeat.
+type heartbeater interface {
 	word(ctx context.Context) error
 }
 
-// talk sends heartbeats on an otherwise unused link until stop is called.
-func talk(ctx context.Context, l link) (stop func()) {
-	t, ok := l.(talker)
+// startHeartbeat sends heartbeats on an otherwise unused link until stop is called.
+func startHeartbeat(ctx context.Context, l link) (stop func()) {
+	t, ok := l.(heartbeater)
 	if !ok {
 		return func() {}
 	}
@@ -194,9 +194,9 @@ func talk(ctx context.Context, l link) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// word sends a heartbeat on the idle link, and begins an absence if that fails.
-func (w *writer) word(ctx context.Context) {
-	t, ok := w.link.(talker)
+// sendHeartbeat sends a heartbeat on the idle link, and begins an absence if that fails.
+func (w *writer) sendHeartbeat(ctx context.Context) {
+	t, ok := w.link.(heartbeater)
 	if !ok {
 		return
 	}
@@ -206,6 +206,6 @@ func (w *writer) word(ctx context.Context) {
 		if limited.Err() != nil {
 			err = context.Cause(limited)
 		}
-		w.lost(ctx, err, nil, nil, nil)
+		w.beginOutage(ctx, err, nil, nil, nil)
 	}
 }

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// postgres is a PostgreSQL database. Its mutable fields belong to the writer, or to lookFor while that
+// postgres is a PostgreSQL database. Its mutable fields belong to the writer, or to reconnectLoop while that
 // runs.
 type postgres struct {
 	config *pgx.ConnConfig
@@ -191,7 +191,7 @@ func (p *postgres) dial(ctx context.Context) (*postgresLink, error) {
 		err = l.checkSettings(ctx)
 	}
 	if err == nil {
-		err = l.overdue(ctx, l.lock(ctx))
+		err = l.evictSilentHolder(ctx, l.lock(ctx))
 	}
 	if err != nil {
 		return nil, errors.Join(err, l.close())

@@ -65,14 +65,14 @@ func (l *postgresLink) begin(_ context.Context, again bool) error {
 }
 
 func (l *postgresLink) exec(ctx context.Context, query string, args ...any) error {
-	return l.putOff(ctx, statement{query: query, args: args})
+	return l.queueStatement(ctx, statement{query: query, args: args})
 }
 
 func (l *postgresLink) insert(ctx context.Context, t into, args []any) error {
-	return l.putOff(ctx, statement{into: t, args: args})
+	return l.queueStatement(ctx, statement{into: t, args: args})
 }
 
-func (l *postgresLink) putOff(ctx context.Context, s statement) error {
+func (l *postgresLink) queueStatement(ctx context.Context, s statement) error {
 	l.add(s)
 	if l.again || l.size > maxQueued {
 		return l.flush(ctx)
@@ -167,7 +167,7 @@ func (l *postgresLink) sendAll(ctx context.Context, c *pgx.Conn) error {
 	for i := 0; i < len(l.queued); i++ {
 		s := l.queued[i]
 		if s.query != "" {
-			b.Queue(s.query, s.args...).Exec(func(tag pgconn.CommandTag) error { return l.did(i, tag.RowsAffected()) })
+			b.Queue(s.query, s.args...).Exec(func(tag pgconn.CommandTag) error { return l.noteChanged(i, tag.RowsAffected()) })
 			continue
 		}
 		parts := [][]any{s.args} // merge consecutive inserts into one table
@@ -177,7 +177,7 @@ func (l *postgresLink) sendAll(ctx context.Context, c *pgx.Conn) error {
 		rows := slices.Concat(parts...)
 		if len(rows) < copiedRows*s.into.width() {
 			_ = l.inserts.each(s.into, rows, func(query string, args []any) error { // queueing cannot fail
-				b.Queue(query, args...).Exec(func(tag pgconn.CommandTag) error { return l.did(i, tag.RowsAffected()) })
+				b.Queue(query, args...).Exec(func(tag pgconn.CommandTag) error { return l.noteChanged(i, tag.RowsAffected()) })
 				return nil
 			})
 			continue
@@ -190,7 +190,7 @@ func (l *postgresLink) sendAll(ctx context.Context, c *pgx.Conn) error {
 		if err != nil {
 			return err
 		}
-		if err := l.did(i, n); err != nil {
+		if err := l.noteChanged(i, n); err != nil {
 			return err
 		}
 	}
@@ -204,8 +204,8 @@ func copyIn(ctx context.Context, c *pgx.Conn, t into, args []any) (int64, error)
 	}))
 }
 
-// did records that statement i of queued changed n rows.
-func (l *postgresLink) did(i int, n int64) error {
+// noteChanged records that statement i of queued changed n rows.
+func (l *postgresLink) noteChanged(i int, n int64) error {
 	l.changed = n
 	switch {
 	case !l.begun && i == 1 && n == 0: // the stamp did not match

@@ -48,7 +48,7 @@ func addClosed(t *testing.T, db *store.DB, at time.Time) store.Job {
 	j := storetest.Job(at)
 	storetest.AddJob(t, db, &j)
 	storetest.Update(t, db, func(tx *store.Tx) error {
-		if err := tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Number: 0, Names: "web1"}, {Number: 1, Names: "web2"}, {Number: 2, Names: "web3"}}); err != nil {
+		if err := tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Number: 0, Folded: "web1"}, {Number: 1, Folded: "web2"}, {Number: 2, Folded: "web3"}}); err != nil {
 			return err
 		}
 		return tx.CloseJob(t.Context(), j.ID, at, call.Counts{}, "")

@@ -29,8 +29,8 @@ func (r *reader) emptied(ctx context.Context) (int64, error) {
 	return strconv.ParseInt(text, 10, 64)
 }
 
-// stretch is a range of the log whose content may be removed.
-type stretch struct {
+// pruneRange is a range of the log whose content may be removed.
+type pruneRange struct {
 	from, to int64
 	bytes    int64
 	newest   time.Time // of its records
@@ -67,7 +67,7 @@ func (p *Pruner) records(ctx context.Context, now time.Time) (int64, error) {
 }
 
 // choose finds the records that are old enough to remove, and checks them against the signed head.
-func (p *Pruner) choose(ctx context.Context, now time.Time) (s stretch, err error) {
+func (p *Pruner) choose(ctx context.Context, now time.Time) (s pruneRange, err error) {
 	db := p.db
 	head, _ := db.Checkpoint()
 	if s.from, err = db.emptied(ctx); err != nil {

@@ -19,16 +19,16 @@ const MaxGroups = 1 << 20
 
 // ResultGroup is a set of machines of one job with equal results.
 type ResultGroup struct {
-	Number  int    // within the job, from 0, below MaxGroups
-	Names   string // folded
-	Count   int    // machines
-	Status  call.Status
-	Code    call.Code
-	Detail  string
-	Output  []byte            // JSON; nil when there is none, or it was dropped
-	Cut     uint64            // bytes of output that were not kept
-	SentSum [sha256.Size]byte // of the output as the machines sent it; zero: of Output. It goes into the audit record alone.
-	Took    []time.Duration   // of each machine, in the order of Names; stored in microseconds
+	Number int    // within the job, from 0, below MaxGroups
+	Folded string // folded
+	Count  int    // machines
+	Status call.Status
+	Code   call.Code
+	Detail string
+	Output []byte            // JSON; nil when there is none, or it was dropped
+	Cut    uint64            // bytes of output that were not kept
+	Sum    [sha256.Size]byte // of the output as the machines sent it; zero: of Output. It goes into the audit record alone.
+	Took   []time.Duration   // of each machine, in the order of Names; stored in microseconds
 
 	Record  int64 // index of its audit record; set by the store
 	Dropped bool  // the output was removed to make room; set by the store
@@ -60,7 +60,7 @@ func (tx *Tx) addResults(ctx context.Context, job call.JobID, groups []ResultGro
 		}
 		size += int64(len(g.Output))
 		rows = append(rows, num<<20|int64(g.Number), g.Record, g.Count, int64(g.Status), int64(g.Code), int64(g.Cut), 0,
-			sum[:], g.Names, g.Detail, packTook(g.Took), g.Output)
+			sum[:], g.Folded, g.Detail, packTook(g.Took), g.Output)
 	}
 	if err := tx.insert(ctx, into{"results", resultColumns}, rows); err != nil || size == 0 {
 		return err
@@ -109,7 +109,7 @@ func (w *writer) keepJob(id call.JobID, num int64) {
 }
 
 func (g *ResultGroup) record(overlord, action string, job call.JobID, sum [sha256.Size]byte) *auditpb.Record {
-	sent := g.SentSum
+	sent := g.Sum
 	if sent == ([sha256.Size]byte{}) {
 		sent = sum
 	}
@@ -117,7 +117,7 @@ func (g *ResultGroup) record(overlord, action string, job call.JobID, sum [sha25
 	return &auditpb.Record{
 		Actor: "overlord/" + overlord, Action: action, Subject: job.String(), Digest: digest[:],
 		Results: &auditpb.Results{
-			Job: job[:], Group: uint64(g.Number), Names: g.Names, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
+			Job: job[:], Group: uint64(g.Number), Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
 			OutputSha256: sent[:], StoredSha256: sum[:],
 		},
 	}
@@ -125,7 +125,7 @@ func (g *ResultGroup) record(overlord, action string, job call.JobID, sum [sha25
 
 func (g *ResultGroup) stored(sum audit.Hash) audit.StoredResult {
 	return audit.StoredResult{
-		Names: g.Names, Count: g.Count, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
+		Names: g.Folded, Count: g.Count, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
 		Output: g.Output, Dropped: g.Dropped, Sum: sum, Cut: g.Cut, Took: g.Took,
 	}
 }
@@ -139,7 +139,7 @@ func scanResult(s scanner) (storedGroup, error) {
 	var g storedGroup
 	var id int64
 	var sum, took []byte
-	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, flag{&g.Dropped}, &sum, &g.Names, &g.Detail, &took, &g.Output)
+	err := s.Scan(&id, &g.Record, &g.Count, &g.Status, &g.Code, &g.Cut, flag{&g.Dropped}, &sum, &g.Folded, &g.Detail, &took, &g.Output)
 	g.Number, g.sum, g.Took = int(id&(MaxGroups-1)), hashOf(sum), unpackTook(took)
 	return g, err
 }

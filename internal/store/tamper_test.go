@@ -26,9 +26,9 @@ func fill(t testing.TB, db *store.DB) store.Job {
 	storetest.AddJob(t, db, &j)
 	storetest.Update(t, db, func(tx *store.Tx) error {
 		return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{
-			{Number: 0, Names: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{1000, 2000}},
-			{Number: 1, Names: "web03", Count: 1, Status: call.DidFail, Code: call.Denied, Detail: "no"},
-			{Number: 2, Names: "web04", Count: 1, Status: call.Answered, Output: []byte(`"other"`)},
+			{Number: 0, Folded: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{1000, 2000}},
+			{Number: 1, Folded: "web03", Count: 1, Status: call.DidFail, Code: call.Denied, Detail: "no"},
+			{Number: 2, Folded: "web04", Count: 1, Status: call.Answered, Output: []byte(`"other"`)},
 		})
 	})
 	storetest.Update(t, db, func(tx *store.Tx) error {

@@ -120,12 +120,12 @@ func (w *writer) run(ctx context.Context) {
 			clear(ops)
 			w.makeRoom(ctx)
 		case a := <-w.away.news():
-			w.returned(ctx, a)
+			w.handleReconnect(ctx, a)
 		case <-w.away.left(ctx):
 			w.leave()
 		case <-idle.C:
 			if ctx.Err() == nil { // see Leave
-				w.word(ctx)
+				w.sendHeartbeat(ctx)
 				w.wipeLog(ctx)
 				w.fillReserve()
 			}
@@ -185,13 +185,13 @@ func (w *writer) carryOut(ctx context.Context, ops []*op) {
 			break
 		}
 		w.db.log.Debug("store transaction runs again", "error", err)
-		w.takeBack(ctx)
+		w.rollbackGroup(ctx)
 		if i > 0 { // the first failure is usually a write's own error
 			time.Sleep(rand.N(time.Millisecond << i))
 		}
 	}
 	if faultOf(err) == faultAway {
-		w.lost(ctx, err, ops, tx, note)
+		w.beginOutage(ctx, err, ops, tx, note)
 		return
 	}
 	if faultOf(err) == faultFull && w.retryUrgent(ctx, ops, err) {
@@ -243,7 +243,7 @@ func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err
 		refuse(ops, w.failed(ctx, err))
 		return
 	}
-	w.works()
+	w.clearWriteProblem()
 	w.tree, w.epoch, w.nextJob = tx.tree, tx.epoch, tx.nextJob
 	w.outputBytes += tx.outputBytes
 	if note != nil {
@@ -335,8 +335,8 @@ func (w *writer) savepoint(ctx context.Context, tx *Tx, o *op) error {
 	return w.link.undo(ctx)
 }
 
-// takeBack rolls back the transaction.
-func (w *writer) takeBack(ctx context.Context) {
+// rollbackGroup rolls back the transaction.
+func (w *writer) rollbackGroup(ctx context.Context) {
 	clear(w.jobs)
 	if w.link == nil {
 		return
@@ -348,7 +348,7 @@ func (w *writer) takeBack(ctx context.Context) {
 
 // failed rolls a group back and returns the error for its callers.
 func (w *writer) failed(ctx context.Context, err error) error {
-	w.takeBack(ctx)
+	w.rollbackGroup(ctx)
 	if _, ok := errors.AsType[*call.Error](err); ok {
 		return err
 	}
@@ -371,7 +371,7 @@ func (w *writer) failed(ctx context.Context, err error) error {
 		w.db.log.Error("store transaction failed", "error", err)
 		return fmt.Errorf("write to the store: %w", err)
 	}
-	w.complain(text, err)
+	w.reportWriteProblem(text, err)
 	if f == faultFsync || f == faultFenced {
 		w.db.report(func(p *problems) { p.forGood = text })
 	}
@@ -381,8 +381,8 @@ func (w *writer) failed(ctx context.Context, err error) error {
 	return unavailable(text)
 }
 
-// complain makes text the store's problem until a group is committed.
-func (w *writer) complain(text string, err error) {
+// reportWriteProblem makes text the store's problem until a group is committed.
+func (w *writer) reportWriteProblem(text string, err error) {
 	if now := w.db.opt.Now(); text != w.toldText || now.Sub(w.told).Abs() >= tellFault {
 		w.db.log.Error("store does not take writes", "problem", text, "error", err)
 		w.told, w.toldText, w.failing = now, text, true
@@ -390,8 +390,8 @@ func (w *writer) complain(text string, err error) {
 	w.db.report(func(p *problems) { p.write = text })
 }
 
-// works clears the write problem.
-func (w *writer) works() {
+// clearWriteProblem clears the write problem.
+func (w *writer) clearWriteProblem() {
 	w.db.report(func(p *problems) { p.write = "" })
 	if w.failing {
 		w.failing = false

@@ -70,7 +70,7 @@ func (f *Figures) Compile(text string) (*Condition, error) {
 		if _, ok := f.top.fields[n.AsIdent()]; !ok {
 			continue
 		}
-		name, whole := reach(n)
+		name, whole := accessChain(n)
 		c.names = append(c.names, name)
 		if whole == nil {
 			continue
@@ -85,9 +85,9 @@ func (f *Figures) Compile(text string) (*Condition, error) {
 	return c, nil
 }
 
-// reach follows a variable through selections and indexes. It returns the variable's name, with a literal
+// accessChain follows a variable through selections and indexes. It returns the variable's name, with a literal
 // key if there is one ("disk:/"), and the whole chain, such as cpu.user or disk["/"].percent.
-func reach(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
+func accessChain(n ast.NavigableExpr) (name string, whole ast.NavigableExpr) {
 	name, whole = n.AsIdent(), n
 	for first := true; ; first = false {
 		above, ok := whole.Parent()

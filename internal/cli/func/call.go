@@ -145,13 +145,13 @@ func (c *funcCall) force(words []string) {
 	options, _ := readINI(b) // malformed lines are ignored
 	for _, o := range options {
 		if len(words) > 1 && o.Section == "main" && o.Key == "force_async" {
-			c.async = c.async || slices.Contains(strings.FieldsFunc(o.Value, listed), words[0]+"."+words[1])
+			c.async = c.async || slices.Contains(strings.FieldsFunc(o.Value, isListSeparator), words[0]+"."+words[1])
 		}
 	}
 }
 
-// listed reports whether r separates list elements in Func's files.
-func listed(r rune) bool { return r == ',' || unicode.IsSpace(r) }
+// isListSeparator reports whether r separates list elements in Func's files.
+func isListSeparator(r rune) bool { return r == ',' || unicode.IsSpace(r) }
 
 // settle validates the options and arguments, and chooses the output format.
 func (c *funcCall) settle(words []string) error {
@@ -208,7 +208,7 @@ func (c *funcCall) run(ctx context.Context, conn *client.Conn, in *cli.Interrupt
 	defer job.Close()
 	if job.Job != nil {
 		if c.noPoll {
-			return c.leave(job)
+			return c.printJobID(job)
 		}
 		if c.verbose && !job.ID.IsZero() {
 			c.tell("job %s on %s", job.ID, cli.Plural(len(job.Names), "machine"))
@@ -217,8 +217,8 @@ func (c *funcCall) run(ctx context.Context, conn *client.Conn, in *cli.Interrupt
 	return c.show(job)
 }
 
-// leave prints the job's id as soon as the overlord has the job.
-func (c *funcCall) leave(job *funccall.Job) error {
+// printJobID prints the job's id as soon as the overlord has the job.
+func (c *funcCall) printJobID(job *funccall.Job) error {
 	if job.ID.IsZero() {
 		return c.show(job) // nothing was ordered, so there is no id to print
 	}

@@ -69,7 +69,7 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 				continue
 			}
 			if len(hosts) == 0 && act.need != "" {
-				return a.ends(cli.ExitUsage, "%s", act.need)
+				return a.exitWithNote(cli.ExitUsage, "%s", act.need)
 			}
 			var err error
 			if c.conn, err = a.Dial(ctx); err != nil {
@@ -96,8 +96,8 @@ func (a *app) plainRoot(cmd *cobra.Command) {
 	a.Output = cli.OutText
 }
 
-// ends prints a message in certmaster's words, without the program's name, and returns the exit status.
-func (a *app) ends(code int, format string, args ...any) error {
+// exitWithNote prints a message in certmaster's words, without the program's name, and returns the exit status.
+func (a *app) exitWithNote(code int, format string, args ...any) error {
 	a.Note(format, args...)
 	return cli.QuietExit(code)
 }
@@ -133,7 +133,7 @@ func (c *certmaster) sign(ctx context.Context, hosts []string) error {
 		}
 		resp, err := c.conn.Admin.SignCert(ctx, connect.NewRequest(req))
 		if call.CodeOf(err) == call.NotFound {
-			return c.a.ends(cli.ExitNoMatch, "No match for %s to sign", host)
+			return c.a.exitWithNote(cli.ExitNoMatch, "No match for %s to sign", host)
 		}
 		if err != nil {
 			return err

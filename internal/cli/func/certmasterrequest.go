@@ -43,7 +43,7 @@ machine before its agent runs.`,
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		return a.ends(cli.ExitFailed, "error: %v", err)
+		return a.exitWithNote(cli.ExitFailed, "error: %v", err)
 	})
 	return cmd
 }

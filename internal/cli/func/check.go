@@ -85,13 +85,13 @@ func (c *funcCheck) run(ctx context.Context) error {
 	return nil
 }
 
-// wrong reports a problem. Its counterpart well reports a passed check, with --verbose.
-func (c *funcCheck) wrong(format string, words ...any) {
+// reportProblem reports a problem. Its counterpart well reports a passed check, with --verbose.
+func (c *funcCheck) reportProblem(format string, words ...any) {
 	c.found++
 	_ = c.a.Text("* "+format+"\n", words...) // the last flush reports any error
 }
 
-func (c *funcCheck) well(format string, words ...any) {
+func (c *funcCheck) reportOK(format string, words ...any) {
 	if c.verbose {
 		_ = c.a.Text("  "+format+"\n", words...)
 	}
@@ -100,33 +100,33 @@ func (c *funcCheck) well(format string, words ...any) {
 func (c *funcCheck) checkOverlord(ctx context.Context) {
 	conn, err := c.a.Dial(ctx)
 	if err != nil {
-		c.wrong("%s", cli.DetailOf(err))
+		c.reportProblem("%s", cli.DetailOf(err))
 		return
 	}
 	defer conn.Close()
 	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
-		c.wrong("%s", cli.DetailOf(err))
+		c.reportProblem("%s", cli.DetailOf(err))
 		return
 	}
 	s := resp.Msg
-	c.well("overlord %s answers at %s, version %s", s.GetName(), conn.Where(), s.GetVersion())
+	c.reportOK("overlord %s answers at %s, version %s", s.GetName(), conn.Where(), s.GetVersion())
 	c.clock("the overlord", time.UnixMilli(s.GetTimeMs()))
 	if p := s.GetStoreProblem(); p != "" {
-		c.wrong("the overlord's store takes no writes: %s", p)
+		c.reportProblem("the overlord's store takes no writes: %s", p)
 	}
 	if p := s.GetAuditProblem(); p != "" {
-		c.wrong("the audit log is damaged: %s", p)
+		c.reportProblem("the audit log is damaged: %s", p)
 	}
 	if n := s.GetPendingRequests(); n > 0 {
-		c.wrong("%s for certificates; see them with: dominion cert list", cli.Plural(int(n), "request"))
+		c.reportProblem("%s for certificates; see them with: dominion cert list", cli.Plural(int(n), "request"))
 	}
 	if s.GetMinions() == 0 {
-		c.wrong("no systems have signed certs")
+		c.reportProblem("no systems have signed certs")
 		return
 	}
 	if err := c.alive(ctx, conn); err != nil {
-		c.wrong("%s", cli.DetailOf(err))
+		c.reportProblem("%s", cli.DetailOf(err))
 	}
 }
 
@@ -151,11 +151,11 @@ func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 		}
 	}
 	if len(silent) == 0 {
-		c.well("%s answer", cli.Plural(pings.Counts().Targeted, "machine"))
+		c.reportOK("%s answer", cli.Plural(pings.Counts().Targeted, "machine"))
 		return nil
 	}
 	slices.Sort(silent)
-	c.wrong("unable to connect to %d registered minions from overlord: %s", len(silent), cli.FoldedNames(silent))
+	c.reportProblem("unable to connect to %d registered minions from overlord: %s", len(silent), cli.FoldedNames(silent))
 	return nil
 }
 
@@ -163,20 +163,20 @@ func (c *funcCheck) alive(ctx context.Context, conn *client.Conn) error {
 func (c *funcCheck) clock(who string, there time.Time) {
 	skew := time.Since(there).Round(time.Second)
 	if skew.Abs() < maxSkew {
-		c.well("the clock of %s and this one are %s apart", who, skew.Abs())
+		c.reportOK("the clock of %s and this one are %s apart", who, skew.Abs())
 		return
 	}
 	way := "behind"
 	if skew < 0 {
 		way = "ahead of"
 	}
-	c.wrong("the clock of %s is %s %s this one: orders are refused from %s on", who, skew.Abs(), way, maxSkew)
+	c.reportProblem("the clock of %s is %s %s this one: orders are refused from %s on", who, skew.Abs(), way, maxSkew)
 }
 
 func (c *funcCheck) checkAgent(ctx context.Context) {
 	cfg, err := minion.LoadConfig(minion.DefaultConfig)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		c.wrong("%v", err)
+		c.reportProblem("%v", err)
 	}
 	state := c.agent
 	for _, other := range []string{cfg.State, minion.DefaultState} {
@@ -186,9 +186,9 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 	}
 	if _, err := os.ReadDir(state); err != nil {
 		if errors.Is(err, fs.ErrPermission) {
-			c.wrong("root is required to run these setup tests")
+			c.reportProblem("root is required to run these setup tests")
 		} else {
-			c.wrong("this machine has no agent: %v; start one with: dominion minion", err)
+			c.reportProblem("this machine has no agent: %v; start one with: dominion minion", err)
 		}
 		return
 	}
@@ -202,7 +202,7 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 		overlords = []string{c.a.Overlord}
 	}
 	if len(overlords) == 0 {
-		c.well("%s names no overlord, so none is tried; name one with --overlord ADDR before the machines", minion.DefaultConfig)
+		c.reportOK("%s names no overlord, so none is tried; name one with --overlord ADDR before the machines", minion.DefaultConfig)
 	}
 	for _, addr := range overlords {
 		c.reach(ctx, addr, trust)
@@ -213,17 +213,17 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 func (c *funcCheck) running(state string) {
 	d, err := pki.OpenDir(state)
 	if err != nil {
-		c.wrong("%v", err)
+		c.reportProblem("%v", err)
 		return
 	}
 	defer d.Close()
 	switch err := d.Lock(); {
 	case errors.Is(err, pki.ErrLocked):
-		c.well("the agent runs")
+		c.reportOK("the agent runs")
 	case err != nil:
-		c.wrong("%v", err)
+		c.reportProblem("%v", err)
 	default:
-		c.wrong("the agent does not run: start it with: dominion minion")
+		c.reportProblem("the agent does not run: start it with: dominion minion")
 	}
 }
 
@@ -231,33 +231,33 @@ func (c *funcCheck) running(state string) {
 func (c *funcCheck) certificates(state string) *pki.Trust {
 	files, err := filepath.Glob(filepath.Join(state, "certs", "*.crt"))
 	if err != nil || len(files) == 0 {
-		c.wrong("this machine has no certificate yet: sign its request on the overlord with: dominion cert sign NAME")
+		c.reportProblem("this machine has no certificate yet: sign its request on the overlord with: dominion cert sign NAME")
 		return nil
 	}
 	for _, file := range files {
 		of := strings.TrimSuffix(filepath.Base(file), ".crt")
 		b, err := os.ReadFile(file)
 		if err != nil {
-			c.wrong("%v", err)
+			c.reportProblem("%v", err)
 			continue
 		}
 		certs, err := pki.ParseCerts(b)
 		if err != nil {
-			c.wrong("the certificate from overlord %s cannot be read: %v", of, err)
+			c.reportProblem("the certificate from overlord %s cannot be read: %v", of, err)
 			continue
 		}
 		switch leaf, now := certs[0], time.Now(); {
 		case now.After(leaf.NotAfter):
-			c.wrong("the certificate of %s from overlord %s expired at %s: the agent has to enrol again", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
+			c.reportProblem("the certificate of %s from overlord %s expired at %s: the agent has to enrol again", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
 		case now.Before(leaf.NotBefore):
-			c.wrong("the certificate from overlord %s holds from %s on: this clock is behind", of, cli.Stamp(leaf.NotBefore.UnixMilli()))
+			c.reportProblem("the certificate from overlord %s holds from %s on: this clock is behind", of, cli.Stamp(leaf.NotBefore.UnixMilli()))
 		default:
-			c.well("certificate of %s from overlord %s, until %s", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
+			c.reportOK("certificate of %s from overlord %s, until %s", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
 		}
 	}
 	trust, err := rootOf(state)
 	if err != nil {
-		c.wrong("the root certificate of the fleet cannot be read: %v", err)
+		c.reportProblem("the root certificate of the fleet cannot be read: %v", err)
 	}
 	return trust
 }
@@ -279,14 +279,14 @@ func rootOf(state string) (*pki.Trust, error) {
 func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	addr, err := client.Address(addr)
 	if err != nil {
-		c.wrong("%s", cli.DetailOf(err))
+		c.reportProblem("%s", cli.DetailOf(err))
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodHead, hosturl.HTTPS(addr)+"/", nil)
 	if err != nil {
-		c.wrong("%v", err)
+		c.reportProblem("%v", err)
 		return
 	}
 	tr := &http.Transport{TLSClientConfig: &tls.Config{
@@ -297,11 +297,11 @@ func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	defer tr.CloseIdleConnections()
 	resp, err := tr.RoundTrip(req)
 	if err != nil {
-		c.wrong("cannot connect to the overlord at %s: %v", addr, err)
+		c.reportProblem("cannot connect to the overlord at %s: %v", addr, err)
 		return
 	}
 	resp.Body.Close()
-	c.well("the overlord at %s answers", addr)
+	c.reportOK("the overlord at %s answers", addr)
 	if t, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
 		c.clock("the overlord at "+addr, t)
 	}

@@ -32,7 +32,7 @@ search, and prints only those that found something.`,
 		}
 		search := modules
 		if len(search) == 0 {
-			if search, err = searching(ctx, conn, has); err != nil {
+			if search, err = modulesWithGrep(ctx, conn, has); err != nil {
 				return err
 			}
 		}
@@ -78,8 +78,8 @@ search, and prints only those that found something.`,
 	return cmd
 }
 
-// searching returns the machines' modules that implement grep. The default grep finds nothing.
-func searching(ctx context.Context, conn *client.Conn, has map[string]any) ([]string, error) {
+// modulesWithGrep returns the machines' modules that implement grep. The default grep finds nothing.
+func modulesWithGrep(ctx context.Context, conn *client.Conn, has map[string]any) ([]string, error) {
 	all := make(map[string]bool)
 	for _, v := range has {
 		inventory, _ := v.(map[string]any)

@@ -93,7 +93,7 @@ func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
 		{g.removeGroup, g.remove},
 		{g.listGroup, g.list},
 		{g.addHost, g.join},
-		{g.removeHost, g.part},
+		{g.removeHost, g.removeHosts},
 		{g.listHosts, g.hosts},
 	} {
 		if action.word != "" {
@@ -242,8 +242,8 @@ func (g *funcGroup) join(ctx context.Context, conn *client.Conn, groups map[stri
 	return nil
 }
 
-// part removes machines from groups.
-func (g *funcGroup) part(ctx context.Context, conn *client.Conn, groups map[string][]string, word string) error {
+// removeHosts removes machines from groups.
+func (g *funcGroup) removeHosts(ctx context.Context, conn *client.Conn, groups map[string][]string, word string) error {
 	list, err := memberships(word)
 	if err != nil {
 		return err

@@ -333,7 +333,7 @@ func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 	}
 	for _, l := range old.acls {
 		if out != nil && !f.replace {
-			there, err := spot{tree: out}.read(l.name)
+			there, err := rootedPath{tree: out}.read(l.name)
 			switch {
 			case err == nil && bytes.Equal(there, l.text):
 				f.did("acl", l.name, didSkip, "it is in %s already", f.aclOut)

@@ -144,8 +144,8 @@ func (v *inventory) scan(ctx context.Context) error {
 // methodShape matches the method names that are safe as paths. A machine could name a module .git.
 var methodShape = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)+$`)
 
-// place returns the file for a method's answer, or false if the method's name is not safe as a path.
-func place(machine, method string) (string, bool) {
+// answerFile returns the file for a method's answer, or false if the method's name is not safe as a path.
+func answerFile(machine, method string) (string, bool) {
 	if len(method) > call.MaxMethod || !methodShape.MatchString(method) {
 		return "", false
 	}
@@ -245,7 +245,7 @@ func (v *inventory) save(method string, values map[string]any) error {
 			}
 			text += "\n"
 		}
-		file, ok := place(machine, method)
+		file, ok := answerFile(machine, method)
 		if !ok {
 			v.wrong(machine, "its method cannot be the name of a file:", method)
 			continue
@@ -300,7 +300,7 @@ func (v *inventory) prune(ctx context.Context) error {
 func (v *inventory) pruneMachine(machine string, methods []string) error {
 	keep := make(map[string]bool)
 	for _, m := range methods {
-		if file, ok := place(machine, m); ok {
+		if file, ok := answerFile(machine, m); ok {
 			keep[file] = true
 		}
 	}

@@ -15,7 +15,7 @@ func TestPlace(t *testing.T) {
 		"test.in ventory":        "",
 		"test.inventory\n.git.x": "",
 	} {
-		if got, ok := place("web1", method); got != want || ok != (want != "") {
+		if got, ok := answerFile("web1", method); got != want || ok != (want != "") {
 			t.Errorf("place(%q) = %q, %v; want %q", method, got, ok, want)
 		}
 	}

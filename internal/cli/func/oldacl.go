@@ -17,7 +17,7 @@ type oldACL struct {
 }
 
 // readACLs translates the access lists of a directory.
-func (o *oldFunc) readACLs(s spot) error {
+func (o *oldFunc) readACLs(s rootedPath) error {
 	names, err := s.names(".acl")
 	if err != nil {
 		return err

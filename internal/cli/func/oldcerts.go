@@ -86,17 +86,17 @@ func (p oldPlaces) options(name string) []iniOption {
 
 // readCerts reads a directory of certificates. Func knew its machines by these files, and access lists
 // name the machines by their certificates.
-func (o *oldFunc) readCerts(s spot, ending string) error {
+func (o *oldFunc) readCerts(s rootedPath, ending string) error {
 	names, err := s.names(ending)
 	for _, n := range names {
 		name, err := call.ParseName(n)
 		if err != nil {
-			o.leave("machines", n, "%v; %s", err, anew(n))
+			o.leave("machines", n, "%v; %s", err, renameHint(n))
 			continue
 		}
 		text, err := s.read(n + ending)
 		if err == nil {
-			err = o.learn(n, name, text)
+			err = o.addCallerHashes(n, name, text)
 		}
 		if err != nil {
 			o.leave("machines", n, "%s: %v; if there is such a machine: dominion token create --name %s", n+ending, plainError(err), name)
@@ -112,8 +112,8 @@ func (o *oldFunc) readCerts(s spot, ending string) error {
 	return err
 }
 
-// anew explains how to enrol a machine whose old name is invalid here.
-func anew(old string) string {
+// renameHint explains how to enrol a machine whose old name is invalid here.
+func renameHint(old string) string {
 	name, err := call.ParseName(strings.ReplaceAll(old, "_", "-"))
 	if err != nil {
 		return "enrol it by another name: dominion token create --name NAME"
@@ -121,9 +121,9 @@ func anew(old string) string {
 	return "enrol it by another name, such as: dominion token create --name " + name
 }
 
-// learn records the CN-HASH forms by which access lists name the machine of a certificate. file is the
+// addCallerHashes records the CN-HASH forms by which access lists name the machine of a certificate. file is the
 // file name that certmaster derived from the CN.
-func (o *oldFunc) learn(file, name string, text []byte) error {
+func (o *oldFunc) addCallerHashes(file, name string, text []byte) error {
 	block, _ := pem.Decode(text)
 	if block == nil || block.Type != "CERTIFICATE" {
 		return errors.New("it holds no certificate")
@@ -147,7 +147,7 @@ func (o *oldFunc) learn(file, name string, text []byte) error {
 }
 
 // readRequests reports the requests that were never signed. They are not imported.
-func (o *oldFunc) readRequests(s spot) error {
+func (o *oldFunc) readRequests(s rootedPath) error {
 	names, err := s.names(".csr")
 	var waiting []string
 	for _, n := range names {

@@ -74,32 +74,32 @@ func (o *oldFunc) leave(what, name, why string, args ...any) {
 	o.left = append(o.left, importDoc{what, name, didLeave, fmt.Sprintf(why, args...)})
 }
 
-// spot is a file or directory inside an os.Root, so that no link can lead out of the tree.
-type spot struct {
+// rootedPath is a file or directory inside an os.Root, so that no link can lead out of the tree.
+type rootedPath struct {
 	tree *os.Root
 	name string // slash-separated, relative to tree
 	path string // for messages
 }
 
 // spot opens the path in flag or, if that is empty, the usual path below the root.
-func (p oldPlaces) spot(flag, usual string) (spot, error) {
+func (p oldPlaces) spot(flag, usual string) (rootedPath, error) {
 	dir, name := p.root, strings.TrimPrefix(path.Clean("/"+usual), "/")
 	if flag != "" { // follow links in a path that the user gave
 		real, err := filepath.EvalSymlinks(flag)
 		if err != nil {
-			return spot{path: flag}, err
+			return rootedPath{path: flag}, err
 		}
 		dir, name = filepath.Dir(real), filepath.Base(real)
 	}
 	tree, err := os.OpenRoot(dir)
 	if err != nil {
-		return spot{path: dir}, err
+		return rootedPath{path: dir}, err
 	}
-	return spot{tree, name, filepath.Join(dir, name)}, nil
+	return rootedPath{tree, name, filepath.Join(dir, name)}, nil
 }
 
 // read returns the spot's own file, or one below it. It refuses files that could block, such as a FIFO.
-func (s spot) read(below string) ([]byte, error) {
+func (s rootedPath) read(below string) ([]byte, error) {
 	f, err := s.tree.OpenFile(path.Join(s.name, below), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func (s spot) read(below string) ([]byte, error) {
 }
 
 // names returns the sorted names of the directory's files that have an ending, with the ending cut off.
-func (s spot) names(ending string) ([]string, error) {
+func (s rootedPath) names(ending string) ([]string, error) {
 	entries, err := fs.ReadDir(s.tree.FS(), s.name)
 	var out []string
 	for _, e := range entries {
@@ -130,7 +130,7 @@ type oldPart struct {
 	given string // the flag's value, if given
 	usual string
 	extra bool // optional: its absence is not reported
-	read  func(spot) error
+	read  func(rootedPath) error
 }
 
 // readOldFunc reads all the old files. A missing or unreadable one is listed as left out. If a flag named
@@ -140,7 +140,7 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 		return nil, cli.Usagef("%s is no directory", p.root)
 	}
 	o, site := newOldFunc(), p.site()
-	certs := func(s spot) error { return o.readCerts(s, site.ending) }
+	certs := func(s rootedPath) error { return o.readCerts(s, site.ending) }
 	parts := []oldPart{{"machines", "--certs", p.certs, site.certs[0], false, certs}}
 	if p.certs == "" {
 		for _, dir := range site.certs[1:] {
@@ -205,7 +205,7 @@ func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	return nil
 }
 
-func (o *oldFunc) readMap(s spot) error {
+func (o *oldFunc) readMap(s rootedPath) error {
 	text, err := s.read("")
 	if err != nil {
 		return err
@@ -229,7 +229,7 @@ func (o *oldFunc) readMap(s spot) error {
 
 // readGroups reads the option host of each section. Entries are names or Func's globs, which match the
 // machines that had certificates.
-func (o *oldFunc) readGroups(s spot) error {
+func (o *oldFunc) readGroups(s rootedPath) error {
 	text, err := s.read("")
 	if err == nil {
 		o.parseGroups(s.path, text)

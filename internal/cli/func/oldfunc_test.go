@@ -204,7 +204,7 @@ func FuzzOldCert(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		o := newOldFunc()
-		if err := o.learn("web01.example.org", "web01.example.org", text); (err == nil) != (len(o.callers) > 0) {
+		if err := o.addCallerHashes("web01.example.org", "web01.example.org", text); (err == nil) != (len(o.callers) > 0) {
 			t.Fatalf("%v, and it is known as %v", err, o.callers)
 		}
 		for who := range o.callers {

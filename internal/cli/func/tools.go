@@ -292,7 +292,7 @@ module virt, which is among the examples for modules of a site's own.` + toolHel
 				if info["name"] == "Domain-0" { // Xen's word for the machine itself
 					continue
 				}
-				if err := t.line("%s:%s:%s:%s", name, known(info["name"]), vmState(info["state"]), vmStarts(info["autostart"])); err != nil {
+				if err := t.line("%s:%s:%s:%s", name, textOrUnknown(info["name"]), vmState(info["state"]), vmStarts(info["autostart"])); err != nil {
 					return err
 				}
 			}
@@ -310,7 +310,7 @@ func vmState(v any) string {
 	case "in shutdown", "shut off":
 		return "shutdown"
 	default:
-		return known(s)
+		return textOrUnknown(s)
 	}
 }
 
@@ -322,11 +322,11 @@ func vmStarts(v any) string {
 	case false:
 		return "0"
 	}
-	return known(v)
+	return textOrUnknown(v)
 }
 
-// known returns a value as text, or "?" if it is empty.
-func known(v any) string {
+// textOrUnknown returns a value as text, or "?" if it is empty.
+func textOrUnknown(v any) string {
 	if s := textOf(v); s != "" {
 		return s
 	}

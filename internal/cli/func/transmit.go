@@ -83,13 +83,13 @@ What keeps the method from being called is told by a document, too:
 	cmd.Flags().BoolVarP(&json, "json", "j", false, "JSON, the default")
 	cmd.Flags().BoolVarP(&yaml, "yaml", "y", false, "YAML")
 	t.confirms(cmd)
-	t.narrows(cmd)
+	t.addClientFlags(cmd)
 	return cmd
 }
 
-// narrows adds flags for the arguments of Func's Python client. They are not keys of the document, because
+// addClientFlags adds flags for the arguments of Func's Python client. They are not keys of the document, because
 // an older program would ignore such keys and call too many machines.
-func (t *funcTool) narrows(cmd *cobra.Command) {
+func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 	var way cli.DelegateFlags
 	way.Register(cmd)
 	fl := cmd.Flags()

@@ -132,14 +132,14 @@ func byGroup(nodes []*apipb.Node) {
 	})
 }
 
-// nobody ends a command whose words match no node.
-func (p *perceus) nobody() error {
+// noNodesFound ends a command whose words match no node.
+func (p *perceus) noNodesFound() error {
 	p.warn("No nodes found")
 	return cli.QuietExit(cli.ExitNoMatch)
 }
 
-// partly returns exit status 3 if some of a command's words matched no node.
-func partly(missing int) error {
+// incompleteIfMissing returns exit status 3 if some of a command's words matched no node.
+func incompleteIfMissing(missing int) error {
 	if missing == 0 {
 		return nil
 	}
@@ -157,12 +157,12 @@ func (p *perceus) view(ctx context.Context, words []string, pick picker, show fu
 		return err
 	}
 	if len(nodes) == 0 {
-		return p.nobody()
+		return p.noNodesFound()
 	}
 	if err := show(nodes); err != nil {
 		return err
 	}
-	return partly(missing)
+	return incompleteIfMissing(missing)
 }
 
 func (p *perceus) showNames(nodes []*apipb.Node) error {
@@ -329,7 +329,7 @@ func (p *perceus) remove(ctx context.Context, words []string, pick picker) error
 		return err
 	}
 	if len(nodes) == 0 {
-		return p.nobody()
+		return p.noNodesFound()
 	}
 	byGroup(nodes)
 	yes, err := p.ask(ctx, fmt.Sprintf("Are you sure you wish to delete %d nodes from Perceus?", len(nodes)), nodes)
@@ -343,7 +343,7 @@ func (p *perceus) remove(ctx context.Context, words []string, pick picker) error
 	if err := p.a.Text("'%d' nodes have been deleted\n", resp.Msg.GetCount()); err != nil {
 		return err
 	}
-	return partly(missing)
+	return incompleteIfMissing(missing)
 }
 
 // expression returns a target for exactly these nodes.
@@ -426,7 +426,7 @@ func (p *perceus) groupNodes(ctx context.Context, words []string) error {
 		}
 	}
 	if len(nodes) == 0 {
-		return p.nobody()
+		return p.noNodesFound()
 	}
 	names, of := primaryGroups(nodes)
 	for _, g := range names {

@@ -37,7 +37,7 @@ func (p *perceus) set(ctx context.Context, words []string, pick picker) error {
 		return err
 	}
 	if len(nodes) == 0 {
-		return p.nobody()
+		return p.noNodesFound()
 	}
 	question := fmt.Sprintf("Are you sure you wish to set '%s=%s' on %d nodes?", key, value, len(nodes))
 	if yes, err := p.ask(ctx, question, nodes); err != nil || !yes {
@@ -61,7 +61,7 @@ func (p *perceus) set(ctx context.Context, words []string, pick picker) error {
 	if err != nil {
 		return err
 	}
-	return partly(missing)
+	return incompleteIfMissing(missing)
 }
 
 // perceusChange builds the request that sets key to value. If it cannot, why gives the reason.

@@ -40,13 +40,13 @@ func (f Format) Text(v any) (string, error) {
 			return "", err
 		}
 		begin, end := bytes.Index(doc, []byte("<params>")), bytes.LastIndex(doc, []byte("</methodCall>"))
-		return referred(string(bytes.TrimSpace(doc[begin:end]))), nil
+		return escapeUnprintable(string(bytes.TrimSpace(doc[begin:end]))), nil
 	}
 	return "", fmt.Errorf("format %q: known are pretty, raw, json and xmlrpc", string(f))
 }
 
-// referred replaces characters that a terminal could interpret with XML character references.
-func referred(doc string) string {
+// escapeUnprintable replaces characters that a terminal could interpret with XML character references.
+func escapeUnprintable(doc string) string {
 	var b strings.Builder
 	for _, r := range doc {
 		if unicode.IsPrint(r) || r == '\n' || r == '\t' {

@@ -134,7 +134,7 @@ func (a *ACL) stamps() ([]stamp, error) {
 	if err := trusted(dir); err != nil {
 		return nil, fmt.Errorf("%s %w", a.path, err)
 	}
-	if err := above(a.path); err != nil {
+	if err := checkAncestors(a.path); err != nil {
 		return nil, err
 	}
 	seen := []stamp{stampOf(dir)}
@@ -195,9 +195,9 @@ func trusted(info fs.FileInfo) error {
 	return nil
 }
 
-// above checks that only root or this process's user can replace a directory. It checks the ancestors of
+// checkAncestors checks that only root or this process's user can replace a directory. It checks the ancestors of
 // both the given and the resolved path. A sticky directory, such as /tmp, may be world-writable.
-func above(path string) error {
+func checkAncestors(path string) error {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return err

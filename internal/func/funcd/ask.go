@@ -61,7 +61,7 @@ func listArgs(facts any, args []any) (json.RawMessage, error) {
 	if err != nil {
 		return nil, &Exception{typeArguments, err.Error()}
 	}
-	list, err := json.Marshal(pointed(plain))
+	list, err := json.Marshal(markFloats(plain))
 	if err != nil {
 		return nil, &Exception{typeArguments, err.Error()}
 	}

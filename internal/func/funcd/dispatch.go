@@ -123,14 +123,14 @@ func (c *running) refuse(err error) outcome {
 	if call.CodeOf(err) == call.Denied {
 		return outcome{fault: &xmlrpc.Fault{Code: 1, Text: "<class '" + typeDenied + "'>:"}}
 	}
-	return seal(c.s.remoteError(c.record.ID, err))
+	return encodeOutcome(c.s.remoteError(c.record.ID, err))
 }
 
 // run carries out a call and waits for its end.
 func (c *running) run() outcome {
 	if c.method.quiet {
 		value, _ := c.perform()
-		return seal(value)
+		return encodeOutcome(value)
 	}
 	if !c.method.own {
 		if err := c.s.enter(); err != nil {
@@ -143,11 +143,11 @@ func (c *running) run() outcome {
 	}
 	if err := c.s.opt.Record.Begin(c.record); err != nil {
 		c.s.log.Error("func call not run: it cannot be recorded", "call_id", c.record.ID, "method", c.name, "error", err)
-		return seal(c.s.remoteError(c.record.ID, err))
+		return encodeOutcome(c.s.remoteError(c.record.ID, err))
 	}
 	begun := time.Now()
 	value, err := c.perform()
-	out := seal(value)
+	out := encodeOutcome(value)
 	if c.method.own {
 		return out
 	}
@@ -192,11 +192,11 @@ func (c *running) background(failure error) outcome {
 			out = c.run()
 		}
 		if out.fault != nil { // a job has no faults
-			out = seal(c.s.remoteError(c.record.ID, &Exception{"xmlrpclib.Fault", out.fault.Text}))
+			out = encodeOutcome(c.s.remoteError(c.record.ID, &Exception{"xmlrpclib.Fault", out.fault.Text}))
 		}
 		c.s.jobs.end(j, out.value, len(out.doc))
 	}()
-	return seal(j.id)
+	return encodeOutcome(j.id)
 }
 
 // perform checks the facts that guard the call, and runs the method. If there is an error, the value
@@ -245,8 +245,8 @@ func (c *running) invoke(args []any) (value any, err error) {
 	return value, err
 }
 
-// seal encodes a value. As in Func, one that cannot be sent becomes a fault.
-func seal(v any) outcome {
+// encodeOutcome encodes a value. As in Func, one that cannot be sent becomes a fault.
+func encodeOutcome(v any) outcome {
 	doc, err := xmlrpc.AppendAnswer(nil, v)
 	switch {
 	case errors.Is(err, xmlrpc.ErrRange):

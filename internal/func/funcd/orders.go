@@ -99,7 +99,7 @@ func (b orderBridge) method(name string, missing func() string, m *Method) modul
 		if err != nil {
 			return nil, fmt.Errorf("encode the answer of %s: %w", name, err)
 		}
-		return json.Marshal(map[string]any{"value": pointed(plain)})
+		return json.Marshal(map[string]any{"value": markFloats(plain)})
 	})
 }
 
@@ -150,8 +150,8 @@ func signature(args []Arg) string {
 	return strings.Join(words, ", ")
 }
 
-// pointed gives whole floats a decimal point, so that JSON tells them from integers.
-func pointed(v any) any {
+// markFloats gives whole floats a decimal point, so that JSON tells them from integers.
+func markFloats(v any) any {
 	switch v := v.(type) {
 	case float64:
 		if v == math.Trunc(v) && math.Abs(v) < 1e15 {
@@ -159,11 +159,11 @@ func pointed(v any) any {
 		}
 	case []any:
 		for i := range v {
-			v[i] = pointed(v[i])
+			v[i] = markFloats(v[i])
 		}
 	case map[string]any:
 		for k := range v {
-			v[k] = pointed(v[k])
+			v[k] = markFloats(v[k])
 		}
 	}
 	return v

@@ -52,11 +52,11 @@ func read(b []byte, decode func(any) error, more func() error) (any, error) {
 	case !errors.Is(more(), io.EOF):
 		return nil, fmt.Errorf("%w: there is something behind it", ErrDocument)
 	}
-	return taken(v), nil
+	return toXMLRPC(v), nil
 }
 
-// taken converts a decoded value to xmlrpc values.
-func taken(v any) any {
+// toXMLRPC converts a decoded value to xmlrpc values.
+func toXMLRPC(v any) any {
 	switch v := v.(type) {
 	case json.Number:
 		if n, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
@@ -75,16 +75,16 @@ func taken(v any) any {
 		return v.Format(time.RFC3339Nano)
 	case []any:
 		for i := range v {
-			v[i] = taken(v[i])
+			v[i] = toXMLRPC(v[i])
 		}
 	case map[string]any:
 		for k := range v {
-			v[k] = taken(v[k])
+			v[k] = toXMLRPC(v[k])
 		}
 	case map[any]any:
 		out := make(map[string]any, len(v))
 		for k, e := range v {
-			out[fmt.Sprint(k)] = taken(e)
+			out[fmt.Sprint(k)] = toXMLRPC(e)
 		}
 		return out
 	}

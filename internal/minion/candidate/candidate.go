@@ -168,7 +168,7 @@ func (c *Candidate) take(ctx context.Context, in session.ClusterArgs, pull Pull)
 		return fmt.Errorf("cluster data signed by overlord/%s: %w", came.Signer, err)
 	}
 	have, whole := c.have()
-	if err := judge(have, came, c.path()); err != nil {
+	if err := checkSuccessor(have, came, c.path()); err != nil {
 		return err
 	}
 	same := have != nil && have.Same(&came.Header) && whole
@@ -227,9 +227,9 @@ func (c *Candidate) have() (have *cluster.Signed, whole bool) {
 // path returns the path of the header file, for error messages.
 func (c *Candidate) path() string { return filepath.Join(c.opt.Dir.Path(), fileHeader) }
 
-// judge returns an error unless a header may follow the current one, or is the same again. It does not
+// checkSuccessor returns an error unless a header may follow the current one, or is the same again. It does not
 // check the files on disk.
-func judge(have, came *cluster.Signed, file string) error {
+func checkSuccessor(have, came *cluster.Signed, file string) error {
 	switch {
 	case have == nil:
 	case have.Cluster != came.Cluster:

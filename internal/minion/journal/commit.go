@@ -38,9 +38,9 @@ func (j *Journal) join(r record) (*batch, bool) {
 	return b, true
 }
 
-// later adds a record to the next batch without waiting, or drops it if the batch is full. The caller
+// appendLazily adds a record to the next batch without waiting, or drops it if the batch is full. The caller
 // holds mu.
-func (j *Journal) later(r record) { _, _ = j.join(r) }
+func (j *Journal) appendLazily(r record) { _, _ = j.join(r) }
 
 // append returns when a record is on disk.
 func (j *Journal) append(r record) error {
@@ -126,7 +126,7 @@ func (j *Journal) wait(b *batch) {
 		return
 	case j.turn <- struct{}{}:
 	}
-	j.take()
+	j.writeNextBatch()
 	<-j.turn
 	<-b.done // written by this turn or an earlier one
 }
@@ -134,12 +134,12 @@ func (j *Journal) wait(b *batch) {
 // flush writes the pending batch.
 func (j *Journal) flush() {
 	j.turn <- struct{}{}
-	j.take()
+	j.writeNextBatch()
 	<-j.turn
 }
 
-// take writes the next batch. The caller holds turn.
-func (j *Journal) take() {
+// writeNextBatch writes the next batch. The caller holds turn.
+func (j *Journal) writeNextBatch() {
 	j.mu.Lock()
 	b := j.next
 	j.next = nil

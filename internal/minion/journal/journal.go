@@ -336,7 +336,7 @@ func (j *Journal) Release(job call.JobID) {
 	j.live -= int64(e.size)
 	j.first = min(j.first, e.until())
 	if e.is(written) {
-		j.later(record{kind: kindReleased, job: job})
+		j.appendLazily(record{kind: kindReleased, job: job})
 	}
 }
 

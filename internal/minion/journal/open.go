@@ -103,7 +103,7 @@ func (j *Journal) load() error {
 	if err != nil {
 		return err
 	}
-	doubtful := bad != nil && whole(f, end, size)
+	doubtful := bad != nil && lastFrameComplete(f, end, size)
 	if bad != nil {
 		if err := j.cutTail(end, size, bad, doubtful); err != nil {
 			return err
@@ -112,22 +112,22 @@ func (j *Journal) load() error {
 	j.offset = end
 	j.settle()
 	if doubtful {
-		return j.bear()
+		return j.rewriteWithoutBirth()
 	}
 	return nil
 }
 
-// whole reports whether the bad last frame has all its bytes. A crash can cause that if the disk stored
+// lastFrameComplete reports whether the bad last frame has all its bytes. A crash can cause that if the disk stored
 // the end of a write before its start. But the frame may also have been durable, and have recorded that
 // jobs started.
-func whole(f io.ReaderAt, end, size int64) bool {
+func lastFrameComplete(f io.ReaderAt, end, size int64) bool {
 	b, err := readAt(f, nil, end, min(size-end, frameHeader))
 	return err == nil && len(b) == frameHeader && int64(binary.BigEndian.Uint32(b[4:])) == size-end-frameHeader
 }
 
-// bear rewrites the file without its birth, so that an overlord sets a new one and older orders are
+// rewriteWithoutBirth rewrites the file without its birth, so that an overlord sets a new one and older orders are
 // refused. Known jobs stay known.
-func (j *Journal) bear() error {
+func (j *Journal) rewriteWithoutBirth() error {
 	j.births = nil
 	return j.rewrite()
 }

@@ -47,7 +47,7 @@ func (l *limited) Write(b []byte) (int, error) {
 // file creates or updates a regular file.
 func (p *putter) file(at *place.Place, e *blob.Entry) error {
 	done := p.have + e.Size
-	defer func() { p.have = done; p.tell(false) }()
+	defer func() { p.have = done; p.reportProgress(false) }()
 	old, err := at.Lstat()
 	if errors.Is(err, fs.ErrNotExist) {
 		return p.replace(at, change{entry: e, content: true})
@@ -67,7 +67,7 @@ func (p *putter) file(at *place.Place, e *blob.Entry) error {
 		if c.to = p.wanted(e, old, false); c.settled() {
 			return nil
 		}
-		if done, err := p.mend(at, c); done || err != nil {
+		if done, err := p.fixMetadata(at, c); done || err != nil {
 			return err
 		}
 	}
@@ -130,11 +130,11 @@ func (p *putter) hash(sum hash.Hash, f io.Reader, n int64) (int64, error) {
 	}
 }
 
-// mend sets the mode, owner and mtime of a file whose content is right. It returns false if the file must
+// fixMetadata sets the mode, owner and mtime of a file whose content is right. It returns false if the file must
 // be rewritten instead, which happens in two cases in an untrusted directory. A file with other hard links
 // may be someone else's. A file that would gain setuid or setgid rights may have been planted, with the
 // same size and mtime or just after its content was read.
-func (p *putter) mend(at *place.Place, c change) (bool, error) {
+func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 	f, info, err := at.File(os.O_RDONLY)
 	if err != nil {
 		return false, err
@@ -156,7 +156,7 @@ func (p *putter) mend(at *place.Place, c change) (bool, error) {
 // write rewrites a file. If the transfer breaks, it keeps the received part. After a write error, such as
 // a full disk, it discards that part.
 func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
-	d, err := p.alone(at, e, to.uid)
+	d, err := p.lockDraft(at, e, to.uid)
 	if err != nil {
 		return err
 	}
@@ -191,8 +191,8 @@ const (
 	goneTries     = 20
 )
 
-// alone creates or resumes a file's draft and locks it. It waits while another copy writes the draft.
-func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, error) {
+// lockDraft creates or resumes a file's draft and locks it. It waits while another copy writes the draft.
+func (p *putter) lockDraft(at *place.Place, e *blob.Entry, uid int) (*place.Draft, error) {
 	gone := 0
 	for began := time.Now(); ; {
 		d, err := at.Resume(partName(*e.Digest))
@@ -200,7 +200,7 @@ func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, e
 		if errors.Is(err, fs.ErrNotExist) { // another copy has just renamed the draft, or the directory is gone
 			gone++
 		}
-		busy := errors.Is(err, place.ErrKind) && dressing(at, e, uid) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
+		busy := errors.Is(err, place.ErrKind) && draftBeingCommitted(at, e, uid) || errors.Is(err, fs.ErrNotExist) && gone <= goneTries
 		if err != nil && (!busy || waited > alonePatience) {
 			return nil, err
 		}
@@ -224,8 +224,8 @@ func (p *putter) alone(at *place.Place, e *blob.Entry, uid int) (*place.Draft, e
 	}
 }
 
-// dressing reports whether another copy has set the draft's mode and is about to rename it into place.
-func dressing(at *place.Place, e *blob.Entry, uid int) bool {
+// draftBeingCommitted reports whether another copy has set the draft's mode and is about to rename it into place.
+func draftBeingCommitted(at *place.Place, e *blob.Entry, uid int) bool {
 	info, err := at.Dir.Lstat(partName(*e.Digest))
 	if errors.Is(err, fs.ErrNotExist) { // the draft has just been renamed, or the destination is at fault
 		info, err = at.Lstat()
@@ -290,7 +290,7 @@ func (w *writer) Write(b []byte) (int, error) {
 	w.sum.Write(b)
 	w.have += int64(len(b))
 	w.p.have = w.began + w.have
-	w.p.tell(false)
+	w.p.reportProgress(false)
 	return len(b), nil
 }
 

@@ -155,7 +155,7 @@ func (g *getter) dir(dir *os.Root, path string, info fs.FileInfo, depth int) err
 	if depth > maxDepth {
 		return call.Errorf(call.Failed, "%s: directories are nested more than %d deep", path, maxDepth)
 	}
-	if !g.past(path) || path == "." {
+	if !g.beforeResume(path) || path == "." {
 		if err := g.frame(Frame{Path: path, Type: blob.Dir, Mode: unixMode(info.Mode()), Sticky: info.Mode()&fs.ModeSticky != 0, Mtime: info.ModTime().UnixNano()}); err != nil {
 			return err
 		}
@@ -231,14 +231,14 @@ func list(dir *os.Root) ([]string, error) {
 	return names, nil
 }
 
-// past reports whether a path sorts before the resume position.
-func (g *getter) past(path string) bool {
+// beforeResume reports whether a path sorts before the resume position.
+func (g *getter) beforeResume(path string) bool {
 	return g.resume != nil && blob.Compare(path, g.resume.Path) < 0
 }
 
 // file sends a file, and sends it again if it was truncated or overwritten meanwhile.
 func (g *getter) file(at *place.Place, path string) error {
-	if g.past(path) {
+	if g.beforeResume(path) {
 		return nil
 	}
 	for range maxReads {

@@ -86,7 +86,7 @@ func (p *putter) put() error {
 		}
 	}
 	p.leave(0, true)
-	p.tell(true)
+	p.reportProgress(true)
 	return p.failed.err()
 }
 
@@ -160,7 +160,7 @@ func (p *putter) leave(n int, set bool) {
 			continue
 		}
 		if set && l.set != nil {
-			if err := p.dress(l); err != nil {
+			if err := p.setDirMetadata(l); err != nil {
 				p.failed.add(err)
 			}
 		}
@@ -193,7 +193,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		l.set = &c.to
 	}
 	if old == nil { // set now, so that an interrupted copy leaves a usable directory
-		if err := p.dress(l); err != nil {
+		if err := p.setDirMetadata(l); err != nil {
 			l.root.Close()
 			return errors.Join(err, at.Dir.Remove(at.Base))
 		}
@@ -208,8 +208,8 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	return nil
 }
 
-// dress sets a directory's owner, mode and mtime.
-func (p *putter) dress(l *level) error {
+// setDirMetadata sets a directory's owner, mode and mtime.
+func (p *putter) setDirMetadata(l *level) error {
 	f, err := l.root.Open(".")
 	if err != nil {
 		return fmt.Errorf("open %s: %w", p.pathOf(l.entry), err)
@@ -261,7 +261,7 @@ const (
 func (p *putter) pull(d blob.Digest, size, have int64, to io.Writer) error {
 	wait, last := firstWait, time.Now()
 	for have < size {
-		n, err := p.ask(d, have, size-have, to)
+		n, err := p.requestBlob(d, have, size-have, to)
 		if have += n; n > 0 {
 			wait, last = firstWait, time.Now()
 		}
@@ -298,8 +298,8 @@ type writeError struct{ error }
 // Unwrap returns the cause.
 func (w *writeError) Unwrap() error { return w.error }
 
-// ask makes one request for a blob and copies the response.
-func (p *putter) ask(d blob.Digest, offset, rest int64, to io.Writer) (n int64, err error) {
+// requestBlob makes one request for a blob and copies the response.
+func (p *putter) requestBlob(d blob.Digest, offset, rest int64, to io.Writer) (n int64, err error) {
 	src, err := p.env.Blob(p.ctx, d.String(), offset)
 	if err != nil {
 		return 0, err
@@ -324,8 +324,8 @@ func (p *putter) ask(d blob.Digest, offset, rest int64, to io.Writer) (n int64, 
 	return n, nil
 }
 
-// tell reports progress, at most once per progressEvery unless now is set.
-func (p *putter) tell(now bool) {
+// reportProgress reports progress, at most once per progressEvery unless now is set.
+func (p *putter) reportProgress(now bool) {
 	if p.env.Stdout == nil || !now && time.Since(p.told) < progressEvery {
 		return
 	}

@@ -86,7 +86,7 @@ func usage(ctx context.Context, _ *module.Env, in usageIn) (Usage, error) {
 		return Usage{}, err
 	}
 	if in.Path != "" {
-		if mounts, err = holding(in.Path, mounts); err != nil {
+		if mounts, err = mountOfPath(in.Path, mounts); err != nil {
 			return Usage{}, err
 		}
 		in.All = true
@@ -107,8 +107,8 @@ func Measure(ctx context.Context, points []string) (Usage, error) {
 	return measure(ctx, usageIn{}, mounts, statfs, patience)
 }
 
-// holding returns the mount that contains a path.
-func holding(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
+// mountOfPath returns the mount that contains a path.
+func mountOfPath(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, error) {
 	p, err := place.Follow(name)
 	if err != nil {
 		return nil, err

@@ -79,7 +79,7 @@ func TestUsageOfASmallDisk(t *testing.T) {
 	if got, err := measure(t.Context(), usageIn{Over: 51}, mounts[at:at+1], stat, time.Minute); err != nil || len(got.Filesystems) != 0 {
 		t.Errorf("over 51: %+v, %v", got, err)
 	}
-	if held, err := holding(dir+"/f", mounts); err != nil || len(held) != 1 || held[0].Point != dir {
+	if held, err := mountOfPath(dir+"/f", mounts); err != nil || len(held) != 1 || held[0].Point != dir {
 		t.Errorf("the mount of %s/f: %+v, %v", dir, held, err)
 	}
 }

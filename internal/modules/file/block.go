@@ -37,7 +37,7 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 			return Result{}, call.Errorf(call.Invalid, "the content has a line that is a marker of the block")
 		}
 	}
-	d, err := in.Access.look(ctx, env)
+	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
 		return Result{}, err
 	}

@@ -47,7 +47,7 @@ var internet = web{&http.Transport{
 }}
 
 func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Downloaded, error) {
-	d, err := in.Access.look(ctx, env)
+	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
 		return Downloaded{}, err
 	}
@@ -88,7 +88,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 
 // fetch copies the content at a URL to a writer.
 func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) (size int64, digest string, err error) {
-	client := &http.Client{Transport: w.Transport, CheckRedirect: stay}
+	client := &http.Client{Transport: w.Transport, CheckRedirect: checkRedirect}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, from, nil)
 	if err != nil {
 		return 0, "", call.Errorf(call.Invalid, "field url: %v", err)
@@ -121,8 +121,8 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	return size, hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// stay is the redirect policy. It refuses to go from https to http, where anyone on the path could answer.
-func stay(next *http.Request, before []*http.Request) error {
+// checkRedirect is the redirect policy. It refuses to go from https to http, where anyone on the path could answer.
+func checkRedirect(next *http.Request, before []*http.Request) error {
 	if next.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" {
 		return errors.New("it leads from https to http, which is not followed")
 	}

@@ -90,7 +90,7 @@ func (e *edit) text(ctx context.Context) ([]byte, error) {
 var errLarge = errors.New("more than 4 MiB, which is too large to be edited")
 
 // replace writes content to the file, unless content, mode and owner already match.
-func (e *edit) replace(ctx context.Context, content []byte, d dress, fresh bool, show Show) (Result, error) {
+func (e *edit) replace(ctx context.Context, content []byte, d resolvedAccess, fresh bool, show Show) (Result, error) {
 	sum := sha256.Sum256(content)
 	out := Result{Created: e.old == nil, Size: int64(len(content)), SHA256: hex.EncodeToString(sum[:])}
 	old, err := e.text(ctx)
@@ -117,7 +117,7 @@ func (e *edit) replace(ctx context.Context, content []byte, d dress, fresh bool,
 }
 
 // commit writes the new file.
-func (e *edit) commit(d dress, fresh bool, fill func(to io.Writer) error) error {
+func (e *edit) commit(d resolvedAccess, fresh bool, fill func(to io.Writer) error) error {
 	draft, err := e.place.Create()
 	if err != nil {
 		return err
@@ -139,7 +139,7 @@ type writeIn struct {
 }
 
 func write(ctx context.Context, env *module.Env, in writeIn) (Result, error) {
-	d, err := in.Access.look(ctx, env)
+	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
 		return Result{}, err
 	}
@@ -220,7 +220,7 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if in.Once {
 		content = withLines(old, in.Content)
 	}
-	return e.replace(ctx, content, dress{}, false, in.Show)
+	return e.replace(ctx, content, resolvedAccess{}, false, in.Show)
 }
 
 // copyAndAdd appends to a file that is too large to edit in memory.
@@ -244,7 +244,7 @@ func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 	}
 	var err error
 	if out.Changed && !in.DryRun {
-		err = e.commit(dress{}, false, fill)
+		err = e.commit(resolvedAccess{}, false, fill)
 	} else {
 		err = fill(io.Discard)
 	}
@@ -260,7 +260,7 @@ func (e *edit) inPlace(in appendIn) (Result, error) {
 	if e.old == nil {
 		return Result{}, call.Errorf(call.Failed, "%s does not exist; in_place is for files that do", e.place.Path())
 	}
-	if err := sole(e.place, e.info); err != nil {
+	if err := checkHardLinks(e.place, e.info); err != nil {
 		return Result{}, err
 	}
 	out := Result{Changed: len(in.Content) > 0, Size: e.info.Size() + int64(len(in.Content))}
@@ -272,7 +272,7 @@ func (e *edit) inPlace(in appendIn) (Result, error) {
 		return Result{}, err
 	}
 	defer f.Close()
-	if err := sole(e.place, info); err != nil {
+	if err := checkHardLinks(e.place, info); err != nil {
 		return Result{}, err
 	}
 	n, err := f.Write(in.Content)

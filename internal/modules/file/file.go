@@ -61,14 +61,14 @@ type Access struct {
 	Group string `json:"group" doc:"group, by name or number" max:"256"`
 }
 
-// dress is a resolved Access. A nil field is not specified.
-type dress struct {
+// resolvedAccess is a resolved Access. A nil field is not specified.
+type resolvedAccess struct {
 	mode     *fs.FileMode
 	uid, gid *int
 }
 
-func (o Access) look(ctx context.Context, env *module.Env) (dress, error) {
-	var d dress
+func (o Access) resolve(ctx context.Context, env *module.Env) (resolvedAccess, error) {
+	var d resolvedAccess
 	if o.Mode != "" {
 		mode, err := parseMode(o.Mode)
 		if err != nil {
@@ -94,14 +94,14 @@ func (o Access) look(ctx context.Context, env *module.Env) (dress, error) {
 }
 
 // differs reports whether a file's mode or owner differs from d.
-func (d dress) differs(info fs.FileInfo) bool {
+func (d resolvedAccess) differs(info fs.FileInfo) bool {
 	st := info.Sys().(*syscall.Stat_t)
 	return d.mode != nil && *d.mode != info.Mode()&modeBits || d.uid != nil && uint32(*d.uid) != st.Uid || d.gid != nil && uint32(*d.gid) != st.Gid
 }
 
 // apply sets the specified owner and mode on an open file or directory. The rest stays as it is, except
 // that a change of owner clears the setuid bit.
-func (d dress) apply(f *os.File) error {
+func (d resolvedAccess) apply(f *os.File) error {
 	uid, gid := -1, -1
 	if d.uid != nil {
 		uid = *d.uid
@@ -178,16 +178,16 @@ func dirOrFile(p *place.Place) (*os.File, fs.FileInfo, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := sole(p, info); err != nil {
+	if err := checkHardLinks(p, info); err != nil {
 		f.Close()
 		return nil, nil, err
 	}
 	return f, info, nil
 }
 
-// sole refuses a file with several hard links in an untrusted directory, because another user could have
+// checkHardLinks refuses a file with several hard links in an untrusted directory, because another user could have
 // created this link.
-func sole(p *place.Place, info fs.FileInfo) error {
+func checkHardLinks(p *place.Place, info fs.FileInfo) error {
 	if n := place.Links(info); n > 1 && !p.Trusted {
 		return call.Errorf(call.Denied, "%s has %d names, and others can write to directories on the way to this one: it could be anybody's file", p.Path(), n)
 	}

@@ -47,7 +47,7 @@ func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
 	if in.DryRun {
 		return Made{Changed: true}, nil
 	}
-	err = establish(p, to, in, taken)
+	err = createLink(p, to, in, taken)
 	return Made{Changed: err == nil}, err
 }
 
@@ -60,7 +60,7 @@ func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 			return false, false, err
 		}
 		f.Close()
-		if err := sole(to, info); err != nil {
+		if err := checkHardLinks(to, info); err != nil {
 			return false, false, err
 		}
 		target = info
@@ -85,8 +85,8 @@ func present(p, to *place.Place, in linkIn) (there, taken bool, err error) {
 	return now == in.Target, true, err
 }
 
-// establish creates the link. If the name is taken, it uses a temporary name and then renames the link.
-func establish(p, to *place.Place, in linkIn, taken bool) error {
+// createLink creates the link. If the name is taken, it uses a temporary name and then renames the link.
+func createLink(p, to *place.Place, in linkIn, taken bool) error {
 	at := p
 	if taken {
 		beside, err := place.In(p.Dir, place.DraftPrefix+strings.ToLower(rand.Text()))

@@ -34,7 +34,7 @@ func chown(ctx context.Context, env *module.Env, in chownIn) (Made, error) {
 }
 
 func own(ctx context.Context, env *module.Env, path string, o Access, dry bool) (Made, error) {
-	d, err := o.look(ctx, env)
+	d, err := o.resolve(ctx, env)
 	if err != nil {
 		return Made{}, err
 	}

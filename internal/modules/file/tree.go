@@ -196,7 +196,7 @@ type Made struct {
 }
 
 func mkdir(ctx context.Context, env *module.Env, in mkdirIn) (Made, error) {
-	d, err := in.Access.look(ctx, env)
+	d, err := in.Access.resolve(ctx, env)
 	if err != nil {
 		return Made{}, err
 	}
@@ -228,12 +228,12 @@ func parents(ctx context.Context, name string, dry bool) (changed bool, err erro
 	if err != nil || above && dry {
 		return above, err
 	}
-	changed, err = directory(name, dress{}, dry)
+	changed, err = directory(name, resolvedAccess{}, dry)
 	return above || changed, err
 }
 
 // directory creates a directory, or sets the owner and mode of the existing one.
-func directory(name string, d dress, dry bool) (changed bool, err error) {
+func directory(name string, d resolvedAccess, dry bool) (changed bool, err error) {
 	p, err := place.Follow(name)
 	if err != nil {
 		return false, err
@@ -267,7 +267,7 @@ func directory(name string, d dress, dry bool) (changed bool, err error) {
 }
 
 // finishDirectory sets a new directory's owner and mode.
-func finishDirectory(p *place.Place, d dress) error {
+func finishDirectory(p *place.Place, d resolvedAccess) error {
 	f, info, err := dirOrFile(p)
 	if err != nil {
 		return err
@@ -286,7 +286,7 @@ func finishDirectory(p *place.Place, d dress) error {
 }
 
 // keep adds a directory's current mode to d if d has none, because chown can clear mode bits.
-func (d dress) keep(info fs.FileInfo) dress {
+func (d resolvedAccess) keep(info fs.FileInfo) resolvedAccess {
 	if d.mode == nil && info.IsDir() {
 		d.mode = new(info.Mode() & modeBits)
 	}

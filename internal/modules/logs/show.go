@@ -96,16 +96,16 @@ func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Te
 		return o.text(), fmt.Errorf("journalctl: %w", err)
 	}
 	if o.lines == 0 {
-		err = m.none(ctx, env, file)
+		err = m.checkJournalExists(ctx, env, file)
 	} else {
 		err = nil
 	}
 	return o.text(), err
 }
 
-// none returns an error if an empty result means that there is no journal. journalctl succeeds without
+// checkJournalExists returns an error if an empty result means that there is no journal. journalctl succeeds without
 // one, and only prints a warning when --quiet is absent.
-func (m machine) none(ctx context.Context, env *module.Env, file string) error {
+func (m machine) checkJournalExists(ctx context.Context, env *module.Env, file string) error {
 	c := run.Tool(env, file, append(append([]string{}, m.args...), "--no-pager", "--lines=1")...)
 	r, err := run.System.Run(ctx, c)
 	if err == nil && bytes.Contains(r.Stderr.Bytes(), []byte("No journal files")) {

@@ -90,8 +90,8 @@ func (e Entry) same(want Entry, mounted points) bool {
 	return mounted.resolve(e.Path) == mounted.resolve(want.Path)
 }
 
-// says reports whether two entries for one directory are equivalent.
-func (e Entry) says(want Entry) bool {
+// equivalent reports whether two entries for one directory are equivalent.
+func (e Entry) equivalent(want Entry) bool {
 	return clean(e.Source) == clean(want.Source) && e.Type == want.Type && cmp.Or(e.Options, "defaults") == want.Options &&
 		e.Dump == want.Dump && e.Pass == want.Pass
 }
@@ -246,7 +246,7 @@ func replace(old []byte, e Entry, line string, mounted points) ([]byte, error) {
 	}
 	if is, _ := parseEntry(string(lines[found[0]])); line == "" {
 		lines[found[0]] = nil
-	} else if !is.says(e) {
+	} else if !is.equivalent(e) {
 		lines[found[0]] = []byte(line + lineend.Of(old))
 	}
 	return slices.Concat(lines...), nil

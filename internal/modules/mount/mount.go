@@ -140,7 +140,7 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 	if err != nil {
 		return Changed{}, err
 	}
-	if err := settled(p, there, in, o); err != nil || there != nil && o.flags&unix.MS_REMOUNT == 0 {
+	if err := checkExisting(p, there, in, o); err != nil || there != nil && o.flags&unix.MS_REMOUNT == 0 {
 		return Changed{}, err
 	}
 	program, err := helper(in, o)
@@ -182,8 +182,8 @@ func present(point string) (*mountinfo.Mount, error) {
 	return nil, nil
 }
 
-// settled refuses to mount over a different mount, and to remount if nothing is mounted.
-func settled(p *place.Place, there *mountinfo.Mount, in mountIn, o options) error {
+// checkExisting refuses to mount over a different mount, and to remount if nothing is mounted.
+func checkExisting(p *place.Place, there *mountinfo.Mount, in mountIn, o options) error {
 	again := o.flags&unix.MS_REMOUNT != 0
 	switch {
 	case again && there == nil:
@@ -191,15 +191,15 @@ func settled(p *place.Place, there *mountinfo.Mount, in mountIn, o options) erro
 	case again || there == nil:
 		return nil
 	case o.flags&unix.MS_BIND != 0:
-		return bound(p, in)
-	case !sameSource(there.Source, in.Source) && !looked(in.Source) || in.Type != "" && in.Type != "auto" && in.Type != there.Type:
+		return checkBindMount(p, in)
+	case !sameSource(there.Source, in.Source) && !isTagSource(in.Source) || in.Type != "" && in.Type != "auto" && in.Type != there.Type:
 		return call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
 	}
 	return nil
 }
 
-// bound returns an error unless the directory is already a bind mount of in.Source.
-func bound(p *place.Place, in mountIn) error {
+// checkBindMount returns an error unless the directory is already a bind mount of in.Source.
+func checkBindMount(p *place.Place, in mountIn) error {
 	s, err := place.Follow(in.Source)
 	if err != nil {
 		return err
@@ -215,15 +215,15 @@ func bound(p *place.Place, in mountIn) error {
 	return nil
 }
 
-// looked reports whether a source is a tag that mount(8) must look up.
-func looked(source string) bool {
+// isTagSource reports whether a source is a tag that mount(8) must look up.
+func isTagSource(source string) bool {
 	tag, _, found := strings.Cut(source, "=")
 	return found && slices.Contains([]string{"LABEL", "UUID", "PARTLABEL", "PARTUUID", "ID"}, tag)
 }
 
 // helper returns the path of mount(8) if this mount needs it, and otherwise "".
 func helper(in mountIn, o options) (string, error) {
-	needed := in.Type == "" || in.Type == "auto" || looked(in.Source) || o.program
+	needed := in.Type == "" || in.Type == "auto" || isTagSource(in.Source) || o.program
 	if o.flags&(unix.MS_BIND|unix.MS_REMOUNT) != 0 && !o.program {
 		needed = false
 	}
@@ -275,17 +275,17 @@ func byKernel(p *place.Place, in mountIn, o options) error {
 			return err
 		}
 		defer from.Close()
-		return through(from, func(source string) error { return at(dir, p, source, in.Type, o) })
+		return withFDPath(from, func(source string) error { return mountOn(dir, p, source, in.Type, o) })
 	}
-	return at(dir, p, source, in.Type, o)
+	return mountOn(dir, p, source, in.Type, o)
 }
 
-func at(dir *os.Root, p *place.Place, source, kind string, o options) error {
-	err := through(dir, func(target string) error {
+func mountOn(dir *os.Root, p *place.Place, source, kind string, o options) error {
+	err := withFDPath(dir, func(target string) error {
 		return unix.Mount(source, target, kind, o.flags, strings.Join(o.data, ","))
 	})
 	if err == nil && o.flags&unix.MS_BIND != 0 && o.flags&^(unix.MS_BIND|unix.MS_REC|unix.MS_REMOUNT) != 0 && o.flags&unix.MS_REMOUNT == 0 {
-		err = again(p, o)
+		err = remountBind(p, o)
 	}
 	if errors.Is(err, unix.ENODEV) {
 		return call.Errorf(call.Failed, "mount on %s: this kernel has no file system %q", p.Path(), kind)
@@ -296,15 +296,15 @@ func at(dir *os.Root, p *place.Place, source, kind string, o options) error {
 	return nil
 }
 
-// again remounts a new bind mount with its flags, because the kernel ignores them in the first call. If
+// remountBind remounts a new bind mount with its flags, because the kernel ignores them in the first call. If
 // that fails, it removes the mount.
-func again(p *place.Place, o options) error {
+func remountBind(p *place.Place, o options) error {
 	dir, err := p.Directory()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
-	err = through(dir, func(target string) error {
+	err = withFDPath(dir, func(target string) error {
 		return unix.Mount("", target, "", o.flags&^unix.MS_REC|unix.MS_REMOUNT, "")
 	})
 	if err != nil {
@@ -314,8 +314,8 @@ func again(p *place.Place, o options) error {
 	return err
 }
 
-// through calls do with a /proc path to an open directory. That path cannot resolve to anything else.
-func through(dir *os.Root, do func(path string) error) error {
+// withFDPath calls do with a /proc path to an open directory. That path cannot resolve to anything else.
+func withFDPath(dir *os.Root, do func(path string) error) error {
 	f, err := dir.Open(".")
 	if err != nil {
 		return err
@@ -376,5 +376,5 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 
 // detach unmounts p. It names the mount point relative to the open parent directory.
 func detach(p *place.Place, flags int) error {
-	return through(p.Dir, func(dir string) error { return unix.Unmount(dir+"/"+p.Base, flags|unix.UMOUNT_NOFOLLOW) })
+	return withFDPath(p.Dir, func(dir string) error { return unix.Unmount(dir+"/"+p.Base, flags|unix.UMOUNT_NOFOLLOW) })
 }

@@ -89,13 +89,13 @@ func routes(_ context.Context, _ *module.Env, in RoutesIn) (Routes, error) {
 		all = slices.DeleteFunc(all, func(r Route) bool { return r.Table != unix.RT_TABLE_MAIN })
 	}
 	slices.SortStableFunc(all, func(a, b Route) int {
-		return cmp.Or(cmp.Compare(bits(a), bits(b)), cmp.Compare(a.To, b.To), cmp.Compare(a.Metric, b.Metric))
+		return cmp.Or(cmp.Compare(routeRank(a), routeRank(b)), cmp.Compare(a.To, b.To), cmp.Compare(a.Metric, b.Metric))
 	})
 	return Routes{Routes: append([]Route{}, all[:min(len(all), maxRoutes)]...), Cut: max(0, len(all)-maxRoutes)}, nil
 }
 
-// bits is the sort key that puts default routes first.
-func bits(r Route) int {
+// routeRank is the sort key that puts default routes first.
+func routeRank(r Route) int {
 	if p, err := netip.ParsePrefix(r.To); err == nil && p.Bits() == 0 {
 		return 0
 	}
@@ -149,7 +149,7 @@ func routesOf(head []byte, name func(int) string) []Route {
 	}
 	r := Route{
 		To: netip.PrefixFrom(zero, int(head[1])).String(), Table: uint32(head[4]),
-		Origin: word8(origins, head[5]), Kind: word8(kinds, head[7]),
+		Origin: byteName(origins, head[5]), Kind: byteName(kinds, head[7]),
 	}
 	var hops []byte
 	for kind, value := range attributes(head[unix.SizeofRtMsg:]) {
@@ -222,8 +222,8 @@ var (
 	origins = map[byte]string{0: "", 1: "redirect", 2: "kernel", 3: "boot", 4: "static", 9: "ra", 16: "dhcp", 186: "bgp", 188: "ospf"}
 )
 
-// word8 returns the name of n, or its digits if it has no name.
-func word8[T []string | map[byte]string](names T, n byte) string {
+// byteName returns the name of n, or its digits if it has no name.
+func byteName[T []string | map[byte]string](names T, n byte) string {
 	switch names := any(names).(type) {
 	case []string:
 		if int(n) < len(names) {

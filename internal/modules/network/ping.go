@@ -60,7 +60,7 @@ func ping(ctx context.Context, _ *module.Env, in PingIn) (Pinged, error) {
 		out.Sent++
 		took, err := p.once(ctx, uint16(n), time.Duration(in.Seconds*float64(time.Second)))
 		switch {
-		case over(ctx):
+		case contextEnded(ctx):
 			return Pinged{}, context.Cause(ctx)
 		case errors.Is(err, os.ErrDeadlineExceeded):
 			continue

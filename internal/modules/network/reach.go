@@ -31,7 +31,7 @@ func check(ctx context.Context, _ *module.Env, in CheckIn) (Checked, error) {
 			err = exchange(within, conn, in.Payload)
 		}
 	}
-	if err != nil && over(ctx) {
+	if err != nil && contextEnded(ctx) {
 		return Checked{}, context.Cause(ctx)
 	}
 	out.Millis = float64(time.Since(began).Microseconds()) / 1000
@@ -45,9 +45,9 @@ func check(ctx context.Context, _ *module.Env, in CheckIn) (Checked, error) {
 	return out, nil
 }
 
-// over reports whether the call's context has ended. A connection has the same deadline, and may report it
+// contextEnded reports whether the call's context has ended. A connection has the same deadline, and may report it
 // a moment before the context does.
-func over(ctx context.Context) bool {
+func contextEnded(ctx context.Context) bool {
 	if late, ok := ctx.Deadline(); ok && !time.Now().Before(late) {
 		<-ctx.Done()
 	}
@@ -113,7 +113,7 @@ func resolve(ctx context.Context, _ *module.Env, in ResolveIn) (Resolved, error)
 	switch {
 	case isDNS && dns.IsNotFound:
 		return out, nil
-	case err != nil && over(ctx):
+	case err != nil && contextEnded(ctx):
 		return Resolved{}, context.Cause(ctx)
 	case err != nil && (within.Err() != nil || isDNS && dns.IsTimeout):
 		return Resolved{}, fmt.Errorf("look up %s: no answer within %gs", in.Name, in.Seconds)

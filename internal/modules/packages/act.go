@@ -136,7 +136,7 @@ func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pe
 		return Pending{}, err
 	}
 	if in.Refresh {
-		if err := m.waiting(ctx, mgr, time.Minute, mgr.refresh); err != nil {
+		if err := m.retryLocked(ctx, mgr, time.Minute, mgr.refresh); err != nil {
 			return Pending{}, fmt.Errorf("fetch the lists: %w", err)
 		}
 	}
@@ -173,8 +173,8 @@ func (c Changed) with(changes []Change, before []Package) Changed {
 	return c
 }
 
-// waiting retries f while another program holds the lock, for at most limit.
-func (m machine) waiting(ctx context.Context, mgr manager, limit time.Duration, f func(context.Context) error) error {
+// retryLocked retries f while another program holds the lock, for at most limit.
+func (m machine) retryLocked(ctx context.Context, mgr manager, limit time.Duration, f func(context.Context) error) error {
 	late := time.NewTimer(limit)
 	defer late.Stop()
 	tick := time.NewTicker(lockTick)

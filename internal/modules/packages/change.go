@@ -61,7 +61,7 @@ func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, er
 	}
 	out := Changed{Manager: mgr.name()}
 	if o.refresh {
-		if err := m.waiting(ctx, mgr, o.wait, mgr.refresh); err != nil {
+		if err := m.retryLocked(ctx, mgr, o.wait, mgr.refresh); err != nil {
 			return out, fmt.Errorf("fetch the lists: %w", err)
 		}
 	}
@@ -107,7 +107,7 @@ func (m machine) configure(ctx context.Context, mgr manager, o order, have inven
 	}
 	// Ignore other failures: apt-get may fix them with a dependency or a newer version, or else reports
 	// them.
-	if err := m.waiting(ctx, mgr, o.wait, mgr.configure); err != nil && mgr.locked(err) {
+	if err := m.retryLocked(ctx, mgr, o.wait, mgr.configure); err != nil && mgr.locked(err) {
 		return nil, err
 	}
 	return mgr.list(ctx)
@@ -131,7 +131,7 @@ func (m machine) do(ctx context.Context, mgr manager, o order, have inventory) e
 			again.names = append(again.names, p.Name+":"+p.Arch)
 		}
 	}
-	return m.waiting(ctx, mgr, o.wait, func(ctx context.Context) error {
+	return m.retryLocked(ctx, mgr, o.wait, func(ctx context.Context) error {
 		if o.verb != "remove" && len(again.names) > 0 {
 			if err := mgr.do(ctx, again); err != nil {
 				return err

@@ -73,7 +73,7 @@ func (p *Place) begin(name string, flag int) (*Draft, error) {
 	if p.Base == "." {
 		return nil, p.fault("write", syscall.EISDIR)
 	}
-	if err := p.free(); err != nil {
+	if err := p.checkDestination(); err != nil {
 		return nil, err
 	}
 	var fd int
@@ -87,8 +87,8 @@ func (p *Place) begin(name string, flag int) (*Draft, error) {
 	return &Draft{File: os.NewFile(uintptr(fd), p.path), Name: name, place: p}, nil
 }
 
-// free returns an error unless the destination is missing or a regular file.
-func (p *Place) free() error {
+// checkDestination returns an error unless the destination is missing or a regular file.
+func (p *Place) checkDestination() error {
 	info, err := p.Lstat()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -138,7 +138,7 @@ func (d *Draft) at(name string, file fs.FileInfo) bool {
 func (d *Draft) Commit(as As) error {
 	defer d.Discard()
 	p := d.place
-	if err := d.dress(as); err != nil {
+	if err := d.setMetadata(as); err != nil {
 		return err
 	}
 	if err := d.File.Sync(); err != nil {
@@ -169,7 +169,7 @@ func (d *Draft) rename(fresh bool) error {
 		}
 		return nil
 	}
-	if err := p.free(); err != nil {
+	if err := p.checkDestination(); err != nil {
 		return err
 	}
 	if err := p.Dir.Rename(d.Name, p.Base); err != nil {
@@ -206,9 +206,9 @@ func (p *Place) Sync() error {
 	return nil
 }
 
-// dress sets the draft's owner, attributes, mode and time. The order matters, because chown clears the
+// setMetadata sets the draft's owner, attributes, mode and time. The order matters, because chown clears the
 // setuid bit.
-func (d *Draft) dress(as As) error {
+func (d *Draft) setMetadata(as As) error {
 	p := d.place
 	mode, uid, gid := fs.FileMode(0o644), -1, -1
 	if !as.Fresh && !as.New {

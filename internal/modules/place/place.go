@@ -156,13 +156,13 @@ func (w *walk) root() error {
 		dir.Close()
 		return err
 	}
-	s.judge(info)
+	s.setTrust(info)
 	w.steps = append(w.steps, s)
 	return nil
 }
 
-// judge sets trusted and sealed. On entry, trusted holds the value of the parent directory.
-func (s *step) judge(info fs.FileInfo) {
+// setTrust sets trusted and sealed. On entry, trusted holds the value of the parent directory.
+func (s *step) setTrust(info fs.FileInfo) {
 	others := info.Mode().Perm()&0o022 != 0
 	s.trusted = s.trusted && ours(info) && (!others || info.Mode()&fs.ModeSticky != 0)
 	s.sealed = s.trusted && !others
@@ -219,7 +219,7 @@ func (w *walk) enter(name string, info fs.FileInfo) error {
 		return err
 	}
 	s := step{dir: dir, name: name, trusted: top.trusted}
-	s.judge(info)
+	s.setTrust(info)
 	w.steps = append(w.steps, s)
 	return nil
 }

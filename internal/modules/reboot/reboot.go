@@ -73,8 +73,8 @@ type Planned struct {
 	Seconds  float64    `json:"seconds,omitempty" doc:"from the call until the agent had started again"`
 }
 
-// ledger is the note that a waiting call saves.
-type ledger struct {
+// bootNote is the note that a waiting call saves.
+type bootNote struct {
 	Boot  string    `json:"boot"`  // the boot id during the call
 	Begun time.Time `json:"begun"` // when the call began
 	At    time.Time `json:"at"`    // when the restart is planned
@@ -93,7 +93,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 		return out, nil
 	}
 	if in.Wait {
-		if err := m.note(env, ledger{Begun: begun, At: at}); err != nil {
+		if err := m.note(env, bootNote{Begun: begun, At: at}); err != nil {
 			return Planned{}, err
 		}
 	}
@@ -110,7 +110,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 }
 
 // note saves n with the current boot id, for resume.
-func (m machine) note(env *module.Env, n ledger) error {
+func (m machine) note(env *module.Env, n bootNote) error {
 	if env.Keep == nil {
 		return call.Errorf(call.Failed, "this agent keeps no journal of its calls on disk, so that it cannot answer after a restart; leave wait out")
 	}
@@ -136,7 +136,7 @@ func (m machine) boot() (string, error) {
 
 // resume answers a waiting call after the agent has restarted.
 func (m machine) resume(_ context.Context, _ *module.Env, note []byte) (any, error) {
-	var n ledger
+	var n bootNote
 	if err := json.Unmarshal(note, &n); err != nil || n.Boot == "" {
 		return nil, call.Errorf(call.Unknown, "the note of the call cannot be read: whether the machine restarted for it is not known")
 	}

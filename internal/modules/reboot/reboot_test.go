@@ -29,17 +29,17 @@ func TestResume(t *testing.T) {
 	m := at(t, "second")
 	for _, test := range []struct {
 		name string
-		note ledger
+		note bootNote
 		raw  string
 		back bool
 		err  string
 	}{
-		{"restarted", ledger{"first", time.Now().Add(-time.Minute), time.Now()}, "", true, ""},
-		{"the agent alone", ledger{"second", time.Now(), time.Now().Add(time.Minute)}, "", false, module.ErrLater.Error()},
-		{"not restarted", ledger{"second", time.Now(), time.Now().Add(-time.Hour)}, "", false, "failed: the machine has not restarted"},
-		{"clock set back", ledger{"first", time.Now().Add(time.Hour), time.Now()}, "", true, ""},
-		{"garbage", ledger{}, "x", false, "unknown: the note"},
-		{"empty", ledger{}, "{}", false, "unknown: the note"},
+		{"restarted", bootNote{"first", time.Now().Add(-time.Minute), time.Now()}, "", true, ""},
+		{"the agent alone", bootNote{"second", time.Now(), time.Now().Add(time.Minute)}, "", false, module.ErrLater.Error()},
+		{"not restarted", bootNote{"second", time.Now(), time.Now().Add(-time.Hour)}, "", false, "failed: the machine has not restarted"},
+		{"clock set back", bootNote{"first", time.Now().Add(time.Hour), time.Now()}, "", true, ""},
+		{"garbage", bootNote{}, "x", false, "unknown: the note"},
+		{"empty", bootNote{}, "{}", false, "unknown: the note"},
 	} {
 		b := []byte(test.raw)
 		if test.raw == "" {
@@ -75,12 +75,12 @@ func TestWithoutLogind(t *testing.T) {
 // TestNote: a call that cannot be answered later does not begin.
 func TestNote(t *testing.T) {
 	m := at(t, "first")
-	if err := m.note(&module.Env{}, ledger{}); call.CodeOf(err) != call.Failed {
+	if err := m.note(&module.Env{}, bootNote{}); call.CodeOf(err) != call.Failed {
 		t.Errorf("without a journal: %v", err)
 	}
 	var kept []byte
 	env := &module.Env{Keep: func(b []byte) error { kept = b; return context.Canceled }}
-	if err := m.note(env, ledger{}); !errors.Is(err, context.Canceled) || !strings.Contains(string(kept), `"boot":"first"`) {
+	if err := m.note(env, bootNote{}); !errors.Is(err, context.Canceled) || !strings.Contains(string(kept), `"boot":"first"`) {
 		t.Errorf("%s, %v", kept, err)
 	}
 }

@@ -118,7 +118,7 @@ func (p *process) try(job call.JobID) error {
 		in.SysProcAttr = &attr
 		if err := in.Start(); err == nil {
 			p.cmd, p.group = &in, g
-			p.bound()
+			p.limitMemory()
 			return nil
 		}
 		g.release() // nothing has run: an old kernel, seccomp, or an error that the next Start reports
@@ -128,7 +128,7 @@ func (p *process) try(job call.JobID) error {
 		return err
 	}
 	p.cmd = &plain
-	p.bound()
+	p.limitMemory()
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 			<-p.exited
 		}
 	}
-	p.clear()
+	p.killRemaining()
 	close(p.drain)
 	for _, r := range p.readers {
 		_ = r.SetReadDeadline(time.Now().Add(p.Idle)) // wakes a blocked copy

@@ -20,17 +20,17 @@ func newMark() string {
 	return "DOMINION_RUN=" + hex.EncodeToString(id)
 }
 
-// bound limits the memory of a program that has just started, and of its later children. It only guards
+// limitMemory limits the memory of a program that has just started, and of its later children. It only guards
 // against bugs, since root can lift the limit.
-func (p *process) bound() {
+func (p *process) limitMemory() {
 	if p.memory > 0 {
 		_ = unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: p.memory, Max: p.memory}, nil) // it may have exited
 	}
 }
 
-// clear kills the remaining processes of a program with Command.Whole. The program has exited but is not
+// killRemaining kills the remaining processes of a program with Command.Whole. The program has exited but is not
 // reaped, so its process group id cannot have been reused.
-func (p *process) clear() {
+func (p *process) killRemaining() {
 	if p.mark == "" {
 		return
 	}

@@ -99,13 +99,13 @@ func (u *unit) allows(a action) error {
 
 // act queues a systemd job and waits for it to finish.
 func (u *unit) act(ctx context.Context, a action) error {
-	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !direct(err) {
+	if err := u.conn.AddMatchSignalContext(ctx, dbus.WithMatchInterface(dest+".Manager"), dbus.WithMatchMember("JobRemoved")); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
 	signals := make(chan *dbus.Signal, 16) // a unit may pull in others; the library queues any overflow
 	u.conn.Signal(signals)
 	defer u.conn.RemoveSignal(signals)
-	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !direct(err) {
+	if err := u.ask(ctx, u.root, manager+"Subscribe", nil); err != nil && !isPeerToPeerError(err) {
 		return fmt.Errorf("%s %s: %w", a.verb, u.name, err)
 	}
 	endsAgent := (a.method == stop.method || a.method == restart.method) && u.runsAgent(ctx)
@@ -128,9 +128,9 @@ func (u *unit) act(ctx context.Context, a action) error {
 	return u.failed(ctx, a, result)
 }
 
-// direct reports whether an error only means that the peer is systemd itself. Without a bus there are no
+// isPeerToPeerError reports whether an error only means that the peer is systemd itself. Without a bus there are no
 // match rules, and systemd sends all signals.
-func direct(err error) bool {
+func isPeerToPeerError(err error) bool {
 	e, ok := errors.AsType[dbus.Error](err)
 	return ok && (e.Name == "org.freedesktop.DBus.Error.UnknownMethod" || e.Name == "org.freedesktop.DBus.Error.UnknownObject" ||
 		e.Name == "org.freedesktop.systemd1.AlreadySubscribed" || e.Name == "org.freedesktop.DBus.Error.UnknownInterface")

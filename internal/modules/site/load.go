@@ -66,12 +66,12 @@ func (s *Set) load(ctx context.Context, again bool) (changed bool) {
 	if ctx.Err() != nil {
 		return false // interrupted programs would look broken
 	}
-	bound(entries)
+	limitSchemas(entries)
 	s.mu.Lock()
 	before, wholeBefore := s.entries, s.whole
 	s.entries, s.whole = entries, whole
 	s.mu.Unlock()
-	s.tell(known, entries)
+	s.logChanges(known, entries)
 	if whole != wholeBefore && whole != "" {
 		s.log.Error("no module of the site can be used", "dir", s.dir, "reason", whole)
 	}
@@ -82,8 +82,8 @@ func sameEntry(a, b *entry) bool {
 	return a == b || a.name == b.name && a.digest == b.digest && a.reason == b.reason
 }
 
-// tell logs the changes.
-func (s *Set) tell(known map[string]*entry, entries []*entry) {
+// logChanges logs the changes.
+func (s *Set) logChanges(known map[string]*entry, entries []*entry) {
 	for _, e := range entries {
 		old := known[e.name]
 		delete(known, e.name)
@@ -124,8 +124,8 @@ func (s *Set) files() (names []string, whole string) {
 	return names, ""
 }
 
-// bound disables modules until the schemas fit into one message. Earlier names take precedence.
-func bound(entries []*entry) {
+// limitSchemas disables modules until the schemas fit into one message. Earlier names take precedence.
+func limitSchemas(entries []*entry) {
 	sum := 0
 	for i, e := range entries {
 		if e.reason != "" {

@@ -127,7 +127,7 @@ func (s *Set) describe(ctx context.Context, path, name string) (module.Descripti
 	}
 	d, err := module.ParseDescription(out)
 	if err != nil {
-		return module.Description{}, fmt.Errorf("what describe prints: %w%s", err, begins(out))
+		return module.Description{}, fmt.Errorf("what describe prints: %w%s", err, quoteStart(out))
 	}
 	if d.Name != name {
 		return module.Description{}, fmt.Errorf("it describes the module %q; the file must have that name", d.Name)
@@ -143,8 +143,8 @@ func reasonOf(err error) error {
 	return err
 }
 
-// begins quotes the start of an unparsable output, for an error message.
-func begins(out []byte) string {
+// quoteStart quotes the start of an unparsable output, for an error message.
+func quoteStart(out []byte) string {
 	const most = 60
 	out = bytes.TrimSpace(out)
 	if len(out) == 0 {
@@ -168,7 +168,7 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 		}
 		vars := append([]string{"HOME=/", "DOMINION_MACHINE=" + env.Machine, "DOMINION_OPERATOR=" + env.Operator, "DOMINION_JOB=" + env.Job.String()},
 			variables(e.description, method, args)...)
-		within, grace, stop := sooner(ctx)
+		within, grace, stop := earlyDeadline(ctx)
 		defer stop()
 		out, err := s.run(within, program{
 			path: e.found.path, words: []string{e.name, "call", method}, stdin: args, env: vars, most: module.MaxOutput, live: env.Stderr, job: env.Job, grace: grace,
@@ -190,8 +190,8 @@ func (s *Set) call(e *entry, method string) module.RawFunc {
 // the deadline and no later, so that the caller still learns the reason.
 const lastWords = 5 * time.Second
 
-// sooner returns a context that ends shortly before the deadline of ctx, and that margin.
-func sooner(ctx context.Context) (within context.Context, early time.Duration, stop func()) {
+// earlyDeadline returns a context that ends shortly before the deadline of ctx, and that margin.
+func earlyDeadline(ctx context.Context) (within context.Context, early time.Duration, stop func()) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		return ctx, 0, func() {}

@@ -137,7 +137,7 @@ func (s *Set) mayPush() error {
 func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	s.loading.Lock()
 	defer s.loading.Unlock()
-	if err := s.home(); err != nil {
+	if err := s.ensureDir(); err != nil {
 		return InstallOut{}, err
 	}
 	root, err := os.OpenRoot(s.dir)
@@ -179,8 +179,8 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	return out, nil
 }
 
-// home creates the directory, but not its parents, and checks that it is safe.
-func (s *Set) home() error {
+// ensureDir creates the directory, but not its parents, and checks that it is safe.
+func (s *Set) ensureDir() error {
 	if err := os.Mkdir(s.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { //nolint:gosec // the modules' names are no secret
 		return fmt.Errorf("make the directory of modules: %w", err)
 	}

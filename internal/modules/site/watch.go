@@ -126,7 +126,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 			}
 			return fmt.Errorf("watch %s: %w", at, err)
 		}
-		changed, moved := heard(buf[:n], next)
+		changed, moved := parseEvents(buf[:n], next)
 		if changed {
 			signal(events)
 		}
@@ -146,9 +146,9 @@ func cutPath(p string) (first, rest string, found bool) {
 	return p, "", false
 }
 
-// heard parses inotify events. It reports whether an entry has changed, and whether the directory itself
+// parseEvents parses inotify events. It reports whether an entry has changed, and whether the directory itself
 // was moved or removed. If only is set, just that name counts; otherwise all names but hidden ones do.
-func heard(b []byte, only string) (changed, moved bool) {
+func parseEvents(b []byte, only string) (changed, moved bool) {
 	for len(b) >= unix.SizeofInotifyEvent {
 		mask := binary.NativeEndian.Uint32(b[4:])
 		size := min(int(binary.NativeEndian.Uint32(b[12:])), len(b)-unix.SizeofInotifyEvent)

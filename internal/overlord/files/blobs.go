@@ -120,8 +120,8 @@ func (sv *Service) granted(peer string, d blob.Digest) (path string, ok bool) {
 	return g.path, ok && time.Now().Before(g.until)
 }
 
-// enter takes a place for a stream, which leave gives back.
-func (sv *Service) enter(peer pki.Identity) (leave func(), err error) {
+// acquireStream takes a place for a stream, which leave gives back.
+func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 	limit := maxSendingOne
 	if peer.Role == pki.Overlord {
 		limit = maxSendingSub
@@ -228,7 +228,7 @@ func errCutOff(err error) error {
 // ServeBlob answers a machine that asks for a file's bytes. It is not counted with what
 // machines ask else: there may be many files.
 func (sv *Service) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
-	leave, err := sv.enter(s.Peer())
+	leave, err := sv.acquireStream(s.Peer())
 	if err != nil {
 		sv.Reply(s, id, nil, err)
 		return

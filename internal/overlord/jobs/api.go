@@ -316,7 +316,7 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 
 func storedPB(g store.ResultGroup) *apipb.ResultGroup {
 	return &apipb.ResultGroup{
-		Names: g.Names, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
+		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
 		Count: uint64(g.Count), TookUs: tookPB(g.Took),
 	}
 }

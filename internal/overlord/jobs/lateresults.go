@@ -160,7 +160,7 @@ func (jm *Manager) LateForParent(ctx context.Context, raw []byte) (session.LateR
 			if g.Code.Unheard() || g.Dropped || g.Cut > 0 || len(g.Output) > 0 && !json.Valid(g.Output) {
 				continue
 			}
-			names, _ := target.Unfold(g.Names) // the store folded them
+			names, _ := target.Unfold(g.Folded) // the store folded them
 			slices.Sort(names)
 			for i, name := range names {
 				if size <= maxResult && i < len(g.Took) && target.Contains(in.Machines, name) {

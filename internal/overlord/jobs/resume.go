@@ -98,7 +98,7 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 		if err != nil {
 			return nil, err
 		}
-		names, err := target.Unfold(g.Names)
+		names, err := target.Unfold(g.Folded)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (jm *Manager) closeUnread(ctx context.Context, j store.Job, why error) erro
 		if err != nil {
 			return err
 		}
-		names, err := target.Unfold(g.Names)
+		names, err := target.Unfold(g.Folded)
 		readable = readable && err == nil
 		for _, n := range names {
 			delete(missing, n)

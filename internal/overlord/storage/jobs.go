@@ -125,8 +125,8 @@ func (k *Storage) KeepResults(ctx context.Context, id call.JobID, groups []job.G
 	rows := make([]store.ResultGroup, len(groups))
 	for i, g := range groups {
 		rows[i] = store.ResultGroup{
-			Number: g.Number, Names: g.Folded, Count: len(g.Names), Status: g.Status, Code: g.Code, Detail: g.Detail,
-			Output: g.Output, Cut: g.Cut, SentSum: g.Sum, Took: g.Took,
+			Number: g.Number, Folded: g.Folded, Count: len(g.Names), Status: g.Status, Code: g.Code, Detail: g.Detail,
+			Output: g.Output, Cut: g.Cut, Sum: g.Sum, Took: g.Took,
 		}
 	}
 	return k.DB.Update(ctx, func(tx *store.Tx) error {

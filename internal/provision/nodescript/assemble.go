@@ -102,7 +102,7 @@ type Ran struct {
 // Assembler builds scripts for nodes, a limited number at a time. It is safe for concurrent use.
 type Assembler struct {
 	cfg  Config
-	fair *fair
+	fair *fairSemaphore
 }
 
 // New checks the configuration. It also marks the files that this process inherited as close-on-exec.

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// fair is a semaphore in which each key holds at most one slot. Waiting keys take turns, so a key that
+// fairSemaphore is a semaphore in which each key holds at most one slot. Waiting keys take turns, so a key that
 // asks often delays the others by only one slot.
-type fair struct {
+type fairSemaphore struct {
 	mu      sync.Mutex
 	free    int
 	running map[string]bool
@@ -16,12 +16,12 @@ type fair struct {
 	turn    []string                   // waiting keys without a slot, the longest waiting first
 }
 
-func newFair(places int) *fair {
-	return &fair{free: places, running: make(map[string]bool), waiting: make(map[string][]chan struct{})}
+func newFair(places int) *fairSemaphore {
+	return &fairSemaphore{free: places, running: make(map[string]bool), waiting: make(map[string][]chan struct{})}
 }
 
 // acquire waits for a slot. If it returns nil, the caller must call release.
-func (f *fair) acquire(ctx context.Context, key string) error {
+func (f *fairSemaphore) acquire(ctx context.Context, key string) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
@@ -51,14 +51,14 @@ func (f *fair) acquire(ctx context.Context, key string) error {
 	return context.Cause(ctx)
 }
 
-func (f *fair) release(key string) {
+func (f *fairSemaphore) release(key string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.takeBack(key)
 }
 
 // takeBack frees a key's slot. The caller holds mu.
-func (f *fair) takeBack(key string) {
+func (f *fairSemaphore) takeBack(key string) {
 	delete(f.running, key)
 	f.free++
 	if len(f.waiting[key]) > 0 {
@@ -68,7 +68,7 @@ func (f *fair) takeBack(key string) {
 }
 
 // give hands free slots to the next keys in turn. The caller holds mu.
-func (f *fair) give() {
+func (f *fairSemaphore) give() {
 	for f.free > 0 && len(f.turn) > 0 {
 		key := f.turn[0]
 		f.turn = f.turn[1:]

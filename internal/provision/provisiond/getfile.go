@@ -124,7 +124,7 @@ func (f *fetcher) get(ctx context.Context) error {
 		if failures++; grew {
 			wait, failures = f.pause, 1
 		}
-		if _, local := errors.AsType[*os.PathError](err); local || hopeless(err) || failures >= fileTries {
+		if _, local := errors.AsType[*os.PathError](err); local || isPermanent(err) || failures >= fileTries {
 			return err
 		}
 		f.servers = append(f.servers[1:], f.servers[0])

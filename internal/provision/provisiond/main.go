@@ -364,7 +364,7 @@ func (d *daemon) search(ctx context.Context, soon chan os.Signal) (*script, erro
 			d.debugf("%v", last)
 			_, unresolved := errors.AsType[*net.DNSError](err)
 			resolved = resolved || !unresolved
-			if !hopeless(err) {
+			if !isPermanent(err) {
 				again = append(again, server)
 			}
 		}
@@ -378,8 +378,8 @@ func (d *daemon) search(ctx context.Context, soon chan os.Signal) (*script, erro
 	return nil, last
 }
 
-// hopeless reports whether a retry within seconds would fail too.
-func hopeless(err error) bool {
+// isPermanent reports whether a retry within seconds would fail too.
+func isPermanent(err error) bool {
 	if r, ok := errors.AsType[*refusal](err); ok {
 		return r.final()
 	}

@@ -27,7 +27,7 @@ func testOutputShares(t *testing.T, p Place) {
 		AddJob(t, db, j)
 		Update(t, db, func(tx *store.Tx) error {
 			return errors.Join(
-				tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Names: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 1000)}}),
+				tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 1000)}}),
 				tx.CloseJob(t.Context(), j.ID, stamp().Add(time.Duration(i)*time.Second), call.Counts{}, ""))
 		})
 	}
@@ -48,7 +48,7 @@ func testRoom(t *testing.T, p Place) {
 		jobs[i] = Job(stamp())
 		AddJob(t, db, &jobs[i])
 		Update(t, db, func(tx *store.Tx) error {
-			return tx.AddResults(t.Context(), jobs[i].ID, []store.ResultGroup{{Names: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 3000)}})
+			return tx.AddResults(t.Context(), jobs[i].ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 3000)}})
 		})
 		if i < 5 { // the last one stays open
 			Update(t, db, func(tx *store.Tx) error {
@@ -92,7 +92,7 @@ func testMany(t *testing.T, p Place) {
 	var wg sync.WaitGroup
 	for i := range 2000 {
 		wg.Go(func() {
-			g := store.ResultGroup{Number: i, Names: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: fmt.Appendf(nil, "%d", i)}
+			g := store.ResultGroup{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: fmt.Appendf(nil, "%d", i)}
 			if err := db.Update(t.Context(), func(tx *store.Tx) error { return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{g}) }); err != nil {
 				t.Error(err)
 			}
@@ -188,7 +188,7 @@ func writeJobs(t *testing.T, db *store.DB) (stop func()) {
 				if err == nil {
 					err = db.Update(t.Context(), func(tx *store.Tx) error {
 						return errors.Join(
-							tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Names: "web1", Count: 1, Output: make([]byte, 1000)}}),
+							tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Output: make([]byte, 1000)}}),
 							tx.CloseJob(t.Context(), j.ID, time.Now(), call.Counts{}, ""),
 						)
 					})

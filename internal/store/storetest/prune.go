@@ -37,7 +37,7 @@ func (s *site) order(groups int) *store.Job {
 	Update(s.t, s.db, func(tx *store.Tx) error {
 		rows := make([]store.ResultGroup, groups)
 		for i := range rows {
-			rows[i] = store.ResultGroup{Number: i, Names: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: make([]byte, 100)}
+			rows[i] = store.ResultGroup{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: make([]byte, 100)}
 		}
 		return errors.Join(tx.AddResults(s.t.Context(), j.ID, rows), tx.AddRollout(s.t.Context(), store.Rollout{Job: j.ID, Since: s.now}))
 	})

@@ -28,7 +28,7 @@ func AddHistory(t testing.TB, db *store.DB, targets []string) {
 					Order: &auditpb.Order{Order: j.Order, Signature: make([]byte, 71), OperatorCert: j.OperatorCert, Names: names},
 				}, audit.NewNote("command.run echo "+names, ""))
 				err = errors.Join(err, tx.AddJob(t.Context(), j),
-					tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Names: names, Count: 1, Status: call.Answered}}),
+					tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: names, Count: 1, Status: call.Answered}}),
 					tx.CloseJob(t.Context(), j.ID, now, call.Counts{Targeted: 1, Answered: 1}, ""))
 				if err != nil {
 					return err

@@ -279,9 +279,9 @@ func testCancelJob(t *testing.T, p Place) {
 
 func groups() []store.ResultGroup {
 	return []store.ResultGroup{
-		{Number: 0, Names: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{time.Millisecond, 1500 * time.Microsecond}},
-		{Number: 1, Names: "db7", Count: 1, Status: call.Unreachable, Code: call.UnknownName, Detail: "nobody knows it"},
-		{Number: 2, Names: "big", Count: 1, Status: call.Answered, Output: bytes.Repeat([]byte("x"), 1<<20), Cut: 12, SentSum: [32]byte{1}},
+		{Number: 0, Folded: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{time.Millisecond, 1500 * time.Microsecond}},
+		{Number: 1, Folded: "db7", Count: 1, Status: call.Unreachable, Code: call.UnknownName, Detail: "nobody knows it"},
+		{Number: 2, Folded: "big", Count: 1, Status: call.Answered, Output: bytes.Repeat([]byte("x"), 1<<20), Cut: 12, Sum: [32]byte{1}},
 	}
 }
 
@@ -310,7 +310,7 @@ func testResults(t *testing.T, p Place) {
 // asStored gives groups that were the first results of the first job what the store gives them.
 func asStored(groups []store.ResultGroup) {
 	for i := range groups {
-		groups[i].SentSum = [32]byte{}
+		groups[i].Sum = [32]byte{}
 		groups[i].Record = int64(i + 1)
 	}
 }

@@ -15,9 +15,9 @@ import (
 	"dominion/module"
 )
 
-// instead returns value, Func's answer for a failure, and passes the reason to env.Tell. A timeout, a
+// failureValue returns value, Func's answer for a failure, and passes the reason to env.Tell. A timeout, a
 // cancellation or an internal error stays an error.
-func instead(env *funcd.Env, err error, value any) (any, error) {
+func failureValue(env *funcd.Env, err error, value any) (any, error) {
 	switch call.CodeOf(err) {
 	case call.Timeout, call.Cancelled, call.Internal:
 		return nil, err

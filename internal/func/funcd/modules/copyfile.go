@@ -93,7 +93,7 @@ func openFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 		return nil, err
 	}
 	if err := put(ctx, env, a.Text(0, ""), []byte{}, fields); err != nil {
-		return instead(env, err, -1)
+		return failureValue(env, err, -1)
 	}
 	return a.Text(0, ""), nil
 }
@@ -102,7 +102,7 @@ func appendFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	err := env.Call(ctx, "file.append", map[string]any{"path": a.Text(0, ""), "content": module.Bytes(a.Bytes(1)), "in_place": true}, nil)
 	if err != nil {
-		return instead(env, err, -1)
+		return failureValue(env, err, -1)
 	}
 	return 1, nil
 }
@@ -116,7 +116,7 @@ func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	}
 	old, err := fileSum(ctx, env, name)
 	if err != nil {
-		return instead(env, err, -1)
+		return failureValue(env, err, -1)
 	}
 	if old == sum(data) && !a.Bool(5, false) {
 		return 0, nil
@@ -125,11 +125,11 @@ func writeFile(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 		// The hard link keeps the old content when the new file replaces it.
 		backup := name + time.Now().Format(".2006-01-02@15:04~")
 		if err := env.Call(ctx, "file.link", map[string]any{"path": backup, "target": name, "hard": true, "replace": true}, nil); err != nil {
-			return instead(env, err, -1)
+			return failureValue(env, err, -1)
 		}
 	}
 	if err := put(ctx, env, name, data, fields); err != nil {
-		return instead(env, err, -1)
+		return failureValue(env, err, -1)
 	}
 	return 1, nil
 }

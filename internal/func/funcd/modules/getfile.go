@@ -21,7 +21,7 @@ func getfile() funcd.Module {
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					p, err := piece(ctx, env, funcd.Args(args).Text(0, ""), -1, 1) // reading from the end measures files in /proc, too
 					if err != nil {
-						return instead(env, err, -1)
+						return failureValue(env, err, -1)
 					}
 					return number((p.Size + chunk - 1) / chunk), nil
 				},
@@ -40,7 +40,7 @@ func getfile() funcd.Module {
 					}
 					p, err := piece(ctx, env, a.Text(1, ""), n*chunk, chunk)
 					if err != nil {
-						return instead(env, err, []any{-1, ""})
+						return failureValue(env, err, []any{-1, ""})
 					}
 					text := base64.StdEncoding.EncodeToString(p.Content)
 					return []any{sum([]byte(text)), text}, nil

@@ -96,7 +96,7 @@ func mountIt(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 			return false, nil
 		}
 		if err := env.Call(ctx, "file.mkdir", map[string]any{"path": dir, "parents": true}, nil); err != nil {
-			return instead(env, err, false)
+			return failureValue(env, err, false)
 		}
 	}
 	return answer(env, env.Call(ctx, "mount.mount", map[string]any{"source": a.Text(0, ""), "path": dir, "type": kind, "options": strings.Join(a.Texts(3), ",")}, nil))
@@ -139,7 +139,7 @@ func killUsers(ctx context.Context, env *funcd.Env, dir string) error {
 // answer returns true, or false after passing the reason to env.Tell.
 func answer(env *funcd.Env, err error) (any, error) {
 	if err != nil {
-		return instead(env, err, false)
+		return failureValue(env, err, false)
 	}
 	return true, nil
 }

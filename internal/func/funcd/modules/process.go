@@ -120,7 +120,7 @@ func kill(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	pid, err := strconv.Atoi(strings.TrimSpace(a.Text(0, "")))
 	if err != nil {
-		return instead(env, call.Errorf(call.Invalid, "%q is no number of a process", a.Text(0, "")), 1)
+		return failureValue(env, call.Errorf(call.Invalid, "%q is no number of a process", a.Text(0, "")), 1)
 	}
 	if pid <= 0 {
 		return nil, funcd.Raise("Killing pid group %d not permitted", -pid)
@@ -131,7 +131,7 @@ func kill(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 		fields = map[string]any{"pid": pid, "dry_run": true}
 	}
 	if err := env.Call(ctx, "process.kill", fields, nil); err != nil {
-		return instead(env, err, 1)
+		return failureValue(env, err, 1)
 	}
 	return 0, nil
 }
@@ -148,7 +148,7 @@ func killByName(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	case out.Signalled > 0:
 		return 0, nil
 	case err != nil:
-		return instead(env, err, 2)
+		return failureValue(env, err, 2)
 	}
 	return 1, nil
 }

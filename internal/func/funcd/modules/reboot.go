@@ -32,10 +32,10 @@ func reboot() funcd.Module {
 				a := funcd.Args(args)
 				delay, ok := until(a.Text(0, "now"), time.Now())
 				if !ok {
-					return instead(env, call.Errorf(call.Invalid, "%q is no time for a restart, such as now, +5 or 23:15", a.Text(0, "")), 1)
+					return failureValue(env, call.Errorf(call.Invalid, "%q is no time for a restart, such as now, +5 or 23:15", a.Text(0, "")), 1)
 				}
 				if err := env.Call(ctx, "reboot.now", map[string]any{"delay": delay.String(), "message": a.Text(1, "")}, nil); err != nil {
-					return instead(env, err, 1)
+					return failureValue(env, err, 1)
 				}
 				return 0, nil
 			},

@@ -143,7 +143,7 @@ func (m machine) act(ctx context.Context, env *funcd.Env, name, verb string) (an
 		}
 		return nil, err
 	}
-	return instead(env, err, 1)
+	return failureValue(env, err, 1)
 }
 
 func (m machine) running(ctx context.Context, env *funcd.Env) ([]any, error) {

@@ -20,7 +20,7 @@ func sysctl() funcd.Module {
 			{Name: "get", Doc: "Gives a list of one value; of an empty text when there is none.", Effect: module.Read, Args: []funcd.Arg{name}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				out, err := parameters(ctx, env, "sysctl.get", map[string]any{"names": []string{funcd.Args(args).Text(0, "")}}, false)
 				if err != nil {
-					return instead(env, err, []any{""})
+					return failureValue(env, err, []any{""})
 				}
 				return out, nil
 			}},
@@ -31,7 +31,7 @@ func sysctl() funcd.Module {
 					a := funcd.Args(args)
 					var now struct{ Name, Value string }
 					if err := env.Call(ctx, "sysctl.set", map[string]any{"name": a.Text(0, ""), "value": a.Text(1, "")}, &now); err != nil {
-						return instead(env, err, []any{""})
+						return failureValue(env, err, []any{""})
 					}
 					return []any{xmlrpc.Text(now.Name + " = " + now.Value)}, nil
 				},

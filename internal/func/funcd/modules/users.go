@@ -31,7 +31,7 @@ func users() funcd.Module {
 			if err != nil {
 				return nil, err
 			}
-			return done(env, env.Call(ctx, "user.password", map[string]any{"name": a.Text(0, ""), "hash": hash}, nil))
+			return refusalAsFalse(env, env.Call(ctx, "user.password", map[string]any{"name": a.Text(0, ""), "hash": hash}, nil))
 		},
 	})
 	return withQueries(m)
@@ -185,18 +185,18 @@ func (c change) plural() funcd.Method {
 func (c change) do(ctx context.Context, env *funcd.Env, name string, value funcd.Args) (any, error) {
 	fields, err := c.fields(ctx, env, name, value)
 	if err != nil {
-		return done(env, err)
+		return refusalAsFalse(env, err)
 	}
 	var out struct {
 		Changed bool `json:"changed"`
 	}
-	ok, err := done(env, env.Call(ctx, c.method, fields, &out))
+	ok, err := refusalAsFalse(env, env.Call(ctx, c.method, fields, &out))
 	return ok && (out.Changed || !c.fresh), err
 }
 
-// done turns a method's refusal into false, and writes the reason to the call's log. Other errors, such as
+// refusalAsFalse turns a method's refusal into false, and writes the reason to the call's log. Other errors, such as
 // a timeout, stay errors.
-func done(env *funcd.Env, err error) (bool, error) {
+func refusalAsFalse(env *funcd.Env, err error) (bool, error) {
 	if code := call.CodeOf(err); err != nil && (code == call.Failed || code == call.Invalid) {
 		env.Log.Info("%v", err)
 		return false, nil
