@@ -178,44 +178,17 @@ func (d *driver) sendAll(ctx context.Context) {
 			return
 		default:
 		}
-		if !d.r.carried(i) {
+		if !d.r.Routes.carried(i) {
 			d.send(i, name, false)
 		}
 	}
-}
-
-// move sends calls through sub-overlords whose machines have no session with us.
-func (d *driver) move(ctx context.Context) {
-	for h, at := range d.moved {
-		slices.Sort(at)
-		d.r.carryBatch(ctx, d.w, h, at, d.deadline, d.r.sentBefore(h))
-	}
-	d.moved = nil
-}
-
-// elsewhere reports whether another way leads to a machine that has no session with us.
-func (d *driver) elsewhere(i int) bool {
-	r := d.r
-	if r.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {
-		return false
-	}
-	h, ok := r.another(int32(i), direct, false, func(hop string) bool { return await.Closed(d.w.Arrival(hop)) })
-	if !ok || h == direct {
-		return false
-	}
-	r.via[i].Store(int32(h))
-	if d.moved == nil {
-		d.moved = make(map[int16][]int32)
-	}
-	d.moved[h] = append(d.moved[h], int32(i))
-	return true
 }
 
 // resume asks every machine whose result is not known, and sends the call to those that
 // never were sent it.
 func (d *driver) resume() {
 	for i := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.carried(i) {
+		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
 			continue
 		}
 		if d.r.at(i) == call.Planned {
@@ -339,7 +312,7 @@ func (d *driver) cancel() {
 	d.cancelled = time.Now()
 	d.confirm = d.cancelled.Add(confirmTime)
 	for i, name := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.carried(i) {
+		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
 			continue
 		}
 		switch l := d.retries[i]; {
@@ -388,7 +361,7 @@ func (d *driver) search(now time.Time) {
 	}
 	flying := false
 	for i := range d.machines {
-		if at := d.r.at(i); at == call.Planned || at >= call.Finished || d.r.carried(i) {
+		if at := d.r.at(i); at == call.Planned || at >= call.Finished || d.r.Routes.carried(i) {
 			continue
 		}
 		l := d.retries[i]
@@ -408,7 +381,7 @@ func (d *driver) search(now time.Time) {
 // expire ends the calls that wait for their machines: the order's time is over.
 func (d *driver) expire() {
 	for i, name := range d.machines {
-		if d.r.at(i) != call.Planned || d.r.carried(i) {
+		if d.r.at(i) != call.Planned || d.r.Routes.carried(i) {
 			continue
 		}
 		l := d.retryOf(i)
@@ -424,7 +397,7 @@ func (d *driver) expire() {
 // that they were cancelled. Others have an end of their own.
 func (d *driver) unconfirmed() {
 	for i := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.carried(i) {
+		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
 			continue
 		}
 		if l := d.retryOf(i); l.end.IsZero() {
@@ -438,7 +411,7 @@ func (d *driver) giveUp(detail string) {
 	mayExtend := !d.extended
 	d.extended = true
 	for i, name := range d.machines {
-		if d.r.carried(i) { // its batch has the same deadline
+		if d.r.Routes.carried(i) { // its batch has the same deadline
 			continue
 		}
 		if mayExtend && d.r.takeEnding(name) {

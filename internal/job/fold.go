@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"hash/maphash"
+	"math"
 	"slices"
 	"time"
 
@@ -144,4 +145,9 @@ func (f *folder) sort(g *gathering) {
 		}
 	}
 	g.at = sorted
+}
+
+// Micros returns a time that a machine names in microseconds, whatever it is.
+func Micros(us uint64) time.Duration {
+	return time.Duration(min(us, uint64(math.MaxInt64/time.Microsecond))) * time.Microsecond
 }

@@ -2,6 +2,7 @@ package job
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -29,17 +30,17 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 		driving.Go(func() { r.roll(life, w, k) })
 	} else {
 		d := r.newDriver(w, nil, r.Plan.Created)
-		r.carry(life, w, nil, d.deadline) // first: what a machine of ours does may end us
+		r.Routes.carry(life, w, nil, d.deadline) // first: what a machine of ours does may end us
 		driving.Go(func() { d.drive(life, done) })
 	}
 	err := r.gather(ctx, w, k)
 	if err == nil && r.Plan.Stream {
-		r.drain(ctx)
+		r.Routes.drain(ctx)
 	}
 	close(done)
 	end()
 	driving.Wait()
-	r.carrying.Wait()
+	r.Routes.wait()
 	if err == nil && r.end == nil {
 		r.end = &End{r.Watch(0).Counts, r.reason()}
 		err = r.insist(ctx, "the end of the job", func() error { return k.CloseJob(ctx, r.Plan.ID, *r.end) })
@@ -54,47 +55,6 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	r.mu.Unlock()
 	close(r.over)
 	return err
-}
-
-// tailTime is how long live output of sub-overlords that have given all results is
-// awaited when none comes.
-const tailTime = 10 * time.Second
-
-// drain waits for live output that is still on its way behind the results: until the
-// sub-overlords say that it has ended, or nothing more of it comes. It gives a channel
-// that is closed when their batches have ended.
-func (r *Run) drain(ctx context.Context) (ended <-chan struct{}) {
-	over := make(chan struct{})
-	go func() { // ends with the batches, which Do waits for
-		r.carrying.Wait()
-		close(over)
-	}()
-	tick := time.NewTicker(tailTime / 10)
-	defer tick.Stop()
-	for since := time.Now(); ; {
-		select {
-		case <-over:
-			return over
-		case <-ctx.Done():
-			return over
-		case now := <-tick.C:
-			if since = later(since, time.Unix(0, r.flowed.Load())); r.flowing.Load() > 0 {
-				since = now
-			}
-			if now.Sub(since) >= tailTime {
-				return over
-			}
-		}
-	}
-}
-
-// Flow says that a piece of live output from a sub-overlord came; done is to be called when it was passed on.
-func (r *Run) Flow() (done func()) {
-	r.flowing.Add(1)
-	return func() {
-		r.flowed.Store(time.Now().UnixNano())
-		r.flowing.Add(-1)
-	}
 }
 
 // gather folds and stores results until all are stored.
@@ -250,4 +210,15 @@ func (r *Run) insist(ctx context.Context, what string, do func() error) error {
 func (r *Run) tellLocked() {
 	close(r.changed)
 	r.changed = make(chan struct{})
+}
+
+// reason is what is to be told of the job when it is closed; empty: nothing.
+func (r *Run) reason() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var parts []string
+	if why := r.stoppedLocked(); why != "" {
+		parts = append(parts, why)
+	}
+	return strings.Join(r.Routes.appendForeignLocked(parts), "; ")
 }

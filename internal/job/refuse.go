@@ -11,11 +11,11 @@ func (r *Run) Refuse(machines []string, code call.Code, detail string) (carried 
 		i, ok := r.Plan.index(name)
 		switch {
 		case !ok:
-		case r.carried(i):
+		case r.Routes.carried(i):
 			carried = carried || r.at(i) < call.Finished
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)):
 			res := call.Result{Machine: name, Code: code, Detail: detail}
-			if r.otherwiseLocked(i) {
+			if r.Routes.otherwiseLocked(i) {
 				res = honest(res)
 			}
 			r.addLocked(i, res)

@@ -30,7 +30,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 			continue
 		}
 		h, ok := b.another(i, lost)
-		back := !ok && !lost && r.backToFirst(i, b.hop)
+		back := !ok && !lost && r.Routes.backToFirst(i, b.hop)
 		if back {
 			h, ok = r.Plan.ways.more[i][0].hop, true
 		}
@@ -39,23 +39,23 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 			continue
 		}
 		if lost && b.sent {
-			r.mayHaveBegun(i)
+			r.Routes.mayHaveBegun(i)
 		}
 		if b.left == nil {
 			b.left = make(map[int32]bool)
 		}
 		b.left[i] = true
-		r.via[i].Store(int32(h)) // nobody else moves what this batch holds
+		r.Routes.via[i].Store(int32(h)) // nobody else moves what this batch holds
 		if h == direct {
 			r.tell(int(i), func(n *news) { n.rerouted = true })
 			continue
 		}
-		x := to{h, back || r.sentBefore(h)}
+		x := to{h, back || r.Routes.sentBefore(h)}
 		moved[x] = append(moved[x], i)
 	}
 	for x, at := range moved {
 		r.log.Info("machines are reached another way", "job", r.Plan.ID.String(), "hop", b.name, "through", r.Plan.ways.hops[x.hop].name, "machines", len(at))
-		r.carryBatch(ctx, b.w, x.hop, at, b.deadline, x.sent)
+		r.Routes.carryBatch(ctx, b.w, x.hop, at, b.deadline, x.sent)
 	}
 	return left
 }
@@ -63,56 +63,56 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 // backToFirst reports whether a machine that no other way leads to any more is to wait
 // for the sub-overlord where it began, which may have given it the call, and
 // counts that as tried.
-func (r *Run) backToFirst(i int32, from int16) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ways := r.Plan.ways.more[i]
-	if !r.otherwiseLocked(int(i)) || len(ways) == 0 || ways[0].hop == direct || ways[0].hop == from || r.tried[i]&1 != 0 {
+func (rt *Routes) backToFirst(i int32, from int16) bool {
+	rt.run.mu.Lock()
+	defer rt.run.mu.Unlock()
+	ways := rt.ways.more[i]
+	if !rt.otherwiseLocked(int(i)) || len(ways) == 0 || ways[0].hop == direct || ways[0].hop == from || rt.tried[i]&1 != 0 {
 		return false
 	}
-	if r.tried == nil {
-		r.tried = make(map[int32]uint16)
+	if rt.tried == nil {
+		rt.tried = make(map[int32]uint16)
 	}
-	r.tried[i] |= 1
+	rt.tried[i] |= 1
 	return true
 }
 
 // mayHaveBegun notes that a machine's call may have begun by the way that it leaves.
-func (r *Run) mayHaveBegun(i int32) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.begun == nil {
-		r.begun = make(map[int32]bool)
+func (rt *Routes) mayHaveBegun(i int32) {
+	rt.run.mu.Lock()
+	defer rt.run.mu.Unlock()
+	if rt.begun == nil {
+		rt.begun = make(map[int32]bool)
 	}
-	r.begun[i] = true
+	rt.begun[i] = true
 }
 
 // another returns a way to a machine that was not tried. Where calls wait, and the
 // sub-overlord has been away for some time, those that were are tried again.
 func (b *batch) another(i int32, lost bool) (int16, bool) {
 	again := lost && b.r.Plan.Wait && time.Since(b.made) >= retryEvery
-	return b.r.another(i, b.hop, again, func(hop string) bool { return await.Closed(b.w.Arrival(hop)) })
+	return b.r.Routes.another(i, b.hop, again, func(hop string) bool { return await.Closed(b.w.Arrival(hop)) })
 }
 
 // another returns the next way to a machine whose sub-overlord is up, and counts it as
 // tried; the way where it began is the last of them.
-func (r *Run) another(i int32, from int16, again bool, up func(hop string) bool) (int16, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ways := r.Plan.ways.more[i]
+func (rt *Routes) another(i int32, from int16, again bool, up func(hop string) bool) (int16, bool) {
+	rt.run.mu.Lock()
+	defer rt.run.mu.Unlock()
+	ways := rt.ways.more[i]
 	for n := range ways {
 		k := (n + 1) % len(ways)
 		w := ways[k]
-		if w.hop == from || !again && r.tried[i]&(1<<k) != 0 {
+		if w.hop == from || !again && rt.tried[i]&(1<<k) != 0 {
 			continue
 		}
-		if w.hop != direct && !up(r.Plan.ways.hops[w.hop].name) {
+		if w.hop != direct && !up(rt.ways.hops[w.hop].name) {
 			continue
 		}
-		if r.tried == nil {
-			r.tried = make(map[int32]uint16)
+		if rt.tried == nil {
+			rt.tried = make(map[int32]uint16)
 		}
-		r.tried[i] |= 1 << k
+		rt.tried[i] |= 1 << k
 		return w.hop, true
 	}
 	return 0, false
@@ -140,12 +140,13 @@ func neverBegan(res call.Result) bool {
 
 // otherwiseLocked reports whether a machine's call may have begun by another way than the
 // present one; r.mu is held.
-func (r *Run) otherwiseLocked(i int) bool {
-	return r.begun[int32(i)] || r.resumed && r.Plan.ways != nil && slices.ContainsFunc(r.Plan.ways.more[int32(i)], func(w way) bool {
+func (rt *Routes) otherwiseLocked(i int) bool {
+	r := rt.run
+	return rt.begun[int32(i)] || r.resumed && rt.ways != nil && slices.ContainsFunc(rt.ways.more[int32(i)], func(w way) bool {
 		if w.hop == direct {
 			return !r.unsent[r.name(i)]
 		}
-		return !r.unsent[r.Plan.ways.hops[w.hop].name]
+		return !r.unsent[rt.ways.hops[w.hop].name]
 	})
 }
 
@@ -153,4 +154,47 @@ func (r *Run) otherwiseLocked(i int) bool {
 // told where another way, which failed, may have begun the call.
 func honest(res call.Result) call.Result {
 	return call.Result{Machine: res.Machine, Code: call.SessionLost, Detail: detailOtherwise + res.Code.String() + ": " + res.Detail}
+}
+
+// move sends calls through sub-overlords whose machines have no session with us.
+func (d *driver) move(ctx context.Context) {
+	for h, at := range d.moved {
+		slices.Sort(at)
+		d.r.Routes.carryBatch(ctx, d.w, h, at, d.deadline, d.r.Routes.sentBefore(h))
+	}
+	d.moved = nil
+}
+
+// elsewhere reports whether another way leads to a machine that has no session with us.
+func (d *driver) elsewhere(i int) bool {
+	r := d.r
+	if r.Routes.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {
+		return false
+	}
+	h, ok := r.Routes.another(int32(i), direct, false, func(hop string) bool { return await.Closed(d.w.Arrival(hop)) })
+	if !ok || h == direct {
+		return false
+	}
+	r.Routes.via[i].Store(int32(h))
+	if d.moved == nil {
+		d.moved = make(map[int16][]int32)
+	}
+	d.moved[h] = append(d.moved[h], int32(i))
+	return true
+}
+
+// spareLocked notes a machine whose stored result says that a sub-overlord did not have the order,
+// so that it does not begin with it now.
+func (rt *Routes) spareLocked(i int, g Group) {
+	if rt.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {
+		return
+	}
+	by := strings.TrimPrefix(g.Detail, unreachable)
+	if !slices.ContainsFunc(rt.ways.hops, func(h hop) bool { return strings.HasPrefix(by, h.name+": ") }) {
+		return
+	}
+	if rt.spared == nil {
+		rt.spared = make(map[int32]bool)
+	}
+	rt.spared[int32(i)] = true
 }

@@ -2,7 +2,6 @@ package job
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"dominion/call"
@@ -67,7 +66,7 @@ func (r *Run) takeNews() map[int]*news {
 
 // tellOpen is tell for a machine by name, unless its result is known.
 func (r *Run) tellOpen(machine string, set func(n *news)) {
-	if i, ok := r.Plan.index(machine); ok && r.at(i) < call.Finished && !r.carried(i) {
+	if i, ok := r.Plan.index(machine); ok && r.at(i) < call.Finished && !r.Routes.carried(i) {
 		r.tell(i, set)
 	}
 }
@@ -132,7 +131,7 @@ func (r *Run) Busy(connected func(machine string) bool) bool {
 		return unstored
 	}
 	for i, name := range r.Plan.Machines() {
-		if hop := r.hopOf(i); hop != "" {
+		if hop := r.Routes.hopOf(i); hop != "" {
 			name = hop
 		}
 		if at := r.at(i); at > call.Planned && at < call.Finished && connected(name) {
@@ -154,9 +153,7 @@ func (r *Run) Restore(g Group) {
 	for _, name := range g.Names {
 		if i, ok := r.Plan.index(name); ok {
 			r.state[i].Store(uint32(call.Stored))
-			if r.refusedLocked(g) {
-				r.spared[int32(i)] = true
-			}
+			r.Routes.spareLocked(i, g)
 			continue
 		}
 		if r.unknown == nil {
@@ -164,22 +161,6 @@ func (r *Run) Restore(g Group) {
 		}
 		r.unknown[name] = true
 	}
-}
-
-// refusedLocked reports whether a stored result tells that a sub-overlord did not have
-// the order, so that it must not begin with it now.
-func (r *Run) refusedLocked(g Group) bool {
-	if r.Plan.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {
-		return false
-	}
-	by := strings.TrimPrefix(g.Detail, unreachable)
-	if !slices.ContainsFunc(r.Plan.ways.hops, func(h hop) bool { return strings.HasPrefix(by, h.name+": ") }) {
-		return false
-	}
-	if r.spared == nil {
-		r.spared = make(map[int32]bool)
-	}
-	return true
 }
 
 // Remains gives the order more time, before Resume: the clock may be ahead, as after a start with
@@ -208,7 +189,7 @@ func (r *Run) Resume(cancelled bool) {
 	defer r.mu.Unlock()
 	r.resumed = true
 	for i := range r.state {
-		if r.unsent[r.name(i)] && !r.carried(i) {
+		if r.unsent[r.name(i)] && !r.Routes.carried(i) {
 			continue
 		}
 		if r.rolling == nil || int(r.Plan.stageOf[i]) < r.rolling.state.Begun {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -12,36 +11,6 @@ import (
 	"dominion/call"
 	"dominion/internal/await"
 )
-
-// A carrier passes the order on to sub-overlords.
-type carrier interface {
-	// Delegate sends a sub-overlord the order and gives take each group of results
-	// that it answers, in their order; a group that comes again is given again. It returns nil
-	// when the sub-overlord says that it has answered for all. When withdraw is
-	// closed it tells it so and goes on; when ctx ends, it returns ctx's cause, and tells
-	// it so if that wraps ErrGivenUp. Other errors are *call.Error: NoSession (it was not sent), SessionLost and
-	// Unavailable (it can be asked again), NoAnswer (what it answers is none), Cancelled (it is withdrawn, and the
-	// sub-overlord had not begun), or why the sub-overlord refuses.
-	Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(Told)) error
-	// Arrival gives a channel that is closed when a machine has a session; one
-	// that is closed already when it has one now.
-	Arrival(hop string) <-chan struct{}
-}
-
-// Told is a group of equal results as a sub-overlord tells them.
-type Told struct {
-	At     []int32  // positions in Plan.Machines, ascending
-	Others []string // names that are none of Plan.Machines
-	Code   call.Code
-	Detail string
-	Output []byte   // JSON
-	Cut    uint64   // bytes of output that were not kept
-	Took   []uint64 // microseconds, of each of At; nil: not told
-}
-
-// ErrGivenUp is wrapped by the cause of a delegation's end when the sub-overlord is
-// to stop; otherwise the job goes on without us, for now or as all results are known.
-var ErrGivenUp = errors.New("given up")
 
 var (
 	errDeadline    = fmt.Errorf("%w: the time-out is over", ErrGivenUp)
@@ -71,98 +40,10 @@ type batch struct {
 	skipped   bool      // the last attempt asked for what came after some
 }
 
-// carried reports whether a machine's call goes through a sub-overlord.
-func (r *Run) carried(i int) bool { return r.via != nil && r.via[i].Load() >= 0 }
-
-// hopOf names the sub-overlord that a machine's call goes through; empty: none.
-func (r *Run) hopOf(i int) string {
-	if r.via == nil {
-		return ""
-	}
-	if h := r.via[i].Load(); h >= 0 {
-		return r.Plan.ways.hops[h].name
-	}
-	return ""
-}
-
-// Through reports whether a machine's call goes through that sub-overlord.
-func (r *Run) Through(machine, hop string) bool {
-	i, ok := r.Plan.index(machine)
-	return ok && r.hopOf(i) == hop
-}
-
 const unreachable = "unreachable behind "
 
 // behind is how a result of a machine reads whose sub-overlord failed.
 func behind(hop, why string) string { return unreachable + hop + ": " + why }
-
-// carry sends every sub-overlord the order, and ends the machines that nothing leads to.
-// at are the positions of those it is about, ascending; nil: all.
-func (r *Run) carry(ctx context.Context, w carrier, at []int32, deadline time.Time) {
-	if r.Plan.ways == nil {
-		return
-	}
-	for _, i := range among(r.Plan.ways.none, at) {
-		r.finish(int(i), call.Result{Machine: r.name(int(i)), Code: call.UnknownName, Detail: detailNoWay})
-	}
-	for h := range r.Plan.ways.hops {
-		through := among(r.Plan.ways.hops[h].best, at)
-		if at != nil {
-			for _, i := range through { // its calls begin now, whoever fails while they are on their way
-				r.advance(int(i), call.Sent)
-			}
-		}
-		r.carryBatch(ctx, w, int16(h), through, deadline, r.sentBefore(int16(h)))
-	}
-}
-
-// among returns those of some positions that are in others too, both ascending; nil: in all.
-func among(some, others []int32) []int32 {
-	if others == nil {
-		return some
-	}
-	var out []int32
-	for _, i := range some {
-		if _, ok := slices.BinarySearch(others, i); ok {
-			out = append(out, i)
-		}
-	}
-	return out
-}
-
-// sentBefore reports whether an overlord before this one may have sent a sub-overlord the order.
-func (r *Run) sentBefore(hop int16) bool { return r.resumed && !r.unsent[r.Plan.ways.hops[hop].name] }
-
-// carryBatch sends a sub-overlord the order for some machines; sent says that it may
-// have been sent it for them before.
-func (r *Run) carryBatch(ctx context.Context, w carrier, h int16, at []int32, deadline time.Time, sent bool) {
-	if len(at) == 0 {
-		return
-	}
-	hop := &r.Plan.ways.hops[h]
-	b := &batch{r: r, w: w, hop: h, name: hop.name, depth: hop.depth, at: at, reach: hop.branch, deadline: deadline, made: time.Now(), sent: sent}
-	if len(b.rest()) == 0 {
-		return
-	}
-	if len(r.spared) > 0 { // it is not changed any more
-		b.at = slices.DeleteFunc(slices.Clone(at), func(i int32) bool { return r.spared[i] })
-	}
-	if len(r.Plan.ways.more) > 0 || len(b.at) < len(hop.best) {
-		var err error
-		b.reach, err = only(hop.branch, func(name string) bool {
-			i, ok := r.Plan.index(name)
-			if ok {
-				_, ok = slices.BinarySearch(b.at, int32(i))
-			}
-			return ok
-		})
-		if err != nil { // it was read before
-			b.end(b.at, call.CodeOf(err), err.Error())
-			return
-		}
-	}
-	r.carrying.Go(func() { b.run(ctx) })
-}
 
 // own returns those of some positions, ascending, that belong to the batch, and the names
 // of the others.
@@ -188,7 +69,7 @@ func (b *batch) own(at []int32) (own []int32, others []string) {
 }
 
 // holds reports whether a machine of the batch still goes this way.
-func (b *batch) holds(i int32) bool { return b.r.via[i].Load() == int32(b.hop) && !b.left[i] }
+func (b *batch) holds(i int32) bool { return b.r.Routes.via[i].Load() == int32(b.hop) && !b.left[i] }
 
 // rest returns the machines of which no result is known and that still go this way.
 func (b *batch) rest() []int32 {
@@ -284,7 +165,7 @@ func (b *batch) once(life context.Context) error {
 		}
 	}()
 	for i := range b.left { // it is asked for them, too
-		b.r.mayHaveBegun(i)
+		b.r.Routes.mayHaveBegun(i)
 	}
 	b.skipped = b.seen > 0
 	b.begun = time.Now()
@@ -489,7 +370,7 @@ func (b *batch) late(rest []int32) {
 
 // end gives machines a result that we, not they, give.
 func (b *batch) end(rest []int32, code call.Code, detail string) {
-	b.r.finishAll(rest, call.Result{Code: code, Detail: detail}, nil)
+	b.r.Routes.finishAll(rest, call.Result{Code: code, Detail: detail}, nil)
 }
 
 // take takes a group of results from the sub-overlord. What it says of machines that
@@ -498,7 +379,7 @@ func (b *batch) take(ctx context.Context, g Told) {
 	b.seen++
 	at, others := b.own(g.At)
 	if len(others) > 0 || len(g.Others) > 0 {
-		b.r.note(b.name, slices.Concat(others, g.Others))
+		b.r.Routes.note(b.name, slices.Concat(others, g.Others))
 	}
 	if len(others) > 0 || len(g.Took) != len(at) {
 		g.Took = nil
@@ -514,38 +395,5 @@ func (b *batch) take(ctx context.Context, g Told) {
 	if len(left) < len(at) {
 		g.Took = nil
 	}
-	b.r.finishAll(left, res, g.Took)
-}
-
-// finishAll gives machines one result, except those that have one. took are their
-// times in microseconds; nil: not known. The list of machines is not changed.
-func (r *Run) finishAll(at []int32, res call.Result, took []uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	doubted := len(at) > 0 && (len(r.begun) > 0 || r.resumed) && neverBegan(res)
-	ended, all := at, true
-	for k, i := range at {
-		counts := r.advance(int(i), call.Finished)
-		if counts && doubted && r.otherwiseLocked(int(i)) {
-			r.addAllLocked([]int32{i}, honest(res))
-			counts = false
-		}
-		switch {
-		case counts && took != nil:
-			r.fold.took[i] = Micros(took[k])
-		case !counts && all:
-			ended, all = slices.Clone(at[:k]), false
-		}
-		if counts && !all {
-			ended = append(ended, i)
-		}
-	}
-	if len(ended) > 0 {
-		r.addAllLocked(ended, res)
-	}
-}
-
-// Micros returns a time that a machine names in microseconds, whatever it is.
-func Micros(us uint64) time.Duration {
-	return time.Duration(min(us, uint64(math.MaxInt64/time.Microsecond))) * time.Microsecond
+	b.r.Routes.finishAll(left, res, g.Took)
 }

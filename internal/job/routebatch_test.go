@@ -387,7 +387,7 @@ func TestDelegatedEndless(t *testing.T) {
 		dc1.endless = true
 		r, _, wait := delegate(t, top, 0, reach, func(r *job.Request) { r.Stream = true }, names...)
 		begun := time.Now()
-		passed := r.Flow()
+		passed := r.Routes.Flow()
 		time.Sleep(time.Minute) // the reader is slow
 		passed()
 		wantCode(t, wait(), call.OK, "", names...)
@@ -441,7 +441,7 @@ func TestLeads(t *testing.T) {
 	r := newRun(t, req)
 	for machine, hops := range map[string]string{"a1": "dc1", "c1": "dc1,dc2", "m1": "", "z9": ""} {
 		for _, hop := range []string{"dc1", "dc2", "dc3", ""} {
-			if got := r.Leads(machine, hop); got != (hop != "" && strings.Contains(hops, hop)) {
+			if got := r.Routes.Leads(machine, hop); got != (hop != "" && strings.Contains(hops, hop)) {
 				t.Errorf("%s leads to %s: %v", hop, machine, got)
 			}
 		}

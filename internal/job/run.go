@@ -88,6 +88,7 @@ type End struct {
 // Run is one order being carried out.
 type Run struct {
 	Plan   *Plan
+	Routes Routes
 	expiry time.Time // of the order, by the monotonic clock: one that is set for a moment ends no order that waits
 	budget *Budget
 	log    *slog.Logger
@@ -105,12 +106,6 @@ type Run struct {
 	// By position in Plan.Machines, call.State. Not under mu: the sender would wait
 	// for it once a call, against those who deliver.
 	state []atomic.Uint32
-	// By the same, the sub-overlord that the call goes through now, as in Plan.ways;
-	// nil: none does.
-	via      []atomic.Int32
-	carrying sync.WaitGroup // batches
-	flowing  atomic.Int32   // pieces of live output from sub-overlords that are being passed on
-	flowed   atomic.Int64   // when the last one was, in nanoseconds of Unix time
 
 	mu        sync.Mutex
 	rolling   *rolling        // nil: there are no stages
@@ -122,19 +117,15 @@ type Run struct {
 	kept      int64       // bytes of output not cut off
 	held      int64       // of which in memory
 	cancelled bool
-	stop      chan struct{}       // closed by Cancel
-	complete  chan struct{}       // closed when every result is known
-	over      chan struct{}       // closed when Do has ended
-	unknown   map[string]bool     // of Plan.Unknown, those whose result was stored before the run was resumed
-	base      int                 // groups that are only in the store: from before the run was resumed, or let go
-	groups    []Group             // stored ones, from number base on
-	known     call.Counts         // of all stored groups
-	tried     map[int32]uint16    // of machines with several ways, those tried
-	begun     map[int32]bool      // machines whose call may have begun by another way than the present one
-	spared    map[int32]bool      // machines that a sub-overlord before the run was resumed did not take the order for
-	unsent    map[string]bool     // machines and sub-overlords that no overlord before the run was resumed sent the order
-	foreign   map[string][]string // by sub-overlord: machines that it was not sent and answered for
-	problem   string              // why results are not durable; empty when they are
+	stop      chan struct{}   // closed by Cancel
+	complete  chan struct{}   // closed when every result is known
+	over      chan struct{}   // closed when Do has ended
+	unknown   map[string]bool // of Plan.Unknown, those whose result was stored before the run was resumed
+	base      int             // groups that are only in the store: from before the run was resumed, or let go
+	groups    []Group         // stored ones, from number base on
+	known     call.Counts     // of all stored groups
+	unsent    map[string]bool // machines and sub-overlords that no overlord before the run was resumed sent the order
+	problem   string          // why results are not durable; empty when they are
 	closed    bool
 	why       string        // with closed: what is to be told of the job
 	stopped   bool          // Do has ended before the job was closed
@@ -152,12 +143,7 @@ func NewRun(p *Plan, budget *Budget, log *slog.Logger) *Run {
 	for i := range r.state {
 		r.state[i].Store(uint32(call.Planned))
 	}
-	if p.ways != nil {
-		r.via = make([]atomic.Int32, len(r.state))
-		for i, h := range p.ways.best {
-			r.via[i].Store(int32(h))
-		}
-	}
+	r.Routes.init(r)
 	if p.Rollout != nil {
 		r.rolling = newRolling(p)
 	}
@@ -203,7 +189,7 @@ func (r *Run) finish(i int, res call.Result) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if neverBegan(res) && r.otherwiseLocked(i) {
+	if neverBegan(res) && r.Routes.otherwiseLocked(i) {
 		res = honest(res)
 	}
 	r.addLocked(i, res)
@@ -307,7 +293,7 @@ func (r *Run) Cancel() (running, skipped []string) {
 		switch {
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender passes it over
 			res := call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent}
-			if r.otherwiseLocked(i) {
+			if r.Routes.otherwiseLocked(i) {
 				res = honest(res)
 			}
 			r.addLocked(i, res)

@@ -219,7 +219,7 @@ func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
 	t := time.NewTimer(time.Until(until))
 	defer t.Stop()
 	for _, i := range next {
-		name := r.hopOf(int(i))
+		name := r.Routes.hopOf(int(i))
 		if name == "" {
 			name = r.name(int(i))
 		}
@@ -294,15 +294,15 @@ func (r *Run) stage(ctx context.Context, w wire) {
 	life, end := context.WithCancel(ctx)
 	defer end()
 	d := r.newDriver(w, r.Plan.stages[s.Begun-1], s.Since)
-	r.carry(life, w, d.of, d.deadline)
+	r.Routes.carry(life, w, d.of, d.deadline)
 	d.drive(life, r.rolling.over[s.Begun-1])
 	if r.Plan.Stream {
-		over := r.drain(ctx)
+		over := r.Routes.drain(ctx)
 		end()
 		<-over
 	}
 	end()
-	r.carrying.Wait()
+	r.Routes.wait()
 }
 
 // leftOut is the result of machines that are left out because too many others failed.
@@ -328,7 +328,7 @@ func (r *Run) leaveOut(res call.Result) {
 	for i := range r.state {
 		switch {
 		case !r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)):
-		case r.otherwiseLocked(i):
+		case r.Routes.otherwiseLocked(i):
 			r.addLocked(i, honest(res))
 		default:
 			at = append(at, int32(i))

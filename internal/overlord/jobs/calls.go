@@ -360,7 +360,7 @@ func (r *Running) busy() bool {
 // FilesOf returns the files that the open jobs of an order let a peer read.
 func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {
 	for _, r := range jm.Table.Of(order) {
-		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Hop(peer.Name)) {
+		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Routes.Hop(peer.Name)) {
 			out = append(out, r.copied)
 		}
 	}

@@ -209,12 +209,12 @@ func (r *Running) forwardBelow(hop string, st *session.Stream) {
 			return
 		}
 		switch {
-		case r.Run.Through(out.Machine, hop):
-			passed := r.Run.Flow()
+		case r.Run.Routes.Through(out.Machine, hop):
+			passed := r.Run.Routes.Flow()
 			r.pass(out)
 			passed()
-		case !r.Run.Leads(out.Machine, hop):
-			r.Run.Foreign(hop, out.Machine)
+		case !r.Run.Routes.Leads(out.Machine, hop):
+			r.Run.Routes.Foreign(hop, out.Machine)
 			st.CloseWithReason("it is of a machine that you were not sent the order for")
 			return
 		default: // another sub-overlord was sent the order for it meanwhile
