@@ -12,18 +12,22 @@ import (
 	"dominion/target"
 )
 
-// Group is a set of machines with equal results, numbered within its job from 0.
+// Group is a set of machines with equal results, as a run folds it and as the store keeps it.
 type Group struct {
-	Number int
-	Names  []string // sorted; not to be changed
-	Folded string   // Names, folded
+	Number int      // within its job, from 0
+	Names  []string // sorted; not to be changed. The store neither reads nor sets it
+	Folded string   // the names, folded
+	Count  int      // machines
 	Status call.Status
 	Code   call.Code
 	Detail string
-	Output []byte            // JSON; nil when there is none or it was not kept
+	Output []byte            // JSON; nil when there is none, or it was not kept
 	Cut    uint64            // bytes of output that were not kept
-	Sum    [sha256.Size]byte // of the output as the machines sent it
-	Took   []time.Duration   // of each machine, in the order of Names; not to be changed
+	Sum    [sha256.Size]byte // of the output as the machines sent it; zero: of Output. Only the audit record keeps it
+	Took   []time.Duration   // of each machine, in the order of the names; not to be changed
+
+	Record  int64 // index of its audit record; the store sets it
+	Dropped bool  // the store has removed the output to make room
 }
 
 // folder folds equal results into groups. A machine is its place among those that
@@ -85,7 +89,7 @@ func (g *Group) sameOutput(r call.Result) bool {
 func (f *folder) fold(first int) []Group {
 	out := make([]Group, len(f.groups))
 	for i, g := range f.groups {
-		g.Number = first + i
+		g.Number, g.Count = first+i, len(g.at)
 		f.name(g)
 		if g.Sum == ([sha256.Size]byte{}) {
 			g.Sum = sha256.Sum256(g.Output)

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/storetest"
@@ -36,9 +37,9 @@ func BenchmarkStoredResults(b *testing.B) {
 			var next atomic.Int64
 			inParallel(b, 200, func() error {
 				first := int(next.Add(int64(tt.groups))) - tt.groups
-				gs := make([]store.ResultGroup, tt.groups)
+				gs := make([]job.Group, tt.groups)
 				for i := range gs {
-					gs[i] = store.ResultGroup{Number: (first + i) % store.MaxGroups, Folded: names, Count: tt.each, Status: call.Answered, Output: output, Took: took}
+					gs[i] = job.Group{Number: (first + i) % store.MaxGroups, Folded: names, Count: tt.each, Status: call.Answered, Output: output, Took: took}
 				}
 				return db.Update(b.Context(), func(tx *store.Tx) error { return tx.AddResults(b.Context(), j.ID, gs) })
 			})
@@ -86,7 +87,7 @@ func order(b *testing.B, db *store.DB) error {
 		return err
 	}
 	return db.Update(ctx, func(tx *store.Tx) error {
-		if err := tx.AddResults(ctx, j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: []byte("{}"), Took: []time.Duration{1}}}); err != nil {
+		if err := tx.AddResults(ctx, j.ID, []job.Group{{Folded: "web1", Count: 1, Status: call.Answered, Output: []byte("{}"), Took: []time.Duration{1}}}); err != nil {
 			return err
 		}
 		return tx.CloseJob(ctx, j.ID, time.Now(), j.Counts, "")
@@ -122,9 +123,9 @@ func BenchmarkVerify(b *testing.B) {
 	storetest.AddJob(b, db, &j)
 	const n = 20_000
 	storetest.Update(b, db, func(tx *store.Tx) error {
-		gs := make([]store.ResultGroup, n)
+		gs := make([]job.Group, n)
 		for i := range gs {
-			gs[i] = store.ResultGroup{Number: i, Folded: "web1", Count: 1, Output: []byte("{}")}
+			gs[i] = job.Group{Number: i, Folded: "web1", Count: 1, Output: []byte("{}")}
 		}
 		return tx.AddResults(b.Context(), j.ID, gs)
 	})
@@ -155,9 +156,9 @@ func BenchmarkPrune(b *testing.B) {
 						j := storetest.Job(now)
 						storetest.AddJob(b, db, &j)
 						storetest.Update(b, db, func(tx *store.Tx) error {
-							groups := make([]store.ResultGroup, tt.groups)
+							groups := make([]job.Group, tt.groups)
 							for i := range groups {
-								groups[i] = store.ResultGroup{Number: i, Folded: "web1", Count: 1, Output: make([]byte, tt.output)}
+								groups[i] = job.Group{Number: i, Folded: "web1", Count: 1, Output: make([]byte, tt.output)}
 							}
 							return errors.Join(tx.AddResults(b.Context(), j.ID, groups), tx.CloseJob(b.Context(), j.ID, now, call.Counts{}, ""))
 						})

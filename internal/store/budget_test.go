@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/pgtest"
 	"dominion/internal/store/storetest"
@@ -38,9 +39,9 @@ func budget(t *testing.T, engine string, fresh func(*testing.B) storetest.Place)
 		b.ResetTimer()
 		inParallel(b, 200, func() error {
 			first := int(next.Add(each)) - each
-			gs := make([]store.ResultGroup, each)
+			gs := make([]job.Group, each)
 			for i := range gs {
-				gs[i] = store.ResultGroup{
+				gs[i] = job.Group{
 					Number: (first + i) % store.MaxGroups, Folded: "web1", Count: 1, Status: call.Answered, Output: output, Took: make([]time.Duration, 1),
 				}
 			}

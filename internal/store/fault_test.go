@@ -23,6 +23,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/fleettest/smalldisk"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/storetest"
 )
@@ -77,7 +78,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	storetest.Update(t, db, func(tx *store.Tx) error {
-		return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Number: stored, Output: []byte("1")}})
+		return tx.AddResults(t.Context(), j.ID, []job.Group{{Number: stored, Output: []byte("1")}})
 	})
 	if db.Problem() != "" {
 		t.Errorf("Problem with room again = %q", db.Problem())
@@ -96,10 +97,10 @@ func TestFullDisk(t *testing.T) {
 }
 
 // fillUp stores outputs until an error, and gives how many were stored.
-func fillUp(t *testing.T, db *store.DB, job call.JobID) (int, error) {
+func fillUp(t *testing.T, db *store.DB, jobID call.JobID) (int, error) {
 	for i := range 1000 {
 		err := db.Update(t.Context(), func(tx *store.Tx) error {
-			return tx.AddResults(t.Context(), job, []store.ResultGroup{{Number: i, Folded: "web1", Count: 1, Output: bytes.Repeat([]byte{byte(i)}, 50_000)}})
+			return tx.AddResults(t.Context(), jobID, []job.Group{{Number: i, Folded: "web1", Count: 1, Output: bytes.Repeat([]byte{byte(i)}, 50_000)}})
 		})
 		if err != nil {
 			return i, err

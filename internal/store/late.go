@@ -10,16 +10,17 @@ import (
 
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/job"
 )
 
 // AddLate stores the first late result of a machine that the job had given up on. The job's counts do not
 // change. Late groups are numbered downwards from the highest number.
-func (tx *Tx) AddLate(ctx context.Context, job call.JobID, r call.Result, sent [sha256.Size]byte) error {
-	num, err := tx.jobNumber(ctx, job)
+func (tx *Tx) AddLate(ctx context.Context, jobID call.JobID, r call.Result, sent [sha256.Size]byte) error {
+	num, err := tx.jobNumber(ctx, jobID)
 	if err != nil {
 		return err
 	}
-	late, err := one(ctx, tx, scanInt, "job "+job.String(), "SELECT late FROM jobs WHERE num = $1", num)
+	late, err := one(ctx, tx, scanInt, "job "+jobID.String(), "SELECT late FROM jobs WHERE num = $1", num)
 	if err != nil {
 		return err
 	}
@@ -29,25 +30,25 @@ func (tx *Tx) AddLate(ctx context.Context, job call.JobID, r call.Result, sent [
 	if err != nil || len(known) > 0 {
 		return err
 	}
-	g := ResultGroup{
+	g := job.Group{
 		Number: int(number), Folded: r.Machine, Count: 1, Status: r.Status(), Code: r.Code, Detail: r.Detail,
 		Output: r.Output, Cut: r.Cut, Sum: sent, Took: []time.Duration{r.Took},
 	}
-	if err := tx.addResults(ctx, job, []ResultGroup{g}, audit.ActionLate); err != nil {
+	if err := tx.addResults(ctx, jobID, []job.Group{g}, audit.ActionLate); err != nil {
 		return err
 	}
 	return errors.Join(tx.exec(ctx, "UPDATE results SET late = 1 WHERE id = $1", id), tx.exec(ctx, "UPDATE jobs SET late = late + 1 WHERE num = $1", num))
 }
 
 // LateResults yields what AddLate stored.
-func (r *reader) LateResults(ctx context.Context, job call.JobID) iter.Seq2[ResultGroup, error] {
-	return r.results(ctx, job, 0, true)
+func (r *reader) LateResults(ctx context.Context, jobID call.JobID) iter.Seq2[job.Group, error] {
+	return r.results(ctx, jobID, 0, true)
 }
 
 // Unheard returns the machines that a job gave up on although they may have run it, and the machines with
 // a late result. Both lists are folded.
-func (r *reader) Unheard(ctx context.Context, job call.JobID) (givenUp, late string, err error) {
-	num, err := jobNumber(ctx, r, job)
+func (r *reader) Unheard(ctx context.Context, jobID call.JobID) (givenUp, late string, err error) {
+	num, err := jobNumber(ctx, r, jobID)
 	if err != nil {
 		return "", "", err
 	}

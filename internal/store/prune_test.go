@@ -9,6 +9,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/storetest"
 )
@@ -48,7 +49,7 @@ func addClosed(t *testing.T, db *store.DB, at time.Time) store.Job {
 	j := storetest.Job(at)
 	storetest.AddJob(t, db, &j)
 	storetest.Update(t, db, func(tx *store.Tx) error {
-		if err := tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Number: 0, Folded: "web1"}, {Number: 1, Folded: "web2"}, {Number: 2, Folded: "web3"}}); err != nil {
+		if err := tx.AddResults(t.Context(), j.ID, []job.Group{{Number: 0, Folded: "web1"}, {Number: 1, Folded: "web2"}, {Number: 2, Folded: "web3"}}); err != nil {
 			return err
 		}
 		return tx.CloseJob(t.Context(), j.ID, at, call.Counts{}, "")

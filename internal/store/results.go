@@ -12,38 +12,22 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/job"
 )
 
 // MaxGroups is how many groups of results one job may have.
 const MaxGroups = 1 << 20
 
-// ResultGroup is a set of machines of one job with equal results.
-type ResultGroup struct {
-	Number int    // within the job, from 0, below MaxGroups
-	Folded string // folded
-	Count  int    // machines
-	Status call.Status
-	Code   call.Code
-	Detail string
-	Output []byte            // JSON; nil when there is none, or it was dropped
-	Cut    uint64            // bytes of output that were not kept
-	Sum    [sha256.Size]byte // of the output as the machines sent it; zero: of Output. It goes into the audit record alone.
-	Took   []time.Duration   // of each machine, in the order of Names; stored in microseconds
-
-	Record  int64 // index of its audit record; set by the store
-	Dropped bool  // the output was removed to make room; set by the store
-}
-
 const resultColumns = "id, record, machines, status, code, cut, dropped, sum, names, detail, took, output"
 
 // AddResults stores groups of results of a job, and appends for each the audit
 // record that vouches for it.
-func (tx *Tx) AddResults(ctx context.Context, job call.JobID, groups []ResultGroup) error {
-	return tx.addResults(ctx, job, groups, "results")
+func (tx *Tx) AddResults(ctx context.Context, jobID call.JobID, groups []job.Group) error {
+	return tx.addResults(ctx, jobID, groups, "results")
 }
 
-func (tx *Tx) addResults(ctx context.Context, job call.JobID, groups []ResultGroup, action string) error {
-	num, err := tx.jobNumber(ctx, job)
+func (tx *Tx) addResults(ctx context.Context, jobID call.JobID, groups []job.Group, action string) error {
+	num, err := tx.jobNumber(ctx, jobID)
 	if err != nil {
 		return err
 	}
@@ -52,10 +36,10 @@ func (tx *Tx) addResults(ctx context.Context, job call.JobID, groups []ResultGro
 	for i := range groups {
 		g := &groups[i]
 		if g.Number < 0 || g.Number >= MaxGroups {
-			return call.Errorf(call.TooMany, "job %s has more than %d groups of results", job, MaxGroups)
+			return call.Errorf(call.TooMany, "job %s has more than %d groups of results", jobID, MaxGroups)
 		}
 		sum := sha256.Sum256(g.Output)
-		if g.Record, err = tx.Audit(g.record(tx.w.db.opt.Overlord, action, job, sum)); err != nil {
+		if g.Record, err = tx.Audit(resultRecord(g, tx.w.db.opt.Overlord, action, jobID, sum)); err != nil {
 			return err
 		}
 		size += int64(len(g.Output))
@@ -76,8 +60,8 @@ func (tx *Tx) countOutputs(ctx context.Context) error {
 	for _, o := range tx.outputs {
 		sums[o.job] += o.bytes
 	}
-	for job, bytes := range sums {
-		if err := tx.exec(ctx, "UPDATE jobs SET output_bytes = output_bytes + $1 WHERE num = $2", bytes, job); err != nil {
+	for num, bytes := range sums {
+		if err := tx.exec(ctx, "UPDATE jobs SET output_bytes = output_bytes + $1 WHERE num = $2", bytes, num); err != nil {
 			return err
 		}
 	}
@@ -108,22 +92,22 @@ func (w *writer) keepJob(id call.JobID, num int64) {
 	w.jobs[id] = num
 }
 
-func (g *ResultGroup) record(overlord, action string, job call.JobID, sum [sha256.Size]byte) *auditpb.Record {
+func resultRecord(g *job.Group, overlord, action string, jobID call.JobID, sum [sha256.Size]byte) *auditpb.Record {
 	sent := g.Sum
 	if sent == ([sha256.Size]byte{}) {
 		sent = sum
 	}
-	digest := g.stored(sum).Digest()
+	digest := storedResult(g, sum).Digest()
 	return &auditpb.Record{
-		Actor: "overlord/" + overlord, Action: action, Subject: job.String(), Digest: digest[:],
+		Actor: "overlord/" + overlord, Action: action, Subject: jobID.String(), Digest: digest[:],
 		Results: &auditpb.Results{
-			Job: job[:], Group: uint64(g.Number), Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
+			Job: jobID[:], Group: uint64(g.Number), Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
 			OutputSha256: sent[:], StoredSha256: sum[:],
 		},
 	}
 }
 
-func (g *ResultGroup) stored(sum audit.Hash) audit.StoredResult {
+func storedResult(g *job.Group, sum audit.Hash) audit.StoredResult {
 	return audit.StoredResult{
 		Names: g.Folded, Count: g.Count, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail,
 		Output: g.Output, Dropped: g.Dropped, Sum: sum, Cut: g.Cut, Took: g.Took,
@@ -131,7 +115,7 @@ func (g *ResultGroup) stored(sum audit.Hash) audit.StoredResult {
 }
 
 type storedGroup struct {
-	ResultGroup
+	job.Group
 	sum audit.Hash
 }
 
@@ -148,15 +132,15 @@ func scanResult(s scanner) (storedGroup, error) {
 const resultsPerPage = 16
 
 // Results yields the groups of a job from number first on, in their order.
-func (r *reader) Results(ctx context.Context, job call.JobID, first int) iter.Seq2[ResultGroup, error] {
-	return r.results(ctx, job, first, false)
+func (r *reader) Results(ctx context.Context, jobID call.JobID, first int) iter.Seq2[job.Group, error] {
+	return r.results(ctx, jobID, first, false)
 }
 
-func (r *reader) results(ctx context.Context, job call.JobID, first int, late bool) iter.Seq2[ResultGroup, error] {
-	return func(yield func(ResultGroup, error) bool) {
-		num, err := jobNumber(ctx, r, job)
+func (r *reader) results(ctx context.Context, jobID call.JobID, first int, late bool) iter.Seq2[job.Group, error] {
+	return func(yield func(job.Group, error) bool) {
+		num, err := jobNumber(ctx, r, jobID)
 		if err != nil {
-			yield(ResultGroup{}, err)
+			yield(job.Group{}, err)
 			return
 		}
 		for g, err := range paged(resultsPerPage, func(last *storedGroup) ([]storedGroup, error) {
@@ -167,7 +151,7 @@ func (r *reader) results(ctx context.Context, job call.JobID, first int, late bo
 			return all(ctx, r.q, scanResult, "SELECT "+resultColumns+" FROM results WHERE id >= $1 AND id < $2 AND late = $3 ORDER BY id LIMIT $4",
 				at, (num+1)<<20, bit(late), resultsPerPage)
 		}) {
-			if !yield(g.ResultGroup, err) {
+			if !yield(g.Group, err) {
 				return
 			}
 		}
@@ -175,8 +159,8 @@ func (r *reader) results(ctx context.Context, job call.JobID, first int, late bo
 }
 
 // CountResults returns how many groups of results a job has.
-func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) {
-	num, err := jobNumber(ctx, r, job)
+func (r *reader) CountResults(ctx context.Context, jobID call.JobID) (int, error) {
+	num, err := jobNumber(ctx, r, jobID)
 	if err != nil {
 		return 0, err
 	}
@@ -186,12 +170,12 @@ func (r *reader) CountResults(ctx context.Context, job call.JobID) (int, error) 
 
 // StoredResult returns one group for the verification of the audit log. The error wraps audit.ErrNoResult
 // if the group is missing.
-func (r *reader) StoredResult(ctx context.Context, job []byte, group uint64) (audit.StoredResult, error) {
-	g, err := one(ctx, r.q, scanResult, "result", "SELECT "+resultColumns+" FROM results WHERE id = (SELECT num FROM jobs WHERE id = $1) * 1048576 + $2", job, int64(group))
+func (r *reader) StoredResult(ctx context.Context, jobID []byte, group uint64) (audit.StoredResult, error) {
+	g, err := one(ctx, r.q, scanResult, "result", "SELECT "+resultColumns+" FROM results WHERE id = (SELECT num FROM jobs WHERE id = $1) * 1048576 + $2", jobID, int64(group))
 	if errors.Is(err, ErrNotFound) {
-		err = fmt.Errorf("group %d of job %x: %w", group, job, audit.ErrNoResult)
+		err = fmt.Errorf("group %d of job %x: %w", group, jobID, audit.ErrNoResult)
 	}
-	return g.stored(g.sum), err
+	return storedResult(&g.Group, g.sum), err
 }
 
 // StoredResults counts the groups whose records come before index size.

@@ -12,6 +12,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/internal/store/storetest"
 )
@@ -25,7 +26,7 @@ func fill(t testing.TB, db *store.DB) store.Job {
 	j := storetest.Job(time.UnixMilli(1_790_000_000_000))
 	storetest.AddJob(t, db, &j)
 	storetest.Update(t, db, func(tx *store.Tx) error {
-		return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{
+		return tx.AddResults(t.Context(), j.ID, []job.Group{
 			{Number: 0, Folded: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{1000, 2000}},
 			{Number: 1, Folded: "web03", Count: 1, Status: call.DidFail, Code: call.Denied, Detail: "no"},
 			{Number: 2, Folded: "web04", Count: 1, Status: call.Answered, Output: []byte(`"other"`)},

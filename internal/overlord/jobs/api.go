@@ -208,7 +208,7 @@ func tookPB(took []time.Duration) []uint64 {
 func groupPB(g job.Group) *apipb.ResultGroup {
 	return &apipb.ResultGroup{
 		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
-		Count: uint64(len(g.Names)), TookUs: tookPB(g.Took),
+		Count: uint64(g.Count), TookUs: tookPB(g.Took),
 	}
 }
 
@@ -307,18 +307,11 @@ func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last in
 		if g.Number >= last {
 			return nil
 		}
-		if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: storedPB(g)}}); err != nil {
+		if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: groupPB(g)}}); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-func storedPB(g store.ResultGroup) *apipb.ResultGroup {
-	return &apipb.ResultGroup{
-		Names: g.Folded, Status: uint32(g.Status), Code: uint32(g.Code), Detail: g.Detail, Output: g.Output, Cut: g.Cut,
-		Count: uint64(g.Count), TookUs: tookPB(g.Took),
-	}
 }
 
 // Jobs implements FleetServiceHandler.

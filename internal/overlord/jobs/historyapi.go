@@ -30,7 +30,7 @@ func (jm *Manager) LateResults(ctx context.Context, r *connect.Request[apipb.Lat
 	jm.collectBelow(ctx, j)
 	for g, err := range jm.Storage.DB.LateResults(ctx, j.ID) {
 		if err == nil {
-			err = out.Send(storedPB(g))
+			err = out.Send(groupPB(g))
 		}
 		if err != nil {
 			return err

@@ -152,7 +152,7 @@ func (jm *Manager) LateForParent(ctx context.Context, raw []byte) (session.LateR
 	}
 	jm.collectBelow(ctx, j)
 	out, size := make(session.LateResult), 0
-	for _, groups := range []iter.Seq2[store.ResultGroup, error]{jm.Storage.DB.Results(ctx, j.ID, 0), jm.Storage.DB.LateResults(ctx, j.ID)} {
+	for _, groups := range []iter.Seq2[job.Group, error]{jm.Storage.DB.Results(ctx, j.ID, 0), jm.Storage.DB.LateResults(ctx, j.ID)} {
 		for g, err := range groups {
 			if err != nil || size > maxResult {
 				return out, err

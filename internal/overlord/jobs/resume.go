@@ -98,11 +98,10 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 		if err != nil {
 			return nil, err
 		}
-		names, err := target.Unfold(g.Folded)
-		if err != nil {
+		if g.Names, err = target.Unfold(g.Folded); err != nil {
 			return nil, err
 		}
-		r.Run.Restore(job.Group{Number: g.Number, Names: names, Status: g.Status, Code: g.Code, Detail: g.Detail})
+		r.Run.Restore(g)
 	}
 	folded, err := jm.Storage.DB.Unsent(ctx, j.ID)
 	if err != nil {
@@ -162,7 +161,7 @@ func (jm *Manager) closeUnread(ctx context.Context, j store.Job, why error) erro
 		next = g.Number + 1
 	}
 	lost := job.Group{
-		Number: next, Names: slices.Sorted(maps.Keys(missing)), Folded: target.Fold(slices.Collect(maps.Keys(missing))), Status: call.StatusOf(call.SessionLost), Code: call.SessionLost,
+		Number: next, Count: len(missing), Folded: target.Fold(slices.Collect(maps.Keys(missing))), Status: call.StatusOf(call.SessionLost), Code: call.SessionLost,
 		Detail: "the overlord ended before the answer; whether the call ran is not known", Took: make([]time.Duration, len(missing)),
 	}
 	rest := counts.Targeted - counts.Done()

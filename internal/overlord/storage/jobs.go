@@ -122,15 +122,8 @@ func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record
 
 // KeepResults implements job's keeper.
 func (k *Storage) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
-	rows := make([]store.ResultGroup, len(groups))
-	for i, g := range groups {
-		rows[i] = store.ResultGroup{
-			Number: g.Number, Folded: g.Folded, Count: len(g.Names), Status: g.Status, Code: g.Code, Detail: g.Detail,
-			Output: g.Output, Cut: g.Cut, Sum: g.Sum, Took: g.Took,
-		}
-	}
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
-		if err := tx.AddResults(ctx, id, rows); err != nil || end == nil {
+		if err := tx.AddResults(ctx, id, groups); err != nil || end == nil {
 			return err
 		}
 		return tx.CloseJob(ctx, id, time.Now(), end.Counts, end.Reason)

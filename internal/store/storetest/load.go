@@ -11,6 +11,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/job"
 	"dominion/internal/store"
 )
 
@@ -27,7 +28,7 @@ func testOutputShares(t *testing.T, p Place) {
 		AddJob(t, db, j)
 		Update(t, db, func(tx *store.Tx) error {
 			return errors.Join(
-				tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 1000)}}),
+				tx.AddResults(t.Context(), j.ID, []job.Group{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 1000)}}),
 				tx.CloseJob(t.Context(), j.ID, stamp().Add(time.Duration(i)*time.Second), call.Counts{}, ""))
 		})
 	}
@@ -48,7 +49,7 @@ func testRoom(t *testing.T, p Place) {
 		jobs[i] = Job(stamp())
 		AddJob(t, db, &jobs[i])
 		Update(t, db, func(tx *store.Tx) error {
-			return tx.AddResults(t.Context(), jobs[i].ID, []store.ResultGroup{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 3000)}})
+			return tx.AddResults(t.Context(), jobs[i].ID, []job.Group{{Folded: "web1", Count: 1, Status: call.Answered, Output: make([]byte, 3000)}})
 		})
 		if i < 5 { // the last one stays open
 			Update(t, db, func(tx *store.Tx) error {
@@ -92,8 +93,8 @@ func testMany(t *testing.T, p Place) {
 	var wg sync.WaitGroup
 	for i := range 2000 {
 		wg.Go(func() {
-			g := store.ResultGroup{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: fmt.Appendf(nil, "%d", i)}
-			if err := db.Update(t.Context(), func(tx *store.Tx) error { return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{g}) }); err != nil {
+			g := job.Group{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: fmt.Appendf(nil, "%d", i)}
+			if err := db.Update(t.Context(), func(tx *store.Tx) error { return tx.AddResults(t.Context(), j.ID, []job.Group{g}) }); err != nil {
 				t.Error(err)
 			}
 		})
@@ -188,7 +189,7 @@ func writeJobs(t *testing.T, db *store.DB) (stop func()) {
 				if err == nil {
 					err = db.Update(t.Context(), func(tx *store.Tx) error {
 						return errors.Join(
-							tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: "web1", Count: 1, Output: make([]byte, 1000)}}),
+							tx.AddResults(t.Context(), j.ID, []job.Group{{Folded: "web1", Count: 1, Output: make([]byte, 1000)}}),
 							tx.CloseJob(t.Context(), j.ID, time.Now(), call.Counts{}, ""),
 						)
 					})

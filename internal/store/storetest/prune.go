@@ -10,6 +10,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/fleettest/night"
+	"dominion/internal/job"
 	"dominion/internal/store"
 )
 
@@ -35,9 +36,9 @@ func (s *site) order(groups int) *store.Job {
 	j := Job(s.now)
 	AddJob(s.t, s.db, &j)
 	Update(s.t, s.db, func(tx *store.Tx) error {
-		rows := make([]store.ResultGroup, groups)
+		rows := make([]job.Group, groups)
 		for i := range rows {
-			rows[i] = store.ResultGroup{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: make([]byte, 100)}
+			rows[i] = job.Group{Number: i, Folded: fmt.Sprintf("web%d", i), Count: 1, Status: call.Answered, Output: make([]byte, 100)}
 		}
 		return errors.Join(tx.AddResults(s.t.Context(), j.ID, rows), tx.AddRollout(s.t.Context(), store.Rollout{Job: j.ID, Since: s.now}))
 	})

@@ -9,6 +9,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/job"
 	"dominion/internal/store"
 	"dominion/target"
 )
@@ -28,7 +29,7 @@ func AddHistory(t testing.TB, db *store.DB, targets []string) {
 					Order: &auditpb.Order{Order: j.Order, Signature: make([]byte, 71), OperatorCert: j.OperatorCert, Names: names},
 				}, audit.NewNote("command.run echo "+names, ""))
 				err = errors.Join(err, tx.AddJob(t.Context(), j),
-					tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Folded: names, Count: 1, Status: call.Answered}}),
+					tx.AddResults(t.Context(), j.ID, []job.Group{{Folded: names, Count: 1, Status: call.Answered}}),
 					tx.CloseJob(t.Context(), j.ID, now, call.Counts{Targeted: 1, Answered: 1}, ""))
 				if err != nil {
 					return err

@@ -21,6 +21,7 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/job"
 	"dominion/internal/pki"
 	"dominion/internal/store"
 )
@@ -277,8 +278,8 @@ func testCancelJob(t *testing.T, p Place) {
 	Verify(t, db, nil)
 }
 
-func groups() []store.ResultGroup {
-	return []store.ResultGroup{
+func groups() []job.Group {
+	return []job.Group{
 		{Number: 0, Folded: "web[01-02]", Count: 2, Status: call.Answered, Output: []byte(`"pong"`), Took: []time.Duration{time.Millisecond, 1500 * time.Microsecond}},
 		{Number: 1, Folded: "db7", Count: 1, Status: call.Unreachable, Code: call.UnknownName, Detail: "nobody knows it"},
 		{Number: 2, Folded: "big", Count: 1, Status: call.Answered, Output: bytes.Repeat([]byte("x"), 1<<20), Cut: 12, Sum: [32]byte{1}},
@@ -300,7 +301,7 @@ func testResults(t *testing.T, p Place) {
 		t.Errorf("Verify checked %d records and %d results; want 4 and 3", r.Size, r.Results)
 	}
 	err := db.Update(t.Context(), func(tx *store.Tx) error {
-		return tx.AddResults(t.Context(), j.ID, []store.ResultGroup{{Number: store.MaxGroups}})
+		return tx.AddResults(t.Context(), j.ID, []job.Group{{Number: store.MaxGroups}})
 	})
 	if call.CodeOf(err) != call.TooMany {
 		t.Errorf("AddResults of group %d = %v; want too many", store.MaxGroups, err)
@@ -308,17 +309,17 @@ func testResults(t *testing.T, p Place) {
 }
 
 // asStored gives groups that were the first results of the first job what the store gives them.
-func asStored(groups []store.ResultGroup) {
+func asStored(groups []job.Group) {
 	for i := range groups {
 		groups[i].Sum = [32]byte{}
 		groups[i].Record = int64(i + 1)
 	}
 }
 
-func results(t *testing.T, db *store.DB, job call.JobID, first int) []store.ResultGroup {
+func results(t *testing.T, db *store.DB, jobID call.JobID, first int) []job.Group {
 	t.Helper()
-	var got []store.ResultGroup
-	for g, err := range db.Results(t.Context(), job, first) {
+	var got []job.Group
+	for g, err := range db.Results(t.Context(), jobID, first) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -332,7 +333,7 @@ func testManyResults(t *testing.T, p Place) {
 	db := open(t, p, Options(t, new(Keeper)))
 	j := Job(stamp())
 	AddJob(t, db, &j)
-	var want []store.ResultGroup
+	var want []job.Group
 	for len(want) < 300 {
 		want = append(want, groups()[:2]...)
 	}
