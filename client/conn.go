@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -78,8 +79,9 @@ type Conn struct {
 
 	timeouts *timeouts // not changed once the connection is used
 
+	warning atomic.Value // a string. Not under mu: a request that holds mu may renew the certificate
+
 	mu         sync.Mutex
-	warning    string
 	prefetched *prefetched                // may be nil
 	learnt     map[string]bool            // modules and methods whose schemas were requested
 	schemas    map[string]module.Schema   // by method
@@ -269,9 +271,8 @@ func (c *Conn) Close() error {
 // Warning describes a failure that is not urgent, such as that of renewing a certificate that is still
 // valid. It is empty if there is none.
 func (c *Conn) Warning() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.warning
+	text, _ := c.warning.Load().(string)
+	return text
 }
 
 // Signer returns the operator's key and certificate (DER) for orders.

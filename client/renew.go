@@ -77,7 +77,7 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 	}
 	leaf := c.context.certificate().Leaf
 	if !pki.Due(leaf, now) {
-		c.warn("")
+		c.warning.Store("")
 		return nil
 	}
 	if now.After(leaf.NotAfter) {
@@ -90,20 +90,14 @@ func (c *Conn) renewIfDue(ctx context.Context) error {
 	err := c.renewNow(context.WithValue(ctx, renewalKey{}, true))
 	switch {
 	case err == nil:
-		c.warn("")
+		c.warning.Store("")
 		return nil
 	case ctx.Err() != nil:
 		return err
 	}
 	r.tried = now
-	c.warn(fmt.Sprintf("the operator's certificate could not be renewed, it ends on %s: %v", leaf.NotAfter.UTC().Format(time.RFC3339), err))
+	c.warning.Store(fmt.Sprintf("the operator's certificate could not be renewed, it ends on %s: %v", leaf.NotAfter.UTC().Format(time.RFC3339), err))
 	return nil
-}
-
-func (c *Conn) warn(text string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.warning = text
 }
 
 // reload switches to the key and certificate on disk if they are fresher. It ignores unreadable files,

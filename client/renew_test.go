@@ -14,6 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/fleettest/wait"
 	"dominion/internal/pki"
 )
 
@@ -280,5 +281,17 @@ func TestWaitOutlivesCertificate(t *testing.T) {
 			job.Close()
 		}
 		c.Close()
+	}
+}
+
+func TestRenewalWhileSchemasAreRead(t *testing.T) {
+	a := newAged(t)
+	conn := a.dial()
+	a.pass(21 * day)
+	done := make(chan error, 1)
+	go func() { _, err := conn.Schemas(t.Context()); done <- err }()
+	wait.Until(t, "Schemas returns", func() bool { return len(done) > 0 })
+	if err := <-done; err != nil || a.renewed != 1 {
+		t.Errorf("Schemas: %v, after %d renewals; want one", err, a.renewed)
 	}
 }
