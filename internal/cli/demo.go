@@ -114,7 +114,7 @@ func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
 	case <-ctx.Done():
 		return nil
 	case c := <-d.died:
-		return d.explain(fmt.Errorf("%s ended by itself", c.name))
+		return d.explain(&childError{c})
 	}
 }
 

@@ -1,11 +1,17 @@
 package cli
 
 import (
+	"context"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"dominion/client"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/pty"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/minion"
 )
 
 // On a terminal the figures are a table that is drawn anew in its place.
@@ -57,5 +63,29 @@ func TestFigures(t *testing.T) {
 		if f, err := readFigure(word); err == nil {
 			t.Errorf("%q is %+v; want an error", word, f)
 		}
+	}
+}
+
+func TestWatchOfNobodyDoesNotFloodTheOverlord(t *testing.T) {
+	f := fleettest.New(t, 0)
+	m := f.Enrol("m01", minion.Config{})
+	f.Await(1)
+	if err := m.Stop(); err != nil {
+		t.Fatal(err)
+	}
+	f.Await(0)
+	term, began := pty.Open(t), time.Now()
+	ctx, leave := context.WithCancel(t.Context())
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" }).main(ctx, []string{"--state", f.State, "watch", "m01", "memory"})
+	})
+	wait.Until(t, "the first table is shown", func() bool { return strings.Contains(term.Screen(), "m01: ") })
+	<-time.After(time.Second) // a busy loop would order dozens of times
+	leave()
+	watching.Wait()
+	jobs, err := f.Conn.Jobs(t.Context(), client.JobFilter{Limit: 100})
+	if most := 1 + int(time.Since(began)/watchRetry); err != nil || len(jobs) > most {
+		t.Errorf("%d orders, %v; want at most %d", len(jobs), err, most)
 	}
 }

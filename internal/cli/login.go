@@ -82,10 +82,11 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	if name == "" {
 		name = id
 	}
-	if name, err = call.ParseName(name); err != nil {
+	parsed, err := call.ParseName(name)
+	if err != nil {
 		return nil, Usagef("--name %q: use letters, digits, hyphens and dots", name)
 	}
-	return &client.Context{Name: name, Overlord: addr, Pin: pin, Operator: id}, nil
+	return &client.Context{Name: parsed, Overlord: addr, Pin: pin, Operator: id}, nil
 }
 
 // errorDetail returns the text of a *call.Error without its code.

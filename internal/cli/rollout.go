@@ -2,7 +2,9 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -156,7 +158,10 @@ func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progres
 
 func (v *JobView) answer(ctx context.Context, job *client.Job, stage int) error {
 	for {
-		line, err := readTerminal(ctx, int(v.App.Stdin.Fd()))
+		line, err := ReadTyped(ctx, int(v.App.Stdin.Fd()), MaxTyped)
+		if errors.Is(err, io.EOF) { // a terminal that is gone would answer so for ever
+			return fmt.Errorf("no answer; go on with: dominion job resume %s", job.ID)
+		}
 		if err != nil {
 			return err
 		}

@@ -22,6 +22,9 @@ import (
 // watchLife is how long machines keep sampling unless they are cancelled. A longer watch orders again.
 const watchLife = time.Hour
 
+// watchRetry is the least time between two orders, for when every machine ends its call at once.
+const watchRetry = 30 * time.Second
+
 const cancelLimit = 5 * time.Second // timeout for cancelling the job at exit
 
 type watchFlags struct {
@@ -120,11 +123,15 @@ func (v *watchView) run(ctx context.Context) error {
 		if v.count > 0 {
 			looks = min(looks, v.count-done)
 		}
+		next := time.Now().Add(watchRetry)
 		if err := v.watchJob(ctx, left, looks); err != nil {
 			return err
 		}
 		if done += looks; v.count > 0 && done >= v.count {
 			return v.verdict()
+		}
+		if await.Sleep(left, time.Until(next)) != nil {
+			return errInterrupted
 		}
 	}
 }

@@ -259,8 +259,8 @@ func (d *daemon) enrolsAgain(ctx context.Context, addr string) {
 		default:
 			if err := d.enrol(ctx, addr, 1); err != nil {
 				t.said = d.logRetry(ctx, "not enrolled", addr, err, t.said)
-				_ = t.wait.Wait(ctx, 0) // the loop checks ctx
 			}
+			_ = t.wait.Wait(ctx, 0) // also after a grant: if this clock is ahead, it is the same certificate
 		}
 	}
 }

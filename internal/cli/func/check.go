@@ -119,7 +119,7 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 		c.reportProblem("the audit log is damaged: %s", p)
 	}
 	if n := s.GetPendingRequests(); n > 0 {
-		c.reportProblem("%s for certificates; see them with: dominion cert list", cli.Plural(int(n), "request"))
+		c.reportProblem("%s for certificates; see them with: dominion cert pending", cli.Plural(int(n), "request"))
 	}
 	if s.GetMinions() == 0 {
 		c.reportProblem("no systems have signed certs")
