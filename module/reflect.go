@@ -109,12 +109,12 @@ func inputType(f *Field, t reflect.Type) error {
 			defaultBound(&f.Max, 1<<bits-1)
 		}
 	case reflect.Slice:
-		if t.Elem().Kind() != reflect.String {
+		if !reflect.TypeFor[[]string]().ConvertibleTo(t) {
 			return fmt.Errorf("type %s cannot be an input", t)
 		}
 		f.Type = "[]string"
 	case reflect.Map:
-		if t.Key().Kind() != reflect.String || t.Elem().Kind() != reflect.String {
+		if !reflect.TypeFor[map[string]string]().ConvertibleTo(t) {
 			return fmt.Errorf("type %s cannot be an input", t)
 		}
 		f.Type = "map[string]string"

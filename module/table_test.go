@@ -41,6 +41,9 @@ type (
 	intList struct {
 		A []int `json:"a" doc:"x"`
 	}
+	namedList struct {
+		A []Effect `json:"a" doc:"x"`
+	}
 	intMap struct {
 		A map[string]int `json:"a" doc:"x"`
 	}
@@ -106,6 +109,7 @@ func TestNewTableRefuses(t *testing.T) {
 		{"bound", one(with[badBound, empty]("x")), `max is "many"`},
 		{"pointer", one(with[pointer, empty]("x")), "type *int cannot be an input"},
 		{"list of ints", one(with[intList, empty]("x")), "type []int cannot be an input"},
+		{"list of named strings", one(with[namedList, empty]("x")), "cannot be an input"},
 		{"map of ints", one(with[intMap, empty]("x")), "type map[string]int cannot be an input"},
 		{"input time", one(with[fine, empty]("x")), "cannot be an input"},
 		{"embedded pointer", one(with[embedded, empty]("x")), "can be embedded"},

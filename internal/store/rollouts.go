@@ -68,5 +68,5 @@ func (r *reader) Outcomes(ctx context.Context, job call.JobID) ([]Outcome, error
 	return all(ctx, r.q, func(s scanner) (o Outcome, err error) {
 		err = s.Scan(&o.Names, &o.Status)
 		return o, err
-	}, "SELECT names, status FROM results WHERE id >= $1 AND id < $2 ORDER BY id", num<<20, (num+1)<<20)
+	}, "SELECT names, status FROM results WHERE id >= $1 AND id < $2 AND late = 0 ORDER BY id", num<<20, (num+1)<<20)
 }

@@ -3,8 +3,6 @@
 package names
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"os/user"
 	"strconv"
@@ -88,9 +86,8 @@ func ask(ctx context.Context, env *module.Env, database string, keys ...string) 
 // parse reads lines of passwd(5) or group(5).
 func parse(b []byte) map[uint32]string {
 	found := map[uint32]string{}
-	lines := bufio.NewScanner(bytes.NewReader(b))
-	for lines.Scan() {
-		f := strings.SplitN(lines.Text(), ":", 4)
+	for line := range strings.Lines(string(b)) { // of any length: a group may have thousands of members
+		f := strings.SplitN(line, ":", 4)
 		if len(f) < 4 || f[0] == "" {
 			continue
 		}

@@ -34,7 +34,7 @@ func TestNames(t *testing.T) {
 }
 
 func TestParse(t *testing.T) {
-	got := parse([]byte("a:x:5:6:gecos:/:/bin/sh\n\n:x:6:\nb:x:-1:\nc:x:4294967295:\nd:x\nwheel:x:10:a,b\n"))
+	got := parse([]byte("a:x:5:6:gecos:/:/bin/sh\n\n:x:6:\nb:x:-1:\nc:x:4294967295:\nd:x\nwheel:x:10:" + strings.Repeat("member,", 20_000) + "b\n"))
 	if len(got) != 2 || got[5] != "a" || got[10] != "wheel" {
 		t.Errorf("parse = %v", got)
 	}

@@ -113,7 +113,7 @@ func (t *table) name(ctx context.Context, env *module.Env) {
 
 // bootTime returns the kernel's start time (btime in proc_stat(5)).
 func bootTime(proc *os.Root) (time.Time, error) {
-	b, err := readFile(proc, "stat")
+	b, err := proc.ReadFile("stat") // all of it: btime follows a line for each CPU
 	if err != nil {
 		return time.Time{}, fmt.Errorf("read the time of the kernel's start: %w", err)
 	}

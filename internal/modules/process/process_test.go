@@ -273,3 +273,15 @@ func FuzzParseStat(f *testing.F) {
 		}
 	})
 }
+
+func TestBootTimeOnALargeHost(t *testing.T) {
+	proc, err := os.OpenRoot(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proc.Close()
+	written := proc.WriteFile("stat", []byte("intr"+strings.Repeat(" 0", maxFile)+"\nbtime 1800000000\n"), 0o600)
+	if got, err := bootTime(proc); written != nil || err != nil || got.Unix() != 1_800_000_000 {
+		t.Errorf("bootTime = %v, %v (%v)", got, err, written)
+	}
+}

@@ -18,6 +18,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/modules/bus"
+	"dominion/internal/truncate"
 )
 
 const (
@@ -245,7 +246,7 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 			out.Cut++
 			continue
 		}
-		u.Description = u.Description[:min(len(u.Description), 160)]
+		u.Description = truncate.Bytes(u.Description, 160)
 		out.Units = append(out.Units, u)
 	}
 	return out, nil

@@ -76,3 +76,15 @@ func testSearch(t *testing.T, p Place) {
 	}
 	Verify(t, db, nil)
 }
+
+func testLateOutcome(t *testing.T, p Place) {
+	db, j := open(t, p, Options(t, new(Keeper))), Job(stamp())
+	AddJob(t, db, &j)
+	Update(t, db, func(tx *store.Tx) error {
+		return errors.Join(tx.AddResults(t.Context(), j.ID, groups()[1:2]), tx.AddLate(t.Context(), j.ID, call.Result{Machine: "db7"}, [32]byte{}))
+	})
+	got, err := db.Outcomes(t.Context(), j.ID)
+	if err != nil || len(got) != 1 || got[0].Status != call.Unreachable {
+		t.Errorf("Outcomes = %v, %v; want db7 unreachable, once", got, err)
+	}
+}

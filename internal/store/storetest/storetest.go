@@ -86,6 +86,7 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 		{"searches", testSearch},
 		{"results", testResults},
 		{"many results in one write", testManyResults},
+		{"a late result is no outcome", testLateOutcome},
 		{"tables", testTables},
 		{"cluster data", testCluster},
 		{"absent rows", testAbsent},

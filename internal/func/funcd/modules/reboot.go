@@ -49,7 +49,7 @@ func until(when string, now time.Time) (time.Duration, bool) {
 	if when == "now" {
 		return 0, true
 	}
-	if n, err := strconv.ParseUint(strings.TrimPrefix(when, "+"), 10, 32); err == nil {
+	if n, err := strconv.ParseUint(strings.TrimPrefix(when, "+"), 10, 27); err == nil { // more minutes overflow a Duration
 		return time.Duration(n) * time.Minute, true
 	}
 	t, err := time.Parse("15:04", when)

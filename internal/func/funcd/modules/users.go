@@ -198,7 +198,7 @@ func (c change) do(ctx context.Context, env *funcd.Env, name string, value funcd
 // a timeout, stay errors.
 func refusalAsFalse(env *funcd.Env, err error) (bool, error) {
 	if code := call.CodeOf(err); err != nil && (code == call.Failed || code == call.Invalid) {
-		env.Log.Info("%v", err)
+		env.Tell("%v", err)
 		return false, nil
 	}
 	return err == nil, err
