@@ -372,3 +372,12 @@ func ExampleClient_Query() {
 	fmt.Println(role, err)
 	// Output: nobody listens there: 0 of 1
 }
+
+func TestWithoutQuorumAnAnswerBeatsAnError(t *testing.T) {
+	good, bad := &voters{reply: Reply{Status: StatusOK, Serial: 1}, size: 1}, &voters{reply: Reply{Status: StatusError, Serial: 2}, size: 1}
+	for _, votes := range []map[string]*voters{{"a": good, "b": bad}, {"a": bad, "b": good}} {
+		if got := (&poll{needed: 2}).best(votes); got != good {
+			t.Errorf("best = %+v; want the answer", got.reply)
+		}
+	}
+}

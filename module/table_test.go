@@ -282,3 +282,11 @@ func TestMissing(t *testing.T) {
 		t.Errorf("error %v, missing %v; want none: there is a mixer now", err, table.Missing())
 	}
 }
+
+func TestLimitCountsEscapedSeparators(t *testing.T) {
+	l := Limit{Max: 600}
+	l.Write([]byte(strings.Repeat("\u2028", 1000)))
+	if b, err := json.Marshal(string(l.Bytes())); err != nil || len(b)-2 > l.Max || len(l.Bytes()) == 0 {
+		t.Errorf("%d bytes take %d in JSON, %v; want at most %d", len(l.Bytes()), len(b), err, l.Max)
+	}
+}

@@ -106,6 +106,9 @@ func TestNonceEnds(t *testing.T) {
 	if _, _, err := b.bootingNow(memoryTx{b.m}, p); err != nil {
 		t.Errorf("just before its end: %v", err)
 	}
+	if _, _, err := b.bootingNow(memoryTx{b.m}, proof{p.hwaddrs, nonce, netip.MustParseAddr("192.0.2.2")}); err == nil {
+		t.Error("the nonce works from another address")
+	}
 	b.pass(time.Second)
 	_, _, err := b.bootingNow(memoryTx{b.m}, p)
 	f, ok := errors.AsType[*Refusal](err)

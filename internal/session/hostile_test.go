@@ -130,17 +130,19 @@ func TestProtocolErrors(t *testing.T) {
 
 // The overlord's own streams: credit beyond the window is refused.
 func TestTooMuchCredit(t *testing.T) {
-	for name, bytes := range map[string]uint32{"at once": MaxWindow + 1, "zero": 0, "4 GiB": 1<<32 - 1} {
+	for name, grants := range map[string][]uint32{"at once": {MaxWindow + 1}, "in steps": {MaxWindow, 1}, "zero": {0}, "4 GiB": {1<<32 - 1}} {
 		t.Run(name, func(t *testing.T) {
 			ready := make(chan *Session, 1)
 			_, conn, errs := alien(t, &Options{Ready: func(s *Session) { ready <- s }, Limits: Limits{Linger: 50 * time.Millisecond}})
 			_, _ = conn.Write(frame(TypeHello, 0, nil))
 			st := must(receive(t, ready, "HELLO").Open(t.Context(), 1, "stdin"))(t)
-			_, _ = conn.Write(frame(TypeCredit, st.ID(), encode(&fleetpb.Credit{Bytes: bytes})))
+			for _, bytes := range grants {
+				_, _ = conn.Write(frame(TypeCredit, st.ID(), encode(&fleetpb.Credit{Bytes: bytes})))
+			}
 			if err := receive(t, errs, "end of Serve"); !errors.Is(err, ErrProtocol) {
 				t.Errorf("Serve = %v; want ErrProtocol", err)
 			}
-			if _, err := st.Write([]byte("x")); err == nil && bytes != 0 {
+			if _, err := st.Write([]byte("x")); err == nil && grants[0] != 0 {
 				t.Error("Write worked after the session")
 			}
 		})
