@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"slices"
 )
 
@@ -203,12 +202,3 @@ func frameAfter(f io.ReaderAt, offset, size, index int64) (at int64, found bool,
 }
 
 func fileName(first int64) string { return fmt.Sprintf("%020d.log", first) }
-
-// syncDir makes new names durable.
-func syncDir(dir *os.Root) error {
-	d, err := dir.Open(".")
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}

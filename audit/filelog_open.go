@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 )
 
 // load lists the files and scans the newest one.
@@ -140,7 +141,7 @@ func (l *FileLog) begin(t *Tree) error {
 		err = f.Sync()
 	}
 	if err == nil {
-		err = syncDir(l.dir)
+		err = fileop.SyncDir(l.dir.Open, ".")
 	}
 	if err != nil {
 		return errors.Join(err, f.Close(), l.dir.Remove(name))

@@ -29,7 +29,7 @@ const (
 	Unknown      Code = 15 // the machine went down during the call, so it is not known whether the method ran
 	Revoked      Code = 16 // a certificate on the revocation list
 	BadOrder     Code = 17 // the order's signature, proof or encoding is invalid
-	TooYoung     Code = 18 // the order is older than the machine's journal
+	OrderTooOld  Code = 18 // the order is older than the machine's journal
 	SessionLost  Code = 19 // the connection ended after the call was sent
 	Unavailable  Code = 20 // the store or a peer refuses work for now
 	Conflict     Code = 21 // the name is taken, or the state conflicts
@@ -102,3 +102,14 @@ func CodeOf(err error) Code {
 
 // Unheard reports whether an overlord gave up on a machine that may have run the call.
 func (c Code) Unheard() bool { return c == NoAnswer || c == SessionLost }
+
+// TooYoung is another name for OrderTooOld.
+const TooYoung = OrderTooOld
+
+// DetailOf returns the detail of an *Error, without its code, or the text of any other error.
+func DetailOf(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok && e.Detail != "" {
+		return e.Detail
+	}
+	return err.Error()
+}

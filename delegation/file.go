@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"dominion/internal/fileop"
 )
 
 const (
@@ -87,7 +89,7 @@ func replace(path string, text []byte) error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	return syncDir(dir)
+	return fileop.SyncDir(os.Open, dir)
 }
 
 // sweep removes the temporary files of killed Saves, on a best-effort basis.
@@ -104,12 +106,4 @@ func sweep(dir, prefix string) {
 			_ = os.Remove(filepath.Join(dir, e.Name()))
 		}
 	}
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }

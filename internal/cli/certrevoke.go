@@ -58,7 +58,7 @@ certificates end while it is off.`,
 		}
 		a.awaitActiveHost(ctx, conn)
 		resp, err := conn.Admin.RevokeCert(ctx, connect.NewRequest(req))
-		if dry && words[0] != "" && err != nil && strings.HasPrefix(DetailOf(err), `"" of role`) {
+		if dry && words[0] != "" && err != nil && strings.HasPrefix(call.DetailOf(err), `"" of role`) {
 			return call.Errorf(call.Unavailable, "the overlord's program is too old for --dry-run; nothing was revoked")
 		}
 		if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"dominion/internal/config"
 	"dominion/internal/minion"
+	"dominion/internal/overlord/settings"
 )
 
 func (a *App) configCmd() *cobra.Command {
@@ -35,7 +36,7 @@ become root on the host of an overlord.`,
 	cmd.RunE = a.Action(func(_ context.Context, _ *cobra.Command, files []string) error {
 		usual := len(files) == 0
 		if usual {
-			files = []string{OverlordConfigFile, minion.DefaultConfig}
+			files = []string{settings.DefaultConfig, minion.DefaultConfig}
 		}
 		found := false
 		for _, f := range files {

@@ -71,7 +71,7 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	}
 	addr, err := client.Address(a.Overlord)
 	if err != nil {
-		return nil, Usagef("--overlord: %v", errorDetail(err))
+		return nil, Usagef("--overlord: %v", call.DetailOf(err))
 	}
 	if pin == "" {
 		return nil, Usagef("give the root's pin with --pin; on the overlord's host dominion pin prints it")
@@ -87,14 +87,6 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 		return nil, Usagef("--name %q: use letters, digits, hyphens and dots", name)
 	}
 	return &client.Context{Name: parsed, Overlord: addr, Pin: pin, Operator: id}, nil
-}
-
-// errorDetail returns the text of a *call.Error without its code.
-func errorDetail(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok && e.Detail != "" {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 func (a *App) login(ctx context.Context, cmd string, oc *client.Context, token string) error {

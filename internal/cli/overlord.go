@@ -14,9 +14,6 @@ import (
 	"dominion/internal/tuning"
 )
 
-// OverlordConfigFile is the overlord's default configuration file.
-const OverlordConfigFile = "/etc/dominion/overlord.yaml"
-
 // overlordFlags are the flags of dominion overlord. They override the configuration file.
 type overlordFlags struct {
 	config, name, listen, logLevel string
@@ -60,7 +57,7 @@ for up to 30 s; a second one ends at once.`,
 		if a.Overlord != "" || a.Context != "" {
 			return Usagef("--overlord and --context are for commands that speak to an overlord; this one runs it")
 		}
-		cfg, path, err := LoadConfig(f.config, OverlordConfigFile, settings.LoadConfig)
+		cfg, path, err := LoadConfig(f.config, settings.DefaultConfig, settings.LoadConfig)
 		if err != nil {
 			return err
 		}

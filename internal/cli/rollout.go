@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/call"
 	"dominion/client"
 	"dominion/rollout"
 )
@@ -66,14 +67,14 @@ func (f *rolloutFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 			continue
 		}
 		if err := flag.set(); err != nil {
-			return Usagef("%s", DetailOf(err))
+			return Usagef("%s", call.DetailOf(err))
 		}
 	}
 	if !any {
 		return nil
 	}
 	if err := f.rules.Check(); err != nil {
-		return Usagef("%s", DetailOf(err))
+		return Usagef("%s", call.DetailOf(err))
 	}
 	if given("wait-for") {
 		return Usagef("--wait-for and stages exclude each other: the next stage would wait for machines that are away")

@@ -73,13 +73,13 @@ Each flag becomes a key of the file. Setup never replaces a key that the file ha
 }
 
 func (s *setupRun) overlord(ctx context.Context, want settings.Config) error {
-	if _, err := os.Stat(OverlordConfigFile); errors.Is(err, fs.ErrNotExist) && want.Address == "" && want.Listen == "" {
+	if _, err := os.Stat(settings.DefaultConfig); errors.Is(err, fs.ErrNotExist) && want.Address == "" && want.Listen == "" {
 		want.Address = resolvingName(ctx)
 	}
 	if _, err := os.Stat(want.TokenFile); want.TokenFile != "" && err != nil {
 		return Usagef("--token-file: the service needs a file: %v", err)
 	}
-	file, err := setup.Configure[settings.Config](OverlordConfigFile, []setup.Key{
+	file, err := setup.Configure[settings.Config](settings.DefaultConfig, []setup.Key{
 		{Name: "name", Value: want.Name},
 		{Name: "address", Value: want.Address},
 		{Name: "listen", Value: want.Listen},

@@ -3,7 +3,6 @@ package cli
 import (
 	"crypto/rand"
 	"encoding/binary"
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -66,7 +65,7 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	if given("sample") {
 		s, err := client.ParseSample(f.sample)
 		if err != nil {
-			return Usagef("--%s", DetailOf(err))
+			return Usagef("--%s", call.DetailOf(err))
 		}
 		if s.Seed = f.seed; !given("seed") {
 			var b [4]byte
@@ -122,12 +121,4 @@ func tellResolved(tell func(format string, args ...any), o *client.Options, r cl
 	if r.Drawn > 0 {
 		tell("a sample of %d of %s; the same again: --sample %s --seed %d", len(r.Names), Plural(r.Drawn, "minion"), o.Sample, o.Sample.Seed)
 	}
-}
-
-// DetailOf returns the text of an error without its code.
-func DetailOf(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok && e.Detail != "" {
-		return e.Detail
-	}
-	return err.Error()
 }

@@ -63,7 +63,7 @@ func (a *App) auditVerify(ctx context.Context, conn *client.Conn, fleet bool) er
 	head, before, err := conn.AuditHead(ctx, dir)
 	switch {
 	case call.CodeOf(err) == call.AuditRefused:
-		doc.Head = errorDetail(err)
+		doc.Head = call.DetailOf(err)
 	case err != nil && doc.Problem == "":
 		return err
 	case err == nil:

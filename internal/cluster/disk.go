@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
@@ -182,7 +183,7 @@ type diskObject struct {
 
 // volume returns a new logical volume.
 func (e *edit) volume(name string, nodes []string, iv string, size uint64) diskObject {
-	vg := orElse(e.next.cluster.text("volume_group_name"), "xenvg")
+	vg := cmp.Or(e.next.cluster.text("volume_group_name"), "xenvg")
 	return diskObject{
 		DevType: "plain", LogicalID: encode([]string{vg, name}), Children: []diskObject{}, Nodes: nodes, IVName: iv, Size: size, Mode: "rw",
 		UUID: newUUID(), Serial: 1, CTime: e.now, MTime: e.now,

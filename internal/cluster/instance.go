@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
@@ -235,7 +236,7 @@ func (e *edit) setNICs(o *object, nics []NIC) error {
 		if out[i].IP, err = ParseAddress(n.IP); err != nil {
 			return err
 		}
-		at := NIC{out[i].IP, orElse(n.Link, fallback)}
+		at := NIC{out[i].IP, cmp.Or(n.Link, fallback)}
 		if by, ok := taken[at]; ok {
 			return call.Errorf(call.Conflict, "address %s on link %s is that of instance %s", at.IP, at.Link, by)
 		}
@@ -243,13 +244,6 @@ func (e *edit) setNICs(o *object, nics []NIC) error {
 	}
 	o.set("nics", encode(out))
 	return nil
-}
-
-func orElse(s, other string) string {
-	if s == "" {
-		return other
-	}
-	return s
 }
 
 // addresses maps each address to its instance's name, skipping the instance but. It also returns all MAC
@@ -267,7 +261,7 @@ func (d *Document) addresses(but *object) (taken map[NIC]string, macs map[string
 			n, _ := readNIC(x)
 			macs[n.MAC] = true
 			if e.obj != but && n.IP != "" {
-				taken[NIC{n.IP, orElse(n.Params.Link, fallback)}] = e.obj.text("name")
+				taken[NIC{n.IP, cmp.Or(n.Params.Link, fallback)}] = e.obj.text("name")
 			}
 		}
 	}
@@ -288,7 +282,7 @@ func (e *edit) newMAC(taken map[string]bool) string {
 	for {
 		var b [3]byte
 		rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
-		mac := fmt.Sprintf("%s:%02x:%02x:%02x", orElse(e.next.cluster.text("mac_prefix"), "aa:00:00"), b[0], b[1], b[2])
+		mac := fmt.Sprintf("%s:%02x:%02x:%02x", cmp.Or(e.next.cluster.text("mac_prefix"), "aa:00:00"), b[0], b[1], b[2])
 		if !taken[mac] {
 			taken[mac] = true
 			return mac

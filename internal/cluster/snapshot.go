@@ -31,7 +31,6 @@ const (
 	MaxKey        = 4 << 10           // bytes of an HMAC key
 	MaxSerial     = math.MaxInt64 / 4 // Ganeti's serials are signed 64-bit integers
 	maxCluster    = 64                // bytes of a cluster's id
-	maxChain      = 2                 // leaf, root
 	maxSignature  = 72                // bytes, ECDSA on P-256 in ASN.1
 )
 

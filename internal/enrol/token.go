@@ -99,7 +99,7 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 			return err
 		}
 		if _, taken, err := tx.Token(t.ID); err != nil || taken {
-			return cmpErr(err, call.Errorf(call.Busy, "the id of the new token is taken; ask again"))
+			return cmp.Or[error](err, call.Errorf(call.Busy, "the id of the new token is taken; ask again"))
 		}
 		if err := tx.PutToken(t); err != nil {
 			return err
@@ -111,13 +111,6 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 		return "", Token{}, fmt.Errorf("create token: %w", err)
 	}
 	return text, t, nil
-}
-
-func cmpErr(err, otherwise error) error {
-	if err != nil {
-		return err
-	}
-	return otherwise
 }
 
 // tokenRoom removes expired tokens and refuses when too many are left.

@@ -239,10 +239,7 @@ func (d *driver) send(i int, name string, again bool) {
 	if err == nil {
 		return
 	}
-	code, detail := call.CodeOf(err), err.Error()
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		detail = e.Detail
-	}
+	code, detail := call.CodeOf(err), call.DetailOf(err)
 	if code == call.NoSession && d.elsewhere(i) {
 		return
 	}

@@ -108,7 +108,7 @@ func (k funcRecorder) Begin(r funcd.Record) error {
 		if errors.Is(err, audit.ErrRecord) {
 			return err
 		}
-		return call.Errorf(call.Unavailable, "this machine's own audit log cannot be written: %s; nothing was run", why(err))
+		return call.Errorf(call.Unavailable, "this machine's own audit log cannot be written: %s; nothing was run", call.DetailOf(err))
 	}
 	k.a.tellRecords()
 	return nil

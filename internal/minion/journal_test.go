@@ -256,7 +256,7 @@ func TestWipedBetweenOrderAndRestart(t *testing.T) {
 	m.wantAsk(job, session.JobNone, 0)
 	for _, c := range []*fleetpb.Call{c, late} {
 		r := m.peer.do(c)
-		wantCode(t, r, call.TooYoung)
+		wantCode(t, r, call.OrderTooOld)
 		if !strings.Contains(r.Detail, "order it again") {
 			t.Errorf("detail = %q; want the next step", r.Detail)
 		}

@@ -112,7 +112,7 @@ func (k *recorder) ready() error {
 	late := 0
 	for m := k.waiting(); m != nil; m = k.waiting() {
 		if _, err := k.log.Append(m); err != nil {
-			return call.Errorf(call.Unavailable, "this machine's own audit log cannot be written: %s; nothing was run", why(err))
+			return call.Errorf(call.Unavailable, "this machine's own audit log cannot be written: %s; nothing was run", call.DetailOf(err))
 		}
 		k.mu.Lock()
 		k.unwritten = k.unwritten[1:]
@@ -134,14 +134,6 @@ func (k *recorder) waiting() *auditpb.MinionRecord {
 		return nil
 	}
 	return k.unwritten[0]
-}
-
-// why returns the detail of a *call.Error, or the text of any other error.
-func why(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 // ran records an accepted call. If the log cannot be written, the record is queued for ready. An error

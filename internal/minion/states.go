@@ -246,7 +246,7 @@ func (b *memoryStates) forgetAt(job call.JobID, end int64) {
 
 func (b *memoryStates) check(job call.JobID, expiry time.Time) error {
 	if j, ok := b.jobs[job]; ok {
-		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, stateWord(j.state))
+		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, journal.StateText(j.state))
 	}
 	if !b.floor.IsZero() && !expiry.After(b.floor) {
 		// Only a clock that was set back leads here: forgotten jobs, and all older ones, had expired by
@@ -312,7 +312,7 @@ func (b *memoryStates) Start(job call.JobID) error {
 	defer b.mu.Unlock()
 	j := b.jobs[job]
 	if j.state != call.Received {
-		return call.Errorf(call.Internal, "job %s cannot start: %s", job, stateWord(j.state))
+		return call.Errorf(call.Internal, "job %s cannot start: %s", job, journal.StateText(j.state))
 	}
 	j.state = call.Started
 	b.jobs[job] = j
@@ -405,15 +405,3 @@ func (b *memoryStates) Finished(overlord string, limit int) []call.JobID {
 }
 
 func minuteOf(t time.Time) int64 { return t.Unix() / 60 }
-
-func stateWord(s call.State) string {
-	switch s {
-	case call.Received:
-		return "it waits"
-	case call.Started:
-		return "it runs"
-	case call.Finished:
-		return "it has ended"
-	}
-	return "it is unknown"
-}

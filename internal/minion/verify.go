@@ -138,7 +138,7 @@ func (v *verifier) checkIssuedAfterBirth(m module.Method, o *call.Order) error {
 	case birth.IsZero():
 		return call.Errorf(call.Unavailable, "no overlord has told this machine yet when its journal began, so an older order could run twice")
 	case o.IssuedAt.Before(birth):
-		return call.Errorf(call.TooYoung, "this machine's journal began at %s and the order was issued at %s: it may have run under an earlier journal; order it again",
+		return call.Errorf(call.OrderTooOld, "this machine's journal began at %s and the order was issued at %s: it may have run under an earlier journal; order it again",
 			birth.UTC().Format(time.RFC3339Nano), o.IssuedAt.UTC().Format(time.RFC3339Nano))
 	}
 	return nil

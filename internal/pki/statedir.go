@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"dominion/internal/fileop"
 )
 
 const (
@@ -160,7 +162,7 @@ func (d *Dir) WriteFile(name string, data []byte) error {
 	}
 	// Sync every directory up to ours, because any of them may be new.
 	for {
-		if err := d.syncDir(dir); err != nil {
+		if err := fileop.SyncDir(d.root.Open, dir); err != nil {
 			return d.wrap("write", name, err)
 		}
 		if dir == "." {
@@ -199,20 +201,12 @@ func (d *Dir) writeTemp(temp string, data []byte) error {
 	return nil
 }
 
-func (d *Dir) syncDir(name string) error {
-	f, err := d.root.Open(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
-
 // Remove removes a file. A missing file is not an error.
 func (d *Dir) Remove(name string) error {
 	if err := d.root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return d.wrap("remove", name, err)
 	}
-	return d.syncDir(path.Dir(name))
+	return fileop.SyncDir(d.root.Open, path.Dir(name))
 }
 
 // List returns the sorted names in a subdirectory, or none if it does not exist.

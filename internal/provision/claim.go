@@ -2,7 +2,6 @@ package provision
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/netip"
 
@@ -105,18 +104,10 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 		s.claimed(ctx, hwaddr, from)
 	case call.CodeOf(err) == call.Busy:
 		s.cfg.Log.Warn("no room for a new node", "hwaddr", hwaddr, "from", from.String(), "error", err)
-		s.record(ctx, s.meter, &auditpb.Record{Actor: "address/" + from.String(), Action: "denied", Subject: hwaddr, Detail: "node.create: " + busyText(err)})
+		s.record(ctx, s.meter, &auditpb.Record{Actor: "address/" + from.String(), Action: "denied", Subject: hwaddr, Detail: "node.create: " + call.DetailOf(err)})
 		return BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdAll}, nil
 	}
 	return out, err
-}
-
-// busyText returns the detail of an error of code Busy.
-func busyText(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 // claimed records a second claim in the audit log.

@@ -148,7 +148,7 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 	})
 	switch {
 	case call.CodeOf(uerr) == call.Busy:
-		f := busy(a.hwaddr, busyText(uerr))
+		f := busy(a.hwaddr, call.DetailOf(uerr))
 		f.quiet = false
 		return a, n, f
 	case uerr != nil:

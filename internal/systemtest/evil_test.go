@@ -152,7 +152,7 @@ func testEvilOrders(t *testing.T, binary string) {
 	}{
 		"expired": {top.ordered("command.shell", `{"script":"echo ran >> `+path+`"}`, "evil-[1,2]", now.Add(-2*time.Hour), now.Add(-time.Hour)), call.Expired},
 		"early":   {top.ordered("command.shell", `{"script":"echo ran >> `+path+`"}`, "evil-[1,2]", now.Add(time.Hour), now.Add(2*time.Hour)), call.ClockSkew},
-		"young":   {top.ordered("command.shell", `{"script":"echo ran >> `+path+`"}`, "evil-[1,2]", now.Add(-time.Hour), now.Add(time.Hour)), call.TooYoung},
+		"young":   {top.ordered("command.shell", `{"script":"echo ran >> `+path+`"}`, "evil-[1,2]", now.Add(-time.Hour), now.Add(time.Hour)), call.OrderTooOld},
 	} {
 		if v := hop.send("evil-1", callOf(t, d.d, "command.shell", "evil-1")).wait(t); v.code != d.code {
 			t.Errorf("%s: %v; want %v", name, v, d.code)

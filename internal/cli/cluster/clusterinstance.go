@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -52,22 +53,15 @@ func (a *app) instanceListCmd() *cobra.Command {
 			return cli.List(a.App, "instances", docs, []string{"NAME", "STATE", "PRIMARY", "SECONDARY", "ADDRESSES", "DISKS"}, func(d instanceDoc) []string {
 				var ips, disks []string
 				for _, n := range d.NICs {
-					ips = append(ips, strings.TrimSuffix(orDash(n.IP)+" on "+n.Link, " on "))
+					ips = append(ips, strings.TrimSuffix(cmp.Or(n.IP, "-")+" on "+n.Link, " on "))
 				}
 				for _, size := range d.Disks {
 					disks = append(disks, sizeText(size))
 				}
-				return []string{d.Name, d.State, d.Primary, orDash(d.Secondary), orDash(strings.Join(ips, ", ")), orDash(strings.Join(disks, ", "))}
+				return []string{d.Name, d.State, d.Primary, cmp.Or(d.Secondary, "-"), cmp.Or(strings.Join(ips, ", "), "-"), cmp.Or(strings.Join(disks, ", "), "-")}
 			})
 		}),
 	}
-}
-
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 // sizeText formats a size in MiB in the form that --disk takes.

@@ -100,13 +100,13 @@ func (c *funcCheck) reportOK(format string, words ...any) {
 func (c *funcCheck) checkOverlord(ctx context.Context) {
 	conn, err := c.a.Dial(ctx)
 	if err != nil {
-		c.reportProblem("%s", cli.DetailOf(err))
+		c.reportProblem("%s", call.DetailOf(err))
 		return
 	}
 	defer conn.Close()
 	resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
-		c.reportProblem("%s", cli.DetailOf(err))
+		c.reportProblem("%s", call.DetailOf(err))
 		return
 	}
 	s := resp.Msg
@@ -126,7 +126,7 @@ func (c *funcCheck) checkOverlord(ctx context.Context) {
 		return
 	}
 	if err := c.alive(ctx, conn); err != nil {
-		c.reportProblem("%s", cli.DetailOf(err))
+		c.reportProblem("%s", call.DetailOf(err))
 	}
 }
 
@@ -279,7 +279,7 @@ func rootOf(state string) (*pki.Trust, error) {
 func (c *funcCheck) reach(ctx context.Context, addr string, trust *pki.Trust) {
 	addr, err := client.Address(addr)
 	if err != nil {
-		c.reportProblem("%s", cli.DetailOf(err))
+		c.reportProblem("%s", call.DetailOf(err))
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)

@@ -1,6 +1,7 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -191,16 +192,9 @@ func (a *app) nodeSummaryCmd() *cobra.Command {
 				if d.Enabled {
 					enabled = "yes"
 				}
-				return []string{d.Name, orNone(d.Group), enabled, orNone(d.VNFS)}
+				return []string{d.Name, cmp.Or(d.Group, "-"), enabled, cmp.Or(d.VNFS, "-")}
 			})
 		})
-}
-
-func orNone(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
 }
 
 func (a *app) nodeShowCmd() *cobra.Command {

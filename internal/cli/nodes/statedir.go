@@ -33,7 +33,7 @@ func (f *StatedirFlag) Find(ctx context.Context, a *cli.App) (string, error) {
 		return p.GetProvision().GetStatedir(), nil
 	}
 	state := a.StateDir()
-	c, err := settings.LoadConfig(cli.OverlordConfigFile)
+	c, err := settings.LoadConfig(settings.DefaultConfig)
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission):
 	case err != nil:

@@ -118,7 +118,7 @@ func (c *running) allowed() error {
 // refuse answers a call that does not run. As in Func, a denial is a fault and any other error a value.
 func (c *running) refuse(err error) outcome {
 	r := c.record
-	r.Code, r.Detail = codeOf(err), detailOf(err)
+	r.Code, r.Detail = codeOf(err), call.DetailOf(err)
 	c.s.opt.Record.Refused(r)
 	if call.CodeOf(err) == call.Denied {
 		return outcome{fault: &xmlrpc.Fault{Code: 1, Text: "<class '" + typeDenied + "'>:"}}
@@ -155,7 +155,7 @@ func (c *running) run() outcome {
 	r.Code = codeOf(err)
 	switch {
 	case err != nil:
-		r.Detail = detailOf(err)
+		r.Detail = call.DetailOf(err)
 	case c.spared:
 		r.Detail = "not run: the facts do not match"
 	case out.fault != nil:
@@ -290,14 +290,6 @@ func codeOf(err error) call.Code {
 		return call.Failed
 	}
 	return call.CodeOf(err)
-}
-
-// detailOf returns the detail for a record.
-func detailOf(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 // digest hashes a call's arguments. It is salted with the public call id, so that equal arguments have

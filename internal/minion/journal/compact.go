@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/fileop"
 )
 
 // smallFile is the size up to which compaction is not worth its two syncs.
@@ -54,7 +55,7 @@ func (j *Journal) rewrite() error {
 	if err != nil {
 		return errors.Join(err, f.Close(), j.dir.Remove(fileNew))
 	}
-	if err := j.syncDir(); err != nil {
+	if err := fileop.SyncDir(j.dir.Open, "."); err != nil {
 		// A crash could leave either file, and only one of them would get later writes.
 		_ = f.Close()
 		return j.breakDown(err)

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -171,7 +172,7 @@ func (j *Journal) Check(job call.JobID, expiry, now time.Time) error {
 
 func (j *Journal) check(job call.JobID, expiry time.Time) error {
 	if e, ok := j.entries[job]; ok {
-		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, stateWord(e.state))
+		return call.Errorf(call.Repeated, "job %s has been received here before (%s)", job, StateText(call.State(e.state)))
 	}
 	if expiry.UnixMilli() <= j.floor {
 		return call.Errorf(call.Expired, "the order expired at %s, and later ones have been forgotten here; was this clock set back?",
@@ -238,7 +239,7 @@ func (j *Journal) Start(job call.JobID) error {
 	e, ok := j.entries[job]
 	if !ok || e.state != uint8(call.Received) || e.is(starting|written) {
 		j.mu.Unlock()
-		return call.Errorf(call.Internal, "job %s cannot start: %s", job, stateWord(e.state))
+		return call.Errorf(call.Internal, "job %s cannot start: %s", job, StateText(call.State(e.state)))
 	}
 	if j.unheard >= j.opt.Results {
 		err := j.room()
@@ -467,14 +468,7 @@ func (j *Journal) Close() error {
 	return errors.Join(err, j.file.Close(), j.dir.Close())
 }
 
-func stateWord(s uint8) string {
-	switch call.State(s) {
-	case call.Received:
-		return "it waits"
-	case call.Started:
-		return "it runs"
-	case call.Finished:
-		return "it has ended"
-	}
-	return "it is unknown"
+// StateText describes the state of a job in a message.
+func StateText(s call.State) string {
+	return cmp.Or(map[call.State]string{call.Received: "it waits", call.Started: "it runs", call.Finished: "it has ended"}[s], "it is unknown")
 }

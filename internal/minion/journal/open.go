@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 )
 
 const (
@@ -241,16 +242,7 @@ func (j *Journal) replace() error {
 	if err := j.dir.Rename(fileNew, fileName); err != nil {
 		return err
 	}
-	return j.syncDir()
-}
-
-// syncDir makes renames durable.
-func (j *Journal) syncDir() error {
-	d, err := j.dir.Open(".")
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return fileop.SyncDir(j.dir.Open, ".")
 }
 
 // setAside renames a damaged file and begins a new journal, with an id of its own.

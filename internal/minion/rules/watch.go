@@ -3,7 +3,6 @@ package rules
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -163,10 +162,7 @@ func (w *Watcher) run(ctx context.Context, r *rule, slots chan struct{}) (findin
 		return finding{}, context.Cause(ctx)
 	}
 	if err != nil {
-		text := err.Error()
-		if e, ok := errors.AsType[*call.Error](err); ok {
-			text = e.Detail
-		}
+		text := call.DetailOf(err)
 		return finding{level: event.Unknown, text: truncate.Line(text, event.MaxText)}, nil
 	}
 	level, err := event.ParseLevel(a.State)

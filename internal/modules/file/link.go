@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -107,7 +108,7 @@ func createLink(p, to *place.Place, in linkIn, taken bool) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("link %s: %w", p.Path(), bare(err))
+		return fmt.Errorf("link %s: %w", p.Path(), fileop.Cause(err))
 	}
 	return p.Sync()
 }

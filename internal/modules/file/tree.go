@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 	"dominion/internal/modules/place"
 	"dominion/module"
 )
@@ -120,19 +121,11 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 	}
 	if !r.dry {
 		if err := p.Dir.Remove(p.Base); err != nil && !missing(err) {
-			return fmt.Errorf("remove %s: %w", p.Path(), bare(err))
+			return fmt.Errorf("remove %s: %w", p.Path(), fileop.Cause(err))
 		}
 	}
 	r.removed++
 	return nil
-}
-
-// bare strips the path from an error, because that path is only relative.
-func bare(err error) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
-	}
-	return err
 }
 
 // contents empties a directory.
@@ -247,7 +240,7 @@ func directory(name string, d resolvedAccess, dry bool) (changed bool, err error
 		}
 		// Mode 0700 keeps other users out until the directory has its owner and mode.
 		if err := p.Dir.Mkdir(p.Base, 0o700); err != nil {
-			return false, fmt.Errorf("make %s: %w", p.Path(), bare(err))
+			return false, fmt.Errorf("make %s: %w", p.Path(), fileop.Cause(err))
 		}
 		return true, finishDirectory(p, d)
 	case err != nil:

@@ -8,6 +8,8 @@ import (
 	"path"
 	"strings"
 	"syscall"
+
+	"dominion/internal/fileop"
 )
 
 // The path limits of Linux.
@@ -75,18 +77,7 @@ func (p *Place) Lstat() (fs.FileInfo, error) {
 
 // fault wraps err with the operation and the full path.
 func (p *Place) fault(op string, err error) error {
-	return &fs.PathError{Op: op, Path: p.path, Err: bare(err)}
-}
-
-// bare strips the partial path from an error.
-func bare(err error) error {
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return e.Err
-	}
-	if e, ok := errors.AsType[*os.LinkError](err); ok {
-		return e.Err
-	}
-	return err
+	return &fs.PathError{Op: op, Path: p.path, Err: fileop.Cause(err)}
 }
 
 // walk is the state of one path resolution.
@@ -199,14 +190,14 @@ func (w *walk) all() (base string, err error) {
 		case last && (err != nil || info.Mode()&fs.ModeSymlink == 0):
 			return name, nil // the caller gets any error when it opens the name
 		case err != nil:
-			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: bare(err)}
+			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
 		case info.Mode()&fs.ModeSymlink != 0:
 			err = w.link(name, info)
 		default:
 			err = w.enter(name, info)
 		}
 		if err != nil {
-			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: bare(err)}
+			return "", &fs.PathError{Op: "find", Path: w.where(name), Err: fileop.Cause(err)}
 		}
 	}
 }

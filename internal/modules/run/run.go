@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 	"dominion/module"
 )
 
@@ -148,7 +149,7 @@ func (t Runner) spawn(c *Command) (*process, error) {
 // notStartable explains why a program did not start. For a script, the kernel's "no such file" can refer
 // to the interpreter.
 func notStartable(file string, err error) string {
-	why := plain(err).Error()
+	why := fileop.Cause(err).Error()
 	switch {
 	case errors.Is(err, unix.ENOEXEC):
 		return why + "; a script begins with #! and its interpreter"

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+
+	"dominion/internal/fileop"
 )
 
 // SafeFile checks that only root or our own user can have installed the program at an absolute path. It
@@ -19,7 +21,7 @@ func SafeFile(path string) (fs.FileInfo, error) {
 	}
 	info, err := os.Lstat(path)
 	if err != nil {
-		return nil, plain(err)
+		return nil, fileop.Cause(err)
 	}
 	st, ok := info.Sys().(*syscall.Stat_t)
 	switch {
@@ -43,14 +45,14 @@ func trusted(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }
 func SafeDir(dir string) error {
 	real, err := filepath.EvalSymlinks(dir)
 	if err != nil {
-		return fmt.Errorf("directory %s: %w", dir, plain(err))
+		return fmt.Errorf("directory %s: %w", dir, fileop.Cause(err))
 	}
 	// A link in the path is as safe as the directory that holds it.
 	for _, path := range slices.Compact([]string{real, filepath.Clean(dir)}) {
 		for at := path; ; at = filepath.Dir(at) {
 			info, err := os.Stat(at)
 			if err != nil {
-				return fmt.Errorf("directory %s: %w", at, plain(err))
+				return fmt.Errorf("directory %s: %w", at, fileop.Cause(err))
 			}
 			st, ok := info.Sys().(*syscall.Stat_t)
 			open := info.Mode()&0o022 != 0
@@ -68,12 +70,4 @@ func SafeDir(dir string) error {
 		}
 	}
 	return nil
-}
-
-// plain strips the operation and the path from an error. The caller knows both.
-func plain(err error) error {
-	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		return pe.Err
-	}
-	return err
 }

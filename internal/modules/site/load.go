@@ -15,6 +15,7 @@ import (
 	"sync"
 	"syscall"
 
+	"dominion/internal/fileop"
 	"dominion/internal/lazyregexp"
 	"dominion/internal/modules/run"
 	"dominion/internal/truncate"
@@ -207,11 +208,11 @@ func (s *Set) nameTaken(name string) string {
 func (s *Set) identify(path string) (identity, error) {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
-		return identity{}, plain(err)
+		return identity{}, fileop.Cause(err)
 	}
 	home, err := filepath.EvalSymlinks(filepath.Dir(path))
 	if err != nil {
-		return identity{}, plain(err)
+		return identity{}, fileop.Cause(err)
 	}
 	if below, err := filepath.Rel(home, real); err != nil || below == ".." || strings.HasPrefix(below, "../") {
 		return identity{}, fmt.Errorf("the link leads out of its directory, to %s", real)
@@ -230,22 +231,14 @@ func (s *Set) identify(path string) (identity, error) {
 func digestOf(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
 	if err != nil {
-		return "", plain(err)
+		return "", fileop.Cause(err)
 	}
 	defer f.Close()
 	h := sha256.New()
 	if _, err := io.Copy(h, f); err != nil {
-		return "", plain(err)
+		return "", fileop.Cause(err)
 	}
 	return "sha256:" + hex.EncodeToString(h.Sum(nil)), nil
-}
-
-// plain strips the operation and the path from an error. The caller knows both.
-func plain(err error) error {
-	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		return pe.Err
-	}
-	return err
 }
 
 // short cuts a reason to one line that fits into an offer.

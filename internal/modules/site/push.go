@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 	"dominion/internal/modules/run"
 	"dominion/module"
 )
@@ -171,7 +172,7 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 	if err := root.Rename(filepath.Join(place, in.Name), in.Name); err != nil {
 		return InstallOut{}, fmt.Errorf("install module %s: %w", in.Name, err)
 	}
-	if err := syncDir(root); err != nil {
+	if err := fileop.SyncDir(root.Open, "."); err != nil {
 		return InstallOut{}, fmt.Errorf("install module %s: %w", in.Name, err)
 	}
 	s.load(ctx, false)
@@ -222,16 +223,6 @@ func (s *Set) try(ctx context.Context, root *os.Root, in InstallIn) (place strin
 		return place, d, call.Errorf(call.Failed, "module %s is not installed: %v", in.Name, err)
 	}
 	return place, d, nil
-}
-
-// syncDir makes renames and removals in a directory durable.
-func syncDir(root *os.Root) error {
-	d, err := root.Open(".")
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
 }
 
 // tidy removes the leftovers of interrupted installations.
@@ -306,7 +297,7 @@ func (s *Set) drop(ctx context.Context, in RemoveIn) (RemoveOut, error) {
 	if err := root.Remove(in.Name); err != nil {
 		return RemoveOut{}, fmt.Errorf("remove module %s: %w", in.Name, err)
 	}
-	if err := syncDir(root); err != nil {
+	if err := fileop.SyncDir(root.Open, "."); err != nil {
 		return RemoveOut{}, fmt.Errorf("remove module %s: %w", in.Name, err)
 	}
 	s.load(ctx, false)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -108,7 +109,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 		if err != nil {
 			return err
 		}
-		next, _, _ = cutPath(below)
+		next, _, _ = strings.Cut(below, "/")
 		if _, err := os.Lstat(filepath.Join(at, next)); err == nil && next != "" {
 			if info, err := os.Stat(filepath.Join(at, next)); err == nil && info.IsDir() {
 				return nil // created in the meantime
@@ -134,16 +135,6 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 			return nil
 		}
 	}
-}
-
-// cutPath splits a relative path after its first element.
-func cutPath(p string) (first, rest string, found bool) {
-	for i := range len(p) {
-		if p[i] == filepath.Separator {
-			return p[:i], p[i+1:], true
-		}
-	}
-	return p, "", false
 }
 
 // parseEvents parses inotify events. It reports whether an entry has changed, and whether the directory itself

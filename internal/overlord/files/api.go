@@ -134,7 +134,7 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 	}
 	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
 	if errors.Is(err, blob.ErrNoRoom) { // as busy, a client would send it all again
-		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", serving.ErrorText(err))
+		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", call.DetailOf(err))
 	}
 	return haveFile{Have: n}, err
 }

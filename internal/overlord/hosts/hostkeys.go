@@ -62,7 +62,7 @@ func (hs *Host) ServeKeys(w http.ResponseWriter, r *http.Request) {
 		if more, ok := hs.access.LogLimit.Take(); ok {
 			hs.Log.Warn("a host may not join", "from", r.RemoteAddr, "error", err, "not_told_before", more)
 		}
-		http.Error(w, serving.ErrorText(err), http.StatusForbidden)
+		http.Error(w, call.DetailOf(err), http.StatusForbidden)
 		return
 	}
 	hs.Addresses.exchange(w, r)

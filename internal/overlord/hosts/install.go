@@ -39,7 +39,7 @@ func (hs *Host) Installer(d *serving.ConnLimit) http.HandlerFunc {
 			if more, ok := hs.access.LogLimit.Take(); ok {
 				hs.Log.Info("installation refused", "from", r.RemoteAddr, "error", err, "not_told_before", more)
 			}
-			http.Error(w, serving.ErrorText(err)+anotherLine, http.StatusForbidden)
+			http.Error(w, call.DetailOf(err)+anotherLine, http.StatusForbidden)
 		case err != nil:
 			http.Error(w, "the overlord's store does not answer", http.StatusServiceUnavailable)
 		case r.URL.Path == install.Path && why != "":

@@ -15,7 +15,6 @@ import (
 	"dominion/call"
 	"dominion/internal/enrol"
 	"dominion/internal/overlord/keyring"
-	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/pki"
 )
@@ -211,7 +210,7 @@ func (r *standbyServer) serveRenewal(w http.ResponseWriter, req *http.Request) {
 	if _, refused := errors.AsType[*call.Error](err); refused {
 		status = http.StatusForbidden
 	}
-	http.Error(w, serving.ErrorText(err), status)
+	http.Error(w, call.DetailOf(err), status)
 }
 
 func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -69,10 +68,7 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 		w.NoteAnswer(s, "", said)
 		return true
 	case call.CodeOf(err) == call.AuditRefused:
-		why := err.Error()
-		if e, ok := errors.AsType[*call.Error](err); ok {
-			why = e.Detail
-		}
+		why := call.DetailOf(err)
 		w.NoteAnswer(s, truncate.Line(why, fleet.MaxRefusal), said)
 		return true
 	}

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/api/apierr"
-	"dominion/call"
 )
 
 type ConnKey struct{}
@@ -62,13 +61,6 @@ const PathFiles = "/files/v1/"
 func IPOf(address string) netip.Addr {
 	ap, _ := netip.ParseAddrPort(address) // a host name equals no address
 	return ap.Addr().Unmap()
-}
-
-func ErrorText(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 // Bearer returns the token of a request; empty: it has none.

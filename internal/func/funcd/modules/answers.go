@@ -22,16 +22,8 @@ func failureValue(env *funcd.Env, err error, value any) (any, error) {
 	case call.Timeout, call.Cancelled, call.Internal:
 		return nil, err
 	}
-	env.Tell("%s", reason(err))
+	env.Tell("%s", call.DetailOf(err))
 	return value, nil
-}
-
-// reason returns the detail of a method's error.
-func reason(err error) string {
-	if e, ok := errors.AsType[*call.Error](err); ok {
-		return e.Detail
-	}
-	return err.Error()
 }
 
 // number returns an int, or a Long for one that has more than Func's 32 bits.

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dominion/call"
 	"dominion/internal/func/funcd"
 	"dominion/internal/func/xmlrpc"
 	"dominion/module"
@@ -130,7 +131,7 @@ func killUsers(ctx context.Context, env *funcd.Env, dir string) error {
 			continue
 		}
 		if err := env.Call(ctx, "process.kill", map[string]any{"pid": n, "signal": "KILL", "wait": "5s"}, nil); err != nil {
-			env.Tell("%s", reason(err)) // it may have exited; a survivor keeps the mount busy
+			env.Tell("%s", call.DetailOf(err)) // it may have exited; a survivor keeps the mount busy
 		}
 	}
 	return context.Cause(ctx)

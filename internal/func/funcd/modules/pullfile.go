@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/func/funcd"
 	"dominion/module"
 )
@@ -51,7 +52,7 @@ func pull(ctx context.Context, env *funcd.Env, url, file string) error {
 	}
 	err := env.Call(ctx, "file.download", map[string]any{"url": url, "path": file}, nil)
 	if err != nil && ctx.Err() == nil {
-		return fmt.Errorf("%w: %s", funcd.Raise("Error retrieving file"), reason(err))
+		return fmt.Errorf("%w: %s", funcd.Raise("Error retrieving file"), call.DetailOf(err))
 	}
 	return err
 }
