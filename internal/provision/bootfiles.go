@@ -37,7 +37,7 @@ func (s *Service) BootHandler() http.Handler {
 func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) error {
 	vnfs, err := ParseVNFS(r.PathValue("vnfs"))
 	if err != nil {
-		return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: err.Error(), quiet: true}
+		return &Refusal{Refusal: refusalOf(http.StatusNotFound, err.Error()), quiet: true}
 	}
 	names := []string{"boot/" + what}
 	if vnfs != "" {
@@ -62,7 +62,7 @@ func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) 
 	if s.lacks.AllowN(s.cfg.Now(), 1) { // limited, because anybody can ask
 		s.cfg.Log.Warn("a machine that boots asks for a file that is not there", "file", names[0], "otherwise", names[len(names)-1], "from", r.RemoteAddr)
 	}
-	return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: "there is no " + what + "; put it to " + names[0] + " in the directory of node scripts", quiet: true}
+	return &Refusal{Refusal: refusalOf(http.StatusNotFound, "there is no "+what+"; put it to "+names[0]+" in the directory of node scripts"), quiet: true}
 }
 
 // openBoot opens a local file. The error wraps fs.ErrNotExist if there is none.

@@ -134,7 +134,7 @@ func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error
 }
 
 func noFile(node, name string) *Refusal {
-	return &Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: fmt.Sprintf("there is no file %.200q here", name), node: node}
+	return &Refusal{Refusal: refusalOf(http.StatusNotFound, fmt.Sprintf("there is no file %.200q here", name)), node: node}
 }
 
 // recordDownload records that a node gets a file. It does so once an hour for each boot and content, however

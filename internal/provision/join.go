@@ -32,10 +32,7 @@ func (s *Service) join(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 		if !nonce.Claimed.IsZero() {
-			return &Refusal{
-				Status: http.StatusConflict, Code: "conflict", node: n.Name,
-				Detail: "the token of this boot was given at " + nonce.Claimed.UTC().Format(time.RFC3339),
-			}
+			return &Refusal{Refusal: refusalOf(http.StatusConflict, "the token of this boot was given at "+nonce.Claimed.UTC().Format(time.RFC3339)), node: n.Name}
 		}
 		name, nonce.Claimed = n.Name, s.cfg.Now()
 		return tx.PutNonce(nonce)

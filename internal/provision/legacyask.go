@@ -49,7 +49,7 @@ func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a leg
 		return a, nil
 	}
 	if a.hwaddr, err = s.legacyID(v, id, req.State == StateInit); err != nil && req.State == StateInit {
-		return a, &Refusal{Status: http.StatusBadRequest, Code: "invalid", Detail: "not the hardware address of a node", why: err.Error(), notAdded: true}
+		return a, &Refusal{Refusal: refusalOf(http.StatusBadRequest, "not the hardware address of a node"), why: err.Error(), notAdded: true}
 	}
 	if arp != "" && arp != a.hwaddr {
 		a.note = ", ARP says " + arp
@@ -161,7 +161,7 @@ func (s *Service) legacyAsks(ctx context.Context, req LegacyRequest, from netip.
 
 // busy tells a node to ask again later. The audit log does not record it.
 func busy(node, why string) *Refusal {
-	return &Refusal{Status: http.StatusTooManyRequests, Code: "busy", Detail: "too many requests at once; ask again", node: node, why: why, quiet: true}
+	return &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; ask again"), node: node, why: why, quiet: true}
 }
 
 // legacyHand records a script for a node before it is sent over the old protocol. In init it begins a boot

@@ -1,6 +1,7 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,9 +18,7 @@ import (
 
 // Refusal is the answer to a refused request.
 type Refusal struct {
-	Status int    `json:"-"`      // of HTTP
-	Code   string `json:"code"`   // invalid, denied, not_found, conflict, busy, unavailable, internal
-	Detail string `json:"detail"` // text for people
+	wire.Refusal
 
 	node  string // the node's name or MAC address; empty: unknown
 	why   string // for the audit log; empty: Detail
@@ -33,11 +32,11 @@ func (f *Refusal) Error() string { return f.Detail }
 
 // denied refuses a node without telling it the reason. The audit log gets why.
 func denied(node, why string) *Refusal {
-	return &Refusal{Status: http.StatusForbidden, Code: "denied", Detail: "this node may not have that now", node: node, why: why}
+	return &Refusal{Refusal: refusalOf(http.StatusForbidden, "this node may not have that now"), node: node, why: why}
 }
 
 func invalid(err error) *Refusal {
-	return &Refusal{Status: http.StatusBadRequest, Code: "invalid", Detail: err.Error()}
+	return &Refusal{Refusal: refusalOf(http.StatusBadRequest, err.Error())}
 }
 
 // refuse turns an error into a refusal and records it in the audit log, within the rate limit.
@@ -72,14 +71,14 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 // serverFault returns the refusal for an error that is not the node's fault.
 func (s *Service) serverFault(ctx context.Context, from, action string, err error) *Refusal {
 	if ctx.Err() != nil {
-		return &Refusal{Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: "the request was given up"}
+		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the request was given up")}
 	}
 	if code := call.CodeOf(err); code == call.Unavailable || code == call.AuditRefused || code == call.Busy {
 		s.cfg.Log.Error("request of a node not answered", "from", from, "action", action, "error", err)
-		return &Refusal{Status: http.StatusServiceUnavailable, Code: "unavailable", Detail: "the overlord takes no requests now; ask again"}
+		return &Refusal{Refusal: refusalOf(http.StatusServiceUnavailable, "the overlord takes no requests now; ask again")}
 	}
 	s.cfg.Log.Error("request of a node failed", "from", from, "action", action, "error", err)
-	return &Refusal{Status: http.StatusInternalServerError, Code: "internal", Detail: "the overlord's log says more"}
+	return &Refusal{Refusal: refusalOf(http.StatusInternalServerError, "the overlord's log says more")}
 }
 
 // record writes an audit record that a stranger can cause, at most 60 a minute. The next record says how
@@ -130,4 +129,13 @@ func (s *Service) mayRecord(node string) error {
 		return nil
 	}
 	return busy(node, "it asks too often")
+}
+
+// refusalOf returns the body of a refusal. Its code follows from the status.
+func refusalOf(status int, detail string) wire.Refusal {
+	code := map[int]string{
+		http.StatusForbidden: "denied", http.StatusNotFound: "not_found", http.StatusConflict: "conflict", http.StatusTooManyRequests: "busy",
+		http.StatusInternalServerError: "internal", http.StatusServiceUnavailable: "unavailable",
+	}[status]
+	return wire.Refusal{Status: status, Code: cmp.Or(code, "invalid"), Detail: detail}
 }

@@ -58,10 +58,7 @@ func (s *Service) authenticate(v View, r *http.Request, req wire.Request, p proo
 
 // noState refuses a node that asks for a state that is not configured.
 func (s *Service) noState(n Node, state string) *Refusal {
-	return &Refusal{
-		Status: http.StatusNotFound, Code: "not_found", node: n.Name,
-		Detail: fmt.Sprintf("there is no state %q here; there are %s", state, strings.Join(s.cfg.States, ", ")),
-	}
+	return &Refusal{Refusal: refusalOf(http.StatusNotFound, fmt.Sprintf("there is no state %q here; there are %s", state, strings.Join(s.cfg.States, ", "))), node: n.Name}
 }
 
 // script is POST script.

@@ -196,9 +196,9 @@ func (s *Service) Handler() http.Handler {
 		case what == "result" && post:
 			result(w, r)
 		case isFile, what == "script", what == "join", what == "result":
-			(&Refusal{Status: http.StatusMethodNotAllowed, Code: "invalid", Detail: "not with this method"}).write(w)
+			(&Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "not with this method")}).write(w)
 		default:
-			(&Refusal{Status: http.StatusNotFound, Code: "not_found", Detail: "there is nothing of that name in provision/1"}).write(w)
+			(&Refusal{Refusal: refusalOf(http.StatusNotFound, "there is nothing of that name in provision/1")}).write(w)
 		}
 	})
 }
@@ -251,7 +251,7 @@ func (s *Service) enter(node string) (leave func(), err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all >= maxAtOnce || node != "" && s.ofNode[node] >= maxOfNode {
-		return nil, &Refusal{Status: http.StatusTooManyRequests, Code: "busy", Detail: "too many requests at once; ask again", node: node, quiet: true}
+		return nil, &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; ask again"), node: node, quiet: true}
 	}
 	s.all++
 	s.ofNode[node]++

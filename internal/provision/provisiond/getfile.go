@@ -275,8 +275,8 @@ func (f *fetcher) request(ctx context.Context, method string, header http.Header
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusPartialContent {
 		defer resp.Body.Close()
 		r := readRefusal(resp)
-		if method == http.MethodHead && r.detail == "" && r.status == http.StatusNotFound {
-			r.detail = "there is no such file"
+		if method == http.MethodHead && r.Detail == "" && r.Status == http.StatusNotFound {
+			r.Detail = "there is no such file"
 		}
 		return nil, r
 	}

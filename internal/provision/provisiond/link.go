@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/hosturl"
 	"dominion/internal/pki"
+	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
 
@@ -43,26 +44,22 @@ type identity struct {
 }
 
 // refusal is an overlord's answer with an unexpected status.
-type refusal struct {
-	status int
-	code   string
-	detail string
-}
+type refusal wire.Refusal
 
 func (r *refusal) Error() string {
-	s := fmt.Sprintf("refused with status %d", r.status)
-	if r.code != "" {
-		s += " (" + r.code + ")"
+	s := fmt.Sprintf("refused with status %d", r.Status)
+	if r.Code != "" {
+		s += " (" + r.Code + ")"
 	}
-	if r.detail != "" {
-		s += ": " + r.detail
+	if r.Detail != "" {
+		s += ": " + r.Detail
 	}
 	return s
 }
 
 // final reports whether an immediate retry at this server would get the same answer.
 func (r *refusal) final() bool {
-	return r.status < 500 && r.status != http.StatusTooManyRequests && r.status != http.StatusRequestTimeout
+	return r.Status < 500 && r.Status != http.StatusTooManyRequests && r.Status != http.StatusRequestTimeout
 }
 
 // link is an HTTP client that trusts only the fleet's overlords.
@@ -178,28 +175,22 @@ func cause(ctx context.Context, err error) error {
 }
 
 func readRefusal(resp *http.Response) *refusal {
-	r := &refusal{status: resp.StatusCode}
+	r := &refusal{Status: resp.StatusCode}
 	b, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err != nil {
 		return r
 	}
-	r.code, r.detail = parseRefusal(b)
+	r.Code, r.Detail = parseRefusal(b)
 	return r
 }
 
 // parseRefusal extracts {"code": …, "detail": …} if it can. The results are short and printable.
 func parseRefusal(b []byte) (code, detail string) {
-	var msg struct {
-		Code   any    `json:"code"`
-		Detail string `json:"detail"`
-	}
+	var msg wire.Refusal
 	if json.Unmarshal(b, &msg) != nil {
 		return "", ""
 	}
-	if msg.Code != nil {
-		code = truncate.Line(fmt.Sprint(msg.Code), maxDetail)
-	}
-	return code, truncate.Line(msg.Detail, maxDetail)
+	return truncate.Line(msg.Code, maxDetail), truncate.Line(msg.Detail, maxDetail)
 }
 
 // minionCertificate reads the minion's certificate from this overlord. It falls back to one from another

@@ -38,3 +38,10 @@ const NonceScheme = "Dominion-Nonce "
 func Authorization(hwaddr, nonce string) string {
 	return NonceScheme + base64.StdEncoding.EncodeToString([]byte(hwaddr+"\x00"+nonce))
 }
+
+// Refusal is the body of the answer to a refused request.
+type Refusal struct {
+	Status int    `json:"-"`      // of HTTP
+	Code   string `json:"code"`   // invalid, denied, not_found, conflict, busy, unavailable, internal
+	Detail string `json:"detail"` // text for people
+}
