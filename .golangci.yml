@@ -74,7 +74,7 @@ linters:
         xmlrpc:
           files: ["**/internal/func/xmlrpc/*.go", "!$test"]
           list-mode: strict
-          allow: [$gostd]
+          allow: [$gostd, dominion/internal/lazyregexp]
         funcd:
           files: ["**/internal/func/funcd/*.go", "!$test"]
           deny:

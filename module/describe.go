@@ -4,11 +4,12 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"dominion/internal/lazyregexp"
 )
 
 // Limits of a Description.
@@ -82,7 +83,7 @@ func docText(s string) bool {
 }
 
 // keyShape matches the keys of a schema. encoding/json alone would accept "Name" for name.
-var keyShape = regexp.MustCompile(`^[a-z_]+$`)
+var keyShape = lazyregexp.New(`^[a-z_]+$`)
 
 // exactKeys refuses objects with a duplicate key, a key that is not lower case, or a null value.
 func exactKeys(raw json.RawMessage, depth int) error {
@@ -97,7 +98,7 @@ func exactKeys(raw json.RawMessage, depth int) error {
 			return fmt.Errorf("%s", problem)
 		}
 		for _, m := range list {
-			if !keyShape.MatchString(m.name) {
+			if !keyShape().MatchString(m.name) {
 				return fmt.Errorf("unknown key %s", quote(m.name))
 			}
 			if kindOf(m.value) == 'n' {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"sort"
 	"strconv"
@@ -121,7 +120,7 @@ func valueText(v any, separator string) string {
 // Secrets inside a word. A match ends where a shell would begin another word or command, so that the mask
 // cannot hide one.
 var (
-	urlPassword  = regexp.MustCompile(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
+	urlPassword  = lazyregexp.New(`(://[\w.%+~-]*:)[\w.%+~!=,@$*^:-]+@`)
 	namedSecret  = lazyregexp.New(`(?i)((?:` + secretNames + `|signature|[?&](?:key|sig))=)[\w.%+~!=@*^:/-][\w.%+~!=@$*^:/-]*`)
 	optionSecret = lazyregexp.New(`(?i)( ` + secretOptions + ` +)[\w.%+~!=@*^:/][\w.%+~!=@$*^:/-]*`)
 	secretOption = lazyregexp.New(`(?i)^` + secretOptions + `$`)
@@ -142,7 +141,7 @@ func isSecretValue(option, value any) bool {
 // shellWord masks the secrets in a word and quotes it for bash, escaping unprintable characters.
 func shellWord(word string) string {
 	if strings.Contains(word, "://") {
-		word = urlPassword.ReplaceAllString(word, "${1}"+masked+"@")
+		word = urlPassword().ReplaceAllString(word, "${1}"+masked+"@")
 	}
 	if strings.Contains(word, "=") {
 		word = namedSecret().ReplaceAllString(truncate.Bytes(word, 16*MaxLine), "${1}"+masked)

@@ -88,6 +88,9 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		a.completeTargetFlags(c)
 	}
+	if cmd.Flags().Lookup("where") == nil { // not LocalFlags, which is slow: this runs at every start
+		return
+	}
 	for flag, f := range map[string]cobra.CompletionFunc{
 		"exclude": func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 			return a.CompleteTarget(cmd, nil, word)
@@ -98,10 +101,7 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 		"where":  completeWhere,
 		"sample": cobra.FixedCompletions([]string{"1", "5", "1%", "10%"}, cobra.ShellCompDirectiveNoFileComp),
 	} {
-		if cmd.LocalNonPersistentFlags().Lookup(flag) == nil || cmd.LocalNonPersistentFlags().Lookup("where") == nil {
-			continue // an unrelated flag of the same name
-		}
-		if _, have := cmd.GetFlagCompletionFunc(flag); have {
+		if _, have := cmd.GetFlagCompletionFunc(flag); have || cmd.Flags().Lookup(flag) == nil {
 			continue
 		}
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,6 +14,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/event"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/minion"
 	"dominion/internal/truncate"
 )
@@ -46,12 +46,12 @@ func cellNumber(cell string) (float64, error) {
 	return n, err
 }
 
-var sizeMember = regexp.MustCompile(`([{,])"(\w+_bytes|bytes|size)":(\d+)\b([.eE]?)`)
+var sizeMember = lazyregexp.New(`([{,])"(\w+_bytes|bytes|size)":(\d+)\b([.eE]?)`)
 
 // withShortSizes rewrites the sizes in a JSON document for people.
 func withShortSizes(doc []byte) []byte {
-	return sizeMember.ReplaceAllFunc(doc, func(member []byte) []byte {
-		m := sizeMember.FindSubmatch(member)
+	return sizeMember().ReplaceAllFunc(doc, func(member []byte) []byte {
+		m := sizeMember().FindSubmatch(member)
 		n, err := strconv.ParseUint(string(m[3]), 10, 64)
 		if err != nil || len(m[4]) > 0 {
 			return member

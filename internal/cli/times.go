@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,12 +14,12 @@ import (
 	"dominion/target"
 )
 
-var daysAndWeeks = regexp.MustCompile(`^(\d{1,4})([dw])`)
+var daysAndWeeks = lazyregexp.New(`^(\d{1,4})([dw])`)
 
 // parseSpan reads 90, 90s, 5min, 1h30m, 2d or 1w.
 func parseSpan(text string) (time.Duration, bool) {
 	var days time.Duration
-	if m := daysAndWeeks.FindStringSubmatch(text); m != nil {
+	if m := daysAndWeeks().FindStringSubmatch(text); m != nil {
 		n, _ := strconv.Atoi(m[1]) // four digits
 		if days, text = time.Duration(n)*24*time.Hour, cmp.Or(text[len(m[0]):], "0"); m[2] == "w" {
 			days *= 7
@@ -35,7 +34,7 @@ func parseSpan(text string) (time.Duration, bool) {
 
 var (
 	namedDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
-	isoT      = regexp.MustCompile(`(\d)T(\d)`)
+	isoT      = lazyregexp.New(`(\d)T(\d)`)
 	halfDay   = lazyregexp.New(`(?i)(\d) ?([ap]m)$`)
 )
 
@@ -61,7 +60,7 @@ func cutZone(text string, now time.Time) (rest string, zone *time.Location) {
 // parseMoment reads a date, a time of day, or both, in the time zone of now unless the text names another.
 // A bare time of day means its next occurrence if step is 1, and its last if step is -1.
 func parseMoment(text string, now time.Time, step int) (time.Time, error) {
-	text = isoT.ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 $2")
+	text = isoT().ReplaceAllString(strings.Join(strings.Fields(text), " "), "$1 $2")
 	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02 15:04Z07:00"} {
 		if t, err := time.Parse(layout, text); err == nil {
 			return t.In(now.Location()), nil

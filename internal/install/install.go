@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"regexp"
 	"strconv"
 	"strings"
 
@@ -106,11 +105,11 @@ func Refusal(why string) string {
 	return "printf '%s\\n' " + Quote("dominion: "+why) + " >&2\nexit 1\n"
 }
 
-var plainWord = regexp.MustCompile(`^[A-Za-z0-9_:./-]+$`)
+var plainWord = lazyregexp.New(`^[A-Za-z0-9_:./-]+$`)
 
 // Quote returns a word for the shell, in quotes if it needs them.
 func Quote(word string) string {
-	if plainWord.MatchString(word) {
+	if plainWord().MatchString(word) {
 		return word
 	}
 	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"

@@ -7,7 +7,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"regexp"
 	"strings"
 	"text/template"
 
@@ -120,7 +119,7 @@ func moduleName(s string) string {
 
 var (
 	moduleShape = lazyregexp.New(`^[a-z][a-z0-9_]{0,62}$`)
-	emailShape  = regexp.MustCompile(`^[^\s@<>]+@[^\s@<>]+$`)
+	emailShape  = lazyregexp.New(`^[^\s@<>]+@[^\s@<>]+$`)
 )
 
 // wrongName returns the complaint about a module or method name, or "" if the name is valid.
@@ -132,7 +131,7 @@ func wrongName(s string) string {
 }
 
 func wrongEmail(s string) string {
-	if !emailShape.MatchString(s) {
+	if !emailShape().MatchString(s) {
 		return "Please enter a valid email!"
 	}
 	return ""

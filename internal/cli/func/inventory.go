@@ -8,7 +8,6 @@ import (
 	"maps"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/func/funccall"
 	"dominion/internal/func/funcd"
+	"dominion/internal/lazyregexp"
 	"dominion/module"
 )
 
@@ -142,11 +142,11 @@ func (v *inventory) scan(ctx context.Context) error {
 }
 
 // methodShape matches the method names that are safe as paths. A machine could name a module .git.
-var methodShape = regexp.MustCompile(`^[A-Za-z]\w*(\.[A-Za-z]\w*)+$`)
+var methodShape = lazyregexp.New(`^[A-Za-z]\w*(\.[A-Za-z]\w*)+$`)
 
 // answerFile returns the file for a method's answer, or false if the method's name is not safe as a path.
 func answerFile(machine, method string) (string, bool) {
-	if len(method) > call.MaxMethod || !methodShape.MatchString(method) {
+	if len(method) > call.MaxMethod || !methodShape().MatchString(method) {
 		return "", false
 	}
 	mod, name := moduleOf(method)

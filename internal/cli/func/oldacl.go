@@ -2,11 +2,11 @@ package funccmd
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"dominion/internal/func/funcd"
+	"dominion/internal/lazyregexp"
 )
 
 // oldACL is one of Func's access lists, translated for this fleet.
@@ -71,9 +71,9 @@ func (o *oldFunc) translate(name string, text []byte) oldACL {
 }
 
 var (
-	oldIdentity = regexp.MustCompile(`^(.+)-([0-9]+)$`)          // CN-HASH
-	oldCA       = regexp.MustCompile(`-ca-key(-[0-9]*\**|\*)?$`) // of a certmaster; HASH may be a pattern
-	oldHash     = regexp.MustCompile(`(-[0-9]{5,}\*|[^*])$`)     // a pattern that constrains the hash
+	oldIdentity = lazyregexp.New(`^(.+)-([0-9]+)$`)          // CN-HASH
+	oldCA       = lazyregexp.New(`-ca-key(-[0-9]*\**|\*)?$`) // of a certmaster; HASH may be a pattern
+	oldHash     = lazyregexp.New(`(-[0-9]{5,}\*|[^*])$`)     // a pattern that constrains the hash
 )
 
 // identity translates a CN-HASH, or a pattern of one, for this fleet. The hash changes because it covers
@@ -83,7 +83,7 @@ func (o *oldFunc) identity(who string) (now, why string) {
 	switch {
 	case who[0] == '#', strings.Contains(who, "/"): // a # after a blank was no comment in Func; here a / marks a role
 		return "", "no machine is called so"
-	case oldCA.MatchString(who):
+	case oldCA().MatchString(who):
 		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything"
 	case strings.ContainsAny(who, "*?["):
 		return o.pattern(who)
@@ -94,7 +94,7 @@ func (o *oldFunc) identity(who string) (now, why string) {
 		}
 		return "minion/" + name, ""
 	}
-	m := oldIdentity.FindStringSubmatch(who)
+	m := oldIdentity().FindStringSubmatch(who)
 	switch {
 	case m == nil:
 		return "", "it is no CN-HASH"
@@ -109,7 +109,7 @@ func (o *oldFunc) identity(who string) (now, why string) {
 
 // pattern is identity for a pattern. A pattern is kept only if it does not depend on hashes.
 func (o *oldFunc) pattern(who string) (now, why string) {
-	hashed := oldHash.MatchString(who)
+	hashed := oldHash().MatchString(who)
 	for caller, name := range o.callers {
 		hash := o.hashOf(name)
 		hashed = hashed || funcd.Match(who, caller) != funcd.Match(who, hash)

@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"dominion/internal/cli"
+	"dominion/internal/lazyregexp"
 )
 
 // maxPerceusNames limits the names in one range.
 const maxPerceusNames = 100_000
 
 // bracketRange matches a word with a range. It is greedy, like Perceus' own pattern.
-var bracketRange = regexp.MustCompile(`^(.*)\[(.+)\](.*)$`)
+var bracketRange = lazyregexp.New(`^(.*)\[(.+)\](.*)$`)
 
 // perceusMatch returns the names that words match, sorted and without duplicates, and the literal names
 // that do not exist. A word is a name, a pattern with * and ?, or has one range in brackets. A range pads
@@ -34,7 +35,7 @@ func perceusMatch(names, words []string) (found, missing []string, err error) {
 	}
 	for _, word := range words {
 		word = strings.ToLower(word)
-		switch m := bracketRange.FindStringSubmatch(word); {
+		switch m := bracketRange().FindStringSubmatch(word); {
 		case m != nil:
 			spelled, err := bracketNames(m[1], m[2], m[3])
 			if err != nil {

@@ -12,11 +12,11 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"dominion/internal/cli"
 	"dominion/internal/cli/nodes"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/provision/vnfs"
 )
 
@@ -169,7 +169,7 @@ func (p *perceus) vnfsImport(ctx context.Context, s *vnfs.Store, words []string)
 }
 
 // plainFile matches the file names that Perceus accepted.
-var plainFile = regexp.MustCompile(`^[a-zA-Z0-9_./-]+$`)
+var plainFile = lazyregexp.New(`^[a-zA-Z0-9_./-]+$`)
 
 func (p *perceus) vnfsExport(ctx context.Context, s *vnfs.Store, words []string) error {
 	if len(words) == 0 || len(words) > 2 {
@@ -183,7 +183,7 @@ func (p *perceus) vnfsExport(ctx context.Context, s *vnfs.Store, words []string)
 	if len(words) == 2 {
 		file = words[1]
 	}
-	if !plainFile.MatchString(file) {
+	if !plainFile().MatchString(file) {
 		return cli.Usagef("VNFS file name contains illegal characters!")
 	}
 	if err := errors.Join(p.info("Exporting: %s", name), p.info("Creating:  %s", file)); err != nil {

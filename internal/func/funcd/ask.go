@@ -4,11 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/module"
 )
 
@@ -108,7 +108,7 @@ func Guarded(v any) (value any, matched, ok bool) {
 }
 
 // raised matches the "TYPE: " that begins the detail of a failure caused by an *Exception.
-var raised = regexp.MustCompile(`^((?:[A-Za-z_]\w*\.)+[A-Z]\w*):(?: |$)`)
+var raised = lazyregexp.New(`^((?:[A-Za-z_]\w*\.)+[A-Z]\w*):(?: |$)`)
 
 // ErrorOf converts the error of a machine, or of Ask, to Func's form: ["REMOTE_ERROR", TYPE, MESSAGE,
 // TRACE]. trace tells the user where to find more.
@@ -117,7 +117,7 @@ func ErrorOf(err error, trace string) []any {
 	if e, ok := errors.AsType[*call.Error](err); ok {
 		switch e.Code {
 		case call.Failed, call.NotFound:
-			if m := raised.FindStringSubmatch(e.Detail); m != nil {
+			if m := raised().FindStringSubmatch(e.Detail); m != nil {
 				kind, message = m[1], e.Detail[len(m[0]):]
 			}
 		case call.Denied, call.Revoked:

@@ -120,7 +120,7 @@ func (w *writer) typed(v any, depth int) error {
 		w.b = base64.StdEncoding.AppendEncode(w.b, v)
 		w.raw("</base64>")
 	case DateTime:
-		if !dateShape.MatchString(string(v)) {
+		if !dateShape().MatchString(string(v)) {
 			return fmt.Errorf("%w: %.40q is no date and time", ErrValue, string(v))
 		}
 		w.raw("<dateTime.iso8601>" + string(v) + "</dateTime.iso8601>")

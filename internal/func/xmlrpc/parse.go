@@ -337,7 +337,7 @@ func scalar(name, s string) (v any, ok bool) {
 		return parseDouble(s)
 	case "dateTime.iso8601":
 		s = strings.TrimSpace(s)
-		return DateTime(s), dateShape.MatchString(s)
+		return DateTime(s), dateShape().MatchString(s)
 	case "base64":
 		// Python breaks lines, and ends with a line feed.
 		b, err := base64.StdEncoding.Strict().DecodeString(strings.Join(strings.Fields(s), ""))

@@ -3,11 +3,12 @@ package xmlrpc
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"dominion/internal/lazyregexp"
 )
 
 // Limits of a document.
@@ -39,7 +40,7 @@ type DateTime string
 // dateLayout is how Python and the specification write it.
 const dateLayout = "20060102T15:04:05"
 
-var dateShape = regexp.MustCompile(`^\d{4}-?\d{2}-?\d{2}T\d{2}:\d{2}:\d{2}(Z|[+-]\d{2}:?\d{2})?$`)
+var dateShape = lazyregexp.New(`^\d{4}-?\d{2}-?\d{2}T\d{2}:\d{2}:\d{2}(Z|[+-]\d{2}:?\d{2})?$`)
 
 // Date returns t as XML-RPC writes it, in t's own zone, which is not written.
 func Date(t time.Time) DateTime { return DateTime(t.Format(dateLayout)) }
@@ -109,13 +110,13 @@ func methodName(s string) bool {
 }
 
 var (
-	wholeShape  = regexp.MustCompile(`^[+-]?[0-9]{1,20}$`)
-	doubleShape = regexp.MustCompile(`^([+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?|-?inf|nan)$`)
+	wholeShape  = lazyregexp.New(`^[+-]?[0-9]{1,20}$`)
+	doubleShape = lazyregexp.New(`^([+-]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][+-]?[0-9]{1,4})?|-?inf|nan)$`)
 )
 
 func parseWhole(s string, bits int) (int64, bool) {
 	s = strings.TrimSpace(s)
-	if !wholeShape.MatchString(s) {
+	if !wholeShape().MatchString(s) {
 		return 0, false
 	}
 	v, err := strconv.ParseInt(s, 10, bits)
@@ -125,7 +126,7 @@ func parseWhole(s string, bits int) (int64, bool) {
 // parseDouble reads an out-of-range number as infinity, as Python does.
 func parseDouble(s string) (float64, bool) {
 	s = strings.TrimSpace(s)
-	if !doubleShape.MatchString(s) {
+	if !doubleShape().MatchString(s) {
 		return 0, false
 	}
 	v, err := strconv.ParseFloat(s, 64)

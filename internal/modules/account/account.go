@@ -11,7 +11,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/modules/run"
 	"dominion/module"
 )
@@ -28,11 +28,11 @@ import (
 // capitals that directory services and other systems allow.
 const NamePattern = `[A-Za-z_][A-Za-z0-9_.-]*[$]?`
 
-var newName = regexp.MustCompile(`^` + NamePattern + `$`)
+var newName = lazyregexp.New(`^` + NamePattern + `$`)
 
 // CheckNewName returns an Invalid error for a bad new user or group name. Existing names need not pass.
 func CheckNewName(name string) error {
-	if len(name) > 32 || !newName.MatchString(name) {
+	if len(name) > 32 || !newName().MatchString(name) {
 		return call.Errorf(call.Invalid, "%q cannot be a new name: use at most 32 letters, digits, dots, hyphens and underscores, and begin with a letter or an underscore", name)
 	}
 	return nil

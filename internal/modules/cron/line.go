@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"dominion/internal/lazyregexp"
 	"dominion/internal/truncate"
 )
 
@@ -20,8 +20,8 @@ var (
 	// errNever marks a line that cron accepts, so that the rest of its table runs.
 	errNever = errors.New("the job never runs")
 
-	variable   = regexp.MustCompile(`^(?:"[^"=]*"|'[^'=]*'|[^ \t=]+)[ \t]*=[ \t]*(.*)`)
-	wellQuoted = regexp.MustCompile(`^(?:[^"']|(?:"[^"]*"|'[^']*')\s*$)`)
+	variable   = lazyregexp.New(`^(?:"[^"=]*"|'[^'=]*'|[^ \t=]+)[ \t]*=[ \t]*(.*)`)
+	wellQuoted = lazyregexp.New(`^(?:[^"']|(?:"[^"]*"|'[^']*')\s*$)`)
 	nicknames  = strings.Fields("@reboot @yearly @annually @monthly @weekly @daily @midnight @hourly")
 )
 
@@ -29,14 +29,14 @@ var (
 // the table; if user is empty, the line names one.
 func (d dialect) parseLine(line, user string) (j Job, ok bool, err error) {
 	line, ended := strings.CutSuffix(strings.TrimLeft(line, " \t"), "\n")
-	switch v := variable.FindStringSubmatch(line); {
+	switch v := variable().FindStringSubmatch(line); {
 	case line == "" || line[0] == '#':
 		return Job{}, false, nil
 	case !ended:
 		return Job{}, false, errors.New("the last line has no line end")
 	case line == "\r":
 		return Job{}, false, errors.New("an empty line has a Windows line end")
-	case v != nil && (wellQuoted.MatchString(v[1]) || v[1] == "" && !d.debian):
+	case v != nil && (wellQuoted().MatchString(v[1]) || v[1] == "" && !d.debian):
 		return Job{}, false, nil
 	case v != nil:
 		return Job{}, false, errors.New(`the variable's value is missing or badly quoted (an empty one is "")`)
@@ -126,7 +126,7 @@ func hasDate(days, months uint64) bool {
 }
 
 // span matches a star or a first and a last value, then a step, then the rest.
-var span = regexp.MustCompile(`^(?:\*|([[:alnum:]]+)(-[[:alnum:]]*)?)(/[[:alnum:]]*)?(.*)`)
+var span = lazyregexp.New(`^(?:\*|([[:alnum:]]+)(-[[:alnum:]]*)?)(/[[:alnum:]]*)?(.*)`)
 
 // values returns a bit for each value that the text of a field selects.
 func (d dialect) values(f field, text string) (set uint64, ok bool) {
@@ -134,7 +134,7 @@ func (d dialect) values(f field, text string) (set uint64, ok bool) {
 		if from, to, random := strings.Cut(part, "~"); random && !d.debian {
 			part = cmp.Or(from, strconv.Itoa(f.low)) + "-" + cmp.Or(to, strconv.Itoa(f.high))
 		}
-		m := span.FindStringSubmatch(part)
+		m := span().FindStringSubmatch(part)
 		if m == nil {
 			return 0, false
 		}

@@ -7,11 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
+
+	"dominion/internal/lazyregexp"
 )
 
 // A dialect selects the rules of one cron implementation.
@@ -25,9 +26,9 @@ const debianSpool = "/var/spool/cron/crontabs"
 var daemons = []string{"/usr/sbin/cron", "/usr/sbin/crond", "/usr/bin/crond", "/lib/systemd/system-generators/systemd-crontab-generator"}
 
 var (
-	plainName    = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)                            // Debian accepts no other names
-	backupTable  = regexp.MustCompile(`^#|(~|\.rpm(save|orig|new))$`)                // cronie skips these
-	backupScript = regexp.MustCompile(`(~|,v?|\.(rpm(save|orig|new)|swp|cfsaved))$`) // Fedora's run-parts skips these
+	plainName    = lazyregexp.New(`^[A-Za-z0-9_-]+$`)                            // Debian accepts no other names
+	backupTable  = lazyregexp.New(`^#|(~|\.rpm(save|orig|new))$`)                // cronie skips these
+	backupScript = lazyregexp.New(`(~|,v?|\.(rpm(save|orig|new)|swp|cfsaved))$`) // Fedora's run-parts skips these
 
 	errName   = errors.New("its name may have only letters, digits, hyphens and underscores")
 	errBackup = errors.New("its name is that of a backup")
@@ -82,9 +83,9 @@ func (l *lister) checkTable(ctx context.Context, file, user string) error {
 	switch {
 	case err != nil:
 		return err
-	case l.debian && system && !plainName.MatchString(name):
+	case l.debian && system && !plainName().MatchString(name):
 		return errName
-	case !l.debian && backupTable.MatchString(name):
+	case !l.debian && backupTable().MatchString(name):
 		return errBackup
 	case l.debian && !system && filepath.Dir(file) != debianSpool:
 		return errors.New("it is not in " + debianSpool)
@@ -114,11 +115,11 @@ func (l *lister) checkScript(file string) error {
 	_, st, err := l.stat(file)
 	switch {
 	case err != nil:
-	case l.debian && !plainName.MatchString(name):
+	case l.debian && !plainName().MatchString(name):
 		err = errName
 	case name == "jobs.deny" || name == "jobs.allow":
 		return os.ErrNotExist // neither a job nor a problem
-	case backupScript.MatchString(name):
+	case backupScript().MatchString(name):
 		err = errBackup
 	case st.Mode&0o111 == 0:
 		err = errors.New("it is not executable")

@@ -1,12 +1,12 @@
 package mount
 
 import (
-	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/lazyregexp"
 )
 
 // options are the options of mount(8), split into kernel flags and text for the file system. program is
@@ -76,12 +76,12 @@ func isPropagation(word string) bool {
 
 // Options that hold a secret. In the value, two commas stand for one.
 var (
-	secretOption = regexp.MustCompile(`\b((?:pass|passwd|password2?|secret)=)(?:,,|[^,\t\n])*`)
-	cifsPassword = regexp.MustCompile(`,pass(?:word)?=([^,](?:,,|[^,])*)`)
+	secretOption = lazyregexp.New(`\b((?:pass|passwd|password2?|secret)=)(?:,,|[^,\t\n])*`)
+	cifsPassword = lazyregexp.New(`,pass(?:word)?=([^,](?:,,|[^,])*)`)
 )
 
 // masked hides the secrets of the options in a text.
-func masked(text string) string { return secretOption.ReplaceAllString(text, "${1}***") }
+func masked(text string) string { return secretOption().ReplaceAllString(text, "${1}***") }
 
 // withoutPassword moves the password of a Windows share from the options to the environment
 // (mount.cifs(8)), because every user can see a program's arguments.
@@ -90,8 +90,8 @@ func (in mountIn) withoutPassword() (rest string, env []string) {
 	if in.Type != "cifs" && in.Type != "smb3" && !guessed {
 		return in.Options, nil
 	}
-	for _, m := range cifsPassword.FindAllStringSubmatch(","+in.Options, -1) {
+	for _, m := range cifsPassword().FindAllStringSubmatch(","+in.Options, -1) {
 		env = []string{"PASSWD=" + strings.ReplaceAll(m[1], ",,", ",")}
 	}
-	return strings.TrimPrefix(cifsPassword.ReplaceAllString(","+in.Options, ""), ","), env
+	return strings.TrimPrefix(cifsPassword().ReplaceAllString(","+in.Options, ""), ","), env
 }

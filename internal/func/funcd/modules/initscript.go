@@ -6,17 +6,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 
 	"dominion/internal/func/funcd"
 	"dominion/internal/func/xmlrpc"
+	"dominion/internal/lazyregexp"
 	"dominion/internal/modules/place"
 )
 
 // scriptName matches the init scripts of machines without systemd. Func answers with their exit status.
 
-var scriptName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9:_.@+-]*$`)
+var scriptName = lazyregexp.New(`^[A-Za-z0-9_][A-Za-z0-9:_.@+-]*$`)
 
 const maxScript = 1 << 20 // bytes
 
@@ -24,7 +24,7 @@ const maxScript = 1 << 20 // bytes
 func (m machine) script(ctx context.Context, env *funcd.Env, name, verb string) (output string, status int, err error) {
 	file := filepath.Join(m.scripts, name)
 	info, err := os.Stat(file)
-	if !scriptName.MatchString(name) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
+	if !scriptName().MatchString(name) || err != nil || !info.Mode().IsRegular() || info.Mode()&0o111 == 0 {
 		return "", 0, funcd.Raise("Service not installed: %s", name)
 	}
 	output, stderr, status, err := execute(ctx, env, nil, file, verb)
@@ -43,7 +43,7 @@ func (m machine) services() ([]string, error) {
 	var out []string
 	for _, e := range entries {
 		text, err := place.ReadFile(filepath.Join(m.scripts, e.Name()), maxScript)
-		if err == nil && scriptName.MatchString(e.Name()) && bytes.HasPrefix(text, []byte("#!")) && bytes.Contains(text, []byte("status")) {
+		if err == nil && scriptName().MatchString(e.Name()) && bytes.HasPrefix(text, []byte("#!")) && bytes.Contains(text, []byte("status")) {
 			out = append(out, e.Name())
 		}
 	}
