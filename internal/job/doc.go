@@ -1,8 +1,7 @@
-// Package job carries out an order: it plans who is to be sent what, gathers
-// what comes back, folds equal results into groups, and keeps the account
+// Package job carries out an order. It plans the calls, gathers the results and folds equal ones into
+// groups. Whatever fails, it accounts for every machine of a job by name:
 //
 //	answered + failed + unreachable + skipped = targeted
 //
-// for every job, by name, whatever fails. It knows neither sockets nor SQL: a
-// sender puts calls on sessions, a keeper makes groups durable.
+// It uses neither sockets nor SQL: a wire puts calls on sessions, and a keeper stores the groups.
 package job

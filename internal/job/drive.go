@@ -11,46 +11,45 @@ import (
 )
 
 const (
-	confirmTime = 5 * time.Second       // for calls to confirm that they were cancelled
-	returnGrace = 30 * time.Second      // for a machine whose session was lost to come back
-	retryEvery  = 5 * time.Second       // between attempts at a machine that refuses a call for now
-	hurry       = time.Second           // between two asks that a machine itself provokes
-	glance      = 50 * time.Millisecond // between two looks at all calls that are late
+	confirmTime = 5 * time.Second       // wait for calls to confirm a cancellation
+	returnGrace = 30 * time.Second      // wait for a machine that lost its session to reconnect
+	retryEvery  = 5 * time.Second       // between attempts when a machine refuses a call temporarily
+	hurry       = time.Second           // minimum gap between two queries that the machine itself triggers
+	glance      = 50 * time.Millisecond // minimum gap between two scans of the late calls
 )
 
-// AskEvery is how long a machine with a session may keep us waiting before it
-// is asked how far it has come: a result that got lost is found then.
+// AskEvery is how long a connected machine may stay silent before it is asked for the state of its call.
+// The query recovers a result that got lost.
 const AskEvery = 10 * time.Second
 
-// Details of results that we, not the machines, give.
+// Details of the results that the overlord gives in place of a machine.
 const (
 	detailLost      = "the connection ended before the answer; whether the call ran is not known"
-	cancelledBefore = "cancelled before " // begins those of calls that were cancelled and never began
+	cancelledBefore = "cancelled before " // prefix for calls that were cancelled and never began
 	detailNeverSent = cancelledBefore + "it was sent"
 	detailOtherwise = "another way, which failed, may have begun it, and whether the call ran is not known; by this one: "
 )
 
-// driver sends the calls of one run and looks after those that are late. All
-// of it belongs to one goroutine.
+// driver sends the calls of one run and follows up the late ones. One goroutine owns it.
 type driver struct {
 	r         *Run
 	w         wire
 	of        []int32   // positions of its machines, ascending; nil: all
-	begun     time.Time // when its calls were sent, by an overlord before this one if it was resumed
+	begun     time.Time // when its calls were sent; in a resumed job, by an earlier process
 	start     time.Time
 	deadline  time.Time // of all calls; zero: none
-	expiry    time.Time // of what has not started, where calls wait; zero: nothing waits, or it has passed
-	confirm   time.Time // when calls must have confirmed that they were cancelled; zero: not cancelled, or it has passed
-	cancelled time.Time // zero: not
-	sent      time.Time // when all had been sent
-	patrol    time.Time // when to look for answers that got lost; zero: no call is in the air
-	next      time.Time // when late has something due; zero: nothing
+	expiry    time.Time // for waiting calls to start; zero: no call waits, or it has passed
+	confirm   time.Time // for calls to confirm the cancellation; zero: not cancelled, or it has passed
+	cancelled time.Time // zero: not cancelled
+	sent      time.Time // when all calls had been sent
+	patrol    time.Time // when to look for lost answers; zero: no call is in flight
+	next      time.Time // the earliest time at which an entry of retries is due; zero: none
 	retries   map[int]*retryState
 	asks      uint64
-	moved     map[int16][]int32 // machines that another way leads to, by sub-overlord
+	moved     map[int16][]int32 // rerouted machines by sub-overlord, until move sends their order
 	part      []byte
 	timer     *time.Timer
-	extended  bool // the deadline has passed once: see endingTime
+	extended  bool // the deadline has passed once; see endingTime
 }
 
 func (r *Run) newDriver(w wire, of []int32, begun time.Time) *driver {
@@ -59,8 +58,8 @@ func (r *Run) newDriver(w wire, of []int32, begun time.Time) *driver {
 	return d
 }
 
-// drive sends the calls, sends or asks again where sessions were lost, and ends
-// those that are late or cancelled, until done is closed.
+// drive sends the calls and follows them up until done is closed. It resends or queries a call whose
+// session was lost, and ends the calls that are late or cancelled.
 func (d *driver) drive(ctx context.Context, done <-chan struct{}) {
 	if d.r.resumed {
 		d.resume()
@@ -94,7 +93,7 @@ func (d *driver) drive(ctx context.Context, done <-chan struct{}) {
 	}
 }
 
-// limits sets until when calls may start and must have ended.
+// limits sets the expiry, by which calls must start, and the deadline, by which they must end.
 func (d *driver) limits() {
 	p := d.r.Plan
 	switch {
@@ -103,7 +102,7 @@ func (d *driver) limits() {
 		if p.Timeout > 0 {
 			d.deadline = d.r.expiry.Add(p.Timeout)
 		}
-		if p.Timeout > 0 && p.Order.Timed() { // it may have run while no overlord was there
+		if p.Timeout > 0 && p.Order.Timed() { // the call may have run while the overlord was down
 			d.deadline = later(d.deadline, d.start.Add(returnGrace))
 		}
 	case p.Timeout == 0:
@@ -128,7 +127,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// pause is the time until something is due.
+// pause returns the time until the next event is due.
 func (d *driver) pause() time.Duration {
 	wait := time.Hour
 	for _, t := range [...]time.Time{d.deadline, d.expiry, d.confirm, d.patrol, d.next} {
@@ -139,7 +138,7 @@ func (d *driver) pause() time.Duration {
 	return max(wait, 0)
 }
 
-// machines yields its machines with their positions.
+// machines yields the position and name of each of the driver's machines.
 func (d *driver) machines(yield func(i int, name string) bool) {
 	all := d.r.Plan.Machines()
 	if d.of == nil {
@@ -156,7 +155,7 @@ func (d *driver) machines(yield func(i int, name string) bool) {
 	}
 }
 
-// has reports whether a machine is one of its own.
+// has reports whether machine i belongs to this driver.
 func (d *driver) has(i int) bool {
 	if d.of == nil {
 		return true
@@ -165,7 +164,7 @@ func (d *driver) has(i int) bool {
 	return ok
 }
 
-// sendAll sends every call once.
+// sendAll sends the calls that do not go through a sub-overlord.
 func (d *driver) sendAll(ctx context.Context) {
 	exceeded := d.r.exceeded()
 	for i, name := range d.machines {
@@ -184,8 +183,7 @@ func (d *driver) sendAll(ctx context.Context) {
 	}
 }
 
-// resume asks every machine whose result is not known, and sends the call to those that
-// never were sent it.
+// resume sends the calls that were never sent, and queries the other machines that have no result.
 func (d *driver) resume() {
 	for i := range d.machines {
 		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
@@ -201,8 +199,8 @@ func (d *driver) resume() {
 	}
 }
 
-// sendFirst sends a call, perhaps long after the order was given, that no overlord before
-// this one sent. When that is not to be done any more, the result says that it never began.
+// sendFirst sends a call that no earlier process sent, perhaps long after the order was given. If the
+// order is cancelled or has expired, the call gets a result that shows it never began.
 func (d *driver) sendFirst(i int) {
 	p, name := d.r.Plan, d.r.name(i)
 	switch {
@@ -215,7 +213,7 @@ func (d *driver) sendFirst(i int) {
 	}
 }
 
-// remaining is the time that a machine is given which is sent the call now; zero: no limit.
+// remaining returns the timeout for a call that is sent now; zero means no limit.
 func (d *driver) remaining() time.Duration {
 	p := d.r.Plan
 	switch {
@@ -227,11 +225,11 @@ func (d *driver) remaining() time.Duration {
 	return max(time.Until(d.deadline.Add(-margin(p.Timeout))), time.Millisecond)
 }
 
-// send sends a call that is planned, once more if again is set. Where calls wait, one that cannot be sent
-// stays planned; otherwise it is finished.
+// send sends a planned call; again marks a repeat. A call that cannot be sent is finished, unless the
+// order waits for machines and the failure is temporary: then it stays planned.
 func (d *driver) send(i int, name string, again bool) {
 	r := d.r
-	if !r.advance(i, call.Sent) { // before it leaves: the answer may be here first
+	if !r.advance(i, call.Sent) { // before sending: the answer may arrive before Send returns
 		return // cancelled
 	}
 	shared, part := r.Plan.Call(i, d.remaining(), d.part)
@@ -258,13 +256,14 @@ func (d *driver) send(i int, name string, again bool) {
 	d.planAgain(i, name)
 }
 
-// planAgain takes back that a call was sent; false when it is finished, or withdrawn.
+// planAgain resets a sent call to planned. It returns false if the call is finished or the job has
+// stopped.
 func (d *driver) planAgain(i int, name string) bool {
 	if !d.r.back(i) {
 		return false
 	}
 	select {
-	case <-d.r.stop: // Cancel may have passed it by
+	case <-d.r.stop: // Cancel may have skipped the call while it was marked as sent
 		d.r.finish(i, call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent})
 		return false
 	case <-d.r.exceeded():
@@ -277,7 +276,7 @@ func (d *driver) planAgain(i int, name string) bool {
 	}
 }
 
-// at makes sure that the timer wakes us at t.
+// at makes sure that the timer fires no later than t.
 func (d *driver) at(t time.Time) {
 	if d.next.IsZero() || t.Before(d.next) {
 		d.next = t
@@ -296,15 +295,14 @@ func (d *driver) endAt(l *retryState, t time.Time) {
 	}
 }
 
-// resend sends a call that is planned, again or late.
+// resend sends a planned call that was lost or had to wait.
 func (d *driver) resend(i int, l *retryState) {
 	l.heard, l.orphan, l.retry, l.end = time.Now(), false, time.Time{}, time.Time{}
 	d.watchOver()
 	d.send(i, d.r.name(i), !l.sent.IsZero())
 }
 
-// cancel tells all machines that have the call to stop it. What was planned
-// Cancel has ended.
+// cancel tells every machine that has the call to stop it. Run.Cancel has ended the planned calls.
 func (d *driver) cancel() {
 	d.cancelled = time.Now()
 	d.confirm = d.cancelled.Add(confirmTime)
@@ -317,13 +315,13 @@ func (d *driver) cancel() {
 			d.w.Cancel(name)
 		case l.away:
 			d.endAt(l, d.awaitedUntil(l.lost))
-		default: // another session brought the call, or it was refused
+		default: // the call came on an earlier session, or was refused
 			d.ask(i, l)
 		}
 	}
 }
 
-// look does what is due.
+// look handles the timers that are due.
 func (d *driver) look() {
 	now := time.Now()
 	due := func(t *time.Time) bool {
@@ -350,7 +348,7 @@ func (d *driver) look() {
 	}
 }
 
-// search asks the machines that have kept us waiting.
+// search queries the machines that have been silent for AskEvery.
 func (d *driver) search(now time.Time) {
 	if d.r.Plan.Order.Early(now) {
 		d.patrol = d.r.Plan.NextLook().Add(AskEvery)
@@ -375,7 +373,7 @@ func (d *driver) search(now time.Time) {
 	}
 }
 
-// expire ends the calls that wait for their machines: the order's time is over.
+// expire ends the calls that still wait for their machines when the order expires.
 func (d *driver) expire() {
 	for i, name := range d.machines {
 		if d.r.at(i) != call.Planned || d.r.Routes.carried(i) {
@@ -390,8 +388,8 @@ func (d *driver) expire() {
 	}
 }
 
-// unconfirmed ends the calls whose machines have a session and did not confirm
-// that they were cancelled. Others have an end of their own.
+// unconfirmed ends the calls of connected machines that did not confirm the cancellation. The other calls
+// have their own deadline in retryState.end.
 func (d *driver) unconfirmed() {
 	for i := range d.machines {
 		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
@@ -425,8 +423,8 @@ func (d *driver) giveUp(detail string) {
 	}
 }
 
-// margin is what a machine's time is shorter than ours, so that it can still
-// say itself that it was late: over a long way, and after a slow disk.
+// margin returns how much shorter a machine's timeout is than the overlord's. It lets the machine report
+// the timeout itself, even over a long route or with a slow disk.
 func margin(timeout time.Duration) time.Duration {
 	return min(max(timeout/10, 20*time.Millisecond), time.Second)
 }

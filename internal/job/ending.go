@@ -2,11 +2,11 @@ package job
 
 import "time"
 
-// endingTime is how long after the deadline we await a machine that is stopping its call. A
+// endingTime is how long after the deadline the overlord waits for a machine that is stopping its call. A
 // program that ignores SIGTERM is killed after 5 s, and its output is worth the wait.
 const endingTime = 8 * time.Second
 
-// Ending notes that a machine, or one behind a sub-overlord, is stopping a call whose time is over.
+// Ending records that a machine, or one behind a sub-overlord, is stopping a call that timed out.
 func (r *Run) Ending(peer string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -20,7 +20,7 @@ func (r *Run) Ending(peer string) {
 // AnyEnding returns a channel that the first call of Ending closes.
 func (r *Run) AnyEnding() <-chan struct{} { return r.anyEnding }
 
-// takeEnding reports whether Ending named a peer since the last time.
+// takeEnding reports whether Ending was called for peer, and clears the mark.
 func (r *Run) takeEnding(peer string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -28,7 +28,8 @@ func (r *Run) takeEnding(peer string) bool {
 	return r.ending[peer]
 }
 
-// atDeadline calls giveUp when the sub-overlord's time is over, unless stop is called before.
+// atDeadline calls giveUp at the batch's deadline, or endingTime later if calls are stopping; stop cancels
+// it.
 func (b *batch) atDeadline(giveUp func()) (stop func()) {
 	if b.deadline.IsZero() {
 		return func() {}

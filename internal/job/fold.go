@@ -12,10 +12,10 @@ import (
 	"dominion/target"
 )
 
-// Group is a set of machines with equal results, as a run folds it and as the store keeps it.
+// Group is a set of machines with equal results. A run builds it and the store keeps it.
 type Group struct {
 	Number int      // within its job, from 0
-	Names  []string // sorted; not to be changed. The store neither reads nor sets it
+	Names  []string // sorted, read-only; the store neither reads nor sets it
 	Folded string   // the names, folded
 	Count  int      // machines
 	Status call.Status
@@ -24,23 +24,23 @@ type Group struct {
 	Output []byte            // JSON; nil when there is none, or it was not kept
 	Cut    uint64            // bytes of output that were not kept
 	Sum    [sha256.Size]byte // of the output as the machines sent it; zero: of Output. Only the audit record keeps it
-	Took   []time.Duration   // of each machine, in the order of the names; not to be changed
+	Took   []time.Duration   // per machine, in the order of Names; read-only
 
 	Record  int64 // index of its audit record; the store sets it
 	Dropped bool  // the store has removed the output to make room
 }
 
-// folder folds equal results into groups. A machine is its place among those that
-// the job accounts for: Plan.Machines, and behind them Plan.Unknown.
+// folder folds equal results into groups. It identifies a machine by its place: its index in Plan.Machines
+// followed by Plan.Unknown.
 type folder struct {
 	plan   *Plan
 	seed   maphash.Seed
-	took   []time.Duration // of each place whose result is known
+	took   []time.Duration // by place; set once the result is known
 	groups []*gathering
 	byHash map[uint64][]*gathering
 }
 
-// gathering is a group that may grow. Its machines are here.
+// gathering is a group that can still grow; at holds the places of its machines.
 type gathering struct {
 	Group
 	at []int32
@@ -52,17 +52,16 @@ func newFolder(p *Plan) *folder {
 	return f
 }
 
-// places is how many machines the job accounts for.
+// places returns the number of machines that the job accounts for.
 func (f *folder) places() int { return len(f.plan.Machines()) + len(f.plan.Unknown) }
 
-// add puts a result of the machines at some places, whose times are set already, into its
-// group, and may keep the list. It keeps r.Output when the group is new and keep
-// allows that many bytes more; otherwise it only counts them.
+// add adds the machines at the given places to the group of r, and may retain at. The caller has set their
+// times. A new group keeps r.Output if keep allows that many bytes; otherwise it only counts them.
 func (f *folder) add(at []int32, r call.Result, keep func(n int) bool) {
 	h := maphash.Bytes(f.seed, r.Output) ^ maphash.String(f.seed, r.Detail) ^ uint64(r.Code)
 	for _, g := range f.byHash[h] {
 		if g.Code == r.Code && g.Status == r.Status() && g.Detail == r.Detail && g.sameOutput(r) {
-			if n := len(g.at); n+len(at) > cap(g.at) { // soon it has all machines, most often
+			if n := len(g.at); n+len(at) > cap(g.at) { // one group usually ends up with all machines
 				g.at = slices.Grow(g.at, min(max(4*n, len(at)), f.places()))
 			}
 			g.at = append(g.at, at...)
@@ -85,7 +84,7 @@ func (g *Group) sameOutput(r call.Result) bool {
 	return g.Cut == r.Cut && bytes.Equal(g.Output, r.Output)
 }
 
-// fold returns the groups so far, numbered from first, and forgets them.
+// fold returns the groups gathered so far, numbered from first, and resets the folder.
 func (f *folder) fold(first int) []Group {
 	out := make([]Group, len(f.groups))
 	for i, g := range f.groups {
@@ -101,10 +100,10 @@ func (f *folder) fold(first int) []Group {
 	return out
 }
 
-// name gives a group its machines' names, and their times in the order of the names.
+// name fills in the group's Names, Took and Folded.
 func (f *folder) name(g *gathering) {
 	machines := f.plan.Machines()
-	if len(g.at) == len(machines) && len(f.plan.Unknown) == 0 { // it has them all
+	if len(g.at) == len(machines) && len(f.plan.Unknown) == 0 {
 		g.Names, g.Took, g.Folded = machines, f.took, f.plan.FoldedMachines()
 		return
 	}
@@ -122,18 +121,18 @@ func (f *folder) name(g *gathering) {
 		g.Folded = f.plan.roster().Fold(g.at)
 		return
 	}
-	// Names that nobody knows have the same result and no time, so the order of times does not matter.
+	// Unknown names share one result and have no times, so Took need not be sorted with Names.
 	slices.Sort(g.Names)
 	g.Folded = target.Fold(g.Names)
 }
 
-// sort orders a group by place. Machines answer in no order, so a group of many is
-// laid out over all places instead of being compared.
+// sort sorts a group by place. Machines answer in any order, so a large group is sorted with a bitmap
+// instead of comparisons.
 func (f *folder) sort(g *gathering) {
 	if slices.IsSorted(g.at) {
 		return
 	}
-	g.at = slices.Clone(g.at) // it may be the scope's
+	g.at = slices.Clone(g.at) // the scope may share the slice
 	if 16*len(g.at) < f.places() {
 		slices.Sort(g.at)
 		return
@@ -151,7 +150,7 @@ func (f *folder) sort(g *gathering) {
 	g.at = sorted
 }
 
-// Micros returns a time that a machine names in microseconds, whatever it is.
+// Micros converts the microseconds that a machine reports to a duration, without overflow.
 func Micros(us uint64) time.Duration {
 	return time.Duration(min(us, uint64(math.MaxInt64/time.Microsecond))) * time.Microsecond
 }

@@ -9,11 +9,10 @@ import (
 	"dominion/call"
 )
 
-// Do sends the calls, gathers the results and keeps them, and returns when
-// every machine has exactly one stored result and the job is closed in the
-// store; only then watchers see that it is. Cancelling ctx ends it early
-// with ctx's error: the job stays open, and what was not stored by then is
-// found at the machines when it is resumed.
+// Do sends the calls, then gathers and stores the results. It returns when every machine has exactly one
+// stored result and the job is closed in the store; only then do watchers see it as closed. If ctx ends
+// first, Do returns ctx's error and the job stays open. The resumed job fetches the missing results from
+// the machines.
 func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	for k, name := range r.Plan.Unknown {
 		if r.unknown[name] {
@@ -30,7 +29,7 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 		driving.Go(func() { r.roll(life, w, k) })
 	} else {
 		d := r.newDriver(w, nil, r.Plan.Created)
-		r.Routes.carry(life, w, nil, d.deadline) // first: what a machine of ours does may end us
+		r.Routes.carry(life, w, nil, d.deadline) // first: a result from a direct machine may end the run
 		driving.Go(func() { d.drive(life, done) })
 	}
 	err := r.gather(ctx, w, k)
@@ -59,7 +58,7 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 
 // gather folds and stores results until all are stored.
 func (r *Run) gather(ctx context.Context, w wire, k keeper) error {
-	if r.allStored() { // before it was resumed
+	if r.allStored() { // an earlier process stored them all
 		return nil
 	}
 	for fold, last := r.Plan.folds(); ; fold = min(2*fold, last) {
@@ -78,12 +77,11 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) error {
 	}
 }
 
-// folds returns how long results are collected before they are stored. The first wait is short,
-// so that the user sees some results. Later ones take up to last, as each write costs a
-// transaction, a signed checkpoint and an event at everybody who watches. With
-// thousands of machines that is most of what they cost (measured at 5,000: 6 µs of
-// CPU a call with 5 ms throughout), so windows grow with their number; and for
-// who is only a hop nobody looks on. When all have answered nothing is waited for.
+// folds returns how long results are collected before they are stored. The first wait is short, so that
+// the user sees some results. Later waits grow up to last, because each write costs a transaction, a
+// signed checkpoint and an event per watcher. The writes dominate in a large job (6 µs of CPU per call for
+// 5,000 machines at a fixed 5 ms), so the waits grow with the number of machines. A sub-overlord waits
+// longer, because no user watches it. The wait ends early when all machines have answered.
 func (p *Plan) folds() (first, last time.Duration) {
 	n := time.Duration(len(p.machines))
 	first = min(max(n*20*time.Microsecond, 5*time.Millisecond), 100*time.Millisecond)
@@ -111,9 +109,8 @@ func (r *Run) allStored() bool {
 	return r.known.Done() == r.known.Targeted
 }
 
-// store writes what has been folded, and with the last results that the job is
-// closed: each write costs a transaction and a signed checkpoint. What may still
-// have live output is closed when that has been passed on.
+// store writes the folded groups. The last write also closes the job, which saves a transaction and a
+// signed checkpoint. A job with live output is closed later, once the output has been forwarded.
 func (r *Run) store(ctx context.Context, w wire, k keeper) error {
 	r.mu.Lock()
 	groups := r.fold.fold(r.base + len(r.groups))
@@ -143,21 +140,20 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) error {
 	for _, g := range groups {
 		r.keptLocked(g.Names)
 	}
-	if end == nil { // otherwise watchers hear of both at once, in a moment
+	if end == nil { // otherwise Do announces the results and the end together
 		r.tellLocked()
 	}
 	r.mu.Unlock()
 	for _, g := range groups {
-		if own := r.Plan.ownOf(g.Names); len(own) > 0 { // the others' overlords tell them
+		if own := r.Plan.ownOf(g.Names); len(own) > 0 { // the other machines hear it from their own overlords
 			w.Stored(own)
 		}
 	}
 	return nil
 }
 
-// letGoLocked lets the stored groups go whose outputs would stay in memory as
-// long as the job is open, which can be days, at the expense of other jobs.
-// Watchers find them in the store.
+// letGoLocked drops the stored groups from memory; watchers read them from the store instead. A job can
+// stay open for days, and its outputs would use up the budget of other jobs.
 func (r *Run) letGoLocked() {
 	for _, g := range r.groups {
 		for _, name := range g.Names {
@@ -169,12 +165,12 @@ func (r *Run) letGoLocked() {
 		r.budget.used.Add(-int64(len(g.Output)))
 	}
 	r.base += len(r.groups)
-	r.groups = nil // snapshots share the old one
+	r.groups = nil // snapshots still share the old slice
 }
 
-// insist writes something until the store does not refuse it any more, or ctx
-// ends: until then it waits in memory, and watchers see why. The log is told at
-// most once a minute, and when it works again; what says of what.
+// insist retries a write until it succeeds or ctx ends. Meanwhile the data waits in memory and watchers
+// see the error. It logs the failure at most once a minute, and the recovery; what names the data in the
+// log.
 func (r *Run) insist(ctx context.Context, what string, do func() error) error {
 	told := false
 	for {
@@ -212,7 +208,7 @@ func (r *Run) tellLocked() {
 	r.changed = make(chan struct{})
 }
 
-// reason is what is to be told of the job when it is closed; empty: nothing.
+// reason returns the explanation that is shown with the closed job, or "".
 func (r *Run) reason() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

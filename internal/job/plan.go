@@ -11,53 +11,51 @@ import (
 	"dominion/call"
 )
 
-// Request is a signed order with what travels beside it.
+// Request is a signed order and the unsigned data that accompanies it.
 type Request struct {
 	Signed   call.Signed
 	Salt     []byte
 	Args     []byte        // JSON object
-	Unknown  []string      // named by the operator, known to nobody; reported, not sent
+	Unknown  []string      // names from the operator that match no machine; reported, not sent
 	Timeout  time.Duration // of each call once it runs; zero: none
 	Stream   bool          // live output is wanted
-	Wait     bool          // machines that are away get the call when they are back, until the order's expiry
-	Read     bool          // the method only reads: running it twice does no harm
-	Created  time.Time     // when the job was made, by our clock; zero: now
-	Target   string        // as the operator wrote it, for people
+	Wait     bool          // disconnected machines get the call when they return, until the order expires
+	Read     bool          // the method only reads, so it is safe to run twice
+	Created  time.Time     // when the job was created, by the overlord's clock; zero: now
+	Target   string        // as the operator wrote it, for display
 	Operator string        // name, from the channel
 
 	Whom
-	Scope *Scope // of Whom, made before; nil: it is made now
-	// Clashing are those of Unknown that machines with different keys bear.
+	Scope *Scope // prebuilt from Whom; nil: NewPlan builds it
+	// Clashing lists the names in Unknown that several machines with different keys share.
 	Clashing []string
-	// ID is what the job is called here; zero: as in the order.
+	// ID identifies the job on this overlord; zero means the id in the order.
 	ID call.JobID
-	// Nominal is the time-out as the operator gave it, for people; zero: Timeout.
+	// Nominal is the timeout as the operator gave it, for display; zero means Timeout.
 	Nominal time.Duration
-	// Rollout divides the machines into stages; nil: all are sent the order at once. It
-	// excludes Wait: a stage would wait for machines that are away.
+	// Rollout divides the machines into stages; nil sends the order to all at once. It cannot be combined
+	// with Wait, because a disconnected machine would hold up its stage.
 	Rollout *Rollout
-	// Comment is the operator's, for people.
+	// Comment is the operator's comment, for display.
 	Comment string
-	// Restarts says that the method may take its agent down, which is then awaited until Timeout.
+	// Restarts is set if the method may take the agent down. The job then waits for it until Timeout.
 	Restarts bool
 }
 
-// Plan is a checked request: what every machine is sent.
+// Plan is a checked request. It determines the call that each machine is sent.
 type Plan struct {
 	Request
 	*Scope
 	Order  *call.Order
-	shared []byte // encoded fleetpb.Call without leaf index, proof and time-out
+	shared []byte // encoded fleetpb.Call without leaf index, proof and timeout
 
-	// With Rollout: by position in Machines its stage, from 0, and the positions of each
-	// stage, ascending.
+	// Set with Rollout: each machine's stage, from 0, and each stage's positions in Machines, ascending.
 	stageOf []int32
 	stages  [][]int32
 }
 
-// NewPlan checks that the request's parts belong to each other: the arguments
-// and salt to the order's digest, the names to its root and count. Whose
-// signature it is, is for the caller to check. Errors are *call.Error.
+// NewPlan checks that the arguments and salt match the order's digest, and that the names match its root
+// and count. The caller checks the signature. Errors are *call.Error.
 func NewPlan(r Request) (*Plan, error) {
 	o, err := call.ParseOrder(r.Signed.Order)
 	if err != nil {
@@ -114,7 +112,7 @@ func NewPlan(r Request) (*Plan, error) {
 	return p, nil
 }
 
-// unknownWhy says what is wrong with a name of Unknown.
+// unknownWhy explains why a name is in Unknown.
 func (p *Plan) unknownWhy(name string) string {
 	switch {
 	case p.ways == nil:
@@ -125,11 +123,11 @@ func (p *Plan) unknownWhy(name string) string {
 	return detailNoMap
 }
 
-// Call returns the body of the CALL frame of machine i of Machines in two parts, whose
-// concatenation is one fleetpb.Call: what all machines share, and what is this
-// one's (appended to own[:0]). remaining is the time left for running; zero: no limit.
+// Call returns the body of the CALL frame for machine i of Machines. Its two parts concatenate to one
+// fleetpb.Call: shared is the same for all machines, and part is appended to own[:0]. remaining is the
+// call's timeout; zero means no limit.
 func (p *Plan) Call(i int, remaining time.Duration, own []byte) (shared, part []byte) {
-	var room [24][]byte // as many hashes as MaxMachines needs, and some
+	var room [24][]byte // more hashes than a proof for call.MaxMachines needs
 	own = own[:0]
 	if p.leaf != nil {
 		i = int(p.leaf[i])

@@ -2,8 +2,8 @@ package job
 
 import "dominion/call"
 
-// Refuse gives a result to those of the machines that have not been sent their call. It reports
-// whether a sub-overlord has, or will get, the order for one of the others: only Cancel stops that.
+// Refuse ends the unsent calls of machines with code and detail. It reports whether any of them is pending
+// behind a sub-overlord, where only Cancel can stop the call.
 func (r *Run) Refuse(machines []string, code call.Code, detail string) (carried bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -24,7 +24,7 @@ func (r *Run) Refuse(machines []string, code call.Code, detail string) (carried 
 	return carried
 }
 
-// Pending reports whether the job lacks the result of a machine.
+// Pending reports whether a machine of the job has no result yet.
 func (r *Run) Pending(machine string) bool {
 	i, ok := r.Plan.index(machine)
 	return ok && r.at(i) < call.Finished

@@ -10,11 +10,10 @@ import (
 	"dominion/internal/await"
 )
 
-// reroute sends those machines another way that have one whose sub-overlord has a
-// session, or that are our own; it gives the others. lost says that the session of
-// this one is lost, so that it may have begun what it was sent; otherwise it says
-// itself that it cannot reach them. A machine runs the order
-// once whatever comes of it: its journal sees to that.
+// reroute moves machines to another route, direct or through a connected sub-overlord, and returns those
+// that have none. If lost is set, this sub-overlord lost its session and may have begun the calls;
+// otherwise it reported that it cannot reach them. A machine's journal keeps it from running the order
+// twice.
 func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []int32) {
 	r := b.r
 	if len(r.Plan.ways.more) == 0 || !b.cancelled.IsZero() {
@@ -45,7 +44,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 			b.left = make(map[int32]bool)
 		}
 		b.left[i] = true
-		r.Routes.via[i].Store(int32(h)) // nobody else moves what this batch holds
+		r.Routes.via[i].Store(int32(h)) // only this batch moves the machines that it holds
 		if h == direct {
 			r.tell(int(i), func(n *news) { n.rerouted = true })
 			continue
@@ -60,9 +59,8 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 	return left
 }
 
-// backToFirst reports whether a machine that no other way leads to any more is to wait
-// for the sub-overlord where it began, which may have given it the call, and
-// counts that as tried.
+// backToFirst reports whether a machine with no route left should wait for its first sub-overlord, which
+// may have delivered the call. If so, it marks that route as tried.
 func (rt *Routes) backToFirst(i int32, from int16) bool {
 	rt.run.mu.Lock()
 	defer rt.run.mu.Unlock()
@@ -77,7 +75,7 @@ func (rt *Routes) backToFirst(i int32, from int16) bool {
 	return true
 }
 
-// mayHaveBegun notes that a machine's call may have begun by the way that it leaves.
+// mayHaveBegun records that a machine's call may have begun on the route that it is leaving.
 func (rt *Routes) mayHaveBegun(i int32) {
 	rt.run.mu.Lock()
 	defer rt.run.mu.Unlock()
@@ -87,15 +85,15 @@ func (rt *Routes) mayHaveBegun(i int32) {
 	rt.begun[i] = true
 }
 
-// another returns a way to a machine that was not tried. Where calls wait, and the
-// sub-overlord has been away for some time, those that were are tried again.
+// another returns an untried route to a machine. If the order waits for machines, the sub-overlord is lost
+// and the batch is older than retryEvery, routes that were tried count too.
 func (b *batch) another(i int32, lost bool) (int16, bool) {
 	again := lost && b.r.Plan.Wait && time.Since(b.made) >= retryEvery
 	return b.r.Routes.another(i, b.hop, again, func(hop string) bool { return await.Closed(b.w.Arrival(hop)) })
 }
 
-// another returns the next way to a machine whose sub-overlord is up, and counts it as
-// tried; the way where it began is the last of them.
+// another returns the next route to a machine that is direct or whose sub-overlord is up, and marks it as
+// tried. The original route comes last.
 func (rt *Routes) another(i int32, from int16, again bool, up func(hop string) bool) (int16, bool) {
 	rt.run.mu.Lock()
 	defer rt.run.mu.Unlock()
@@ -118,8 +116,8 @@ func (rt *Routes) another(i int32, from int16, again bool, up func(hop string) b
 	return 0, false
 }
 
-// counting returns those machines of which a result counts that the sub-overlord tells:
-// of one that goes another way now, only what the machine itself says.
+// counting returns the machines of at for which the sub-overlord's result counts. For a rerouted machine
+// it counts only if the machine itself produced it.
 func (b *batch) counting(at []int32, res call.Result) []int32 {
 	if len(b.r.Plan.ways.more) == 0 || !neverBegan(res) && res.Code != call.SessionLost && res.Code != call.NoAnswer {
 		return at
@@ -127,7 +125,7 @@ func (b *batch) counting(at []int32, res call.Result) []int32 {
 	return slices.DeleteFunc(slices.Clone(at), func(i int32) bool { return !b.holds(i) })
 }
 
-// neverBegan reports whether a result means that the call did not begin by this way.
+// neverBegan reports whether a result means that the call did not begin on this route.
 func neverBegan(res call.Result) bool {
 	switch res.Code {
 	case call.OK, call.Failed, call.Timeout, call.Internal, call.Unknown, call.SessionLost, call.NoAnswer, call.Repeated:
@@ -138,8 +136,7 @@ func neverBegan(res call.Result) bool {
 	return true
 }
 
-// otherwiseLocked reports whether a machine's call may have begun by another way than the
-// present one; r.mu is held.
+// otherwiseLocked reports whether a call may have begun on an earlier route. The caller holds Run.mu.
 func (rt *Routes) otherwiseLocked(i int) bool {
 	r := rt.run
 	return rt.begun[int32(i)] || r.resumed && rt.ways != nil && slices.ContainsFunc(rt.ways.more[int32(i)], func(w way) bool {
@@ -150,13 +147,12 @@ func (rt *Routes) otherwiseLocked(i int) bool {
 	})
 }
 
-// honest returns the result of a machine by the way that it goes now as it is to be
-// told where another way, which failed, may have begun the call.
+// honest rewrites a "never began" result as SessionLost, for a call that an earlier route may have begun.
 func honest(res call.Result) call.Result {
 	return call.Result{Machine: res.Machine, Code: call.SessionLost, Detail: detailOtherwise + res.Code.String() + ": " + res.Detail}
 }
 
-// move sends calls through sub-overlords whose machines have no session with us.
+// move sends the order to the sub-overlords that elsewhere picked.
 func (d *driver) move(ctx context.Context) {
 	for h, at := range d.moved {
 		slices.Sort(at)
@@ -165,7 +161,7 @@ func (d *driver) move(ctx context.Context) {
 	d.moved = nil
 }
 
-// elsewhere reports whether another way leads to a machine that has no session with us.
+// elsewhere moves a disconnected machine to a route through a sub-overlord, and reports whether it did.
 func (d *driver) elsewhere(i int) bool {
 	r := d.r
 	if r.Routes.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {
@@ -183,8 +179,8 @@ func (d *driver) elsewhere(i int) bool {
 	return true
 }
 
-// spareLocked notes a machine whose stored result says that a sub-overlord did not have the order,
-// so that it does not begin with it now.
+// spareLocked marks a machine whose stored result shows that its sub-overlord never took the order. The
+// resumed job leaves the machine out, so that its call does not begin after all.
 func (rt *Routes) spareLocked(i int, g Group) {
 	if rt.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {
 		return

@@ -7,37 +7,36 @@ import (
 	"dominion/call"
 )
 
-// State is how far a machine says that a call has come.
+// State is the state of a call as its machine reports it.
 type State int
 
 // The states of a call at its machine.
 const (
-	None     State = iota // it never heard of it, or its journal is another now
-	Running               // it waits to start, or runs
-	Finished              // with its result
+	None     State = iota // the machine never received the call, or has a new journal
+	Running               // waiting to start, or running
+	Finished              // the answer carries the result
 )
 
-// Answer is what a machine says when it is asked about its call.
+// Answer is a machine's reply to a query about its call.
 type Answer struct {
-	Number uint64 // of the ask
+	Number uint64 // of the query
 	State  State
 	Result call.Result // with Finished
 	Birth  time.Time   // with None: when the machine's journal began, by the overlord's clock
-	Err    error       // it gave no answer: SessionLost, NotFound (an agent that cannot be asked), or another code
+	Err    error       // why there is no answer: SessionLost, NotFound (the agent is too old for queries) or another code
 }
 
-// news is what has happened to one call since the driver looked.
+// news holds the events of one call that the driver has not handled yet.
 type news struct {
 	arrived  bool   // its machine has a new session
-	lost     bool   // the session ended that brought the call
-	look     bool   // the machine knows more than we do
-	rerouted bool   // its sub-overlord failed, and the call is for us to send
-	refused  string // the machine cannot take the call now: why
+	lost     bool   // the session that carried the call has ended
+	look     bool   // the machine has a newer state and should be queried
+	rerouted bool   // its sub-overlord failed, and the driver has to send the call
+	refused  string // why the machine cannot take the call now
 	answer   Answer // Number 0: none
 }
 
-// tell leaves news for the driver. However often a machine speaks, there is
-// one entry for each call.
+// tell records an event and wakes the driver. Each call has one entry, however much its machine sends.
 func (r *Run) tell(i int, set func(n *news)) {
 	r.newsMu.Lock()
 	n := r.news[i]
@@ -64,25 +63,24 @@ func (r *Run) takeNews() map[int]*news {
 	return n
 }
 
-// tellOpen is tell for a machine by name, unless its result is known.
+// tellOpen calls tell for a machine that has no result yet and is reached directly.
 func (r *Run) tellOpen(machine string, set func(n *news)) {
 	if i, ok := r.Plan.index(machine); ok && r.at(i) < call.Finished && !r.Routes.carried(i) {
 		r.tell(i, set)
 	}
 }
 
-// Arrived notes that a machine has a new session: a call that waits for it is
-// sent, and one that was sent is asked about. It never blocks.
+// Arrived reports a machine's new session. The run sends a waiting call, or queries one that it has sent.
+// It never blocks.
 func (r *Run) Arrived(machine string) { r.tellOpen(machine, func(n *news) { n.arrived = true }) }
 
-// Lost notes that the session ended that brought a machine its call. It never blocks.
+// Lost reports the end of the session that carried a machine's call. It never blocks.
 func (r *Run) Lost(machine string) { r.tellOpen(machine, func(n *news) { n.lost = true }) }
 
-// Finishing notes that a machine says it has finished the call: it is asked
-// for the result. It never blocks.
+// Finishing reports that a machine has finished its call. The run asks for the result. It never blocks.
 func (r *Run) Finishing(machine string) { r.tellOpen(machine, func(n *news) { n.look = true }) }
 
-// Told takes what a machine answered when it was asked about its call. It never blocks.
+// Told takes a machine's answer to a query about its call. It never blocks.
 func (r *Run) Told(machine string, a Answer) {
 	i, ok := r.Plan.index(machine)
 	if !ok {
@@ -113,16 +111,15 @@ func (r *Run) Kept(machine string) bool {
 	defer r.mu.Unlock()
 	for _, g := range r.groups {
 		if _, ok := slices.BinarySearch(g.Names, machine); ok {
-			r.state[i].Store(uint32(call.Stored)) // a machine may ask for ever
+			r.state[i].Store(uint32(call.Stored)) // cache the answer: a machine may keep asking
 			return true
 		}
 	}
 	return false
 }
 
-// Busy reports whether there is something to be waited for before the process
-// ends: a call that a connected machine has, or a result that is not stored.
-// What else a job waits for is found again when it is resumed.
+// Busy reports whether the process should wait for the run before it exits: a connected machine has a
+// call, or a result is not stored yet. The resumed job recovers everything else.
 func (r *Run) Busy(connected func(machine string) bool) bool {
 	r.mu.Lock()
 	unstored := r.known.Done() < r.counts.Done()
@@ -141,8 +138,7 @@ func (r *Run) Busy(connected func(machine string) bool) bool {
 	return false
 }
 
-// Restore takes over a group of results that was stored before this run. It is
-// called for every one, in their order, before Resume.
+// Restore loads a group that an earlier process stored. Call it for each group, in order, before Resume.
 func (r *Run) Restore(g Group) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -163,14 +159,13 @@ func (r *Run) Restore(g Group) {
 	}
 }
 
-// Remains gives the order more time, before Resume: the clock may be ahead, as after a start with
-// an empty battery. Machines refuse what has expired.
+// Remains extends the order's expiry to at least left from now. Call it before Resume if the clock may be
+// ahead, as after a boot with a dead battery. Machines still refuse an expired order.
 func (r *Run) Remains(left time.Duration) {
 	r.expiry = later(r.expiry, time.Now().Add(left))
 }
 
-// Unsent names, before Resume, machines and sub-overlords that were never sent the order:
-// nothing has begun there.
+// Unsent names the machines and sub-overlords that were never sent the order. Call it before Resume.
 func (r *Run) Unsent(names []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -180,10 +175,8 @@ func (r *Run) Unsent(names []string) {
 	}
 }
 
-// Resume says, before Do, that an overlord before this one had begun the job:
-// the machines without a result may have been sent their call, and are asked, but for
-// those that Unsent named.
-// cancelled says that the job was withdrawn.
+// Resume marks the job as begun by an earlier process; call it before Do. A machine without a result may
+// have its call already, so Do queries it, unless Unsent named it. cancelled marks the job as withdrawn.
 func (r *Run) Resume(cancelled bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -6,20 +6,20 @@ import (
 	"dominion/call"
 )
 
-// retryState is what is kept of a call that was lost, is late, was refused or waits
-// for its machine. Calls that are answered in time have none.
+// retryState tracks a call that is lost, late, refused or waiting for its machine. A call that is answered
+// in time has none.
 type retryState struct {
-	away   bool      // it has no session
-	orphan bool      // the session that brought the call was lost
-	mute   bool      // its agent is too old to be asked
-	lost   time.Time // since when it is away
-	asked  uint64    // number of the ask whose answer counts; 0: none is awaited
-	more   bool      // it has said since that it knows more than the answer may tell
-	heard  time.Time // when it was sent the call, or asked, last
-	sent   time.Time // when it was last taken to be sent the call again; zero: never
-	retry  time.Time // when it is to be asked, or sent the call, again; zero: when something happens
-	end    time.Time // when it is given up; zero: with all others
-	why    string    // for people: why the call has not started
+	away   bool      // the machine has no session
+	orphan bool      // the session that carried the call was lost
+	mute   bool      // the agent is too old to answer queries
+	lost   time.Time // when the machine went away
+	asked  uint64    // number of the query whose answer counts; 0: none is pending
+	more   bool      // the machine reported progress after the query, so the answer may be stale
+	heard  time.Time // when the call or a query was last sent
+	sent   time.Time // when the call was last resent; zero: never
+	retry  time.Time // when to query or resend; zero: on the next event
+	end    time.Time // when to give up; zero: at the common deadline
+	why    string    // why the call has not started, for display
 }
 
 func (d *driver) retryOf(i int) *retryState {
@@ -31,7 +31,7 @@ func (d *driver) retryOf(i int) *retryState {
 	return l
 }
 
-// ask asks a machine how far its call has come; one without a session is away.
+// ask queries a machine for the state of its call. A machine without a session is marked as away.
 func (d *driver) ask(i int, l *retryState) {
 	if l.mute {
 		return
@@ -50,14 +50,14 @@ func (d *driver) ask(i int, l *retryState) {
 	switch {
 	case d.cancelled.IsZero():
 		l.end = time.Time{}
-	case l.away || l.end.IsZero(): // once for each time that it comes back, and not for ever
+	case l.away || l.end.IsZero(): // each reconnect extends the wait, up to a limit
 		d.endAt(l, earlier(l.heard.Add(confirmTime), d.cancelled.Add(2*returnGrace)))
 	}
 	l.away = false
 	d.watchOver()
 }
 
-// watchOver makes sure that a patrol comes while calls are in the air.
+// watchOver schedules a search for lost answers, unless one is scheduled.
 func (d *driver) watchOver() {
 	if d.patrol.IsZero() {
 		d.patrol = time.Now().Add(AskEvery)
@@ -72,8 +72,7 @@ func (d *driver) goneAway(l *retryState) {
 	d.endAt(l, d.awaitedUntil(l.lost))
 }
 
-// awaitedUntil says how long a machine is awaited that had the call and lost
-// its session; zero: as long as all.
+// awaitedUntil returns how long to wait for a machine that lost its session; zero: the common deadline.
 func (d *driver) awaitedUntil(lost time.Time) time.Time {
 	p := d.r.Plan
 	patient := p.Wait || d.r.resumed
@@ -92,7 +91,7 @@ func (d *driver) awaitedUntil(lost time.Time) time.Time {
 	return time.Time{}
 }
 
-// hear acts on what has happened to calls.
+// hear handles the events that tell has recorded.
 func (d *driver) hear() {
 	for i, n := range d.r.takeNews() {
 		if d.r.at(i) >= call.Finished {
@@ -136,7 +135,7 @@ func (d *driver) hear() {
 	}
 }
 
-// afterRefusal is when a machine is asked again that refused a call for now.
+// afterRefusal returns when to query a machine that refused its call temporarily.
 func (d *driver) afterRefusal() time.Time {
 	if !d.cancelled.IsZero() {
 		return time.Now()
@@ -144,7 +143,7 @@ func (d *driver) afterRefusal() time.Time {
 	return time.Now().Add(retryEvery)
 }
 
-// askSoon asks because of what the machine itself said or did: not too often.
+// askSoon is ask with a rate limit, for queries that the machine itself triggers.
 func (d *driver) askSoon(i int, l *retryState) {
 	if soon := l.heard.Add(hurry); time.Now().Before(soon) {
 		d.retry(l, soon)
@@ -153,8 +152,7 @@ func (d *driver) askSoon(i int, l *retryState) {
 	d.ask(i, l)
 }
 
-// answered acts on how far a machine says that its call has come. What it
-// finished has been delivered.
+// answered handles a machine's answer to a query. Told has already delivered a finished result.
 func (d *driver) answered(i int, l *retryState, a Answer) {
 	name := d.r.name(i)
 	switch {
@@ -164,15 +162,15 @@ func (d *driver) answered(i int, l *retryState, a Answer) {
 	case call.CodeOf(a.Err) == call.SessionLost || call.CodeOf(a.Err) == call.NoSession:
 		l.orphan = true
 		d.askSoon(i, l)
-	case call.CodeOf(a.Err) != call.NotFound: // busy, most likely: the patrol asks again
+	case call.CodeOf(a.Err) != call.NotFound: // probably busy; search asks again
 	case l.orphan:
 		d.r.finish(i, call.Result{Machine: name, Code: call.SessionLost, Detail: detailLost})
 	default:
-		l.mute = true // its answer comes on the session that brought the call, or not
+		l.mute = true // the result can only come on the session that carried the call
 	}
 }
 
-// none acts on a machine that never heard of the call.
+// none handles a machine that has no record of the call.
 func (d *driver) none(i int, l *retryState, birth time.Time) {
 	p, name, now := d.r.Plan, d.r.name(i), time.Now()
 	res := call.Result{Machine: name}
@@ -205,7 +203,7 @@ func (d *driver) expired(l *retryState) string {
 	return s
 }
 
-// lookLate does what is due of late calls.
+// lookLate handles the entries of retries that are due.
 func (d *driver) lookLate(now time.Time) {
 	for i, l := range d.retries {
 		switch at := d.r.at(i); {
@@ -233,8 +231,7 @@ func (d *driver) lookLate(now time.Time) {
 	}
 }
 
-// end gives up a call whose machine did not come back, or did not confirm that
-// it is cancelled.
+// end gives up on a call whose machine did not return, or did not confirm the cancellation.
 func (d *driver) end(i int, l *retryState) {
 	res := call.Result{Machine: d.r.name(i), Code: call.SessionLost, Detail: detailLost}
 	if !l.away {

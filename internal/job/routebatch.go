@@ -17,8 +17,7 @@ var (
 	errUnconfirmed = fmt.Errorf("%w: it was not confirmed", ErrGivenUp)
 )
 
-// batch is a set of machines that one sub-overlord is sent the order for. One
-// goroutine owns it.
+// batch is a set of machines whose order goes through one sub-overlord. One goroutine owns it.
 type batch struct {
 	r     *Run
 	w     carrier
@@ -30,27 +29,26 @@ type batch struct {
 	left  map[int32]bool // machines of at that were sent another way, even if a later batch brought them back
 
 	deadline  time.Time // zero: none
-	made      time.Time // when the machines came here
-	begun     time.Time // when it was sent last
-	sent      bool      // it may have begun; so may what an overlord before this one had
-	resent    bool      // it was sent once more because what came did not cover all
-	lost      time.Time // since when its session is lost; zero: it is not
-	cancelled time.Time // when we noticed; zero: it is not
-	seen      uint64    // groups of results that came
-	skipped   bool      // the last attempt asked for what came after some
+	made      time.Time // when the batch was created
+	begun     time.Time // when the order was last sent
+	sent      bool      // the sub-overlord may have the order, from this process or an earlier one
+	resent    bool      // the order was resent because the answer was incomplete
+	lost      time.Time // when the session was lost; zero: it is up
+	cancelled time.Time // when the batch noticed the cancellation; zero: not cancelled
+	seen      uint64    // groups of results received
+	skipped   bool      // the last attempt asked to skip the groups already seen
 }
 
 const unreachable = "unreachable behind "
 
-// behind is how a result of a machine reads whose sub-overlord failed.
+// behind returns the detail of a result for a machine whose sub-overlord failed.
 func behind(hop, why string) string { return unreachable + hop + ": " + why }
 
-// own returns those of some positions, ascending, that belong to the batch, and the names
-// of the others.
+// own splits ascending positions into those of the batch and the names of the others.
 func (b *batch) own(at []int32) (own []int32, others []string) {
 	if len(at) > 0 {
 		from, _ := slices.BinarySearch(b.at, at[0])
-		if slices.Equal(at, b.at[from:min(from+len(at), len(b.at))]) { // all, most often
+		if slices.Equal(at, b.at[from:min(from+len(at), len(b.at))]) { // the usual case
 			return at, nil
 		}
 	}
@@ -68,10 +66,10 @@ func (b *batch) own(at []int32) (own []int32, others []string) {
 	return own, others
 }
 
-// holds reports whether a machine of the batch still goes this way.
+// holds reports whether a machine still uses this batch's route.
 func (b *batch) holds(i int32) bool { return b.r.Routes.via[i].Load() == int32(b.hop) && !b.left[i] }
 
-// rest returns the machines of which no result is known and that still go this way.
+// rest returns the machines that have no result and still use this route.
 func (b *batch) rest() []int32 {
 	var out []int32
 	for k, i := range b.at {
@@ -100,7 +98,7 @@ func (b *batch) run(ctx context.Context) {
 			why = err.Error()
 		}
 		switch {
-		case err == nil && b.skipped && !b.resent: // its store is another than it was
+		case err == nil && b.skipped && !b.resent: // the sub-overlord's store was replaced
 			b.resent, b.seen = true, 0
 		case err == nil:
 			b.end(rest, call.NoAnswer, behind(b.name, "it gave no result"))
@@ -131,12 +129,12 @@ func (b *batch) run(ctx context.Context) {
 	}
 }
 
-// once sends the order once and takes what comes.
+// once sends the order and receives the results, without a retry.
 func (b *batch) once(life context.Context) error {
 	ctx, giveUp := context.WithCancelCause(life)
 	defer giveUp(nil)
 	defer b.atDeadline(func() { giveUp(errDeadline) })()
-	for _, i := range b.rest() { // first: what Cancel has ended by now it has told us
+	for _, i := range b.rest() { // before the check of stop: Cancel closes it before it ends a planned call
 		b.r.advance(int(i), call.Sent)
 	}
 	select {
@@ -164,7 +162,7 @@ func (b *batch) once(life context.Context) error {
 		case <-over:
 		}
 	}()
-	for i := range b.left { // it is asked for them, too
+	for i := range b.left { // the request still includes the rerouted machines
 		b.r.Routes.mayHaveBegun(i)
 	}
 	b.skipped = b.seen > 0
@@ -172,15 +170,14 @@ func (b *batch) once(life context.Context) error {
 	err := b.w.Delegate(ctx, b.name, b.request(), b.r.stop, func(g Told) { b.take(life, g) })
 	b.sent = b.sent || call.CodeOf(err) != call.NoSession
 	if time.Since(b.begun) > 2*retryEvery {
-		b.lost = time.Time{} // until now it was there
+		b.lost = time.Time{} // the session was up until now
 	}
 	return err
 }
 
-// patience is how long a sub-overlord has from now on to confirm that the order is
-// withdrawn: it gives its own machines confirmTime, and those that are away the time to
-// come back where it awaits them, as it does for an order that waits and for one
-// that it goes on with. Losing its session again and again gives it no more.
+// patience returns how much longer a sub-overlord has to confirm a cancellation. It gives its machines
+// confirmTime. If the order waits for machines or is being continued, it also gives disconnected machines
+// returnGrace. Repeated session losses do not extend the total.
 func (b *batch) patience(goesOn bool, withdrawn time.Time) time.Duration {
 	hops := time.Duration(b.depth) * time.Second
 	if !goesOn && !b.r.Plan.Wait {
@@ -189,8 +186,7 @@ func (b *batch) patience(goesOn bool, withdrawn time.Time) time.Duration {
 	return min(returnGrace+confirmTime, time.Until(withdrawn.Add(2*returnGrace))) + hops
 }
 
-// breathe keeps a sub-overlord that loses its session whenever it is sent the order
-// from being sent it without a pause.
+// breathe spaces out the attempts, in case the sub-overlord loses its session each time it gets the order.
 func (b *batch) breathe(ctx context.Context) {
 	wait := hurry - time.Since(b.begun)
 	if !b.deadline.IsZero() {
@@ -207,8 +203,7 @@ func (b *batch) withdrawn() {
 	}
 }
 
-// request is what the sub-overlord is sent now. Who sends it adds the names of the
-// order and through whom it came.
+// request builds the message for the sub-overlord. The carrier adds Names and Via.
 func (b *batch) request() *fleetpb.Delegate {
 	p := b.r.Plan
 	d := &fleetpb.Delegate{
@@ -226,8 +221,8 @@ func (b *batch) request() *fleetpb.Delegate {
 	return d
 }
 
-// again waits until the order can be sent again; false when it cannot, and the rest
-// is ended or goes another way.
+// again waits until the order can be resent. It returns false if it cannot; the remaining machines have
+// then been ended or rerouted, unless ctx has ended.
 func (b *batch) again(ctx context.Context, rest []int32, code call.Code, why string) bool {
 	p := b.r.Plan
 	switch code {
@@ -268,7 +263,7 @@ func (b *batch) again(ctx context.Context, rest []int32, code call.Code, why str
 			b.late(rest)
 			return false
 		case nobody:
-			if b.sent && !await.Closed(b.w.Arrival(b.name)) { // whatever it said before it went
+			if b.sent && !await.Closed(b.w.Arrival(b.name)) { // the lost session overrides an earlier refusal
 				code, why = call.SessionLost, detailLost
 			}
 			b.end(rest, code, behind(b.name, why))
@@ -288,7 +283,7 @@ func (b *batch) again(ctx context.Context, rest []int32, code call.Code, why str
 	}
 }
 
-// awaitedUntil is driver's, for a sub-overlord whose session was lost.
+// awaitedUntil is driver.awaitedUntil for a sub-overlord.
 func (b *batch) awaitedUntil() time.Time {
 	p := b.r.Plan
 	patient := p.Wait || b.r.resumed
@@ -307,18 +302,18 @@ func (b *batch) awaitedUntil() time.Time {
 	return time.Time{}
 }
 
-// event is what ended a wait.
+// event is the reason why batch.await returned.
 type event int
 
 const (
 	arrived event = iota
 	tooLate       // the deadline has come
-	nobody        // it did not come back in time
-	look          // see whether there is another way, or the order is withdrawn
+	nobody        // the sub-overlord did not return in time
+	look          // check for another route, or for a cancellation
 	stopped
 )
 
-// await waits for the sub-overlord's session; after a refusal for a while.
+// await waits for the sub-overlord's session or, after a refusal, for the time to retry.
 func (b *batch) await(ctx context.Context, until time.Time, code call.Code) event {
 	wait, why := time.Hour, look
 	if !b.deadline.IsZero() {
@@ -331,7 +326,7 @@ func (b *batch) await(ctx context.Context, until time.Time, code call.Code) even
 		wait, why = retryEvery, look
 	}
 	arrival := b.w.Arrival(b.name)
-	if code == call.Busy || code == call.Unavailable { // it is there, and takes nothing now
+	if code == call.Busy || code == call.Unavailable { // connected, but refusing orders
 		arrival = nil
 		if why == look {
 			why = arrived
@@ -359,7 +354,7 @@ func (b *batch) await(ctx context.Context, until time.Time, code call.Code) even
 	}
 }
 
-// late ends machines whose time is over.
+// late ends the calls of rest, which have passed the deadline.
 func (b *batch) late(rest []int32) {
 	code, why := call.NoAnswer, "no answer within "+b.r.Plan.Nominal.String()
 	if !b.lost.IsZero() {
@@ -368,13 +363,13 @@ func (b *batch) late(rest []int32) {
 	b.end(rest, code, behind(b.name, why))
 }
 
-// end gives machines a result that we, not they, give.
+// end gives the machines a result on their behalf.
 func (b *batch) end(rest []int32, code call.Code, detail string) {
 	b.r.Routes.finishAll(rest, call.Result{Code: code, Detail: detail}, nil)
 }
 
-// take takes a group of results from the sub-overlord. What it says of machines that
-// it was not sent is dropped, and noted.
+// take records a group from the sub-overlord. Results for machines outside the batch are dropped and
+// noted.
 func (b *batch) take(ctx context.Context, g Told) {
 	b.seen++
 	at, others := b.own(g.At)
@@ -389,7 +384,7 @@ func (b *batch) take(ctx context.Context, g Told) {
 		res.Took = Micros(slices.Max(g.Took)) // the status depends on whether the call ran
 	}
 	left := b.counting(at, res)
-	if g.Code == call.NoSession { // it cannot reach them; somebody else may
+	if g.Code == call.NoSession { // another route may reach them
 		left = b.reroute(ctx, left, false)
 	}
 	if len(left) < len(at) {

@@ -10,8 +10,7 @@ import (
 	"dominion/target"
 )
 
-// Leads reports whether a way to a machine begins with that sub-overlord, which then
-// may have been sent the order for it.
+// Leads reports whether any route to machine begins with hop, which may thus have been sent its order.
 func (rt *Routes) Leads(machine, hop string) bool {
 	i, ok := rt.run.Plan.index(machine)
 	if !ok || rt.ways == nil {
@@ -21,22 +20,22 @@ func (rt *Routes) Leads(machine, hop string) bool {
 	return is(rt.ways.best[i]) || slices.ContainsFunc(rt.ways.more[int32(i)], func(w way) bool { return is(w.hop) })
 }
 
-// Hop reports whether the order goes, or may come to go, through that sub-overlord.
+// Hop reports whether any route of the order begins with the named sub-overlord.
 func (rt *Routes) Hop(name string) bool {
 	return rt.ways != nil && slices.ContainsFunc(rt.ways.hops, func(h hop) bool { return h.name == name })
 }
 
-// Foreign notes that a sub-overlord spoke for a machine that it was not sent.
+// Foreign records that a sub-overlord answered for a machine that was not delegated to it.
 func (rt *Routes) Foreign(hop, machine string) {
 	if name, err := call.ParseName(machine); err == nil {
 		rt.note(hop, []string{name})
 	}
 }
 
-// maxNoted bounds the names of foreign machines that are told of one sub-overlord.
+// maxNoted bounds the foreign machines that are recorded per sub-overlord.
 const maxNoted = 20
 
-// note keeps, for people, that a sub-overlord answered for machines that it was not sent.
+// note records, for the job's reason, that hop answered for machines that were not delegated to it.
 func (rt *Routes) note(hop string, names []string) {
 	r := rt.run
 	r.mu.Lock()
@@ -54,7 +53,7 @@ func (rt *Routes) note(hop string, names []string) {
 	}
 }
 
-// maxTold bounds the sub-overlords that are told of one by one.
+// maxTold bounds the sub-overlords that a job's reason lists.
 const maxTold = 8
 
 // appendForeignLocked appends a sentence about each sub-overlord that answered for foreign machines.

@@ -12,22 +12,22 @@ import (
 	"dominion/call"
 )
 
-// Routes brings the order of a Run through sub-overlords. For an order that does not go by the map it
-// does nothing, so the other files can be read without route*.go and reroute.go.
+// Routes sends the order of a Run through sub-overlords. It does nothing for an order that does not use
+// the map, so the other files can be read without route*.go and reroute.go.
 type Routes struct {
 	run  *Run
-	ways *ways // nil: every machine is our own
+	ways *ways // nil: all machines are reached directly
 
-	via     []atomic.Int32 // by position in Plan.Machines: the present hop, as in ways
+	via     []atomic.Int32 // by position in Plan.Machines: the current hop, encoded as in ways.best
 	batches sync.WaitGroup
-	flowing atomic.Int32 // pieces of live output that are being passed on
-	flowed  atomic.Int64 // when the last one was, in nanoseconds of Unix time
+	flowing atomic.Int32 // chunks of live output that are being forwarded
+	flowed  atomic.Int64 // when the last chunk was forwarded, in Unix nanoseconds
 
-	// Run.mu covers these.
-	tried   map[int32]uint16    // of machines with several ways: a bit for each way that was tried
-	begun   map[int32]bool      // machines whose call may have begun by an earlier way
+	// Run.mu guards these.
+	tried   map[int32]uint16    // for machines with several routes: one bit per route tried
+	begun   map[int32]bool      // machines whose call may have begun on an earlier route
 	spared  map[int32]bool      // machines whose order a sub-overlord refused before the run was resumed
-	foreign map[string][]string // by sub-overlord: machines that it answered for and was not sent
+	foreign map[string][]string // by sub-overlord: machines that it answered for but was not delegated
 }
 
 func (rt *Routes) init(r *Run) {
@@ -40,43 +40,40 @@ func (rt *Routes) init(r *Run) {
 	}
 }
 
-// wait returns when every batch has ended.
 func (rt *Routes) wait() { rt.batches.Wait() }
 
 // A carrier passes the order on to sub-overlords.
 type carrier interface {
-	// Delegate sends a sub-overlord the order and gives take each group of results
-	// that it answers, in their order; a group that comes again is given again. It returns nil
-	// when the sub-overlord says that it has answered for all. When withdraw is
-	// closed it tells it so and goes on; when ctx ends, it returns ctx's cause, and tells
-	// it so if that wraps ErrGivenUp. Other errors are *call.Error: NoSession (it was not sent), SessionLost and
-	// Unavailable (it can be asked again), NoAnswer (what it answers is none), Cancelled (it is withdrawn, and the
-	// sub-overlord had not begun), or why the sub-overlord refuses.
+	// Delegate sends a sub-overlord the order and calls take for each group of results, in order, repeats
+	// included. It returns nil once the sub-overlord has answered for all machines. When withdraw is
+	// closed, it forwards the cancellation and keeps reading. When ctx ends, it returns ctx's cause, and
+	// cancels the order there if the cause wraps ErrGivenUp. Other errors are *call.Error: NoSession (not
+	// sent), SessionLost or Unavailable (may be retried), NoAnswer (an invalid answer), Cancelled
+	// (withdrawn before the sub-overlord began), or the sub-overlord's refusal.
 	Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(Told)) error
-	// Arrival gives a channel that is closed when a machine has a session; one
-	// that is closed already when it has one now.
+	// Arrival returns a channel that is closed once hop has a session, which may be at once.
 	Arrival(hop string) <-chan struct{}
 }
 
-// Told is a group of equal results as a sub-overlord tells them.
+// Told is a group of equal results as a sub-overlord reports it.
 type Told struct {
 	At     []int32  // positions in Plan.Machines, ascending
-	Others []string // names that are none of Plan.Machines
+	Others []string // names that are not in Plan.Machines
 	Code   call.Code
 	Detail string
 	Output []byte   // JSON
 	Cut    uint64   // bytes of output that were not kept
-	Took   []uint64 // microseconds, of each of At; nil: not told
+	Took   []uint64 // microseconds for each of At; nil: not reported
 }
 
-// ErrGivenUp is wrapped by the cause of a delegation's end when the sub-overlord is
-// to stop; otherwise the job goes on without us, for now or as all results are known.
+// ErrGivenUp, wrapped in the cause that ends a delegation, tells the sub-overlord to stop. With any other
+// cause its job continues: this overlord is stopping, or has all results.
 var ErrGivenUp = errors.New("given up")
 
 // carried reports whether a machine's call goes through a sub-overlord.
 func (rt *Routes) carried(i int) bool { return rt.via != nil && rt.via[i].Load() >= 0 }
 
-// hopOf names the sub-overlord that a machine's call goes through; empty: none.
+// hopOf returns the sub-overlord that a machine's call goes through, or "".
 func (rt *Routes) hopOf(i int) string {
 	if rt.via == nil {
 		return ""
@@ -93,8 +90,8 @@ func (rt *Routes) Through(machine, hop string) bool {
 	return ok && rt.hopOf(i) == hop
 }
 
-// carry sends every sub-overlord the order, and ends the machines that nothing leads to.
-// at are the positions of those it is about, ascending; nil: all.
+// carry sends the order to each sub-overlord and ends the calls of machines without a route. at limits it
+// to those positions, ascending; nil means all.
 func (rt *Routes) carry(ctx context.Context, w carrier, at []int32, deadline time.Time) {
 	if rt.ways == nil {
 		return
@@ -105,7 +102,7 @@ func (rt *Routes) carry(ctx context.Context, w carrier, at []int32, deadline tim
 	for h := range rt.ways.hops {
 		through := among(rt.ways.hops[h].best, at)
 		if at != nil {
-			for _, i := range through { // its calls begin now, whoever fails while they are on their way
+			for _, i := range through { // the stage has begun, so a failure elsewhere must not leave them out
 				rt.run.advance(int(i), call.Sent)
 			}
 		}
@@ -113,13 +110,12 @@ func (rt *Routes) carry(ctx context.Context, w carrier, at []int32, deadline tim
 	}
 }
 
-// sentBefore reports whether an overlord before this one may have sent a sub-overlord the order.
+// sentBefore reports whether an earlier process may have sent hop the order.
 func (rt *Routes) sentBefore(hop int16) bool {
 	return rt.run.resumed && !rt.run.unsent[rt.ways.hops[hop].name]
 }
 
-// carryBatch sends a sub-overlord the order for some machines; sent says that it may
-// have been sent it for them before.
+// carryBatch starts a batch for the machines at; sent means that hop h may have their order already.
 func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32, deadline time.Time, sent bool) {
 	if len(at) == 0 {
 		return
@@ -129,7 +125,7 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 	if len(b.rest()) == 0 {
 		return
 	}
-	if len(rt.spared) > 0 { // it is not changed any more
+	if len(rt.spared) > 0 { // read-only by now, so no lock is needed
 		b.at = slices.DeleteFunc(slices.Clone(at), func(i int32) bool { return rt.spared[i] })
 	}
 	if len(rt.ways.more) > 0 || len(b.at) < len(hop.best) {
@@ -141,7 +137,7 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 			}
 			return ok
 		})
-		if err != nil { // it was read before
+		if err != nil { // unexpected: readReach parsed the same branch
 			b.end(b.at, call.CodeOf(err), err.Error())
 			return
 		}
@@ -149,8 +145,8 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 	rt.batches.Go(func() { b.run(ctx) })
 }
 
-// finishAll gives machines one result, except those that have one. took are their
-// times in microseconds; nil: not known. The list of machines is not changed.
+// finishAll gives res to the machines of at that have no result yet. took holds their times in
+// microseconds, or is nil. It does not modify at.
 func (rt *Routes) finishAll(at []int32, res call.Result, took []uint64) {
 	r := rt.run
 	r.mu.Lock()
@@ -178,7 +174,7 @@ func (rt *Routes) finishAll(at []int32, res call.Result, took []uint64) {
 	}
 }
 
-// among returns those of some positions that are in others too, both ascending; nil: in all.
+// among returns the intersection of two ascending lists of positions. A nil others stands for all.
 func among(some, others []int32) []int32 {
 	if others == nil {
 		return some
@@ -192,13 +188,11 @@ func among(some, others []int32) []int32 {
 	return out
 }
 
-// tailTime is how long live output of sub-overlords that have given all results is
-// awaited when none comes.
+// tailTime is how long drain waits for more live output after the sub-overlords have sent all results.
 const tailTime = 10 * time.Second
 
-// drain waits for live output that is still on its way behind the results: until the
-// sub-overlords say that it has ended, or nothing more of it comes. It gives a channel
-// that is closed when their batches have ended.
+// drain waits for live output that trails the results, until the sub-overlords end it or it has been idle
+// for tailTime. The returned channel is closed when their batches have ended.
 func (rt *Routes) drain(ctx context.Context) (ended <-chan struct{}) {
 	over := make(chan struct{})
 	go func() { // ends with the batches, which Do waits for
@@ -224,7 +218,7 @@ func (rt *Routes) drain(ctx context.Context) (ended <-chan struct{}) {
 	}
 }
 
-// Flow says that a piece of live output from a sub-overlord came; done is to be called when it was passed on.
+// Flow records that live output from a sub-overlord has arrived. Call done once it has been forwarded.
 func (rt *Routes) Flow() (done func()) {
 	rt.flowing.Add(1)
 	return func() {

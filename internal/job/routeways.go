@@ -9,48 +9,48 @@ import (
 	"dominion/target"
 )
 
-// Limits of a Branch that another overlord, or the store, gives us.
+// Limits on a Branch that comes from another overlord or from the store.
 const (
 	MaxBranches  = 100_000              // sub-overlords in all
 	maxHops      = 30_000               // directly below one overlord
-	maxReached   = 4 * call.MaxMachines // names in all: a machine may stand in several places
-	maxWays      = 8                    // to one machine; the rest is not used
-	direct       = -1                   // in place of a hop: the machine is our own
-	nowhere      = -2                   // no way is known
+	maxReached   = 4 * call.MaxMachines // names in all; a machine may appear in several branches
+	maxWays      = 8                    // routes to one machine; further ones are ignored
+	direct       = -1                   // in place of a hop: the machine connects to this overlord
+	nowhere      = -2                   // in place of a hop: no route is known
 	detailNoWay  = "the map knows no way to it"
 	detailNoName = "no machine of that name is enrolled"
 	detailClash  = "machines with different keys bear this name; dominion map show tells where they are"
 	detailNoMap  = "it is not in the map"
 )
 
-// ways says how the machines of a plan are reached.
+// ways holds the routes to the machines of a plan.
 type ways struct {
 	hops []hop
-	best []int16         // of each machine: the hop, direct or nowhere
-	more map[int32][]way // of machines with several ways, the best first
-	none []int32         // machines that nothing leads to
+	best []int16         // per machine: an index into hops, direct or nowhere
+	more map[int32][]way // for machines with several routes, the best first
+	none []int32         // machines without a route
 }
 
-// hop is a sub-overlord of ours that leads to machines.
+// hop is a direct sub-overlord that leads to machines of the order.
 type hop struct {
 	name   string
 	branch *fleetpb.Branch
-	depth  int     // overlords on its longest way, itself included
-	best   []int32 // positions of the machines that it is the best way to
+	depth  int     // overlords on its longest route, itself included
+	best   []int32 // positions of the machines whose best route it is
 }
 
-// way is one way to a machine.
+// way is one route to a machine.
 type way struct {
 	hop   int16
 	depth int // overlords on it
 }
 
-// reader reads a Branch into ways over the names of a tree.
+// reader builds the ways to an order's names from a Branch.
 type reader struct {
 	names    []string
 	ways     *ways
-	depth    []uint8  // of the best way to each name
-	path     []string // overlords that the order came through, and those on the way down
+	depth    []uint8  // of the best route to each name
+	path     []string // overlords that the order came through, then those down to the current branch
 	reached  int
 	branches int
 }
@@ -103,13 +103,12 @@ func (s *Scope) readReach(w Whom) error {
 	return nil
 }
 
-// walk adds the machines of a branch whose overlord is the depth-th on the way, and
-// gives how deep it is.
+// walk adds the machines of a branch whose overlord is at depth, and returns the greatest depth in it.
 func (rd *reader) walk(hop int16, b *fleetpb.Branch, depth int) (deepest int, err error) {
 	if name, err := call.ParseName(b.GetName()); err != nil || name != b.GetName() {
 		return 0, call.Errorf(call.Invalid, "%.80q is no overlord's name", b.GetName())
 	}
-	// More than lead to the machines by all ways that are used lead to none.
+	// No more branches than this can lie on the usable routes to the order's machines.
 	most := min(MaxBranches, call.MaxHops*maxWays*len(rd.names))
 	if rd.branches++; rd.branches > most || depth > call.MaxHops {
 		return 0, call.Errorf(call.Invalid, "more than %d sub-overlords, or %d on one way", most, call.MaxHops)
@@ -133,7 +132,7 @@ func (rd *reader) walk(hop int16, b *fleetpb.Branch, depth int) (deepest int, er
 	return deepest, nil
 }
 
-// add adds a way to each machine of a folded list.
+// add adds a route to each machine of a folded list.
 func (rd *reader) add(hop int16, depth int, folded string) error {
 	if folded == "" {
 		return nil
@@ -162,8 +161,8 @@ func (rd *reader) add(hop int16, depth int, folded string) error {
 	return nil
 }
 
-// another adds a way to a machine that has one. Through each hop there is one: which
-// of its own that takes is for the hop to decide.
+// another adds a further route to a machine. It keeps one route per hop, as the hop picks the rest of the
+// path.
 func (w *ways) another(at int32, one, two way) {
 	all := w.more[at]
 	if all == nil {
@@ -181,7 +180,7 @@ func (w *ways) another(at int32, one, two way) {
 	w.more[at] = all[:min(len(all), maxWays)]
 }
 
-// onlyReached leaves out the machines that nothing leads to.
+// onlyReached drops the machines that have no route.
 func (s *Scope) onlyReached() {
 	reached := 0
 	for _, h := range s.ways.best {
@@ -206,8 +205,7 @@ func (s *Scope) onlyReached() {
 	}
 }
 
-// locate returns the position of each of some sorted names among all, which are sorted
-// too; -1 where it is not there.
+// locate returns the position in all of each name in some, or -1. Both lists are sorted.
 func locate(all, some []string) []int32 {
 	out := make([]int32, len(some))
 	at := 0
@@ -220,8 +218,7 @@ func locate(all, some []string) []int32 {
 	return out
 }
 
-// only returns the part of a branch that leads to machines for which keep holds; nil
-// when there is none.
+// only returns the part of a branch that leads to the machines that keep accepts, or nil.
 func only(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, error) {
 	out := &fleetpb.Branch{Name: b.GetName()}
 	if b.GetMachines() != "" {

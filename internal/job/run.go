@@ -12,7 +12,7 @@ import (
 	"dominion/rollout"
 )
 
-// Limits of what is kept of a job's output (design, section 6).
+// Limits on the output that is kept of a job.
 const (
 	MaxJobOutput = 256 << 20 // bytes per job; the rest is counted
 	maxAllOutput = 1 << 30   // bytes held by all open jobs of the process
@@ -21,12 +21,11 @@ const (
 )
 
 const (
-	retryStore = time.Second // between attempts of a store that refuses results
-	tellStore  = time.Minute // between two complaints of one job about it
+	retryStore = time.Second // between retries of a failed write
+	tellStore  = time.Minute // between two log lines of one job about it
 )
 
-// Budget bounds the output held by all open jobs of a process. The zero value
-// is ready.
+// Budget bounds the output held by all open jobs of a process. The zero value is ready.
 type Budget struct {
 	// Spare returns how many more bytes of output the store's disk can take. Nil means any number.
 	Spare func() int64
@@ -34,8 +33,8 @@ type Budget struct {
 	used atomic.Int64
 }
 
-// fitsDisk reports whether n more bytes leave the store its room. Outputs in memory may not be
-// written yet, and the store writes each one twice: to its log and to its file.
+// fitsDisk reports whether the disk has room for n more bytes. It counts the outputs in memory, which may
+// be unwritten, and doubles the sum: the store writes each one to its log and to its file.
 func (b *Budget) fitsDisk(n int) bool {
 	return b.Spare == nil || 2*(b.used.Load()+int64(n)) <= b.Spare()
 }
@@ -50,84 +49,79 @@ func (b *Budget) take(n int) bool {
 
 // A wire puts calls on machines' sessions. Its methods return at once.
 type wire interface {
-	// Send writes the CALL of one machine, in two parts. again says that it was
-	// sent before and did not arrive. The error's code says why it could not; with
-	// an error the machine has not heard of the call.
+	// Send writes one machine's CALL, given in two parts. again means that an earlier one did not arrive.
+	// After an error the machine has not received the call, and the code gives the reason.
 	Send(machine string, again bool, shared, part []byte) error
 	// Cancel tells a machine to stop the call, if it has a session.
 	Cancel(machine string)
-	// Ask asks a machine how far the call has come, and with cancel withdraws it
-	// there first. Unless there is an error the answer goes to Told, with the same
-	// number, also when the session ends; only the newest ask of a machine need be
-	// answered. The error has code NoSession when the machine has no session.
+	// Ask queries a machine for the state of the call; with cancel it withdraws the call first. If it
+	// returns nil, Run.Told gets an answer with the same number, even if the session ends. Only a
+	// machine's newest query needs an answer. Without a session the error has code NoSession.
 	Ask(machine string, number uint64, cancel bool) error
-	// Stored tells machines that their results need not be kept.
+	// Stored tells machines that they may discard their results.
 	Stored(machines []string)
 	carrier
 }
 
 // A keeper makes results durable.
 type keeper interface {
-	// KeepResults stores groups of results, and with end closes the job, all or
-	// nothing; it returns when that is durable.
+	// KeepResults stores groups and, if end is set, closes the job, in one durable transaction.
 	KeepResults(ctx context.Context, job call.JobID, groups []Group, end *End) error
-	// CloseJob closes a job of which every result is stored; it returns when that
-	// is durable. A job that is closed already is left as it is.
+	// CloseJob durably closes a job whose results are all stored. It leaves a closed job unchanged.
 	CloseJob(ctx context.Context, job call.JobID, end End) error
-	// KeepStage stores which stage of a roll-out has begun, and since when it, or the
-	// pause after it, goes on; it returns when that is durable.
+	// KeepStage durably stores a rollout's current stage, and when it or the pause after it began.
 	KeepStage(ctx context.Context, job call.JobID, s rollout.State) error
 }
 
 // End is how a job ended.
 type End struct {
 	Counts call.Counts
-	Reason string // what is to be told of it; empty: nothing
+	Reason string // explanation for the operator; may be empty
 }
 
 // Run is one order being carried out.
 type Run struct {
 	Plan   *Plan
 	Routes Routes
-	expiry time.Time // of the order, by the monotonic clock: one that is set for a moment ends no order that waits
+	expiry time.Time // of the order, on the monotonic clock, so that a clock jump ends no waiting order
 	budget *Budget
 	log    *slog.Logger
 
-	wake chan struct{} // one: results wait to be folded
-	poke chan struct{} // one: there is news
-	// resumed reports whether an earlier process began this job or its present stage. It
-	// is set before Do, and changes under mu while nothing of a stage is at work.
+	wake chan struct{} // capacity 1: results are waiting to be stored
+	poke chan struct{} // capacity 1: there is news
+	// resumed reports whether an earlier process began this job or its current stage. It is set before Do,
+	// and changes under mu only between stages.
 	resumed bool
-	end     *End // with which the store closed the job; owned by Do
+	end     *End // set once the store has closed the job; owned by Do
 
 	newsMu sync.Mutex
-	news   map[int]*news // by position in Plan.Machines; what the driver has not heard yet
+	news   map[int]*news // by position in Plan.Machines; events that the driver has not handled
 
-	// By position in Plan.Machines, call.State. Not under mu: the sender would wait
-	// for it once a call, against those who deliver.
+	// state holds each call's call.State, by position in Plan.Machines. It is atomic so that the sender
+	// does not contend for mu with the goroutines that deliver results.
 	state []atomic.Uint32
 
 	mu        sync.Mutex
 	rolling   *rolling        // nil: there are no stages
-	ending    map[string]bool // machines and sub-overlords that stop a call whose time is over
+	ending    map[string]bool // machines and sub-overlords that are stopping a call that timed out
 	anyEnding chan struct{}   // closed with the first of them
-	told      time.Time       // of the last complaint about the store
+	told      time.Time       // when a failed write was last logged
 	fold      *folder
 	counts    call.Counts // of results known, stored or not
 	kept      int64       // bytes of output not cut off
-	held      int64       // of which in memory
+	held      int64       // the part of kept that is in memory
 	cancelled bool
 	stop      chan struct{}   // closed by Cancel
 	complete  chan struct{}   // closed when every result is known
 	over      chan struct{}   // closed when Do has ended
-	unknown   map[string]bool // of Plan.Unknown, those whose result was stored before the run was resumed
-	base      int             // groups that are only in the store: from before the run was resumed, or let go
-	groups    []Group         // stored ones, from number base on
+	unknown   map[string]bool // names of Plan.Unknown whose result an earlier process stored
+	base      int             // number of groups that are only in the store; see Restore and letGoLocked
+	groups    []Group         // stored groups, from number base on
 	known     call.Counts     // of all stored groups
-	unsent    map[string]bool // machines and sub-overlords that no overlord before the run was resumed sent the order
+	unsent    map[string]bool // machines and sub-overlords to which no earlier process sent the order
 	problem   string          // why results are not durable; empty when they are
 	closed    bool
-	why       string        // with closed: what is to be told of the job
+	why       string        // with closed: the job's reason
 	stopped   bool          // Do has ended before the job was closed
 	changed   chan struct{} // closed and replaced when groups, problem, closed or stopped change
 }
@@ -150,13 +144,12 @@ func NewRun(p *Plan, budget *Budget, log *slog.Logger) *Run {
 	return r
 }
 
-// Deliver takes what one machine answered. Only the first result of a machine
-// counts; false says that this one did not. It never blocks. A machine that
-// ended the call because its time was over does not say how much that was: it
-// had what remained of the time-out, which is named here.
+// Deliver takes a machine's result and reports whether it counted: only the first one does. It never
+// blocks. A machine knows only the remainder of the timeout, so Deliver adds the full timeout to the
+// detail of a Timeout result.
 //
-// That a machine knows the call already is no result, and nor is, where calls
-// wait, that it cannot take it now: it is asked how far the call has come.
+// Repeated is not a result, and neither are Busy and Unavailable if the order waits for machines. The
+// machine is queried for the state of its call instead.
 func (r *Run) Deliver(res call.Result) bool {
 	i, ok := r.Plan.index(res.Machine)
 	if !ok {
@@ -175,7 +168,6 @@ func (r *Run) Deliver(res call.Result) bool {
 	return r.deliver(i, res)
 }
 
-// deliver takes a result.
 func (r *Run) deliver(i int, res call.Result) bool {
 	if res.Code == call.Timeout && res.Detail == "" && r.Plan.Timeout > 0 {
 		res.Detail = "not done within " + r.Plan.Nominal.String()
@@ -196,7 +188,7 @@ func (r *Run) finish(i int, res call.Result) bool {
 	return true
 }
 
-// advance moves a call's state forward; false when it had come that far.
+// advance moves a call's state forward. It returns false if the call had already reached that state.
 func (r *Run) advance(i int, to call.State) bool {
 	for {
 		old := r.state[i].Load()
@@ -209,8 +201,7 @@ func (r *Run) advance(i int, to call.State) bool {
 	}
 }
 
-// back takes a call back to call.Planned that was sent and did not arrive;
-// false when its result is known.
+// back resets a call that did not arrive to call.Planned. It returns false if the call has a result.
 func (r *Run) back(i int) bool {
 	for {
 		old := r.state[i].Load()
@@ -225,7 +216,7 @@ func (r *Run) back(i int) bool {
 
 func (r *Run) name(i int) string { return r.Plan.Machines()[i] }
 
-// at is how far a call has come.
+// at returns the state of a call.
 func (r *Run) at(i int) call.State { return call.State(r.state[i].Load()) }
 
 func (r *Run) addLocked(place int, res call.Result) {
@@ -233,7 +224,7 @@ func (r *Run) addLocked(place int, res call.Result) {
 	r.addAllLocked([]int32{int32(place)}, res)
 }
 
-// addAllLocked takes one result of the machines at several places, whose times are set.
+// addAllLocked records one result for the machines at several places. The caller has set their times.
 func (r *Run) addAllLocked(at []int32, res call.Result) {
 	r.fold.add(at, res, r.keepLocked)
 	r.counts.Add(res.Status(), len(at))
@@ -262,7 +253,7 @@ func (r *Run) Concerns(machine string) bool {
 	return ok
 }
 
-// Progress notes that a machine's call has come as far as s.
+// Progress records that a machine's call has reached state s.
 func (r *Run) Progress(machine string, s call.State) {
 	if i, ok := r.Plan.index(machine); ok && s < call.Finished {
 		r.advance(i, s)
@@ -279,19 +270,18 @@ func (r *Run) Awaits(machine string) bool {
 	return at > call.Planned && at < call.Finished
 }
 
-// Cancel withdraws the order: calls not sent yet never are, others are told to
-// stop. It gives the machines of both kinds, sorted. Do goes on until
-// the calls have confirmed.
+// Cancel withdraws the order. It returns the machines that are told to stop and those whose calls will
+// never be sent, both sorted. Do continues until the running calls confirm.
 func (r *Run) Cancel() (running, skipped []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.cancelled { // first: the driver looks for it before it sends a call again
+	if !r.cancelled { // first: the driver checks stop before it resends a call
 		r.cancelled = true
 		close(r.stop)
 	}
 	for i, name := range r.Plan.Machines() {
 		switch {
-		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender passes it over
+		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender will skip it
 			res := call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent}
 			if r.Routes.otherwiseLocked(i) {
 				res = honest(res)
@@ -307,19 +297,18 @@ func (r *Run) Cancel() (running, skipped []string) {
 
 // Snapshot is what a watcher sees of a run.
 type Snapshot struct {
-	Groups  []Group     // stored groups from the number asked for, or from Base, on
-	Base    int         // groups below this number are in the store alone
+	Groups  []Group     // stored groups, from the requested number or Base, whichever is higher
+	Base    int         // groups below this number are only in the store
 	Counts  call.Counts // of all stored groups
 	Problem string      // why results are not durable; empty when they are
 	Closed  bool
-	Reason  string            // with Closed: what is to be told of the job; empty: nothing
-	Stopped bool              // the run ended with the overlord; the job goes on when that is back
+	Reason  string            // with Closed: explanation for the operator; may be empty
+	Stopped bool              // the overlord is stopping; the job continues at its next start
 	Rolling *rollout.Progress // nil: there are no stages
 	Changed <-chan struct{}   // closed when there is more to see
 }
 
-// Watch returns what is new since the groups before number from. Any number of
-// watchers may look, each at its own pace.
+// Watch returns the run's state with the groups from number from on. Each watcher reads at its own pace.
 func (r *Run) Watch(from int) Snapshot {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -332,11 +321,10 @@ func (r *Run) Watch(from int) Snapshot {
 // Cancelled reports whether the order was withdrawn.
 func (r *Run) Cancelled() bool { return await.Closed(r.stop) }
 
-// Closed returns a channel that is closed when the run is over: the job is closed,
-// or goes on at the next start.
+// Closed returns a channel that is closed when Do ends. The job is closed or continues at the next start.
 func (r *Run) Closed() <-chan struct{} { return r.over }
 
-// Waiting returns the machines whose result is not known yet, at most limit.
+// Waiting returns up to limit machines that have no result yet.
 func (r *Run) Waiting(limit int) []string {
 	var out []string
 	for i, name := range r.Plan.Machines() {

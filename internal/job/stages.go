@@ -12,14 +12,14 @@ import (
 	"dominion/target"
 )
 
-// Rollout is how an order goes over its machines in stages.
+// Rollout describes how an order runs in stages.
 type Rollout struct {
 	Rules  rollout.Rules
-	Stages []rollout.Stage // each of Plan.Machines is in one
-	State  rollout.State   // what was stored of it
+	Stages []rollout.Stage // each of Plan.Machines is in exactly one
+	State  rollout.State   // the stored state
 }
 
-// divide finds the stages' machines in the plan.
+// divide maps the stages' machines to their positions in the plan.
 func (p *Plan) divide() error {
 	left := len(p.Machines())
 	p.stageOf, p.stages = make([]int32, left), make([][]int32, len(p.Rollout.Stages))
@@ -48,15 +48,15 @@ func (p *Plan) divide() error {
 	return nil
 }
 
-// rolling is a roll-out at work. What changes is under Run.mu.
+// rolling is the state of a running rollout. Run.mu guards the fields that change.
 type rolling struct {
 	state    rollout.State
 	awaited  []int           // by stage, machines without a stored result
-	over     []chan struct{} // by stage, closed when that is 0
-	failed   []int32         // places of machines whose result is a failure, as in folder
-	left     bool            // machines were left out because of them
-	exceeded chan struct{}   // closed when they are more than are tolerated
-	steered  chan struct{}   // one: state was changed from outside
+	over     []chan struct{} // by stage, closed when awaited reaches 0
+	failed   []int32         // places of the failed machines, as in folder
+	left     bool            // machines were left out because of the failures
+	exceeded chan struct{}   // closed when the failures exceed the tolerance
+	steered  chan struct{}   // capacity 1: an operator changed state
 }
 
 func newRolling(p *Plan) *rolling {
@@ -70,8 +70,7 @@ func newRolling(p *Plan) *rolling {
 	return ro
 }
 
-// exceeded returns a channel that is closed when more machines failed than are
-// tolerated; nil: that stops nothing.
+// exceeded returns a channel that is closed when too many machines have failed; nil without a rollout.
 func (r *Run) exceeded() <-chan struct{} {
 	if r.rolling == nil {
 		return nil
@@ -79,7 +78,7 @@ func (r *Run) exceeded() <-chan struct{} {
 	return r.rolling.exceeded
 }
 
-// judgeLocked notes the result of machines at several places.
+// judgeLocked counts a result against the rollout's tolerance for failures.
 func (r *Run) judgeLocked(at []int32, code call.Code, status call.Status) {
 	ro := r.rolling
 	if ro == nil {
@@ -96,7 +95,7 @@ func (r *Run) judgeLocked(at []int32, code call.Code, status call.Status) {
 	}
 }
 
-// keptLocked notes that the results of some machines are stored.
+// keptLocked records that the machines' results are stored, which may complete a stage.
 func (r *Run) keptLocked(names []string) {
 	ro := r.rolling
 	if ro == nil {
@@ -114,7 +113,7 @@ func (r *Run) keptLocked(names []string) {
 	}
 }
 
-// restoreLocked notes a group of results that was stored before the run was resumed.
+// restoreLocked applies a group that an earlier process stored to the rollout.
 func (r *Run) restoreLocked(g Group) {
 	if r.rolling == nil {
 		return
@@ -131,7 +130,7 @@ func (r *Run) restoreLocked(g Group) {
 	r.keptLocked(g.Names)
 }
 
-// rollingLocked returns how far the roll-out is, by what is stored; nil: it is none.
+// rollingLocked returns the rollout's progress according to the stored results; nil without a rollout.
 func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	ro := r.rolling
 	if ro == nil {
@@ -148,9 +147,9 @@ func (r *Run) rollingLocked(now time.Time) *rollout.Progress {
 	return new(rules.Progress(at, ro.state, now))
 }
 
-// roll carries out the stages one after the other, until all are over or the rest is left out.
+// roll runs the stages in order, until all are done or the remaining machines are left out.
 func (r *Run) roll(ctx context.Context, w wire, k keeper) {
-	var back time.Time // until then machines come back, since the overlord was restarted
+	var back time.Time // after a restart, machines have until then to reconnect
 	if r.resumed {
 		back = time.Now().Add(returnGrace)
 	}
@@ -166,7 +165,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		switch {
 		case now.Step == rollout.Stopped || await.Closed(r.rolling.exceeded):
 			r.leaveOut(r.leftOut())
-			if running { // since before the overlord was restarted
+			if running { // the stage began before the restart
 				r.stage(ctx, w)
 			}
 			return
@@ -195,7 +194,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 	}
 }
 
-// hold waits until something may have changed: at a time (zero: none), by an operator, or since the order expired.
+// hold waits for the time until (zero: none), an operator's command or the order's expiry.
 func (r *Run) hold(ctx context.Context, until time.Time) {
 	if until.IsZero() || until.After(r.expiry) {
 		until = r.expiry
@@ -210,8 +209,8 @@ func (r *Run) hold(ctx context.Context, until time.Time) {
 	}
 }
 
-// returned waits until the machines of the next stage have a session, at most until a
-// time. False: something changed meanwhile.
+// returned waits, at most until the given time, for the next stage's machines to connect. It returns false
+// if an operator's command or ctx interrupts it.
 func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
 	r.mu.Lock()
 	next := r.Plan.stages[r.rolling.state.Begun]
@@ -224,7 +223,7 @@ func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
 			name = r.name(int(i))
 		}
 		here := w.Arrival(name)
-		if here == nil { // it is not enrolled any more
+		if here == nil { // no longer enrolled
 			continue
 		}
 		select {
@@ -242,7 +241,7 @@ func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
 	return true
 }
 
-// rest notes that the pause after a stage begins, if there is one and it was not noted.
+// rest stores the start of the pause after a stage, if the rules have one and it is not stored yet.
 func (r *Run) rest(ctx context.Context, k keeper) error {
 	r.mu.Lock()
 	s := r.rolling.state
@@ -255,8 +254,8 @@ func (r *Run) rest(ctx context.Context, k keeper) error {
 	return r.keepStage(ctx, k, s)
 }
 
-// begin notes that the next stage begins. Only then its calls may leave: after a
-// restart its machines are asked, and those of later stages are not.
+// begin stores that the next stage has begun. Its calls must not be sent earlier, because a restarted
+// overlord queries only the machines of stages that have begun.
 func (r *Run) begin(ctx context.Context, k keeper) error {
 	r.mu.Lock()
 	s := r.rolling.state
@@ -271,7 +270,7 @@ func (r *Run) begin(ctx context.Context, k keeper) error {
 	return nil
 }
 
-// keepStage makes what the run itself decides of a roll-out's state durable.
+// keepStage stores the fields of the rollout's state that the run owns; operators own the others.
 func (r *Run) keepStage(ctx context.Context, k keeper, s rollout.State) error {
 	if err := r.insist(ctx, "the stage", func() error { return k.KeepStage(ctx, r.Plan.ID, s) }); err != nil {
 		return err
@@ -285,8 +284,7 @@ func (r *Run) keepStage(ctx context.Context, k keeper, s rollout.State) error {
 	return nil
 }
 
-// stage sends the calls of the newest stage that has begun, or asks after them, and
-// returns when all its results are stored.
+// stage sends or queries the calls of the current stage, and returns when all its results are stored.
 func (r *Run) stage(ctx context.Context, w wire) {
 	r.mu.Lock()
 	s := r.rolling.state
@@ -305,14 +303,14 @@ func (r *Run) stage(ctx context.Context, w wire) {
 	r.Routes.wait()
 }
 
-// leftOut is the result of machines that are left out because too many others failed.
+// leftOut returns the result for machines that are skipped because too many others failed.
 func (r *Run) leftOut() call.Result {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return call.Result{Code: call.Stopped, Detail: r.whereLocked() + ": never sent"}
 }
 
-// whereLocked says where the roll-out stopped.
+// whereLocked describes where the rollout stopped.
 func (r *Run) whereLocked() string {
 	if r.rolling.state.Begun == 0 {
 		return "stopped before its first stage"
@@ -320,7 +318,7 @@ func (r *Run) whereLocked() string {
 	return fmt.Sprintf("stopped in stage %d of %d", r.rolling.state.Begun, len(r.rolling.over))
 }
 
-// leaveOut ends every call that is planned with one result.
+// leaveOut ends every planned call with res.
 func (r *Run) leaveOut(res call.Result) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -341,7 +339,7 @@ func (r *Run) leaveOut(res call.Result) {
 
 const maxFailed = 50 // names in a reason
 
-// stoppedLocked says why the roll-out stopped; empty: it did not, or nobody was left out.
+// stoppedLocked explains why the rollout stopped. It returns "" if no machine was left out.
 func (r *Run) stoppedLocked() string {
 	ro := r.rolling
 	if ro == nil || !ro.left {
@@ -364,10 +362,10 @@ func (r *Run) stoppedLocked() string {
 		r.whereLocked(), len(ro.failed), r.Plan.Rollout.Rules.Tolerated(len(r.Plan.Machines())), target.Fold(names), more)
 }
 
-// Hold keeps the next stage from beginning, in the name of an operator.
+// Hold pauses the rollout before its next stage, on behalf of operator by.
 func (r *Run) Hold(by string) { r.steer(func(s *rollout.State) { s.PausedBy = by }) }
 
-// GoOn lets the roll-out go on, and stages begin up to a confirmed one.
+// GoOn resumes the rollout and confirms the stages up to number confirmed.
 func (r *Run) GoOn(confirmed int) {
 	r.steer(func(s *rollout.State) { s.PausedBy, s.Confirmed = "", max(s.Confirmed, confirmed) })
 }

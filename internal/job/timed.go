@@ -6,10 +6,10 @@ import (
 	"dominion/call"
 )
 
-// ErrHeld is what a wire returns for a timed order that it sends only at its time.
+// ErrHeld is the error of a wire that holds a timed order back until it is due.
 var ErrHeld = call.Errorf(call.Unavailable, "the overlord holds the order until its time")
 
-// NextLook returns when to look again whether a timed order is due. The clock may be set meanwhile.
+// NextLook returns when to check whether a timed order is due: within a minute, as the clock may jump.
 func (p *Plan) NextLook() time.Time {
 	now := time.Now()
 	return now.Add(min(p.Order.NotBefore.Sub(now), time.Minute))

@@ -8,22 +8,20 @@ import (
 	runtimemetrics "runtime/metrics"
 )
 
-// heapFloor is how many bytes of garbage the process may have before they are
-// collected, where Go would collect as soon as there are as many as bytes in use.
+// heapFloor is how many bytes of garbage may build up in a small heap before a collection.
 const heapFloor = 16 << 20
 
-// RareCollections lets a small heap be collected more rarely than Go does by default:
-// an overlord of few sessions uses some 8 MB, and each order makes some of garbage,
-// so that collections were a sixth of what an order costs. Once more than heapFloor is in use
-// it is Go's default again, twice of what is in use at most. It is for the whole process,
-// like Batch, and ends with ctx. GOGC in the environment wins.
+// RareCollections makes the garbage collector run less often on a small heap. An overlord with few
+// sessions uses about 8 MB, so with Go's default, collections take a sixth of an order's cost. Above
+// heapFloor the default applies: the heap at most doubles. Like Batch, it affects the whole process. It
+// runs until ctx ends, and does nothing if GOGC is set.
 func RareCollections(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	again := make(chan struct{}, 1)
 	for {
-		runtime.AddCleanup(new([2]*byte), func(again chan struct{}) { again <- struct{}{} }, again) // after the next one
+		runtime.AddCleanup(new([2]*byte), func(again chan struct{}) { again <- struct{}{} }, again) // fires after the next collection
 		debug.SetGCPercent(collectAt(live()))
 		select {
 		case <-again:
@@ -33,13 +31,13 @@ func RareCollections(ctx context.Context) {
 	}
 }
 
-// collectAt returns the percentage of what is in use, in bytes, that may become garbage.
-// Go's smallest heap, 4 MiB, grows by it too.
+// collectAt returns the GC percentage for a live heap of inUse bytes. The result is capped because Go's
+// minimum heap of 4 MiB scales with it.
 func collectAt(inUse uint64) int {
 	return int(min(max(100, 100*heapFloor/max(inUse, 1)), 100*heapFloor/(4<<20)))
 }
 
-// live is how many bytes were in use after the last collection.
+// live returns the bytes in use after the last collection.
 func live() uint64 {
 	s := []runtimemetrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	runtimemetrics.Read(s)
