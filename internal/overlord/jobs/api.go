@@ -23,13 +23,14 @@ import (
 	"dominion/target"
 )
 
+// CountsPB converts a job's counts to their API form.
 func CountsPB(c call.Counts) *apipb.Counts {
 	return &apipb.Counts{
 		Targeted: uint64(c.Targeted), Answered: uint64(c.Answered), Failed: uint64(c.Failed), Unreachable: uint64(c.Unreachable), Skipped: uint64(c.Skipped),
 	}
 }
 
-// How often a watcher of a call hears who is still awaited.
+// progressEvery is how often a watcher is told which machines are still pending.
 const progressEvery = time.Second
 
 const (
@@ -43,7 +44,7 @@ func (jm *Manager) Call(ctx context.Context, r *connect.Request[apipb.CallReques
 	return jm.acceptOrder(ctx, r.Msg, nil, out)
 }
 
-// acceptOrder carries out an order, with rules in stages, and shows what happens.
+// acceptOrder starts an order, in stages if rules is set, and streams its events.
 func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules, out *connect.ServerStream[apipb.CallEvent]) error {
 	if problem := jm.Storage.AuditProblem(); problem != "" {
 		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; dominion audit verify says more", problem)
@@ -58,7 +59,7 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 	if err != nil {
 		return err
 	}
-	live := make(chan *apipb.Output) // unbuffered: what was passed on has been sent
+	live := make(chan *apipb.Output) // unbuffered, so that no output is still queued when the forwarders end
 	run, err := jm.begin(ctx, p, live)
 	if err != nil {
 		return err
@@ -66,7 +67,7 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 	defer run.WatcherLeft()
 	jm.access.Shares.NoteOrder(p.Operator)
 	if open != nil {
-		open.Release() // the table of jobs counts the order from now on
+		open.Release() // Table counts the order from now on
 	}
 	accepted := &apipb.Accepted{Job: p.ID.String(), Counts: CountsPB(run.Run.Watch(0).Counts)}
 	if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}}); err != nil {
@@ -75,13 +76,13 @@ func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rule
 	return Stream(ctx, run, StreamOptions{live: live}, out)
 }
 
-// StreamOptions is how somebody watches a job.
+// StreamOptions controls how Stream watches a job.
 type StreamOptions struct {
-	live <-chan *apipb.Output // nil: not of its live output
-	Seen int                  // groups that the caller has
-	now  bool                 // do not wait
-	// lull, when not nil, is called before the next event is waited for, unless all
-	// results are there and the job is about to be closed.
+	live <-chan *apipb.Output // nil: no live output
+	Seen int                  // number of groups that the caller already has
+	now  bool                 // send the current state and return
+	// Idle, if set, is called before Stream waits for the next event. It is skipped when all results are
+	// in and the job is about to close.
 	Idle func() error
 }
 
@@ -92,17 +93,16 @@ func (w StreamOptions) idled() error {
 	return w.Idle()
 }
 
-// eventSender is where what happens in a job is sent.
 type eventSender interface {
 	Send(ev *apipb.CallEvent) error
 }
 
-// Stream sends what happens in a job until it is closed or the caller leaves.
+// Stream sends a job's events until the job is closed or the caller leaves.
 func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) error {
 	tick := time.NewTicker(progressEvery)
 	defer tick.Stop()
-	var quiet <-chan struct{} // closed when all live output has been passed on
-	var told rollout.Progress // of the roll-out, if it is one
+	var quiet <-chan struct{} // closed when all live output has been forwarded
+	var told rollout.Progress // the rollout progress that was sent last
 	for seen := w.Seen; ; {
 		snap := r.Run.Watch(seen)
 		if seen < snap.Base {
@@ -160,14 +160,14 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 			if r.jm.abandons(r) {
 				return ErrStopping
 			}
-			if err := w.idled(); err != nil { // it cannot be closed, it seems
+			if err := w.idled(); err != nil { // the job is slow to close
 				return err
 			}
 		}
 	}
 }
 
-// ErrStopping ends the watching of a job that the overlord leaves open.
+// ErrStopping ends a watch when the overlord stops and leaves the job open.
 var ErrStopping = call.Errorf(call.Unavailable, "the overlord stops; the job goes on when it is back")
 
 // abandons reports whether the overlord is stopping and does not wait for that job.
@@ -180,7 +180,7 @@ func (jm *Manager) abandons(r *Running) bool {
 	}
 }
 
-// quiet returns a channel that is closed when there is nothing more to pass on.
+// quiet returns a channel that is closed when no live output is left to forward.
 func (w StreamOptions) quiet(r *Running) <-chan struct{} {
 	if w.live != nil {
 		return r.OutputDone()
@@ -235,13 +235,13 @@ func (jm *Manager) Cancel(ctx context.Context, r *connect.Request[apipb.CancelRe
 	return connect.NewResponse(&apipb.CancelResponse{Running: target.Fold(running), Skipped: target.Fold(skipped)}), nil
 }
 
-// Find returns a job: the running one, or what is stored of a closed one.
+// Find returns the job with the given id: a Running if it is open, otherwise its stored row.
 func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, error) {
 	id, err := call.ParseJobID(text)
 	if err != nil {
 		return nil, store.Job{}, call.Errorf(call.Invalid, "%v", err)
 	}
-	// A job is stored a moment before it runs, and runs until a moment after it is closed.
+	// A job enters Table shortly after it is stored, and leaves shortly after it is closed.
 	for attempt := 0; ; attempt++ {
 		if r := jm.Table.job(id); r != nil {
 			return r, store.Job{}, nil
@@ -282,7 +282,7 @@ func (jm *Manager) Watch(ctx context.Context, r *connect.Request[apipb.WatchRequ
 	return Stream(ctx, run, w, out)
 }
 
-// watchClosed shows a closed job as it would have been seen.
+// watchClosed replays the events of a closed job.
 func (jm *Manager) watchClosed(ctx context.Context, j store.Job, seen int, out *connect.ServerStream[apipb.CallEvent]) error {
 	if err := sendAccepted(j.ID, j.Counts, out); err != nil {
 		return err
@@ -298,7 +298,7 @@ func sendAccepted(id call.JobID, c call.Counts, out *connect.ServerStream[apipb.
 	return out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Accepted{Accepted: accepted}})
 }
 
-// SendStored sends the stored groups of a job from number first up to last, which is not among them.
+// SendStored sends a job's stored groups from number first up to, but not including, last.
 func (jm *Manager) SendStored(ctx context.Context, id call.JobID, first, last int, out eventSender) error {
 	for g, err := range jm.Storage.DB.Results(ctx, id, first) {
 		if err != nil {
@@ -380,8 +380,8 @@ func (jm *Manager) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]stor
 	return jm.Storage.DB.Jobs(ctx, q)
 }
 
-// byMap says of what the store keeps of a job's ways whether to give it again takes the
-// map. It does not at a sub-overlord that only its own machines were asked of.
+// byMap reports, from a job's stored routes, whether repeating the job needs the map. It does not on a
+// sub-overlord whose part of the order covered only its own machines.
 func byMap(stored []byte) bool {
 	var d fleetpb.Delegate
 	if len(stored) == 0 || proto.Unmarshal(stored, &d) != nil {
@@ -390,7 +390,7 @@ func byMap(stored []byte) bool {
 	return len(d.Via) == 0 || len(d.Reach.GetBelow()) > 0
 }
 
-// jobPB describes a job; of an open one the counts are those of today.
+// jobPB describes a job, with the current counts if it is open.
 func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 	out := &apipb.Job{
 		Job: j.ID.String(), Operator: j.Operator, Method: j.Method, Target: j.Target, Names: j.Names, Unknown: j.Unknown,
@@ -413,7 +413,7 @@ func (jm *Manager) jobPB(j store.Job) *apipb.Job {
 	return out
 }
 
-// noJob is the error about a job that is not in the store.
+// noJob returns the error for a job that is not in the store.
 func (jm *Manager) noJob(id call.JobID) error {
 	if kept := jm.Config.Retention.ResultsFor(); kept > 0 && time.Since(id.Time()) > kept {
 		return call.Errorf(call.NotFound, "no job %s; jobs and their results are kept for %s (retention in overlord.yaml)", id, kept)

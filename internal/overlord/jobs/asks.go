@@ -16,30 +16,27 @@ import (
 	"dominion/target"
 )
 
-// maxTold bounds what a machine says about a job, in bytes of JSON: its output
-// is in it, at most maxResult bytes, some of them perhaps escaped.
+// maxTold bounds a machine's JSON answer to a query, in bytes. It fits maxResult bytes of escaped output.
 const maxTold = session.MaxCallOutput
 
-// maxFinished is how many jobs in one ACK FINISHED are looked at; the minion
-// says at most so many after HELLO.
+// maxFinished is how many jobs of one ACK FINISHED are read. A minion sends no more than that after HELLO.
 const maxFinished = 4000
 
-// maxFinishing bounds those of all machines that wait for the store: a whole fleet may come back at once.
+// maxFinishing bounds the finished jobs, of all machines, that wait for a store lookup: a fleet may
+// reconnect at once.
 const maxFinishing = 1 << 16
 
-// question is a question to one machine about its call of a job. It is the
-// session.Waiter of the answer.
+// question is a query to one machine about its call. It is the session.Waiter for the answer.
 type question struct {
 	r       *Running
 	machine string
 	number  uint64 // job.Answer.Number
-	id      uint64 // of the call that asks
+	id      uint64 // call id of the query
 	session *session.Session
 	birth   time.Time // of the machine's journal
 }
 
-// newCallID returns an id for sending a machine its call once more. What comes for
-// the one before is still taken.
+// newCallID returns an id for resending a machine's call. A result under the job's first id still counts.
 func (r *Running) newCallID(s *session.Session, machine string) uint64 {
 	id := r.jm.CallID.Add(1)
 	r.mu.Lock()
@@ -57,7 +54,7 @@ func (r *Running) newCallID(s *session.Session, machine string) uint64 {
 	return id
 }
 
-// idOf returns the id with which a machine was sent its call last.
+// idOf returns the id under which a machine's call was last sent.
 func (r *Running) idOf(machine string) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -67,7 +64,7 @@ func (r *Running) idOf(machine string) uint64 {
 	return r.id
 }
 
-// forgetIDs drops everything that is kept under ids of the job.
+// forgetIDs drops everything that is registered under the job's call ids.
 func (r *Running) forgetIDs() {
 	r.mu.Lock()
 	again, asks := r.again, r.asks
@@ -131,7 +128,7 @@ func (r *Running) Stored(machines []string) {
 	}
 }
 
-// done forgets a question that is answered, or will not be.
+// done unregisters a question that is answered or abandoned.
 func (a *question) done() {
 	a.r.jm.Table.removeQuestion(a)
 	a.r.jm.outputs.forget(a.id)
@@ -142,7 +139,7 @@ func (a *question) done() {
 	}
 }
 
-// drop withdraws a question: its answer is not wanted any more.
+// drop abandons a question whose answer is no longer wanted.
 func (a *question) drop() {
 	a.session.Forget(a.id)
 	a.done()
@@ -175,13 +172,12 @@ func (a *question) awaitOutput(stream uint64) {
 	a.tell(out, err)
 }
 
-// tell passes the answer on.
 func (a *question) tell(doc []byte, err error) {
 	a.done()
 	a.r.Run.Told(a.machine, a.answer(doc, err))
 }
 
-// answer reads what a machine said. What cannot be read is its last word.
+// answer decodes a machine's answer. An unreadable one becomes the call's final result.
 func (a *question) answer(doc []byte, err error) job.Answer {
 	out := job.Answer{Number: a.number, Birth: a.birth, Err: err}
 	if err != nil && !errors.Is(err, errTooLong) {
@@ -211,7 +207,7 @@ func (a *question) answer(doc []byte, err error) job.Answer {
 	return out
 }
 
-// opened takes a stream that the machine opened for its answer.
+// opened accepts the stream that carries a long answer.
 func (a *question) opened(s *session.Session, st *session.Stream) {
 	if s != a.session || st.Name() != "result" {
 		st.CloseWithReason("no such stream")
@@ -220,10 +216,10 @@ func (a *question) opened(s *session.Session, st *session.Stream) {
 	a.r.jm.outputs.expect(s, st, maxTold)
 }
 
-// takeFinished takes a minion's word that results of jobs wait with it: those that
-// are awaited are asked for, as are late ones, and the others need not be kept.
+// takeFinished handles a minion's list of jobs whose results it holds. It fetches the pending and late
+// results, and lets the minion discard the others.
 func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
-	var closed []call.JobID // or another host's, should that have taken over
+	var closed []call.JobID // or run by another host, if one has taken over
 	for i, b := range jobs {
 		if len(b) != len(call.JobID{}) || i >= maxFinished {
 			break
@@ -238,7 +234,7 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 			closed = append(closed, id)
 		}
 	}
-	if len(closed) == 0 || !jm.finishing.TryAcquire(int64(len(closed))) { // the machine says it again in its next session
+	if len(closed) == 0 || !jm.finishing.TryAcquire(int64(len(closed))) { // the machine repeats the list in its next session
 		return
 	}
 	jm.Background.Go(func() {
@@ -258,9 +254,9 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 	})
 }
 
-// unwanted says that a machine need not keep its result of a job; r is nil when
-// the job is not open. A store that is older than what machines remember does not
-// know the jobs of the time between, and somebody may put the newer one back.
+// unwanted reports whether a machine may discard its result; r is nil if the job is not open. It may not
+// while the audit log has a problem: the store may be an old copy that lacks recent jobs, and an operator
+// may yet restore the newer one.
 func (jm *Manager) unwanted(r *Running, machine string) bool {
 	if r != nil {
 		return r.Run.Kept(machine)

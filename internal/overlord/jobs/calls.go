@@ -26,37 +26,36 @@ import (
 	"dominion/target"
 )
 
-// Limits of one call's output on its way through the overlord.
+// Limits on one call's output as it passes through the overlord.
 const (
-	maxResult   = 1 << 20 // bytes of one result; a longer one is refused by name
+	maxResult   = 1 << 20 // bytes of one result; a longer one becomes an error result for its machine
 	outputChunk = 32 << 10
 )
 
-// Running is a job that has calls in the air. It is the wire of its job.Run
-// and the session.Waiter of its calls.
+// Running is an open job. It is the wire of its job.Run and the session.Waiter of its calls.
 type Running struct {
 	jm  *Manager
 	Run *job.Run
 	id  uint64 // of its calls, on every session
 
-	Signer  *x509.Certificate // nil: it cannot be read
+	Signer  *x509.Certificate // nil: the certificate cannot be parsed
 	verdict atomic.Pointer[verdict]
 
 	live     chan<- *apipb.Output // to the one watcher of live output
 	copied   *files.Copy          // files that its machines may read; nil: none
-	gone     chan struct{}        // closed when the watcher left: output is dropped from then on
-	forwards sync.WaitGroup       // goroutines that pass output on
+	gone     chan struct{}        // closed when the watcher leaves; output is dropped from then on
+	forwards sync.WaitGroup       // goroutines that forward live output
 
 	mu      sync.Mutex
-	again   map[string]uint64             // of machines that were sent the call once more, its newest id
-	asks    map[string]*question          // of machines that were asked, the newest
-	ended   bool                          // no further stream is taken
-	streams map[streamKey]*session.Stream // of live output, each taken once; nil when ended
+	again   map[string]uint64             // by machine: the newest id of a resent call
+	asks    map[string]*question          // by machine: the newest query
+	ended   bool                          // no more streams are accepted
+	streams map[streamKey]*session.Stream // live output, one stream per key; nil once ended
 
-	steering sync.Mutex // held while an operator's word about a roll-out is stored
+	steering sync.Mutex // held while an operator's pause or resume is stored
 	unsent   unsent
 
-	unheard map[string]bool // machines that were given up; owned by the goroutine of Do
+	unheard map[string]bool // machines that the job gave up on; owned by the goroutine of Run.Do
 }
 
 // streamKey names a stream of live output within its job.
@@ -75,11 +74,11 @@ func (r *Running) Send(machine string, again bool, shared, part []byte) error {
 		if r.holdsFor(s) {
 			return job.ErrHeld
 		}
-		if r.claim(machine) != nil { // the run hears of it as of an arrival
+		if r.claim(machine) != nil { // writeUnsent calls Run.Arrived when the call may be sent
 			return errUnclaimed()
 		}
 		id := r.id
-		if again { // an id is used once on a session
+		if again { // a session accepts each id only once
 			id = r.newCallID(s, machine)
 		}
 		sent = true
@@ -118,7 +117,7 @@ func (r *Running) Result(s *session.Session, id uint64, body []byte) {
 		r.Run.Deliver(res)
 		return
 	}
-	go r.awaitOutput(s, id, p.OutputStream, res) // one for each call of the session; ends with it
+	go r.awaitOutput(s, id, p.OutputStream, res) // one per call; ends with the session at the latest
 }
 
 // Lost implements session.Waiter.
@@ -127,8 +126,7 @@ func (r *Running) Lost(s *session.Session, _ uint64, err error) {
 	r.jm.Log.Debug("session lost during a call", "machine", s.Peer().Name, "job", r.Run.Plan.ID.String(), "error", err)
 }
 
-// awaitOutput completes a result whose output came as a stream. One that did
-// not arrive whole is asked for.
+// awaitOutput completes a result whose output comes as a stream. If it breaks off, the machine is queried.
 func (r *Running) awaitOutput(s *session.Session, id, stream uint64, res call.Result) {
 	out, err := r.jm.outputs.wait(s, id, stream)
 	switch {
@@ -172,8 +170,7 @@ func (r *Running) opened(s *session.Session, st *session.Stream) {
 	}
 }
 
-// forward hands live output to the watcher, at the watcher's pace, and drops
-// it when there is none.
+// forward passes live output to the watcher at the watcher's pace, or drops it if the watcher has left.
 func (r *Running) forward(machine string, st *session.Stream) {
 	for {
 		buf := make([]byte, outputChunk)
@@ -197,11 +194,11 @@ func (r *Running) pass(out *apipb.Output) {
 	}
 }
 
-// WatcherLeft says that the watcher of live output has left.
+// WatcherLeft drops all further live output. Call it at most once.
 func (r *Running) WatcherLeft() { close(r.gone) }
 
-// endStreams takes no further stream and ends those that a machine left open
-// when it answered, or that go on because it did not. What has come is passed on.
+// endStreams refuses new streams and ends those that are still open, whether or not their machine has
+// answered. Data that has already arrived is still forwarded.
 func (r *Running) endStreams() {
 	r.mu.Lock()
 	streams := r.streams
@@ -212,22 +209,20 @@ func (r *Running) endStreams() {
 	}
 }
 
-// OutputDone returns a channel that is closed when all live output has been passed
-// on. It is asked for when the job is closed: no stream opens after that.
+// OutputDone returns a channel that is closed when all live output has been forwarded. Call it once the
+// job is closed, because it refuses any further stream.
 func (r *Running) OutputDone() <-chan struct{} {
 	r.endStreams()
 	done := make(chan struct{})
-	go func() { // ends when the watcher reads on, or leaves
+	go func() { // ends when the watcher has read the rest or left
 		r.forwards.Wait()
 		close(done)
 	}()
 	return done
 }
 
-// plan checks a request to carry out an order as far as the overlord can:
-// identity, revocation, policy, method, arguments. What it refuses goes on the
-// audit log; the minions check everything again. rules divide its machines into
-// stages; nil: there are none.
+// plan checks an order's identity, revocation, policy, method and arguments, and records denials in the
+// audit log. The minions check everything again. rules, if set, divides the machines into stages.
 func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules) (*job.Plan, error) {
 	c := caller.From(ctx)
 	unknown, err := target.Unfold(req.Unknown)
@@ -280,8 +275,8 @@ func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 	return p, private.Error(req.Salt, m.Validate(req.Args))
 }
 
-// confirmed says whether an order that destroys, or changes many machines, was
-// given in the knowledge of how many they are.
+// confirmed returns an error if an order that destroys, or changes many machines, does not confirm their
+// number.
 func (jm *Manager) confirmed(e module.Effect, order *call.Order) *call.Error {
 	grave := e == module.Destroy || e == module.Change && order.Count > jm.Config.Guard
 	if !grave || order.Confirmed == order.Count {
@@ -290,8 +285,7 @@ func (jm *Manager) confirmed(e module.Effect, order *call.Order) *call.Error {
 	return call.Errorf(call.Unconfirmed, "%s (its effect: %s) on %d machines needs their number confirmed", order.Method, e, order.Count)
 }
 
-// begin makes a planned job durable and starts it. The job outlives the
-// request: it ends by itself, or with the overlord.
+// begin starts a job for an operator. The job outlives the request and runs until it or the overlord ends.
 func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Output) (*Running, error) {
 	return jm.Start(ctx, p, live, &auditpb.Record{
 		Actor: caller.From(ctx).Actor(), Action: "order", Subject: p.ID.String(), Detail: p.Order.Method,
@@ -302,7 +296,7 @@ func (jm *Manager) begin(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 	})
 }
 
-// Start makes a planned job and its record durable, and starts it.
+// Start stores a planned job with its audit record, and starts it.
 func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Output, rec *auditpb.Record) (*Running, error) {
 	if err := jm.Table.reserve(jm.Config.MaxJobs, ticketOf(p)); err != nil {
 		return nil, err
@@ -323,15 +317,14 @@ func (jm *Manager) Start(ctx context.Context, p *job.Plan, live chan<- *apipb.Ou
 func (jm *Manager) newRunning(p *job.Plan, live chan<- *apipb.Output) *Running {
 	verified, err := jm.Trust.VerifyRaw([][]byte{p.Signed.Cert}, time.Now()) // its cache saves parsing the certificate
 	signer := verified.Leaf
-	if err != nil { // it has ended, or was damaged in the store; machines refuse such an order
+	if err != nil { // expired, or damaged in the store; machines refuse such an order
 		signer, _ = x509.ParseCertificate(p.Signed.Cert)
 	}
 	return &Running{jm: jm, Signer: signer, Run: job.NewRun(p, &jm.budget, jm.Log), id: jm.CallID.Add(1), live: live, copied: jm.files.Begin(p), gone: make(chan struct{})}
 }
 
-// carryOut does a job and takes it off the table when it is closed. One that the
-// overlord's end cuts off stays there: of a job that is not on the table machines
-// are told that they need not keep its results.
+// carryOut runs a job and removes it from Table once it is closed. A job that a shutdown interrupts stays
+// in Table; otherwise its machines would be told to discard their results.
 func (jm *Manager) carryOut(r *Running) {
 	id := r.Run.Plan.ID
 	defer r.copied.End()
@@ -345,7 +338,7 @@ func (jm *Manager) carryOut(r *Running) {
 	jm.Table.remove(r)
 }
 
-// forget withdraws the waiter where no answer came.
+// forget removes the job's waiter from the sessions that did not answer.
 func (r *Running) forget() {
 	for _, s := range r.jm.Fleet.SessionsOf(r.Run.Plan.Own()) {
 		s.Forget(r.id)
@@ -367,10 +360,11 @@ func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Co
 	return out
 }
 
+// ErrNotBegun is the error for an order that was withdrawn before a sub-overlord began it.
 var ErrNotBegun = call.Errorf(call.Cancelled, "the order is withdrawn, and had not begun here")
 
-// Expired refuses to begin an order that has expired. It may have been carried out, and the
-// job be gone from the store.
+// Expired returns an error if an order has expired. Such an order must not begin: it may have run already,
+// and its job may have been pruned from the store.
 func Expired(order *call.Order) error {
 	now := time.Now()
 	if !now.After(order.Expiry.Add(call.Tolerance)) {
@@ -380,7 +374,7 @@ func Expired(order *call.Order) error {
 		order.Expiry.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 }
 
-// Withdraw cancels a job in the name of an overlord, whatever becomes of its session.
+// Withdraw cancels a job on behalf of an overlord, regardless of that overlord's session.
 func (jm *Manager) Withdraw(r *Running, overlord string) {
 	by := caller.Caller{Identity: pki.Identity{Role: pki.Overlord, Name: overlord}}
 	if err := jm.Storage.CancelJob(jm.Life, by, r.Run.Plan.ID); err != nil && call.CodeOf(err) != call.NotFound {

@@ -23,20 +23,18 @@ import (
 	"dominion/internal/session"
 )
 
-// Limits of an order on its way through sub-overlords.
+// Limits on an order that passes through sub-overlords.
 const (
 	maxInline = 512 << 10           // bytes of an encoded Delegate; a longer one goes as a stream
-	MaxOrder  = serving.MaxRequest  // bytes of it in all
+	MaxOrder  = serving.MaxRequest  // bytes of an encoded Delegate, inline or streamed
 	maxEvent  = serving.MaxRequest  // bytes of one event, whatever the number of machines
 	maxPassed = outputChunk + 4<<10 // bytes of one event with live output
-	maxCut    = 1 << 50             // bytes that were not kept of one output
-	// Names beyond those of the job that a sub-overlord may tell results of, before
-	// nothing of what it says is awaited any more.
+	maxCut    = 1 << 50             // largest count of cut bytes that one result may claim
+	// A sub-overlord that reports this many more names than the job has is no longer heard.
 	maxSurplus = 1000
 )
 
-// eventLimit returns the size of an event that tells of so many machines: each has
-// a name and a time.
+// eventLimit returns the maximum size of an event about so many machines, each with a name and a time.
 func eventLimit(machines int) uint64 {
 	return uint64(min(maxEvent, maxResult+16<<10+machines*(call.MaxName+1+binary.MaxVarintLen64)))
 }
@@ -48,26 +46,25 @@ const (
 	StreamOutput = "output" // up: live output
 )
 
-// hopCall is an order that a sub-overlord has been sent. It is the
-// session.Waiter of the answer.
+// hopCall is an order that was sent to a sub-overlord. It is the session.Waiter for the answer.
 type hopCall struct {
 	r       *Running
 	hop     string
 	id      uint64
 	session *session.Session
-	answer  chan hopAnswer       // holds one
-	events  chan *session.Stream // holds one
+	answer  chan hopAnswer       // capacity 1
+	events  chan *session.Stream // capacity 1
 
-	withdrawn atomic.Bool // it was told that the order is withdrawn
+	withdrawn atomic.Bool // the cancellation was sent
 
 	mu   sync.Mutex
 	over bool
-	took map[string]bool // names of streams that came
+	took map[string]bool // names of the accepted streams
 }
 
-// hopAnswer is the end of what a sub-overlord says of an order.
+// hopAnswer is a sub-overlord's final answer to an order.
 type hopAnswer struct {
-	events []byte // results that came with it, in place of a stream
+	events []byte // inline results, sent in place of a stream
 	err    error
 }
 
@@ -93,7 +90,7 @@ func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate,
 	d.Cancel = d.Cancel || r.Run.Cancelled()
 	d.Names, d.Via = r.Run.Plan.Folded(), append(slices.Clone(r.Run.Plan.Via), r.jm.Config.Name)
 	c := &hopCall{r: r, hop: hop, id: r.jm.CallID.Add(1), session: s, answer: make(chan hopAnswer, 1), events: make(chan *session.Stream, 1), took: make(map[string]bool)}
-	if d.Cancel { // which says it
+	if d.Cancel { // the order itself carries the cancellation
 		withdraw = nil
 		c.withdrawn.Store(true)
 	}
@@ -111,7 +108,7 @@ func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate,
 	return c.wait(ctx, withdraw, take)
 }
 
-// start sends the CALL; long is what has to follow as a stream.
+// start sends the CALL. If the order is too long for it, start returns the bytes to send as a stream.
 func (c *hopCall) start(d *fleetpb.Delegate) (long []byte, err error) {
 	args, err := proto.Marshal(d)
 	if err != nil {
@@ -133,8 +130,8 @@ func (c *hopCall) start(d *fleetpb.Delegate) (long []byte, err error) {
 	return long, c.session.Start(c.id, c, body)
 }
 
-// send sends an order that is too long for a frame. If it cannot be sent, the
-// sub-overlord says so, or its session is over.
+// send streams an order that is too long for a frame. It only logs a failure, because the sub-overlord
+// then answers with an error or the session ends.
 func (c *hopCall) send(ctx context.Context, long []byte) {
 	st, err := c.session.Open(ctx, c.id, streamOrder)
 	if err == nil {
@@ -149,7 +146,7 @@ func (c *hopCall) send(ctx context.Context, long []byte) {
 	}
 }
 
-// opened takes a stream of results or live output; on the reader's goroutine.
+// opened accepts a stream of results or live output. It runs on the session's reader goroutine.
 func (c *hopCall) opened(s *session.Session, st *session.Stream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -172,7 +169,7 @@ func (c *hopCall) opened(s *session.Session, st *session.Stream) {
 	c.took[st.Name()] = true
 }
 
-// passOn takes a sub-overlord's live output, for the watcher.
+// passOn accepts a sub-overlord's stream of live output if the job has a watcher.
 func (r *Running) passOn(c *hopCall, st *session.Stream) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -190,7 +187,7 @@ func (r *Running) passOn(c *hopCall, st *session.Stream) bool {
 	return true
 }
 
-// forwardBelow hands live output of machines below a sub-overlord to the watcher.
+// forwardBelow passes the live output of machines behind a sub-overlord to the watcher.
 func (r *Running) forwardBelow(hop string, st *session.Stream) {
 	in := bufio.NewReader(st)
 	for {
@@ -217,7 +214,7 @@ func (r *Running) forwardBelow(hop string, st *session.Stream) {
 			r.Run.Routes.Foreign(hop, out.Machine)
 			st.CloseWithReason("it is of a machine that you were not sent the order for")
 			return
-		default: // another sub-overlord was sent the order for it meanwhile
+		default: // the machine has been rerouted
 		}
 	}
 }
@@ -234,8 +231,8 @@ func (c *hopCall) Result(s *session.Session, _ uint64, body []byte) {
 	}
 }
 
-// refusal gives what a sub-overlord answered instead of results; nil: nothing.
-// What only we can know it does not decide.
+// refusal converts a sub-overlord's answer to an error, or nil. A code that only this overlord may assign
+// becomes NoAnswer.
 func (c *hopCall) refusal(code call.Code, detail string) error {
 	switch code {
 	case call.OK:
@@ -245,7 +242,7 @@ func (c *hopCall) refusal(code call.Code, detail string) error {
 			break
 		}
 		fallthrough
-	case call.NoSession, call.SessionLost, call.NoAnswer, call.Repeated: // of the order here: not of its machines
+	case call.NoSession, call.SessionLost, call.NoAnswer, call.Repeated: // these describe the link to the sub-overlord
 		return call.Errorf(call.NoAnswer, "it answered %s: %s", code, detail)
 	case call.NotFound:
 		detail = "its program is too old to pass orders on: " + detail
@@ -258,7 +255,7 @@ func (c *hopCall) Lost(_ *session.Session, _ uint64, err error) {
 	c.answer <- hopAnswer{err: call.Errorf(call.SessionLost, "%v", err)}
 }
 
-// end takes nothing more.
+// end unregisters the call and refuses further streams.
 func (c *hopCall) end() {
 	c.mu.Lock()
 	c.over = true
@@ -272,7 +269,7 @@ func (c *hopCall) end() {
 	}
 }
 
-// wait takes results until the sub-overlord has answered.
+// wait passes results to take until the sub-overlord has answered.
 func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(job.Told)) error {
 	var reading *eventReader
 	var groups chan job.Told
@@ -299,7 +296,7 @@ func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(
 			if !ok {
 				groups = nil
 				if err := streamError(reading.err); call.CodeOf(err) == call.NoAnswer {
-					_ = c.session.Cancel(c.id, err.Error()) // an error: the session is over
+					_ = c.session.Cancel(c.id, err.Error()) // fails only if the session has ended
 					return err
 				}
 				continue
@@ -308,7 +305,7 @@ func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(
 		case answer = <-c.answer:
 			answered = true
 			if groups == nil {
-				select { // it came before the answer
+				select { // the stream, if any, was opened before the answer
 				case st := <-c.events:
 					reading = c.readEvents(st)
 					groups = reading.groups
@@ -318,7 +315,7 @@ func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(
 		case <-withdraw:
 			withdraw = nil
 			c.withdrawn.Store(true)
-			_ = c.session.Cancel(c.id, "withdrawn") // an error: the session is over, and Lost comes
+			_ = c.session.Cancel(c.id, "withdrawn") // if the session has ended, Lost follows
 		case <-ctx.Done():
 			if errors.Is(context.Cause(ctx), job.ErrGivenUp) {
 				_ = c.session.Cancel(c.id, context.Cause(ctx).Error())
@@ -328,7 +325,7 @@ func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(
 	}
 }
 
-// takeInline takes results that came with the answer.
+// takeInline passes the inline results of an answer to take.
 func (c *hopCall) takeInline(events []byte, take func(job.Told)) error {
 	in, told := bufio.NewReaderSize(bytes.NewReader(events), 16), groupReader{scope: c.r.Run.Plan.Scope}
 	for {
@@ -343,7 +340,7 @@ func (c *hopCall) takeInline(events []byte, take func(job.Told)) error {
 	}
 }
 
-// streamError gives what it means that results did not arrive whole; nil: they did.
+// streamError converts the error that ended a stream of results to a *call.Error; nil stays nil.
 func streamError(err error) error {
 	_, closed := errors.AsType[*session.StreamError](err)
 	switch {

@@ -6,10 +6,10 @@ import (
 	"dominion/internal/diskfree"
 )
 
-const outputsLeave = 256 << 20 // bytes that outputs leave free for orders and records, or a tenth of a small disk
+const outputsLeave = 256 << 20 // bytes kept free for orders and records; at most a tenth of the disk
 
-// spareForOutputs returns how many bytes the outputs of jobs may still take of the disk under an
-// SQLite file. PostgreSQL does not tell how full its disk is.
+// spareForOutputs returns how many more bytes of output fit on the disk of an SQLite store. PostgreSQL
+// does not report its free space, so it has no limit.
 func (jm *Manager) spareForOutputs() int64 {
 	free, total, ok := diskfree.Of(jm.Config.StoreAddress())
 	if !ok {
@@ -18,7 +18,7 @@ func (jm *Manager) spareForOutputs() int64 {
 	return free - min(total/10, outputsLeave)
 }
 
-// DiskWarning says for status that the store's disk has no room for large outputs; empty: it has.
+// DiskWarning returns a warning for status if the store's disk has no room for large outputs, or "".
 func (jm *Manager) DiskWarning() string {
 	if jm.spareForOutputs() > 2*maxResult {
 		return ""

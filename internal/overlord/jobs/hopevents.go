@@ -17,13 +17,13 @@ import (
 	"dominion/internal/truncate"
 )
 
-// groupReader reads groups of results, and bounds the names that they tell of.
+// groupReader reads groups of results and bounds the total number of names in them.
 type groupReader struct {
 	scope *job.Scope
 	names int // so far
 }
 
-// next returns the next group; io.EOF is an orderly end.
+// next returns the next group, or io.EOF at a clean end.
 func (t *groupReader) next(in *bufio.Reader) (job.Told, error) {
 	most := len(t.scope.Machines())
 	for limit := eventLimit(most); ; {
@@ -52,7 +52,7 @@ type eventReader struct {
 	told   groupReader
 	groups chan job.Told // closed at the end; err is set then
 	done   chan struct{}
-	err    error // nil: it ended in order
+	err    error // nil after a clean end
 }
 
 func (c *hopCall) readEvents(st *session.Stream) *eventReader {
@@ -86,10 +86,10 @@ func (er *eventReader) read() {
 	}
 }
 
-// errEvent is wrapped by errors about what a sub-overlord sends.
+// errEvent is wrapped by every error about a sub-overlord's events.
 var errEvent = errors.New("malformed event")
 
-// readEvent reads an event behind its length. io.EOF is an orderly end.
+// readEvent reads a length-prefixed event. It returns io.EOF at a clean end.
 func readEvent(in *bufio.Reader, limit uint64) (*apipb.CallEvent, error) {
 	n, err := binary.ReadUvarint(in)
 	if errors.Is(err, io.EOF) { // only before the first byte
@@ -102,7 +102,7 @@ func readEvent(in *bufio.Reader, limit uint64) (*apipb.CallEvent, error) {
 		return nil, fmt.Errorf("%w: of %d bytes; at most %d are allowed", errEvent, n, limit)
 	}
 	var b []byte
-	for len(b) < int(n) { // no more memory than has come
+	for len(b) < int(n) { // allocate in step with the data that arrives
 		part := make([]byte, min(int(n)-len(b), max(64<<10, len(b))))
 		if _, err := io.ReadFull(in, part); err != nil {
 			return nil, fmt.Errorf("%w: %w", errEvent, noEOF(err))
@@ -127,7 +127,7 @@ func noEOF(err error) error {
 	return err
 }
 
-// WriteEvent writes an event behind its length.
+// WriteEvent writes a length-prefixed event.
 func WriteEvent(to io.Writer, ev *apipb.CallEvent) error {
 	b, err := AppendEvent(nil, ev)
 	if err == nil {
@@ -136,7 +136,7 @@ func WriteEvent(to io.Writer, ev *apipb.CallEvent) error {
 	return err
 }
 
-// AppendEvent appends an event behind its length.
+// AppendEvent appends a length-prefixed event to b.
 func AppendEvent(b []byte, ev *apipb.CallEvent) ([]byte, error) {
 	n := proto.Size(ev)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(binary.AppendUvarint(slices.Grow(b, n+binary.MaxVarintLen32), uint64(n)), ev)
@@ -146,7 +146,7 @@ func AppendEvent(b []byte, ev *apipb.CallEvent) ([]byte, error) {
 	return b, nil
 }
 
-// toldOfPB reads a group of results that a sub-overlord sent.
+// toldOfPB checks and converts a group of results from a sub-overlord.
 func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.Told, error) {
 	at, others, err := scope.Find(p.Names)
 	if err != nil {

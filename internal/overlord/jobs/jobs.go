@@ -1,4 +1,4 @@
-// Package jobs connects package job, which decides, to sessions, the store and the API.
+// Package jobs connects the logic of package job to sessions, the store and the API.
 package jobs
 
 import (
@@ -35,7 +35,7 @@ type Manager struct {
 	outputs    outputs
 	budget     job.Budget
 	resumed    atomic.Bool // the open jobs of the store are in Table, so any other job is closed
-	collecting sync.Map    // of lateKey: see collectLate
+	collecting sync.Map    // set of lateKey; see collectLate
 	finishing  *semaphore.Weighted
 
 	ordersTotal, resultsTotal prometheus.Counter

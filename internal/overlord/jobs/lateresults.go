@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	lateTime  = time.Hour       // for which a machine that was given up is asked, in one session
-	lateBelow = 6 * time.Second // for sub-overlords to answer
+	lateTime  = time.Hour       // how long collectLate polls a machine in one session
+	lateBelow = 6 * time.Second // timeout for sub-overlords to send their late results
 )
 
-// jobKeeper stores the results of one job, and acts on them.
+// jobKeeper stores a job's results, and notes expected restarts and machines that the job gave up on.
 type jobKeeper struct {
 	*storage.Storage
 	r *Running
@@ -58,8 +58,8 @@ type lateKey struct {
 	job     call.JobID
 }
 
-// collectLate asks a machine that a job gave up for its result, until it has one. If the job was
-// cancelled, the machine learns that now.
+// collectLate polls a machine that a job gave up on until it has a result. The query also tells the
+// machine if the job was cancelled.
 func (jm *Manager) collectLate(s *session.Session, id, order call.JobID) {
 	if _, already := jm.collecting.LoadOrStore(lateKey{s, id}, true); already {
 		return
@@ -94,7 +94,7 @@ func (jm *Manager) keepLate(ctx context.Context, id call.JobID, machine string, 
 	return jm.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.AddLate(ctx, id, r, sent) })
 }
 
-// collectBelow asks sub-overlords for what they know of the machines that a job gave up.
+// collectBelow asks sub-overlords for late results of the machines that a job gave up on.
 func (jm *Manager) collectBelow(ctx context.Context, j store.Job) {
 	var ways fleetpb.Delegate
 	givenUp, late, err := jm.Storage.DB.Unheard(ctx, j.ID)
@@ -124,7 +124,7 @@ func leadsTo(b *fleetpb.Branch, machine string) bool {
 	return target.Contains(b.Machines, machine) || slices.ContainsFunc(b.Below, func(b *fleetpb.Branch) bool { return leadsTo(b, machine) })
 }
 
-// collectFrom believes a sub-overlord only about the machines that it is asked for.
+// collectFrom fetches late results from a sub-overlord, and accepts them only for names.
 func (jm *Manager) collectFrom(ctx context.Context, s *session.Session, id call.JobID, names []string) (err error) {
 	for before := 0; err == nil && len(names) > 0 && len(names) != before; {
 		var told session.LateResult

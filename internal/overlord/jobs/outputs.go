@@ -9,8 +9,7 @@ import (
 	"dominion/internal/session"
 )
 
-// outputs gathers results that are too large for a frame: each comes as a
-// stream, before the RESULT that names it.
+// outputs collects results too large for a frame. Each comes as a stream, before the RESULT that names it.
 type outputs struct {
 	mu      sync.Mutex
 	pending map[outputKey]*output
@@ -31,8 +30,7 @@ type output struct {
 	err    error
 }
 
-// expect begins to read a stream of at most limit bytes, one for each call; it
-// returns at once.
+// expect reads a stream of at most limit bytes in the background. It accepts one stream per call.
 func (o *outputs) expect(s *session.Session, st *session.Stream, limit int64) {
 	out := &output{stream: st, done: make(chan struct{})}
 	key := outputKey{s, st.CallID()}
@@ -58,7 +56,7 @@ func (o *outputs) expect(s *session.Session, st *session.Stream, limit int64) {
 	}()
 }
 
-// wait returns the data of a call's result stream when it is whole.
+// wait returns the data of a call's result stream once it is complete.
 func (o *outputs) wait(s *session.Session, callID, stream uint64) ([]byte, error) {
 	key := outputKey{s, callID}
 	o.mu.Lock()
@@ -78,8 +76,7 @@ func (o *outputs) wait(s *session.Session, callID, stream uint64) ([]byte, error
 	return out.data, out.err
 }
 
-// forget ends and drops what a job left behind that is closed: outputs that came
-// too late, or that no RESULT named.
+// forget closes and drops a call's leftover outputs: those that came too late, or that no RESULT named.
 func (o *outputs) forget(callID uint64) {
 	var late []*output
 	o.mu.Lock()
@@ -95,7 +92,7 @@ func (o *outputs) forget(callID uint64) {
 	}
 }
 
-// drop forgets what a session left behind.
+// drop discards the pending outputs of a session.
 func (o *outputs) drop(s *session.Session) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 	"dominion/target"
 )
 
-// PassedOn reports whether a job, running or stored, came from the overlord above.
+// PassedOn reports whether a job, running or stored, came from the parent.
 func PassedOn(r *Running, j store.Job) bool {
 	if r != nil {
 		return r.Run.Plan.Part
@@ -24,8 +24,7 @@ func PassedOn(r *Running, j store.Job) bool {
 	return len(j.Delegated) > 0 && delegatedTo(&req, j.Delegated) == nil && req.Part
 }
 
-// LoadOpen prepares the jobs to go on that an overlord before this one had not
-// closed. What their machines have done meanwhile is asked when they connect.
+// LoadOpen loads the jobs that an earlier process left open. Their machines are queried when they connect.
 func (jm *Manager) LoadOpen(ctx context.Context) error {
 	jobs, err := jm.Storage.DB.OpenJobs(ctx)
 	if err != nil {
@@ -33,7 +32,7 @@ func (jm *Manager) LoadOpen(ctx context.Context) error {
 	}
 	for _, j := range jobs {
 		r, err := jm.resume(ctx, j)
-		if call.CodeOf(err) == call.Unavailable { // the database went away: nothing is wrong with the job
+		if call.CodeOf(err) == call.Unavailable { // the database is down; the job itself is fine
 			return err
 		}
 		if err != nil {
@@ -50,7 +49,7 @@ func (jm *Manager) LoadOpen(ctx context.Context) error {
 	return nil
 }
 
-// ResumeAll starts what findOpen prepared.
+// ResumeAll starts the jobs that LoadOpen loaded.
 func (jm *Manager) ResumeAll() {
 	for _, r := range jm.Table.All() {
 		jm.Log.Info("job goes on", "job", r.Run.Plan.ID.String(), "method", r.Run.Plan.Order.Method, "waiting", len(r.Run.Waiting(call.MaxMachines)))
@@ -116,8 +115,7 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 	return r, nil
 }
 
-// delegatedTo sets what a request needs beside others that came from another
-// overlord, or goes through some.
+// delegatedTo restores the fields of a request that came from a parent or goes through sub-overlords.
 func delegatedTo(req *job.Request, stored []byte) error {
 	d := new(fleetpb.Delegate)
 	if err := proto.Unmarshal(stored, d); err != nil {
@@ -135,9 +133,8 @@ func delegatedTo(req *job.Request, stored []byte) error {
 	return nil
 }
 
-// closeUnread closes a job whose order cannot be read any more: what was not
-// stored is not known. Where not even the names can be read, only the number of
-// machines is accounted for.
+// closeUnread closes a job whose order cannot be read. Machines without a stored result count as lost. If
+// even their names are unreadable, only their number is accounted for.
 func (jm *Manager) closeUnread(ctx context.Context, j store.Job, why error) error {
 	missing, readable := make(map[string]bool), true
 	for _, folded := range []string{j.Names, j.Unknown} {

@@ -10,17 +10,17 @@ import (
 	"dominion/internal/policy"
 )
 
-// An order can wait for days. So the overlord asks revocation and policy again before each send,
-// and for all open jobs when one of them, or a group, changes.
+// An order can wait for days. So the overlord checks revocation and policy again before each send, and for
+// all open jobs when the revocation list, the policy or a group changes.
 
-// verdict is what one policy, with one state of the groups, says of a job.
+// verdict caches the machines that a job is denied under one policy and one version of the groups.
 type verdict struct {
 	policy *policy.Policy
 	groups *map[string][]string
 	denied []string // sorted
 }
 
-// forbidden returns the machines, sorted, on which the order may not start any more, and why.
+// forbidden returns the machines, sorted, on which the order may no longer start, and the reason.
 func (r *Running) forbidden() ([]string, *call.Error) {
 	p := r.Run.Plan
 	if r.Signer != nil {
@@ -43,7 +43,7 @@ func (r *Running) forbidden() ([]string, *call.Error) {
 	return v.denied, call.Errorf(call.Denied, "the policy no longer lets operator %q call %s on this machine", p.Operator, p.Order.Method)
 }
 
-// mayStart returns why a machine must not be sent its call now.
+// mayStart returns an error if a machine's call is forbidden.
 func (r *Running) mayStart(machine string) error {
 	denied, why := r.forbidden()
 	if _, is := slices.BinarySearch(denied, machine); is {
@@ -52,9 +52,9 @@ func (r *Running) mayStart(machine string) error {
 	return nil
 }
 
-// review ends the calls that wait and may not start any more. A sub-overlord takes an order for
-// all of its machines or for none, so a job that waits behind one is cancelled.
-// So is a timed order that machines have already.
+// review ends the waiting calls that are no longer allowed. It cancels the whole job if such a call waits
+// behind a sub-overlord, which takes an order for all its machines or none, or if a forbidden machine
+// already holds a timed order.
 func (r *Running) review() {
 	denied, why := r.forbidden()
 	if len(denied) == 0 {
@@ -69,6 +69,7 @@ func (r *Running) review() {
 	}
 }
 
+// Review checks every open job against the current revocation list, policy and groups.
 func (jm *Manager) Review() {
 	for _, r := range jm.Table.All() {
 		r.review()

@@ -34,7 +34,7 @@ func (jm *Manager) RollOut(ctx context.Context, r *connect.Request[apipb.RollOut
 	return jm.acceptOrder(ctx, r.Msg.Call, &rules, out)
 }
 
-// stagesOf fixes who is in which stage of an order to some machines.
+// stagesOf assigns the machines of an order to stages.
 func (jm *Manager) stagesOf(ctx context.Context, rules *rollout.Rules, names []string) (*job.Rollout, error) {
 	keys, err := jm.keysOf(ctx, rules.OrderBy, names)
 	if err != nil {
@@ -47,7 +47,7 @@ func (jm *Manager) stagesOf(ctx context.Context, rules *rollout.Rules, names []s
 	return &job.Rollout{Rules: *rules, Stages: stages}, nil
 }
 
-// keysOf returns the rack, or group, of each machine of which one is known.
+// keysOf returns each machine's --order-by key, such as its rack or group, where it has one.
 func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[string]string, error) {
 	keys := make(map[string]string)
 	switch path, fact := strings.CutPrefix(by, "facts."); {
@@ -77,7 +77,8 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	return keys, nil
 }
 
-// groupOf finds the first of the groups that a machine is in, by name; by is "group" or "group=GLOB".
+// groupOf sets each machine's key to its alphabetically first matching group; by is "group" or
+// "group=GLOB".
 func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
 	_, glob, _ := strings.Cut(by, "=")
 	pattern, err := target.Glob(cmp.Or(glob, "*"))
@@ -101,9 +102,9 @@ func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys 
 	return nil
 }
 
-const maxKey = 100 // bytes of the name of a rack
+const maxKey = 100 // bytes of a key taken from a fact
 
-// factAt returns a fact as text; empty when there is none, or it is no single value.
+// factAt returns a fact as text, or "" if it is missing or not a scalar.
 func factAt(doc []byte, path []string) string {
 	for _, name := range path {
 		var fields map[string]json.RawMessage
@@ -145,7 +146,7 @@ func (jm *Manager) Steer(ctx context.Context, r *connect.Request[apipb.SteerRequ
 			return nil, err
 		}
 	}
-	run.steering.Lock() // what is confirmed is the stage that was looked at
+	run.steering.Lock() // the stage must not be confirmed by another operator between the check and the write
 	defer run.steering.Unlock()
 	now := run.Run.Watch(0).Rolling
 	if now == nil {
@@ -177,8 +178,8 @@ func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now
 	return nil
 }
 
-// goOn lets a roll-out go on. When a stage is over the next one is confirmed, too: stage,
-// or whichever it is.
+// goOn resumes a rollout. Between stages it also confirms the next one, which must be stage unless that is
+// 0.
 func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress, stage int) error {
 	id, confirmed := run.Run.Plan.ID, 0
 	switch now.Step {
@@ -208,7 +209,7 @@ func rollingPB(r *rollout.Progress) *apipb.Rolling {
 	}
 }
 
-// rolloutPB returns the stages of a job with what became of their machines; nil: it has none.
+// rolloutPB returns a job's stages with the outcomes of their machines; nil if it has no stages.
 func (jm *Manager) rolloutPB(ctx context.Context, j store.Job) (*apipb.Rollout, error) {
 	ro, err := jm.Storage.Rollout(ctx, j.ID)
 	if ro == nil || err != nil {

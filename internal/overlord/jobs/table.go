@@ -13,30 +13,30 @@ import (
 	"dominion/internal/overlord/caller"
 )
 
-// Table holds the jobs that have calls in the air.
+// Table holds the open jobs.
 type Table struct {
 	mu       sync.RWMutex
 	reserved int
 	shares   map[string]jobShare // by ticket.owner
 	byCall   map[uint64]*Running
-	byJob    map[call.JobID]*Running   // by what it is called here
-	byOrder  map[call.JobID][]*Running // by the order: what machines know it by; several when it came by several ways
+	byJob    map[call.JobID]*Running   // by the job's id on this overlord
+	byOrder  map[call.JobID][]*Running // by the order's id, which machines use; several jobs if it came by several routes
 	asks     map[uint64]*question
 	hops     map[uint64]*hopCall
 }
 
-// Limits of one owner's jobs, beside their number: what they take in memory.
+// Limits on the memory that one owner's jobs use.
 const (
 	maxOwnerCost = 1 << 30 // bytes, estimated
-	costOfName   = 128     // bytes of a machine of the order, with its part of the tree
+	costOfName   = 128     // bytes per machine of an order, including its share of the tree
 )
 
-// ownerAbove owns the jobs that the parent's orders begin.
+// ownerAbove is the owner of the jobs that come from the parent.
 const ownerAbove = "the overlord above"
 
-// ticket is what one job takes of the table.
+// ticket is a job's claim on the table.
 type ticket struct {
-	owner string // for people; empty: root on this host, who has no share
+	owner string // for display; empty: root on this host, who has no quota
 	cost  int    // bytes of memory, estimated
 }
 
@@ -53,8 +53,8 @@ func ticketOf(p *job.Plan) ticket {
 	return t
 }
 
-// reserve takes one of most places for a job. An owner has half of them, and maxOwnerCost; a single
-// job may cost anything. The error has code Busy.
+// reserve takes one of most slots for a job. One owner may use half of them and up to maxOwnerCost, but
+// its first job may have any cost. The error has code Busy.
 func (t *Table) reserve(most int, x ticket) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -68,7 +68,7 @@ func (t *Table) reserve(most int, x ticket) error {
 	return nil
 }
 
-// resume takes a place for a job whatever there is.
+// resume takes a slot for a job regardless of the limits.
 func (t *Table) resume(x ticket) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -117,7 +117,7 @@ func (t *Table) remove(r *Running) {
 	t.takeLocked(-1, ticketOf(r.Run.Plan))
 }
 
-// rename makes a job known by another call id; old or id may be 0.
+// rename moves a job from call id old to id; either may be 0.
 func (t *Table) rename(r *Running, old, id uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -167,7 +167,7 @@ func (t *Table) Of(order call.JobID) []*Running {
 	return slices.Clone(t.byOrder[order])
 }
 
-// awaiting returns the job of an order that concerns a machine; nil: none.
+// awaiting returns the open job of an order that includes machine, or nil.
 func (t *Table) awaiting(order call.JobID, machine string) *Running {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -200,7 +200,7 @@ func (t *Table) hop(id uint64) *hopCall {
 	return t.hops[id]
 }
 
-// All returns every job that has calls in the air.
+// All returns the open jobs.
 func (t *Table) All() []*Running {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -211,7 +211,7 @@ func (t *Table) All() []*Running {
 	return out
 }
 
-// Wait returns when no job is left that is worth waiting for, or ctx has ended.
+// Wait returns when no job is busy (see job.Run.Busy), or ctx has ended.
 func (t *Table) Wait(ctx context.Context) {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -224,6 +224,7 @@ func (t *Table) Wait(ctx context.Context) {
 	}
 }
 
+// Count returns the number of open jobs.
 func (t *Table) Count() int {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

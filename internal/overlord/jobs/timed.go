@@ -10,8 +10,8 @@ import (
 	"dominion/target"
 )
 
-// holdsFor reports whether the overlord keeps a timed order from a peer until its time. A released
-// agent would refuse it, or start it early; and live output needs the session that brings the call.
+// holdsFor reports whether the overlord holds a timed order back from a peer until it is due. An older
+// agent would refuse it or start it early, and live output needs the session that carried the call.
 func (r *Running) holdsFor(s *session.Session) bool {
 	p := r.Run.Plan
 	return p.Order.Timed() && p.Order.Early(time.Now()) && (p.Stream || p.Rollout != nil || !s.PeerHas(session.FeatureAt))
@@ -32,7 +32,7 @@ func (r *Running) held() string {
 	return target.Fold(names)
 }
 
-// awaitTime returns when a sub-overlord may be sent the order.
+// awaitTime blocks while the order is held back from a sub-overlord.
 func (r *Running) awaitTime(ctx context.Context, s *session.Session, withdraw <-chan struct{}) error {
 	for r.holdsFor(s) {
 		select {

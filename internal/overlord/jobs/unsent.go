@@ -10,21 +10,19 @@ import (
 	"dominion/target"
 )
 
-// unsentRetry is between two attempts at a store that takes no word of who is sent an
-// order.
+// unsentRetry is the pause before writeUnsent retries a failed write.
 const unsentRetry = time.Second
 
-// unsent knows who was never sent the order of a job that waits for machines: machines, and
-// sub-overlords, that were away when it was given. The store knows it before one of them is
-// sent the order, so an overlord that goes on with the job, even after this one was killed,
-// can tell "never sent" from "not known".
+// unsent lists the machines and sub-overlords that were disconnected when a waiting order was given and
+// have not been sent it since. A name leaves the stored list before its order is sent. A resumed job can
+// therefore tell "never sent" from "not known", even after a crash.
 type unsent struct {
 	mu      sync.Mutex
-	names   map[string]bool // true: it is to be sent the order as soon as the store knows
-	written chan struct{}   // closed when the store has heard of those; nil: nothing is being written
+	names   map[string]bool // true: claimed, to be sent the order once the store is updated
+	written chan struct{}   // closed when the claims are stored; nil: no write is in progress
 }
 
-// set says who was not sent the order, before anything is sent.
+// set initializes the list. Call it before anything is sent.
 func (u *unsent) set(names []string) {
 	if len(names) == 0 {
 		return
@@ -35,8 +33,8 @@ func (u *unsent) set(names []string) {
 	}
 }
 
-// claim asks to send somebody the order. It gives nil when that may be done now, and
-// otherwise what is closed when it is worth asking again.
+// claim returns nil if name may be sent the order now. Otherwise it has the name removed from the stored
+// list, and returns a channel that is closed when the caller should try again.
 func (r *Running) claim(name string) <-chan struct{} {
 	u := &r.unsent
 	u.mu.Lock()
@@ -52,7 +50,7 @@ func (r *Running) claim(name string) <-chan struct{} {
 	return u.written
 }
 
-// writeUnsent tells the store who is about to be sent the order, and then the run.
+// writeUnsent removes the claimed names from the stored list, and then notifies the run.
 func (r *Running) writeUnsent() {
 	u := &r.unsent
 	for {
@@ -65,7 +63,7 @@ func (r *Running) writeUnsent() {
 				left = append(left, n)
 			}
 		}
-		if r.jm.Life.Err() != nil { // whoever waits ends with it, too
+		if r.jm.Life.Err() != nil { // the waiters also end with Life
 			u.mu.Unlock()
 			return
 		}
@@ -102,7 +100,7 @@ func (r *Running) writeUnsent() {
 	}
 }
 
-// awaitClaim is claim for who can wait.
+// awaitClaim blocks until claim succeeds.
 func (r *Running) awaitClaim(ctx context.Context, name string) error {
 	for {
 		written := r.claim(name)
@@ -117,7 +115,7 @@ func (r *Running) awaitClaim(ctx context.Context, name string) error {
 	}
 }
 
-// errUnclaimed is why a call is not sent yet.
+// errUnclaimed returns the error for a call whose claim is not stored yet.
 func errUnclaimed() error {
 	return call.Errorf(call.Unavailable, "the store has to know first that it is sent the call")
 }

@@ -23,14 +23,13 @@ import (
 	"dominion/target"
 )
 
-// withdrawnTime is how long an order is still read that is withdrawn meanwhile.
+// withdrawnTime is how long the reading of an order continues after the parent withdraws it.
 const withdrawnTime = 2 * time.Second
 
-// delegated carries out an order that the parent passes on, or goes on with it,
-// and tells the parent what comes of it.
+// delegated starts or continues an order from the parent, and sends the parent its results.
 func (l *Link) delegated(ctx context.Context, d minion.Delegation) *fleetpb.Result {
 	events, err := l.serveDelegation(ctx, d)
-	if err != nil && (l.Life.Err() != nil || ctx.Err() != nil && !withdrawn(ctx)) { // which says nothing of the order
+	if err != nil && (l.Life.Err() != nil || ctx.Err() != nil && !withdrawn(ctx)) { // the error is not about the order
 		err = jobs.ErrStopping
 	}
 	if closed, ok := errors.AsType[*session.StreamError](err); ok {
@@ -40,7 +39,7 @@ func (l *Link) delegated(ctx context.Context, d minion.Delegation) *fleetpb.Resu
 	if err != nil {
 		e, internal := apierr.ToPeer(err)
 		r.Detail = e.Message()
-		if _, unwanted := errors.AsType[*session.StreamError](err); unwanted { // it knows all
+		if _, unwanted := errors.AsType[*session.StreamError](err); unwanted { // the parent has all results
 			l.Log.Debug("answer to the parent ended", "parent", d.Parent, "error", err)
 		} else if internal && ctx.Err() == nil {
 			l.Log.Error("delegated order failed", "parent", d.Parent, "error", err)
@@ -49,10 +48,9 @@ func (l *Link) delegated(ctx context.Context, d minion.Delegation) *fleetpb.Resu
 	return r
 }
 
-// serveDelegation gives the results that the parent was not sent as a stream.
+// serveDelegation runs the order, and returns the results that were not sent as a stream.
 func (l *Link) serveDelegation(ctx context.Context, d minion.Delegation) (events []byte, err error) {
-	// A withdrawal ends neither the answer nor, before that, the search for the job
-	// that is to be withdrawn.
+	// A withdrawal must interrupt neither the lookup of the job to withdraw nor the answer.
 	answering, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	defer context.AfterFunc(ctx, func() {
@@ -69,8 +67,8 @@ func (l *Link) serveDelegation(ctx context.Context, d minion.Delegation) (events
 		case <-answering.Done():
 		}
 	}()
-	// What is withdrawn while it is read may be an order that has begun here before,
-	// so the reading goes on; but the parent does not wait for long.
+	// An order that is withdrawn while it is read may have begun here earlier, so the reading continues.
+	// It gets only withdrawnTime, because the parent does not wait long.
 	reading, stop := context.WithCancelCause(answering)
 	defer stop(nil)
 	defer context.AfterFunc(ctx, func() {
@@ -82,7 +80,7 @@ func (l *Link) serveDelegation(ctx context.Context, d minion.Delegation) (events
 	if err != nil {
 		return nil, err
 	}
-	d.Args = nil // it may take long
+	d.Args = nil // free the memory: the job may run for long
 	r, stored, live, err := l.takeDelegated(answering, d.Parent, p, req.Cancel || withdrawn(ctx))
 	if err != nil {
 		return nil, err
@@ -101,13 +99,13 @@ func (l *Link) serveDelegation(ctx context.Context, d minion.Delegation) (events
 	return l.answerParent(answering, d, r, stored, live, int(min(req.Seen, store.MaxGroups)))
 }
 
-// withdrawn reports whether the parent has withdrawn an order since it passed it on.
+// withdrawn reports whether ctx ended because the parent withdrew the order.
 func withdrawn(ctx context.Context) bool {
 	return errors.Is(context.Cause(ctx), minion.ErrWithdrawn)
 }
 
-// planDelegated checks an order as plan does, but for what only the overlord can
-// that the operator spoke to.
+// planDelegated checks an order like Manager.plan in package jobs, without the checks that only the
+// operator's own overlord can make.
 func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.Delegate) (*job.Plan, error) {
 	if problem := l.Storage.AuditProblem(); problem != "" {
 		return nil, call.Errorf(call.AuditRefused, "the audit log of overlord/%s is damaged, so no order is taken: %s", l.Config.Name, problem)
@@ -115,7 +113,7 @@ func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.De
 	if err := l.checkWay(parent, req); err != nil {
 		return nil, err
 	}
-	// The signature first: what nobody signed is not worth a tree of names.
+	// Check the signature first: building the tree of names is too costly for a forged order.
 	signed := call.Signed{Order: req.Order, Signature: req.Signature, Cert: req.OperatorCert}
 	order, err := call.ParseOrder(req.Order)
 	if err != nil {
@@ -155,8 +153,8 @@ func millis(ms uint64) time.Duration {
 	return time.Duration(min(ms, uint64(call.MaxLife/time.Millisecond))) * time.Millisecond
 }
 
-// takeDelegated returns the job that an order belongs to here, running or closed,
-// and begins one when there is none. live, for who began it, is its live output.
+// takeDelegated returns the order's job, running or closed, and starts one if there is none. Only the call
+// that starts the job gets its channel of live output.
 func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, cancelled bool) (*jobs.Running, store.Job, <-chan *apipb.Output, error) {
 	folded := p.FoldedMachines()
 	for p.ID = p.Order.Job; ; {
@@ -166,7 +164,7 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 			return nil, j, nil, call.Errorf(call.Conflict, "the order was given to overlord/%s itself, and is no affair of overlord/%s", l.Config.Name, parent)
 		case r != nil && slices.Equal(r.Run.Plan.Machines(), p.Machines()), r == nil && err == nil && j.Names == folded:
 			return r, j, nil, nil
-		case err == nil: // the order came another way, too, for other machines
+		case err == nil: // the order also came by another route, for other machines
 			if p.ID != p.Order.Job {
 				return nil, j, nil, call.Errorf(call.Internal, "two jobs of overlord/%s have the id %s", l.Config.Name, p.ID)
 			}
@@ -189,7 +187,7 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 				Order: p.Signed.Order, Signature: p.Signed.Signature, OperatorCert: p.Signed.Cert, Names: p.Folded(), Reach: folded,
 			},
 		})
-		if call.CodeOf(err) == call.Repeated { // it came twice at once
+		if call.CodeOf(err) == call.Repeated { // the order arrived twice at once
 			continue
 		}
 		if err == nil && live == nil {
@@ -199,17 +197,17 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 	}
 }
 
-// otherID returns a job's name here when the order's own is taken, because the order
-// came by several ways: always the same for the same machines.
+// otherID derives a job id for an order whose own id is taken, because it came by several routes. The same
+// machines always give the same id.
 func otherID(order call.JobID, machines string) call.JobID {
 	sum := sha256.Sum256(append(append([]byte("dominion-delegation-v1"), order[:]...), machines...))
 	id := order
-	copy(id[9:], sum[:]) // behind the time, the version and the variant
+	copy(id[9:], sum[:]) // keep the time, version and variant
 	return id
 }
 
-// answerParent sends the parent what comes of a job until it is closed, and gives the
-// results that go with the answer because they are few and nobody had to wait.
+// answerParent sends a job's results to the parent until the job is closed. If they are few and arrive
+// without a wait, it returns them for the answer instead.
 func (l *Link) answerParent(ctx context.Context, d minion.Delegation, r *jobs.Running, j store.Job, live <-chan *apipb.Output, seen int) ([]byte, error) {
 	up := &upward{open: func() (*session.Stream, error) { return d.Session.Open(ctx, d.ID, jobs.StreamEvents) }}
 	var err error
@@ -219,13 +217,13 @@ func (l *Link) answerParent(ctx context.Context, d minion.Delegation, r *jobs.Ru
 		go func() { // ends with the answer
 			select {
 			case <-r.Run.AnyEnding():
-				_ = d.Session.Ack(d.ID, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // an error: the session is over
+				_ = d.Session.Ack(d.ID, &fleetpb.Ack{State: fleetpb.Ack_ENDING}) // fails only if the session has ended
 			case <-ctx.Done():
 			}
 		}()
 		flowing := make(chan struct{})
 		if live != nil {
-			go func() { // ends with the job, or when the parent does not listen any more
+			go func() { // ends with the job, or when the parent stops listening
 				defer close(flowing)
 				l.sendOutput(ctx, d, r, live)
 			}()
@@ -252,7 +250,7 @@ func (l *Link) answerParent(ctx context.Context, d minion.Delegation, r *jobs.Ru
 	return nil, up.st.Close()
 }
 
-// sendOutput passes live output up until there will be no more.
+// sendOutput forwards live output to the parent until it ends.
 func (l *Link) sendOutput(ctx context.Context, d minion.Delegation, r *jobs.Running, live <-chan *apipb.Output) {
 	defer r.WatcherLeft()
 	st, err := d.Session.Open(ctx, d.ID, jobs.StreamOutput)
@@ -270,7 +268,7 @@ func (l *Link) sendOutput(ctx context.Context, d minion.Delegation, r *jobs.Runn
 		case <-closed:
 			closed, quiet = nil, r.OutputDone()
 		case <-quiet:
-			_ = st.Close() // an error: the session is over
+			_ = st.Close() // fails only if the session has ended
 			return
 		case <-ctx.Done():
 			st.CloseWithReason("it goes on later")
@@ -279,18 +277,18 @@ func (l *Link) sendOutput(ctx context.Context, d minion.Delegation, r *jobs.Runn
 	}
 }
 
-// maxInlineEvents is how many bytes of results go with the answer itself at most.
+// maxInlineEvents bounds the bytes of results that go inline with the answer.
 const maxInlineEvents = 128 << 10
 
-// upward sends events to a parent: those that tell of results. They are held until
-// somebody would have to wait for them, or they are too many to go with the answer.
+// upward sends result events to the parent and drops the others. It buffers them until the job goes idle
+// or they exceed maxInlineEvents.
 type upward struct {
 	open func() (*session.Stream, error)
 	st   *session.Stream // nil: not opened yet
 	held []byte
 }
 
-// Send implements events.
+// Send buffers or sends an event of jobs.Stream.
 func (u *upward) Send(ev *apipb.CallEvent) error {
 	if ev.GetResults() == nil {
 		return nil
@@ -305,7 +303,7 @@ func (u *upward) Send(ev *apipb.CallEvent) error {
 	return err
 }
 
-// flush sends what is held; from then on nothing is.
+// flush opens the stream and sends the buffer. Later events are sent directly.
 func (u *upward) flush() error {
 	if u.st != nil || len(u.held) == 0 {
 		return nil

@@ -13,8 +13,7 @@ import (
 	"dominion/internal/session"
 )
 
-// parentHandler answers what the parent asks of this overlord, through the agent that is
-// embedded in it.
+// parentHandler answers the parent's requests, which arrive through the embedded agent.
 type parentHandler struct{ l *Link }
 
 // Answer implements minion.Host.
@@ -32,7 +31,7 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 	return nil, call.Errorf(call.NotFound, "a sub-overlord has no method %q", method)
 }
 
-// Map returns the machines below, as methods with Func's shapes show them.
+// Map returns the map of the machines below this overlord; with alive, only those that are alive.
 func (h parentHandler) Map(ctx context.Context, alive bool) (delegation.Map, error) {
 	m, err := delegation.Build(ctx, h.l.Routes.Probe, delegation.Options{Name: h.l.Config.Name, Fingerprint: pki.FingerprintOf(h.l.Keys.Server.Load().Leaf)})
 	if err == nil && alive {
@@ -41,7 +40,7 @@ func (h parentHandler) Map(ctx context.Context, alive bool) (delegation.Map, err
 	return m, err
 }
 
-// Waiting names the machines that ask for a certificate.
+// Waiting returns the minions that have a pending request for a certificate.
 func (h parentHandler) Waiting(ctx context.Context) ([]string, error) {
 	all, err := h.l.Registrar.PendingAll(ctx)
 	var names []string
@@ -53,7 +52,7 @@ func (h parentHandler) Waiting(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// Enrolled names the machines that have one.
+// Enrolled returns the machines that have a certificate, sorted.
 func (h parentHandler) Enrolled(ctx context.Context) ([]string, error) {
 	certs, err := h.l.Storage.Members(ctx)
 	return slices.Sorted(maps.Keys(certs)), err

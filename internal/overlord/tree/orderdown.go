@@ -21,13 +21,12 @@ import (
 const (
 	// orderTime is how long a parent may take to send an order that is longer than a frame.
 	orderTime = time.Minute
-	// maxTaking is how many of a parent's orders are read and checked at a time: each may
-	// name a million machines.
+	// maxTaking bounds the parent's orders that are read and checked at once: each may name a million
+	// machines.
 	maxTaking = 2
 )
 
-// readOrder reads an order that the parent passes on, inline or as a stream, and
-// checks it.
+// readOrder reads and checks an order from the parent, inline or streamed.
 func (l *Link) readOrder(ctx context.Context, d minion.Delegation) (*fleetpb.Delegate, *job.Plan, error) {
 	req, err := decodeOrder(d.Args)
 	if err != nil {
@@ -106,15 +105,15 @@ var (
 	errUnreadable = errors.New("it is no message")
 )
 
-// Fields of the messages of an order that take more memory than bytes.
+// Fields of an order that take much more memory when decoded than on the wire.
 const (
 	fieldReach protowire.Number = 7  // of fleetpb.Delegate
-	fieldVia   protowire.Number = 15 // of the same
+	fieldVia   protowire.Number = 15 // of fleetpb.Delegate
 	fieldBelow protowire.Number = 3  // of fleetpb.Branch
 )
 
-// boundOrder counts what an order would become many times as large by when it is
-// decoded: an empty branch has two bytes, and a hundred in memory.
+// boundOrder limits the hops and branches of an order before it is decoded: an empty branch takes two
+// bytes on the wire and a hundred in memory.
 func boundOrder(b []byte) error {
 	via, branches := 0, 0
 	return eachMessage(b, func(field protowire.Number, part []byte) error {
@@ -142,7 +141,7 @@ func boundBranch(b []byte, branches *int, depth int) error {
 	})
 }
 
-// eachMessage gives f the fields of a message that have a length.
+// eachMessage calls f for each length-delimited field of a message.
 func eachMessage(b []byte, f func(field protowire.Number, part []byte) error) error {
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
@@ -169,7 +168,7 @@ func eachMessage(b []byte, f func(field protowire.Number, part []byte) error) er
 	return nil
 }
 
-// checkWay checks through whom an order came, and that it is for this overlord.
+// checkWay checks the route that an order came by, and that it is addressed to this overlord.
 func (l *Link) checkWay(parent string, req *fleetpb.Delegate) error {
 	if len(req.Via) == 0 || len(req.Via) > call.MaxHops || slices.Contains(req.Via, l.Config.Name) {
 		return call.Errorf(call.Invalid, "the order came through %d overlords, or in a circle", len(req.Via))

@@ -16,14 +16,13 @@ import (
 	"dominion/internal/pki"
 )
 
-// subRequest asks the root for everything that a sub-overlord needs from it.
+// subRequest builds the request for all certificates that a sub-overlord needs from the root.
 func (l *Link) subRequest() (pki.OverlordRequest, error) {
 	pub, _ := l.Keys.LogKey.Public().(ed25519.PublicKey)
 	return pki.NewOverlordRequest(l.Config.Name, l.Keys.Sub.TLS, l.Keys.Sub.Issuing, pub, l.Storage.LogID())
 }
 
-// Enrol gets this sub-overlord's certificates from its parent, unless it has them.
-// It waits as long as that takes.
+// Enrol gets this sub-overlord's certificates from its parent, unless it has them. It has no timeout.
 func (l *Link) Enrol(ctx context.Context) error {
 	if len(l.Config.Names) > 0 {
 		l.Log.Warn("the certificate of a sub-overlord has its name alone; names: of the configuration do nothing", "name", l.Config.Name)
@@ -89,7 +88,7 @@ func (l *Link) enrolWithParent(ctx context.Context) error {
 	return nil
 }
 
-// tellJoining logs a step of enrolment when it says something new.
+// tellJoining logs a step of enrolment if its text differs from said, and returns the text.
 func (l *Link) tellJoining(p enrol.Progress, said string) string {
 	text := p.Detail
 	if p.Err != nil {
@@ -105,8 +104,8 @@ func (l *Link) tellJoining(p enrol.Progress, said string) string {
 	return text
 }
 
-// StartAgent makes this overlord's own agent, which is a machine of the parent, and
-// gives each the newer of their revocation lists.
+// StartAgent creates the embedded agent, which the parent sees as a machine. The agent and the overlord
+// both adopt the newer of their two revocation lists.
 func (l *Link) StartAgent(ctx context.Context) error {
 	p := l.Parent
 	agent, err := minion.NewEmbedded(minion.Embed{ //nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
@@ -124,7 +123,7 @@ func (l *Link) StartAgent(ctx context.Context) error {
 			return fmt.Errorf("read the agent's revocation list: %w", err)
 		}
 		if list.Number() > l.Access.Revocations().Number() {
-			l.storeListOrLog(ctx, signed, list) // a log that is damaged takes nothing, and has to be looked at
+			l.storeListOrLog(ctx, signed, list) // a damaged audit log refuses writes, and must not prevent the start
 			l.Access.SetRevocations(signed, list)
 		}
 	}
@@ -136,19 +135,19 @@ func (l *Link) StartAgent(ctx context.Context) error {
 	return nil
 }
 
-// Times of a sub-overlord's renewals.
+// Timing of a sub-overlord's renewals.
 const (
-	renewLook  = 15 * time.Second // whether it is due by now
-	renewAgain = 10 * time.Minute // after one that did not succeed
-	renewTime  = time.Minute      // for the answer
+	renewLook  = 15 * time.Second // between checks whether a renewal is due
+	renewAgain = 10 * time.Minute // retry delay after a failure
+	renewTime  = time.Minute      // timeout for the answer
 )
 
-// KeepRenewed asks the root, through the parent, for fresh certificates after two
-// thirds of their lives.
+// KeepRenewed renews the certificates through the parent after two thirds of their lifetime, until ctx
+// ends.
 func (l *Link) KeepRenewed(ctx context.Context) error {
 	whenDue(ctx, l.Keys.RenewAt, func() error {
 		err := l.Renew(ctx)
-		if err != nil && l.Keys.RenewAt().IsZero() { // nobody gives us a session with that
+		if err != nil && l.Keys.RenewAt().IsZero() { // a certificate is not valid yet, so there is no session
 			err = l.Rejoin(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
@@ -159,9 +158,9 @@ func (l *Link) KeepRenewed(ctx context.Context) error {
 	return nil
 }
 
-// whenDue renews when it is due until ctx ends, and again after renewAgain when that
-// did not succeed. It looks once in renewLook: the clock may have jumped. The zero time is
-// due, and so urgent that it is tried again at each look.
+// whenDue calls renew whenever it is due, until ctx ends, and retries a failure after renewAgain. It
+// checks every renewLook, because the clock may jump. A zero due time is urgent: it is retried at each
+// check.
 func whenDue(ctx context.Context, due func() time.Time, renew func() error) {
 	for wait := time.Duration(0); ; {
 		timer := time.NewTimer(wait)

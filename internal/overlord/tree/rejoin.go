@@ -8,36 +8,33 @@ import (
 	"dominion/internal/pki"
 )
 
-// Times of asking a parent again that gives no session.
+// Timing of the attempts to enrol again while there is no session with the parent.
 const (
 	missLook  = time.Minute
-	missAfter = 3                // looks that found no session
-	missAgain = 10 * time.Minute // between two times of asking
-	missTime  = 30 * time.Second // for one
+	missAfter = 3                // consecutive checks without a session
+	missAgain = 10 * time.Minute // between two attempts
+	missTime  = 30 * time.Second // timeout of one attempt
 )
 
-// KeepEnrolled asks the parent for this overlord's certificates as at the first start,
-// when there has been no session for some time. A parent that was made anew, or put
-// back to an older store, does not know us; and with a certificate that has ended
-// nobody gets a session. Whoever has the root's key decides: it gives the same ones
-// again, or waits for an operator.
+// KeepEnrolled enrols again, as at the first start, after some time without a session. A parent that was
+// reinstalled or restored from an older store does not know this overlord, and an expired certificate gets
+// no session. The holder of the root key returns the same certificates or waits for an operator.
 func (l *Link) KeepEnrolled(ctx context.Context) {
 	ask := func() {
 		if err := l.Rejoin(ctx); err != nil && ctx.Err() == nil {
 			l.Log.Warn("no session with the parent, and it grants nothing", "parent", l.Parent.Address, "error", err)
 		}
 	}
-	if l.ended() { // it was away for longer than its certificate's life
+	if l.ended() { // the certificate expired while the overlord was down
 		ask()
 	}
 	whenMissed(ctx, func() bool { _, ok := l.Parent.Agent.Connected(); return ok }, ask)
 }
 
-// ended reports whether this overlord's certificate has: no session will come.
+// ended reports whether this overlord's certificate has expired, so that it cannot get a session.
 func (l *Link) ended() bool { return time.Now().After(l.Keys.Server.Load().Leaf.NotAfter) }
 
-// whenMissed asks when there has been no session for missAfter looks, and again
-// after missAgain, until ctx ends.
+// whenMissed calls ask after missAfter checks without a session, then every missAgain, until ctx ends.
 func whenMissed(ctx context.Context, connected func() bool, ask func()) {
 	tick := time.NewTicker(missLook)
 	defer tick.Stop()
@@ -58,8 +55,8 @@ func whenMissed(ctx context.Context, connected func() bool, ask func()) {
 	}
 }
 
-// Rejoin asks once, and when the certificate has ended until there is another. What is
-// granted is taken if it is fresher than what is at hand.
+// Rejoin requests certificates as at the first start, and keeps them if they are newer. It makes one
+// attempt, or keeps trying if the current certificate has expired.
 func (l *Link) Rejoin(ctx context.Context) error {
 	p := l.Parent
 	l.renewing.Lock()
@@ -84,13 +81,13 @@ func (l *Link) Rejoin(ctx context.Context) error {
 		return err
 	}
 	if len(g.Revocations) > 0 {
-		if err := p.Agent.TakeRevocations(g.Revocations); err != nil { // in force here, too: see onParentList
+		if err := p.Agent.TakeRevocations(g.Revocations); err != nil { // onParentList applies it to the overlord too
 			return err
 		}
 	}
 	granted := pki.OverlordGrant{Leaf: g.Chain[0], Issuing: g.Issuing, Root: g.Root, LogKey: g.LogKey}
 	if l.Keys.CheckNewer(granted, time.Now()) != nil {
-		return nil // the same again: the parent knows us now
+		return nil // the same certificates; the parent knows this overlord again
 	}
 	if err := l.Keys.SaveGrant(granted); err != nil {
 		return err

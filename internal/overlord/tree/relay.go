@@ -24,24 +24,23 @@ import (
 	"dominion/internal/truncate"
 )
 
-// How many of what the parent takes of us (askBurst at once, and then one every
-// askEvery) may be used up when something more is passed on: those who show no
-// certificate leave room for the overlords below, and both for ourselves.
+// The parent accepts fleet.AskBurst requests at once, and then a steady rate. These constants bound how
+// much of the burst each kind of request may use: requests without a certificate leave room for the
+// overlords below, and both leave room for this overlord's own.
 const (
 	passStrangers = fleet.AskBurst / 2
 	passBelow     = fleet.AskBurst * 4 / 5
-	passOwn       = 1 << 20          // the parent says when it is too much
-	passTime      = 25 * time.Second // for the answer from above
+	passOwn       = 1 << 20          // in effect unlimited; the parent enforces its own limit
+	passTime      = 25 * time.Second // timeout for the parent's answer
 )
 
-// relayLimit counts what the parent is asked, as the parent does. The zero value is ready.
+// relayLimit mirrors the parent's rate limit on this overlord's requests. The zero value is ready.
 type relayLimit struct {
 	mu   sync.Mutex
-	asks *rate.Limiter // nil: nothing was asked yet
+	asks *rate.Limiter // created on first use
 }
 
-// take reports whether one more may be asked now, of at most so many that count, and
-// counts it.
+// take counts a request and returns true, unless that would use more than most of the burst.
 func (p *relayLimit) take(now time.Time, most float64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,9 +54,8 @@ func (p *relayLimit) take(now time.Time, most float64) bool {
 	return true
 }
 
-// mayRelay says whether the request of an overlord below may be passed on. It has
-// counted once already for that overlord: here it counts twice, so that one does not
-// take all from the others.
+// mayRelay returns an error if a sub-overlord's request may not be relayed now. It charges that peer's own
+// limit a second time, so that one peer cannot use up the share of the others.
 func (l *Link) mayRelay(peer string) error {
 	now := time.Now()
 	if !l.Fleet.MayAsk(peer, now) || !l.relayed.take(now, passBelow) {
@@ -66,7 +64,7 @@ func (l *Link) mayRelay(peer string) error {
 	return nil
 }
 
-// GrantRelay returns what passes requests of overlords on; nil where the root's key is.
+// GrantRelay returns the function that relays overlords' requests for certificates; nil without a parent.
 func (l *Link) GrantRelay() func(context.Context, enrol.Request) (enrol.Decision, error) {
 	if l.Parent == nil {
 		return nil
@@ -74,8 +72,7 @@ func (l *Link) GrantRelay() func(context.Context, enrol.Request) (enrol.Decision
 	return l.relay
 }
 
-// relay passes a request on to the parent. Whoever comes from below with a session
-// was counted when he asked: see passedUp.
+// relay passes a request on to the parent. GrantBelow has already counted one that came over a session.
 func (l *Link) relay(ctx context.Context, req enrol.Request) (enrol.Decision, error) {
 	if len(req.Via) == 0 && !req.Renew && !l.relayed.take(time.Now(), passStrangers) {
 		return enrol.Decision{}, call.Errorf(call.Busy, "too many overlords ask for certificates through this one at this moment")
@@ -115,7 +112,8 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 	return d, nil
 }
 
-// GrantBelow decides about a request that a sub-overlord passes on, or passes it on.
+// GrantBelow decides a request for certificates that comes from a sub-overlord, or relays it to the
+// parent.
 func (l *Link) GrantBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	peer := s.Peer()
 	if peer.Role != pki.Overlord {
@@ -202,27 +200,27 @@ func (l *Link) Renew(ctx context.Context) error {
 	return nil
 }
 
-// onParentList puts a list that came from the parent in force here: it is what the
-// embedded agent calls, which must not wait. While this overlord is made the agent is
-// given the list that is in force already.
+// onParentList adopts a revocation list from the parent in the background, because the embedded agent
+// calls it and must not block. During startup it is called with the list already in force, and does
+// nothing.
 func (l *Link) onParentList(signed []byte, list *pki.RevocationList) {
 	if list.Number() > l.Access.Revocations().Number() {
 		l.Background.Go(func() { l.Adopt(l.Life, signed, list) })
 	}
 }
 
-// Adopt puts a list in force here that the root has signed; an older one is passed over.
+// Adopt puts a revocation list that the root has signed in force. It ignores a list that is not newer.
 func (l *Link) Adopt(ctx context.Context, signed []byte, list *pki.RevocationList) {
 	l.adopting.Lock()
 	defer l.adopting.Unlock()
 	if list.Number() > l.Access.Revocations().Number() {
 		l.Certs.OnRevoked(signed, list, l.storeListOrLog(ctx, signed, list))
-		l.Certs.MarkUnlisted() // the clock may have been wrong where it was made
+		l.Certs.MarkUnlisted() // the clock of the list's issuer may have been wrong
 	}
 }
 
-// storeListOrLog keeps a list that is in force, or is about to be, whether that succeeds or
-// not: the agent has it on disk, too. It gives whose certificates it names.
+// storeListOrLog stores a list and returns the identities that it revokes. A failure is only logged: the
+// list takes effect anyway, and the agent has a copy on disk.
 func (l *Link) storeListOrLog(ctx context.Context, signed []byte, list *pki.RevocationList) []pki.Identity {
 	ids, err := l.storeList(ctx, l.Keys.RootCert, signed, list, "overlord/"+l.Parent.Name)
 	if err != nil {
@@ -232,7 +230,7 @@ func (l *Link) storeListOrLog(ctx context.Context, signed []byte, list *pki.Revo
 	return ids
 }
 
-// RetryStoreList keeps the list that is in force, if that did not succeed before.
+// RetryStoreList stores the list in force, if the last attempt failed.
 func (l *Link) RetryStoreList(ctx context.Context) {
 	l.adopting.Lock()
 	defer l.adopting.Unlock()
@@ -241,14 +239,14 @@ func (l *Link) RetryStoreList(ctx context.Context) {
 	}
 }
 
-// storeList stores a list that came from above, and notes which of the certificates
-// granted here it names. It gives whose they are.
+// storeList stores a list from the parent, and marks the certificates issued here that it names as
+// revoked. It returns their identities.
 func (l *Link) storeList(ctx context.Context, root *x509.Certificate, signed []byte, list *pki.RevocationList, from string) (ids []pki.Identity, err error) {
 	k := l.Storage
 	now, sure := l.TrustedTime()
 	ended := now
 	if !sure {
-		ended = time.Time{} // by this clock they may only seem to have
+		ended = time.Time{} // the clock is in doubt, so include certificates that seem expired
 	}
 	certs, err := k.DB.CertsAt(ctx, ended)
 	if err != nil {
@@ -288,7 +286,7 @@ func (l *Link) storeList(ctx context.Context, root *x509.Certificate, signed []b
 	return ids, err
 }
 
-// withdrawListed closes, at a sub-overlord, the ways back in of the operators that a list names anew.
+// withdrawListed calls enrol.Withdraw for each operator that list revokes and before does not.
 func (l *Link) withdrawListed(tx storage.EnrolTx, actor string, before, list *pki.RevocationList) error {
 	for _, e := range list.Entries() {
 		id, err := pki.ParseIdentity(e.Identity)

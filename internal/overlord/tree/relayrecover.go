@@ -15,8 +15,8 @@ import (
 	"dominion/internal/session"
 )
 
-// RecoverySigner returns what asks for the root's word about our restored audit log; nil
-// where the root's key is.
+// RecoverySigner returns the function that asks the root to sign a statement about this overlord's
+// restored audit log. It returns nil on the host that has the root key.
 func (l *Link) RecoverySigner(c caller.Caller, token string) func(context.Context, *fleetpb.Recovery) ([]byte, error) {
 	if l.Hosts.RootAway() != "" {
 		return func(context.Context, *fleetpb.Recovery) ([]byte, error) {
@@ -31,7 +31,8 @@ func (l *Link) RecoverySigner(c caller.Caller, token string) func(context.Contex
 	}
 }
 
-// relayRecover signs a request to explain what r says and passes it to the parent.
+// relayRecover sends the parent a signed request for a recovery statement, and checks that the reply
+// matches r.
 func (l *Link) relayRecover(ctx context.Context, c caller.Caller, token string, r *fleetpb.Recovery) ([]byte, error) {
 	req, err := pki.NewRecoverRequest(l.Config.Name, r, c.Actor(), token, l.Keys.Sub.TLS)
 	if err != nil {
@@ -56,7 +57,7 @@ func (l *Link) relayRecover(ctx context.Context, c caller.Caller, token string, 
 	return out.Statement, nil
 }
 
-// askRecover passes a request to explain a restored log to the parent.
+// askRecover passes a request for a recovery statement to the parent.
 func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out session.RecoverResult, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, passTime, call.Errorf(call.Timeout, "no answer from overlord/%s within %s", l.Parent.Name, passTime))
 	defer cancel()
@@ -67,7 +68,7 @@ func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out se
 	return out, err
 }
 
-// RecoverBelow carries out what a sub-overlord asks about its log, or passes it on.
+// RecoverBelow serves a sub-overlord's request for a recovery statement, or relays it to the parent.
 func (l *Link) RecoverBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	if s.Peer().Role != pki.Overlord {
 		return nil, call.Errorf(call.NotFound, "minions may not call %q", session.MethodRecover)

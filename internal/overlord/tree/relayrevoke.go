@@ -11,8 +11,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// RevokeRelay returns what asks for the revocation of our machines' certificates;
-// nil where the root's key is.
+// RevokeRelay returns the function that asks the root to revoke certificates; nil without a parent.
 func (l *Link) RevokeRelay() func(context.Context, pki.RevokeRequest) (uint64, error) {
 	if l.Parent == nil {
 		return nil
@@ -20,8 +19,7 @@ func (l *Link) RevokeRelay() func(context.Context, pki.RevokeRequest) (uint64, e
 	return l.relayRevoke
 }
 
-// relayRevoke signs a request to revoke and passes it to the parent. The list that
-// comes back is in force here when it returns.
+// relayRevoke sends the parent a signed revocation request, and puts the list from the reply in force.
 func (l *Link) relayRevoke(ctx context.Context, req pki.RevokeRequest) (uint64, error) {
 	req.Actor = truncate.Bytes(req.Actor, pki.MaxReason)
 	if err := req.Sign(l.Keys.Sub.TLS); err != nil {
@@ -45,7 +43,7 @@ func (l *Link) relayRevoke(ctx context.Context, req pki.RevokeRequest) (uint64, 
 	return list.Number(), nil
 }
 
-// AskRevoke passes a request to revoke to the parent.
+// AskRevoke passes a revocation request to the parent.
 func (l *Link) AskRevoke(ctx context.Context, args session.RevokeArgs) (out session.RevokeResult, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, passTime, call.Errorf(call.Timeout, "no answer from overlord/%s within %s", l.Parent.Name, passTime))
 	defer cancel()
@@ -56,7 +54,7 @@ func (l *Link) AskRevoke(ctx context.Context, args session.RevokeArgs) (out sess
 	return out, err
 }
 
-// RevokeBelow carries out what a sub-overlord asks about its machines, or passes it on.
+// RevokeBelow serves a sub-overlord's request to revoke its machines, or relays it to the parent.
 func (l *Link) RevokeBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	if s.Peer().Role != pki.Overlord {
 		return nil, call.Errorf(call.NotFound, "minions may not call %q", session.MethodRevoke)

@@ -1,4 +1,4 @@
-// Package tree is what an overlord does as a sub-overlord, or for the sub-overlords below it.
+// Package tree implements an overlord's role as a sub-overlord, and serves the sub-overlords below it.
 package tree
 
 import (
@@ -25,14 +25,14 @@ type Link struct {
 
 	relayed     relayLimit
 	taking      *semaphore.Weighted // orders of the parent that are being read
-	agentReload chan os.Signal      // of one
+	agentReload chan os.Signal      // capacity 1
 
 	renewing sync.Mutex // held while certificates are requested and saved
 	adopting sync.Mutex // held while a revocation list is taken from the agent
-	unstored bool       // the list in force is not in the store; covered by adopting
+	unstored bool       // the list in force is not in the store; guarded by adopting
 }
 
-// Parts are the parts of the overlord that a parent's requests concern. All are required.
+// Parts are the components that serve a parent's requests. All are required.
 type Parts struct {
 	Access  *access.Control
 	Certs   *certs.Manager
@@ -44,7 +44,7 @@ type Parts struct {
 	Rules   *rules.Keeper
 }
 
-// New returns a Link, also for an overlord without a parent.
+// New returns a Link. An overlord without a parent needs one too.
 func New(co *core.Core, parts Parts) *Link {
 	return &Link{Core: co, Parts: parts, taking: semaphore.NewWeighted(maxTaking), agentReload: make(chan os.Signal, 1)}
 }

@@ -14,11 +14,10 @@ import (
 	"dominion/internal/store"
 )
 
-const overTime = 30 * time.Second // for the parent to say which orders are over
+const overTime = 30 * time.Second // timeout for the parent's answer to session.orders
 
-// askWhatIsOver withdraws the orders of the parent that it withdrew, or gave up,
-// while there was no session with it: it awaits a sub-overlord for some time only, and
-// calls that wait for their machines would begin long after.
+// askWhatIsOver cancels the jobs that the parent cancelled or gave up on while there was no session. The
+// parent waits for a sub-overlord only briefly, and waiting calls could otherwise begin much later.
 func (l *Link) askWhatIsOver() {
 	open := slices.DeleteFunc(l.Jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Part })
 	for page := range slices.Chunk(open, session.MaxOrders) {
@@ -30,7 +29,7 @@ func (l *Link) askWhatIsOver() {
 		var out session.OrdersResult
 		err := l.Parent.Agent.Ask(ctx, session.MethodOrders, args, &out)
 		cancel()
-		if err != nil { // the next session asks again; a parent of an older program cannot be asked
+		if err != nil { // the next session asks again; an older parent lacks the method
 			l.Log.Debug("not known which orders are over", "parent", l.Parent.Name, "error", err)
 			return
 		}
@@ -72,8 +71,8 @@ func (l *Link) OrdersOver(ctx context.Context, s *session.Session, args []byte) 
 	return out, nil
 }
 
-// isOver reports whether nobody here awaits results of an order any more. Of an order that
-// is not known here nothing is said: the store may be an older one.
+// isOver reports whether this overlord has stopped waiting for an order's results. An unknown order is not
+// over, because the store may be an old copy.
 func (l *Link) isOver(ctx context.Context, order call.JobID) (bool, error) {
 	if open := l.Jobs.Table.Of(order); len(open) > 0 {
 		return !slices.ContainsFunc(open, func(r *jobs.Running) bool { return !r.Run.Cancelled() }), nil
