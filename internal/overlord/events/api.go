@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	eventPage  = 500    // rows read at once, and sent
-	eventsMost = 10_000 // to begin with
+	eventPage  = 500    // rows per query and per message
+	eventsMost = 10_000 // events in the initial listing
 )
 
 // Events implements EventServiceHandler.
@@ -74,7 +74,7 @@ func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsReq
 	}
 }
 
-// follow sends what came since.
+// follow sends the events after q.After, and advances it.
 func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[string]bool, out *connect.ServerStream[apipb.EventsResponse]) error {
 	for {
 		rows, err := ek.Storage.DB.Events(ctx, *q)
@@ -91,7 +91,7 @@ func (ek *Keeper) follow(ctx context.Context, q *store.EventQuery, names map[str
 	}
 }
 
-// newestEvents returns the newest events up to an id, the oldest of them first.
+// newestEvents returns the newest events up to id last, oldest first.
 func (ek *Keeper) newestEvents(ctx context.Context, q store.EventQuery, last int64, names map[string]bool, after, limit uint64) ([]store.Event, error) {
 	if limit == 0 || limit > eventsMost {
 		limit = eventsMost
@@ -120,8 +120,7 @@ func (ek *Keeper) newestEvents(ctx context.Context, q store.EventQuery, last int
 	return out, nil
 }
 
-// names returns the machines that a request is about, those below sub-overlords among
-// them; nil: all.
+// names returns the machines that a request selects, including those below sub-overlords; nil means all.
 func (ek *Keeper) names(ctx context.Context, m *apipb.EventsRequest) (names map[string]bool, unknown string, err error) {
 	if (m.Target == "" || m.Target == "*") && m.Exclude == "" {
 		return nil, "", nil

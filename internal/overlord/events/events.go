@@ -26,12 +26,12 @@ import (
 	"dominion/internal/store"
 )
 
-// Bounds of the events that are kept. A sub-overlord speaks for many machines.
+// Limits on the stored events. A sub-overlord gets a higher one, because it reports for many machines.
 const (
-	eventLife     = 90 * 24 * time.Hour // of those that are over
+	eventLife     = 90 * 24 * time.Hour // for events that have ended
 	mostEvents    = 200_000
 	mostEventsOf  = 1000   // of one machine
-	mostEventsSub = 50_000 // that one sub-overlord passed up
+	mostEventsSub = 50_000 // of one sub-overlord
 	maxFeed       = 64     // bytes of a feed's id
 )
 
@@ -46,8 +46,8 @@ type Keeper struct {
 
 	mu    sync.Mutex
 	last  int64         // id of the newest event
-	fresh chan struct{} // closed when there is a newer one
-	feed  string        // the id of our feed at the parent
+	fresh chan struct{} // closed when a newer event is stored
+	feed  string        // id of this overlord's feed at the parent
 }
 
 // New returns a Keeper. Open reads its state.
@@ -61,17 +61,17 @@ func New(co *core.Core, tr *targets.Resolver) *Keeper {
 	return ek
 }
 
-// metaEvents names the text in which the store keeps how far it has a machine's feed of
-// events: the feed's id and the index up to which.
+// metaEvents returns the key of a source's cursor in the store: its feed's id and the next index.
 func metaEvents(source string) string { return "events/" + source }
 
 // OwnSource is the source of events that this overlord raises itself. No machine has that name.
 const OwnSource = ""
 
-const noFeed = " 0" // how far it has the feed of a machine that was removed
+const noFeed = " 0" // the cursor of a machine that was removed
 
-const metaFeed = "events_feed" // what the parent knows our events by
+const metaFeed = "events_feed" // key of the id by which the parent knows this overlord's feed
 
+// Open reads the ids of the newest event and of this overlord's feed from the store.
 func (ek *Keeper) Open(ctx context.Context) (err error) {
 	if ek.last, err = ek.Storage.DB.LastEvent(ctx); err != nil {
 		return err
@@ -83,7 +83,7 @@ func (ek *Keeper) Open(ctx context.Context) (err error) {
 	return err
 }
 
-// notify says that there are events up to an id.
+// notify wakes the watchers, the hooks and the parent's feed if id is a new event.
 func (ek *Keeper) notify(id int64) {
 	ek.mu.Lock()
 	newer := id > ek.last
@@ -98,16 +98,16 @@ func (ek *Keeper) notify(id int64) {
 	}
 }
 
-// newestID returns the id of the newest event, and what is closed when there is a newer one.
+// newestID returns the id of the newest event, and a channel that is closed when a newer one is stored.
 func (ek *Keeper) newestID() (last int64, newer <-chan struct{}) {
 	ek.mu.Lock()
 	defer ek.mu.Unlock()
 	return ek.last, ek.fresh
 }
 
-// Receive stores what a machine, or a sub-overlord, says has happened. Each event is stored
-// once: how far its feed came is kept in the same transaction. Who brought it is known by
-// the session; only a sub-overlord may speak for others, and the way shows that it did.
+// Receive stores the events that a machine or sub-overlord reports. Each is stored once, because the
+// feed's cursor advances in the same transaction. The session identifies the sender. Only a sub-overlord
+// may report for other machines, and the event's Way records that it did.
 func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (session.EventsResult, error) {
 	in, err := readEvents(peer, raw)
 	if err != nil {
@@ -138,7 +138,7 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 			if next, err = strconv.ParseInt(at, 10, 64); err != nil {
 				return fmt.Errorf("read how far the events of %s came: %w", peer.Name, err)
 			}
-		} else if err := tx.CloseEvents(ctx, peer.Name); err != nil { // the new one says how things stand
+		} else if err := tx.CloseEvents(ctx, peer.Name); err != nil { // a new feed reports the current state afresh
 			return err
 		}
 		for _, one := range in.Events {
@@ -160,7 +160,7 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 	return session.EventsResult{Next: next}, nil
 }
 
-// readEvents reads and checks what a peer, which may lie, has sent.
+// readEvents decodes and checks the events of an untrusted peer.
 func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
 	var in session.EventsArgs
 	if err := json.Unmarshal(raw, &in); err != nil {
@@ -179,8 +179,8 @@ func readEvents(peer pki.Identity, raw []byte) (session.EventsArgs, error) {
 			return in, call.Errorf(call.Invalid, "event %d is out of order, or of another machine", one.Index)
 		}
 		before = one.Index
-		// With the peer in its way it may be too far off for our own parent, which would
-		// then take nothing that comes after it.
+		// With the peer added, the event's Way may be too long for this overlord's parent. The parent
+		// would then refuse it and every later event.
 		if up := eventUp(storedEvent(peer, *one, one.Time)); up.Check() != nil {
 			return in, call.Errorf(call.Invalid, "event %d: %v", one.Index, up.Check())
 		}
@@ -198,7 +198,7 @@ func storedEvent(peer pki.Identity, e event.Event, now time.Time) store.Event {
 	return out
 }
 
-// Prune removes what is beyond the bounds.
+// Prune removes the events that exceed the limits on age and number.
 func (ek *Keeper) Prune(ctx context.Context) {
 	db := ek.Storage.DB
 	bounds := store.EventBounds{Most: mostEvents}
@@ -225,9 +225,9 @@ func (ek *Keeper) Prune(ctx context.Context) {
 	}
 }
 
-// CloseAllOf ends the events of a machine, or a sub-overlord, that was removed: by other
-// events, so that whoever was told of the beginning is told of the end. Should it come back
-// with its feed, it is asked for all of that: what has not changed there is then open again.
+// CloseAllOf closes the open events of a removed machine or sub-overlord. It adds OK events, so that
+// whoever saw the start also sees the end. If the source returns, its whole feed is fetched again, which
+// reopens the events that still apply.
 func (ek *Keeper) CloseAllOf(source string) {
 	var last int64
 	now := time.Now()
@@ -254,8 +254,7 @@ func (ek *Keeper) CloseAllOf(source string) {
 	ek.notify(last)
 }
 
-// RaiseOwn stores events about this overlord itself. For its parent they are those of the machine
-// that it is there.
+// RaiseOwn stores events about this overlord itself. The parent sees them as events of the embedded agent.
 func (ek *Keeper) RaiseOwn(ctx context.Context, news []store.Event, now time.Time) error {
 	for i := range news {
 		news[i].Source, news[i].Machine, news[i].Time, news[i].Received = ek.Config.Name, ek.Config.Name, now, now
@@ -263,7 +262,7 @@ func (ek *Keeper) RaiseOwn(ctx context.Context, news []store.Event, now time.Tim
 	return ek.Raise(ctx, news)
 }
 
-// Raise stores events that this overlord has found itself.
+// Raise stores events that this overlord has detected itself.
 func (ek *Keeper) Raise(ctx context.Context, events []store.Event) error {
 	if len(events) == 0 {
 		return nil
@@ -285,8 +284,7 @@ func (ek *Keeper) Raise(ctx context.Context, events []store.Event) error {
 	return err
 }
 
-// parentFeed is the feed of all events here, which the agent inside a sub-overlord gives to
-// the parent.
+// parentFeed is the feed of all local events, which a sub-overlord's embedded agent sends to the parent.
 type parentFeed struct{ e *Keeper }
 
 // ParentFeed returns the feed for the embedded agent.
@@ -311,7 +309,7 @@ func (u parentFeed) Read(from int64, n int) ([]event.Event, error) {
 	return out, err
 }
 
-// eventUp is an event as a parent gets it.
+// eventUp converts a stored event to the form that the parent gets.
 func eventUp(e store.Event) event.Event {
 	return event.Event{
 		Index: e.ID, Name: e.Name, Level: event.Level(e.Level), Text: e.Text, Value: e.Value, Time: e.Time.UTC(), Since: e.Since.UTC(), Machine: e.Machine, Way: e.Way, Machines: e.Machines,
@@ -337,7 +335,7 @@ func eventPB(e store.Event) *apipb.Event {
 	}
 }
 
-// collector counts the events that are open when it is asked.
+// collector counts the open events at each scrape.
 type collector struct{ ek *Keeper }
 
 func openDesc() *prometheus.Desc {
@@ -353,7 +351,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	defer cancel()
 	open, err := c.ek.Storage.DB.OpenEvents(ctx)
 	if err != nil {
-		c.ek.Log.Warn("open events not counted", "error", err) // an invalid metric would take the others with it
+		c.ek.Log.Warn("open events not counted", "error", err) // an invalid metric would fail the whole scrape
 		return
 	}
 	for l := event.Warning; l <= event.Critical; l++ {
@@ -361,7 +359,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// withOwn adds the open event about a machine's refusal. Presence ends its own events.
+// withOwn appends the machine's open fleet.RefusalEvent to rows. Presence closes its own events.
 func withOwn(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
 	own, err := tx.OpenEventsOf(ctx, OwnSource)
 	for _, r := range own {

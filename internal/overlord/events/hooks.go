@@ -16,17 +16,17 @@ import (
 	"dominion/internal/store"
 )
 
-// The programs of the point "event" run for each event. What waits for them is in the
-// store: how far they came is kept there, so a restart loses none.
+// The hooks of the point "event" run for each event. The store keeps their cursor, so a restart loses
+// none.
 const (
 	pointEvent = "event"
-	hookWidth  = 8           // events at a time
-	hookLate   = time.Hour   // what waited longer is skipped, and that is logged
-	hookRetry  = time.Minute // after a fault of the store
+	hookWidth  = 8           // events handled at once
+	hookLate   = time.Hour   // older events are skipped, and that is logged
+	hookRetry  = time.Minute // retry delay after an error of the store
 	metaHooked = "events_hooked"
 )
 
-// hookedEvent is what a program reads.
+// hookedEvent is the JSON input of a hook.
 type hookedEvent struct {
 	ID       int64       `json:"id"`
 	Machine  string      `json:"machine"`
@@ -38,11 +38,10 @@ type hookedEvent struct {
 	Time     time.Time   `json:"time"`
 	Since    time.Time   `json:"since"`
 	Received time.Time   `json:"received"`
-	Machines string      `json:"machines,omitempty"` // folded; set if it tells of several
+	Machines string      `json:"machines,omitempty"` // folded; set if the event concerns several machines
 }
 
-// RunHooks runs the programs until ctx ends. Those that have begun go on to their end, or
-// to that of their time.
+// RunHooks runs the hooks until ctx ends. A hook that has started runs until it exits or times out.
 func (ek *Keeper) RunHooks(ctx context.Context) {
 	done, err := ek.hookedUpTo(ctx)
 	for ctx.Err() == nil {
@@ -68,16 +67,16 @@ func (ek *Keeper) RunHooks(ctx context.Context) {
 	}
 }
 
-// hookNext runs the programs for the next few events, and gives up to where they came.
+// hookNext runs the hooks for the next few events, and returns the new cursor.
 func (ek *Keeper) hookNext(ctx context.Context, done, last int64) (int64, error) {
 	if !ek.Hooks.Has(pointEvent) {
-		return last, nil // a program that comes later is not told of what was before
+		return last, nil // without a hook the events are skipped, not queued
 	}
 	rows, err := ek.Storage.DB.Events(ctx, store.EventQuery{After: done, Limit: hookWidth})
 	if err != nil {
 		return done, err
 	}
-	if len(rows) == 0 { // they were removed meanwhile
+	if len(rows) == 0 { // the events have been pruned
 		return last, nil
 	}
 	ek.runHooksFor(ctx, rows)
@@ -85,7 +84,7 @@ func (ek *Keeper) hookNext(ctx context.Context, done, last int64) (int64, error)
 	return done, ek.setHooked(ctx, done)
 }
 
-// hookedUpTo says up to which event the programs have run.
+// hookedUpTo returns the id of the last event that the hooks have handled.
 func (ek *Keeper) hookedUpTo(ctx context.Context) (int64, error) {
 	last, _ := ek.newestID()
 	text, err := ek.Storage.DB.Meta(ctx, metaHooked)
@@ -101,11 +100,11 @@ func (ek *Keeper) hookedUpTo(ctx context.Context) (int64, error) {
 }
 
 func (ek *Keeper) setHooked(ctx context.Context, id int64) error {
-	ctx = context.WithoutCancel(ctx) // what ran is not to run again when the overlord stops
+	ctx = context.WithoutCancel(ctx) // save the cursor during shutdown too, or hooks would run twice
 	return ek.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaHooked, strconv.FormatInt(id, 10)) })
 }
 
-// runHooksFor runs the programs for some events, all at the same time, and waits for them.
+// runHooksFor runs the hooks for the events in parallel, and waits for them.
 func (ek *Keeper) runHooksFor(ctx context.Context, rows []store.Event) {
 	var wg sync.WaitGroup
 	late := 0
@@ -138,6 +137,7 @@ func (ek *Keeper) runHooksFor(ctx context.Context, rows []store.Event) {
 	}
 }
 
+// PrepareHooks sets Hooks from the configuration, and warns of stray programs.
 func (ek *Keeper) PrepareHooks() {
 	ek.Hooks = hook.New(cmp.Or(ek.Config.Hooks.Dir, hook.DefaultDir), ek.Log)
 	ek.Hooks.Must = ek.Config.Hooks.Dir != ""
@@ -150,7 +150,7 @@ func (ek *Keeper) PrepareHooks() {
 	ek.WarnOfStrayHooks()
 }
 
-// WarnOfStrayHooks warns of programs that somebody may take for checks, and that never run.
+// WarnOfStrayHooks warns of programs that belong to no hook point: they look like checks but never run.
 func (ek *Keeper) WarnOfStrayHooks() {
 	points := append(enrol.HookPoints(), pointEvent)
 	files, err := ek.Hooks.Strays(points...)

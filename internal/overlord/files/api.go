@@ -19,10 +19,10 @@ import (
 	"dominion/internal/truncate"
 )
 
-// uploadPatience is how long an operator who sends a file may send nothing.
+// uploadPatience is the idle timeout of an upload.
 const uploadPatience = time.Minute
 
-// Handler serves it, to operators alone: guard is before it.
+// Handler returns the HTTP handler for uploads. The caller must put it behind operator authentication.
 func (sv *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
 	handle := func(pattern string, f func(w http.ResponseWriter, r *http.Request) (any, error)) {
@@ -42,7 +42,7 @@ func (sv *Service) Handler() http.Handler {
 	return mux
 }
 
-// maySend says why a caller may not send files: only who may copy to some machine may.
+// maySend returns an error unless the caller may copy files to, or run scripts on, at least one machine.
 func (sv *Service) maySend(r *http.Request) error {
 	c := caller.From(r.Context())
 	if c.Local || sv.access.Policy().Somewhere(c.Name, copy.MethodPut) || sv.access.Policy().Somewhere(c.Name, command.MethodScript) {
@@ -69,20 +69,20 @@ func (sv *Service) writeAnswer(w http.ResponseWriter, r *http.Request, out any, 
 	}
 	b, err := json.Marshal(out)
 	if err != nil {
-		b = []byte("{}") // these types have no such value
+		b = []byte("{}") // unreachable: these types always encode
 	}
 	h := w.Header()
 	h.Set("Content-Type", "application/json")
 	h.Set("Content-Length", strconv.Itoa(len(b)))
 	w.WriteHeader(status)
-	_, _ = w.Write(b) // who left does not need it
+	_, _ = w.Write(b) // fails only if the client has left
 }
 
-// HaveFile says how much of a file the overlord has.
+// haveFile reports how much of a file the overlord has.
 type haveFile struct {
 	Have int64 `json:"have"`           // bytes
-	All  bool  `json:"all,omitempty"`  // that is the whole file
-	Some bool  `json:"some,omitempty"` // there is a file of that size
+	All  bool  `json:"all,omitempty"`  // the file is complete
+	Some bool  `json:"some,omitempty"` // a file of the requested size exists
 }
 
 func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -102,7 +102,7 @@ func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) 
 	return haveFile{Some: sv.Blobs.HasSize(n)}, nil
 }
 
-// uploadID reads the number of an upload, which is another one for each operator.
+// uploadID parses the id of an upload. Each operator has a separate namespace of ids.
 func uploadID(r *http.Request) (id blob.UploadID, err error) {
 	b, err := hex.DecodeString(r.PathValue("id"))
 	if err != nil || len(b) != len(id) {
@@ -133,7 +133,7 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 		owner = c.Name
 	}
 	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
-	if errors.Is(err, blob.ErrNoRoom) { // as busy, a client would send it all again
+	if errors.Is(err, blob.ErrNoRoom) { // Busy would make the client send it all again
 		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", call.DetailOf(err))
 	}
 	return haveFile{Have: n}, err
@@ -155,7 +155,7 @@ func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
 	return haveFile{Have: size, All: true}, sv.Blobs.Commit(id, d, size)
 }
 
-// idleReader reads a body as long as something comes now and then.
+// idleReader reads a request body with an idle timeout.
 type idleReader struct {
 	io.Reader
 	control *http.ResponseController
@@ -163,6 +163,6 @@ type idleReader struct {
 
 // Read implements io.Reader.
 func (s *idleReader) Read(p []byte) (int, error) {
-	_ = s.control.SetReadDeadline(time.Now().Add(uploadPatience)) // both protocols can
+	_ = s.control.SetReadDeadline(time.Now().Add(uploadPatience)) // HTTP/1 and HTTP/2 both support it
 	return s.Reader.Read(p)
 }

@@ -1,4 +1,4 @@
-// Package files passes files on by their digest: from operators to machines and sub-overlords.
+// Package files distributes files by their digest, from operators to machines and sub-overlords.
 package files
 
 import (
@@ -22,14 +22,14 @@ import (
 	"dominion/internal/session"
 )
 
-// dirBlobs is the directory of files by digest, in the state directory.
+// dirBlobs is the blob store's directory within the state directory.
 const dirBlobs = "blobs"
 
-// Bounds of what is sent by session.blob.
+// Limits on the transfers of session.blob.
 const (
 	maxSending    = 1024 // streams at once
 	maxSendingSub = 64   // of these, to one sub-overlord
-	maxSendingOne = 4    // and to one machine
+	maxSendingOne = 4    // of these, to one machine
 	blobChunk     = 64 << 10
 )
 
@@ -47,8 +47,8 @@ type Service struct {
 	sentBytes prometheus.Counter
 	buffers   sync.Pool // *[blobChunk]byte
 
-	mu      sync.Mutex // covers what follows
-	all     int        // streams that are sent
+	mu      sync.Mutex // guards the fields below
+	all     int        // streams being sent
 	sending map[string]int
 	grants  map[grantKey]grant
 	copies  map[blob.Digest]*Copy
@@ -63,31 +63,32 @@ func New(co *core.Core, ac *access.Control) *Service {
 	}
 }
 
-// grantKey is one file in the hands of a sub-overlord.
+// grantKey identifies a sub-overlord's permission to read one file.
 type grantKey struct {
 	peer   string
 	digest blob.Digest
 }
 
-// grant says for how long, and what the file is called here.
+// grant holds the file's local path and the permission's expiry.
 type grant struct {
 	path  string
 	until time.Time
 }
 
-// Bounds of grants.
+// Limits on grants.
 const (
 	grantLife = time.Hour
 	maxGrants = 16_384
 )
 
-// Open opens the directory of files by digest.
+// Open opens the blob store.
 func (sv *Service) Open() (err error) {
 	dir := filepath.Join(sv.Dir.Path(), dirBlobs)
 	sv.Blobs, err = blob.Open(dir, blob.Options{Max: int64(sv.Config.Blobs.Max), Disk: blobDisk{dir, int64(sv.Config.Blobs.KeepFree)}, Log: sv.Log})
 	return err
 }
 
+// Close closes the blob store, if Open has opened it.
 func (sv *Service) Close() error {
 	if sv.Blobs == nil {
 		return nil
@@ -95,7 +96,7 @@ func (sv *Service) Close() error {
 	return sv.Blobs.Close()
 }
 
-// Grant lets a sub-overlord read a file for some time.
+// Grant lets a sub-overlord read a file for grantLife.
 func (sv *Service) Grant(peer, path string, d blob.Digest) {
 	now := time.Now()
 	sv.mu.Lock()
@@ -106,7 +107,7 @@ func (sv *Service) Grant(peer, path string, d blob.Digest) {
 				delete(sv.grants, k)
 			}
 		}
-		if len(sv.grants) >= maxGrants { // who needs one asks again
+		if len(sv.grants) >= maxGrants { // a peer that needs a dropped grant asks again
 			clear(sv.grants)
 		}
 	}
@@ -120,7 +121,7 @@ func (sv *Service) granted(peer string, d blob.Digest) (path string, ok bool) {
 	return g.path, ok && time.Now().Before(g.until)
 }
 
-// acquireStream takes a place for a stream, which leave gives back.
+// acquireStream takes a slot for a stream; leave releases it.
 func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 	limit := maxSendingOne
 	if peer.Role == pki.Overlord {
@@ -143,7 +144,7 @@ func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
 	}, nil
 }
 
-// sendRequested sends what is asked for, from the offset on.
+// sendRequested sends the requested file, from the requested offset on.
 func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uint64, args []byte) error {
 	var in session.BlobArgs
 	if err := json.Unmarshal(args, &in); err != nil {
@@ -166,7 +167,7 @@ func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uin
 	}
 	over := make(chan struct{})
 	defer close(over)
-	go func() { // ends with this answer: a file that is still on its way must not be waited for then
+	go func() { // unblocks the read of a file that is still arriving, if the session ends
 		select {
 		case <-s.Done():
 			file.Close()
@@ -176,7 +177,7 @@ func (sv *Service) sendRequested(ctx context.Context, s *session.Session, id uin
 	return sv.send(ctx, s, id, file, size-in.Offset)
 }
 
-// openFor opens a file that a peer may read now; everything else is denied.
+// openFor opens a file if the peer may read it now.
 func (sv *Service) openFor(ctx context.Context, peer pki.Identity, d blob.Digest, job string) (io.ReadSeekCloser, int64, error) {
 	if job != "" {
 		return sv.openCopied(ctx, peer, d, job)
@@ -199,8 +200,8 @@ func (sv *Service) send(ctx context.Context, s *session.Session, id uint64, from
 	for rest > 0 {
 		n, err := from.Read(buf[:min(rest, blobChunk)])
 		if n > 0 {
-			sv.sentBytes.Add(float64(n))                 // first: whoever has it all finds it counted
-			if _, err := st.Write(buf[:n]); err != nil { // the peer left, or wants no more
+			sv.sentBytes.Add(float64(n))                 // first, so that the metric is complete when the peer has the file
+			if _, err := st.Write(buf[:n]); err != nil { // the peer left or closed the stream
 				st.CloseWithReason("not sent")
 				return call.Errorf(call.Cancelled, "%v", err)
 			}
@@ -217,7 +218,7 @@ func (sv *Service) send(ctx context.Context, s *session.Session, id uint64, from
 	return st.Close()
 }
 
-// errCutOff is what a machine is told of a file that cannot be read to its end.
+// errCutOff returns the error that a machine gets for a file that cannot be read to its end.
 func errCutOff(err error) error {
 	if call.CodeOf(err) == call.Internal {
 		return call.Errorf(call.Unavailable, "the file cannot be read to its end: %v", err)
@@ -225,8 +226,8 @@ func errCutOff(err error) error {
 	return fmt.Errorf("the file cannot be read to its end: %w", err)
 }
 
-// ServeBlob answers a machine that asks for a file's bytes. It is not counted with what
-// machines ask else: there may be many files.
+// ServeBlob answers session.blob. The rate limit on other requests does not apply, as there may be many
+// files.
 func (sv *Service) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
 	leave, err := sv.acquireStream(s.Peer())
 	if err != nil {

@@ -18,24 +18,22 @@ import (
 	"dominion/internal/session"
 )
 
-// Copy is what the machines of orders may read by digest: a manifest that their
-// arguments name, and the files that it names.
+// Copy is a set of files that an order's machines may read: a manifest and the files that it lists.
 type Copy struct {
 	b        *Service
 	manifest blob.Digest
 	size     int64
 
-	refs int // jobs; blobs.mu covers it
+	refs int // jobs that use it; guarded by Service.mu
 
 	loading sync.Mutex // held while the manifest is read
-	mu      sync.Mutex // covers what follows
-	over    bool       // end was called for the last of the jobs
+	mu      sync.Mutex // guards the fields below
+	over    bool       // the last job has called End
 	sizes   map[blob.Digest]int64
 	unpin   []func()
 }
 
-// Begin notes that a job is open whose machines copy files; nil: they do not. end
-// takes the note back.
+// Begin pins the files that a job's machines will read, until Copy.End. It returns nil if there are none.
 func (sv *Service) Begin(p *job.Plan) *Copy {
 	digest, size := blobOf(p)
 	if digest == "" {
@@ -56,6 +54,7 @@ func (sv *Service) Begin(p *job.Plan) *Copy {
 	return c
 }
 
+// End releases one job's use of the files; the last one unpins them. c may be nil.
 func (c *Copy) End() {
 	if c == nil {
 		return
@@ -102,7 +101,7 @@ func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Dig
 	return nil, 0, denied
 }
 
-// fetch opens a file that an order names: it is here, or the overlord above has it.
+// fetch opens a file that an order names. A sub-overlord downloads it from its parent if necessary.
 func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job string) (*blob.Reader, error) {
 	if sv.Parent == nil {
 		r, err := sv.Blobs.Open(d)
@@ -120,7 +119,7 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 	})
 }
 
-// sizeOf returns the size of a file that the order names; false: it names none such.
+// sizeOf returns the size of a file, and whether the order names it.
 func (c *Copy) sizeOf(ctx context.Context, d blob.Digest, job string) (int64, bool, error) {
 	if d == c.manifest {
 		return c.size, true, nil
@@ -140,7 +139,7 @@ func (c *Copy) sizeOf(ctx context.Context, d blob.Digest, job string) (int64, bo
 	return size, ok, nil
 }
 
-// load reads the manifest; c.loading is held.
+// load reads the manifest. The caller holds c.loading.
 func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]int64, error) {
 	r, err := c.b.fetch(ctx, c.manifest, c.size, job)
 	if err != nil {
@@ -171,7 +170,7 @@ func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]int64, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.over { // while the manifest was read: nobody would take the pins off any more
+	if c.over { // End ran during the read, and nothing would release new pins
 		return sizes, nil
 	}
 	c.sizes, c.unpin = sizes, append(c.unpin, c.b.Blobs.Pin(list))

@@ -7,9 +7,9 @@ import (
 	"dominion/internal/diskfree"
 )
 
-const keepFreeLeast = 1 << 30 // bytes that files leave free for the store, or a tenth of the disk
+const keepFreeLeast = 1 << 30 // bytes kept free for the store; a tenth of the disk if that is more
 
-// blobDisk is the disk under the directory of files.
+// blobDisk is the disk that holds the blob store.
 type blobDisk struct {
 	dir      string
 	keepFree int64 // 0: the default

@@ -22,13 +22,13 @@ import (
 	"dominion/target"
 )
 
-// Limits and times of what machines offer.
+// Limits and timing of the offers, in which machines list their site methods.
 const (
 	maxOffers   = 64 << 20        // bytes of all offers that are kept
-	offerTime   = 5 * time.Second // for a machine to send one
-	offerAgain  = 5 * time.Minute // at most, before one that was late or busy is asked again
+	offerTime   = 5 * time.Second // timeout for a machine to send its offer
+	offerAgain  = 5 * time.Minute // longest delay before a late or busy machine is asked again
 	offerPulls  = 16              // machines that are asked at a time
-	belowGather = time.Second     // after a change, before the parent is told
+	belowGather = time.Second     // delay that batches changes before the parent is told
 )
 
 var errOfferLate = fmt.Errorf("no answer within %s", offerTime)
@@ -42,15 +42,15 @@ type Catalogue struct {
 	*core.Core
 	Table   *module.Table   // the built-in methods
 	builtin map[string]bool // names of their modules
-	pulls   chan struct{}   // of offerPulls
+	pulls   chan struct{}   // semaphore of size offerPulls
 
-	mu       sync.Mutex // covers what follows
+	mu       sync.Mutex // guards the fields below
 	offers   map[offerDigest]*offer
-	machines map[string]offerDigest // those that offer something
+	machines map[string]offerDigest // only machines that offer something
 	size     int                    // bytes of all offers
 	asking   map[offerDigest]chan struct{}
 	last     map[string]string // by machine: its last digest, if that offer is not known yet
-	made     *offered          // cache of the above; nil: stale
+	made     *offered          // cached result of compose; nil: stale
 	telling  bool              // a goroutine is about to tell the parent
 }
 
@@ -73,33 +73,33 @@ type offer struct {
 	size, machines int
 }
 
-// siteMethod is a method of a site's own, as machines offer it. It does not change.
+// siteMethod is a site's own method, as machines offer it. It is immutable.
 type siteMethod struct {
-	// versions are those that machines have, the ones that most have first.
+	// versions lists the variants that machines have, the most common first.
 	versions []methodVersion
 }
 
 type methodVersion struct {
 	schema   module.Schema
-	text     string // its JSON
-	names    string // folded; of machines directly below
-	machines int    // all that have it, those below sub-overlords included
+	text     string // the schema as JSON
+	names    string // folded; only this overlord's own machines
+	machines int    // machines that have it, including those below sub-overlords
 }
 
-// disabledModule is a module that machines have and cannot use.
+// disabledModule is a module that machines have but cannot use.
 type disabledModule struct {
 	module.Disabled
 	names    string // folded
 	machines int
 }
 
-// offered is what the fleet offers. It does not change.
+// offered is an immutable snapshot of the fleet's offers.
 type offered struct {
 	methods  map[string]*siteMethod
 	disabled []disabledModule // sorted
 }
 
-// Arrived takes what a machine told of its offer in HELLO.
+// Arrived records the offer digest in a machine's HELLO, and fetches an unknown offer in the background.
 func (c *Catalogue) Arrived(s *session.Session) {
 	digest := s.PeerHello().Offer
 	if c.noteDigest(s.Peer().Name, digest) {
@@ -126,7 +126,7 @@ func (c *Catalogue) Arrived(s *session.Session) {
 	})
 }
 
-// Learn takes what a machine told of its offer later.
+// Learn records a digest that a machine reports after HELLO, and fetches the offer if it is unknown.
 func (c *Catalogue) Learn(ctx context.Context, s *session.Session, digest []byte) error {
 	if c.noteDigest(s.Peer().Name, digest) {
 		return nil
@@ -134,7 +134,7 @@ func (c *Catalogue) Learn(ctx context.Context, s *session.Session, digest []byte
 	return c.fetchOffer(ctx, s, digest)
 }
 
-// noteDigest notes what a machine offers, and says whether that is known.
+// noteDigest records a machine's digest, and reports whether its offer is known.
 func (c *Catalogue) noteDigest(machine string, digest []byte) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -147,8 +147,8 @@ func (c *Catalogue) noteDigest(machine string, digest []byte) bool {
 	return c.settled(machine, digest)
 }
 
-// settled notes what a machine offers if that is known. It is true also when the
-// machine has told of another since. c.mu is held.
+// settled assigns a known offer to a machine. It reports whether nothing is left to fetch, which is also
+// true if the machine has since sent another digest. The caller holds c.mu.
 func (c *Catalogue) settled(machine string, digest []byte) bool {
 	if c.last[machine] != string(digest) {
 		return true
@@ -166,8 +166,7 @@ func (c *Catalogue) settled(machine string, digest []byte) bool {
 	return true
 }
 
-// fetchOffer asks a machine what it offers, unless another one that offers the same is
-// being asked.
+// fetchOffer fetches a machine's offer, or waits for a running fetch of the same digest.
 func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest []byte) error {
 	if len(digest) != len(offerDigest{}) {
 		return call.Errorf(call.Invalid, "a digest of %d bytes", len(digest))
@@ -193,7 +192,7 @@ func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest [
 			close(mine)
 			return err
 		}
-		select { // then it is known, or this machine is asked
+		select { // afterwards the offer is known, or this machine is asked
 		case <-other:
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -201,7 +200,7 @@ func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest [
 	}
 }
 
-// pullOffer gets an offer of a machine.
+// pullOffer downloads an offer from a machine and checks it.
 func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDigest) error {
 	select {
 	case c.pulls <- struct{}{}:
@@ -231,18 +230,18 @@ func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDi
 	if c.size+len(r.Offer) > maxOffers {
 		return call.Errorf(call.Busy, "machines offer more than %d bytes of methods", maxOffers)
 	}
-	if name := s.Peer().Name; c.last[name] == string(d[:]) { // else it offers another by now
+	if name := s.Peer().Name; c.last[name] == string(d[:]) { // otherwise its offer has changed meanwhile
 		known := &offer{Offer: parsed, size: len(r.Offer)}
 		c.offers[d] = known
 		c.size += known.size
-		for machine := range c.last { // those that were asked before and gave no answer, too
+		for machine := range c.last { // including machines whose own fetch failed
 			c.settled(machine, d[:])
 		}
 	}
 	return nil
 }
 
-// Forget drops a machine that is not enrolled any more.
+// Forget drops a machine that is no longer enrolled.
 func (c *Catalogue) Forget(machine string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -250,7 +249,7 @@ func (c *Catalogue) Forget(machine string) {
 	c.set(machine, offerDigest{}, nil)
 }
 
-// set changes what a machine offers; nil: nothing. c.mu is held.
+// set changes a machine's offer; nil means none. The caller holds c.mu.
 func (c *Catalogue) set(machine string, d offerDigest, now *offer) {
 	before, had := c.machines[machine]
 	if had && now != nil && before == d || !had && now == nil {
@@ -273,14 +272,13 @@ func (c *Catalogue) set(machine string, d offerDigest, now *offer) {
 	c.tellParent()
 }
 
-// isBuiltin reports whether a method's name is one that comes with agents, or could be
-// taken for something else: of these a machine's word does not count.
+// isBuiltin reports whether a method's module is built in or reserved. Offers of such methods are ignored.
 func (c *Catalogue) isBuiltin(name string) bool {
 	mod, _, _ := strings.Cut(name, ".")
 	return module.Reserved(mod) || c.builtin[mod]
 }
 
-// offered returns what the fleet offers. Nobody changes it.
+// offered returns the current snapshot of the fleet's offers.
 func (c *Catalogue) offered() *offered {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -290,8 +288,8 @@ func (c *Catalogue) offered() *offered {
 	return c.made
 }
 
-// compose unites what the machines offer; c.mu is held. Its cost is that of the
-// different offers, and of folding the names of those that have them once.
+// compose merges the machines' offers. It reads each distinct offer once, and folds each distinct list of
+// names once. The caller holds c.mu.
 func (c *Catalogue) compose() *offered {
 	by := make(map[offerDigest][]string, len(c.offers))
 	for machine, d := range c.machines {
@@ -334,14 +332,14 @@ func (c *Catalogue) compose() *offered {
 	return out
 }
 
-// gathering is one thing that machines offer, while it is gathered.
+// gathering collects the machines that have one method version or disabled module.
 type gathering struct {
 	schema   module.Schema
-	digests  []offerDigest // of the offers that it is in
+	digests  []offerDigest // of the offers that contain it
 	machines int
 }
 
-// add counts the machines of an offer; a hostile one may name a thing twice.
+// add counts an offer's machines once, even if a hostile offer lists an item twice.
 func (g *gathering) add(d offerDigest, machines int) {
 	if n := len(g.digests); n == 0 || g.digests[n-1] != d {
 		g.digests = append(g.digests, d)
@@ -349,11 +347,11 @@ func (g *gathering) add(d offerDigest, machines int) {
 	}
 }
 
-// version returns where a version of a method is gathered.
+// version returns the gathering for one version of a method.
 func (c *Catalogue) version(methods map[string]map[string]*gathering, s *module.Schema) *gathering {
 	text, err := json.Marshal(s)
 	if err != nil || c.isBuiltin(s.Name) {
-		return new(gathering) // of which nobody hears
+		return new(gathering) // a throwaway, so the method is ignored
 	}
 	if methods[s.Name] == nil {
 		methods[s.Name] = make(map[string]*gathering)
@@ -366,8 +364,7 @@ func (c *Catalogue) version(methods map[string]map[string]*gathering, s *module.
 	return g
 }
 
-// nameFolder returns a function that folds the names of the machines with some offers. The
-// same offers are folded once.
+// nameFolder returns a memoized function that folds the names of the machines with the given offers.
 func nameFolder(by map[offerDigest][]string) func([]offerDigest) string {
 	done := make(map[string]string)
 	return func(digests []offerDigest) string {
@@ -389,7 +386,7 @@ func nameFolder(by map[offerDigest][]string) func([]offerDigest) string {
 	}
 }
 
-// tellParent has the overlord above told of what is offered here, soon; c.mu is held.
+// tellParent schedules an update of the offers for the parent. The caller holds c.mu.
 func (c *Catalogue) tellParent() {
 	if c.telling || c.Parent == nil || c.Parent.Agent == nil {
 		return
@@ -410,7 +407,7 @@ func (c *Catalogue) tellParent() {
 	})
 }
 
-// below returns what is offered here as the parent is told of it.
+// below returns the offered methods in the form that the parent gets.
 func (c *Catalogue) below() []module.Below {
 	var out []module.Below
 	for _, m := range c.offered().methods {
@@ -425,7 +422,7 @@ func (c *Catalogue) below() []module.Below {
 }
 
 func compareSchemas(a, b module.Schema) int {
-	x, _ := json.Marshal(a) // it was marshalled before
+	x, _ := json.Marshal(a) // cannot fail: version has marshalled it already
 	y, _ := json.Marshal(b)
 	return bytes.Compare(x, y)
 }

@@ -13,14 +13,13 @@ import (
 	"dominion/module"
 )
 
-// Method is what an order may name: a method that comes with agents, or one that
-// machines of the fleet have of their site.
+// Method is a method that an order may name: a built-in one, or a site method that machines offer.
 type Method struct {
 	builtin module.Method
-	site    *siteMethod // nil: it comes with agents
+	site    *siteMethod // nil: built in
 }
 
-// Lookup finds one by its whole name. Those that come with agents win.
+// Lookup finds a method by its full name. Built-in methods take precedence.
 func (c *Catalogue) Lookup(name string) (Method, bool) {
 	if m, ok := c.Table.Lookup(name); ok {
 		return Method{builtin: m}, true
@@ -29,7 +28,7 @@ func (c *Catalogue) Lookup(name string) (Method, bool) {
 	return Method{site: s}, s != nil
 }
 
-// Effect is the gravest of all versions.
+// Effect returns the gravest effect of any version of the method.
 func (m Method) Effect() module.Effect {
 	if m.site == nil {
 		return m.builtin.Effect()
@@ -37,8 +36,7 @@ func (m Method) Effect() module.Effect {
 	return m.site.schema().Effect
 }
 
-// Validate checks arguments. They have to fit one of the versions: a machine that has
-// another refuses what its own does not take.
+// Validate accepts arguments that fit any version. Each machine checks them again against its own.
 func (m Method) Validate(args []byte) error {
 	if m.site == nil {
 		return m.builtin.Validate(args)
@@ -56,11 +54,11 @@ func (m Method) Validate(args []byte) error {
 	return first
 }
 
-// schema is what is shown: the version that most machines have, with the gravest
-// effect and the longest time-out of all.
+// schema returns the schema to show: the most common version, with the gravest effect and the longest
+// timeout of all versions.
 func (s *siteMethod) schema() module.Schema {
 	out := s.versions[0].schema
-	longest, _ := time.ParseDuration(out.Timeout) // what cannot be read counts as none
+	longest, _ := time.ParseDuration(out.Timeout) // an invalid timeout counts as none
 	for _, v := range s.versions[1:] {
 		out.Effect = module.Graver(out.Effect, v.schema.Effect)
 		d, _ := time.ParseDuration(v.schema.Timeout)
@@ -71,8 +69,7 @@ func (s *siteMethod) schema() module.Schema {
 	return out
 }
 
-// Modules returns what can be called, or only a module, or a method. An empty name is
-// all.
+// Modules describes the module or method of that name, or all of them if name is empty.
 func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 	wanted := func(method string) bool {
 		return name == "" || method == name || strings.HasPrefix(method, name+".")
@@ -106,12 +103,13 @@ func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 	return out, err
 }
 
-// Describe tells a plan what its method is like.
+// Describe sets the plan's Read and Restarts from the method.
 func (m Method) Describe(p *job.Plan) {
 	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes()
 }
 
-// LineOf returns the readable line of an order. It masks a field that any version of the method calls secret.
+// LineOf returns the readable line of an order. It masks a field that any version of the method marks
+// secret.
 func (c *Catalogue) LineOf(p *job.Plan) string {
 	m, known := c.Lookup(p.Order.Method)
 	if known && m.site == nil {

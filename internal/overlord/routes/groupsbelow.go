@@ -20,15 +20,14 @@ import (
 )
 
 const (
-	groupsTime  = 5 * time.Second // for all that is below the overlord that the operator asks
-	groupsWidth = 1024            // sub-overlords that are asked at a time
+	groupsTime  = 5 * time.Second // timeout for the whole tree below the operator's overlord
+	groupsWidth = 1024            // sub-overlords that are queried at once
 )
 
 // errGroups is wrapped by every error about an answer to session.groups.
 var errGroups = errors.New("not an answer about groups")
 
-// GroupsBelow answers session.groups: who is in groups, as this overlord knows it
-// and those below it do. Only the parent can ask.
+// GroupsBelow answers the parent's session.groups with the group members known here and further below.
 func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsResult, error) {
 	var in session.GroupsArgs
 	if err := json.Unmarshal(args, &in); err != nil {
@@ -69,8 +68,8 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 	return out, nil
 }
 
-// answersThatFit takes the answers that fit into so many bytes, the short ones first:
-// who answers at length takes nobody's place.
+// answersThatFit keeps the answers that fit in room bytes and adds the other hops to silent. It takes the
+// shortest first, so that a long answer displaces no other.
 func answersThatFit(answers []groupsAnswer, silent []string, room int) (map[string]session.GroupsResult, []string) {
 	slices.SortStableFunc(answers, func(a, b groupsAnswer) int { return a.size - b.size })
 	out := make(map[string]session.GroupsResult, len(answers))
@@ -84,15 +83,15 @@ func answersThatFit(answers []groupsAnswer, silent []string, room int) (map[stri
 	return out, silent
 }
 
-// groupsAnswer is what a sub-overlord said of groups.
+// groupsAnswer is a sub-overlord's answer to session.groups.
 type groupsAnswer struct {
 	hop    string
 	result session.GroupsResult
-	size   int // bytes, as it came
+	size   int // bytes as received
 }
 
-// askGroups asks sub-overlords in parallel, each once, in a little less time than
-// ctx leaves. Those that did not answer in it are silent.
+// askGroups queries the hops in parallel, once each, with a slightly shorter timeout than ctx has. It
+// returns those that failed or timed out as silent.
 func (rt *Router) askGroups(ctx context.Context, hops []string, args session.GroupsArgs) (answers []groupsAnswer, silent []string) {
 	body, err := json.Marshal(args)
 	if err != nil || args.Hops > call.MaxHops {
@@ -102,8 +101,8 @@ func (rt *Router) askGroups(ctx context.Context, hops []string, args session.Gro
 	if d, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(d))
 	}
-	// A tenth: on a busy host 20 ms are soon over, and then the hop is missed with
-	// all that it knows, and not the one that it waits for.
+	// Keep a tenth in reserve: 20 ms pass quickly on a busy host, and then the parent would lose this
+	// overlord's whole answer instead of only the late hop's.
 	ctx, cancel := context.WithTimeout(ctx, left-max(hopMargin, left/10))
 	defer cancel()
 	var (
@@ -125,7 +124,7 @@ func (rt *Router) askGroups(ctx context.Context, hops []string, args session.Gro
 			return nil
 		})
 	}
-	_ = g.Wait() // none of them fails
+	_ = g.Wait() // the goroutines return no errors
 	return answers, silent
 }
 
@@ -138,8 +137,7 @@ func (rt *Router) askHopForGroups(ctx context.Context, hop string, args []byte) 
 	return groupsAnswer{hop: hop, result: r, size: len(b)}, err
 }
 
-// decodeGroups reads an answer to session.groups, and checks its form: names, and
-// how deep it is. Errors wrap errGroups.
+// decodeGroups decodes an answer to session.groups and checks its names and depth. Errors wrap errGroups.
 func decodeGroups(b []byte) (session.GroupsResult, error) {
 	var r session.GroupsResult
 	if len(b) > session.MaxGroupsAnswer {
@@ -174,23 +172,22 @@ func checkGroups(r session.GroupsResult, depth int) error {
 	return nil
 }
 
-// groupsFinder knows who is in groups by an overlord's own word and that of the
-// sub-overlords of a map. Of what one of these says only machines count that the
-// map routes through it.
+// groupsFinder combines the group members known to this overlord and to the sub-overlords of a map. A
+// sub-overlord's answer counts only for the machines that the map routes through it.
 type groupsFinder struct {
 	rt     *Router
 	ix     *delegation.Index
-	usable func(hop string) bool // delegation.Index.Routes's
-	barred []string              // not routed, though the map may not have them; sorted
+	usable func(hop string) bool // passed to delegation.Index.Routes
+	barred []string              // names in conflict, which the map may lack; sorted
 	below  map[string][]string   // members that sub-overlords know, by group
 	mute   map[string]bool       // sub-overlords that did not answer
 
-	sourced  map[string][]string // members that the overlord's own sources know, by group
-	asked    bool                // about a condition, too
-	verdicts map[string]verdicts // of overlords by the condition, by their places
+	sourced  map[string][]string // members from this overlord's sources and live groups, by group
+	asked    bool                // the query included a condition
+	verdicts map[string]verdicts // on the condition, by the overlord's path
 }
 
-// newGroupsFinder makes a finder for a map. It knows only our own groups until it gathers.
+// newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.
 func (rt *Router) newGroupsFinder(ix *delegation.Index) *groupsFinder {
 	return &groupsFinder{
 		rt: rt, ix: ix, usable: func(hop string) bool { return rt.Fleet.Session(hop) != nil },
@@ -198,8 +195,7 @@ func (rt *Router) newGroupsFinder(ix *delegation.Index) *groupsFinder {
 	}
 }
 
-// gather asks every sub-overlord of the map that leads to others about some groups
-// and, unless it is nil, a condition.
+// gather queries the map's sub-overlords about the named groups and, if it is set, about cond.
 func (g *groupsFinder) gather(ctx context.Context, names []string, cond *condition) error {
 	args, err := g.question(ctx, names, cond)
 	if err != nil {
@@ -230,8 +226,8 @@ func (g *groupsFinder) gather(ctx context.Context, names []string, cond *conditi
 	return nil
 }
 
-// hops returns the direct sub-overlords through which others are reached now, and
-// marks those through which they would be.
+// hops returns the connected direct sub-overlords that lead to machines. It marks disconnected ones as
+// mute.
 func (g *groupsFinder) hops() []string {
 	routing := g.ix.Routes(g.ix.Names(), g.usable)
 	hops := make(map[string]bool)
@@ -248,8 +244,8 @@ func (g *groupsFinder) hops() []string {
 	return slices.Sorted(maps.Keys(hops))
 }
 
-// take unites what the overlord at a place of the map said, and those below it,
-// with what is known. room is how many names they may give.
+// take merges the answer of the overlord at a path of the map, and the answers from below it. room is the
+// number of names that they may still add.
 func (g *groupsFinder) take(asked []string, at delegation.Path, r session.GroupsResult, room *int) {
 	err := g.takeOwn(asked, at, r, room)
 	if err == nil {
@@ -266,8 +262,7 @@ func (g *groupsFinder) take(asked []string, at delegation.Path, r session.Groups
 	}
 }
 
-// takeOwn is take for one overlord's own word: all of it or, with an error, nothing.
-// Names that it may not speak for are passed over.
+// takeOwn merges one overlord's groups, all or nothing. It skips machines that are not routed through it.
 func (g *groupsFinder) takeOwn(asked []string, at delegation.Path, r session.GroupsResult, room *int) error {
 	fresh := make(map[string][]string)
 	for _, name := range asked {
@@ -283,14 +278,14 @@ func (g *groupsFinder) takeOwn(asked []string, at delegation.Path, r session.Gro
 			return fmt.Errorf("%w: more than %d names", errGroups, call.MaxMachines)
 		}
 		*room -= len(members)
-		fresh[name] = nil // it is known there, whoever is in it
+		fresh[name] = nil // the group exists there, even if it is empty
 		routing := g.ix.Routes(members, g.usable)
 		for _, p := range routing.Paths {
 			if len(p) > len(at) && slices.Equal(p[:len(at)], at) {
 				fresh[name] = append(fresh[name], p[len(p)-1])
 			}
 		}
-		// Nobody orders anything of these; they are named.
+		// Names in conflict get no orders, but are reported.
 		fresh[name] = append(fresh[name], routing.Conflicts...)
 		for _, m := range routing.Unknown {
 			if _, is := slices.BinarySearch(g.barred, m); is {
@@ -313,13 +308,13 @@ func (g *groupsFinder) takeOwn(asked []string, at delegation.Path, r session.Gro
 	return nil
 }
 
-// at returns the place of a sub-overlord below another; false: the map has none there.
+// at returns the path of hop below another overlord, and whether the map has it there.
 func (g *groupsFinder) at(above delegation.Path, hop string) (delegation.Path, bool) {
 	place := append(slices.Clone(above), hop)
 	return place, slices.ContainsFunc(g.ix.Ways(hop), func(p delegation.Path) bool { return slices.Equal(p, place) })
 }
 
-// group returns the members of a group: target.Env's.
+// group returns the members of a group, for target.Env.
 func (g *groupsFinder) group(name string) ([]string, bool) {
 	own, here := g.sourced[name]
 	if !here {
@@ -329,10 +324,10 @@ func (g *groupsFinder) group(name string) ([]string, bool) {
 	return slices.Concat(own, below), here || there
 }
 
-// silent returns the sub-overlords that did not say who is in their groups.
+// silent returns the sub-overlords that gave no usable answer.
 func (g *groupsFinder) silent() []string { return slices.Sorted(maps.Keys(g.mute)) }
 
-// doubt is what to add when a group is not there and not everybody was heard.
+// doubt returns a suffix for the error about an unknown group, if some sub-overlords did not answer.
 func (g *groupsFinder) doubt(err error) string {
 	if !errors.Is(err, target.ErrGroup) || len(g.mute) == 0 {
 		return ""

@@ -4,7 +4,7 @@ import (
 	"dominion/target"
 )
 
-// Hints explain what a target misses when an order does not go by the map.
+// Hints explains what a target misses when an order does not use the map.
 func (rt *Router) Hints(expr string, unknown []string) (out []string) {
 	const most = 3
 	for _, name := range unknown[:min(len(unknown), most)] {
@@ -20,7 +20,7 @@ func (rt *Router) Hints(expr string, unknown []string) (out []string) {
 	return out
 }
 
-// Hint says what an unknown name may mean; empty: nothing.
+// Hint suggests what an unknown name may mean, or returns "".
 func (rt *Router) Hint(name string) string {
 	if _, fixed := rt.Storage.Group(name); fixed || rt.Storage.LiveGroup(name) != nil {
 		return "it is a group; did you mean @" + name + "?"

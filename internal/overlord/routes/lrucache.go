@@ -4,8 +4,7 @@ import (
 	"sync"
 )
 
-// maxCached is how many outcomes are kept of each kind: an order is most often for
-// the machines that one of the last few was for.
+// maxCached is the size of each cache. Most orders go to the same machines as one of the last few.
 const maxCached = 4
 
 // lruCache is an LRU cache with maxCached entries, the newest last. The zero value is ready.

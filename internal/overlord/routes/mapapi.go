@@ -1,4 +1,4 @@
-// Package routes keeps the map of the machines below sub-overlords, and resolves targets by it.
+// Package routes keeps the map of the machines below sub-overlords, and resolves targets against it.
 package routes
 
 import (
@@ -29,7 +29,7 @@ import (
 	"dominion/internal/store"
 )
 
-// Router builds the map, and finds machines and their ways by it. It serves dominion.v1.MapService.
+// Router builds the map, and looks up machines and their routes in it. It serves dominion.v1.MapService.
 type Router struct {
 	*core.Core
 	access  *access.Control
@@ -37,11 +37,11 @@ type Router struct {
 
 	index    mapIndex
 	scopes   scopes
-	matches  lruCache[matchKey, match] // of the last expressions
+	matches  lruCache[matchKey, match] // of recent expressions
 	building sync.Mutex                // held while a map is built
 }
 
-// New returns a Router, which reads the map when it needs it.
+// New returns a Router, which loads the map on first use.
 func New(co *core.Core, ac *access.Control, tr *targets.Resolver) *Router {
 	return &Router{Core: co, access: ac, targets: tr}
 }
@@ -58,8 +58,8 @@ func (rt *Router) Map(context.Context, *connect.Request[apipb.MapRequest]) (*con
 	return connect.NewResponse(out), nil
 }
 
-// currentMap returns the map that is in force, with what the build that wrote it
-// found, if one did; fs.ErrNotExist when there is none.
+// currentMap returns the map in force, with the findings of its build unless the file was edited since.
+// Without a map the error is fs.ErrNotExist.
 func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 	m, err := rt.ReadMap()
 	if err != nil {
@@ -76,7 +76,7 @@ func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 	}
 	pb := apimap.Encode(m)
 	if pb.Conflicts == nil {
-		pb.Conflicts = found.GetMap().GetConflicts() // they are not routed, whoever wrote the map
+		pb.Conflicts = found.GetMap().GetConflicts() // conflicts stay unrouted, even in a hand-written map
 	}
 	return m, &apipb.MapResponse{Map: pb}, nil
 }
@@ -112,12 +112,12 @@ func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRe
 	})
 }
 
-// mapBuild is one building of the map.
+// mapBuild is one build of the map.
 type mapBuild struct {
 	rt  *Router
 	req *apipb.BuildMapRequest
 
-	mu  sync.Mutex // covers out
+	mu  sync.Mutex // guards out
 	out *connect.ServerStream[apipb.BuildMapEvent]
 }
 
@@ -127,12 +127,12 @@ func (b *mapBuild) send(e *apipb.BuildMapEvent) error {
 	return b.out.Send(e)
 }
 
-// say tells a step; who has left is noticed by the context.
+// say sends a progress line. It ignores errors, because a caller that leaves cancels the context.
 func (b *mapBuild) say(warning bool, format string, args ...any) {
 	_ = b.send(&apipb.BuildMapEvent{Line: fmt.Sprintf(format, args...), Warning: warning})
 }
 
-// run builds the map and, unless that is not wanted, writes it.
+// run builds the map and writes it, unless this is a dry run.
 func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, error) {
 	m, err := delegation.Build(ctx, b.rt.Probe, delegation.Options{
 		Name: b.rt.Config.Name, Fingerprint: pki.FingerprintOf(b.rt.Keys.Server.Load().Leaf), Timeout: time.Duration(min(b.req.TimeoutMs, 1<<40)) * time.Millisecond,
@@ -141,7 +141,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	if err != nil {
 		return nil, err
 	}
-	conflicts := delegation.Conflicts(m) // of what is silent, too
+	conflicts := delegation.Conflicts(m) // before OnlyAlive: silent machines count too
 	if b.req.OnlyAlive {
 		m = delegation.OnlyAlive(m)
 		b.say(false, "left out what did not answer")
@@ -156,12 +156,12 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	return pb, b.finish(ctx, c, m, pb)
 }
 
-// merge joins the map that is there with a fresh one. When the former cannot be
-// read, the fresh one takes its place.
+// merge merges the existing map with a fresh one. If the existing map is unreadable, it returns the fresh
+// one.
 func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
 	old, _, err := b.rt.currentMap()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		if names, merr := b.rt.ReadMap(); merr == nil { // what was found with it is of less worth
+		if names, merr := b.rt.ReadMap(); merr == nil { // the names matter more than the findings
 			b.say(true, "of the old map only the names are merged: %v", err)
 			old, err = names, nil
 		}
@@ -180,7 +180,7 @@ func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
 	return m
 }
 
-// finish puts the building on the audit log and writes the files.
+// finish records the build in the audit log and writes the files.
 func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map, pb *apipb.FleetMap) error {
 	n := m.Count()
 	detail := fmt.Sprintf("%d machines, %d of them overlords", n.Machines, n.Overlords)
@@ -219,8 +219,8 @@ func (b *mapBuild) finish(ctx context.Context, c caller.Caller, m delegation.Map
 	return nil
 }
 
-// writeMap writes the files of a map. What the building found goes first: were this
-// interrupted between the two, names in conflict would already be barred.
+// writeMap writes the map's two files. The findings go first, so that names in conflict are barred even if
+// the second write is interrupted.
 func (rt *Router) writeMap(m delegation.Map, pb *apipb.FleetMap, found []byte) error {
 	if err := rt.Dir.WriteFile(fileMapFound, found); err != nil {
 		return call.Errorf(call.Failed, "%v", err)
@@ -232,11 +232,10 @@ func (rt *Router) writeMap(m delegation.Map, pb *apipb.FleetMap, found []byte) e
 	return nil
 }
 
-// metaMap is the newest map that was built, in a store that several hosts may have: an
-// encoded apipb.MapResponse in base64.
+// metaMap is the key of the newest map in a store that hosts share: an apipb.MapResponse in base64.
 const metaMap = "map"
 
-// LoadStoredMap writes the files of the newest map when another host of this overlord has built it.
+// LoadStoredMap writes the files of the newest map, if another host of this overlord built it.
 func (rt *Router) LoadStoredMap(ctx context.Context) error {
 	if rt.Config.Store == "" {
 		return nil
@@ -261,7 +260,7 @@ func (rt *Router) LoadStoredMap(ctx context.Context) error {
 		return fmt.Errorf("read the map in the store: %w", err)
 	}
 	if here, err := rt.readFound(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
-		return nil // and the file may have been edited since
+		return nil // same build; keep any later edits to the file
 	}
 	rt.Log.Info("the map is that of another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
 	return rt.writeMap(m, built.GetMap(), found)

@@ -21,16 +21,15 @@ import (
 	"dominion/delegation"
 )
 
-// The map in the state directory.
+// The map's files in the state directory.
 const (
 	fileMap      = "map"       // YAML: delegation.Save
-	fileMapFound = "map.found" // an encoded apipb.MapResponse: what the last build found
+	fileMapFound = "map.found" // findings of the last build, an encoded apipb.MapResponse
 )
 
 const maxMapFound = 512 << 20 // bytes
 
-// mapIndex is what the map's files said when they were read last. The zero
-// value is ready.
+// mapIndex caches the contents of the map's files. The zero value is ready.
 type mapIndex struct {
 	mu     sync.Mutex
 	stamps [2]FileStamp // of fileMap and fileMapFound
@@ -38,13 +37,14 @@ type mapIndex struct {
 	barred []string // names that the last build found with different keys
 }
 
-// FileStamp tells one version of a file from another; the zero value: no file.
+// FileStamp identifies a version of a file. The zero value means that there is no file.
 type FileStamp struct {
 	size  int64
 	mtime time.Time
 	inode uint64
 }
 
+// StampOf returns the stamp of a file, or the zero stamp if the file does not exist.
 func StampOf(path string) (FileStamp, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -60,13 +60,13 @@ func StampOf(path string) (FileStamp, error) {
 	return s, nil
 }
 
+// MapPath returns the path of the map's file.
 func (rt *Router) MapPath() string { return filepath.Join(rt.Dir.Path(), fileMap) }
 
 func (rt *Router) mapFoundPath() string { return filepath.Join(rt.Dir.Path(), fileMapFound) }
 
-// fleetIndex answers which way machines are reached by this overlord's map. It
-// is read again when its file has changed. Names that the last build found with
-// different keys are not routed. Without a map the error has the code NotFound.
+// fleetIndex returns the index of this overlord's map, and reloads it if the files have changed. Names
+// that the last build found with different keys are not routed. Without a map the error has code NotFound.
 func (rt *Router) fleetIndex() (*delegation.Index, error) {
 	rt.index.mu.Lock()
 	defer rt.index.mu.Unlock()
@@ -83,8 +83,7 @@ func errNoMap() error {
 	return call.Errorf(call.NotFound, "this overlord has no map of what is below it yet; make one with: dominion map build")
 }
 
-// indexOf is fleetIndex for the text of a map that came with a request, and
-// for that of this overlord when there is none.
+// indexOf returns the index of a map that came with a request, or fleetIndex if text is empty.
 func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
 	if len(text) == 0 {
 		return rt.fleetIndex()
@@ -104,8 +103,7 @@ func (rt *Router) indexOf(text []byte) (*delegation.Index, error) {
 	return m.Index(rt.index.barred...), nil
 }
 
-// ownMap returns a map that was read as one of this overlord, which does not
-// stand below itself.
+// ownMap makes this overlord the root of a parsed map. It does not appear again below itself.
 func (rt *Router) ownMap(m delegation.Map) (delegation.Map, error) {
 	own, err := delegation.New(delegation.Node{Name: rt.Config.Name, Below: m.Self.Below})
 	own.Self.Life, own.Self.Overlord = delegation.Alive, true
@@ -113,14 +111,14 @@ func (rt *Router) ownMap(m delegation.Map) (delegation.Map, error) {
 	return own, err
 }
 
-// forget makes the files be read again.
+// forget invalidates the cache.
 func (x *mapIndex) forget() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.stamps = [2]FileStamp{}
 }
 
-// freshIndex reads the files when they have changed; with o.routes.mu held.
+// freshIndex reloads the files if they have changed. The caller holds rt.index.mu.
 func (rt *Router) freshIndex() error {
 	var now [2]FileStamp
 	for i, path := range []string{rt.MapPath(), rt.mapFoundPath()} {
@@ -150,7 +148,7 @@ func (rt *Router) freshIndex() error {
 	return nil
 }
 
-// ReadMap reads the map's file; one that is not there is fs.ErrNotExist.
+// ReadMap reads the map's file. If it is missing, the error is fs.ErrNotExist.
 func (rt *Router) ReadMap() (delegation.Map, error) {
 	m, err := delegation.Load(rt.MapPath())
 	if err == nil {
@@ -162,7 +160,7 @@ func (rt *Router) ReadMap() (delegation.Map, error) {
 	return m, err
 }
 
-// readFound reads what the last build found; an empty answer when there was none.
+// readFound reads the findings of the last build. They are empty if there has been none.
 func (rt *Router) readFound() (*apipb.MapResponse, error) {
 	out := &apipb.MapResponse{}
 	f, err := rt.Dir.Root().Open(fileMapFound)
@@ -183,7 +181,7 @@ func (rt *Router) readFound() (*apipb.MapResponse, error) {
 	return out, nil
 }
 
-// MachinesBelow returns what the map has below a sub-overlord; nothing if there is no map.
+// MachinesBelow returns the machines that the map has below a sub-overlord, or nil without a map.
 func (rt *Router) MachinesBelow(sub string) []string {
 	m, err := rt.ReadMap()
 	if err != nil {

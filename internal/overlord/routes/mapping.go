@@ -15,20 +15,19 @@ import (
 )
 
 const (
-	// mapPageBytes is how many bytes a page of session.map has, about: it fits into one
-	// frame, and a parent that asks for many at once does not fill the memory.
+	// mapPageBytes is the approximate size of a page of session.map. A page fits in one frame, and a
+	// parent can request many at once without exhausting memory.
 	mapPageBytes = 240 << 10
-	// maxWhy is how much of the reason of a lost session is told, in bytes.
+	// maxWhy bounds the reported reason for a lost session, in bytes.
 	maxWhy = 200
-	// hopMargin is how much less time, at least, a hop gives the next one than it
-	// has, so that it can still say who was late.
+	// hopMargin is the least time that a hop reserves for reporting that the next hop was late.
 	hopMargin = 20 * time.Millisecond
-	// hopShare is the part of its time that it keeps for that, when there is more.
+	// A hop reserves 1/hopShare of its time if that is more than hopMargin.
 	hopShare = 20
 )
 
-// MapBelow answers session.map: with a page of what is directly below this
-// overlord, or with the answer of the sub-overlord that the path leads to.
+// MapBelow answers session.map. It returns a page of this overlord's machines, or relays the request along
+// its path.
 func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult, error) {
 	var in session.MapArgs
 	if err := json.Unmarshal(args, &in); err != nil {
@@ -51,7 +50,7 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 	return rt.mapFrom(ctx, in)
 }
 
-// mapPage tells of the machines directly below that come after a name.
+// mapPage returns a page of this overlord's machines, starting after the given name.
 func (rt *Router) mapPage(ctx context.Context, after string) (session.MapResult, error) {
 	names := rt.Fleet.Names()
 	from, found := slices.BinarySearch(names, strings.ToLower(after))
@@ -76,8 +75,7 @@ func (rt *Router) mapPage(ctx context.Context, after string) (session.MapResult,
 	return session.MapResult{Machines: machines, More: more}, nil
 }
 
-// describe says what is known of machines directly below, in the order of their
-// names. Those that were forgotten meanwhile are left out.
+// describe returns the state of the named machines, in the same order, without any that were just removed.
 func (rt *Router) describe(ctx context.Context, names []string) ([]session.MapMachine, error) {
 	out := make([]session.MapMachine, 0, len(names))
 	away := false
@@ -109,7 +107,7 @@ func (rt *Router) describe(ctx context.Context, names []string) ([]session.MapMa
 	return out, nil
 }
 
-// mapFrom asks the sub-overlord that a path leads to.
+// mapFrom sends session.map to the first sub-overlord of a path.
 func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapResult, error) {
 	hop, err := call.ParseName(in.Path[0])
 	if err != nil {
@@ -132,7 +130,7 @@ func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapR
 	return decodePage(b, hop)
 }
 
-// lessTime returns the next hop of a path less time than there is.
+// lessTime returns a context for the next hop, with a slightly earlier deadline than ctx.
 func lessTime(ctx context.Context, hop string) (context.Context, context.CancelFunc, error) {
 	end, ok := ctx.Deadline()
 	if !ok {
@@ -149,8 +147,7 @@ func lessTime(ctx context.Context, hop string) (context.Context, context.CancelF
 	return ctx, cancel, nil
 }
 
-// decodePage reads the answer to session.map. What it says of machines is looked
-// at by package delegation.
+// decodePage decodes an answer to session.map. Package delegation validates the machines in it.
 func decodePage(b []byte, hop string) (session.MapResult, error) {
 	var out session.MapResult
 	if err := json.Unmarshal(b, &out); err != nil {
@@ -176,8 +173,7 @@ func (rt *Router) Probe(ctx context.Context, path delegation.Path) (delegation.A
 	})
 }
 
-// allPages puts the pages of an answer together. Names that do not ascend are an
-// error: a hop could go on for ever.
+// allPages joins the pages of an answer. The names must ascend, or a hop could send pages forever.
 func allPages(ask func(after string) (session.MapResult, error)) (delegation.Answer, error) {
 	var out delegation.Answer
 	for after := ""; ; {

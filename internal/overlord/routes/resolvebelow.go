@@ -13,8 +13,8 @@ import (
 	"dominion/target"
 )
 
-// ResolveByMap says which machines of the map an expression names now. Those
-// that are not routed are apart: nobody may order anything of them by the map.
+// ResolveByMap resolves an expression against the map. Names in conflict are listed separately, because no
+// order may reach them through the map.
 func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*apipb.ResolveResponse, error) {
 	q := targets.QueryOf(r)
 	e, c, err := rt.targets.Parse(q)
@@ -58,8 +58,7 @@ func (rt *Router) ResolveByMap(ctx context.Context, r *apipb.ResolveRequest) (*a
 	}, nil
 }
 
-// match says which machines of the map an expression names, of those that fit the
-// condition unless it is nil.
+// match resolves an expression against the map and, if cond is set, keeps the machines that satisfy it.
 func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *condition) (match, error) {
 	if e.UsesGroups() || cond != nil {
 		if err := g.gather(ctx, e.Groups(), cond); err != nil {
@@ -80,7 +79,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 		if names, unjudged, err = g.judge(ctx, cond, names); err != nil {
 			return match{}, err
 		}
-		// Nobody is asked about these, as nothing is ordered of them.
+		// Names in conflict get no orders, so no overlord judges them.
 		unjudged, conflicts = slices.Concat(unjudged, conflicts), nil
 		slices.Sort(unjudged)
 		res.UsedGroups = res.UsedGroups || len(cond.refs) > 0
@@ -91,7 +90,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	}, nil
 }
 
-// ScopeOf returns whom an order is for, and by the map, if it goes by it, through whom.
+// ScopeOf returns the machines of an order and, if it uses the map, the routes to them.
 func (rt *Router) ScopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	var ix *delegation.Index
 	if r.Delegate {
@@ -111,8 +110,8 @@ func (rt *Router) ScopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	})
 }
 
-// Clashing returns those of some names that an order by the map does not reach because
-// machines with different keys bear them.
+// Clashing returns those of names that the map does not route, because machines with different keys share
+// them.
 func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
 	if !r.Delegate || len(names) == 0 {
 		return nil
@@ -129,16 +128,16 @@ func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
 	return out
 }
 
-// barredNames returns the names that the own map's building found with different keys,
-// sorted: its file has no machine of theirs unless others stand below it.
+// barredNames returns the names that the last build found with different keys, sorted. The map's file
+// omits such a name unless it has machines below it.
 func (rt *Router) barredNames() []string {
 	rt.index.mu.Lock()
 	defer rt.index.mu.Unlock()
 	return rt.index.barred
 }
 
-// conflicts returns the names that an expression names and that are not routed, sorted;
-// matched are those of the map.
+// conflicts returns the unrouted names that an expression matches, sorted. matched are its matches in the
+// map.
 func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, error) {
 	out := g.ix.Unrouted(matched)
 	if len(g.barred) > 0 {
@@ -152,8 +151,7 @@ func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, er
 	return slices.Compact(out), nil
 }
 
-// withoutSorted returns the names that are not among some, which are sorted. It may use names
-// for it.
+// withoutSorted removes the sorted names in some from names, in place.
 func withoutSorted(names, some []string) []string {
 	if len(some) == 0 {
 		return names

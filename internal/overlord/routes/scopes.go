@@ -28,18 +28,18 @@ func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.S
 	})
 }
 
-// maxScoped is for how many machines a scope is kept, or a list of names: they cost
-// some 150 and 30 bytes for each.
+// maxScoped is the most machines of a cached scope or match, which take about 150 and 30 bytes per
+// machine.
 const maxScoped = 20_000
 
-// scopes keeps what follows from the machines of the last orders. The zero value is ready.
+// scopes caches the scopes of recent orders. The zero value is ready.
 type scopes struct{ lruCache[scopeKey, scope] }
 
-// scopeKey is what a scope follows from.
+// scopeKey holds the inputs that determine a scope.
 type scopeKey struct {
-	names string            // folded, as they came
-	index *delegation.Index // of the map that the ways were taken from; nil: none
-	reach string            // encoded, the ways that came with the order
+	names string            // folded, as received
+	index *delegation.Index // of the map that supplied the routes; nil: none
+	reach string            // the encoded routes that came with the order
 }
 
 type scope struct {
@@ -47,7 +47,7 @@ type scope struct {
 	scope *job.Scope
 }
 
-// of returns the scope of a key, made when it is not there.
+// of returns the cached scope for key, or builds it.
 func (s *scopes) of(key scopeKey, whom func() (job.Whom, error)) (job.Whom, *job.Scope, error) {
 	if sc, ok := s.find(key); ok {
 		return sc.whom, sc.scope, nil
@@ -69,7 +69,7 @@ type matchKey struct {
 	index           *delegation.Index // of the overlord's own map
 }
 
-// match is what such an expression names.
+// match is the result of resolving an expression.
 type match struct {
 	names, unknown, conflicts string // folded
 	count, unknownCount       int

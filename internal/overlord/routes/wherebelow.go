@@ -15,11 +15,10 @@ import (
 	"dominion/target"
 )
 
-const maxMembers = 256 << 10 // bytes of the members that go along with a condition
+const maxMembers = 256 << 10 // bytes of group members that are sent with a condition
 
-// matchBelow is the part of groupsBelow about a condition: which of the machines of
-// this overlord fit it, by their facts and groups, as they are known here. What
-// it gives second is what those below are to be told of its groups.
+// matchBelow judges this overlord's machines by the condition of a session.groups request, using the facts
+// and groups known here. It also returns the members of the condition's groups, for the overlords below.
 func (rt *Router) matchBelow(ctx context.Context, in session.GroupsArgs) (*session.MatchResult, map[string]string) {
 	if in.Where == "" {
 		return nil, nil
@@ -43,8 +42,8 @@ func (rt *Router) matchBelow(ctx context.Context, in session.GroupsArgs) (*sessi
 	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged)}, folded
 }
 
-// unitedMembers returns the members of the groups that a condition names, as they are known
-// here, and above, from where they came folded.
+// unitedMembers returns the members of a condition's groups: the local ones plus the folded ones from
+// above.
 func (rt *Router) unitedMembers(ctx context.Context, cond *where.Expr, above map[string]string) (map[string][]string, error) {
 	texts, err := targets.GroupRefs(cond)
 	if err != nil {
@@ -71,13 +70,13 @@ func (rt *Router) unitedMembers(ctx context.Context, cond *where.Expr, above map
 	return out, nil
 }
 
-// condition is what is asked about machines of a map beside the expression.
+// condition is a compiled --where condition for the machines of a map.
 type condition struct {
 	*where.Expr
-	refs map[string]string // groups that it names, by the text in it
+	refs map[string]string // the groups that it names, keyed by their text in it
 }
 
-// conditionOf makes a condition; nil of nil.
+// conditionOf wraps e; nil stays nil.
 func conditionOf(e *where.Expr) (*condition, error) {
 	if e == nil {
 		return nil, nil //nolint:nilnil // there is none, as its doc says
@@ -89,8 +88,7 @@ func conditionOf(e *where.Expr) (*condition, error) {
 	return &condition{e, texts}, nil
 }
 
-// question makes what the sub-overlords are asked: about these groups, and those
-// of the condition.
+// question builds the session.groups request for the named groups and for those of the condition.
 func (g *groupsFinder) question(ctx context.Context, names []string, cond *condition) (session.GroupsArgs, error) {
 	args := session.GroupsArgs{Names: names, Hops: 1}
 	if cond == nil {
@@ -104,7 +102,7 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 		own, err := g.rt.targets.Members(ctx, ref)
 		switch {
 		case errors.Is(err, groupsource.ErrNoGroup):
-			continue // others may know it
+			continue // a sub-overlord may know the group
 		case err != nil:
 			return args, call.Errorf(call.Failed, "%v", err)
 		}
@@ -118,11 +116,10 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 	return args, nil
 }
 
-// verdicts are what an overlord said of its machines by a condition.
+// verdicts are one overlord's results of a condition for its machines.
 type verdicts struct{ fit, unjudged []string } // sorted
 
-// takeMatch takes what the overlord at a place of the map said of the machines
-// directly below it.
+// takeMatch records the verdicts of the overlord at a path of the map on its own machines.
 func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, room *int) error {
 	switch {
 	case !g.asked:
@@ -150,8 +147,8 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 	return nil
 }
 
-// judge says which of some machines of the map, sorted, fit a condition by the word of
-// the overlord that each is directly below, and of which nobody can say it.
+// judge returns the machines that satisfy a condition and those that cannot be judged, both sorted. Each
+// machine is judged by the overlord directly above it.
 func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []string) (fit, unjudged []string, err error) {
 	members := make(map[string][]string, len(cond.refs))
 	for text, ref := range cond.refs {
@@ -178,7 +175,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 		}
 	}
 	for _, b := range routing.Behind {
-		if b.Hop == b.Name { // ours, and away: what it said of itself is here
+		if b.Hop == b.Name { // a local machine, disconnected: its facts are stored here
 			own = append(own, b.Name)
 		} else {
 			unjudged = append(unjudged, b.Name)
@@ -196,8 +193,8 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 	return slices.Compact(fit), slices.Compact(unjudged), nil
 }
 
-// sourcesOf asks the overlord's own sources for those of some groups that are
-// theirs; one that is not there may be another overlord's.
+// sourcesOf resolves those of the named groups that are live or come from this overlord's sources. A
+// missing group is no error, because another overlord may have it.
 func (g *groupsFinder) sourcesOf(ctx context.Context, names []string) error {
 	for _, name := range names {
 		if live := g.rt.Storage.LiveGroup(name); live != nil {

@@ -33,10 +33,10 @@ import (
 )
 
 const (
-	metaRules     = "rules/"          // and a group: storedRules
-	metaInherited = "rules_inherited" // what the parent gave, as it came
+	metaRules     = "rules/"          // key prefix, followed by the group; the value is storedRules
+	metaInherited = "rules_inherited" // the parent's rules, as received
 	maxRuleGroups = 100
-	maxRuleBytes  = 256 << 10 // of all documents, so that they fit into one call
+	maxRuleBytes  = 256 << 10 // of all documents, so that they fit in one call
 )
 
 // Keeper keeps the signed rules of groups. It serves dominion.v1.RuleService.
@@ -44,11 +44,11 @@ type Keeper struct {
 	*core.Core
 	access  *access.Control
 	targets *targets.Resolver
-	changed atomic.Bool // some machine may have to be sent its rules
+	changed atomic.Bool // Distribute has to check the machines again
 
 	mu        sync.Mutex
-	own       map[string]groupRules // by group. An entry stays for its serial number
-	inherited []rules.Opened        // nil: the parent never gave any
+	own       map[string]groupRules // by group; an emptied entry stays, to keep its serial number
+	inherited []rules.Opened        // nil: the parent has never sent rules
 
 	// Owned by Distribute.
 	groups *map[string][]string
@@ -70,6 +70,7 @@ type storedRules struct {
 	Revoked bool `json:"revoked"`
 }
 
+// Load reads the stored rules, own and inherited. It skips those that fail verification.
 func (k *Keeper) Load(ctx context.Context) error {
 	texts, err := k.Storage.DB.MetaBelow(ctx, metaRules)
 	if err != nil {
@@ -91,11 +92,11 @@ func (k *Keeper) Load(ctx context.Context) error {
 	if errors.Is(err, store.ErrNotFound) {
 		return nil
 	}
-	k.inherited, _ = k.openAll([]byte(text)) // the parent sends them again
+	k.inherited, _ = k.openAll([]byte(text)) // on an error, the parent sends them again
 	return err
 }
 
-// openAll verifies what the parent gave.
+// openAll verifies the documents that the parent sent.
 func (k *Keeper) openAll(raw []byte) (docs []rules.Opened, err error) {
 	var list []rules.Signed
 	if err := json.Unmarshal(raw, &list); err != nil || len(list) > call.MaxHops*maxRuleGroups {
@@ -208,7 +209,7 @@ func (k *Keeper) saveLocked(ctx context.Context, d groupRules, actor string) err
 	return err
 }
 
-// SignedBy returns the groups whose rules end with the revocation of an operator.
+// SignedBy returns the groups whose rules end when an operator is revoked.
 func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (groups []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -223,7 +224,8 @@ func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (groups []string)
 	return groups
 }
 
-// Revoke ends rules for good. The revocation list would not do: it forgets certificates that have expired.
+// Revoke ends the groups' rules permanently. The revocation list is not enough: it drops expired
+// certificates.
 func (k *Keeper) Revoke(ctx context.Context, groups []string) (err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

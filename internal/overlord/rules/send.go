@@ -20,21 +20,21 @@ import (
 	"dominion/target"
 )
 
-// members returns the machines, sorted, that a document is for: those of the group of its name
-// here, and those that the parent names.
+// members returns the machines of a document, sorted: its group's local members and those the parent
+// names.
 func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) {
 	if d.Group == rules.Everybody {
 		return k.Fleet.Names(), nil
 	}
 	members, err := k.targets.Members(ctx, d.Group)
 	if e, err := target.Parse(d.Signed.Members); err == nil {
-		above, _ := e.Resolve(target.Env{Known: k.Fleet.Names()}) // nobody, if it names a group
+		above, _ := e.Resolve(target.Env{Known: k.Fleet.Names()}) // empty if the expression names a group
 		members = slices.Concat(members, above.Names)
 	}
 	return slices.Sorted(slices.Values(members)), err
 }
 
-// inForce returns the documents that machines get, those for a group before those for everybody.
+// inForce returns the documents to send, those for everybody last, and whether there have ever been any.
 func (k *Keeper) inForce() (docs []rules.Opened, ever bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -105,7 +105,7 @@ type rulesCall struct {
 	sum  [sha256.Size]byte
 }
 
-// encode makes the call with the chosen documents. A sub-overlord gets all, with their members.
+// encode builds the call with the chosen documents. A sub-overlord gets all of them, with their members.
 func (k *Keeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCall, err error) {
 	list := []rules.Signed{}
 	for i, d := range docs {
@@ -131,7 +131,7 @@ func (k *Keeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCa
 	return c, err
 }
 
-// rulesSent waits for a machine to take its rules.
+// rulesSent is the session.Waiter for a call of session.rules.
 type rulesSent struct{ k *Keeper }
 
 // Result implements session.Waiter.
@@ -144,5 +144,5 @@ func (w rulesSent) Result(s *session.Session, _ uint64, body []byte) {
 // Lost implements session.Waiter.
 func (rulesSent) Lost(*session.Session, uint64, error) {}
 
-// Resend makes the next distribute look at every machine.
+// Resend makes the next Distribute check every machine.
 func (k *Keeper) Resend() { k.changed.Store(true) }

@@ -18,7 +18,7 @@ import (
 // maxLive bounds the expression of a live group, in bytes.
 const maxLive = 2000
 
-// LiveMembers returns those of some machines, which are sorted, that are in a live group now.
+// LiveMembers returns the machines of among, which is sorted, that are in a live group now.
 func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among []string) ([]string, error) {
 	res, err := g.Expr.Resolve(target.Env{Known: among})
 	if err != nil || g.Where == "" {
@@ -35,7 +35,7 @@ func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among
 	return fit, err
 }
 
-// AllGroups returns the members of all groups. Those of live groups are among some sorted machines.
+// AllGroups returns the members of every group. Live groups are evaluated over among, which is sorted.
 func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[string][]string, err error) {
 	all = maps.Clone(*tr.Storage.Groups.Load())
 	for name, g := range *tr.Storage.Live.Load() {
@@ -46,7 +46,7 @@ func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[stri
 	return all, nil
 }
 
-// setLiveGroup makes a live group, in place of any group of its name, and returns its members.
+// setLiveGroup creates a live group, replacing any group of that name, and returns its members.
 func (tr *Resolver) setLiveGroup(ctx context.Context, c caller.Caller, g *storage.LiveGroup) ([]string, error) {
 	if len(g.Live) > maxLive {
 		return nil, call.Errorf(call.Invalid, "the expression of a live group has at most %d bytes", maxLive)

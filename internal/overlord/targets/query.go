@@ -36,7 +36,7 @@ func New(co *core.Core, ac *access.Control) *Resolver {
 	}
 }
 
-// ParseTarget reads a target and what is taken out of it, if anything is.
+// ParseTarget parses a target and an optional expression to exclude from it.
 func ParseTarget(expr, exclude string) (*target.Expr, error) {
 	e, err := target.Parse(expr)
 	if err != nil {
@@ -52,7 +52,7 @@ func ParseTarget(expr, exclude string) (*target.Expr, error) {
 	return e.Without(x), nil
 }
 
-// CheckLimit refuses more machines than the caller's limit; zero: there is none.
+// CheckLimit returns an error if machines exceeds the caller's limit; zero means no limit.
 func CheckLimit(limit uint64, machines int) error {
 	if n := uint64(machines); limit > 0 && n > limit {
 		return call.Errorf(call.TooMany, "the target names %d machines, more than the limit of %d", n, limit)
@@ -60,8 +60,7 @@ func CheckLimit(limit uint64, machines int) error {
 	return nil
 }
 
-// machinesAndNodes returns all names that a group may have: those of enrolled machines,
-// and of nodes that have not enrolled yet.
+// machinesAndNodes returns the possible members of a group: enrolled machines and nodes yet to enrol.
 func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
 	known := tr.Fleet.Names()
 	if !tr.Config.Provision.Enabled {
@@ -76,17 +75,17 @@ func (tr *Resolver) machinesAndNodes(ctx context.Context) ([]string, error) {
 	return slices.Compact(known), nil
 }
 
-const judgeTime = 10 * time.Second // for judging all machines by one condition
+const judgeTime = 10 * time.Second // timeout for judging all machines by one condition
 
-// query names machines: those that target names and exclude does not, of among
-// if it is to be narrow, and that fit the condition where if it is not empty.
+// query selects the machines that match Target and not exclude. If Narrow is set they must be in among,
+// and if where is set they must satisfy it.
 type query struct {
 	Target, exclude, where string
 	Narrow                 bool
 	among                  string // folded
 }
 
-// asker is a request with what every question about machines has.
+// asker is any request that selects machines.
 type asker interface {
 	GetTarget() string
 	GetExclude() string
@@ -94,6 +93,7 @@ type asker interface {
 	GetAmong() string
 }
 
+// QueryOf extracts the query from a request.
 func QueryOf(r asker) query {
 	q := query{Target: r.GetTarget(), exclude: r.GetExclude(), Narrow: r.GetNarrow(), among: r.GetAmong()}
 	if w, ok := r.(interface{ GetWhere() string }); ok { // a ping has no condition
@@ -102,7 +102,7 @@ func QueryOf(r asker) query {
 	return q
 }
 
-// Parse reads a query; the condition is nil when there is none.
+// Parse parses a query. The condition is nil if there is none.
 func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 	e, err := ParseTarget(q.Target, q.exclude)
 	if err != nil {
@@ -125,13 +125,13 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 	return e, cond, nil
 }
 
-// Selection is what a query names.
+// Selection is the result of a query.
 type Selection struct {
 	target.Result
-	Unjudged []string // known, and nobody can say whether they fit the condition; sorted
+	Unjudged []string // machines for which the condition cannot be evaluated; sorted
 }
 
-// Select says which machines a query names now.
+// Select returns the machines that a query matches now.
 func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selection, error) {
 	e, cond, err := tr.Parse(q)
 	if err != nil {
@@ -160,12 +160,13 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 	return out, CheckLimit(limit, len(out.Names))
 }
 
-// Groups are the groups of an overlord, and those of sources that were asked for.
+// Groups holds an overlord's fixed groups, and the live and source groups that Lookup resolved.
 type Groups struct {
 	own     func(name string) ([]string, bool)
 	sourced map[string][]string
 }
 
+// Get returns the members of a group, and whether the group exists.
 func (g Groups) Get(name string) ([]string, bool) {
 	if members, ok := g.sourced[name]; ok {
 		return members, true
@@ -173,7 +174,7 @@ func (g Groups) Get(name string) ([]string, bool) {
 	return g.own(name)
 }
 
-// Lookup asks the sources for those of some groups that are theirs.
+// Lookup resolves those of the named groups that are live or come from a source.
 func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) {
 	out := Groups{own: tr.Storage.Group, sourced: make(map[string][]string)}
 	for _, name := range names {
@@ -199,7 +200,7 @@ func (tr *Resolver) Lookup(ctx context.Context, names []string) (Groups, error) 
 	return out, nil
 }
 
-// GroupRefs returns the groups that a condition asks for, as they are known here.
+// GroupRefs maps the text of each group in a condition to its canonical name.
 func GroupRefs(cond *where.Expr) (map[string]string, error) {
 	texts, _ := cond.Groups()
 	out := make(map[string]string, len(texts))
@@ -213,8 +214,7 @@ func GroupRefs(cond *where.Expr) (map[string]string, error) {
 	return out, nil
 }
 
-// membersFor returns the members of the groups that a condition asks for by name,
-// by the text in it.
+// membersFor returns the members of the groups that a condition names, keyed by their text in it.
 func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[string][]string, error) {
 	texts, err := GroupRefs(cond)
 	if err != nil {
@@ -235,8 +235,8 @@ func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[strin
 	return out, nil
 }
 
-// Judge says which of some machines of ours, sorted, fit a condition, and of which
-// nobody can say it. members are those of the groups that it names.
+// Judge returns the machines of names, which is sorted, that satisfy a condition, and those for which it
+// cannot be evaluated. members holds the groups that the condition names.
 func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (fit, unjudged []string, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
 		call.Errorf(call.TooMany, "--where: judging %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
@@ -273,7 +273,7 @@ func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string,
 			return nil, nil, err
 		}
 	}
-	for name := range left { // enrolled, and never seen
+	for name := range left { // enrolled, but without stored facts
 		if err := take(name, nil); err != nil {
 			return nil, nil, err
 		}
@@ -283,7 +283,7 @@ func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string,
 	return fit, unjudged, nil
 }
 
-// causeOf gives why ctx ended instead of an error that follows from it.
+// causeOf returns ctx's cause if ctx has ended, and otherwise err.
 func causeOf(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -291,7 +291,7 @@ func causeOf(ctx context.Context, err error) error {
 	return err
 }
 
-// groupsByMachine returns the groups of some machines as far as a condition looks at them.
+// groupsByMachine returns each machine's groups, limited to those that the condition uses.
 func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (map[string][]string, error) {
 	out := make(map[string][]string)
 	add := func(group string, members []string) {
@@ -321,8 +321,8 @@ func (tr *Resolver) groupsByMachine(ctx context.Context, cond *where.Expr, names
 	return out, nil
 }
 
-// Members returns the members of a group of our own or of a source; an error that
-// wraps groupsource.ErrNoGroup says that there is no such group.
+// Members returns the members of a local or source group. For an unknown group the error wraps
+// groupsource.ErrNoGroup.
 func (tr *Resolver) Members(ctx context.Context, ref string) ([]string, error) {
 	if source, group, ok := target.Source(ref); ok {
 		return tr.sources.Members(ctx, source, group)

@@ -14,10 +14,10 @@ import (
 
 const (
 	maxSearch = 256     // bytes of the text of a search
-	maxJudged = 1 << 14 // lists of machines whose outcome one search remembers
+	maxJudged = 1 << 14 // lists of machines whose outcome one search caches
 )
 
-// SearchOf checks a search; nil stays nil.
+// SearchOf checks and compiles a search; nil stays nil.
 func (tr *Resolver) SearchOf(ctx context.Context, m *apipb.Search) (s *store.Search, err error) {
 	if m == nil {
 		return nil, nil
@@ -46,8 +46,8 @@ func (tr *Resolver) SearchOf(ctx context.Context, m *apipb.Search) (s *store.Sea
 	return s, nil
 }
 
-// machineFilter returns a function that reports whether a folded list has a machine of a target.
-// A pattern also matches machines that were removed. A group means its present members.
+// machineFilter returns a function that reports whether a folded list has a machine of a target. A pattern
+// also matches machines that were removed. A group stands for its current members.
 func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded string) bool, error) {
 	if name, err := call.ParseName(text); err == nil {
 		return func(folded string) bool { return target.Contains(folded, name) }, nil
@@ -61,15 +61,15 @@ func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded
 		return nil, err
 	}
 	env := target.Env{Group: groups.Get}
-	if _, err := expr.Resolve(env); err != nil { // names a group that is not there
+	if _, err := expr.Resolve(env); err != nil { // an unknown group
 		return nil, err
 	}
-	judged := make(map[string]bool) // a search meets the same lists again and again
+	judged := make(map[string]bool) // the same lists recur often
 	return func(folded string) bool {
 		fits, ok := judged[folded]
 		if !ok {
-			env.Known, _ = target.Expand(folded) // a subject that is no list of names has no machine
-			found, _ := expr.Resolve(env)        // its groups are there
+			env.Known, _ = target.Expand(folded) // a subject that is not a list of names matches nothing
+			found, _ := expr.Resolve(env)        // the groups were checked above
 			if fits = len(found.Names) > 0; len(judged) < maxJudged && len(folded) <= maxSearch {
 				judged[folded] = fits
 			}
