@@ -256,8 +256,7 @@ func (d *driver) send(i int, name string, again bool) {
 	d.planAgain(i, name)
 }
 
-// planAgain resets a sent call to planned. It returns false if the call is finished or the job has
-// stopped.
+// planAgain resets a sent call to planned. It returns false if the call or the job has ended.
 func (d *driver) planAgain(i int, name string) bool {
 	if !d.r.back(i) {
 		return false

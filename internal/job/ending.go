@@ -28,8 +28,7 @@ func (r *Run) takeEnding(peer string) bool {
 	return r.ending[peer]
 }
 
-// atDeadline calls giveUp at the batch's deadline, or endingTime later if calls are stopping; stop cancels
-// it.
+// atDeadline schedules giveUp for the deadline, or endingTime later if calls are being stopped.
 func (b *batch) atDeadline(giveUp func()) (stop func()) {
 	if b.deadline.IsZero() {
 		return func() {}

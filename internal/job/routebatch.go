@@ -368,8 +368,7 @@ func (b *batch) end(rest []int32, code call.Code, detail string) {
 	b.r.Routes.finishAll(rest, call.Result{Code: code, Detail: detail}, nil)
 }
 
-// take records a group from the sub-overlord. Results for machines outside the batch are dropped and
-// noted.
+// take records a group from the sub-overlord. It drops and notes machines outside the batch.
 func (b *batch) take(ctx context.Context, g Told) {
 	b.seen++
 	at, others := b.own(g.At)

@@ -161,8 +161,7 @@ func (rd *reader) add(hop int16, depth int, folded string) error {
 	return nil
 }
 
-// another adds a further route to a machine. It keeps one route per hop, as the hop picks the rest of the
-// path.
+// another adds a further route to a machine. One per hop is enough, as the hop picks the rest.
 func (w *ways) another(at int32, one, two way) {
 	all := w.more[at]
 	if all == nil {

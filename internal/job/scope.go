@@ -12,8 +12,7 @@ import (
 // Whom lists the machines of an order and the routes to them.
 type Whom struct {
 	Names []string // the order's machines, in any order
-	// Reach is the part of the map that leads to the machines. Nil means that all of them connect to this
-	// overlord.
+	// Reach is the part of the map that leads to the machines; nil: all are reached directly.
 	Reach *fleetpb.Branch
 	// Part is set if a parent sent the order. This overlord then accounts only for the machines of Reach,
 	// and needs the rest of Names for the proofs.

@@ -16,8 +16,7 @@ import (
 	"dominion/internal/store"
 )
 
-// The hooks of the point "event" run for each event. The store keeps their cursor, so a restart loses
-// none.
+// Hooks of the point "event" run for each event. Their cursor is stored, so a restart loses none.
 const (
 	pointEvent = "event"
 	hookWidth  = 8           // events handled at once

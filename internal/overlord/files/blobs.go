@@ -226,8 +226,7 @@ func errCutOff(err error) error {
 	return fmt.Errorf("the file cannot be read to its end: %w", err)
 }
 
-// ServeBlob answers session.blob. The rate limit on other requests does not apply, as there may be many
-// files.
+// ServeBlob answers session.blob. It is exempt from the usual rate limit, as there may be many files.
 func (sv *Service) ServeBlob(s *session.Session, id uint64, c *fleetpb.Call) {
 	leave, err := sv.acquireStream(s.Peer())
 	if err != nil {

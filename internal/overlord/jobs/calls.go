@@ -275,8 +275,7 @@ func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 	return p, private.Error(req.Salt, m.Validate(req.Args))
 }
 
-// confirmed returns an error if an order that destroys, or changes many machines, does not confirm their
-// number.
+// confirmed refuses an order that destroys, or changes many machines, unless it confirms their number.
 func (jm *Manager) confirmed(e module.Effect, order *call.Order) *call.Error {
 	grave := e == module.Destroy || e == module.Change && order.Count > jm.Config.Guard
 	if !grave || order.Confirmed == order.Count {

@@ -77,8 +77,7 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	return keys, nil
 }
 
-// groupOf sets each machine's key to its alphabetically first matching group; by is "group" or
-// "group=GLOB".
+// groupOf sets each machine's key to its first matching group by name; by is "group" or "group=GLOB".
 func (jm *Manager) groupOf(ctx context.Context, by string, names []string, keys map[string]string) error {
 	_, glob, _ := strings.Cut(by, "=")
 	pattern, err := target.Glob(cmp.Or(glob, "*"))
@@ -178,8 +177,7 @@ func (jm *Manager) pause(ctx context.Context, c caller.Caller, run *Running, now
 	return nil
 }
 
-// goOn resumes a rollout. Between stages it also confirms the next one, which must be stage unless that is
-// 0.
+// goOn resumes a rollout. Between stages it confirms the next one, which must equal a non-zero stage.
 func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now *rollout.Progress, stage int) error {
 	id, confirmed := run.Run.Plan.ID, 0
 	switch now.Step {

@@ -108,8 +108,7 @@ func (m Method) Describe(p *job.Plan) {
 	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes()
 }
 
-// LineOf returns the readable line of an order. It masks a field that any version of the method marks
-// secret.
+// LineOf returns the readable line of an order. It masks a field that is secret in any version.
 func (c *Catalogue) LineOf(p *job.Plan) string {
 	m, known := c.Lookup(p.Order.Method)
 	if known && m.site == nil {

@@ -226,8 +226,7 @@ func (g *groupsFinder) gather(ctx context.Context, names []string, cond *conditi
 	return nil
 }
 
-// hops returns the connected direct sub-overlords that lead to machines. It marks disconnected ones as
-// mute.
+// hops returns the connected direct sub-overlords that lead to machines, and marks the others as mute.
 func (g *groupsFinder) hops() []string {
 	routing := g.ix.Routes(g.ix.Names(), g.usable)
 	hops := make(map[string]bool)

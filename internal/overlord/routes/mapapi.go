@@ -156,8 +156,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	return pb, b.finish(ctx, c, m, pb)
 }
 
-// merge merges the existing map with a fresh one. If the existing map is unreadable, it returns the fresh
-// one.
+// merge merges the existing map with a fresh one. An unreadable map is replaced instead.
 func (b *mapBuild) merge(fresh delegation.Map) delegation.Map {
 	old, _, err := b.rt.currentMap()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

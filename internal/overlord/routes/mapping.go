@@ -26,8 +26,7 @@ const (
 	hopShare = 20
 )
 
-// MapBelow answers session.map. It returns a page of this overlord's machines, or relays the request along
-// its path.
+// MapBelow answers session.map with a page of local machines, or relays the request along its path.
 func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult, error) {
 	var in session.MapArgs
 	if err := json.Unmarshal(args, &in); err != nil {

@@ -110,8 +110,7 @@ func (rt *Router) ScopeOf(r *apipb.CallRequest) (job.Whom, *job.Scope, error) {
 	})
 }
 
-// Clashing returns those of names that the map does not route, because machines with different keys share
-// them.
+// Clashing returns the names that are not routed because machines with different keys share them.
 func (rt *Router) Clashing(r *apipb.CallRequest, names []string) []string {
 	if !r.Delegate || len(names) == 0 {
 		return nil
@@ -136,8 +135,7 @@ func (rt *Router) barredNames() []string {
 	return rt.index.barred
 }
 
-// conflicts returns the unrouted names that an expression matches, sorted. matched are its matches in the
-// map.
+// conflicts returns the unrouted names that e matches, sorted; matched holds its matches in the map.
 func (g *groupsFinder) conflicts(e *target.Expr, matched []string) ([]string, error) {
 	out := g.ix.Unrouted(matched)
 	if len(g.barred) > 0 {

@@ -28,8 +28,7 @@ func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.S
 	})
 }
 
-// maxScoped is the most machines of a cached scope or match, which take about 150 and 30 bytes per
-// machine.
+// maxScoped bounds the machines of a cached scope (about 150 bytes each) or match (about 30).
 const maxScoped = 20_000
 
 // scopes caches the scopes of recent orders. The zero value is ready.

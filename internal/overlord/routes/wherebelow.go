@@ -42,8 +42,7 @@ func (rt *Router) matchBelow(ctx context.Context, in session.GroupsArgs) (*sessi
 	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged)}, folded
 }
 
-// unitedMembers returns the members of a condition's groups: the local ones plus the folded ones from
-// above.
+// unitedMembers merges the local members of a condition's groups with the folded ones from the parent.
 func (rt *Router) unitedMembers(ctx context.Context, cond *where.Expr, above map[string]string) (map[string][]string, error) {
 	texts, err := targets.GroupRefs(cond)
 	if err != nil {

@@ -224,8 +224,7 @@ func (k *Keeper) SignedBy(operator string, v enrol.Revocation) (groups []string)
 	return groups
 }
 
-// Revoke ends the groups' rules permanently. The revocation list is not enough: it drops expired
-// certificates.
+// Revoke ends the groups' rules permanently, because the revocation list drops expired certificates.
 func (k *Keeper) Revoke(ctx context.Context, groups []string) (err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

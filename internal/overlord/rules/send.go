@@ -20,8 +20,7 @@ import (
 	"dominion/target"
 )
 
-// members returns the machines of a document, sorted: its group's local members and those the parent
-// names.
+// members returns a document's machines, sorted: its group's local members and those the parent names.
 func (k *Keeper) members(ctx context.Context, d rules.Opened) ([]string, error) {
 	if d.Group == rules.Everybody {
 		return k.Fleet.Names(), nil

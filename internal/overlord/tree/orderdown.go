@@ -21,8 +21,7 @@ import (
 const (
 	// orderTime is how long a parent may take to send an order that is longer than a frame.
 	orderTime = time.Minute
-	// maxTaking bounds the parent's orders that are read and checked at once: each may name a million
-	// machines.
+	// maxTaking bounds the orders being read and checked at once: each may name a million machines.
 	maxTaking = 2
 )
 

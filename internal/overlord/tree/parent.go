@@ -142,8 +142,7 @@ const (
 	renewTime  = time.Minute      // timeout for the answer
 )
 
-// KeepRenewed renews the certificates through the parent after two thirds of their lifetime, until ctx
-// ends.
+// KeepRenewed renews the certificates through the parent at two thirds of their life, until ctx ends.
 func (l *Link) KeepRenewed(ctx context.Context) error {
 	whenDue(ctx, l.Keys.RenewAt, func() error {
 		err := l.Renew(ctx)

@@ -112,8 +112,7 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 	return d, nil
 }
 
-// GrantBelow decides a request for certificates that comes from a sub-overlord, or relays it to the
-// parent.
+// GrantBelow decides a certificate request from a sub-overlord, or relays it to the parent.
 func (l *Link) GrantBelow(ctx context.Context, s *session.Session, args []byte) (any, error) {
 	peer := s.Peer()
 	if peer.Role != pki.Overlord {

@@ -31,8 +31,7 @@ func (l *Link) RecoverySigner(c caller.Caller, token string) func(context.Contex
 	}
 }
 
-// relayRecover sends the parent a signed request for a recovery statement, and checks that the reply
-// matches r.
+// relayRecover asks the parent for a recovery statement, and checks that the statement matches r.
 func (l *Link) relayRecover(ctx context.Context, c caller.Caller, token string, r *fleetpb.Recovery) ([]byte, error) {
 	req, err := pki.NewRecoverRequest(l.Config.Name, r, c.Actor(), token, l.Keys.Sub.TLS)
 	if err != nil {
