@@ -26,16 +26,14 @@ type auditAPI struct {
 	verifying *semaphore.Weighted
 }
 
-// maxVerifying bounds the verifications that run at a time: each reads the whole
-// store, and any operator may ask for one.
+// maxVerifying limits concurrent verifications: any operator may start one, and each reads everything.
 const maxVerifying = 2
 
-// List implements AuditServiceHandler. While no record fits, an empty one is
-// sent now and then.
+// List implements AuditServiceHandler. While no record matches, it sends empty ones as heartbeats.
 func (a auditAPI) List(ctx context.Context, r *connect.Request[apipb.AuditListRequest], out *connect.ServerStream[apipb.AuditRecord]) error {
 	var (
 		mu   sync.Mutex
-		sent bool // since the last sign of life
+		sent bool // since the last heartbeat
 	)
 	send := func(rec *apipb.AuditRecord) error {
 		mu.Lock()
@@ -86,7 +84,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	}
 }
 
-// send sends the records below index size that fit.
+// send sends the matching records below index size.
 func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64, send func(*apipb.AuditRecord) error) error {
 	records := a.records(ctx, m, search, size)
 	if m.Fold {
@@ -107,7 +105,7 @@ func (a auditAPI) send(ctx context.Context, m *apipb.AuditListRequest, search *s
 	return nil
 }
 
-// records yields those that fit.
+// records yields the matching records below index size.
 func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search *store.Search, size int64) iter.Seq2[*apipb.AuditRecord, error] {
 	db := a.o.Storage.DB
 	var rows iter.Seq2[audit.Row, error]
@@ -132,7 +130,7 @@ func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search
 			if err == nil && !fits(rec, m) {
 				continue
 			}
-			// A record that cannot be read is shown too: verify says more.
+			// An unreadable record is listed too; Verify explains the damage.
 			if !yield(&apipb.AuditRecord{Index: uint64(row.Index), Body: row.Leaf, LeafHash: row.Hash[:], Note: row.Note}, nil) {
 				return
 			}
@@ -140,7 +138,7 @@ func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search
 	}
 }
 
-// folded makes one record of neighbours whose content was removed.
+// folded merges adjacent records whose content was removed.
 func folded(records iter.Seq2[*apipb.AuditRecord, error]) iter.Seq2[*apipb.AuditRecord, error] {
 	return func(yield func(*apipb.AuditRecord, error) bool) {
 		var gone *apipb.AuditRecord
@@ -150,7 +148,7 @@ func folded(records iter.Seq2[*apipb.AuditRecord, error]) iter.Seq2[*apipb.Audit
 				if gone != nil {
 					r.Folded += gone.Folded
 				}
-				if gone != nil && gone.Index < r.Index { // not the newest first
+				if gone != nil && gone.Index < r.Index { // the list is oldest first
 					r.Index, r.LeafHash = gone.Index, gone.LeafHash
 				}
 				gone = r
@@ -227,8 +225,8 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 	}), nil
 }
 
-// Recover implements AuditServiceHandler. The root key signs what it says, so
-// it is for root on the overlord's host alone. At a sub-overlord it takes a token, too.
+// Recover implements AuditServiceHandler. The root key signs the recovery statement, so only root on the
+// overlord's host may call it. A sub-overlord also needs a token.
 func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
 	c := caller.From(ctx)
 	if !c.Local {

@@ -15,9 +15,8 @@ import (
 	"dominion/internal/store"
 )
 
-// CopyStore copies the store of the overlord whose state directory is state, and who
-// does not run, from one place to another: the URL of a database each, or empty for
-// the file in that directory. See store.Copy.
+// CopyStore copies the store of the stopped overlord whose state directory is state. from and to are
+// database URLs; an empty one means the SQLite file in that directory. See store.Copy.
 func CopyStore(ctx context.Context, state, from, to string, progress func(done, total int64, what string)) (store.Copied, error) {
 	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); err != nil {
 		return store.Copied{}, fmt.Errorf("%s is not the state directory of an overlord that ever ran: %w", state, err)

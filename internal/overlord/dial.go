@@ -10,7 +10,7 @@ import (
 	"dominion/internal/session"
 )
 
-// dial connects to one minion, and gives what serves the session.
+// dial connects to one minion and returns the function that serves the session.
 func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), err error) {
 	conn, err := session.Dial(ctx, addr, session.ClientTLS(session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil },
@@ -24,8 +24,8 @@ func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), e
 	return func() { o.serve(conn) }, nil
 }
 
-// dialAgain makes another connection to a machine that we dial, which has a fresh
-// certificate: the new session takes the place of the one on which it asks.
+// dialAgain reconnects to a dialled machine that has a fresh certificate. The new session replaces the one
+// that carried the request.
 func (o *Overlord) dialAgain(ctx context.Context, name string) error {
 	m, _ := o.Fleet.State(name)
 	if m.DialAddress == "" {
@@ -39,7 +39,7 @@ func (o *Overlord) dialAgain(ctx context.Context, name string) error {
 	return nil
 }
 
-// verifyDialled wants the minion of that name and no other.
+// verifyDialled accepts only the minion with the given name.
 func (o *Overlord) verifyDialled(cs tls.ConnectionState, name string) error {
 	if err := o.access.VerifyMinion(cs); err != nil {
 		return err

@@ -43,7 +43,7 @@ func (a fleetAPI) Status(ctx context.Context, _ *connect.Request[apipb.StatusReq
 	if err == nil {
 		nodes, err = o.nodes.Counts(ctx)
 	}
-	if call.CodeOf(err) == call.Unavailable { // the store is away: that is what is to be said
+	if call.CodeOf(err) == call.Unavailable { // the store is down: status must report that, not fail
 		problem, err = cmp.Or(problem, err.Error()), nil
 	}
 	if err != nil {
@@ -73,7 +73,7 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 		return nil, err
 	}
 	if call.CheckMethod(r.Msg.Method) == nil {
-		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // without it the client asks Modules, and gets the error
+		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
 		out.Delegate = a.o.Config.Delegate
 	}
 	return connect.NewResponse(out), nil
@@ -214,7 +214,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 	return out.Send(&apipb.PingEvent{Closed: jobs.CountsPB(counts)})
 }
 
-// rootHostPB is empty where the root's key is.
+// rootHostPB tells status where the root's key is. It is empty if the key is on this host.
 func (o *Overlord) rootHostPB() string {
 	if o.hosts.RootAway() != "" {
 		return o.hosts.RootAway()
@@ -225,8 +225,7 @@ func (o *Overlord) rootHostPB() string {
 	return ""
 }
 
-// warnings says what works now and will not: renewals that are overdue, and how the store
-// can lose something.
+// warnings lists the problems that will cause failures, such as overdue renewals or an unsafe store.
 func (o *Overlord) warnings(ctx context.Context) string {
 	all := []string{o.hosts.Overdue(time.Now()), o.access.UnlistedWarning(), o.jobs.DiskWarning(), o.Storage.DB.Warning(ctx)}
 	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), "; ")

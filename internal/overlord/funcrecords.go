@@ -17,23 +17,21 @@ import (
 	"dominion/internal/store"
 )
 
-// Actions of records about calls on machines' Func faces: the machine's word.
+// Audit actions for calls on a machine's Func face. Only the machine vouches for these records.
 const (
-	actionFuncCall   = "func.call"   // one began
-	actionFuncResult = "func.result" // it ended
-	actionFuncDenied = "func.denied" // one was not carried out
-	actionFuncLost   = "func.lost"   // records were removed on the machine before they came here
+	actionFuncCall   = "func.call"   // a call began
+	actionFuncResult = "func.result" // a call ended
+	actionFuncDenied = "func.denied" // a call was refused
+	actionFuncLost   = "func.lost"   // the machine removed records before it forwarded them
 )
 
 const maxLogID = 128 // bytes of the id of a machine's own log
 
-// metaForwarded names the text in which the store keeps how far it has a machine's
-// own log: its id and the index up to which.
+// metaForwarded returns the meta key that holds a machine's log id and the next index to forward.
 func metaForwarded(machine string) string { return "forwarded/" + machine }
 
-// minionRecords puts what a machine's own log holds of calls on its Func face on the
-// audit log, each leaf once: how far it came is kept in the same transaction. What
-// one machine can write is bounded by how often it may ask.
+// minionRecords copies the Func calls in a machine's log to the audit log. It stores the position in the
+// same transaction, so each leaf is recorded once. The machine's rate limit bounds the volume.
 func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte) (session.RecordsResult, error) {
 	var in session.RecordsArgs
 	if err := json.Unmarshal(raw, &in); err != nil {
@@ -51,7 +49,7 @@ func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte
 	err = o.Storage.DB.Update(ctx, func(tx *store.Tx) error {
 		var err error
 		if next, err = forwarded(ctx, tx, machine, in.Log); err != nil || in.Next <= next {
-			return err // it came before, and the answer was lost
+			return err // a retry after a lost answer
 		}
 		if in.Lost > 0 {
 			if _, err := tx.Audit(&auditpb.Record{
@@ -75,13 +73,12 @@ func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte
 	return session.RecordsResult{Next: next}, err
 }
 
-// metaReader is a store or a transaction of it.
+// metaReader is the store or a transaction.
 type metaReader interface {
 	Meta(ctx context.Context, name string) (string, error)
 }
 
-// forwarded returns up to which index a machine's log of this id is on ours; zero when
-// nothing of it is.
+// forwarded returns the next index to forward from a machine's log with this id; zero for a new log.
 func forwarded(ctx context.Context, r metaReader, machine, log string) (int64, error) {
 	text, err := r.Meta(ctx, metaForwarded(machine))
 	if errors.Is(err, store.ErrNotFound) {
@@ -97,7 +94,7 @@ func forwarded(ctx context.Context, r metaReader, machine, log string) (int64, e
 	return strconv.ParseInt(at, 10, 64)
 }
 
-// funcRecords makes the records of leaves that a machine, which may lie, has sent.
+// funcRecords validates the untrusted leaves that a machine sent and converts them to audit records.
 func funcRecords(machine string, in session.RecordsArgs) ([]*auditpb.Record, error) {
 	switch {
 	case in.Log == "" || len(in.Log) > maxLogID || strings.ContainsAny(in.Log, " \n"):
@@ -124,8 +121,7 @@ func funcRecords(machine string, in session.RecordsArgs) ([]*auditpb.Record, err
 	return out, nil
 }
 
-// funcRecord makes one record. The actor is the machine: it says who called, and
-// nothing proves it.
+// funcRecord converts one leaf. The actor is the machine, because nothing proves the caller that it names.
 func funcRecord(machine string, l session.RecordLeaf, m *auditpb.MinionRecord) *auditpb.Record {
 	sum := sha256.Sum256(l.Leaf)
 	r := &auditpb.Record{

@@ -30,8 +30,8 @@ import (
 	"dominion/internal/session"
 )
 
-// guard lets only operators through to h, but for enrolment, which answers
-// anybody, installation, which wants a token, and provisioning, which knows its nodes itself.
+// guard lets only operators through to h. The exceptions check their callers themselves: enrolment, which
+// answers anybody, installation, key sharing between hosts, and provisioning.
 func (o *Overlord) guard(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
@@ -52,16 +52,15 @@ func (o *Overlord) guard(h http.Handler) http.Handler {
 
 const maxWithMap = serving.MaxRequest + delegation.MaxFile
 
-// sessions is what the sessions of all machines share.
+// sessions holds the state that all machines' sessions share.
 type sessions struct {
 	options  session.Options
 	stats    session.Stats
 	dialer   *fleet.Dialer
 	connects limit.PerMinute     // by machine
-	requests *semaphore.Weighted // of machines, that are being worked on
+	requests *semaphore.Weighted // limits concurrent requests from machines
 }
 
-// prepareSessions fills what all sessions share.
 func (o *Overlord) prepareSessions() {
 	o.sessions.options = session.Options{
 		Hello: o.answer, Ready: o.ready, Answer: true, Handler: handler{o}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0),
@@ -76,16 +75,16 @@ func (o *Overlord) newListener(ln net.Listener) *session.Listener {
 	cert := func() (*tls.Certificate, error) { return o.Keys.Server.Load(), nil }
 	return session.NewListener(ln, session.ListenOptions{
 		Fleet: session.TLSOptions{Certificate: cert, Verify: o.access.VerifyMinion},
-		// Certificates on the API are judged with each request, by guard: it can
-		// say why it refuses one, and an alert of TLS reaches the client or not.
+		// guard checks API certificates on each request instead. It can explain a refusal, whereas a TLS
+		// alert may never reach the client.
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: serving.LimitPeerCerts},
 		Serve: func(_ context.Context, conn *tls.Conn) { o.serve(conn) },
 		Stats: &o.sessions.stats, Log: o.Log,
 	})
 }
 
-// serve runs one minion's session until it ends. Sessions outlive the listener
-// by the grace, so they hang on the daemon's life.
+// serve runs one minion's session until it ends. It uses Life as its context, because sessions outlive the
+// listener by the grace period.
 func (o *Overlord) serve(conn *tls.Conn) {
 	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
 		if _, ok := o.sessions.connects.Take(time.Now(), id.Name, access.SessionsPerMinute); !ok {
@@ -104,7 +103,7 @@ func (o *Overlord) serve(conn *tls.Conn) {
 	}
 }
 
-// newServer serves the API on the port and on the socket.
+// newServer returns the API server for the port and the socket.
 func (o *Overlord) newServer() *http.Server {
 	opts := []connect.HandlerOption{
 		connect.WithInterceptors(apierr.Interceptor{Internal: o.logInternal}, access.ShareInterceptor{}), connect.WithReadMaxBytes(serving.MaxRequest), connect.WithCompressMinBytes(4096),
@@ -141,7 +140,7 @@ func (o *Overlord) logInternal(procedure string, err error) {
 	o.Log.Error("request failed", "procedure", procedure, "error", err)
 }
 
-// serveMetrics answers /metrics on loopback, to anybody there.
+// serveMetrics serves /metrics on loopback without authentication.
 func (o *Overlord) serveMetrics(ctx context.Context) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", o.metricsHandler())
@@ -151,13 +150,13 @@ func (o *Overlord) serveMetrics(ctx context.Context) error {
 	return serving.IgnoreClosed(s.ListenAndServe())
 }
 
-// Times of the housekeeping.
+// Housekeeping intervals.
 const (
-	refusalEvery = 5 * time.Minute  // machines that refuse orders are asked whether they still do
-	showEvery    = 10 * time.Minute // checkpoints, to every minion
+	refusalEvery = 5 * time.Minute  // ask machines that refuse orders whether they still do
+	showEvery    = 10 * time.Minute // show a checkpoint to every minion
 )
 
-// housekeeping does what is due now and then, and what SIGHUP asks for.
+// housekeeping runs the periodic tasks and handles SIGHUP.
 func (o *Overlord) housekeeping(ctx context.Context) error {
 	renew, show, look := time.NewTicker(keyring.RenewEvery), time.NewTicker(showEvery), time.NewTicker(keyring.ClockEvery)
 	refusing := time.NewTicker(refusalEvery)
@@ -165,7 +164,7 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 	defer renew.Stop()
 	defer show.Stop()
 	defer look.Stop()
-	o.certs.MarkUnlisted() // a clock may have been wrong while an older program ran
+	o.certs.MarkUnlisted() // the clock may have been wrong under an older release
 	o.certs.CheckClock(ctx)
 	o.certs.Relist(ctx)
 	o.certs.ReadEnds(ctx, time.Now())
@@ -174,7 +173,7 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-renew.C:
-			if o.Keys.Root != nil { // else the parent is asked: see renewals
+			if o.Keys.Root != nil { // without the key, KeepRenewed or KeepShared does it
 				o.certs.RenewOwn(ctx, time.Now())
 			}
 			o.certs.WatchEnds(ctx, time.Now())
@@ -201,8 +200,7 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 	}
 }
 
-// reload reads again what SIGHUP may change: policy, autosign rules, rules that
-// approve nodes, log level.
+// reload rereads the settings that SIGHUP may change: policy, autosign and node approval rules, log level.
 func (o *Overlord) reload() {
 	err := o.access.LoadPolicy()
 	o.jobs.Review()
@@ -226,7 +224,7 @@ func (o *Overlord) reload() {
 	o.Log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
 }
 
-// startWatching starts the work that follows behind sessions and orders.
+// startWatching starts the polling loops for presence, rules and the index of the audit log.
 func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
 	every := func(period time.Duration, what string, do func(context.Context) error) {
 		g.Go(func() error {

@@ -55,7 +55,7 @@ type Overlord struct {
 	tree     *tree.Link
 }
 
-// newOverlord makes the parts, each after those that it uses.
+// newOverlord creates the parts in dependency order.
 func newOverlord(co *core.Core) (*Overlord, error) {
 	m, err := methods.New(co)
 	if err != nil {
@@ -85,8 +85,8 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	return o, nil
 }
 
-// Run is the daemon: it returns when ctx has ended and everything is closed, or
-// when it cannot start. A second daemon on the same state directory is refused.
+// Run runs the daemon. It returns once ctx has ended and everything is closed, or if it cannot start. It
+// refuses a state directory that another daemon uses.
 func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error) {
 	cfg, err = cfg.WithDefaults()
 	if err != nil {
@@ -101,15 +101,15 @@ func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error)
 	}
 }
 
-// once is the daemon until it ends, or another host has taken its store over.
+// once runs the daemon until it stops or another host takes over its store.
 func once(ctx context.Context, config *settings.Config, log *slog.Logger) (err error) {
 	cfg := *config
-	var ln net.Listener // of a host that may have to stand by: it is there meanwhile
+	var ln net.Listener // opened early if this host may have to stand by
 	if cfg.Store != "" {
 		if ln, err = listen(cfg); err != nil {
 			return err
 		}
-		config.Listen = ln.Addr().String() // should it have to stand by again
+		config.Listen = ln.Addr().String() // keep the port when this host stands by again
 		ln = hosts.NewPort(ln)
 	}
 	o, err := open(ctx, cfg, log, ln)
@@ -117,7 +117,7 @@ func once(ctx context.Context, config *settings.Config, log *slog.Logger) (err e
 		ln.Close()
 	}
 	if err != nil && ctx.Err() != nil {
-		return nil // told to end while it waited for its certificates
+		return nil // stopped while it waited for its certificates
 	}
 	if err != nil {
 		return err
@@ -153,9 +153,9 @@ func once(ctx context.Context, config *settings.Config, log *slog.Logger) (err e
 	return o.run(ctx, ln, sock, boot, legacy)
 }
 
-// run serves until ctx ends, then stops in the reverse of start: no new
-// requests, calls go on for the grace, sessions end, and close shuts the store.
-// boot is nil when nodes are not provisioned, legacy when not by the old protocol.
+// run serves until ctx ends. Then it refuses new requests, gives running calls the grace period and ends
+// the sessions; close shuts the store later. boot is nil without provisioning, and legacy is nil without
+// the old protocol.
 func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener) error {
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLife()
@@ -197,7 +197,7 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 		<-gctx.Done()
 		grace := time.Duration(o.Config.Grace)
 		if err := context.Cause(gctx); errors.Is(err, hosts.ErrTakenOver) || errors.Is(err, hosts.ErrCutOff) {
-			grace = 0 // nothing that goes on here can be kept
+			grace = 0 // this host cannot store anything more
 		}
 		o.Log.Info("stopping", "grace", grace.String(), "jobs", o.jobs.Table.Count())
 		o.finish(life, api, grace)
@@ -209,8 +209,8 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	return err
 }
 
-// finish lets requests and calls end for at most the grace, then ends sessions.
-// Jobs that are not closed then go on at the next start.
+// finish waits up to the grace period for requests and calls, then ends the sessions. Jobs that are still
+// open resume at the next start.
 func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Duration) {
 	close(o.Stopping)
 	last, cancel := context.WithTimeout(life, grace)
@@ -228,7 +228,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	}
 }
 
-// open reads or makes the state.
+// open loads the state directory and the store, and creates them at the first start.
 func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Listener) (_ *Overlord, err error) {
 	dir, err := pki.OpenDir(cfg.State)
 	if err != nil {
@@ -286,7 +286,7 @@ func open(ctx context.Context, cfg settings.Config, log *slog.Logger, ln net.Lis
 	return o, o.prepare(ctx)
 }
 
-// close releases what open took, the store last.
+// close releases everything that open acquired. The store outlives the parts that use it.
 func (o *Overlord) close() error {
 	errs := []error{o.nodes.Close(), o.files.Close()}
 	if o.Parent != nil && o.Parent.Agent != nil {

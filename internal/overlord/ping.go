@@ -18,15 +18,15 @@ type pong struct {
 	took    time.Duration
 }
 
-// pinger gathers the answers of one ping of many machines.
+// pinger collects the answers to one ping of many machines.
 type pinger struct {
 	fleet *fleet.Fleet
-	id    uint64 // of the ping, on every session
+	id    uint64 // the same call id on every session
 
 	mu      sync.Mutex
 	started map[string]time.Time // still awaited
 	ready   []pong
-	wake    chan struct{} // one: ready is not empty
+	wake    chan struct{} // capacity 1: signals that ready is not empty
 }
 
 // Result implements session.Waiter.
@@ -34,8 +34,7 @@ func (p *pinger) Result(s *session.Session, _ uint64, _ []byte) {
 	p.answer(s.Peer().Name, call.OK, "")
 }
 
-// Lost implements session.Waiter. Where a newer session has taken its place the machine is
-// asked there.
+// Lost implements session.Waiter. If a newer session has replaced s, the ping is sent again on that one.
 func (p *pinger) Lost(s *session.Session, _ uint64, _ error) {
 	name := s.Peer().Name
 	if newer := p.fleet.Session(name); newer == nil || newer == s || p.fleet.WithSession(name, p.start) != nil {
@@ -67,8 +66,8 @@ func (p *pinger) take() (ready []pong, waiting int) {
 	return ready, len(p.started)
 }
 
-// ping asks all machines for a sign of life and calls each with the answers as
-// they come. Every machine is in exactly one answer, in time or not.
+// ping pings the machines and passes the answers to each as they arrive. Every machine gets exactly one
+// pong, even after a timeout.
 func (o *Overlord) ping(ctx context.Context, machines []string, timeout time.Duration, each func([]pong) error) error {
 	p := &pinger{fleet: &o.Fleet, id: o.CallID.Add(1), started: make(map[string]time.Time, len(machines)), wake: make(chan struct{}, 1)}
 	for _, m := range machines {

@@ -10,7 +10,7 @@ import (
 	"dominion/target"
 )
 
-// rootHost names the overlord that holds the root's key; empty when that is not known.
+// rootHost returns the name of the overlord that holds the root's key, or "" if it is unknown.
 func (o *Overlord) rootHost() string {
 	if o.Parent != nil {
 		return o.Parent.RootHost
@@ -18,7 +18,7 @@ func (o *Overlord) rootHost() string {
 	return o.Config.Name
 }
 
-// prepare makes of an open store a daemon that can serve.
+// prepare loads the state of all parts from the open store, so that the daemon can serve.
 func (o *Overlord) prepare(ctx context.Context) error {
 	if o.Storage.AuditProblem() == "" {
 		if err := o.hosts.OpenIssuers(ctx); err != nil {
@@ -81,7 +81,7 @@ func (o *Overlord) prepareRegistrar(ctx context.Context) error {
 	return r.SetAutosign(settings.AutosignRules(o.Config.Autosign))
 }
 
-// loadFleet makes the machines known that belong to the fleet.
+// loadFleet fills Fleet with the enrolled machines.
 func (o *Overlord) loadFleet(ctx context.Context) error {
 	certs, err := o.Storage.Members(ctx)
 	if err != nil {

@@ -8,11 +8,11 @@ import (
 	"dominion/internal/store"
 )
 
-// soon is, at most, the time from the start to the first look: machines come back then.
+// soon is the longest delay before the first pruning. The delay lets machines reconnect first.
 const soon = 5 * time.Minute
 
-// retain removes what the configuration does not keep, until ctx ends. By a clock that is
-// years ahead all is too old: nothing goes while it is in doubt.
+// retain prunes the store by the retention settings until ctx ends. It removes nothing while the clock is
+// in doubt, because a clock that is years ahead makes everything look too old.
 func (o *Overlord) retain(ctx context.Context) {
 	c, db := o.Config.Retention, o.Storage.DB
 	pruner := db.Pruner(store.Retention{Jobs: c.ResultsFor(), Records: time.Duration(c.Audit), RecordSize: int64(c.AuditSize)})
@@ -30,7 +30,7 @@ func (o *Overlord) retain(ctx context.Context) {
 			continue
 		}
 		if db.Problem() != "" {
-			continue // which was told
+			continue // already reported
 		}
 		did, err := pruner.RunAt(ctx, now)
 		if did != (store.Pruned{}) {
@@ -39,7 +39,7 @@ func (o *Overlord) retain(ctx context.Context) {
 		switch {
 		case err == nil:
 			told = ""
-		case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store says so itself
+		case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store reports its own outage
 		case err.Error() != told:
 			told = err.Error()
 			o.Log.Error("what is too old was not removed", "error", err)

@@ -14,11 +14,11 @@ import (
 
 const maxFacts = 256 << 10 // bytes of JSON
 
-// answer returns our HELLO to a minion's: a newer revocation list, and the audit
-// log's head with the proof that it continues what the minion remembers.
+// answer builds the reply to a minion's HELLO. It carries the revocation list if ours is newer, and the
+// audit log's head with a proof that it extends the minion's checkpoint.
 func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
 	out := &fleetpb.Hello{AgentVersion: o.Config.Version, TimeMs: time.Now().UnixMilli()}
-	if len(hello.JournalId) > 0 { // it holds to the first one that it is told
+	if len(hello.JournalId) > 0 { // the minion keeps the first birth time that it gets
 		out.JournalBirthMs = fleet.BirthOf(hello, time.Now()).UnixMilli()
 	}
 	list := o.access.Revocations()
@@ -38,7 +38,7 @@ func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.He
 	return out, nil
 }
 
-// ready registers a session: HELLOs have been exchanged.
+// ready registers a session after the HELLO exchange.
 func (o *Overlord) ready(s *session.Session) {
 	peer := s.Peer()
 	var reason string
@@ -67,13 +67,13 @@ func (o *Overlord) ready(s *session.Session) {
 		if err := o.Storage.Arrived(o.Life, s); err != nil {
 			o.Log.Warn("presence not stored", "machine", peer.Name, "error", err)
 		}
-		if s.Err() != nil { // its end may have been stored first
+		if s.Err() != nil { // the session's end may have been stored before its start
 			o.presence.Left(peer.Name)
 		}
 	})
 }
 
-// handler receives what minions send on their own account.
+// handler receives the requests that minions start.
 type handler struct{ o *Overlord }
 
 // Call implements session.Handler.
@@ -107,9 +107,8 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	})
 }
 
-// timeFor returns how long a request of a peer may take that waits for so many
-// milliseconds (zero: it did not say): a little less, so that it is told what was
-// late when others have to be asked.
+// timeFor returns the time limit for a request whose peer waits ms milliseconds (zero: unspecified). The
+// limit is a little shorter, so that the peer still learns which further step timed out.
 func timeFor(ms uint64) time.Duration {
 	const margin = 20 * time.Millisecond
 	if ms == 0 || ms > uint64(fleet.CallTimeout/time.Millisecond) {
@@ -126,7 +125,7 @@ func (o *Overlord) minionAsks(ctx context.Context, s *session.Session, c *fleetp
 		if len(c.Args) > maxFacts || json.Unmarshal(c.Args, &doc) != nil {
 			return nil, call.Errorf(call.Invalid, "facts are a JSON object of at most %d bytes", maxFacts)
 		}
-		defer o.rules.Resend() // live groups may ask for facts
+		defer o.rules.Resend() // live groups may depend on facts
 		return struct{}{}, o.Storage.PutFacts(ctx, s.Peer().Name, c.Args)
 	case session.MethodRecords:
 		return o.minionRecords(ctx, s.Peer().Name, c.Args)
@@ -162,7 +161,7 @@ func (o *Overlord) minionAsks(ctx context.Context, s *session.Session, c *fleetp
 	return nil, call.Errorf(call.NotFound, "minions may not call %q", c.Method)
 }
 
-// Cancel implements session.Handler. What minions ask for is short.
+// Cancel implements session.Handler. It does nothing, because minions' requests are short.
 func (h handler) Cancel(*session.Session, uint64) {}
 
 // Ack implements session.Handler.

@@ -14,15 +14,15 @@ import (
 	"dominion/internal/policy"
 )
 
-// Caller is who asks, as the channel proves it.
+// Caller is the authenticated operator behind a request.
 type Caller struct {
 	pki.Identity      // an operator
 	Local        bool // on the socket, as root or as the daemon's own user
 	Cert         *x509.Certificate
-	Root         *x509.Certificate // which signed cert; nil on the socket
+	Root         *x509.Certificate // the signer of Cert; nil on the socket
 }
 
-// Actor is how the audit log names the caller.
+// Actor returns the caller's name in the audit log.
 func (c Caller) Actor() string {
 	if c.Local {
 		return "local/" + c.Name
@@ -43,7 +43,7 @@ func From(ctx context.Context) Caller {
 	return c
 }
 
-// Root is the operator as whom root on the overlord's host gives orders.
+// Root is the operator name under which root on the overlord's host gives orders.
 const Root = "root"
 
 // Limited reports whether the caller's key is limited to one method.
@@ -52,7 +52,7 @@ func (c Caller) Limited() bool {
 	return limited
 }
 
-// MayUse keeps a limited operator to the routes that orders need. He sees only his own jobs.
+// MayUse restricts a limited operator to the routes that orders need. These show only their own jobs.
 func (c Caller) MayUse(path string) error {
 	method, limited := policy.Limit(c.Name)
 	if !limited {

@@ -11,17 +11,15 @@ import (
 	"dominion/internal/wallclock"
 )
 
-// A clock that is wrong for seconds must cost nothing that cannot be made again. So
-// certificates are renewed by whatever the clock shows, and again when it shows something
-// else; but what is removed because of its age asks mayRemove.
+// A clock that is briefly wrong must not destroy anything irreplaceable. Certificates are renewed by any
+// clock, and again once it is corrected. Code that removes data because of its age must use TrustedTime.
 
-// metaClock is the store's name for what the next process has to know of the clock, in JSON.
-// Hosts that share a store share it.
+// metaClock is the meta key of the wallclock.Mark, in JSON. Hosts that share a store share the mark.
 const metaClock = "clock"
 
-// OpenClock begins to watch this host's clock, with what the process before it has left.
+// OpenClock starts to watch this host's clock from the mark that the previous process stored.
 func (co *Core) OpenClock(ctx context.Context) error {
-	mark := wallclock.Mark{Seen: co.Storage.Recorded} // of an older program there is no more
+	mark := wallclock.Mark{Seen: co.Storage.Recorded} // the fallback for older releases, which stored no mark
 	text, err := co.Storage.DB.Meta(ctx, metaClock)
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &mark)
@@ -33,11 +31,11 @@ func (co *Core) OpenClock(ctx context.Context) error {
 	return nil
 }
 
-// TrustedTime returns the time by which something may be removed for good because of its age;
-// not sure: nothing may, since the clock is in doubt.
+// TrustedTime returns the time by which to judge age. If sure is false, the clock is in doubt and nothing
+// may be removed because of its age.
 func (co *Core) TrustedTime() (now time.Time, sure bool) { return co.Clock.Look() }
 
-// MarkClock keeps what the next process has to know.
+// MarkClock stores the state of the clock for the next process.
 func (co *Core) MarkClock(ctx context.Context) {
 	text, err := json.Marshal(co.Clock.Mark())
 	if err == nil {

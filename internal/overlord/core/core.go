@@ -32,8 +32,7 @@ import (
 	"dominion/internal/wallclock"
 )
 
-// Core is what every part of the overlord shares. The overlord fills it while it starts, and changes
-// no field after that.
+// Core holds the state that all parts of the overlord share. Its fields are set only at startup.
 type Core struct {
 	Config  settings.Config
 	Log     *slog.Logger
@@ -49,7 +48,7 @@ type Core struct {
 	Parent    *Parent          // nil at the top
 
 	Fleet  fleet.Fleet
-	CallID atomic.Uint64 // the last id of a call on any session
+	CallID atomic.Uint64 // the last call id used on any session
 
 	// Life ends with the daemon. Work that outlives a request uses it, and runs in Background.
 	Life       context.Context //nolint:containedctx // a job belongs to no request
@@ -62,11 +61,11 @@ func New(cfg settings.Config, dir *pki.Dir, log *slog.Logger) *Core {
 	return &Core{Config: cfg, Dir: dir, Log: limit.Log(log), Metrics: prometheus.NewRegistry(), Started: time.Now(), Stopping: make(chan struct{})}
 }
 
-// Actor is how the audit log names the overlord itself.
+// Actor returns the overlord's own name in the audit log.
 func (co *Core) Actor() string { return "overlord/" + co.Config.Name }
 
-// ListenSocket opens the socket for root. The state directory's lock says that
-// a socket already there is nobody's.
+// ListenSocket opens the socket for root. It removes an existing one, which must be stale because this
+// process holds the state directory's lock.
 func (co *Core) ListenSocket() (net.Listener, error) {
 	path := filepath.Join(co.Dir.Path(), statedir.Socket)
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -83,6 +82,7 @@ func (co *Core) ListenSocket() (net.Listener, error) {
 	return ln, nil
 }
 
+// Reply answers a minion's request with out as JSON, or with err. It logs internal errors.
 func (co *Core) Reply(s *session.Session, id uint64, out any, err error) {
 	r := &fleetpb.Result{Code: uint32(call.CodeOf(err))}
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// CollectTime is for the store to count nodes.
+// CollectTime is the timeout for a store query during a metrics scrape.
 const CollectTime = 5 * time.Second
 
 // Counter registers a counter for /metrics.

@@ -13,18 +13,18 @@ import (
 	"dominion/internal/pki"
 )
 
-// Parent is the overlord above this one. What is exported is kept on disk.
+// Parent is the overlord above this one. Save keeps it on disk.
 type Parent struct {
-	Address  string `json:"address"`             // host:port; commas between several hosts of it
+	Address  string `json:"address"`             // host:port; comma-separated if it has several hosts
 	Pin      string `json:"pin"`                 // of the root
 	Name     string `json:"name,omitempty"`      // empty until it has granted our certificate
-	RootHost string `json:"root_host,omitempty"` // who holds the root's key, as the parent said
+	RootHost string `json:"root_host,omitempty"` // the overlord with the root's key, according to the parent
 
 	Agent *minion.Embedded
 }
 
-// OpenParent says whether a state directory is a sub-overlord's, and makes a fresh
-// one so when cfg names a parent; nil: it is not.
+// OpenParent returns the parent of a sub-overlord's state directory, or nil if there is none. If cfg names
+// a parent, a fresh directory becomes a sub-overlord's.
 func OpenParent(dir *pki.Dir, cfg settings.Config) (*Parent, error) {
 	b, err := dir.ReadFile(statedir.Parent)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -57,6 +57,7 @@ func OpenParent(dir *pki.Dir, cfg settings.Config) (*Parent, error) {
 	return p, nil
 }
 
+// Save writes p to the state directory.
 func (p *Parent) Save(dir *pki.Dir) error {
 	b, err := json.Marshal(p)
 	if err != nil {
@@ -65,7 +66,7 @@ func (p *Parent) Save(dir *pki.Dir) error {
 	return dir.WriteFile(statedir.Parent, b)
 }
 
-// Status is what the API shows; nil for an overlord without a parent.
+// Status describes the parent for the API. It returns nil if p is nil.
 func (p *Parent) Status() *apipb.Parent {
 	if p == nil {
 		return nil

@@ -12,32 +12,31 @@ import (
 	"time"
 )
 
-// Limits of what the API costs before, and beside, what a request may cost.
+// Limits on the connections to the API.
 const (
 	maxStrangers   = 512              // connections without an operator's certificate
-	maxNodes       = 4096             // of these, that a node has shown to be its own: they are not sent away
-	MaxStreams     = 16               // requests at a time on one connection of HTTP/2
-	StrangerWindow = 256 << 10        // bytes of their bodies that wait to be read
-	maxShown       = 16 << 10         // bytes of one certificate of a client
-	StrangerBody   = 30 * time.Second // for the body of a request that needs no certificate
-	StallTimeout   = 5 * time.Minute  // with a reader that takes nothing of what waits for it
+	maxNodes       = 4096             // connections of proven nodes, counted apart and never evicted
+	MaxStreams     = 16               // concurrent requests on one HTTP/2 connection
+	StrangerWindow = 256 << 10        // bytes of their unread bodies
+	maxShown       = 16 << 10         // bytes of one client certificate
+	StrangerBody   = 30 * time.Second // timeout for the body of a request that needs no certificate
+	StallTimeout   = 5 * time.Minute  // timeout for a client that stops reading
 )
 
-// ConnLimit bounds the connections of peers that are no operators: enrolment answers anybody.
-// At the limit it closes the oldest one, which is probably idle, since requests are short.
-// Operators have shares of their own.
-// Nodes that are provisioned are counted apart: what they fetch takes minutes.
+// ConnLimit limits the connections of strangers, since enrolment answers anybody. At the limit it closes
+// the oldest one, which is probably idle because requests are short. Operators have their own shares.
+// Nodes are counted separately, because their downloads take minutes.
 type ConnLimit struct {
 	max      int
 	operator func(c net.Conn, certs []*x509.Certificate) bool // reports whether c counts against an operator's share
 
 	mu        sync.Mutex
-	strangers list.List // of net.Conn, the first to come in front
+	strangers list.List // of net.Conn, oldest first
 	places    map[net.Conn]*list.Element
 	nodes     map[net.Conn]struct{}
 }
 
-// State is http.Server.ConnState.
+// State is the http.Server.ConnState hook.
 func (d *ConnLimit) State(c net.Conn, s http.ConnState) {
 	switch s {
 	case http.StateNew:
@@ -50,7 +49,7 @@ func (d *ConnLimit) State(c net.Conn, s http.ConnState) {
 		}
 		if first := d.enter(c); first != nil {
 			if t, ok := first.(*tls.Conn); ok {
-				first = t.NetConn() // without a word: it may not be read
+				first = t.NetConn() // skip the TLS alert: the peer may not be reading
 			}
 			_ = first.Close()
 		}
@@ -59,7 +58,7 @@ func (d *ConnLimit) State(c net.Conn, s http.ConnState) {
 	}
 }
 
-// enter counts a stranger, and gives the one that has to go.
+// enter counts a stranger and returns the connection to evict, or nil.
 func (d *ConnLimit) enter(c net.Conn) (first net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,7 +73,7 @@ func (d *ConnLimit) enter(c net.Conn) (first net.Conn) {
 	return first
 }
 
-// MarkNode makes of a stranger a node, if there is room.
+// MarkNode counts a stranger's connection as a node's, if there is room.
 func (d *ConnLimit) MarkNode(c net.Conn) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -100,8 +99,7 @@ func (d *ConnLimit) leave(c net.Conn) {
 	}
 }
 
-// LimitPeerCerts refuses what no client has reason to show: it stays in memory as
-// long as the connection does.
+// LimitPeerCerts refuses oversized client chains, which stay in memory as long as the connection.
 func LimitPeerCerts(cs tls.ConnectionState) error {
 	if len(cs.PeerCertificates) > 3 {
 		return errors.New("more certificates than a chain has here")
@@ -114,50 +112,49 @@ func LimitPeerCerts(cs tls.ConnectionState) error {
 	return nil
 }
 
-// WithReadDeadline serves h with requests whose body must have come within limit.
+// WithReadDeadline wraps h so that a request's body must arrive within limit.
 func WithReadDeadline(h http.Handler, limit time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// Both protocols can; after the request the server sets its own.
+		// HTTP/1 and HTTP/2 both support it. The server resets it after the request.
 		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(limit))
 		h.ServeHTTP(w, r)
 	})
 }
 
-// stallWriter is a ResponseWriter that fails when its reader takes nothing for too
-// long, so that a client that was stopped does not keep a job's results and the
-// windows of its streams in memory. One that has nothing to read may wait.
+// stallWriter is a ResponseWriter that fails if the client stops reading for too long. Otherwise a
+// suspended client would pin a job's results and stream windows in memory. A client with nothing to read
+// may wait.
 type stallWriter struct {
 	http.ResponseWriter
 	control *http.ResponseController
 	limit   time.Duration
-	set     time.Time // when the deadline was; zero: there is none
-	ending  bool      // the answer ends in a moment, and is flushed then
+	set     time.Time // when the deadline was set; zero: none is set
+	ending  bool      // skip flushes: the response is about to end
 }
 
 // stallWriterKey is the context key of a request's *stallWriter.
 type stallWriterKey struct{}
 
-// EndAnswer says that what is sent from now on ends the answer at once, so that all of it
-// is one write.
+// EndAnswer skips the later flushes of a response that is about to end, so the rest is one write.
 func EndAnswer(ctx context.Context) {
 	if p, ok := ctx.Value(stallWriterKey{}).(*stallWriter); ok {
 		p.ending = true
 	}
 }
 
-// WithStallLimit serves h with a stallWriter.
+// WithStallLimit wraps h so that a write fails if the client reads nothing for limit.
 func WithStallLimit(h http.Handler, limit time.Duration) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		p := &stallWriter{ResponseWriter: w, control: http.NewResponseController(w), limit: limit}
-		p.deadline(time.Time{}) // the request before on this connection may have left one
+		p.deadline(time.Time{}) // the previous request on this connection may have left one
 		h.ServeHTTP(p, r.WithContext(context.WithValue(r.Context(), stallWriterKey{}, p)))
-		p.arm() // what is not flushed yet
+		p.arm() // for the final flush
 	})
 }
 
-func (p *stallWriter) deadline(t time.Time) { _ = p.control.SetWriteDeadline(t) } // both protocols can
+func (p *stallWriter) deadline(t time.Time) { _ = p.control.SetWriteDeadline(t) } // HTTP/1 and HTTP/2 both support it
 
-// arm starts the time, anew when a good part of it is over: setting it costs a
+// arm sets the write deadline. It renews it only after a quarter of the limit, because each change costs a
 // message to the connection's goroutine.
 func (p *stallWriter) arm() {
 	if now := time.Now(); now.Sub(p.set) > p.limit/4 {
@@ -187,7 +184,7 @@ func (p *stallWriter) Flush() {
 // Unwrap is for http.ResponseController.
 func (p *stallWriter) Unwrap() http.ResponseWriter { return p.ResponseWriter }
 
-// NewConnLimit returns a limit that leaves out the connections for which operator is true.
+// NewConnLimit returns a ConnLimit that ignores the connections for which operator returns true.
 func NewConnLimit(operator func(c net.Conn, certs []*x509.Certificate) bool) *ConnLimit {
 	return &ConnLimit{max: maxStrangers, operator: operator}
 }

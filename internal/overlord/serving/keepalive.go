@@ -6,16 +6,14 @@ import (
 	"time"
 )
 
-// Between signs of life of a stream that has nothing else to say. A client
-// takes an overlord that says nothing for 45 s for dead.
+// Heartbeat intervals of a quiet stream. A client gives up on an overlord that is silent for 45 s.
 const (
 	ProgressEvery  = time.Second
 	KeepaliveEvery = 5 * time.Second
 )
 
-// WithKeepalive does something that may take long, and calls tell, one call at a
-// time, whenever the time between two is over, however slow a step of it is.
-// When tell fails, do is told to end and the error is tell's.
+// WithKeepalive runs do and calls tell at each interval, even while do is blocked. Calls to tell never
+// overlap. If tell fails, do's context is cancelled and tell's error is returned.
 func WithKeepalive(ctx context.Context, every time.Duration, tell func() error, do func(context.Context) error) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()

@@ -8,7 +8,7 @@ import (
 	"sync"
 )
 
-// listenerLimit is a listener that closes connections over its bounds.
+// listenerLimit is a listener that closes the connections that exceed its limits.
 type listenerLimit struct {
 	net.Listener
 	log *slog.Logger
@@ -18,6 +18,7 @@ type listenerLimit struct {
 	from map[netip.Addr]int
 }
 
+// NewListenerLimit wraps the firmware port's listener with limits in total and per address.
 func NewListenerLimit(ln net.Listener, log *slog.Logger) *listenerLimit {
 	return &listenerLimit{Listener: ln, log: log, from: make(map[netip.Addr]int)}
 }
@@ -58,8 +59,7 @@ func (c *listenerLimit) leave(a netip.Addr) {
 	}
 }
 
-// countedConn gives its place back. A file goes out by sendfile, as io.Copy lets
-// the connection have it.
+// countedConn frees its slot when it is closed. Its ReadFrom keeps sendfile available.
 type countedConn struct {
 	net.Conn
 	leave func()
@@ -74,7 +74,7 @@ func (c *countedConn) Close() error {
 // ReadFrom implements io.ReaderFrom.
 func (c *countedConn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Conn, r) }
 
-// Connections on the port for firmware: in all, and of one address.
+// Connection limits of the firmware port: in total, and per address.
 const (
 	maxBootConns  = 4096
 	maxBootSource = 256

@@ -18,16 +18,16 @@ import (
 	"dominion/api/apierr"
 )
 
+// ConnKey is the context key of a socket request's LocalConn.
 type ConnKey struct{}
 
-// NetConnKey is of the connection that a request came by; the socket's is not kept.
+// NetConnKey is the context key of a request's net.Conn. It is not set on the socket.
 type NetConnKey struct{}
 
 // LocalConn marks requests that came over the socket.
 type LocalConn struct{ UID uint32 }
 
-// ConnContext notes the connection, and of the socket what its peer is; it is
-// http.Server.ConnContext.
+// ConnContext is the http.Server.ConnContext hook. It stores the connection, or the socket peer's UID.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
@@ -55,15 +55,16 @@ func RefuseRequest(w http.ResponseWriter, r *http.Request, err error) {
 	http.Error(w, err.Error(), http.StatusForbidden)
 }
 
-// PathFiles is where files come from operators, on the API: see docs/files.md.
+// PathFiles is the API path to which operators upload files; see docs/files.md.
 const PathFiles = "/files/v1/"
 
+// IPOf returns the IP address in host:port, or the zero address.
 func IPOf(address string) netip.Addr {
-	ap, _ := netip.ParseAddrPort(address) // a host name equals no address
+	ap, _ := netip.ParseAddrPort(address) // a host name yields the zero address
 	return ap.Addr().Unmap()
 }
 
-// Bearer returns the token of a request; empty: it has none.
+// Bearer returns the bearer token of a request, or "".
 func Bearer(r *http.Request) string {
 	if token, ok := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer "); ok {
 		return token
@@ -71,7 +72,7 @@ func Bearer(r *http.Request) string {
 	return ""
 }
 
-// QuietLog returns net/http's complaints about its clients to the log, at debug.
+// QuietLog returns a logger for net/http that writes to l at debug level.
 func QuietLog(l *slog.Logger) *log.Logger {
 	return log.New(lineWriter{l}, "", 0)
 }
@@ -91,6 +92,7 @@ const (
 	IdleTimeout   = 2 * time.Minute
 )
 
+// IgnoreClosed returns nil for the errors of a normal shutdown, and err otherwise.
 func IgnoreClosed(err error) error {
 	if errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) || errors.Is(err, context.Canceled) {
 		return nil

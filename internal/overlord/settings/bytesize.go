@@ -26,7 +26,6 @@ func (b *Bytes) UnmarshalYAML(n *yaml.Node) error {
 	return nil
 }
 
-// lastByte is 0 for an empty text.
 func lastByte(s string) byte {
 	if s == "" {
 		return 0

@@ -24,7 +24,7 @@ import (
 	"dominion/internal/store"
 )
 
-// DefaultPort is where an overlord listens: sessions and the API.
+// DefaultPort is the port for sessions and the API.
 const DefaultPort = "51235"
 
 // DefaultState is where an overlord keeps its state unless told otherwise.
@@ -37,101 +37,107 @@ const DefaultConfig = "/etc/dominion/overlord.yaml"
 type Config struct {
 	// Directory of keys, store and socket; made with mode 0700. Default /var/lib/dominion/overlord.
 	State string `yaml:"state"`
-	// Name in the overlord's certificate, a DNS name. Default: this host's name. Fixed by the first start:
-	// afterwards it may be left out, and another is refused.
+	// DNS name in the overlord's certificate. Default: this host's name. The first start fixes it:
+	// afterwards it may be left out, and a different one is refused.
 	Name string `yaml:"name"`
-	// Database for jobs, results, certificates and the audit log, postgres://USER@HOST/DATABASE; several HOST:PORT with commas
-	// between them: the one that takes writes. The password is read as by PostgreSQL's own programs, from the file that
-	// PGPASSFILE names, or ~/.pgpass. Default: STATE/store.db, which needs no server.
+	// Database for jobs, results, certificates and the audit log, postgres://USER@HOST/DATABASE. Of
+	// several comma-separated HOST:PORT, the one that accepts writes is used. The password comes from the
+	// file that PGPASSFILE names, or ~/.pgpass, as with PostgreSQL's own programs. Default:
+	// STATE/store.db, which needs no server.
 	Store string `yaml:"store"`
-	// Address of sessions and API, host:port. Default ":51235". Port 0 lets the kernel choose; STATE/address tells.
+	// Address of sessions and the API, host:port. Default ":51235". With port 0 the kernel chooses; see
+	// STATE/address.
 	Listen string `yaml:"listen"`
 	// HOST or HOST:PORT by which machines reach this host, for the install line. Default: the first of names, or the
 	// address of listen, or that of the interface with the default route.
 	Address string `yaml:"address"`
-	// More DNS names and IP addresses by which clients reach this overlord; they enter its certificate.
+	// More DNS names and IP addresses of this overlord, for its certificate. Default: none.
 	Names []string `yaml:"names"`
-	// Rules that sign minions' requests at once.
+	// Rules that sign minions' requests at once. Default: none.
 	Autosign []AutosignRule `yaml:"autosign"`
 	// Policy file; default STATE/policy.yaml. Without the file every enrolled operator may do everything.
 	Policy string `yaml:"policy"`
 	// Loopback address of /metrics without a certificate; default: none, /metrics is on the API with an operator's certificate.
 	MetricsListen string `yaml:"metrics_listen"`
-	// Least urgent messages logged: debug, info, warn or error. Default info.
+	// Lowest level that is logged: debug, info, warn or error. Default info.
 	LogLevel string `yaml:"log_level"`
-	// LogFormat is text or json. Empty: text on a terminal, else json.
+	// Format of the log: text or json. Default: text on a terminal, otherwise json.
 	LogFormat config.LogFormat `yaml:"log_format"`
 	// How long calls may go on after SIGTERM, a duration. Default 30s.
 	Grace Duration `yaml:"grace"`
-	// Jobs that may run at once; a further order is refused as busy. Default 1000.
+	// Most jobs that run at once; further orders are refused as busy. Default 1000.
 	MaxJobs int `yaml:"max_jobs"`
 
-	// A change on more machines than this needs their number confirmed, as does every method that destroys. Default 100.
+	// The operator must confirm the number of machines for a change on more than this many, and for every
+	// destructive method. Default 100.
 	Guard int `yaml:"guard"`
-	// Orders go to machines below sub-overlords too, by the map, unless the command says --delegate=false. Default false.
+	// Send orders by the map to machines below sub-overlords too, unless the command has --delegate=false.
+	// Default false.
 	Delegate bool `yaml:"delegate"`
 
-	// Programs that know who is in groups, named in targets as @SOURCE/GROUP.
+	// Programs that list the members of groups, which targets name as @SOURCE/GROUP.
 	Groups GroupsConfig `yaml:"groups"`
-	// Programs that are asked before a machine is let in or removed, and told afterwards.
+	// Programs that run before and after a machine is admitted or removed.
 	Hooks HooksConfig `yaml:"hooks"`
-	// Presence says when a machine that is away raises an event.
+	// When an absent machine raises an event.
 	Presence PresenceConfig `yaml:"presence"`
 
-	// Address of the overlord above this one, host:port (51235 when the port is left out), with commas between those of
-	// its hosts when it has several. Only with a state directory that is fresh, or that was made so: this overlord then
-	// never has the root's key. Default: none.
+	// Address of the overlord above this one, host:port (default port 51235), comma-separated if it has
+	// several hosts. The state directory must be fresh or already a sub-overlord's. A sub-overlord never
+	// has the root's key. Default: none.
 	Parent string `yaml:"parent"`
-	// Another host of this overlord, host:port: this one gets its name and keys, all but the root's, and stands by until
-	// the store is free. For the first start; it takes store, pin, and a token that `dominion token create --role overlord
-	// --name NAME` made there, with this overlord's own NAME. Default: this host is the first.
+	// Another host of this overlord, host:port. At its first start this host fetches the name and all keys
+	// but the root's from there, and stands by until the store is free. It needs store, pin, and a token
+	// made there with `dominion token create --role overlord --name NAME`, where NAME is this overlord's.
+	// Default: this host is the first.
 	Join string `yaml:"join"`
 	// Digest of the fleet's root key, "sha256:…", as `dominion pin` prints it at the parent. Required with parent and join.
 	Pin string `yaml:"pin"`
-	// File with a token that `dominion token create --role overlord` made; it is read only while there is no
+	// File with a token from `dominion token create --role overlord`. It is read only while there is no
 	// certificate. Default: wait until an operator signs the request.
 	TokenFile string `yaml:"token_file"`
 
 	// How the agent inside a sub-overlord answers confd queries while it is a candidate of its parent.
 	Confd minion.Confd `yaml:"confd"`
-	// For how long jobs, their results and the content of the audit log are kept.
+	// How long jobs, their results and the content of the audit log are kept.
 	Retention RetentionConfig `yaml:"retention"`
 	// Files that are passed on to machines and sub-overlords, in STATE/blobs.
 	Blobs BlobConfig `yaml:"blobs"`
-	// The site's own modules of the agent inside a sub-overlord, as in minion.yaml: their directory, default
-	// /etc/dominion/modules.d; whether orders may change them, default false; MiB of memory of each process, default 512.
+	// Site modules of the agent inside a sub-overlord, as in minion.yaml: their directory (default
+	// /etc/dominion/modules.d), whether orders may change them (default false), and MiB of memory per
+	// process (default 512).
 	ModulesDir    string `yaml:"modules_dir"`
 	ModulesPush   bool   `yaml:"modules_push"`      // see modules_dir
 	ModulesMemory int    `yaml:"modules_memory_mb"` // see modules_dir
-	// Machines that are made from bare metal.
+	// Provisioning of bare-metal machines.
 	Provision ProvisionConfig `yaml:"provision"`
 
-	// Token is a join token given by other means than a file; it wins over TokenFile.
+	// Token is a join token that does not come from a file. It overrides TokenFile.
 	Token string `yaml:"-"`
 	// Version of the program, shown to clients. Empty: "devel".
 	Version string `yaml:"-"`
-	// Reload, when not nil, makes Run read the policy again each time it yields,
-	// and what Reread gives: autosign rules and log level.
+	// Reload, if not nil, makes Run reload the policy and call Reread on each signal.
 	Reload <-chan os.Signal `yaml:"-"`
-	// Reread gives the configuration as it is now; nil: there is no file.
+	// Reread returns the current configuration, for its autosign rules, approval rules and log level. Nil:
+	// there is no file.
 	Reread func() (Config, error) `yaml:"-"`
 	// Level, when not nil, is set to the log level of the configuration.
 	Level *slog.LevelVar `yaml:"-"`
 	// Ready, when not nil, is called once the API answers, with its address.
 	Ready func(address string) `yaml:"-"`
 
-	hostNamed bool // Name is only the host's, for want of another
+	hostNamed bool // Name was left out and defaults to the host's name
 }
 
 // BlobConfig is the key blobs of overlord.yaml.
 type BlobConfig struct {
-	// How much is kept, such as 500M or 20G; what was not used for the longest time goes first. Default 20G.
+	// Size limit, such as 500M or 20G; the least recently used files are removed first. Default 20G.
 	Max Bytes `yaml:"max"`
-	// How much of the disk files leave free for the store. Default: a tenth of it, and at least 1G.
+	// Disk space that files leave free for the store. Default: a tenth of the disk, and at least 1G.
 	KeepFree Bytes `yaml:"keep_free"`
 }
 
-// AutosignRule signs the requests of minions whose name and address fit.
+// AutosignRule signs the requests of minions whose name and address match.
 type AutosignRule struct {
 	// Names as in a target: globs and ranges, comma-separated. Required.
 	Names string `yaml:"names"`
@@ -141,10 +147,10 @@ type AutosignRule struct {
 
 // GroupsConfig is the key groups of overlord.yaml.
 type GroupsConfig struct {
-	// Directory of the programs, each a source of its file's name. They run as this overlord's user and must not be
-	// writable by others. Default /etc/dominion/groups.d; it need not exist.
+	// Directory of the programs; the file name is the name of the source. They run as this overlord's user
+	// and must not be writable by others. Default /etc/dominion/groups.d; it need not exist.
 	Dir string `yaml:"dir"`
-	// For how long an answer holds that does not say so itself, a duration. Default 1m.
+	// How long an answer is cached unless it gives its own lifetime, a duration. Default 1m.
 	Life Duration `yaml:"life"`
 	// How long a program may take, a duration. Default 10s.
 	Timeout Duration `yaml:"timeout"`
@@ -159,9 +165,9 @@ func (c GroupsConfig) check() error {
 
 // HooksConfig is the key hooks of overlord.yaml.
 type HooksConfig struct {
-	// Directory with a directory for each point, such as sign/pre. The programs run as this overlord's user and must not
-	// be writable by others. Default /etc/dominion/hooks.d, which need not exist. One that is named here must: without it every
-	// check counts as failed.
+	// Directory with a subdirectory for each hook point, such as sign/pre. The programs run as this
+	// overlord's user and must not be writable by others. Default /etc/dominion/hooks.d, which need not
+	// exist. If a directory that is set here is missing, every check fails.
 	Dir string `yaml:"dir"`
 	// How long all programs of a point may take together, a duration. Default 10s.
 	Timeout Duration `yaml:"timeout"`
@@ -177,19 +183,17 @@ func (c HooksConfig) check() error {
 // Duration is a time.Duration written as "30s" or "5m".
 type Duration = config.Duration
 
-// LoadConfig reads a configuration file; see package config for its errors.
-// The result has been read, not checked: flags may still change it, and Check
-// or Run then says what is wrong.
+// LoadConfig reads a configuration file; see package config for its errors. It does not validate the
+// result, because flags may still change it. Check and overlord.Run validate it.
 func LoadConfig(path string) (Config, error) { return config.Load[Config](path) }
 
-// Check says whether the configuration can be run, naming the key at fault.
+// Check validates the configuration. The error names the key at fault.
 func (c Config) Check() error {
 	_, err := c.WithDefaults()
 	return err
 }
 
-// WithDefaults returns the configuration with defaults filled in, or names the key
-// that cannot be used.
+// WithDefaults validates the configuration and returns it with the defaults filled in.
 func (c Config) WithDefaults() (Config, error) {
 	c.State = cmp.Or(c.State, DefaultState)
 	c.Listen = cmp.Or(c.Listen, ":"+DefaultPort)
@@ -265,7 +269,7 @@ func (c Config) WithDefaults() (Config, error) {
 	return c, errors.Join(c.Groups.check(), c.Hooks.check(), c.checkAddress(), c.checkAutosign())
 }
 
-// settleParent checks what is said of the parent, and of the agent that serves it.
+// settleParent validates parent, join and their related keys, and adds the default port to addresses.
 func (c *Config) settleParent() error {
 	if _, err := c.Confd.Address(); err != nil {
 		return err
@@ -337,8 +341,8 @@ func loopback(host string) bool {
 	return err == nil && a.IsLoopback()
 }
 
-// KeepName holds the overlord to the name of its first start, if there was one: minions believe
-// no other, and its log is signed with it.
+// KeepName enforces first, the name of the first start, unless it is empty. Minions trust no other name,
+// and the audit log is signed with it.
 func (c *Config) KeepName(first string) error {
 	if first != "" && first != c.Name && !c.hostNamed {
 		return fmt.Errorf("name: this overlord is %q since its first start and its minions believe no other; it cannot become %q", first, c.Name)
@@ -347,7 +351,7 @@ func (c *Config) KeepName(first string) error {
 	return nil
 }
 
-// AutosignRules returns rules that settle has checked the form that enrol wants.
+// AutosignRules converts rules for package enrol. WithDefaults must have validated them.
 func AutosignRules(rules []AutosignRule) []enrol.Rule {
 	out := make([]enrol.Rule, len(rules))
 	for i, r := range rules {
@@ -361,7 +365,7 @@ func AutosignRules(rules []AutosignRule) []enrol.Rule {
 
 const maxTokenFile = 4 << 10 // bytes
 
-// JoinToken returns the token for the first start; empty when there is none.
+// JoinToken returns the token for the first start, or "" if there is none.
 func (c Config) JoinToken() (string, error) {
 	if c.Token != "" || c.TokenFile == "" {
 		return c.Token, nil
@@ -382,9 +386,9 @@ func (c Config) JoinToken() (string, error) {
 	return token, nil
 }
 
-// PresenceConfig says when a machine that is away raises an event.
+// PresenceConfig is the key presence of overlord.yaml.
 type PresenceConfig struct {
-	// After is how long a machine has had no session by then. Zero: 5 minutes.
+	// How long a machine must be without a session before it raises an event, a duration. Default 5m.
 	After Duration `yaml:"after"`
 }
 

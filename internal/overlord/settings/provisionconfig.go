@@ -19,32 +19,34 @@ import (
 	"dominion/internal/provision/nodescript"
 )
 
-// DefaultBootPort is where firmware asks: plain HTTP.
+// DefaultBootPort is the plain HTTP port for firmware.
 const DefaultBootPort = "51237"
 
 // ProvisionConfig is the key provision of overlord.yaml.
 type ProvisionConfig struct {
-	// Provision machines. Default false: the other keys are only checked.
+	// Provision machines. Default false: the other keys are only validated.
 	Enabled bool `yaml:"enabled"`
-	// Directory of node scripts, capsules and files. Default perceus/ in the state directory. It is refused if it is
-	// the state directory, or contains it.
+	// Directory of node scripts, capsules and files. It must not be or contain the state directory.
+	// Default STATE/perceus.
 	Statedir string `yaml:"statedir"`
-	// By which rules scripts are chosen: documented or perceus-1.9.3. Default documented.
+	// Rules for choosing scripts: documented or perceus-1.9.3. Default documented.
 	Rules string `yaml:"rules"`
-	// What a failing script does: stop or ignore. Default: as the rules say.
+	// What happens when a script fails: stop or ignore. Default: it depends on rules.
 	OnFailure string `yaml:"on_failure"`
-	// Absolute path of the shell for node scripts that say #!/bin/sh. Default: none, they run as they are.
+	// Absolute path of the shell for node scripts with #!/bin/sh. Default: none, they run unchanged.
 	Shell string `yaml:"shell"`
 	// The states in which nodes may ask for scripts; init must be among them. Default [init, ready].
 	States []string `yaml:"states"`
 	// How nodes get files.
 	VNFS VNFSConfig `yaml:"vnfs"`
-	// Address of /boot, plain HTTP, host:port. Default ":51237". Port 0 lets the kernel choose; STATE/boot_address tells.
+	// Address of /boot, plain HTTP, host:port. Default ":51237". With port 0 the kernel chooses; see
+	// STATE/boot_address.
 	Listen string `yaml:"listen"`
-	// More words for the command line of the kernels that nodes boot, such as console=ttyS0. Default: none.
+	// Extra kernel arguments for booting nodes, such as console=ttyS0. Default: none.
 	KernelArgs string `yaml:"kernel_args"`
-	// Address of the old plain-text protocol, host:port; the old clients ask at port 987. It proves nobody and hides
-	// nothing: see docs/security.md. Default: none, it is not spoken. STATE/legacy_address tells.
+	// Address of the old plain-text protocol, host:port; old clients use port 987. It has no
+	// authentication and no encryption: see docs/security.md. STATE/legacy_address shows the address in
+	// use. Default: none, the protocol is off.
 	LegacyListen string `yaml:"legacy_listen"`
 	// Nodes that are approved at first contact: all, or a list of {mac, network}. Default: none, an operator approves them.
 	Approve ApproveRules `yaml:"approve"`
@@ -58,21 +60,20 @@ type ProvisionConfig struct {
 type VNFSConfig struct {
 	// http or nfs. Default http.
 	Method string `yaml:"method"`
-	// Address from which nodes get files. Default: the overlord's as the node reached it.
+	// Address from which nodes get files. Default: the address at which the node reached the overlord.
 	Master string `yaml:"master"`
-	// What stands before the paths of files. Default: nothing.
+	// Prefix for the paths of files. Default: none.
 	Prefix string `yaml:"prefix"`
 }
 
-// ApproveRules are the rules by which nodes are approved. In YAML the word all
-// is a rule that covers every node.
+// ApproveRules approve nodes at first contact. In YAML the word all is a rule that covers every node.
 type ApproveRules []ApproveRule
 
-// ApproveRule covers nodes whose hardware address and network both fit.
+// ApproveRule covers the nodes whose MAC address and network both match.
 type ApproveRule struct {
-	// Glob of hardware addresses, such as "52:54:00:*". Default: any.
+	// Glob of MAC addresses, such as "52:54:00:*". Default: any.
 	MAC string `yaml:"mac"`
-	// Network (CIDR) that the node asks from. Default: any.
+	// Network (CIDR) that the request must come from. Default: any.
 	Network string `yaml:"network"`
 }
 
@@ -85,7 +86,7 @@ func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 		*a = ApproveRules{{MAC: "*"}}
 		return nil
 	}
-	for _, item := range n.Content { // a node's decoder does not know that keys are to be known
+	for _, item := range n.Content { // yaml.Node.Decode does not reject unknown keys
 		for i := 0; item.Kind == yaml.MappingNode && i+1 < len(item.Content); i += 2 {
 			if k := item.Content[i]; k.Value != "mac" && k.Value != "network" {
 				return fmt.Errorf("line %d: field %s not found in type overlord.ApproveRule", k.Line, k.Value)
@@ -95,7 +96,7 @@ func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 	return n.Decode((*[]ApproveRule)(a))
 }
 
-// settle fills in defaults and checks; state is the state directory.
+// settle fills in the defaults and validates c. state is the state directory.
 func (c *ProvisionConfig) settle(state string) error {
 	c.Statedir = cmp.Or(c.Statedir, filepath.Join(state, "perceus"))
 	c.Listen = cmp.Or(c.Listen, ":"+DefaultBootPort)
@@ -154,11 +155,12 @@ func (c *ProvisionConfig) checkStates() error {
 	return nil
 }
 
+// Pattern returns the pattern for the names of new nodes.
 func (c *ProvisionConfig) Pattern() provision.Pattern {
 	return provision.Pattern{Text: c.Names, First: c.FirstNumber}
 }
 
-// ApprovalRules returns the rules of approval in provision's words.
+// ApprovalRules validates the approval rules and converts them for package provision.
 func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 	out := make([]provision.Rule, len(c.Approve))
 	for i, r := range c.Approve {
@@ -181,8 +183,8 @@ func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 	return out, nil
 }
 
-// OutsideState refuses a directory of files that is the state directory, or
-// contains it, by whatever name: nodes would read keys.
+// OutsideState refuses a provisioning directory that is or contains the state directory, even through
+// symbolic links. Nodes could read the keys otherwise.
 func OutsideState(statedir, state string) error {
 	files, err := realPath(statedir)
 	if err != nil {
@@ -206,8 +208,7 @@ func OutsideState(statedir, state string) error {
 	return nil
 }
 
-// realPath returns an absolute path without symbolic links, also of what does
-// not exist yet.
+// realPath returns the absolute path without symbolic links. The path need not exist yet.
 func realPath(p string) (string, error) {
 	p, err := filepath.Abs(p)
 	if err != nil {

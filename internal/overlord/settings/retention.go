@@ -6,20 +6,21 @@ import (
 	"time"
 )
 
-// RetentionConfig is the key retention of overlord.yaml: for how long the overlord
-// knows what was done. Removed is what is older, or more.
+// RetentionConfig is the key retention of overlord.yaml. Data beyond an age or size limit are removed.
 type RetentionConfig struct {
-	// Jobs with their results, after their end, a duration such as 2160h. Default 8760h, a year; 0: for ever.
+	// How long ended jobs and their results are kept, such as 2160h. Default 8760h, a year; 0: for ever.
 	Results *Duration `yaml:"results"`
-	// Outputs of all jobs together, such as 500M or 20G; those of the oldest go first, their results stay. Default 2G.
+	// Total size of all jobs' outputs, such as 500M or 20G. The oldest are removed first; their results
+	// stay. Default 2G.
 	Outputs Bytes `yaml:"outputs"`
-	// Content of audit records, a duration that is not shorter than results. Their hashes always stay. Default 0: for ever.
+	// How long audit records keep their content; at least as long as results. Hashes always stay. Default
+	// 0: for ever.
 	Audit Duration `yaml:"audit"`
-	// Content of all audit records together that are older than results, such as 10G. Default 0: whatever they need.
+	// Total content size of the audit records older than results, such as 10G. Default 0: no limit.
 	AuditSize Bytes `yaml:"audit_size"`
 }
 
-// ResultsFor is how long a job stays; zero: for ever.
+// ResultsFor returns how long a job is kept; zero means for ever.
 func (c *RetentionConfig) ResultsFor() time.Duration {
 	if c.Results == nil {
 		return 365 * 24 * time.Hour
@@ -47,10 +48,10 @@ func (c *RetentionConfig) check() error {
 	return nil
 }
 
-// Every is the time between two looks for what is too old.
+// Every returns the interval between two prunings.
 func (c *RetentionConfig) Every() time.Duration {
 	every := time.Hour
-	if r := c.ResultsFor(); r > 0 { // audit is no shorter
+	if r := c.ResultsFor(); r > 0 { // Audit is never shorter
 		every = min(every, r/10)
 	}
 	return max(every, time.Second)

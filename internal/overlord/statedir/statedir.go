@@ -9,14 +9,14 @@ import (
 	"dominion/internal/pki"
 )
 
-// Files of the state directory (design, section 16).
+// Files in the state directory.
 const (
 	RootKey, RootCert         = "ca/root.key", "ca/root.crt"
 	IssuingKey, IssuingCert   = "ca/issuing.key", "ca/issuing.crt"
 	TLSKey, TLSCert           = "tls.key", "tls.crt"
 	OperatorKey, OperatorCert = "operator.key", "operator.crt"
 	FormerCerts               = "ca/former.crt" // issuing CAs with other keys
-	Disowned                  = "ca/disowned"   // see disown
+	Disowned                  = "ca/disowned"   // see keyring.Disown
 	LogKey                    = "log.key"
 	Checkpoint                = "checkpoint"
 	Store                     = "store.db"
@@ -25,14 +25,14 @@ const (
 	Policy                    = "policy.yaml"
 )
 
-// Files of a sub-overlord's state directory beside the others.
+// Additional files of a sub-overlord.
 const (
-	Parent  = "parent"  // JSON: parent
+	Parent  = "parent"  // JSON: core.Parent
 	LogCert = "log.crt" // the root's statement about the log key
-	Agent   = "minion"  // of the agent that is embedded
+	Agent   = "minion"  // state directory of the embedded agent
 )
 
-// RequireFresh refuses a state directory in which an overlord has been; flag is what it is for.
+// RequireFresh refuses a state directory that an overlord has used. The error names the option flag.
 func RequireFresh(dir *pki.Dir, flag string) error {
 	for _, name := range []string{RootKey, RootCert, IssuingKey, TLSKey, TLSCert, LogKey, Store} {
 		switch _, err := dir.Root().Stat(name); {
