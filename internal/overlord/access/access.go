@@ -1,5 +1,4 @@
-// Package access checks certificates, revocations and the policy, and gives each operator his share
-// of the overlord.
+// Package access checks certificates, revocations and the policy, and limits each operator's load.
 package access
 
 import (
@@ -22,18 +21,18 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Control decides who is let in, and what each operator may do.
+// Control authenticates peers and decides what each operator may do.
 type Control struct {
 	*core.Core
 	Shares   shares
-	LogLimit *audit.Meter // bounds the log lines about refused strangers
+	LogLimit *audit.Meter // rate limit for log lines that peers can provoke
 
 	methods     *methods.Catalogue
 	uid         uint32
 	policy      atomic.Pointer[policy.Policy] // nil: there is no file
 	revlist     atomic.Pointer[revocations]
 	unsigned    atomic.Pointer[pki.RevocationList] // see IsRevoked
-	denials     limit.PerMinute                    // records on the audit log, by operator
+	denials     limit.PerMinute                    // limits denial records in the audit log, by operator
 	deniedTotal prometheus.Counter
 }
 
@@ -70,14 +69,14 @@ func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 	return caller.Caller{Identity: id, Cert: v.Leaf, Root: ac.Keys.RootCert}, nil
 }
 
-// OperatorsOnly serves h to operators, each within his share and his limit, and refuses everybody else.
+// OperatorsOnly serves h to operators only, within their shares and method limits.
 func (ac *Control) OperatorsOnly(h http.Handler) http.Handler {
 	h = ac.limitRoutes(h)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c, err := ac.callerOf(r)
 		if err != nil {
 			ac.deniedTotal.Inc()
-			if more, ok := ac.LogLimit.Take(); ok { // anybody can be refused, as often as he likes
+			if more, ok := ac.LogLimit.Take(); ok { // anybody can provoke any number of refusals
 				ac.Log.Info("request refused", "from", r.RemoteAddr, "path", truncate.Bytes(r.URL.Path, 200), "error", err, "not_told_before", more)
 			}
 			serving.RefuseRequest(w, r, err)

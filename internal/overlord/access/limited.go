@@ -7,7 +7,7 @@ import (
 	"dominion/internal/overlord/serving"
 )
 
-// limitRoutes refuses, and records, what mayUse forbids.
+// limitRoutes refuses and audits the requests that Caller.MayUse forbids.
 func (ac *Control) limitRoutes(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c := caller.From(r.Context())

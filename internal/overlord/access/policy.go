@@ -11,7 +11,7 @@ import (
 	"dominion/internal/policy"
 )
 
-// Admit returns the caller if he has all rights of an administrative action.
+// Admit returns the caller, and an error if the caller lacks a right that the administrative action needs.
 func (ac *Control) Admit(ctx context.Context, action policy.Action, subject string) (caller.Caller, error) {
 	c := caller.From(ctx)
 	for _, right := range action.Rights() {
@@ -22,22 +22,22 @@ func (ac *Control) Admit(ctx context.Context, action policy.Action, subject stri
 	return c, nil
 }
 
-// Allows asks the policy. Root on the overlord's host could edit it, so he has every right.
+// Allows reports whether c has a right. Local root has them all, since it could edit the policy.
 func (ac *Control) Allows(c caller.Caller, right string) bool {
 	return c.Local || ac.Policy().Allow(c.Name, right, "")
 }
 
-// Deny puts the lack of a right on the audit log, and returns it as an error.
+// Deny records a missing right in the audit log and returns the error for the caller.
 func (ac *Control) Deny(ctx context.Context, right, subject string) error {
 	c := caller.From(ctx)
 	ac.AuditDenied(ctx, c, right, subject, "policy")
 	return call.Errorf(call.Denied, "operator %q may not call %s here", c.Name, right)
 }
 
+// Policy returns the policy in force, or nil if there is no policy file.
 func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
 
-// LoadPolicy reads the policy file again. A file that cannot be read or parsed
-// is an error, and leaves the policy as it was.
+// LoadPolicy reloads the policy file. After an error the old policy stays in force.
 func (ac *Control) LoadPolicy() error {
 	path := ac.Config.Policy
 	if path == "" {

@@ -23,10 +23,10 @@ import (
 	"dominion/internal/overlord/serving"
 )
 
-// cutGrace is how long a revoked operator's request has to say why it ends.
+// cutGrace is the time that a revoked operator's request gets to send its error.
 const cutGrace = time.Second
 
-// request is one open request of an operator who came over the network.
+// request is an operator's open request over the network.
 type request struct {
 	operator string
 	Cert     *x509.Certificate
@@ -34,18 +34,18 @@ type request struct {
 	share    *share
 	cancel   context.CancelCauseFunc
 	ended    atomic.Bool
-	held     atomic.Int64 // of share.bytes
+	held     atomic.Int64 // its part of share.bytes
 }
 
 type requestKey struct{}
 
-// RequestFrom returns the request of a context; nil on the socket.
+// RequestFrom returns the request of a context, or nil on the socket.
 func RequestFrom(ctx context.Context) *request {
 	r, _ := ctx.Value(requestKey{}).(*request)
 	return r
 }
 
-// serveShare serves a request within its operator's share, or returns why it does not.
+// serveShare serves a request within its operator's share, or returns the reason for refusing it.
 func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Request, c caller.Caller) error {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	defer cancel(nil)
@@ -60,7 +60,7 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 		req.Release()
 		ac.Shares.end(req)
 	}()
-	if reason, revoked := ac.IsRevoked(c.Cert); revoked { // since guard looked, and before cutOperators could see the request
+	if reason, revoked := ac.IsRevoked(c.Cert); revoked { // revoked after callerOf, but before CutRevokedRequests could see the request
 		return ErrRevoked(c.Name, reason)
 	}
 	pace := func(l *rate.Limiter, n int) error {
@@ -74,7 +74,7 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 			return err
 		}
 	}
-	if compressed(r) { // it may unfold to the largest size
+	if compressed(r) { // it may decompress to the maximum size
 		if err := cmp.Or(pace(req.share.reading, serving.MaxRequest), req.hold(operatorBytes/2)); err != nil {
 			return err
 		}
@@ -85,11 +85,12 @@ func (ac *Control) serveShare(h http.Handler, w http.ResponseWriter, r *http.Req
 	return nil
 }
 
+// ErrRevoked returns the error for a revoked operator's request.
 func ErrRevoked(operator, reason string) *call.Error {
 	return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked: %s", operator, reason)
 }
 
-// compressed reports whether a request names a compression in one of the ways that Connect reads.
+// compressed reports whether a request declares gzip in any of the places that Connect reads.
 func compressed(r *http.Request) bool {
 	names := []string{r.Header.Get("Content-Encoding"), r.Header.Get("Connect-Content-Encoding"), r.Header.Get("Grpc-Encoding"), r.URL.Query().Get("compression")}
 	return slices.Contains(names, "gzip")
@@ -105,9 +106,10 @@ func (r *request) hold(n int64) error {
 	return nil
 }
 
+// Release returns the request's bytes to the operator's share.
 func (r *request) Release() { r.share.bytes.Add(-r.held.Swap(0)) }
 
-// cut ends a request with an error. One that hangs in a read or a write loses its connection.
+// cut cancels a request with an error. A request that is stuck in I/O loses its connection.
 func (r *request) cut(why error) {
 	r.cancel(why)
 	time.AfterFunc(cutGrace, r.hangUp)
@@ -115,11 +117,11 @@ func (r *request) cut(why error) {
 
 func (r *request) hangUp() {
 	if t, ok := r.conn.(*tls.Conn); ok && !r.ended.Load() {
-		t.NetConn().Close() // without a word: it may not be read
+		t.NetConn().Close() // skip the TLS alert: the peer may not be reading
 	}
 }
 
-// Acquire waits for one of the operator's places for requests that are worked on.
+// Acquire waits for one of the operator's slots for concurrent requests. A nil request has no limit.
 func (r *request) Acquire(ctx context.Context) (done func(), err error) {
 	if r == nil {
 		return func() {}, nil
@@ -145,11 +147,11 @@ type sharedBody struct {
 // Read implements io.Reader.
 func (b *sharedBody) Read(p []byte) (int, error) {
 	if !b.toDisk {
-		_ = b.control.SetReadDeadline(time.Now().Add(bodyPatience)) // both protocols can
+		_ = b.control.SetReadDeadline(time.Now().Add(bodyPatience)) // HTTP/1 and HTTP/2 both support it
 	}
 	n, err := b.ReadCloser.Read(p)
 	if !b.toDisk && (err == nil || errors.Is(err, io.EOF)) {
-		_ = b.control.SetReadDeadline(time.Time{}) // or it would end a long answer
+		_ = b.control.SetReadDeadline(time.Time{}) // or the deadline would cut a long response
 	}
 	if b.read += int64(n); b.read <= freeBytes {
 		return n, err
@@ -163,8 +165,7 @@ func (b *sharedBody) Read(p []byte) (int, error) {
 	return n, cmp.Or(b.pace(b.req.share.reading, n), err)
 }
 
-// ShareInterceptor bounds the requests that are worked on, and tells a revoked operator why his
-// stream ends.
+// ShareInterceptor limits concurrent unary requests and tells a revoked operator why a stream ends.
 type ShareInterceptor struct{}
 
 // WrapUnary implements connect.Interceptor.
@@ -186,7 +187,7 @@ func (ShareInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) 
 		if why, cut := errors.AsType[*call.Error](context.Cause(ctx)); cut {
 			return why
 		}
-		if own := apierr.FromPeer(err); own != nil { // of sharedBody
+		if own := apierr.FromPeer(err); own != nil { // an error from sharedBody
 			return own
 		}
 		return err
@@ -198,7 +199,7 @@ func (ShareInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) co
 	return next
 }
 
-// BeginVerify lets an operator verify the audit log once at a time.
+// BeginVerify limits an operator to one verification of the audit log at a time.
 func (r *request) BeginVerify() (done func(), err error) {
 	if r == nil {
 		return func() {}, nil

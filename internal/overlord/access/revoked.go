@@ -19,11 +19,13 @@ type revocations struct {
 	signed []byte
 }
 
+// Revocations returns the revocation list in force.
 func (ac *Control) Revocations() *pki.RevocationList { return ac.revlist.Load().list }
 
+// SignedRevocations returns the signed form of the list in force, or nil if there is none yet.
 func (ac *Control) SignedRevocations() []byte { return ac.revlist.Load().signed }
 
-// LoadRevocations reads the signed list, and the revocations that an earlier process could not get on it.
+// LoadRevocations reads the signed list, and the revocations that an earlier process could not add to it.
 func (ac *Control) LoadRevocations(ctx context.Context) error {
 	_, entries, err := ac.Registrar.Unlisted(ctx)
 	if err != nil {
@@ -45,7 +47,7 @@ func (ac *Control) LoadRevocations(ctx context.Context) error {
 	return nil
 }
 
-// SetRevocations puts a list in force; false when a later one is.
+// SetRevocations puts a list in force. It returns false if the current list is at least as new.
 func (ac *Control) SetRevocations(signed []byte, list *pki.RevocationList) bool {
 	r := &revocations{list: list, signed: signed}
 	for {
@@ -59,7 +61,7 @@ func (ac *Control) SetRevocations(signed []byte, list *pki.RevocationList) bool 
 	}
 }
 
-// relistEvery is the time between two tries to get unlisted certificates on a signed list.
+// relistEvery is the retry interval for adding unlisted certificates to the signed list.
 const relistEvery = 10 * time.Second
 
 // IsRevoked reports whether one of the certificates is revoked, and why: by the signed list, or
@@ -71,7 +73,7 @@ func (ac *Control) IsRevoked(certs ...*x509.Certificate) (reason string, revoked
 	return ac.unsigned.Load().Revoked(certs...)
 }
 
-// notListed returns the entries that the signed list still has to name.
+// notListed returns the entries that the signed list lacks and that have not expired.
 func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
 	return slices.DeleteFunc(slices.Clone(unsigned.Entries()), func(e pki.Revoked) bool {
 		now, sure := ac.TrustedTime()
@@ -79,7 +81,7 @@ func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
 	})
 }
 
-// RelistUnlisted asks for a signed list whenever one is missing, until ctx ends.
+// RelistUnlisted requests a new signed list whenever a revocation is missing from it, until ctx ends.
 func (ac *Control) RelistUnlisted(ctx context.Context) {
 	tick := time.NewTicker(relistEvery)
 	defer tick.Stop()
@@ -98,7 +100,7 @@ func (ac *Control) RelistUnlisted(ctx context.Context) {
 	}
 }
 
-// UnlistedWarning says for status that only this overlord knows of a revocation; empty: all do.
+// UnlistedWarning returns a status warning if only this overlord knows of a revocation, and "" otherwise.
 func (ac *Control) UnlistedWarning() string {
 	n := len(ac.notListed(ac.unsigned.Load()))
 	if n == 0 {
@@ -116,8 +118,8 @@ func (ac *Control) CutRevokedRequests() {
 	}
 }
 
-// CutLapsed ends the requests whose key has no valid certificate any more, since nobody could revoke
-// it. A sub-overlord knows of no renewal; a client that has one connects again.
+// CutLapsed ends the requests whose key has no valid certificate left, because nobody could revoke that
+// key. A sub-overlord does not know of renewals; a client that has renewed reconnects.
 func (ac *Control) CutLapsed(ctx context.Context, now time.Time) {
 	for _, r := range ac.Shares.Requests() {
 		if !now.After(r.Cert.NotAfter) {
@@ -131,14 +133,14 @@ func (ac *Control) CutLapsed(ctx context.Context, now time.Time) {
 	}
 }
 
-// AddUnlisted refuses certificates that no signed list names yet.
+// AddUnlisted revokes certificates on this overlord alone, until a signed list names them.
 func (ac *Control) AddUnlisted(entries []pki.Revoked) {
 	for old := ac.unsigned.Load(); !ac.unsigned.CompareAndSwap(old, pki.NewRevocations().Add(time.Now(), append(ac.notListed(old), entries...)...)); {
 		old = ac.unsigned.Load()
 	}
 }
 
-// ListInForce returns the revocation list in both forms.
+// ListInForce returns the current revocation list, signed and parsed.
 func (ac *Control) ListInForce() (signed []byte, list *pki.RevocationList) {
 	r := ac.revlist.Load()
 	return r.signed, r.list

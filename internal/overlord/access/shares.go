@@ -16,8 +16,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// CountConn counts a new connection against its operator's share. It returns false for a stranger, and
-// when the share is full.
+// CountConn counts a connection against its operator's share; false means a stranger or a full share.
 func (ac *Control) CountConn(c net.Conn, certs []*x509.Certificate) bool {
 	v, err := ac.verify(certs)
 	return err == nil && v.Identity.Role == pki.Operator && ac.Shares.connect(c, v.Identity.Name)
@@ -25,23 +24,23 @@ func (ac *Control) CountConn(c net.Conn, certs []*x509.Certificate) bool {
 
 // The shares of one operator and of one machine. docs/security.md has them in a table.
 const (
-	operatorConns   = 256              // connections, each with maxStreams requests
-	operatorWorking = 4                // requests that are worked on at a time, streams apart
+	operatorConns   = 256              // connections, each with serving.MaxStreams requests
+	operatorWorking = 4                // concurrent requests, not counting streams
 	operatorBytes   = 24 << 20         // of requests in memory; a single request may be larger
-	freeBytes       = 16 << 10         // of each request are not counted, so that small ones always pass
-	bodyPatience    = 30 * time.Second // for the next bytes of a request
+	freeBytes       = 16 << 10         // of each request are exempt, so that small ones always pass
+	bodyPatience    = 30 * time.Second // timeout for the next bytes of a request
 
-	// For so long after an order, the other operators are paced, for each core of this host.
+	// After an order the other operators are rate-limited for this long, at the rates below.
 	paceFor         = 10 * time.Second
-	unpaced         = 2       // open requests, so that one command after the other never waits
-	requestsPerCore = 50      // in a second
-	bytesPerCore    = 8 << 20 // in a second
+	unpaced         = 2       // open requests that are exempt, so that sequential commands never wait
+	requestsPerCore = 50      // per second
+	bytesPerCore    = 8 << 20 // per second
 
 	SessionsPerMinute = 120 // of one machine
 )
 
-// shares keeps one operator from taking what the others need. Root on the socket has no limit. The
-// zero value is ready.
+// shares keeps one operator from starving the others. Root on the socket has no limit. The zero value is
+// ready.
 type shares struct {
 	mu      sync.Mutex
 	of      map[string]*share // by operator
@@ -55,18 +54,18 @@ type lastOrder struct {
 	at       time.Time
 }
 
-// share is what one operator uses.
+// share tracks one operator's use of the overlord.
 type share struct {
 	conns    int           // under shares.mu
 	open     atomic.Int64  // requests
 	bytes    atomic.Int64  // of requests in memory
-	working  chan struct{} // holds one for each request that is worked on
+	working  chan struct{} // semaphore for concurrent requests
 	requests *rate.Limiter
 	reading  *rate.Limiter
-	verifies atomic.Bool // he has the audit log verified
+	verifies atomic.Bool // the operator is verifying the audit log
 }
 
-// shareOf returns an operator's share; mu is held.
+// shareOf returns an operator's share. The caller holds mu.
 func (s *shares) shareOf(operator string) *share {
 	if s.of == nil {
 		s.of, s.conns, s.open = make(map[string]*share), make(map[net.Conn]*share), make(map[*request]struct{})
@@ -97,7 +96,7 @@ func (s *shares) connect(c net.Conn, operator string) bool {
 	return true
 }
 
-// ConnState gives the place of a closed connection back.
+// ConnState frees the slot of a closed connection.
 func (s *shares) ConnState(c net.Conn, state http.ConnState) {
 	if state != http.StateClosed && state != http.StateHijacked {
 		return
@@ -110,11 +109,11 @@ func (s *shares) ConnState(c net.Conn, state http.ConnState) {
 	}
 }
 
-// begin notes an open request, and reports whether its connection has a place in a share.
+// begin registers an open request and reports whether the operator's share has room for its connection.
 func (s *shares) begin(r *request) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A connection that began while a clock was wrong counts among those of strangers.
+	// A connection that began while a clock was wrong was counted as a stranger's.
 	if sh := s.shareOf(r.operator); s.conns[r.conn] != nil || sh.conns < operatorConns {
 		r.share = sh
 		s.open[r] = struct{}{}
@@ -147,7 +146,7 @@ func (s *shares) NoteOrder(operator string) {
 	s.ordered[0] = lastOrder{operator, time.Now()}
 }
 
-// contended reports whether somebody else gives orders. An operator who is alone is not paced.
+// contended reports whether another operator gave an order within paceFor. Only then do rates apply.
 func (s *shares) contended(operator string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

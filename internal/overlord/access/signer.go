@@ -16,8 +16,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// VerifySigner checks that the caller himself signed the order, with a
-// certificate that counts. The minions check it again.
+// VerifySigner checks that the caller signed the order with a valid certificate. Minions check again.
 func (ac *Control) VerifySigner(c caller.Caller, p *job.Plan) error {
 	id, err := ac.VerifyOrder(p.Signed)
 	if err == nil && id != c.Identity {
@@ -26,7 +25,7 @@ func (ac *Control) VerifySigner(c caller.Caller, p *job.Plan) error {
 	return err
 }
 
-// VerifyOrder returns the operator who signed an order, with a certificate that counts.
+// VerifyOrder verifies an order's signature and certificate, and returns the operator who signed it.
 func (ac *Control) VerifyOrder(s call.Signed) (pki.Identity, error) {
 	v, err := ac.Trust.VerifyRaw([][]byte{s.Cert}, time.Now())
 	if err != nil {
@@ -52,17 +51,17 @@ func (ac *Control) VerifyOrder(s call.Signed) (pki.Identity, error) {
 	return v.Identity, nil
 }
 
-// Limits of the record of a denial. What is denied may be as large as a request.
+// Limits on the audit record of a denial. Its subject could be as large as a request.
 const (
-	recordTime      = 30 * time.Second // for the store to take it
+	recordTime      = 30 * time.Second // timeout for storing the record
 	deniedPerMinute = 60               // records of one caller
-	deniedSubject   = 300              // bytes of what it is about
+	deniedSubject   = 300              // bytes of the subject
 	deniedWhy       = 4000             // bytes of the reason
 )
 
-// AuditDenied puts a refusal on the audit log. When the log takes none, the
-// refusal stands all the same. Each caller's refusals are bounded in number, so that he
-// cannot fill the disk, but his first of each action in a minute is always recorded.
+// AuditDenied records a refusal in the audit log. The refusal stands even if that fails. The records of
+// each caller are rate-limited so that they cannot fill the disk, but the first for each action in a
+// minute is always written.
 func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, subject, why string) {
 	subject, why = truncate.Bytes(subject, deniedSubject), truncate.Bytes(why, deniedWhy)
 	ac.deniedTotal.Inc()
@@ -74,8 +73,8 @@ func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, sub
 		more, ok = ac.denials.Take(now, c.Actor(), deniedPerMinute)
 	}
 	if !ok {
-		if r := RequestFrom(ctx); r != nil { // he floods, whether or not others are at work
-			_ = r.share.requests.Wait(ctx) // an error: he has left
+		if r := RequestFrom(ctx); r != nil { // throttle a flood even if no other operator is active
+			_ = r.share.requests.Wait(ctx) // fails only if the caller has left
 		}
 		return
 	}
@@ -83,7 +82,7 @@ func (ac *Control) AuditDenied(ctx context.Context, c caller.Caller, action, sub
 	if more > 0 {
 		rec.Detail += fmt.Sprintf(" (%d refusals before this one are not recorded)", more)
 	}
-	// He who is denied must not be able to prevent the record by leaving.
+	// A caller must not be able to prevent the record by disconnecting.
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTime)
 	defer cancel()
 	if err := ac.Storage.Record(last, rec); err != nil {

@@ -10,9 +10,8 @@ import (
 	"dominion/internal/session"
 )
 
-// VerifyMinion admits minions that this overlord's issuing CA, or a
-// predecessor of it, has signed, and the agents of sub-overlords that asked here
-// for their certificates. They show their leaf alone.
+// VerifyMinion admits minions signed by this overlord's current or a former issuing CA, and the agents of
+// sub-overlords that enrolled here. Both present only their leaf certificate.
 func (ac *Control) VerifyMinion(cs tls.ConnectionState) error {
 	leaf := cs.PeerCertificates[0]
 	if id, err := pki.IdentityOf(leaf); err == nil && id.Role == pki.Overlord {
@@ -21,7 +20,7 @@ func (ac *Control) VerifyMinion(cs tls.ConnectionState) error {
 	return ac.Keys.VerifyMinion(leaf, ac.verify)
 }
 
-// verifySub admits the agent of a sub-overlord of ours.
+// verifySub admits the agent of one of our sub-overlords.
 func (ac *Control) verifySub(leaf *x509.Certificate) error {
 	v, err := ac.verify([]*x509.Certificate{leaf})
 	if err != nil {
@@ -33,7 +32,7 @@ func (ac *Control) verifySub(leaf *x509.Certificate) error {
 	return nil
 }
 
-// verify says what certificates prove, as a connection presented them.
+// verify checks the chain that a connection presented, including revocations.
 func (ac *Control) verify(certs []*x509.Certificate) (pki.Verified, error) {
 	v, err := ac.Trust.Verify(certs, time.Now())
 	if err != nil {
@@ -50,8 +49,7 @@ func (ac *Control) NotRevoked(v pki.Verified) error {
 	return nil
 }
 
-// PeerRevoked reports whether today's list names a session's peer, or the CA that
-// signed it.
+// PeerRevoked reports whether a session's peer, or the CA that signed it, is revoked.
 func (ac *Control) PeerRevoked(s *session.Session) (reason string, revoked bool) {
 	certs := []*x509.Certificate{s.PeerCert()}
 	if issuer := ac.Keys.IssuerOf(s.PeerCert()); issuer != nil {

@@ -17,7 +17,7 @@ import (
 	"dominion/target"
 )
 
-// ExpectRestart notes machines that have answered reboot.now before their restart.
+// ExpectRestart marks the machines that answered reboot.now and are about to restart.
 func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
 	if p.Order.Method != "reboot.now" {
 		return
@@ -30,7 +30,7 @@ func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
 	if json.Unmarshal(p.Args, &in) != nil || in.Wait || in.DryRun {
 		return
 	}
-	delay, _ := time.ParseDuration(in.Delay) // none, if it was left out
+	delay, _ := time.ParseDuration(in.Delay) // zero if it was left out
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, name := range names {
@@ -40,7 +40,7 @@ func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
 	}
 }
 
-// Absent yields the machines that have lost their session. It holds the read lock meanwhile.
+// Absent yields the machines that have lost their session. It holds the read lock while it iterates.
 func (f *Fleet) Absent(yield func(name string, m *State) bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -51,7 +51,7 @@ func (f *Fleet) Absent(yield func(name string, m *State) bool) {
 	}
 }
 
-// EndReason says why a session ended, for people.
+// EndReason explains to a user why a session ended.
 func EndReason(err error) string {
 	if errors.Is(err, session.ErrDead) {
 		return "no heartbeat for " + session.DeadAfter.String()
@@ -68,7 +68,7 @@ func EndReason(err error) string {
 	return "connection lost"
 }
 
-// AwayText returns "away since 04:19 UTC (agent stopped)".
+// AwayText returns a text such as "away since 04:19 UTC (agent stopped)".
 func AwayText(since, now time.Time, why string) string {
 	layout := "15:04 UTC"
 	if since.UTC().Format(time.DateOnly) != now.UTC().Format(time.DateOnly) {
@@ -77,7 +77,7 @@ func AwayText(since, now time.Time, why string) string {
 	return fmt.Sprintf("away since %s (%s)", since.UTC().Format(layout), why)
 }
 
-// AddPresence names in a status the machines that are away or cloned.
+// AddPresence adds the absent and the cloned machines to a status.
 func (f *Fleet) AddPresence(out *apipb.StatusResponse) {
 	const named = 10
 	f.mu.RLock()
@@ -92,8 +92,9 @@ func (f *Fleet) AddPresence(out *apipb.StatusResponse) {
 	out.AwayNames, out.ClonedNames = target.Fold(away), target.Fold(slices.Collect(maps.Keys(f.clones)))
 }
 
-// Restore sets when and why machines left, and which are cloned, from the store. It returns the
-// machines whose session ended with the last process, which was alive at that Unix millisecond.
+// Restore loads from stored rows and events when and why machines left, and which are cloned. alive is the
+// previous process's last heartbeat in Unix milliseconds. It returns the machines whose sessions ended
+// with that process.
 func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (cut []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -113,7 +114,7 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 	return cut
 }
 
-// AwayOf returns those of a plan that have no session, if the order waits for them.
+// AwayOf returns a plan's machines and sub-overlords that have no session, if the order waits for them.
 func (f *Fleet) AwayOf(p *job.Plan) []string {
 	if !p.Wait {
 		return nil

@@ -12,14 +12,15 @@ import (
 
 const cloneEvent = "cloned"
 
-// clone says that several machines use one key. fleet.mu covers it.
+// clone records that several machines use one key. Fleet.mu guards it.
 type clone struct {
 	key   string    // fingerprint
-	text  string    // for people
-	twins int       // sessions beside the newest
-	seen  time.Time // when there was a twin last
+	text  string    // for users
+	twins int       // sessions other than the newest
+	seen  time.Time // when a twin last left
 }
 
+// AddTwin marks name as cloned and counts one more extra session. Call leave when that session ends.
 func (f *Fleet) AddTwin(name, key, text string) (twins int, leave func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -33,7 +34,7 @@ func (f *Fleet) AddTwin(name, key, text string) (twins int, leave func()) {
 	}
 }
 
-// CloneError says why a name gets no order; nil: it is not cloned.
+// CloneError returns the reason why a cloned name gets no orders, or nil if it is not cloned.
 func (f *Fleet) CloneError(name string) error {
 	if text := f.CloneText(name); text != "" {
 		return call.Errorf(call.Unavailable, "%s", text)
@@ -41,6 +42,7 @@ func (f *Fleet) CloneError(name string) error {
 	return nil
 }
 
+// CloneText returns the message about a cloned name, or "" if it is not cloned.
 func (f *Fleet) CloneText(name string) string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -50,7 +52,7 @@ func (f *Fleet) CloneText(name string) string {
 	return ""
 }
 
-// CloneRenamed takes a new machine's word that it gave up a name. That only saves the wait of cloneEvents.
+// CloneRenamed trusts a new machine's claim that it gave up a name, which only skips CloneEvents' wait.
 func (f *Fleet) CloneRenamed(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -59,8 +61,8 @@ func (f *Fleet) CloneRenamed(name string) {
 	}
 }
 
-// CloneEvents forgets the clones that stayed away for a while, and returns the events that are
-// due. Without that wait, a clone would get the orders while the original restarts.
+// CloneEvents forgets the clones that have been gone for after, and returns the events to raise. Without
+// that wait, a clone would get the orders while the original restarts.
 func (f *Fleet) CloneEvents(open []store.Event, now time.Time, after time.Duration) (due []store.Event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -8,34 +8,34 @@ import (
 	"dominion/internal/session"
 )
 
-// maxDialling bounds the connections that are being made at a time.
+// maxDialling limits concurrent connection attempts.
 const maxDialling = 64
 
-// settled is how long a session has lasted after whose end a machine is dialled at once: an
-// agent that has a fresh certificate may end its session to show it.
+// settled is the session length after which a machine is redialled without backoff: an agent may end its
+// session to present a fresh certificate.
 const settled = time.Minute
 
-// Dialer keeps sessions with the minions that have an address to be dialled.
+// Dialer keeps a session open to each minion that has a dial address.
 type Dialer struct {
 	addresses func() map[string]string // of those minions, by name
 	connected func(name string) bool   // has a session, whoever dialled
 	connect   func(ctx context.Context, name, addr string) (serve func(), err error)
 
-	wake   chan struct{} // one: an address changed or a session ended
+	wake   chan struct{} // capacity 1: an address changed or a session ended
 	news   chan dialNews
 	next   map[string]*attempt
-	inHand int // connections being made
+	inHand int // connection attempts in progress
 }
 
-// dialNews is how far an attempt has come.
+// dialNews reports the progress of an attempt.
 type dialNews struct {
 	name   string
-	made   bool // the connection is made, or could not be
-	over   bool // so is the session
+	made   bool // dialling has succeeded or failed
+	over   bool // the session has ended, or never began
 	lasted bool // longer than settled
 }
 
-// attempt is how dialling one minion fares. The dialer's goroutine owns it.
+// attempt is the retry state for one minion. Run's goroutine owns it.
 type attempt struct {
 	backoff session.Backoff
 	due     time.Time
@@ -50,7 +50,7 @@ func NewDialer(f *Fleet, connect func(ctx context.Context, name, addr string) (s
 	}
 }
 
-// Wake makes the dialer see what has changed.
+// Wake makes the dialer recheck addresses and sessions.
 func (d *Dialer) Wake() {
 	select {
 	case d.wake <- struct{}{}:
@@ -58,8 +58,7 @@ func (d *Dialer) Wake() {
 	}
 }
 
-// Run dials until ctx ends; it returns when every attempt, and every session
-// that came of one, has ended.
+// Run dials until ctx ends, then waits for all attempts and their sessions.
 func (d *Dialer) Run(ctx context.Context) error {
 	var attempts sync.WaitGroup
 	timer := time.NewTimer(0)
@@ -99,7 +98,7 @@ func (d *Dialer) hear(n dialNews) {
 	}
 }
 
-// start begins the attempts that are due and says when to look again.
+// start begins the attempts that are due and returns the delay until the next check.
 func (d *Dialer) start(ctx context.Context, attempts *sync.WaitGroup) time.Duration {
 	wait := time.Minute
 	addresses := d.addresses()
@@ -122,7 +121,7 @@ func (d *Dialer) start(ctx context.Context, attempts *sync.WaitGroup) time.Durat
 			continue
 		}
 		if d.inHand >= maxDialling {
-			continue // the next connection made, or not, brings us back
+			continue // Run calls start again when an attempt finishes
 		}
 		a.busy = true
 		d.inHand++

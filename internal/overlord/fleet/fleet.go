@@ -1,4 +1,4 @@
-// Package fleet knows the enrolled machines and their sessions. It keeps everything in memory.
+// Package fleet tracks the enrolled machines and their sessions in memory.
 package fleet
 
 import (
@@ -16,7 +16,7 @@ import (
 	"dominion/internal/session"
 )
 
-// Fleet knows the minions: which exist, and which have a session.
+// Fleet tracks the enrolled minions and their sessions.
 type Fleet struct {
 	mu     sync.RWMutex
 	known  map[string]*State
@@ -25,32 +25,33 @@ type Fleet struct {
 	clones map[string]*clone // by name
 }
 
-// State is what the overlord knows of one minion. fleet.mu covers it.
+// State describes one minion. Fleet.mu guards it.
 type State struct {
 	Session     *session.Session // nil: not connected
-	Since       time.Time        // of the session, or when it was lost
-	birth       time.Time        // of the journal that the session's HELLO showed
+	Since       time.Time        // when the session began or was lost
+	birth       time.Time        // of the journal in the session's HELLO
 	Reason      string           // why there is no session
-	ends        time.Time        // when its certificate does; zero: not known, as of one that was just granted
+	ends        time.Time        // expiry of its certificate; zero: unknown, as just after a grant
 	DialAddress string           // address we dial; empty: it dials us
 	Sub         bool             // the agent of a sub-overlord
-	asks        *rate.Limiter    // of its own requests; nil: it has made none
+	asks        *rate.Limiter    // limits its own requests; nil: it has made none
 	arrive      chan struct{}    // closed when it has a session; nil: nobody waits
 	Refusal     refusal          // why it runs no order
 
-	Restart time.Time // when an operator had it restart; zero: nobody did
+	Restart time.Time // when a restart ordered by an operator is due; zero: none is
 }
 
-// What a minion may ask for on its own account, over all its sessions: facts and
-// renewals are hours apart, and each costs a transaction that others wait for.
+// Rate limit for a minion's own requests, across its sessions. Facts and renewals are hours apart, and
+// each costs a transaction that others wait for.
 const (
 	AskBurst = 20              // at once
-	AskEvery = 3 * time.Second // and then one in that time
+	AskEvery = 3 * time.Second // then one per interval
 )
 
+// NewAskLimiter returns the rate limiter for one peer's requests.
 func NewAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(AskEvery), AskBurst) }
 
-// MayAsk reports whether a minion may ask for something now, and counts it.
+// MayAsk counts a minion's request and reports whether it is within the rate limit.
 func (f *Fleet) MayAsk(name string, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -64,7 +65,7 @@ func (f *Fleet) MayAsk(name string, now time.Time) bool {
 	return m.asks.AllowN(now, 1)
 }
 
-// Load makes the minions of the store known.
+// Load replaces the known minions with names. dial holds their dial addresses.
 func (f *Fleet) Load(names []string, dial map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -75,8 +76,7 @@ func (f *Fleet) Load(names []string, dial map[string]string) {
 	f.names = slices.Sorted(maps.Keys(f.known))
 }
 
-// Enrolled makes the name of a machine known. A sub-overlord that had it before has
-// it no more.
+// Enrolled registers a machine. It replaces a sub-overlord of the same name.
 func (f *Fleet) Enrolled(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -84,7 +84,7 @@ func (f *Fleet) Enrolled(name string) {
 	m.Sub, m.ends = false, time.Time{}
 }
 
-// EnrolledSub makes the name of a sub-overlord known.
+// EnrolledSub registers a sub-overlord.
 func (f *Fleet) EnrolledSub(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +92,7 @@ func (f *Fleet) EnrolledSub(name string) {
 	m.Sub, m.ends = true, time.Time{}
 }
 
-// SetCertEnd notes when the certificate of a machine ends.
+// SetCertEnd records when a machine's certificate expires.
 func (f *Fleet) SetCertEnd(name string, t time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -101,7 +101,7 @@ func (f *Fleet) SetCertEnd(name string, t time.Time) {
 	}
 }
 
-// IsSub reports whether a name is that of a sub-overlord of ours.
+// IsSub reports whether name is one of our sub-overlords.
 func (f *Fleet) IsSub(name string) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -109,7 +109,7 @@ func (f *Fleet) IsSub(name string) bool {
 	return m != nil && m.Sub
 }
 
-// Subs returns the sorted names of the sub-overlords of ours.
+// Subs returns the sorted names of our sub-overlords.
 func (f *Fleet) Subs() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -136,8 +136,7 @@ func (f *Fleet) addLocked(name string) *State {
 	return m
 }
 
-// Forget removes a name that does not belong to the fleet any more, and gives its session,
-// if it has one.
+// Forget removes a machine from the fleet and returns its session, or nil.
 func (f *Fleet) Forget(name string) (left *session.Session) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -152,9 +151,8 @@ func (f *Fleet) Forget(name string) (left *session.Session) {
 	return left
 }
 
-// Join registers a session, unless refused says so, and gives the one it replaces,
-// if any. Whoever makes refused true first and then looks through the sessions, as a
-// revocation does, misses none.
+// Join registers a session unless refused returns true. It returns the replaced session, or nil. refused
+// runs under the lock, so a revocation that takes effect and then scans the sessions misses none.
 func (f *Fleet) Join(s *session.Session, now time.Time, refused func() bool) (old *session.Session) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -182,7 +180,7 @@ func (f *Fleet) Join(s *session.Session, now time.Time, refused func() bool) (ol
 	return old
 }
 
-// Leave notes that a session ended; false when another has taken its place.
+// Leave records the end of a session. It returns false if s is not the machine's current session.
 func (f *Fleet) Leave(s *session.Session, now time.Time, reason string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -205,9 +203,8 @@ func (f *Fleet) Session(name string) *session.Session {
 	return nil
 }
 
-// WithSession begins something on the session of a machine, and does so again when a newer session
-// takes its place in that moment, as after a renewal. Without a session the error is
-// call.NoSession and says why.
+// WithSession calls begin on a machine's session. It retries if a newer session has just replaced that
+// one, as after a renewal. Without a session the error has the code call.NoSession and gives the reason.
 func (f *Fleet) WithSession(name string, begin func(s *session.Session) error) error {
 	for s := f.Session(name); ; {
 		if s == nil {
@@ -225,7 +222,7 @@ func (f *Fleet) WithSession(name string, begin func(s *session.Session) error) e
 	}
 }
 
-// Call calls one of the session's own methods, which only reads, at a machine.
+// Call calls a session method on a machine. The method must only read, because the call may be retried.
 func (f *Fleet) Call(ctx context.Context, name, method string, args []byte) (out []byte, err error) {
 	err = f.WithSession(name, func(s *session.Session) (err error) {
 		out, err = s.Call(ctx, method, args)
@@ -234,15 +231,13 @@ func (f *Fleet) Call(ctx context.Context, name, method string, args []byte) (out
 	return out, err
 }
 
-// closed is a channel that is closed.
 var closed = func() <-chan struct{} {
 	c := make(chan struct{})
 	close(c)
 	return c
 }()
 
-// Arrival returns a channel that is closed when a machine has a session. Of one
-// that is not enrolled it never is.
+// Arrival returns a channel that is closed once a machine has a session; nil if it is not enrolled.
 func (f *Fleet) Arrival(name string) <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -294,7 +289,7 @@ func (f *Fleet) Sessions() []*session.Session {
 	return out
 }
 
-// Names returns the sorted names of all minions; the caller must not change it.
+// Names returns the sorted names of all minions. The caller must not change the slice.
 func (f *Fleet) Names() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -308,7 +303,7 @@ func (f *Fleet) Count() (known, up int) {
 	return len(f.known), f.up
 }
 
-// State returns a copy of what is known of one minion.
+// State returns a copy of a minion's state.
 func (f *Fleet) State(name string) (State, bool) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -322,7 +317,7 @@ func (f *Fleet) State(name string) (State, bool) {
 	return State{}, false
 }
 
-// WhyAway says for people why a minion has no session.
+// WhyAway explains to a user why a minion has no session.
 func (f *Fleet) WhyAway(name string) string {
 	m, ok := f.State(name)
 	switch {
@@ -362,7 +357,7 @@ func (f *Fleet) dialled() map[string]string {
 	return out
 }
 
-// SetUnreached notes why a minion that is dialled has no session.
+// SetUnreached records why dialling a minion failed.
 func (f *Fleet) SetUnreached(name, reason string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

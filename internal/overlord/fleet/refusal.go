@@ -13,27 +13,27 @@ import (
 	"dominion/target"
 )
 
-// A machine that runs no order looks healthy: it has a session and answers a ping. So
-// the overlord keeps in mind what it hears of it, shows it, and raises an event.
+// A machine that refuses all orders looks healthy: it has a session and answers pings. So the overlord
+// tracks refusals, shows them and raises an event.
 const (
-	refusalAfter = time.Minute // that a refusal lasts before there is an event: a clock may be set just after the start
+	refusalAfter = time.Minute // delay before the event: a clock may be set just after boot
 	RefusalEvent = "dominion.orders-refused"
 	maxRefusing  = 1000 // names in a status
-	MaxRefusal   = 400  // bytes of a machine's own words
+	MaxRefusal   = 400  // bytes of a reason that a machine gives
 )
 
-// refusal is why a machine runs no order, as far as is known. fleet.mu covers it.
+// refusal holds the known reasons why a machine refuses orders. Fleet.mu guards it.
 type refusal struct {
 	audit      string        // why it does not accept the audit log; empty: it does
-	own        string        // why it runs no order that changes something, in its own words; empty: not known
-	ahead      time.Duration // its clock less this overlord's
-	birth      time.Time     // of its journal: it runs no older order that changes something
-	Since      time.Time     // when it was known first; zero: it refuses none
-	told       bool          // an event says so, and is open
-	TellsClock bool          // its agent tells its clock when it is asked
+	own        string        // its own reason for refusing changes; empty: none is known
+	ahead      time.Duration // its clock minus this overlord's
+	birth      time.Time     // of its journal: it refuses changes that were ordered earlier
+	Since      time.Time     // when the refusal was first seen; zero: it accepts orders
+	told       bool          // an event about the refusal is open
+	TellsClock bool          // its agent reports its clock on request
 }
 
-// Why says for people why orders are refused; empty: they are not.
+// Why explains to a user why orders are refused. It returns "" if they are not.
 func (r *refusal) Why(now time.Time) string {
 	switch {
 	case r.ahead > call.Tolerance:
@@ -50,7 +50,7 @@ func (r *refusal) Why(now time.Time) string {
 	return ""
 }
 
-// settle notes since when orders are refused.
+// settle sets or clears Since.
 func (r *refusal) settle(now time.Time) {
 	switch refuses := r.Why(now) != ""; {
 	case !refuses:
@@ -60,8 +60,7 @@ func (r *refusal) settle(now time.Time) {
 	}
 }
 
-// aheadOf returns how far a clock that showed so many milliseconds is ahead; zero when it
-// was not told.
+// aheadOf returns how far a clock reading in Unix milliseconds is ahead of now; zero without a reading.
 func aheadOf(theirs int64, now time.Time) time.Duration {
 	if theirs == 0 {
 		return 0
@@ -69,6 +68,7 @@ func aheadOf(theirs int64, now time.Time) time.Duration {
 	return time.UnixMilli(theirs).Sub(now.Round(0))
 }
 
+// SetRefusal records a machine's answer to a checkpoint, unless s is no longer its session.
 func (f *Fleet) SetRefusal(s *session.Session, audit string, said session.CheckpointResult, now time.Time) (before, after refusal) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -78,7 +78,7 @@ func (f *Fleet) SetRefusal(s *session.Session, audit string, said session.Checkp
 	}
 	before = m.Refusal
 	m.Refusal.audit, m.Refusal.own = audit, truncate.Line(said.Refuses, MaxRefusal)
-	if said.TimeMs != 0 { // released agents do not tell it
+	if said.TimeMs != 0 { // released agents do not report it
 		m.Refusal.ahead, m.Refusal.TellsClock = aheadOf(said.TimeMs, now), true
 	}
 	m.Refusal.settle(now)
@@ -95,8 +95,7 @@ func (f *Fleet) ClearRefusal(s *session.Session, now time.Time) {
 	}
 }
 
-// DoubtfulSessions returns the sessions of the machines that refuse orders, or of which an event
-// says so.
+// DoubtfulSessions returns the sessions of the machines that refuse orders or have an open refusal event.
 func (f *Fleet) DoubtfulSessions() []*session.Session {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
@@ -109,6 +108,7 @@ func (f *Fleet) DoubtfulSessions() []*session.Session {
 	return out
 }
 
+// Doubtful reports whether the machine refuses orders or has an open refusal event.
 func (r *refusal) Doubtful() bool { return r.told || !r.Since.IsZero() }
 
 // Refusing returns the sorted names of the connected machines that refuse orders.
@@ -133,8 +133,7 @@ func (f *Fleet) SetRefusalEvent(name string, open bool) {
 	}
 }
 
-// Problem says what is wrong with a machine; empty: nothing is known. list is the number
-// of the revocation list here.
+// Problem describes a machine's known problem, or returns "". list is our revocation list's number.
 func (m *State) Problem(now time.Time, list uint64) string {
 	if m.Session == nil {
 		return m.Reason
@@ -149,7 +148,7 @@ func (m *State) Problem(now time.Time, list uint64) string {
 	return ""
 }
 
-// Event returns the event that is due, if one is.
+// Event returns the event that opens or closes the refusal, if one is due.
 func (r *refusal) Event(machine string, now time.Time) (store.Event, bool) {
 	e := store.Event{Machine: machine, Name: RefusalEvent, Time: now, Since: now, Received: now}
 	switch {
@@ -163,21 +162,21 @@ func (r *refusal) Event(machine string, now time.Time) (store.Event, bool) {
 	return e, false
 }
 
-// AddRefusals sets what a status says of machines that refuse orders.
+// AddRefusals adds the machines that refuse orders to a status.
 func (f *Fleet) AddRefusals(out *apipb.StatusResponse) {
 	names := f.Refusing()
 	out.Refusing = uint64(len(names))
 	out.RefusingNames = target.Fold(names[:min(len(names), maxRefusing)])
 }
 
-// When most machines refuse orders, it is the overlord that something is wrong with, such as its
-// clock: then it has one event, and not each machine.
+// If most machines refuse orders, the fault is probably the overlord's, for example its clock. Then the
+// overlord gets one event instead of one for each machine.
 
-// leastMost is how many machines refuse orders before they can be most.
+// leastMost is the smallest number of refusing machines that counts as most.
 const leastMost = 5
 
-// RefusedByMost says why more than half of the connected machines have refused orders for
-// a while; empty: they have not.
+// RefusedByMost returns an explanation if more than half of the connected machines have refused orders for
+// refusalAfter, and "" otherwise.
 func (f *Fleet) RefusedByMost(now time.Time) string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()

@@ -13,7 +13,7 @@ import (
 	"dominion/internal/truncate"
 )
 
-// CallJSON calls one of the session's own methods.
+// CallJSON calls a session method with JSON arguments and decodes the answer into result.
 func CallJSON(ctx context.Context, s *session.Session, method string, args, result any) error {
 	b, err := json.Marshal(args)
 	if err == nil {
@@ -25,11 +25,10 @@ func CallJSON(ctx context.Context, s *session.Session, method string, args, resu
 	return json.Unmarshal(b, result)
 }
 
-// CallTimeout is the timeout of a session's own methods, in both directions.
+// CallTimeout is the timeout of session methods, in both directions.
 const CallTimeout = 30 * time.Second
 
-// BirthOf returns when a minion's journal began, by an overlord's clock: now, if
-// no overlord has seen it before.
+// BirthOf returns when an overlord first saw a minion's journal, which is now for a new journal.
 func BirthOf(hello *fleetpb.Hello, now time.Time) time.Time {
 	if hello.JournalBirthMs > 0 {
 		return time.UnixMilli(hello.JournalBirthMs)
@@ -37,7 +36,7 @@ func BirthOf(hello *fleetpb.Hello, now time.Time) time.Time {
 	return now
 }
 
-// NotTaken says why a minion did not take what it was sent; empty: it did.
+// NotTaken returns the error text in a minion's encoded result, or "" on success.
 func NotTaken(body []byte) string {
 	var r fleetpb.Result
 	switch err := proto.Unmarshal(body, &r); {

@@ -13,7 +13,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// Issuers returns the issuing CAs of ours that are known, the present one first.
+// Issuers returns this overlord's known issuing CAs, the current one first.
 func (k *Keys) Issuers() []*x509.Certificate {
 	a := k.Issuing.Load()
 	if a == nil {
@@ -22,10 +22,10 @@ func (k *Keys) Issuers() []*x509.Certificate {
 	return append([]*x509.Certificate{a.Cert}, *k.former.Load()...)
 }
 
-// Adopt keeps issuing CAs of ours, beside the present one, that are not among the former ones:
-// machines have certificates of them.
+// Adopt adds our issuing CAs among certs, except present, to the former ones: machines still hold
+// certificates that they signed.
 func (k *Keys) Adopt(certs []*x509.Certificate, present *x509.Certificate) error {
-	for _, c := range slices.Backward(certs) { // the oldest first, as retire does
+	for _, c := range slices.Backward(certs) { // oldest first, the order in which retire keeps them
 		if sameKey(c, present) || !bytes.Equal(c.RawSubject, present.RawSubject) || pki.VerifyIssuing(k.RootCert, c) != nil {
 			continue
 		}
@@ -36,9 +36,9 @@ func (k *Keys) Adopt(certs []*x509.Certificate, present *x509.Certificate) error
 	return nil
 }
 
-// Disown reports whether somebody removed the issuing CA with all before it, because its key
-// was stolen: no machine that it has signed is believed any more. That is so until the store
-// names the next one, however many starts it takes.
+// Disown reports whether somebody removed the issuing CA and all former ones, as after a key theft. The
+// machines that they signed are no longer trusted. A marker file keeps this state across restarts until
+// the store has the new CA.
 func Disown(dir *pki.Dir) (bool, error) {
 	if _, err := dir.Root().Stat(statedir.Disowned); err == nil {
 		return true, nil
@@ -51,7 +51,7 @@ func Disown(dir *pki.Dir) (bool, error) {
 	return true, dir.WriteFile(statedir.Disowned, nil)
 }
 
-// EndDisowning ends what disown began.
+// EndDisowning removes the marker that Disown wrote.
 func (k *Keys) EndDisowning() error {
 	k.Disowned = false
 	if err := k.dir.Root().Remove(statedir.Disowned); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -60,7 +60,7 @@ func (k *Keys) EndDisowning() error {
 	return nil
 }
 
-// VerifyMinion admits a machine with a certificate of one of our issuing CAs.
+// VerifyMinion admits a machine whose certificate was signed by one of our issuing CAs.
 func (k *Keys) VerifyMinion(leaf *x509.Certificate, verify func([]*x509.Certificate) (pki.Verified, error)) error {
 	issuer := k.IssuerOf(leaf)
 	if issuer == nil {

@@ -24,9 +24,9 @@ import (
 	"dominion/internal/pki"
 )
 
-// Due reports whether one of the overlord's own certificates is to be renewed, or the root.
+// Due reports whether the root or one of the overlord's own certificates must be renewed.
 func (k *Keys) Due(now time.Time) bool {
-	op := k.Operator.Load() // nil where the root's key is not
+	op := k.Operator.Load() // nil without the root's key
 	return k.Root != nil && pki.Due(k.NewestRoot(), now) || pki.Due(k.Issuing.Load().Cert, now) || pki.Due(k.Server.Load().Leaf, now) || op != nil && pki.Due(op, now)
 }
 
@@ -37,8 +37,8 @@ type Keys struct {
 	dns  []string
 	ips  []net.IP
 
-	// The root as it was at the start: the key of every later one. See newestRoot.
-	Root     *pki.Authority    // nil where its key is not
+	// The root as of the start. Every renewed root has the same key; see NewestRoot.
+	Root     *pki.Authority    // nil without the root's key
 	RootCert *x509.Certificate // nil until a sub-overlord has enrolled
 	Newest   atomic.Pointer[x509.Certificate]
 
@@ -46,14 +46,13 @@ type Keys struct {
 	Issuing  atomic.Pointer[pki.Authority]
 	former   atomic.Pointer[[]*x509.Certificate]
 	Server   atomic.Pointer[tls.Certificate] // chain: leaf, root
-	Sub      *subKeys                        // nil where the root's key is
+	Sub      *subKeys                        // nil except at a sub-overlord
 	Operator atomic.Pointer[x509.Certificate]
 
-	Disowned bool // the issuing CAs before this start count no more
+	Disowned bool // issuing CAs from before this start are no longer trusted
 }
 
-// Load reads the keys of a state directory, and makes those that are
-// missing: all of them at the first start. now decides what is due for renewal.
+// Load reads the keys of a state directory, creates missing ones, and renews those due at now.
 func Load(dir *pki.Dir, c settings.Config, now time.Time) (*Keys, error) {
 	k := &Keys{dir: dir, name: c.Name}
 	k.dns, k.ips = sans(c)
@@ -67,7 +66,7 @@ func Load(dir *pki.Dir, c settings.Config, now time.Time) (*Keys, error) {
 	return k, k.Renew(now)
 }
 
-// sans returns what the overlord's certificate is good for besides its role.
+// sans returns the DNS names and IP addresses for the overlord's certificate.
 func sans(c settings.Config) (dns []string, ips []net.IP) {
 	names := slices.Clone(c.Names)
 	if host, err := os.Hostname(); err == nil {
@@ -102,20 +101,18 @@ func (k *Keys) loadRoot(now time.Time) error {
 	return err
 }
 
-// unused says that no store was ever opened here: nothing was signed yet that
-// anybody has seen.
+// unused reports whether no store was ever opened here, so that nobody has seen a signature of the root.
 func (k *Keys) unused() bool {
 	_, err := k.dir.Root().Stat(statedir.Store)
 	_, cerr := k.dir.Root().Stat(statedir.Checkpoint) // the store may be elsewhere
 	return errors.Is(err, fs.ErrNotExist) && errors.Is(cerr, fs.ErrNotExist)
 }
 
-// errHalf says that a key and its certificate do not belong together, as after
-// a crash between the two writes. What can be made anew is.
+// errHalf means that a key and its certificate do not match or one is missing, as after a crash between
+// the two writes. Callers recreate the pair where that is safe.
 var errHalf = errors.New("half of a pair")
 
-// pair reads a key and its certificate. The error wraps fs.ErrNotExist only
-// when neither is there.
+// pair reads a key and its certificate. The error wraps fs.ErrNotExist only if both are missing.
 func (k *Keys) pair(keyFile, certFile string) (crypto.Signer, *x509.Certificate, error) {
 	kb, err := k.dir.ReadFile(keyFile)
 	cb, cerr := k.dir.ReadFile(certFile)
@@ -183,9 +180,9 @@ func (k *Keys) loadLogKey() error {
 	return nil
 }
 
-// Renew makes what is missing, two thirds through its life, or not valid yet: root, issuing
-// CA, server certificate, root's operator certificate. It is called at the start, when
-// one of them is due, and once an hour.
+// Renew renews the root, the issuing CA, the server certificate and root's operator certificate if they
+// are missing, two thirds through their life, or not valid yet. It runs at startup, when one is due, and
+// once an hour.
 func (k *Keys) Renew(now time.Time) error {
 	root, err := k.RenewRoot(k.Authority(), now)
 	if err != nil {
@@ -221,7 +218,7 @@ func (k *Keys) renewIssuing(now time.Time) error {
 		k.Issuing.Store(&pki.Authority{Cert: cert, Key: key})
 		return nil
 	}
-	switch { // with its key, as that of a sub-overlord: it goes on standing for its machines
+	switch { // keep the key, as a sub-overlord does, so that the machines' certificates stay valid
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, errHalf):
 		if key, err = pki.NewKey(); err != nil {
 			return err
@@ -232,7 +229,7 @@ func (k *Keys) renewIssuing(now time.Time) error {
 	if cert, err = k.Authority().NewIssuing(k.name, key.Public(), now); err != nil {
 		return err
 	}
-	// Used once it is on the disk: machines that a lost one signed would have to enrol again.
+	// Write it before using it: if it were lost, the machines that it signed would have to enrol again.
 	if err := k.write(statedir.IssuingKey, statedir.IssuingCert, key, cert, k.NewestRoot()); err != nil {
 		return err
 	}
@@ -240,11 +237,11 @@ func (k *Keys) renewIssuing(now time.Time) error {
 	return nil
 }
 
-// maxFormer is how many issuing CAs with another key are kept beside the present one, as after
-// a restore. With it they are as many as a file of certificates may have.
+// maxFormer limits the former issuing CAs with other keys, as a restore leaves them. Together with the
+// current one they make the most certificates that a file may hold.
 const maxFormer = 15
 
-// loadFormer reads the issuing CAs with other keys, whose machines may still count.
+// loadFormer reads the former issuing CAs, whose machines may still be enrolled.
 func (k *Keys) loadFormer() error {
 	var certs []*x509.Certificate
 	b, err := k.dir.ReadFile(statedir.FormerCerts)
@@ -259,7 +256,7 @@ func (k *Keys) loadFormer() error {
 	return nil
 }
 
-// retire keeps an issuing CA that signs no more, once for each key.
+// retire adds an issuing CA to the former ones, unless its key is among them.
 func (k *Keys) retire(cert *x509.Certificate) error {
 	if slices.ContainsFunc(*k.former.Load(), func(c *x509.Certificate) bool { return sameKey(c, cert) }) {
 		return nil
@@ -288,7 +285,7 @@ func (k *Keys) IssuerOf(leaf *x509.Certificate) *x509.Certificate {
 	return nil
 }
 
-// renewLeaf returns a leaf under the root that is fresh and says what t says.
+// renewLeaf returns a fresh leaf under the root that matches t. It reuses the stored one if it can.
 func (k *Keys) renewLeaf(keyFile, certFile string, t pki.Template, now time.Time) (*x509.Certificate, crypto.Signer, error) {
 	key, cert, err := k.pair(keyFile, certFile)
 	if err == nil && !pki.Due(cert, now) && matchesTemplate(cert, t) {
@@ -315,15 +312,16 @@ func matchesTemplate(cert *x509.Certificate, t pki.Template) bool {
 		slices.EqualFunc(cert.IPAddresses, t.IPs, func(a, b net.IP) bool { return a.Equal(b) })
 }
 
+// Pin returns the pin of the fleet's root.
 func (k *Keys) Pin() string { return pki.Pin(k.RootCert) }
 
-// How often the overlord renews its own certificates if that is due, and how often it checks the clock.
+// Intervals at which the overlord checks its own certificates for renewal, and checks the clock.
 const (
 	RenewEvery = time.Hour
 	ClockEvery = 5 * time.Second
 )
 
-// FirstName returns the name in the overlord's certificate; empty before the first start.
+// FirstName returns the name in the overlord's certificate, or "" before the first start.
 func FirstName(dir *pki.Dir) (string, error) {
 	b, err := dir.ReadFile(statedir.TLSCert)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -343,7 +341,7 @@ func FirstName(dir *pki.Dir) (string, error) {
 	return id.Name, nil
 }
 
-// LogKeyOf returns the key that signs the audit log.
+// LogKeyOf returns the key that signs the audit log. It creates the key if it is missing.
 func LogKeyOf(dir *pki.Dir) (ed25519.PrivateKey, error) {
 	k := &Keys{dir: dir}
 	err := k.loadLogKey()

@@ -30,7 +30,7 @@ func LoadShared(dir *pki.Dir, c settings.Config) (*Keys, error) {
 	return k, k.ReadShared()
 }
 
-// ReadShared takes the keys into use that hosts have in common and that are renewed.
+// ReadShared reloads the shared keys that get renewed: the issuing CA and the TLS certificate.
 func (k *Keys) ReadShared() error {
 	issuingKey, issuing, err := k.pair(statedir.IssuingKey, statedir.IssuingCert)
 	if err != nil {
@@ -41,7 +41,7 @@ func (k *Keys) ReadShared() error {
 		return err
 	}
 	known := k.Issuers()
-	if err := k.loadFormer(); err != nil { // the issuing CA before, which is among them
+	if err := k.loadFormer(); err != nil { // includes the previous issuing CA
 		return err
 	}
 	if err := k.Adopt(known, issuing); err != nil {
@@ -52,8 +52,8 @@ func (k *Keys) ReadShared() error {
 	return nil
 }
 
-// SleepWhileValid waits for so long, or until a certificate that hosts have in common is not valid, as
-// after a clock was ahead; false: ctx has ended.
+// SleepWhileValid sleeps for most, or until a shared certificate is invalid, as after a clock was ahead.
+// It returns false if ctx ends.
 func (k *Keys) SleepWhileValid(ctx context.Context, most time.Duration) bool {
 	late := time.NewTimer(most)
 	defer late.Stop()
@@ -76,7 +76,7 @@ func (k *Keys) SleepWhileValid(ctx context.Context, most time.Duration) bool {
 	}
 }
 
-// LastDay is when the first of the keys that hosts have in common ends.
+// LastDay returns the time at which the first shared certificate expires.
 func (k *Keys) LastDay() time.Time {
 	leaf, issuing := k.Server.Load().Leaf.NotAfter, k.Issuing.Load().Cert.NotAfter
 	if leaf.Before(issuing) {

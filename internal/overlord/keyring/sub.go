@@ -14,8 +14,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// LoadSub reads the keys of a sub-overlord, and makes those that are missing.
-// Its certificates are there once it has enrolled; otherwise rootCert is nil.
+// LoadSub reads a sub-overlord's keys and creates missing ones. RootCert is nil until it has enrolled.
 func LoadSub(dir *pki.Dir, c settings.Config) (*Keys, error) {
 	k := &Keys{dir: dir, name: c.Name}
 	k.former.Store(new([]*x509.Certificate))
@@ -34,14 +33,13 @@ func LoadSub(dir *pki.Dir, c settings.Config) (*Keys, error) {
 	return k, k.loadSubCerts()
 }
 
-// subKeys are a sub-overlord's keys, which stay as long as it does: the root grants
-// fresh certificates for them.
+// subKeys are a sub-overlord's keys. They never change; renewal only replaces their certificates.
 type subKeys struct {
 	TLS, Issuing *ecdsa.PrivateKey
 }
 
-// loadSubCerts reads what the root granted. tls.crt is written last: without it
-// the rest is asked for again.
+// loadSubCerts reads the granted certificates. tls.crt is written last; if it is missing, all are
+// requested again.
 func (k *Keys) loadSubCerts() error {
 	if _, err := k.dir.Root().Stat(statedir.TLSCert); errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -69,8 +67,7 @@ func (k *Keys) loadSubCerts() error {
 	return nil
 }
 
-// useSub takes certificates into use. What is granted later was verified under the key of
-// the first root.
+// useSub activates the certificates. RootCert stays the first root, whose key verifies later grants.
 func (k *Keys) useSub(root, leaf, issuing *x509.Certificate) {
 	if k.RootCert == nil {
 		k.RootCert = root
@@ -80,7 +77,7 @@ func (k *Keys) useSub(root, leaf, issuing *x509.Certificate) {
 	k.Server.Store(&tls.Certificate{Certificate: [][]byte{leaf.Raw, root.Raw}, PrivateKey: k.Sub.TLS, Leaf: leaf})
 }
 
-// SaveGrant writes what the root granted, and takes it into use.
+// SaveGrant writes the granted certificates and activates them.
 func (k *Keys) SaveGrant(g pki.OverlordGrant) error {
 	for _, f := range []struct {
 		name string
@@ -99,9 +96,9 @@ func (k *Keys) SaveGrant(g pki.OverlordGrant) error {
 	return nil
 }
 
-// RenewAt is when a sub-overlord's certificates are renewed. Those of others that joined at
-// the same time have another moment. The zero time: one is not valid yet, so nobody believes
-// this overlord.
+// RenewAt returns when a sub-overlord renews its certificates. The times are spread, so that those that
+// joined together do not renew together. The zero time means at once: a certificate is not valid yet, so
+// nobody trusts it.
 func (k *Keys) RenewAt() time.Time {
 	return firstDue(k.Server.Load().Leaf, k.Issuing.Load().Cert, time.Now(), pki.SpreadAt)
 }
@@ -117,9 +114,9 @@ func firstDue(leaf, issuing *x509.Certificate, now time.Time, at func(*x509.Cert
 	return b
 }
 
-// CheckNewer refuses a grant that ends before what is at hand, or that is what is at hand
-// when that is due: whoever passes answers on may give an older one. What is at hand and not
-// valid yet ends too late to count.
+// CheckNewer guards against a relay that replays an old grant. It refuses a grant that expires before the
+// current certificates, or that is no fresher although they are due. It ignores the expiry of one that is
+// not valid yet.
 func (k *Keys) CheckNewer(g pki.OverlordGrant, now time.Time) error {
 	leaf, issuing := k.Server.Load().Leaf, k.Issuing.Load().Cert
 	before := func(came, have *x509.Certificate) bool {

@@ -19,11 +19,11 @@ import (
 
 const (
 	awayEvent   = "away"
-	together    = time.Minute      // sessions that end within it have one event: heartbeats are not in step
-	restartTime = 30 * time.Minute // for a restart that no call waits for
+	together    = time.Minute      // sessions that end this close share one event: heartbeats are not in step
+	restartTime = 30 * time.Minute // allowed for a restart that no call waits for
 )
 
-// Raise stores the events about presence that are due.
+// Raise stores the due events about absent and cloned machines.
 func (w *Watcher) Raise(ctx context.Context) error {
 	now := time.Now()
 	due, told := w.closeReturned(now)
@@ -47,8 +47,8 @@ func (w *Watcher) Raise(ctx context.Context) error {
 	return nil
 }
 
-// closeReturned ends the events whose machines are back, and returns the machines of those that stay.
-// If only some come back, the others get a while to follow, and then a new event.
+// closeReturned closes the events whose machines are back, and returns the machines of the events that
+// stay open. If only some are back, the others get time to follow before they get a new event.
 func (w *Watcher) closeReturned(now time.Time) (due []store.Event, told map[string]bool) {
 	told = make(map[string]bool)
 	for _, e := range w.open {
@@ -91,10 +91,10 @@ func (w *Watcher) closeReturned(now time.Time) (due []store.Event, told map[stri
 type absence struct {
 	name, why string
 	since     time.Time
-	lasted    time.Duration // as far as this overlord was there to be reached
+	lasted    time.Duration // counts only the time since this overlord started
 }
 
-// withoutEvent returns the machines that are away without an event and without a planned restart.
+// withoutEvent returns the absent machines that have no event and no planned restart.
 func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absence) {
 	f := &w.Fleet
 	if known, up := f.Count(); known == up {
@@ -121,8 +121,7 @@ func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absen
 	return out
 }
 
-// awayEvents returns the event about the machines that left first and together, once all of them
-// have been away for long enough.
+// awayEvents returns the event for the first machines that left together, once all are away long enough.
 func awayEvents(all []absence, now time.Time, after time.Duration) []store.Event {
 	if len(all) == 0 {
 		return nil

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	cloneProbe = 10 * time.Second // for both sessions to answer
+	cloneProbe = 10 * time.Second // timeout for both sessions to answer
 	maxTwins   = 16               // older sessions of one name that stay open
 )
 
-// RetireSession ends a session whose name has a newer one, unless it belongs to another machine.
+// RetireSession closes a session that a newer one has replaced, unless it belongs to a clone.
 //
-// An agent closes its old session before it answers on its new one, and a dead agent answers on
-// none. So two sessions that go on answering have two agents behind them. Then both stay open,
-// which keeps the machines from pushing each other out.
+// An agent closes its old session before it answers on the new one, and a dead agent answers on neither.
+// So two sessions that keep answering belong to two agents. Both then stay open, so that the machines do
+// not keep evicting each other.
 func (w *Watcher) RetireSession(old, newer *session.Session) {
 	defer old.Close(call.Conflict, "a newer session of this machine takes its place")
 	ctx, stop := context.WithTimeout(w.Life, cloneProbe)
@@ -42,7 +42,7 @@ func (w *Watcher) RetireSession(old, newer *session.Session) {
 	}
 }
 
-// pongWaiter learns whether a ping was answered.
+// pongWaiter receives whether a ping was answered.
 type pongWaiter chan bool
 
 // Result implements session.Waiter.

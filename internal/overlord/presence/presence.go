@@ -24,7 +24,7 @@ import (
 const (
 	defaultAwayAfter = 5 * time.Minute
 	aliveEvery       = 20 * time.Second // bounds the error of "last seen" after the overlord was killed
-	metaAlive        = "alive_ms"       // when the overlord last had its sessions
+	metaAlive        = "alive_ms"       // meta key: the overlord's last heartbeat
 )
 
 // Watcher stores when and why sessions end. It raises events about machines that are away, are
@@ -36,14 +36,14 @@ type Watcher struct {
 	jobs   *jobs.Manager
 
 	after time.Duration
-	began time.Time     // when machines could connect first
+	began time.Time     // when machines could first connect
 	open  []store.Event // about machines that are away or cloned; owned by Raise
 
 	asksRefusing sync.Mutex         // held while CheckRefusals runs
 	showing      singleflight.Group // by session: see checkMachine
 
 	mu      sync.Mutex
-	unsaved map[string]bool // machines whose session has ended
+	unsaved map[string]bool // machines whose session's end is not stored yet
 	alive   time.Time       // as stored
 }
 
@@ -52,7 +52,7 @@ func New(co *core.Core, ac *access.Control, ek *events.Keeper, jm *jobs.Manager)
 	return &Watcher{Core: co, access: ac, events: ek, jobs: jm}
 }
 
-// Load reads who was seen when. Sessions without a stored end have ended with the last overlord.
+// Load reads when each machine was last seen. Sessions with no stored end died with the last process.
 func (w *Watcher) Load(ctx context.Context) error {
 	w.after, w.began, w.alive = cmp.Or(time.Duration(w.Config.Presence.After), defaultAwayAfter), time.Now(), time.Now()
 	text, err := w.Storage.DB.Meta(ctx, metaAlive)
@@ -71,7 +71,7 @@ func (w *Watcher) Load(ctx context.Context) error {
 	return nil
 }
 
-// Left notes that the end of a session has to be stored.
+// Left queues the end of the machines' sessions for Save.
 func (w *Watcher) Left(names ...string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -83,7 +83,7 @@ func (w *Watcher) Left(names ...string) {
 	}
 }
 
-// Save writes all ends of sessions in one transaction, and that the other sessions still last.
+// Save stores the queued ends of sessions and the overlord's heartbeat in one transaction.
 func (w *Watcher) Save(ctx context.Context) error {
 	_, up := w.Fleet.Count()
 	w.mu.Lock()

@@ -14,8 +14,7 @@ import (
 	"dominion/internal/store"
 )
 
-// NoteAnswer notes what a machine said of itself when it was asked. audit is why it does not
-// accept the audit log.
+// NoteAnswer records a machine's answer to a checkpoint. audit is its reason for rejecting the log.
 func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.CheckpointResult) {
 	now := time.Now()
 	before, after := w.Fleet.SetRefusal(s, audit, said, now)
@@ -29,7 +28,7 @@ func (w *Watcher) NoteAnswer(s *session.Session, audit string, said session.Chec
 	}
 }
 
-// LoadRefusals learns which events about refusals are open.
+// LoadRefusals reads which refusal events are open.
 func (w *Watcher) LoadRefusals(ctx context.Context) error {
 	rows, err := w.Storage.DB.OpenEventsOf(ctx, events.OwnSource)
 	for _, r := range rows {
@@ -40,14 +39,14 @@ func (w *Watcher) LoadRefusals(ctx context.Context) error {
 	return err
 }
 
-// AskAgain asks a machine that is thought to refuse orders, or says so.
+// AskAgain checks in the background whether a machine refuses orders.
 func (w *Watcher) AskAgain(s *session.Session) {
 	w.Background.Go(func() { w.checkMachine(s) })
 }
 
-// Answered learns from the answer to a call: a machine that refuses it for a reason that may
-// hold for every other is asked, and one that ran it refuses none. An agent that tells its
-// clock is not judged by that: it may be this overlord's that is wrong.
+// Answered updates a machine's refusal from the result code of a call. A code that may apply to all orders
+// triggers a check. A call that ran clears the refusal, unless the agent reports its clock: this
+// overlord's clock may be the wrong one.
 func (w *Watcher) Answered(s *session.Session, code call.Code) {
 	st, ok := w.Fleet.State(s.Peer().Name)
 	switch refuses := st.Refusal.Doubtful(); {
@@ -59,11 +58,10 @@ func (w *Watcher) Answered(s *session.Session, code call.Code) {
 	}
 }
 
-// CheckRefusals asks the machines that refuse orders whether they still do, and raises
-// and ends the events about it.
+// CheckRefusals asks the refusing machines again, and opens and closes their events.
 func (w *Watcher) CheckRefusals() {
 	if !w.asksRefusing.TryLock() {
-		return // the last look goes on
+		return // the previous check is still running
 	}
 	defer w.asksRefusing.Unlock()
 	asked := w.Fleet.DoubtfulSessions()
@@ -76,7 +74,7 @@ func (w *Watcher) CheckRefusals() {
 			return nil
 		})
 	}
-	_ = g.Wait() // they give none
+	_ = g.Wait() // they return no errors
 	now := time.Now()
 	most := w.Fleet.RefusedByMost(now)
 	if err := w.raiseMost(w.Life, most); err != nil {
@@ -102,7 +100,7 @@ func (w *Watcher) CheckRefusals() {
 	}
 }
 
-// raiseMost has an event of this overlord open while most machines refuse orders.
+// raiseMost keeps an event about this overlord open while most machines refuse orders.
 func (w *Watcher) raiseMost(ctx context.Context, why string) error {
 	rows, err := w.Storage.DB.OpenEventsOf(ctx, w.Config.Name)
 	if err != nil {

@@ -18,11 +18,11 @@ import (
 	"dominion/internal/truncate"
 )
 
-// maxShowing is how many machines are told of a checkpoint at a time.
+// maxShowing limits how many machines are shown a checkpoint at a time.
 const maxShowing = 64
 
-// ShowCheckpoints tells every machine of today's checkpoint, so that it remembers how
-// far the log has come. It returns when all have answered or were given up.
+// ShowCheckpoints sends the current checkpoint to every connected machine, which remembers it. It returns
+// once all have answered or timed out.
 func (w *Watcher) ShowCheckpoints() {
 	var g errgroup.Group
 	g.SetLimit(maxShowing)
@@ -32,12 +32,12 @@ func (w *Watcher) ShowCheckpoints() {
 			return nil
 		})
 	}
-	_ = g.Wait() // they give none
+	_ = g.Wait() // they return no errors
 }
 
-// checkMachine shows one machine today's checkpoint and notes whether it accepts the
-// log, and how its clock goes. heard is false when it did not say. Who asks while that goes on
-// gets the same answer: a proof continues the last question of a session.
+// checkMachine shows a machine the current checkpoint, and records its clock and whether it accepts the
+// log. heard is false without an answer. Concurrent callers share one run, because a proof refers to the
+// session's last question.
 func (w *Watcher) checkMachine(s *session.Session) (heard bool) {
 	epoch := func() uint64 {
 		c, _ := w.Storage.DB.Checkpoint()
@@ -46,8 +46,8 @@ func (w *Watcher) checkMachine(s *session.Session) (heard bool) {
 	return shareInEpoch(&w.showing, fmt.Sprintf("%p", s), epoch, func() bool { return w.checkMachineOnce(s) })
 }
 
-// shareInEpoch runs tell, or shares the run of that key that is under way. A run that began before
-// the log was recovered shows the old log, so a caller from after the recovery runs another.
+// shareInEpoch runs tell, or joins the running call for key. A call that began before the log was
+// recovered shows the old log, so a caller from after the recovery starts another.
 func shareInEpoch(runs *singleflight.Group, key string, epoch func() uint64, tell func() bool) bool {
 	type run struct {
 		epoch uint64
@@ -76,11 +76,10 @@ func (w *Watcher) checkMachineOnce(s *session.Session) (heard bool) {
 	return false
 }
 
-// showCheckpoint asks a machine what it remembers, and proves that the log continues
-// that. Nobody else's word counts for it: other sessions, and our own HELLO, tell the
-// machine of checkpoints that it takes or refuses. When that happens between question
-// and proof, an agent of an older release refuses the proof, and is asked again. said is
-// what it answered, also when it refuses the proof.
+// showCheckpoint asks a machine for its checkpoints and proves that the log extends them. It must ask each
+// time, because other sessions and our own HELLO also offer checkpoints. If one arrives between the
+// question and the proof, an older agent refuses the proof and is asked again. said is the machine's
+// answer, even if it refuses the proof.
 func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointResult, err error) {
 	ctx, cancel := context.WithTimeout(w.Life, fleet.CallTimeout)
 	defer cancel()
@@ -105,8 +104,8 @@ func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointRes
 	}
 }
 
-// tellHead tells a machine of the log's head, unless that is nil, and gives what the
-// machine remembers then.
+// tellHead sends a machine the log's head, unless head is nil, and returns the checkpoints that the
+// machine then has.
 func tellHead(ctx context.Context, s *session.Session, head *fleetpb.LogHead) (out session.CheckpointResult, err error) {
 	var args session.CheckpointArgs
 	if head != nil {

@@ -19,10 +19,10 @@ import (
 	"dominion/internal/store"
 )
 
-// enrolStore gives a Registrar the store in its own words.
+// enrolStore adapts Storage to enrol.Store.
 type enrolStore struct{ storage *Storage }
 
-// Enrolment returns the store of the Registrar.
+// Enrolment returns the store for an enrol.Registrar.
 func (k *Storage) Enrolment() enrol.Store { return enrolStore{k} }
 
 // Update implements enrol.Store.
@@ -30,12 +30,11 @@ func (s enrolStore) Update(ctx context.Context, fn func(enrol.Tx) error) error {
 	return s.storage.UpdateCerts(ctx, func(tx EnrolTx) error { return fn(tx) })
 }
 
-// EnrolTx is one transaction. It lives as long as the function that got it, so
-// it may hold the context that its methods need.
+// EnrolTx is one transaction. It lives only as long as its callback, so it may hold a context.
 type EnrolTx struct {
 	Ctx   context.Context //nolint:containedctx // see above
 	Tx    *store.Tx
-	names *[]string // whose certificates it has changed
+	names *[]string // the names whose certificates it has changed
 }
 
 // Certs implements enrol.CertTx.
@@ -54,8 +53,8 @@ func (t EnrolTx) PutCert(c enrol.Cert) error {
 	return t.Tx.PutCert(t.Ctx, c)
 }
 
-// Certs returns the certificates of a role, empty: of every role, that were granted to names
-// that match, without their DER, sorted as the store sorts them.
+// Certs returns the certificates of a role (empty: any role) whose names match, without their DER. They
+// are sorted by role and name, newest first.
 func (k *Storage) Certs(ctx context.Context, role pki.Role, match func(name string) bool) ([]enrol.Cert, error) {
 	var out []enrol.Cert
 	for row, err := range k.DB.EachCert(ctx, string(role)) {
@@ -87,7 +86,7 @@ func (t EnrolTx) PutToken(tok enrol.Token) error {
 	if err := t.Tx.PutToken(t.Ctx, tok); err != nil || tok.Used == 0 {
 		return err
 	}
-	return t.Tx.UseNonce(t.Ctx, tok.ID, time.Now()) // a token's use ends the boot that it was given to
+	return t.Tx.UseNonce(t.Ctx, tok.ID, time.Now()) // using a token ends the boot that it was made for
 }
 
 // DeleteToken implements enrol.TokenTx.
@@ -119,8 +118,7 @@ func (t EnrolTx) Audit(r *auditpb.Record) error {
 	return err
 }
 
-// metaLog and the id of an audit log are the store's name for the overlord that
-// the log was certified for.
+// metaLog plus a log id is the meta key of the overlord that the audit log was certified for.
 const metaLog = "log/"
 
 // LogOwner implements enrol.OverlordTx.
@@ -137,8 +135,7 @@ func (t EnrolTx) SetLogOwner(logID, overlord string) error {
 	return t.Tx.SetMeta(t.Ctx, metaLog+logID, overlord)
 }
 
-// metaBound and the fingerprint of an overlord's key are the store's name for what
-// it holds to, in JSON.
+// metaBound plus the fingerprint of an overlord's key is the meta key of its enrol.Bound, in JSON.
 const metaBound = "bound/"
 
 // Bound implements enrol.OverlordTx.
@@ -162,8 +159,7 @@ func (t EnrolTx) PutBound(fingerprint string, b enrol.Bound) error {
 	return t.Tx.SetMeta(t.Ctx, metaBound+fingerprint, string(text))
 }
 
-// metaRecovered and the id of an audit log are the store's name for the root's last
-// statement about it, in base64.
+// metaRecovered plus a log id is the meta key of the root's last recovery statement, in base64.
 const metaRecovered = "recovered/"
 
 // Recovered implements enrol.OverlordTx.
@@ -183,7 +179,7 @@ func (t EnrolTx) PutRecovered(logID string, statement []byte) error {
 	return t.Tx.SetMeta(t.Ctx, metaRecovered+logID, base64.StdEncoding.EncodeToString(statement))
 }
 
-// metaSub and a name stand in the store for a sub-overlord of this overlord.
+// metaSub plus a name is the meta key that marks one of our sub-overlords.
 const metaSub = "sub/"
 
 // PutSub implements enrol.OverlordTx.
@@ -206,8 +202,8 @@ func (t EnrolTx) PutRevocations(number uint64, signed []byte) error {
 	return t.Tx.PutRevocations(t.Ctx, store.Revocations{Number: number, Signed: signed, Issued: time.Now()})
 }
 
-// CheckCaller refuses a transaction of an operator who was revoked after his request was accepted. A
-// token made in that moment would outlive him.
+// CheckCaller refuses a transaction if the operator was revoked after the request was accepted. Otherwise
+// a token made at that moment would survive the revocation.
 func CheckCaller(ctx context.Context, tx *store.Tx) error {
 	c := caller.From(ctx)
 	if c.Root == nil {

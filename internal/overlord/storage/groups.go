@@ -15,14 +15,13 @@ import (
 	"dominion/target"
 )
 
-// Group returns the members of a fixed group. It reads memory: targets and policy ask
-// it for every order.
+// Group returns a fixed group's members from the cache. Targets and the policy call it for every order.
 func (k *Storage) Group(name string) ([]string, bool) {
 	members, ok := (*k.Groups.Load())[name]
 	return members, ok
 }
 
-// LoadGroups reads the groups again, after a change.
+// LoadGroups reloads the cache of groups from the store.
 func (k *Storage) LoadGroups(ctx context.Context) error {
 	k.reading.Lock()
 	defer k.reading.Unlock()
@@ -45,12 +44,12 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 			return fmt.Errorf("group %s: %w", r.Name, err)
 		}
 	}
-	k.Live.Store(&live) // first: a new value of groups says that either has changed
+	k.Live.Store(&live) // before Groups, whose new value signals a change in either
 	k.Groups.Store(&out)
 	return nil
 }
 
-// SetGroup changes the members of a group and gives them as they are then.
+// SetGroup changes the members of a group and returns the new list.
 func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
 	var members []string
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
@@ -82,7 +81,7 @@ func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, na
 		if err := tx.PutGroup(ctx, store.Group{Name: name, Members: target.Fold(members)}); err != nil {
 			return err
 		}
-		// A node that is a member no more has no primary group.
+		// A node that leaves its primary group has none afterwards.
 		if err := tx.DropPrimary(ctx, name, func(n string) bool { _, is := slices.BinarySearch(members, n); return is }); err != nil {
 			return err
 		}
@@ -92,9 +91,10 @@ func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, na
 	if err != nil {
 		return nil, err
 	}
-	return members, k.LoadGroups(context.WithoutCancel(ctx)) // it is changed, whether or not the caller stays
+	return members, k.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
 }
 
+// DeleteGroup deletes a group, audits that, and reloads the cache.
 func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string) error {
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		err := tx.DeleteGroup(ctx, name)
@@ -113,7 +113,7 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 	if err != nil {
 		return err
 	}
-	return k.LoadGroups(context.WithoutCancel(ctx)) // as above
+	return k.LoadGroups(context.WithoutCancel(ctx)) // as in SetGroup
 }
 
 // LiveGroup is a group whose members are found at each use.
@@ -122,6 +122,7 @@ type LiveGroup struct {
 	Expr *target.Expr
 }
 
+// ErrLive returns the error for an attempt to edit the members of a live group.
 func ErrLive(g store.Group) error {
 	return call.Errorf(call.Invalid, "group %s is live (%s); change it with: dominion group set %[1]s EXPRESSION --live", g.Name, g.Live)
 }
@@ -129,8 +130,8 @@ func ErrLive(g store.Group) error {
 // LiveGroup returns nil if no live group has the name.
 func (k *Storage) LiveGroup(name string) *LiveGroup { return (*k.Live.Load())[name] }
 
-// PatternOf returns a live group for the policy. A group that asks for facts is unknown there:
-// a machine must not choose by its facts who commands it.
+// PatternOf returns a live group's expression for the policy. It returns nil for a group that depends on
+// facts: a machine must not use its facts to choose who commands it.
 func (k *Storage) PatternOf(name string) *target.Expr {
 	if g := k.LiveGroup(name); g != nil && g.Where == "" {
 		return g.Expr
@@ -138,11 +139,11 @@ func (k *Storage) PatternOf(name string) *target.Expr {
 	return nil
 }
 
-// metaListed and a group name the members, folded, that are in the group for another reason than
-// being nodes with this primary group. They stay when their primary group changes.
+// metaListed plus a group is the meta key of its listed members, folded: those that belong to it for
+// another reason than being nodes with this primary group. They stay when their primary group changes.
 const metaListed = "listed/"
 
-// ListedMembers returns those members of a group.
+// ListedMembers returns the listed members of a group; see metaListed.
 func ListedMembers(ctx context.Context, tx *store.Tx, group string) ([]string, error) {
 	folded, err := tx.Meta(ctx, metaListed+group)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
@@ -151,7 +152,7 @@ func ListedMembers(ctx context.Context, tx *store.Tx, group string) ([]string, e
 	return target.Unfold(folded)
 }
 
-// ChangeListed takes names out of the listed members of a group, and then adds others.
+// ChangeListed removes out from the listed members of a group and then adds in.
 func ChangeListed(ctx context.Context, tx *store.Tx, group string, out, in []string) error {
 	names, err := ListedMembers(ctx, tx, group)
 	if err != nil {
@@ -162,7 +163,7 @@ func ChangeListed(ctx context.Context, tx *store.Tx, group string, out, in []str
 	return tx.SetMeta(ctx, metaListed+group, target.Fold(slices.Compact(names)))
 }
 
-// Without takes names out of others. Both may be many, and the store's one writer waits.
+// Without removes gone from names in place, in linear time: the store's only writer waits for it.
 func Without(names, gone []string) []string {
 	is := make(map[string]struct{}, len(gone))
 	for _, n := range gone {

@@ -20,7 +20,7 @@ import (
 	"dominion/target"
 )
 
-// storedRollout returns a roll-out as the store has it.
+// storedRollout converts a rollout to its row in the store.
 func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 	lines := make([]string, len(ro.Stages))
 	for i, s := range ro.Stages {
@@ -32,7 +32,7 @@ func storedRollout(id call.JobID, ro *job.Rollout) store.Rollout {
 	}
 }
 
-// Rollout returns the stages of a stored job; nil: it has none.
+// Rollout returns the rollout of a stored job, or nil if it has none.
 func (k *Storage) Rollout(ctx context.Context, id call.JobID) (*job.Rollout, error) {
 	row, err := k.DB.Rollout(ctx, id)
 	if errors.Is(err, store.ErrNotFound) {
@@ -61,7 +61,7 @@ func (k *Storage) KeepStage(ctx context.Context, id call.JobID, s rollout.State)
 	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetStage(ctx, id, s.Begun, s.Since, s.Rested) })
 }
 
-// SteerRollout stores who holds a roll-out up, or that nobody does, and the stage that is confirmed.
+// SteerRollout stores and audits who paused a rollout (empty: nobody) and which stage is confirmed.
 func (k *Storage) SteerRollout(ctx context.Context, c caller.Caller, action string, id call.JobID, pausedBy string, confirmed int) error {
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
 		if err := tx.SteerRollout(ctx, id, pausedBy, confirmed); err != nil {
@@ -76,7 +76,7 @@ func (k *Storage) SteerRollout(ctx context.Context, c caller.Caller, action stri
 	})
 }
 
-// BeginJob makes a job durable, its audit record with it, and who cannot be sent its order yet.
+// BeginJob stores a job with its audit record. unsent lists the machines that cannot get the order yet.
 func (k *Storage) BeginJob(ctx context.Context, p *job.Plan, rec *auditpb.Record, note audit.Note, unsent []string) error {
 	names, delegated := rec.Order.Names, []byte(nil)
 	if p.Reach != nil {
@@ -130,7 +130,7 @@ func (k *Storage) KeepResults(ctx context.Context, id call.JobID, groups []job.G
 	})
 }
 
-// CancelJob withdraws an open job; the error has code NotFound when it is closed.
+// CancelJob withdraws an open job. For a closed job the error has the code NotFound.
 func (k *Storage) CancelJob(ctx context.Context, c caller.Caller, id call.JobID) error {
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
 		open, err := tx.CancelJob(ctx, id, time.Now())

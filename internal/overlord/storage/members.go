@@ -11,18 +11,17 @@ import (
 	"dominion/internal/store"
 )
 
-// members are the machines of this fleet by name, each with the certificate by which it belongs to it.
-// A large fleet has hundreds of thousands of certificates: they are read once, and then
-// only those of names for which some were granted or revoked.
+// members caches the fleet's machines by name, each with the certificate that makes it a member. A large
+// fleet has hundreds of thousands of certificates, so only changed names are read again.
 type members struct {
 	reading sync.Mutex            // held while the store is read
-	all     map[string]enrol.Cert // never changed once it is given away; nil: not read yet. Covered by reading
+	all     map[string]enrol.Cert // immutable once returned; nil: not read yet; guarded by reading
 
 	mu      sync.Mutex
-	changed map[string]bool // names since the last look
+	changed map[string]bool // names touched since the last read
 }
 
-// maxChanged is how many names are looked up one by one; for more, all are read again.
+// maxChanged is the most names that are reloaded one by one. Above it, everything is reloaded.
 const maxChanged = 1000
 
 // touch notes names whose certificates may have changed.
@@ -45,10 +44,9 @@ func (m *members) take() map[string]bool {
 	return out
 }
 
-// Members returns the machines that belong to this fleet, minions and the sub-overlords
-// that asked here themselves, each with its newest certificate that was not revoked, without the DER.
-// That may have ended: a machine belongs to the fleet until somebody removes it. The caller
-// must not change the map.
+// Members returns the fleet's minions and the sub-overlords that enrolled directly here. Each has its
+// newest unrevoked certificate, without the DER. The certificate may have expired: a machine stays a
+// member until somebody removes it. The caller must not change the map.
 func (k *Storage) Members(ctx context.Context) (map[string]enrol.Cert, error) {
 	m := &k.members
 	m.reading.Lock()
@@ -97,8 +95,8 @@ func (k *Storage) readMembers(ctx context.Context) (map[string]enrol.Cert, error
 	return out, nil
 }
 
-// addMember puts a machine among the members, if it belongs there. A name that a minion had and an
-// overlord has belongs to the later one.
+// addMember adds a machine to all if it is a member. If a minion and an overlord share a name, the
+// certificate that expires later wins.
 func addMember(all map[string]enrol.Cert, m *enrol.Membership) {
 	c, ok := m.Cert()
 	if old, known := all[c.Identity.Name]; ok && (!known || c.NotAfter.After(old.NotAfter)) {
@@ -133,7 +131,7 @@ func (k *Storage) readChanged(ctx context.Context, all map[string]enrol.Cert, ch
 	return next, nil
 }
 
-// UpdateCerts is one transaction in the words of package enrol.
+// UpdateCerts runs fn in one transaction and invalidates the cached members that it changes.
 func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error {
 	var names []string
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
@@ -142,13 +140,13 @@ func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error
 		}
 		return fn(EnrolTx{ctx, tx, &names})
 	})
-	if len(names) > 0 { // also after an error: whether it was committed may not be known
+	if len(names) > 0 { // even after an error: the commit may have succeeded
 		k.members.touch(names)
 	}
 	return err
 }
 
-// subs returns the names of the sub-overlords that asked here for their certificates.
+// subs returns the names of the sub-overlords that enrolled here.
 func (k *Storage) subs(ctx context.Context) (map[string]bool, error) {
 	all, err := k.DB.MetaBelow(ctx, metaSub)
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"dominion/internal/store"
 )
 
-// MetaHeld and a MAC address mark a node that lost its approval by a revocation. The mark outlives
-// the node, or deleting the node would let a rule approve it again.
+// MetaHeld plus a MAC address is the meta key that marks a node whose approval a revocation withdrew. The
+// mark outlives the node; otherwise deleting the node would let a rule approve it again.
 const MetaHeld = "held/"
 
 // Approvals implements enrol.NodeTx.

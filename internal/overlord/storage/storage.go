@@ -1,5 +1,4 @@
-// Package storage is the overlord's side of the store: its transactions, and the groups and members
-// that it caches.
+// Package storage holds the overlord's transactions on the store, and caches groups and members.
 package storage
 
 import (
@@ -32,7 +31,7 @@ import (
 
 const storeReserve = 8 << 20 // bytes for revocations on a full disk
 
-// Found turns the error about a missing row into "not ok".
+// Found turns store.ErrNotFound into a false result.
 func Found[T any](row T, err error) (T, bool, error) {
 	if errors.Is(err, store.ErrNotFound) {
 		return row, false, nil
@@ -40,7 +39,7 @@ func Found[T any](row T, err error) (T, bool, error) {
 	return row, err == nil, err
 }
 
-// CertifyLogKey lets the root say whose the log key is, for as long as the root lasts.
+// CertifyLogKey signs a statement that the log key is this overlord's. It expires with the root.
 func (k *Storage) CertifyLogKey(root *pki.Authority) error {
 	cert, err := pki.SignLogKey(root, pki.LogKey{LogID: k.logKey.LogID, Overlord: k.logKey.Overlord, PublicKey: k.logKey.Public, NotAfter: root.Cert.NotAfter})
 	if err != nil {
@@ -50,8 +49,7 @@ func (k *Storage) CertifyLogKey(root *pki.Authority) error {
 	return nil
 }
 
-// LogKeyStatement is the root's word for the log key; nil at a sub-overlord that has not
-// enrolled yet.
+// LogKeyStatement returns the root's statement about the log key; nil until a sub-overlord has enrolled.
 func (k *Storage) LogKeyStatement() []byte {
 	if b := k.LogKeyCert.Load(); b != nil {
 		return *b
@@ -59,36 +57,35 @@ func (k *Storage) LogKeyStatement() []byte {
 	return nil
 }
 
-// Storage is the overlord's side of the store: what it puts there and takes out,
-// in the words of the other packages.
+// Storage wraps the store in the types and interfaces of the overlord's other packages.
 type Storage struct {
 	DB         *store.DB
 	dir        *pki.Dir
-	root       *pki.Authority         // nil at a sub-overlord
+	root       *pki.Authority         // nil without the root's key
 	LogKeyCert atomic.Pointer[[]byte] // the log key, certified by the root
 	logKey     audit.LogKey
-	Recorded   time.Time // when the newest record was, before this start; now when there is none
+	Recorded   time.Time // time of the newest audit record at startup; the start time if there is none
 
 	members members
 
-	Groups  atomic.Pointer[map[string][]string]   // fixed groups, as the store has them; the map is not changed
-	Live    atomic.Pointer[map[string]*LiveGroup] // likewise, and not among groups
-	reading sync.Mutex                            // held while they are read again, so that the last to read has the newest
+	Groups  atomic.Pointer[map[string][]string]   // cache of the fixed groups; the map is immutable
+	Live    atomic.Pointer[map[string]*LiveGroup] // the same for live groups, which are not in Groups
+	reading sync.Mutex                            // serializes reloads, so that the last one stores the newest groups
 
 	mu   sync.Mutex
-	seen map[string][]byte // newest checkpoint of our log that a minion showed and that is ahead of ours, by minion; at most maxSeen
+	seen map[string][]byte // by minion, a checkpoint of our log that is ahead of the store; at most maxSeen
 }
 
 const maxSeen = 64
 
-// Open opens the store and certifies the log key. While another host has the store, it waits
-// and tells standby why; with a nil standby it fails instead.
+// Open opens the store and certifies the log key. While another host holds the store, Open waits and
+// passes the reason to standby. If standby is nil, it fails instead.
 func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.Keys, log *slog.Logger, standby func(why string)) (*Storage, error) {
 	k := &Storage{dir: dir, root: keys.Root, seen: make(map[string][]byte)}
 	var err error
 	k.DB, err = store.Open(ctx, cfg.StoreAddress(), store.Options{
 		Log: log, Overlord: cfg.Name, LogKey: keys.LogKey, Outside: k.OutsideCheckpoint, MaxOutput: int64(cfg.Retention.Outputs),
-		// It is behind the log by a moment anyway; an older one is no sign of a cut tail.
+		// The file always lags behind the log, so an old one does not mean that the tail was cut.
 		OnCheckpoint: func(note []byte) error { return dir.ReplaceFile(statedir.Checkpoint, note) },
 		Standby:      standby,
 		Reserve:      storeReserve,
@@ -124,9 +121,10 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	return k, nil
 }
 
+// Close closes the store.
 func (k *Storage) Close() error { return k.DB.Close() }
 
-// newest is the time of the newest record; now when there is none that can be read.
+// newest returns the time of the newest audit record, or the current time if it is missing or unreadable.
 func (k *Storage) newest(ctx context.Context) (time.Time, error) {
 	for row, err := range k.DB.LogRowsBackwards(ctx, k.LogSize()) {
 		if err != nil {
@@ -140,15 +138,16 @@ func (k *Storage) newest(ctx context.Context) (time.Time, error) {
 	return time.Now(), nil
 }
 
-// CheckLease gives an error unless the store is there, and still this host's: each write looks
-// for the one before it, also one that changes nothing.
+// CheckLease returns an error unless the store is reachable and still held by this host. Even an empty
+// write checks that no other host has written since the last one.
 func (k *Storage) CheckLease(ctx context.Context) error {
 	return k.DB.Update(ctx, func(*store.Tx) error { return nil })
 }
 
-// OutsideCheckpoint returns the checkpoint kept outside the database, nil when there is none.
+// OutsideCheckpoint returns the checkpoint that is kept outside the database, or nil if there is none.
 func (k *Storage) OutsideCheckpoint() ([]byte, error) { return ReadCheckpoint(k.dir) }
 
+// ReadCheckpoint returns the checkpoint file of a state directory, or nil if there is none.
 func ReadCheckpoint(dir *pki.Dir) ([]byte, error) {
 	b, err := dir.ReadFile(statedir.Checkpoint)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -157,17 +156,20 @@ func ReadCheckpoint(dir *pki.Dir) ([]byte, error) {
 	return b, err
 }
 
+// LogID returns the id of the audit log.
 func (k *Storage) LogID() string { return k.DB.LogID() }
 
+// LogSize returns the number of audit records in the newest checkpoint.
 func (k *Storage) LogSize() int64 {
 	c, _ := k.DB.Checkpoint()
 	return c.Size
 }
 
+// Problem returns why the store refuses or fails writes, or "".
 func (k *Storage) Problem() string { return k.DB.Problem() }
 
-// AuditProblem says why the log is not to be believed: damage found at the
-// start, or machines that remember more than it holds.
+// AuditProblem explains why the audit log cannot be trusted: it was damaged at startup, or machines
+// remember a newer checkpoint. It returns "" if the log is sound.
 func (k *Storage) AuditProblem() string {
 	if p := k.DB.AuditProblem(); p != "" {
 		return p
@@ -184,8 +186,7 @@ func (k *Storage) AuditProblem() string {
 	return fmt.Sprintf("%s remember a newer checkpoint than this log holds: it was rolled back; dominion audit recover explains a restore", target.Fold(names))
 }
 
-// Head returns the newest checkpoint with what a minion that showed notes needs
-// to believe it.
+// Head returns the newest checkpoint, with the proof for a minion that remembers the checkpoints in notes.
 func (k *Storage) Head(ctx context.Context, machine string, notes [][]byte) (*fleetpb.LogHead, error) {
 	var mine []byte
 	for _, n := range notes {
@@ -202,8 +203,7 @@ func (k *Storage) Head(ctx context.Context, machine string, notes [][]byte) (*fl
 	return h, nil
 }
 
-// compare keeps a checkpoint that is ahead of the log and that our own log key
-// signed: the store was rolled back.
+// compare records a checkpoint that we signed and that is ahead of the log: the store was rolled back.
 func (k *Storage) compare(machine string, c audit.Checkpoint, note []byte) {
 	now, _ := k.DB.Checkpoint()
 	ahead := c.Epoch > now.Epoch || c.Epoch == now.Epoch && c.Size > now.Size
@@ -222,8 +222,8 @@ func (k *Storage) ours(note []byte) bool {
 	return err == nil
 }
 
-// Recover explains a restore from back-up, or only says what it would abandon.
-// explain gets the root's word for it where its key is not here; nil: it is.
+// Recover records a restore from backup in the audit log. Without confirm it only reports what it would
+// abandon. explain fetches the root's statement if the root's key is elsewhere, and is nil otherwise.
 func (k *Storage) Recover(ctx context.Context, c caller.Caller, confirm bool, explain func(context.Context, *fleetpb.Recovery) ([]byte, error)) (*apipb.AuditRecoverResponse, error) {
 	k.mu.Lock()
 	var notes [][]byte
@@ -234,7 +234,7 @@ func (k *Storage) Recover(ctx context.Context, c caller.Caller, confirm bool, ex
 	plan, err := k.DB.PlanRecovery(ctx, notes)
 	sign := func(r *fleetpb.Recovery) ([]byte, error) { return pki.SignRecovery(k.root, r) }
 	if err == nil && confirm && explain != nil {
-		var statement []byte // the answer takes long: the store must not wait for it
+		var statement []byte // fetched first: the answer is slow and must not block the store
 		if statement, err = explain(ctx, plan.Recovery()); err == nil {
 			sign = plan.Explained(statement)
 		}
@@ -263,7 +263,7 @@ func (k *Storage) Record(ctx context.Context, r *auditpb.Record) error {
 	})
 }
 
-// Arrived notes that a minion has a session.
+// Arrived stores that a minion has connected.
 func (k *Storage) Arrived(ctx context.Context, s *session.Session) error {
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
 		name, now := s.Peer().Name, time.Now()
@@ -276,12 +276,12 @@ func (k *Storage) Arrived(ctx context.Context, s *session.Session) error {
 	})
 }
 
-// PutFacts keeps a minion's facts.
+// PutFacts stores a minion's facts.
 func (k *Storage) PutFacts(ctx context.Context, name string, doc []byte) error {
 	digest := sha256.Sum256(doc)
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
 		err := tx.PutFacts(ctx, name, time.Now(), digest[:], doc)
-		if errors.Is(err, store.ErrNotFound) { // it spoke before its arrival was written
+		if errors.Is(err, store.ErrNotFound) { // the facts came before Arrived wrote the row
 			now := time.Now()
 			return tx.PutMinion(ctx, store.Minion{Name: name, FirstSeen: now, LastSeen: now, Facts: doc, FactsDigest: digest[:], FactsAt: now})
 		}
@@ -289,7 +289,7 @@ func (k *Storage) PutFacts(ctx context.Context, name string, doc []byte) error {
 	})
 }
 
-// Minions returns what the store knows of those machines.
+// Minions returns the stored details of the named machines, with their facts if facts is set.
 func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[string]*apipb.Minion, error) {
 	rows, err := k.DB.Minions(ctx, facts)
 	if err != nil {
@@ -320,17 +320,17 @@ func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[
 	return out, nil
 }
 
-// PendingCount is how many requests wait.
+// PendingCount returns the number of pending enrolment requests.
 func (k *Storage) PendingCount(ctx context.Context) (int, error) {
 	rows, err := k.DB.Pendings(ctx)
 	return len(rows), err
 }
 
-// SetDial keeps the address at which the overlord dials a minion.
+// SetDial stores and audits the address at which the overlord dials a minion.
 func (k *Storage) SetDial(ctx context.Context, c caller.Caller, name, address string) error {
 	return k.DB.Update(ctx, func(tx *store.Tx) error {
 		err := tx.SetDialAddress(ctx, name, address)
-		if errors.Is(err, store.ErrNotFound) { // enrolled, and never connected
+		if errors.Is(err, store.ErrNotFound) { // enrolled, but never connected
 			err = tx.PutMinion(ctx, store.Minion{Name: name, FirstSeen: time.Now(), DialAddress: address})
 		}
 		if err != nil {
