@@ -61,8 +61,8 @@ func certPB(c enrol.Cert) *apipb.Cert {
 	}
 }
 
-// SignCert implements AdminServiceHandler. To sign an operator is to add one: who
-// may sign machines could make himself anybody otherwise. So it is with overlords.
+// SignCert implements AdminServiceHandler. Signing an operator or an overlord needs its own right.
+// Otherwise anybody who may sign machines could take any identity.
 func (cm *Manager) SignCert(ctx context.Context, r *connect.Request[apipb.SignCertRequest]) (*connect.Response[apipb.SignCertResponse], error) {
 	action := policy.CertSign
 	role, name := enrol.CutRole(r.Msg.Name)
@@ -172,7 +172,7 @@ func (cm *Manager) RevokeToken(ctx context.Context, r *connect.Request[apipb.Rev
 	return connect.NewResponse(&apipb.RevokeTokenResponse{}), nil
 }
 
-// errLocalOperator keeps apart whom policy and log could not tell apart.
+// errLocalOperator reserves the name root, which the policy and the log would confuse with local root.
 var errLocalOperator = call.Errorf(call.Conflict, "operator %q is root on the overlord's host; choose another name", caller.Root)
 
 // AddOperator implements AdminServiceHandler.

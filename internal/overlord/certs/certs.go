@@ -1,4 +1,4 @@
-// Package certs grants, renews and revokes certificates, and announces those that end.
+// Package certs grants, renews and revokes certificates, and warns of those that expire.
 package certs
 
 import (
@@ -22,13 +22,13 @@ type Manager struct {
 	*core.Core
 	Parts
 
-	ends        atomic.Pointer[ends] // nil before the first look
-	unlisted    atomic.Bool          // the revocation list may lack what the store says is revoked
+	ends        atomic.Pointer[ends] // nil before the first ReadEnds
+	unlisted    atomic.Bool          // the revocation list may lack certificates that the store marks as revoked
 	lists       listSender
 	renewFailed time.Time // owned by the caller of CheckClock and RenewOwn
 }
 
-// Parts are the parts of the overlord that a grant or a revocation concerns. All are required.
+// Parts are the parts of the overlord that a grant or a revocation affects. All are required.
 type Parts struct {
 	Access  *access.Control
 	Cluster *cluster.Keeper

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// renewPause is the time between two tries to renew certificates that are due.
+// renewPause is the delay before a failed renewal is retried.
 const renewPause = time.Minute
 
-// CheckClock notices within seconds that the clock was set, and does at once what is due by it.
+// CheckClock detects clock jumps, renews due certificates, and cuts peers with expired ones.
 func (cm *Manager) CheckClock(ctx context.Context) {
 	now, sure := cm.Clock.Look()
 	if by := cm.Clock.Jumped(); by != 0 {
@@ -21,13 +21,13 @@ func (cm *Manager) CheckClock(ctx context.Context) {
 		cm.RenewOwn(ctx, now)
 		cm.WatchEnds(ctx, now)
 	}
-	if sure { // else all machines would lose their sessions by a wrong clock
+	if sure { // a wrong clock would cut every machine's session
 		cm.cutExpired(now)
 		cm.Access.CutLapsed(ctx, now)
 	}
 }
 
-// RenewOwn renews this overlord's own certificates, as far as that is due.
+// RenewOwn renews those of this overlord's own certificates that are due.
 func (cm *Manager) RenewOwn(ctx context.Context, now time.Time) {
 	cm.renewFailed = time.Time{}
 	err := cm.Keys.Renew(now)
@@ -37,12 +37,12 @@ func (cm *Manager) RenewOwn(ctx context.Context, now time.Time) {
 	if err != nil {
 		cm.renewFailed = time.Now()
 		cm.Log.Error("own certificates not renewed", "error", err)
-		return // a new issuing CA signs nobody until the store names it
+		return // a new issuing CA must not sign until it is in the store
 	}
 	cm.Registrar.SetIssuing(cm.Keys.Issuing.Load())
 }
 
-// Relist completes the revocation list when a clock may have shortened it.
+// Relist restores entries that a wrong clock may have pruned from the revocation list.
 func (cm *Manager) Relist(ctx context.Context) {
 	if !cm.unlisted.Swap(false) {
 		return
@@ -53,5 +53,5 @@ func (cm *Manager) Relist(ctx context.Context) {
 	}
 }
 
-// MarkUnlisted makes the next relist compare the revocation list with the store.
+// MarkUnlisted makes the next Relist compare the revocation list with the store.
 func (cm *Manager) MarkUnlisted() { cm.unlisted.Store(true) }

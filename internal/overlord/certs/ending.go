@@ -16,25 +16,24 @@ import (
 	"dominion/target"
 )
 
-// What renews itself is worth a word when that did not happen in time, and everything else
-// endsSoon before its end.
+// Certificates are reported once their renewal is overdue; the log key statement endsSoon before expiry.
 const (
 	endsSoon   = 60 * 24 * time.Hour
-	endsNow    = 14 * 24 * time.Hour     // what the overlord itself needs is critical then, or in the last tenth of its life
-	endedKept  = 30 * 24 * time.Hour     // after its end a certificate is spoken of for so long
-	endsLife   = 10 * 24 * time.Hour     // shorter ones are for nodes, which get one with each boot
-	endsAgain  = 24 * time.Hour          // between two events that say the same of other machines
+	endsNow    = 14 * 24 * time.Hour     // the overlord's own are critical within this time and the last tenth of their life
+	endedKept  = 30 * 24 * time.Hour     // how long an expired certificate is still reported
+	endsLife   = 10 * 24 * time.Hour     // shorter-lived ones belong to nodes, which get one at each boot
+	endsAgain  = 24 * time.Hour          // minimum time between two events that differ only in their text
 	endsNames  = 64 << 10                // bytes of folded names in a status
-	eventOfEnd = "dominion.certificate-" // and the kind: the names of the events
+	eventOfEnd = "dominion.certificate-" // plus the kind, the name of an event
 )
 
-// endKind says whose certificates end, for people.
+// endKind holds the user-facing texts for one kind of certificate.
 type endKind struct {
-	subject string // of several: the word for one
+	subject string // singular
 	without string
 }
 
-// endKinds are in the API and in the names of events.
+// endKinds returns the kinds by the name that the API and the events use.
 func endKinds() map[string]endKind {
 	return map[string]endKind{
 		"root":           {"the root", "without it no certificate of this fleet is believed"},
@@ -48,26 +47,26 @@ func endKinds() map[string]endKind {
 	}
 }
 
-// ending is a certificate, or those of several names, and when the first of them ends.
+// ending describes one certificate, or several of one kind, with the earliest expiry.
 type ending struct {
 	kind  string
-	names []string // sorted; none of the overlord's own
-	away  int      // of names: machines without a session
+	names []string // sorted; empty for the overlord's own certificates
+	away  int      // how many of names have no session
 	from  time.Time
 	until time.Time
-	late  bool // its renewal is overdue, or it has ended
+	late  bool // its renewal is overdue, or it has expired
 }
 
-// ends are the ends that an overlord knows of, as of its last look.
+// ends holds the expiries that the last ReadEnds found.
 type ends struct {
-	next *ending  // the first that is to come; nil: none
-	late []ending // what somebody has to look at, the first to end first
+	next *ending  // the next to expire; nil: none
+	late []ending // those that need attention, earliest first
 
 	shownNext *apipb.CertificateEnd // the same for the API
 	shownLate []*apipb.CertificateEnd
 }
 
-// WatchEnds has the newest root in force, and looks which certificates end.
+// WatchEnds puts the newest root in force, and raises events for overdue certificates.
 func (cm *Manager) WatchEnds(ctx context.Context, now time.Time) {
 	if err := cm.followRoot(); err != nil {
 		cm.Log.Error("the newest root is not in force", "error", err)
@@ -80,8 +79,8 @@ func (cm *Manager) WatchEnds(ctx context.Context, now time.Time) {
 	}
 }
 
-// ReadEnds remembers which certificates end; false when that is not known. At a start it is
-// all: machines that could not renew theirs while the overlord was down do so now.
+// ReadEnds caches the expiries and reports whether it could read them. Startup calls it without raising
+// events, because machines that could not renew while the overlord was down are about to.
 func (cm *Manager) ReadEnds(ctx context.Context, now time.Time) bool {
 	e, err := cm.findEnds(ctx, now)
 	if err != nil {
@@ -98,7 +97,7 @@ func (cm *Manager) ReadEnds(ctx context.Context, now time.Time) bool {
 	return true
 }
 
-// findEnds asks the store once for all machines, operators and sub-overlords.
+// findEnds finds the expiries, with one query for all machines, operators and sub-overlords.
 func (cm *Manager) findEnds(ctx context.Context, now time.Time) (ends, error) {
 	all, err := cm.ownEnds(now)
 	if err != nil {
@@ -159,12 +158,11 @@ func kindOfRole(role string) string {
 	return "sub-overlords"
 }
 
-// overdue reports whether a certificate should have been renewed, which is done before five
-// sixths of its life are over: an eighth of it is left, 11 days of a machine's, 91 of an
-// overlord's.
+// overdue reports whether less than an eighth of a certificate's life is left: 11 days for a machine, 91
+// for an overlord. Renewal normally happens while a sixth is left.
 func overdue(from, until, now time.Time) bool { return until.Sub(now) < until.Sub(from)/8 }
 
-// ownEnds returns the ends of what this overlord needs itself.
+// ownEnds returns the expiries of the certificates that this overlord itself needs.
 func (cm *Manager) ownEnds(now time.Time) ([]ending, error) {
 	root := cm.Keys.NewestRoot()
 	statement, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
@@ -185,7 +183,7 @@ func (cm *Manager) ownEnds(now time.Time) ([]ending, error) {
 	return out, nil
 }
 
-// subject names what ends: "the root", "machine lab1 (away)", "3 machines (lab[1-3]; 2 away)".
+// subject returns a text such as "the root", "machine lab1 (away)" or "3 machines (lab[1-3]; 2 away)".
 func (e *ending) subject() string {
 	one := endKinds()[e.kind].subject
 	switch n := len(e.names); {
@@ -202,7 +200,7 @@ func (e *ending) subject() string {
 	}
 }
 
-// text says what ends, when, and what happens then.
+// text describes the expiry and its consequence.
 func (e *ending) text(now time.Time) string {
 	what, verb := e.subject(), "ends"
 	switch n := len(e.names); {
@@ -224,7 +222,6 @@ func (e *ending) level(now time.Time) event.Level {
 	return event.Warning
 }
 
-// pb is what the API shows.
 func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 	if e == nil {
 		return nil
@@ -238,8 +235,7 @@ func (e *ending) pb(now time.Time) *apipb.CertificateEnd {
 	}
 }
 
-// raiseEndEvents has an event of this overlord open for each kind of certificate that ends, and
-// closes those that are mended.
+// raiseEndEvents keeps one event open for each kind of overdue certificate, and closes the others.
 func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.Time) error {
 	rows, err := cm.Storage.DB.OpenEventsOf(ctx, cm.Config.Name)
 	if err != nil {
@@ -269,7 +265,7 @@ func (cm *Manager) raiseEndEvents(ctx context.Context, late []ending, now time.T
 	return cm.Events.RaiseOwn(ctx, news, now)
 }
 
-// EndsPB returns the next end of a certificate and the overdue ones, as of the last look.
+// EndsPB returns the next expiry and the overdue certificates, as of the last ReadEnds.
 func (cm *Manager) EndsPB() (next *apipb.CertificateEnd, late []*apipb.CertificateEnd) {
 	e := cm.ends.Load()
 	if e == nil {

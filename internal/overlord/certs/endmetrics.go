@@ -4,7 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// endCollector tells which certificates end, as of the hourly look.
+// endCollector exports the expiries that the hourly ReadEnds found.
 type endCollector struct{ cm *Manager }
 
 func endDescs() (next, late *prometheus.Desc) {

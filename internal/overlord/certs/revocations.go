@@ -16,8 +16,7 @@ import (
 	"dominion/internal/session"
 )
 
-// OnRevoked puts a new list in force: at the API at once, then at every
-// minion, and it ends the sessions of those revoked.
+// OnRevoked puts a new list in force at the API, then at every minion, and ends the revoked sessions.
 func (cm *Manager) OnRevoked(signed []byte, list *pki.RevocationList, ids []pki.Identity) {
 	newest := cm.Access.SetRevocations(signed, list)
 	cm.Log.Info("revocation list changed", "number", list.Number(), "revoked", fmt.Sprint(ids))
@@ -25,14 +24,14 @@ func (cm *Manager) OnRevoked(signed []byte, list *pki.RevocationList, ids []pki.
 	cm.Rules.Resend()
 	cm.Background.Go(func() {
 		cm.Hosts.SaveRevocations()
-		if newest { // a later list holds this one's entries, and was sent
+		if newest { // otherwise a later list with these entries was sent
 			cm.pushRevocations()
 		}
 		cm.DropRevoked(ids)
 	})
 }
 
-// OnGranted makes a machine known that has enrolled, before it connects.
+// OnGranted adds a newly enrolled machine to the fleet before it connects.
 func (cm *Manager) OnGranted(id pki.Identity) {
 	switch id.Role {
 	case pki.Minion:
@@ -43,8 +42,8 @@ func (cm *Manager) OnGranted(id pki.Identity) {
 	cm.Cluster.InventoryChanged()
 }
 
-// DropRevoked forgets the machines that do not belong to the fleet any more, and ends their
-// sessions, whatever certificate they began with.
+// DropRevoked forgets those of ids that are no longer members, and ends their sessions whichever
+// certificate they use.
 func (cm *Manager) DropRevoked(ids []pki.Identity) {
 	certs, err := cm.Storage.Members(cm.Life)
 	if err != nil {
@@ -63,8 +62,7 @@ func (cm *Manager) DropRevoked(ids []pki.Identity) {
 	cm.Cluster.InventoryChanged()
 }
 
-// cutExpired ends the sessions of machines whose certificate has ended: an
-// agent renews it long before, and begins a new session with the new one.
+// cutExpired ends the sessions with an expired certificate. A healthy agent reconnects long before.
 func (cm *Manager) cutExpired(now time.Time) {
 	for _, s := range cm.Fleet.Sessions() {
 		if end := s.PeerCert().NotAfter; now.After(end) {
@@ -74,7 +72,7 @@ func (cm *Manager) cutExpired(now time.Time) {
 	}
 }
 
-// OnUnlisted puts a revocation in force here that no signed list names yet.
+// OnUnlisted enforces a revocation on this overlord while no signed list names it.
 func (cm *Manager) OnUnlisted(entries []pki.Revoked, ids []pki.Identity) {
 	cm.Access.AddUnlisted(entries)
 	cm.Background.Go(func() {
@@ -90,19 +88,18 @@ func (cm *Manager) cutOperators() {
 	cm.Jobs.Review()
 }
 
-// listEvery is the least time between two revocation lists that sessions are sent: each
-// boot of a node that boots into memory makes another.
+// listEvery is the minimum interval between two broadcasts of the revocation list. Each boot of a diskless
+// node makes a new list.
 const listEvery = time.Second
 
-// listSender is the sending of revocation lists.
+// listSender merges broadcasts of the revocation list.
 type listSender struct {
-	waiting atomic.Bool // somebody will send the newest
-	mu      sync.Mutex  // held by who does
-	last    time.Time   // when that was done; covered by mu
+	waiting atomic.Bool // a goroutine is about to send the newest list
+	mu      sync.Mutex  // held by the sender
+	last    time.Time   // time of the last broadcast; guarded by mu
 }
 
-// pushRevocations cuts the sessions that the list in force names, at once, and has all
-// others sent the list: at once, too, unless that was done just before.
+// pushRevocations cuts revoked sessions at once and broadcasts the list, at most once per listEvery.
 func (cm *Manager) pushRevocations() {
 	cm.cutRevoked()
 	if !cm.lists.waiting.CompareAndSwap(false, true) {
@@ -117,7 +114,7 @@ func (cm *Manager) pushRevocations() {
 	case <-cm.Life.Done():
 		return
 	}
-	cm.lists.waiting.Store(false) // before the list is read: one that comes now is sent next
+	cm.lists.waiting.Store(false) // before reading the list, so that a newer one gets its own broadcast
 	send, err := cm.listCall()
 	if err != nil {
 		cm.Log.Error("encode revocation list", "error", err)
@@ -131,23 +128,23 @@ func (cm *Manager) pushRevocations() {
 	cm.lists.last = time.Now()
 }
 
-// cutRevoked ends the sessions that the list in force names.
+// cutRevoked ends the sessions of revoked peers.
 func (cm *Manager) cutRevoked() {
 	for _, s := range cm.Fleet.Sessions() {
 		reason, yes := cm.Access.PeerRevoked(s)
 		if !yes {
 			continue
 		}
-		if s.Peer().Role == pki.Overlord { // so that its machines learn it; one that is hostile keeps it from them
+		if s.Peer().Role == pki.Overlord { // send the list for its machines, though a hostile overlord can withhold it
 			if send, err := cm.listCall(); err == nil {
-				_ = send(s) // an error: it is gone
+				_ = send(s) // fails only if the session is gone
 			}
 		}
 		s.Close(call.Revoked, "the certificate was revoked: "+reason)
 	}
 }
 
-// listCall returns what sends the list in force on a session.
+// listCall returns a function that sends the current list on a session.
 func (cm *Manager) listCall() (send func(*session.Session) error, err error) {
 	args, err := json.Marshal(session.RevocationsArgs{List: cm.Access.SignedRevocations()})
 	if err != nil {
@@ -158,7 +155,7 @@ func (cm *Manager) listCall() (send func(*session.Session) error, err error) {
 	return func(s *session.Session) error { return s.Start(id, listSent{cm}, body) }, err
 }
 
-// listSent waits for a minion to take a revocation list.
+// listSent logs a minion's refusal of a revocation list.
 type listSent struct{ cm *Manager }
 
 // Result implements session.Waiter.

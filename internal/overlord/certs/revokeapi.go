@@ -40,7 +40,7 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	if err != nil {
 		return nil, err
 	}
-	out := cm.affectedBy(id, v) // first: it ends with the revocation
+	out := cm.affectedBy(id, v) // first, because the revocation ends these jobs and streams
 	gone := len(v.OtherKeys) == 0
 	if role == pki.Operator {
 		out.Rules = cm.Rules.SignedBy(name, v)
@@ -51,12 +51,12 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 		if v, err = cm.Registrar.Revoke(ctx, c.Actor(), id, serial, r.Msg.Reason); err != nil {
 			return nil, err
 		}
-		if role != pki.Operator && len(v.OtherKeys) == 0 { // the next machine of that name must not get them
+		if role != pki.Operator && len(v.OtherKeys) == 0 { // the next machine of that name must not get the pending calls
 			for _, job := range cm.Jobs.Table.All() {
 				job.Run.Refuse([]string{name}, call.Revoked, "the machine was revoked before it had the call")
 			}
 		}
-		// The revocation holds whatever becomes of these.
+		// The revocation stands even if this cleanup fails.
 		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out.Groups, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
 			out.Groups, out.Rules = nil, nil
@@ -82,7 +82,7 @@ func describeRevocation(out *apipb.RevokeCertResponse, v enrol.Revocation) {
 	}
 }
 
-// affectedBy returns the jobs, streams and machines that hang on the certificates of a revocation.
+// affectedBy returns the jobs, streams and machines that depend on the certificates of a revocation.
 func (cm *Manager) affectedBy(id pki.Identity, v enrol.Revocation) *apipb.RevokeCertResponse {
 	out := new(apipb.RevokeCertResponse)
 	hit := func(cert *x509.Certificate) bool {
@@ -108,9 +108,9 @@ func (cm *Manager) affectedBy(id pki.Identity, v enrol.Revocation) *apipb.Revoke
 	return out
 }
 
-// groupsToLeave returns the fixed groups of a machine. A node keeps its primary group, which chooses its scripts.
+// groupsToLeave returns a machine's fixed groups. A node keeps its primary group, for its scripts.
 func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string) {
-	node, _ := cm.Storage.DB.Node(ctx, name) // most machines are no nodes
+	node, _ := cm.Storage.DB.Node(ctx, name) // most machines are not nodes
 	for group, members := range *cm.Storage.Groups.Load() {
 		if group != node.Group && slices.Contains(members, name) {
 			out = append(out, group)
@@ -120,7 +120,7 @@ func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string
 	return out
 }
 
-// forgetMachine takes a revoked machine out of groups; with facts it deletes its facts and address.
+// forgetMachine removes a revoked machine from groups. With facts it deletes its facts and address.
 func (cm *Manager) forgetMachine(ctx context.Context, c caller.Caller, name string, groups []string, facts bool) error {
 	for _, group := range groups {
 		if _, err := cm.Storage.SetGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {

@@ -11,8 +11,7 @@ import (
 	"dominion/internal/pki"
 )
 
-// followRoot puts a root in force that was signed anew: here, on another host of this
-// overlord, or above.
+// followRoot puts the newest root in force, whichever host or overlord renewed it.
 func (cm *Manager) followRoot() error {
 	root := cm.Keys.NewestRoot()
 	if cm.Keys.Root == nil {
@@ -26,8 +25,8 @@ func (cm *Manager) followRoot() error {
 	return cm.renewLogKeyCert(root)
 }
 
-// learntRoot returns the newest root where its key is not: the one known, or one that was
-// shown to this overlord or written by another host.
+// learntRoot returns the newest root on a host without its key: known, or one that a peer presented or
+// another host sent. It saves and activates a newer one.
 func (cm *Manager) learntRoot(known *x509.Certificate) (*x509.Certificate, error) {
 	b, err := cm.Dir.ReadFile(statedir.RootCert)
 	if err != nil {
@@ -48,7 +47,7 @@ func (cm *Manager) learntRoot(known *x509.Certificate) (*x509.Certificate, error
 		}
 	}
 	cm.Keys.Newest.Store(root)
-	for { // a renewal may come in between
+	for { // retry if a renewal replaces the certificate meanwhile
 		old := cm.Keys.Server.Load()
 		next := &tls.Certificate{Certificate: [][]byte{old.Leaf.Raw, root.Raw}, PrivateKey: old.PrivateKey, Leaf: old.Leaf}
 		if cm.Keys.Server.CompareAndSwap(old, next) {
@@ -57,8 +56,8 @@ func (cm *Manager) learntRoot(known *x509.Certificate) (*x509.Certificate, error
 	}
 }
 
-// renewLogKeyCert has the log key certified for as long as the root lasts, or reads what
-// the host of the root's key has certified meanwhile.
+// renewLogKeyCert certifies the log key until the root expires. Without the root's key it loads a newer
+// statement from the host that has it.
 func (cm *Manager) renewLogKeyCert(root *x509.Certificate) error {
 	now, err := pki.OpenLogKey(root, cm.Storage.LogKeyStatement())
 	if err != nil {

@@ -43,7 +43,7 @@ func (k *Keeper) Show(context.Context, *connect.Request[apipb.ClusterShowRequest
 	return connect.NewResponse(out), nil
 }
 
-// candidatePB returns what is known of one candidate.
+// candidatePB describes one candidate for the API.
 func (k *Keeper) candidatePB(name string, states map[string]candidateState) *apipb.ClusterCandidate {
 	pb := &apipb.ClusterCandidate{Name: name, State: "away"}
 	if s, ok := states[name]; ok {
@@ -60,8 +60,7 @@ func (k *Keeper) candidatePB(name string, states map[string]candidateState) *api
 	return pb
 }
 
-// edit makes a change of the nodes or instances, for an operator. With the first
-// one that may begin a cluster there is one.
+// edit applies an operator's changes to nodes or instances. With begin it may create the cluster.
 func (k *Keeper) edit(ctx context.Context, begin bool, subject, detail string, do ...cluster.Change) (*connect.Response[apipb.ClusterChanged], error) {
 	c, err := k.access.Admit(ctx, policy.ClusterSet, subject)
 	if err != nil {
@@ -132,13 +131,12 @@ func (k *Keeper) SetNode(ctx context.Context, r *connect.Request[apipb.ClusterSe
 	}
 	do := []cluster.Change{cluster.SetNode(r.Msg.Node, c)}
 	if c.Primary != nil && *c.Primary == cluster.Auto {
-		do = append(do, k.inventory()) // it follows at once
+		do = append(do, k.inventory()) // apply the machine's own address at once
 	}
 	return k.edit(ctx, false, r.Msg.Node, detail, do...)
 }
 
-// RemoveNode implements ClusterServiceHandler. A machine that is enrolled would
-// come back at once.
+// RemoveNode implements ClusterServiceHandler. It refuses enrolled machines, which would reappear.
 func (k *Keeper) RemoveNode(ctx context.Context, r *connect.Request[apipb.ClusterRemoveNodeRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	if v := k.current(); v != nil {
 		if n, err := v.doc.Node(r.Msg.Node); err == nil {

@@ -14,8 +14,7 @@ import (
 	"dominion/internal/session"
 )
 
-// What a candidate may pull of one version: so many times the data at once, and then
-// once in that time.
+// A candidate may pull a version pieceBurst times at once, and then once per pieceEvery.
 const (
 	pieceBurst = 3
 	pieceEvery = 10 * time.Second
@@ -34,8 +33,7 @@ func (m *pieceMeter) allow(v *version, n int, now time.Time) bool {
 	return m.bytes.AllowN(now, n)
 }
 
-// piece answers session.MethodClusterData: candidates get the data of the version in
-// force.
+// piece answers session.MethodClusterData with a piece of the current version. Only candidates may ask.
 func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult, error) {
 	var in session.ClusterDataArgs
 	if err := json.Unmarshal(args, &in); err != nil {
@@ -65,8 +63,8 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 	return &session.ClusterDataResult{Data: b}, nil
 }
 
-// ServeData answers a candidate that pulls. It is not counted with what machines
-// ask else: there may be many pieces.
+// ServeData sends a candidate a piece of the data. It is exempt from the limit on machines' other
+// requests, because there may be many pieces.
 func (k *Keeper) ServeData(s *session.Session, id uint64, c *fleetpb.Call) {
 	if !k.pulling.TryAcquire(1) {
 		k.Reply(s, id, nil, call.Errorf(call.Busy, "too many candidates pull cluster data at once"))

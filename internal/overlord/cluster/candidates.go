@@ -17,12 +17,12 @@ import (
 	"dominion/internal/truncate"
 )
 
-// Limits and times of announcing cluster data.
+// Limits and timeouts for announcing cluster data.
 const (
-	announceWidth = 32              // machines that are told at a time
-	announceSlot  = 2 * time.Second // and then those that have not answered count no more
-	announceTime  = 2 * time.Minute // for a machine to get and serve a version
-	announceFirst = time.Second     // before a machine that did not take it is told again; then twice as long
+	announceWidth = 32              // concurrent announcements
+	announceSlot  = 2 * time.Second // a machine that has not answered by then frees its slot
+	announceTime  = 2 * time.Minute // timeout for a machine to fetch and serve a version
+	announceFirst = time.Second     // first retry delay; it doubles up to announceMost
 	announceMost  = 15 * time.Second
 	maxRaise      = cluster.MaxSerial / 2 // a serial beyond it is no accident
 )
@@ -30,53 +30,51 @@ const (
 // The states of a candidate.
 const (
 	candidateCurrent = "current" // serves the version in force
-	candidateBehind  = "behind"  // has an older one, or none, and is being told
+	candidateBehind  = "behind"  // has an older version or none, and is being updated
 	candidateAway    = "away"    // has no session
-	candidateRefuses = "refuses" // says why it does not take or serve it
+	candidateRefuses = "refuses" // gave a reason for not accepting or serving it
 )
 
-// candidates is what the overlord knows of the machines that serve its cluster
-// data. Each of them that has to be told something has a goroutine until it has
-// taken it, or its session is over.
+// candidates tracks the machines that serve the cluster data. Each machine with a pending announcement has
+// a goroutine until it accepts the announcement or its session ends.
 type candidates struct {
 	k *Keeper
 
-	slots   chan struct{} // of announceWidth
+	slots   chan struct{} // semaphore of size announceWidth
 	raising sync.Mutex    // held while the serial is raised
 
-	mu      sync.Mutex // covers what follows
+	mu      sync.Mutex // guards the fields below
 	holders map[string]*candidate
-	version *version // whose digest is at hand
+	version *version // the version that digest belongs to
 	digest  [sha256.Size]byte
 }
 
-// candidate is a machine that serves the data, is to serve them, or has served them.
+// candidate is a machine that serves the data, should serve them, or used to.
 type candidate struct {
-	busy   bool          // a goroutine tells it
-	again  chan struct{} // of one: there is news for it
+	busy   bool          // its goroutine is running
+	again  chan struct{} // capacity 1: there is something new to announce
 	pieces pieceMeter
 
-	heard   time.Time // when it answered last; zero: never
+	heard   time.Time // time of its last answer; zero: never
 	serial  uint64    // of the header it showed; 0: none
 	made    time.Time
 	serving bool
 	listen  string
-	reason  string           // why it did not take what it was told, or does not serve
-	done    *session.Session // on which it has heard that it is no candidate
+	reason  string           // why it rejected the announcement or does not serve
+	done    *session.Session // the session on which it learnt that it is not a candidate
 }
 
-// candidateState is what a candidate last said.
+// candidateState is a candidate's last reported state.
 type candidateState struct {
 	state  string    // current, behind, away, refuses
 	serial uint64    // of the data it holds; 0: none known
 	made   time.Time // of the data it holds
 	heard  time.Time // zero: never
-	reason string    // of away and refuses, and why it does not serve
-	listen string    // where it answers; empty: nowhere, or not known
+	reason string    // why it refuses or does not serve
+	listen string    // its confd address; empty: none, or unknown
 }
 
-// announce tells the candidates of a new version, and those that were candidates. It
-// does not block.
+// announce announces a version to the current and former candidates. It does not block.
 func (c *candidates) announce(v *version) {
 	names := slices.Clone(v.candidates)
 	for _, s := range c.k.Fleet.Sessions() {
@@ -117,7 +115,7 @@ func (k *Keeper) Arrived(s *session.Session) {
 	}
 }
 
-// notify has a machine told what is in force.
+// notify schedules an announcement of the current version to one machine.
 func (c *candidates) notify(v *version, name string, s *session.Session) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -139,7 +137,7 @@ func (c *candidates) notify(v *version, name string, s *session.Session) {
 	}
 }
 
-// states returns what each candidate of a version last said, by name.
+// states returns the last reported state of each candidate of v, by name.
 func (c *candidates) states(v *version) map[string]candidateState {
 	out := make(map[string]candidateState, len(v.candidates))
 	c.mu.Lock()
@@ -163,12 +161,12 @@ func (c *candidates) states(v *version) map[string]candidateState {
 	return out
 }
 
-// announceUntilTaken tells a machine what is in force until it has taken it, or has no session.
+// announceUntilTaken retries the announcement until the machine accepts it or has no session.
 func (c *candidates) announceUntilTaken(name string, h *candidate) {
 	wait := announceFirst
 	for {
 		select {
-		case <-h.again: // what follows sees the news
+		case <-h.again: // the announcement below covers this signal
 			wait = announceFirst
 		default:
 		}
@@ -196,7 +194,7 @@ func (c *candidates) announceUntilTaken(name string, h *candidate) {
 	}
 }
 
-// stopIfIdle ends the attendance of a machine, unless there is news for it.
+// stopIfIdle clears h.busy and returns true, unless another announcement is pending.
 func (c *candidates) stopIfIdle(h *candidate) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -207,8 +205,7 @@ func (c *candidates) stopIfIdle(h *candidate) bool {
 	return true
 }
 
-// announceOnce announces a version to one machine and takes the answer. It says whether there
-// is nothing more to tell it.
+// announceOnce announces a version to one machine and records the answer. done means no retry.
 func (c *candidates) announceOnce(v *version, s *session.Session, name string, h *candidate) (done bool) {
 	select {
 	case c.slots <- struct{}{}:
@@ -246,10 +243,10 @@ func (c *candidates) announceOnce(v *version, s *session.Session, name string, h
 	case seen == nil:
 	case serves:
 		done = seen.Serial == v.serial && reason == "" && r.Serving
-	default: // it has dropped ours, or never had any
+	default: // it has dropped our data, or never had any
 		done = seen.Serial == v.serial && reason == "" || !v.mine(seen, c.k.Config.Name)
 	}
-	outdated := c.k.current() != v // what it says of that version is no news
+	outdated := c.k.current() != v // an error about a replaced version does not count
 	c.mu.Lock()
 	was := h.reason
 	if outdated && reason != "" {
@@ -273,10 +270,10 @@ func (c *candidates) announceOnce(v *version, s *session.Session, name string, h
 	return done
 }
 
-// noAnswer notes that a machine gave no answer that can be read.
+// noAnswer records that a machine gave no readable answer.
 func (c *candidates) noAnswer(s *session.Session, name string, h *candidate, err error) (done bool) {
 	select {
-	case <-s.Done(): // it is told when it is back
+	case <-s.Done(): // Arrived announces again when it reconnects
 		return true
 	default:
 	}
@@ -291,10 +288,9 @@ func (c *candidates) noAnswer(s *session.Session, name string, h *candidate, err
 	return done
 }
 
-// checkAnswer reads what a machine has: the header, if it holds, and why it does not serve
-// what it was told; empty: it does, or will. A header with a higher serial than
-// there is here, or another version of the same, was signed before this store was
-// restored from a back-up: a version above it is made.
+// checkAnswer returns a machine's header if it verifies, and the reason why the machine does not serve v
+// (empty: it does or will). A header with a higher serial, or the same serial and other content, was
+// signed before this store was restored from a backup. checkAnswer then makes a version above it.
 func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name string) (seen *cluster.Signed, reason string) {
 	reason = truncate.Bytes(r.Error, 1000)
 	if len(r.Header) == 0 {
@@ -322,13 +318,12 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 	return seen, reason
 }
 
-// mine reports whether a header is of the same cluster as the version, and of its
-// overlord.
+// mine reports whether h belongs to v's cluster and was signed by the given overlord.
 func (v *version) mine(h *cluster.Signed, overlord string) bool {
 	return h.Cluster == v.doc.UUID() && h.Signer == overlord
 }
 
-// raise has a version made above one that a machine has; the text is why there is none.
+// raise makes a version above the one that a machine has. It returns the reason for a failure, or "".
 func (c *candidates) raise(name string, seen *cluster.Signed, how string) string {
 	if seen.Serial > maxRaise {
 		return fmt.Sprintf("it holds serial %d, signed by overlord/%s: no version is made above that; stop its agent, remove cluster/header from its state directory and start it again", seen.Serial, seen.Signer)

@@ -24,33 +24,33 @@ import (
 	"dominion/internal/truncate"
 )
 
-// version is one version of the cluster data. It is never changed.
+// version is one immutable version of the cluster data.
 type version struct {
 	serial     uint64
 	doc        *cluster.Document
 	made       time.Time
 	header     []byte // signed: see cluster.Sign
 	data       []byte // the document, compressed
-	key        []byte // of confd; empty while there has been no candidate
+	key        []byte // confd's key; empty until there has been a candidate
 	candidates []string
 }
 
-// Keeper holds the version of the cluster data that is in force, and makes the next ones. It serves
+// Keeper holds the current version of the cluster data and makes new ones. It serves
 // dominion.v1.ClusterService.
 type Keeper struct {
 	*core.Core
 	access     *access.Control
 	candidates candidates
-	pulling    *semaphore.Weighted // candidates that are sent a piece of the data
+	pulling    *semaphore.Weighted // limits concurrent requests for pieces of the data
 
 	now     atomic.Pointer[version] // nil: there is none
 	problem atomic.Pointer[string]  // why the stored data cannot be used; nil: they can
-	kick    chan struct{}           // of one: the inventory may have changed
-	turn    chan struct{}           // of one: the lock, which covers what follows
+	kick    chan struct{}           // capacity 1: the inventory may have changed
+	turn    chan struct{}           // capacity 1: the lock that guards the fields below
 
 	signer *x509.Certificate
 	newest uint64 // the highest serial in the store
-	spare  []byte // the key, while there is no version
+	spare  []byte // holds the key while there is no version
 	reader inventoryReader
 }
 
@@ -61,12 +61,11 @@ func New(co *core.Core, ac *access.Control) *Keeper {
 	return k
 }
 
-// current returns the version in force; nil: there is no cluster.
+// current returns the version in force, or nil if there is no cluster.
 func (k *Keeper) current() *version { return k.now.Load() }
 
-// raiseSerial makes a version above a serial that a candidate has proved to have
-// been in force, as after a restore from back-up. When there is one already it
-// does nothing.
+// raiseSerial makes a version above a serial that a candidate has proved was in force, as after a restore
+// from backup. It does nothing if the current serial is already higher.
 func (k *Keeper) raiseSerial(ctx context.Context, above uint64, why string) error {
 	if v := k.current(); v == nil || v.serial > above {
 		return nil
@@ -83,8 +82,8 @@ func (k *Keeper) raiseSerial(ctx context.Context, above uint64, why string) erro
 	return err
 }
 
-// Load reads what is stored. Data that cannot be used are no reason not to start:
-// commands say so, and an import mends it.
+// Load reads the stored version. Unusable data do not prevent the start: commands report the problem, and
+// an import repairs it.
 func (k *Keeper) Load(ctx context.Context) error {
 	if err := k.reader.load(ctx, k.Storage.DB); err != nil {
 		return err
@@ -106,7 +105,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a back-up, or give other data with: dominion cluster import --replace FILE", err)))
 		k.Log.Error("stored cluster data cannot be used", "serial", row.Serial, "error", err)
 		if h, err := cluster.Verify(k.Trust, row.Header, time.Time{}); err == nil && h.KeyDigest == cluster.KeyDigest(key) {
-			k.spare = key // clients and candidates have it
+			k.spare = key // clients and candidates still use it
 		}
 		return nil
 	}
@@ -115,7 +114,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	return nil
 }
 
-// open checks a stored version: it is what this overlord signed.
+// open verifies that this overlord signed a stored version, and decodes it.
 func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Certificate, error) {
 	h, err := cluster.Verify(k.Trust, row.Header, time.Time{})
 	if err != nil {
@@ -141,25 +140,23 @@ func (k *Keeper) open(row store.ClusterVersion, key []byte) (*version, *x509.Cer
 	return &version{serial: h.Serial, doc: d, made: h.Made, header: row.Header, data: row.Data, key: key, candidates: h.Candidates}, h.Leaf, nil
 }
 
-// change is one change and how it is recorded.
+// change describes one change and its audit record.
 type change struct {
 	actor, action, subject, detail string
-	// make gives the next document. v is the version in force; nil: none. The
-	// same document, or none, is no change.
+	// make returns the next document from the current version v, which may be nil. Nil or v's document
+	// means no change.
 	make func(v *version) (*cluster.Document, error)
-	key  []byte                                       // a new key; nil: the one that is there, or one that is made when it is needed
-	mend bool                                         // allowed although what is stored cannot be used
-	tell func(before, after *cluster.Document) string // more detail; nil: none
+	key  []byte                                       // a new key; nil: keep the current one, or make one when needed
+	mend bool                                         // allowed even if the stored data are unusable
+	tell func(before, after *cluster.Document) string // adds detail to the audit record; may be nil
 }
 
-// errNoCluster is for what needs one.
 func errNoCluster() error {
 	return call.Errorf(call.NotFound, "there is no cluster yet; make one with: dominion cluster set-master NODE, or dominion cluster import FILE")
 }
 
-// apply makes a version, puts it in force and tells the candidates. It gives the
-// version that is in force then, and whether it is new. When ctx ends it may have
-// been made all the same.
+// apply makes a version, puts it in force and announces it. It returns the version in force and whether
+// that is new. If ctx ends, the version may still have been made.
 func (k *Keeper) apply(ctx context.Context, c change) (v *version, changed bool, err error) {
 	if err := k.lock(ctx); err != nil {
 		return nil, false, err
@@ -194,7 +191,7 @@ func (k *Keeper) apply(ctx context.Context, c change) (v *version, changed bool,
 	return next, true, nil
 }
 
-// sign makes a version of a document. v is the one before; nil: none.
+// sign makes a signed version of doc. v is the previous version, or nil.
 func (k *Keeper) sign(v *version, doc *cluster.Document, key []byte) (*version, *x509.Certificate, error) {
 	next := &version{serial: doc.Serial(), doc: doc, made: time.UnixMilli(time.Now().UnixMilli()), key: key, candidates: doc.Candidates()}
 	if key == nil {
@@ -214,7 +211,7 @@ func (k *Keeper) sign(v *version, doc *cluster.Document, key []byte) (*version, 
 	return next, signer, err
 }
 
-// keyBefore returns the key that is in force; empty: none.
+// keyBefore returns the key in force, which is empty if there is none.
 func (k *Keeper) keyBefore(v *version) []byte {
 	if v == nil {
 		return k.spare
@@ -222,7 +219,7 @@ func (k *Keeper) keyBefore(v *version) []byte {
 	return v.key
 }
 
-// signHeader signs a version with today's certificate.
+// signHeader signs a version with the overlord's current certificate.
 func (k *Keeper) signHeader(v *version) (*x509.Certificate, error) {
 	h := cluster.Header{Cluster: v.doc.UUID(), Serial: v.serial, Made: v.made, KeyDigest: cluster.KeyDigest(v.key), Candidates: v.candidates}
 	h.SetData(v.doc.Bytes(), v.data)
@@ -269,15 +266,14 @@ func (k *Keeper) store(ctx context.Context, v, next *version, c change) error {
 	})
 }
 
-// newClusterKey makes a key of confd: the bytes of a file that Ganeti's daemon
-// would read, line end included.
+// newClusterKey makes a confd key as Ganeti's daemon would read it from a file, including the newline.
 func newClusterKey() []byte {
 	var b [32]byte
 	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
 	return append(hex.AppendEncode(nil, b[:]), '\n')
 }
 
-// lock waits for the turn to make a version.
+// lock acquires the lock for making a version, unless ctx ends first.
 func (k *Keeper) lock(ctx context.Context) error {
 	select {
 	case k.turn <- struct{}{}:

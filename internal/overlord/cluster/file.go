@@ -42,7 +42,6 @@ func (k *Keeper) Instances(_ context.Context, r *connect.Request[apipb.ClusterIn
 	return connect.NewResponse(out), nil
 }
 
-// instanceChange reads what a request says of an instance.
 func instanceChange(r *apipb.ClusterInstanceRequest) cluster.InstanceChange {
 	c := cluster.InstanceChange{Primary: r.Primary, Secondary: r.Secondary, State: r.State}
 	if r.SetNics {
@@ -73,7 +72,7 @@ func (k *Keeper) RemoveInstance(ctx context.Context, r *connect.Request[apipb.Cl
 	return k.edit(ctx, false, r.Msg.Name, "instance removed: "+r.Msg.Name, cluster.RemoveInstance(r.Msg.Name))
 }
 
-// unzip reads a file that a client compressed.
+// unzip decompresses a file that a client sent, within the size limits.
 func unzip(packed []byte) ([]byte, error) {
 	if len(packed) > cluster.MaxPacked {
 		return nil, call.Errorf(call.Invalid, "the file has %d bytes compressed, more than %d", len(packed), cluster.MaxPacked)
@@ -92,8 +91,8 @@ func unzip(packed []byte) ([]byte, error) {
 	return b, nil
 }
 
-// Import implements ClusterServiceHandler. The serial goes on above that of the
-// file and that of what was there, so that no client sees it fall.
+// Import implements ClusterServiceHandler. The new serial exceeds both the file's and the stored one, so
+// that no client sees it decrease.
 func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	c, err := k.access.Admit(ctx, policy.ClusterImport, "cluster")
 	if err != nil {
@@ -103,7 +102,7 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 	if err != nil {
 		return nil, err
 	}
-	if key != nil { // who may not change it alone may not do it in this way
+	if key != nil { // an import must not bypass the right to change the key
 		if _, err := k.access.Admit(ctx, policy.ClusterImportKey, "cluster"); err != nil {
 			return nil, err
 		}
@@ -156,7 +155,7 @@ func (k *Keeper) Export(ctx context.Context, _ *connect.Request[apipb.ClusterExp
 	return connect.NewResponse(&apipb.ClusterExportResponse{Data: v.data, Serial: v.serial}), nil
 }
 
-// clusterKey takes a key of the operator's own; nil: none is given.
+// clusterKey validates and copies a key that the operator supplied. It returns nil if there is none.
 func clusterKey(key []byte) ([]byte, error) {
 	if len(key) > cluster.MaxKey {
 		return nil, call.Errorf(call.Invalid, "the key has %d bytes, more than %d", len(key), cluster.MaxKey)
@@ -167,8 +166,7 @@ func clusterKey(key []byte) ([]byte, error) {
 	return bytes.Clone(key), nil
 }
 
-// ShowKey implements ClusterServiceHandler. Nobody gets the key before it is on
-// the audit log that he has it.
+// ShowKey implements ClusterServiceHandler. It writes the audit record before it reveals the key.
 func (k *Keeper) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterShowKeyRequest]) (*connect.Response[apipb.ClusterKeyResponse], error) {
 	c, err := k.access.Admit(ctx, policy.ClusterKeyShow, "cluster")
 	if err != nil {
@@ -187,8 +185,8 @@ func (k *Keeper) ShowKey(ctx context.Context, _ *connect.Request[apipb.ClusterSh
 	return connect.NewResponse(&apipb.ClusterKeyResponse{Key: v.key}), nil
 }
 
-// RotateKey implements ClusterServiceHandler. The document is the same but for its
-// serial: candidates take the new key with the new version.
+// RotateKey implements ClusterServiceHandler. Only the document's serial changes; candidates get the new
+// key with the new version.
 func (k *Keeper) RotateKey(ctx context.Context, r *connect.Request[apipb.ClusterRotateKeyRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	c, err := k.access.Admit(ctx, policy.ClusterKeyRotate, "cluster")
 	if err != nil {

@@ -15,15 +15,15 @@ import (
 	"dominion/target"
 )
 
-// Times of what changes by itself.
+// Timing of automatic changes.
 const (
-	gatherFor   = time.Second // changes of the inventory make one version
-	addressHold = time.Minute // an address that changed does not change again within
+	gatherFor   = time.Second // changes of the inventory within this time make one version
+	addressHold = time.Minute // minimum time between two changes of a machine's address
 	lookAgain   = time.Minute
 )
 
-// inventoryReader gives the inventory in the words of package cluster. A machine that
-// changes its address again and again does not make a version each time.
+// inventoryReader converts the fleet to cluster.Machine values. It damps flapping addresses, so that not
+// every change makes a version.
 type inventoryReader struct {
 	mu   sync.Mutex
 	from map[string]machineAddress // where a machine's sessions came from
@@ -31,10 +31,10 @@ type inventoryReader struct {
 
 type machineAddress struct {
 	address string
-	changed time.Time // zero: it has not since the start
+	changed time.Time // zero: unchanged since the start
 }
 
-// seen returns where a machine is said to be after a look at its session.
+// seen returns the address to publish for a machine whose session comes from address.
 func (w machineAddress) seen(address string, now time.Time) machineAddress {
 	switch {
 	case address == "" || address == w.address:
@@ -46,7 +46,7 @@ func (w machineAddress) seen(address string, now time.Time) machineAddress {
 	return w
 }
 
-// load remembers where machines were at their last session.
+// load reads the address of each machine's last session.
 func (i *inventoryReader) load(ctx context.Context, db *store.DB) error {
 	rows, err := db.Minions(ctx, false)
 	if err != nil {
@@ -63,8 +63,7 @@ func (i *inventoryReader) load(ctx context.Context, db *store.DB) error {
 	return nil
 }
 
-// addressOf returns the address of a machine out of that of its connection; empty:
-// none that a node can have.
+// addressOf returns the host part of a connection's address, or "" if a node cannot have that address.
 func addressOf(hostport string) string {
 	host, _, err := net.SplitHostPort(hostport)
 	if err != nil {
@@ -77,7 +76,7 @@ func addressOf(hostport string) string {
 	return a
 }
 
-// machines returns the inventory as it is at a time.
+// machines returns the inventory at time now.
 func (i *inventoryReader) machines(f *fleet.Fleet, now time.Time) []cluster.Machine {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -91,21 +90,21 @@ func (i *inventoryReader) machines(f *fleet.Fleet, now time.Time) []cluster.Mach
 		known[n] = w
 		out = append(out, cluster.Machine{Name: n, Address: w.address})
 	}
-	i.from = known // what is not enrolled is forgotten
+	i.from = known // drops machines that are no longer enrolled
 	return out
 }
 
-// InventoryChanged says that the inventory may have changed.
+// InventoryChanged signals that the inventory may have changed. It does not block.
 func (k *Keeper) InventoryChanged() {
 	select {
 	case k.kick <- struct{}{}:
-	default: // it is known
+	default: // a signal is already pending
 	}
 }
 
-// Run keeps the nodes those of the inventory until ctx ends.
+// Run keeps the cluster's nodes in sync with the inventory until ctx ends.
 func (k *Keeper) Run(ctx context.Context) {
-	k.signAgain(ctx) // it may have been while nothing ran
+	k.signAgain(ctx) // the certificate may have been renewed before Run began
 	again := time.NewTicker(lookAgain)
 	defer again.Stop()
 	gather := time.NewTimer(gatherFor)
@@ -125,7 +124,7 @@ func (k *Keeper) Run(ctx context.Context) {
 			default:
 			}
 			gather.Reset(gatherFor)
-			select { // what changes until then is gathered
+			select { // batch the changes that arrive meanwhile
 			case <-ctx.Done():
 				return
 			case <-gather.C:
@@ -151,12 +150,12 @@ func (k *Keeper) sync(ctx context.Context) {
 	}
 }
 
-// inventory makes the nodes those of the inventory.
+// inventory returns the change that syncs the nodes with the inventory.
 func (k *Keeper) inventory() cluster.Change {
 	return cluster.Sync(k.reader.machines(&k.Fleet, time.Now()))
 }
 
-// nodesChanged says which nodes came, went or moved between two versions.
+// nodesChanged describes the nodes that were added, removed or moved between two versions.
 func nodesChanged(before, after *cluster.Document) string {
 	was := make(map[string]string)
 	for _, n := range before.Nodes() {
@@ -187,8 +186,8 @@ func nodesChanged(before, after *cluster.Document) string {
 	return b.String()
 }
 
-// signAgain signs the version in force again when the overlord has a fresh
-// certificate: a candidate that comes later would refuse one that has ended.
+// signAgain re-signs the current version after the overlord's certificate was renewed. A later candidate
+// would refuse an expired certificate.
 func (k *Keeper) signAgain(ctx context.Context) {
 	if k.lock(ctx) != nil {
 		return

@@ -19,14 +19,14 @@ import (
 )
 
 const (
-	fileHosts   = "hosts"          // JSON: when each other host was heard of, by address
-	headerHosts = "Dominion-Hosts" // of requests between hosts, and of their answers
+	fileHosts   = "hosts"          // JSON: when each other host was last heard of, by address
+	headerHosts = "Dominion-Hosts" // on requests between hosts and on their responses
 	maxHosts    = 16
 	forgetHost  = 30 * 24 * time.Hour
 )
 
-// addressBook knows where machines reach the hosts of this overlord. A host names itself to the one
-// that it joined, which answers with all that it knows. A nil book knows nothing.
+// addressBook holds the addresses at which machines reach this overlord's hosts. A host sends its address
+// to the host that it joined, which replies with all that it knows. A nil book is empty.
 type addressBook struct {
 	cfg settings.Config
 	dir *pki.Dir
@@ -37,11 +37,11 @@ type addressBook struct {
 	others map[string]time.Time
 }
 
-// openAddressBook reads what an earlier process knew. ln is nil while this host does not listen.
+// openAddressBook loads the saved addresses. ln is nil if this host does not listen yet.
 func openAddressBook(o *Host, ln net.Listener) *addressBook {
 	b := &addressBook{cfg: o.Config, dir: o.Dir, log: o.Log, listen: o.Config.Listen}
 	if text, err := o.Dir.ReadFile(fileHosts); err != nil || json.Unmarshal(text, &b.others) != nil || b.others == nil {
-		b.others = make(map[string]time.Time) // the hosts name themselves again within minutes
+		b.others = make(map[string]time.Time) // the hosts send their addresses again within minutes
 	}
 	if ln != nil {
 		b.ListensOn(ln)
@@ -49,6 +49,7 @@ func openAddressBook(o *Host, ln net.Listener) *addressBook {
 	return b
 }
 
+// ListensOn records the address of this host's listener.
 func (b *addressBook) ListensOn(ln net.Listener) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -71,7 +72,7 @@ func (b *addressBook) own() string {
 	return net.JoinHostPort(primaryIP(), port)
 }
 
-// all returns an address of this host, followed by those of the others.
+// all returns own, followed by the addresses of the other hosts.
 func (b *addressBook) all(own string) []string {
 	if b == nil {
 		return nil
@@ -111,7 +112,7 @@ func (b *addressBook) learn(h http.Header) {
 	}
 }
 
-// exchange answers a host that has proven who it is.
+// exchange swaps addresses with an authenticated host.
 func (b *addressBook) exchange(w http.ResponseWriter, r *http.Request) {
 	b.learn(r.Header)
 	w.Header().Set(headerHosts, strings.Join(b.all(b.own()), ","))

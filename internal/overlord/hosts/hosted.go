@@ -25,11 +25,11 @@ import (
 	"dominion/target"
 )
 
-// fileHosted names, folded, the machines that run on the host of an overlord. The next start and
-// `dominion config check` read it.
+// fileHosted lists, folded, the machines that run on an overlord's host. The next start and `dominion
+// config check` read it.
 const fileHosted = "hosted"
 
-// hosted knows those machines. Root on one of them can take an overlord's keys.
+// hosted tracks the machines on overlords' hosts. Root on one of them can steal an overlord's keys.
 type hosted struct {
 	standbys sync.Map // netip.Addr of hosts that fetched the keys
 
@@ -41,7 +41,7 @@ type hosted struct {
 
 // hostNames returns the names that an agent on a host of this overlord is likely to have.
 func hostNames(c settings.Config) []string {
-	own, _ := os.Hostname() // without one there are the others
+	own, _ := os.Hostname() // on an error the other names still count
 	short, _, _ := strings.Cut(own, ".")
 	first, _, _ := net.SplitHostPort(c.Join)
 	var out []string
@@ -58,7 +58,7 @@ func sortedSet(names []string) []string {
 	return slices.Compact(names)
 }
 
-// readHosted returns what fileHosted names. Before the first start there is nothing.
+// readHosted returns the names in fileHosted. There are none before the first start.
 func readHosted(state string) []string {
 	b, _ := os.ReadFile(filepath.Join(state, fileHosted))
 	names, _ := target.Unfold(strings.TrimSpace(string(b)))
@@ -90,7 +90,7 @@ func (hs *Host) hostAddresses() map[netip.Addr]bool {
 	return own
 }
 
-// subsInMap returns the sub-overlords at any depth; hosted.mu is held.
+// subsInMap returns the sub-overlords at any depth. The caller holds hosted.mu.
 func (hs *Host) subsInMap() []string {
 	h := &hs.hosted
 	if stamp, err := routes.StampOf(hs.routes.MapPath()); err == nil && stamp != h.mapStamp {
@@ -105,7 +105,7 @@ func (hs *Host) subsInMap() []string {
 	return h.subs
 }
 
-// FindHosted returns the machines on hosts of overlords, and warns when they have changed.
+// FindHosted returns the machines on overlords' hosts. After a change it saves them and logs warnings.
 func (hs *Host) FindHosted() []string {
 	h := &hs.hosted
 	h.mu.Lock()
@@ -131,7 +131,7 @@ func (hs *Host) FindHosted() []string {
 	return now
 }
 
-// WarnOfPolicy logs what a policy that was just read gives away.
+// WarnOfPolicy logs the lines of a newly loaded policy that expose an overlord's keys.
 func (hs *Host) WarnOfPolicy() {
 	hs.hosted.mu.Lock()
 	defer hs.hosted.mu.Unlock()
@@ -144,7 +144,7 @@ func (hs *Host) logPolicy(warnings []string) {
 	}
 }
 
-// PolicyWarnings is for status.
+// PolicyWarnings returns, for status, the policy lines that expose an overlord's keys.
 func (hs *Host) PolicyWarnings() []string {
 	if hs.access.Policy() == nil {
 		return nil
@@ -152,8 +152,8 @@ func (hs *Host) PolicyWarnings() []string {
 	return hostWarnings(hs.access.Policy(), hs.methods.Table, hs.FindHosted(), nil)
 }
 
-// hostWarnings names the lines that give the keys of an overlord away: on machines that are known
-// to run on its host, or else on names that an agent there is likely to have.
+// hostWarnings describes the policy lines that expose an overlord's keys. It checks the machines known to
+// run on its host, and then the names that an agent there is likely to have.
 func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string) (out []string) {
 	if p == nil {
 		return nil
@@ -181,8 +181,8 @@ func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string)
 	return out
 }
 
-// PolicyWarningsOf reads the policy of a configuration, and names the lines that give away the host
-// of an overlord. It starts nothing.
+// PolicyWarningsOf reads a configuration's policy and describes the lines that expose an overlord's keys.
+// It does not start the overlord.
 func PolicyWarningsOf(c settings.Config) ([]string, error) {
 	c, err := c.WithDefaults()
 	if err != nil {

@@ -27,15 +27,15 @@ import (
 )
 
 const (
-	fileJoined = "joined" // JSON: joined; of a host that joined another
-	PathKeys   = "/keys"  // of the API: what a standby needs
+	fileJoined = "joined" // JSON: a joined; only on a host that joined another
+	PathKeys   = "/keys"  // the API path from which other hosts fetch the shared keys
 
 	maxKeys      = 1 << 20 // bytes of the answer
 	keysTime     = 10 * time.Second
 	joinPatience = 5 * time.Second
 )
 
-// joined is where a standby got its keys.
+// joined identifies the host from which this one got its keys.
 type joined struct {
 	Address string `json:"address"` // host:port
 	Pin     string `json:"pin"`     // of the root
@@ -43,17 +43,16 @@ type joined struct {
 	book *addressBook
 }
 
-// sharedFiles are what the hosts of an overlord have in common. tls.crt is the last: a
-// directory that has it has them all. The root's key is not among them, nor is that of
-// the local operator.
+// sharedFiles lists the files that the hosts of an overlord share. tls.crt comes last, so a directory with
+// it has them all. The keys of the root and of the local operator are not shared.
 func sharedFiles() []string {
 	return []string{statedir.RootCert, statedir.IssuingKey, statedir.IssuingCert, statedir.FormerCerts, statedir.LogKey, statedir.LogCert, statedir.Checkpoint, statedir.TLSKey, statedir.TLSCert}
 }
 
-// ServeKeys answers a host that joins this overlord with a token of its name, or that is
-// one of its hosts already.
+// ServeKeys sends the shared files to a host of this overlord, or to a new one with a token for the
+// overlord's name.
 func (hs *Host) ServeKeys(w http.ResponseWriter, r *http.Request) {
-	if !hs.joining.TryLock() { // hosts join once in years, and anybody can ask
+	if !hs.joining.TryLock() { // one at a time: joins are rare, and anybody can ask
 		http.Error(w, "another host is joining; ask again", http.StatusServiceUnavailable)
 		return
 	}
@@ -119,8 +118,8 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	return hs.Registrar.Join(r.Context(), me, token, source.Addr())
 }
 
-// hostTime is for when the certificate of another host has to hold: now, or when it begins. One
-// that a clock made which was ahead proves as well who shows it, and he comes for a better one.
+// hostTime returns the time at which to verify another host's certificate: now, or its start if later. A
+// certificate from a clock that was ahead still identifies the host, which needs a new one.
 func hostTime(leaf *x509.Certificate) time.Time {
 	if now := time.Now(); !now.Before(leaf.NotBefore) {
 		return now
@@ -128,13 +127,13 @@ func hostTime(leaf *x509.Certificate) time.Time {
 	return leaf.NotBefore
 }
 
-// joinHost gets the keys of the overlord that this host is to be another one of, or newer
-// ones; nil: it has the root's key. With keys at hand it goes on when nobody can be asked.
+// joinHost fetches the shared keys, or newer ones, from the host that this one joins. It returns nil if
+// this host joins none or has the root's key. If it has keys already, a failed fetch is not an error.
 func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 	from := &joined{book: hs.Addresses}
 	_, missing := hs.Dir.Root().Stat(statedir.RootKey)
 	switch b, err := hs.Dir.ReadFile(fileJoined); {
-	case err == nil && missing == nil: // it was restored to this host
+	case err == nil && missing == nil: // the root's key was restored to this host
 		return nil, nil
 	case err == nil:
 		if err := json.Unmarshal(b, from); err != nil {
@@ -167,7 +166,7 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 	return from, hs.Dir.WriteFile(fileJoined, b)
 }
 
-// first gets the keys with a token, and asks again while the other host is not reached.
+// first fetches the keys with a token. It retries while the other host is unreachable.
 func (j joined) first(ctx context.Context, o *Host) error {
 	token, err := o.Config.JoinToken()
 	if err != nil {
@@ -194,8 +193,7 @@ func (j joined) first(ctx context.Context, o *Host) error {
 	}
 }
 
-// fetch gets the files that hosts have in common, and writes them. Without a token this
-// host shows the certificate that it has.
+// fetch fetches the shared files and writes them. Without a token this host presents its certificate.
 func (j joined) fetch(ctx context.Context, dir *pki.Dir, token string) error {
 	b, err := j.request(ctx, dir, PathKeys, token, nil)
 	if err != nil {
@@ -204,7 +202,7 @@ func (j joined) fetch(ctx context.Context, dir *pki.Dir, token string) error {
 	return saveKeys(dir, j.Pin, b)
 }
 
-// request sends one request to the other host. An error is a *call.Error when that refuses.
+// request sends one request to the other host. A refusal is returned as a *call.Error.
 func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, body []byte) ([]byte, error) {
 	ctx, stop := context.WithTimeout(ctx, keysTime)
 	defer stop()
@@ -243,8 +241,8 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
 }
 
-// tls shows the certificate that this host has, if it is to, and wants to see one of the
-// same overlord then: another one would give its own keys.
+// tls returns the client configuration. With show it presents this host's certificate and requires the
+// same overlord at the other end, because a different one would send its own keys.
 func (j joined) tls(dir *pki.Dir, show bool) (*tls.Config, error) {
 	trust, err := pki.TrustPin(j.Pin)
 	if err != nil {
@@ -281,7 +279,7 @@ func ownCertificate(dir *pki.Dir) (tls.Certificate, error) {
 	return tls.X509KeyPair(cert, key)
 }
 
-// saveKeys checks what another host gave, and writes it.
+// saveKeys validates the files that another host sent and writes them.
 func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	var files map[string][]byte
 	if err := json.Unmarshal(answer, &files); err != nil {
@@ -292,7 +290,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 		return fmt.Errorf("%w: the other host gives another root than the pin's", pki.ErrUntrusted)
 	}
 	for key, cert := range map[string]string{statedir.IssuingKey: statedir.IssuingCert, statedir.TLSKey: statedir.TLSCert} {
-		if _, err := tls.X509KeyPair(files[cert], files[key]); err != nil { // as when they are just being renewed
+		if _, err := tls.X509KeyPair(files[cert], files[key]); err != nil { // as in the middle of a renewal
 			return fmt.Errorf("the other host gives a %s that does not fit its key: %w", cert, err)
 		}
 	}
@@ -306,7 +304,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	for _, name := range sharedFiles() {
 		b, there := files[name]
 		old, err := dir.ReadFile(name)
-		if !there && err != nil && name != statedir.FormerCerts && name != statedir.Checkpoint { // a host that stands by gives what it may have renewed
+		if !there && err != nil && name != statedir.FormerCerts && name != statedir.Checkpoint { // a standby sends only the files that it may have renewed
 			return fmt.Errorf("the other host gives no %s", name)
 		}
 		if !there || err == nil && bytes.Equal(old, b) {
@@ -319,7 +317,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	return nil
 }
 
-// stale reports whether an issuing CA is to be renewed, and that at hand is not.
+// stale reports whether the received issuing CA is due for renewal while the local one is not.
 func stale(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
 	b, err := dir.ReadFile(statedir.IssuingCert)
 	if err != nil || !pki.Due(came, now) {
@@ -329,15 +327,15 @@ func stale(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
 	return err == nil && !pki.Due(have[0], now)
 }
 
-// OpenHosts reads what is known of the other hosts, and joins one if the configuration says so.
-// ln is nil while this host does not listen.
+// OpenHosts loads the saved state about the other hosts, and joins one if the configuration says so. ln is
+// nil if this host does not listen yet.
 func (hs *Host) OpenHosts(ctx context.Context, ln net.Listener) (err error) {
 	hs.Addresses, hs.hosted.machines = openAddressBook(hs, ln), readHosted(hs.Dir.Path())
 	hs.joinedTo, err = hs.joinHost(ctx)
 	return err
 }
 
-// RootAway says where the root's key is if this host joined another; else it is empty.
+// RootAway tells a user where the root's key is if this host joined another. Otherwise it returns "".
 func (hs *Host) RootAway() string {
 	if hs.joinedTo == nil {
 		return ""
@@ -345,6 +343,7 @@ func (hs *Host) RootAway() string {
 	return "the host that this one joined (" + hs.joinedTo.Address + "): when that stands by, stop this one and it takes over"
 }
 
+// LoadKeys sets Keys as a sub-overlord, a joined host or the host of the root's key needs them.
 func (hs *Host) LoadKeys() (err error) {
 	if hs.Parent != nil {
 		hs.Keys, err = keyring.LoadSub(hs.Dir, hs.Config)

@@ -14,7 +14,7 @@ import (
 	"dominion/internal/overlord/routes"
 )
 
-// Host is this host among the hosts of one overlord.
+// Host is the local host of an overlord that may have several.
 type Host struct {
 	*core.Core
 	Addresses *addressBook
@@ -28,7 +28,7 @@ type Host struct {
 	hosted      hosted
 	joinedTo    *joined                   // where this host got its keys; nil: it is the first
 	joining     sync.Mutex                // held while another host gets the keys
-	askedKeys   atomic.Pointer[time.Time] // when one did last
+	askedKeys   atomic.Pointer[time.Time] // when another host last fetched them
 	contact     atomic.Pointer[rootContact]
 	keepingList sync.Mutex // held while SaveRevocations writes
 }

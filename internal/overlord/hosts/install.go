@@ -20,14 +20,15 @@ import (
 
 const anotherLine = "; get a new line on the overlord with: dominion token create --install"
 
+// ProgramPath matches the URL path of a program download and captures the architecture.
 var ProgramPath = lazyregexp.New(`^` + install.Path + `/` + install.ProgramPrefix + `([a-z0-9_]{1,16})$`)
 
-// InstallPB returns what the install line needs beside a token.
+// InstallPB returns the hosts and the key pin for the install line.
 func (hs *Host) InstallPB() *apipb.Install {
 	return &apipb.Install{Hosts: hs.Addresses.all(hs.Addresses.own()), KeyPin: install.KeyPin(hs.Keys.Server.Load().Leaf)}
 }
 
-// Installer returns the script and the programs to those who have a join token.
+// Installer returns a handler that serves the install script and the programs to holders of a join token.
 func (hs *Host) Installer(d *serving.ConnLimit) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		why, err := hs.Registrar.CheckToken(r.Context(), serving.Bearer(r), serving.IPOf(r.RemoteAddr))
@@ -50,17 +51,17 @@ func (hs *Host) Installer(d *serving.ConnLimit) http.HandlerFunc {
 			http.Error(w, why, http.StatusForbidden)
 		default:
 			if c, ok := r.Context().Value(serving.NetConnKey{}).(net.Conn); ok {
-				d.MarkNode(c) // the download takes a while, and strangers must not push it aside
+				d.MarkNode(c) // the download takes a while, and strangers must not evict it
 			}
 			serveProgram(w, r)
 		}
 	}
 }
 
-// serveScript answers with the script. It holds no secret but the caller's own token, so a host that
-// stands by gives it, too, although it cannot check the token.
+// serveScript sends the install script. Its only secret is the caller's own token, so a standby serves it
+// too, although it cannot check the token.
 func (hs *Host) serveScript(w http.ResponseWriter, r *http.Request, k *keyring.Keys) {
-	reached, err := install.ParseAddress(r.Host, "443") // behind NAT only the machine knows it
+	reached, err := install.ParseAddress(r.Host, "443") // behind NAT only the machine knows this address
 	var invitation install.Invitation
 	if err == nil {
 		invitation, err = install.NewInvitation(serving.Bearer(r), install.KeyPin(k.Server.Load().Leaf), hs.Addresses.all(reached))

@@ -9,12 +9,12 @@ import (
 	"dominion/internal/store"
 )
 
-// metaIssuers is the store's name for the issuing CAs of this overlord, in PEM. A new one is
-// there before it signs anybody: whoever has the store believes the same machines, be it
-// another host that takes over in that minute, or this one after a restore of its directory.
+// metaIssuers is the meta key of this overlord's issuing CAs, in PEM. A new CA is stored before it signs
+// anything, so every holder of the store trusts the same machines: a host that takes over, or this one
+// after its directory is restored.
 const metaIssuers = "issuers"
 
-// OpenIssuers learns the issuing CAs that the store names, and has it name those of this host.
+// OpenIssuers adopts the issuing CAs in the store, and stores those of this host.
 func (hs *Host) OpenIssuers(ctx context.Context) error {
 	if hs.Parent != nil {
 		return nil
@@ -39,7 +39,7 @@ func (hs *Host) OpenIssuers(ctx context.Context) error {
 	return hs.Keys.EndDisowning()
 }
 
-// StoreIssuers has the store name the issuing CAs of this host.
+// StoreIssuers writes this host's issuing CAs to the store if they differ.
 func (hs *Host) StoreIssuers(ctx context.Context) error {
 	text := string(pki.MarshalCerts(hs.Keys.Issuers()...))
 	if have, err := hs.Storage.DB.Meta(ctx, metaIssuers); err == nil && have == text {

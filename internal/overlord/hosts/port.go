@@ -5,7 +5,7 @@ import (
 	"sync"
 )
 
-// port accepts connections for one listener after the other, so that none is lost between.
+// port hands its connections to successive listeners, so that none is lost during a handover.
 type port struct {
 	net.Listener
 	accepted chan accepted
@@ -18,6 +18,7 @@ type accepted struct {
 	err  error
 }
 
+// NewPort wraps ln so that a standby can use it first and the active overlord afterwards.
 func NewPort(ln net.Listener) *port {
 	p := &port{Listener: ln, accepted: make(chan accepted), closed: make(chan struct{})}
 	go p.run()
@@ -57,7 +58,7 @@ func (p *port) Close() error {
 	return p.Listener.Close()
 }
 
-// view returns a listener whose end leaves the port open.
+// view returns a listener whose Close leaves the port open.
 func (p *port) view() net.Listener { return &portView{port: p, left: make(chan struct{})} }
 
 type portView struct {

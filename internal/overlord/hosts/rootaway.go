@@ -19,37 +19,37 @@ import (
 	"dominion/internal/pki"
 )
 
-// The root's key is on one host of an overlord. While that stands by, it renews the keys that
-// the hosts have in common, and signs the renewals that the active one passes to it. Both show
-// each other the overlord's own certificate. It has no store, so it grants nothing new.
+// Only one host of an overlord has the root's key. While it stands by, it renews the shared keys and signs
+// the renewals that the active host forwards. Both authenticate with the overlord's own certificate. A
+// standby has no store, so it grants nothing new.
 
 const (
-	pathRenew       = "/renew"      // of a host that stands by
+	pathRenew       = "/renew"      // served by a standby
 	fileRevocations = "revocations" // the newest list that the host of the root's key has seen
 
-	takeEvery = 10 * time.Minute // while active: keys that the host of the root's key has renewed
-	awayFor   = time.Hour        // without that host, then status says so
+	takeEvery = 10 * time.Minute // how often the active host fetches renewed keys
+	awayFor   = time.Hour        // status warns after this long without the host of the root's key
 
-	maxHops  = 4       // hosts that may pass a renewal on: each knows the one that it joined
-	maxRenew = 1 << 20 // bytes of a request to renew
+	maxHops  = 4       // hosts that may forward a renewal: each knows only the one that it joined
+	maxRenew = 1 << 20 // bytes of a renewal request
 )
 
-// renewal is what the active host passes to that of the root's key.
+// renewal is the request that the active host forwards to the host of the root's key.
 type renewal struct {
-	Cert        []byte        `json:"cert"`             // that is renewed, DER
+	Cert        []byte        `json:"cert"`             // the certificate to renew, DER
 	CSR         []byte        `json:"csr"`              // PKCS#10, DER
 	Revocations []byte        `json:"revocations"`      // the newest list, signed; empty: none yet
-	Revoke      []pki.Revoked `json:"revoke,omitempty"` // in place of Cert and CSR: renew the list, with these entries
-	Hops        int           `json:"hops"`             // hosts that passed it on
+	Revoke      []pki.Revoked `json:"revoke,omitempty"` // instead of Cert and CSR: add these entries to the list
+	Hops        int           `json:"hops"`             // hosts that have forwarded it
 }
 
-// rootContact is when the host of the root's key was heard of.
+// rootContact records when the host of the root's key last answered.
 type rootContact struct {
 	heard time.Time
-	err   string // of the last try; empty: it answered
+	err   string // of the last attempt; empty: it succeeded
 }
 
-// KeepShared keeps what hosts have in common fresh while this one is active, until ctx ends.
+// KeepShared refreshes the active host's shared keys and saved revocation list until ctx ends.
 func (hs *Host) KeepShared(ctx context.Context) {
 	if hs.Standby == nil {
 		return
@@ -68,7 +68,7 @@ func (hs *Host) KeepShared(ctx context.Context) {
 	}
 }
 
-// SaveRevocations keeps the newest list for when the host of the root's key stands by.
+// SaveRevocations saves the newest list, which the host of the root's key needs when it stands by.
 func (hs *Host) SaveRevocations() {
 	if hs.Standby == nil || hs.joinedTo != nil {
 		return
@@ -80,7 +80,7 @@ func (hs *Host) SaveRevocations() {
 	}
 }
 
-// takeShared gets newer keys from the host that this one joined, and takes them into use.
+// takeShared fetches newer keys from the host that this one joined, and activates them.
 func (hs *Host) takeShared(ctx context.Context) error {
 	answer, err := hs.joinedTo.request(ctx, hs.Dir, PathKeys, "", nil)
 	if err != nil {
@@ -105,7 +105,7 @@ func (hs *Host) takeShared(ctx context.Context) error {
 	return nil
 }
 
-// Overdue says for status what cannot be renewed, and which host must be started; empty: nothing.
+// Overdue returns a status warning that names the host to start if renewals are blocked, or else "".
 func (hs *Host) Overdue(now time.Time) string {
 	c := hs.contact.Load()
 	if hs.joinedTo == nil || c == nil || c.err == "" || now.Sub(c.heard) < awayFor {
@@ -119,7 +119,8 @@ func (hs *Host) Overdue(now time.Time) string {
 		c.heard.UTC().Format(time.RFC3339), hs.joinedTo.Address, what, c.err)
 }
 
-// RenewalSigner returns what asks the host of the root's key; nil: that is here, or with a parent.
+// RenewalSigner returns a function that forwards a renewal to the host of the root's key. It returns nil
+// if the key is here or above a parent.
 func (hs *Host) RenewalSigner() func(ctx context.Context, cert, csr []byte) ([]byte, error) {
 	if hs.joinedTo == nil {
 		return nil
@@ -129,7 +130,7 @@ func (hs *Host) RenewalSigner() func(ctx context.Context, cert, csr []byte) ([]b
 	}
 }
 
-// ListSigner is renewAwayOr for the revocation list.
+// ListSigner is like RenewalSigner, for the revocation list.
 func (hs *Host) ListSigner() func(ctx context.Context, signed []byte, entries []pki.Revoked) ([]byte, error) {
 	if hs.joinedTo == nil {
 		return nil
@@ -176,7 +177,7 @@ func (r *standbyServer) fromHost(req *http.Request) bool {
 	return !revoked
 }
 
-// serveKeys gives another host the keys that this one has: it may have renewed them.
+// serveKeys sends another host the keys that this standby may have renewed.
 func (r *standbyServer) serveKeys(w http.ResponseWriter) {
 	files := make(map[string][]byte)
 	for _, name := range []string{statedir.RootCert, statedir.IssuingKey, statedir.IssuingCert, statedir.FormerCerts, statedir.TLSKey, statedir.TLSCert} {
@@ -197,7 +198,7 @@ func (r *standbyServer) serveKeys(w http.ResponseWriter) {
 	}
 }
 
-// serveRenewal signs a renewal, or passes it on to where the root's key is.
+// serveRenewal signs a renewal, or forwards it towards the host of the root's key.
 func (r *standbyServer) serveRenewal(w http.ResponseWriter, req *http.Request) {
 	leaf, err := r.renewal(req)
 	if err == nil {
@@ -238,9 +239,8 @@ func (r *standbyServer) renewal(req *http.Request) ([]byte, error) {
 	return r.hs.joinedTo.renew(req.Context(), r.hs.Dir, in)
 }
 
-// newestList returns the newest revocation list that this host has seen: signed, or the one that
-// it keeps. A host that stands by cannot look into the store, and does not believe the active
-// one that there is nothing newer.
+// newestList returns the newer of signed and the saved revocation list, and saves it. A standby cannot
+// read the store, and does not trust the active host to send the newest list.
 func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.RevocationList, error) {
 	list := pki.NewRevocations()
 	kept, err := dir.ReadFile(fileRevocations)
@@ -263,8 +263,7 @@ func newestList(dir *pki.Dir, root *x509.Certificate, signed []byte) (*pki.Revoc
 	return newer, dir.WriteFile(fileRevocations, signed)
 }
 
-// renewShared keeps the keys fresh that hosts have in common while the host of the root's key
-// stands by, until ctx ends.
+// renewShared renews the shared keys while the host of the root's key stands by, until ctx ends.
 func (r *standbyServer) renewShared(ctx context.Context) {
 	for r.keys.SleepWhileValid(ctx, keyring.RenewEvery) {
 		if err := r.keys.Renew(time.Now()); err != nil {

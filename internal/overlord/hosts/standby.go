@@ -27,29 +27,29 @@ import (
 	"dominion/internal/session"
 )
 
-// Several hosts may run one overlord: they have its name, its store and its keys, all but
-// the root's. One of them is active; the others wait for the store (package store, lease.go).
-// To machines, taking over looks like a restart at another address.
+// Several hosts may run one overlord. They share its name, its store and all keys but the root's. One is
+// active, and the others wait for the store (see store/lease.go). To machines, a takeover looks like a
+// restart at another address.
 
 const (
-	keysEvery = time.Minute // while standing by: who takes over refuses machines whose issuing CA it does not know
+	keysEvery = time.Minute // how often a standby fetches keys: it must know the issuing CA when it takes over
 
-	settleTime = 2 * time.Second // for the sessions of those who waited, before orders are taken
+	settleTime = 2 * time.Second // how long orders wait for the sessions of parked machines
 
-	maxParked = 8 // connections of one machine: those that it lost without a word count for a while
+	maxParked = 8 // connections of one machine: dead ones count until they time out
 )
 
-// yieldAfter is how long a host sees no store until another one may have taken over.
+// yieldAfter is how long a host may be without its store before another one may have taken over.
 const yieldAfter = 10 * time.Second
 
 // ErrTakenOver ends a daemon whose store another host has taken over.
 var ErrTakenOver = errors.New("another host of this overlord has taken over")
 
-// ErrCutOff ends one that may have been taken over without its knowing.
+// ErrCutOff ends a daemon that cannot reach its store and may have been taken over.
 var ErrCutOff = fmt.Errorf("the database has been away for %s, and another host of this overlord may have taken over; this one ends, so that machines and operators go there", yieldAfter)
 
-// WatchTakeover ends a host that another one has replaced, or may have: where the store is not
-// seen, machines and operators would stay that could be served elsewhere.
+// WatchTakeover returns an error once another host has taken over, or may have. A host without its store
+// must stop, or it would hold on to machines and operators that another host could serve.
 func (hs *Host) WatchTakeover(ctx context.Context) error {
 	look := time.NewTicker(time.Second)
 	defer look.Stop()
@@ -67,30 +67,30 @@ func (hs *Host) WatchTakeover(ctx context.Context) error {
 	}
 }
 
-// hasHosts reports whether another host of this overlord stands by, as far as this one knows:
-// one that joined it asks for keys each keysEvery.
+// hasHosts reports whether another host is known to exist. A standby that joined this one fetches keys
+// every keysEvery.
 func (hs *Host) hasHosts() bool {
 	asked := hs.askedKeys.Load()
 	return hs.joinedTo != nil || asked != nil && time.Since(*asked) < 3*keysEvery
 }
 
-// standbyServer is what a host serves while another one is active: the API says who is, and
-// machines that come have their handshake done and wait, so that taking over is quick.
+// standbyServer serves the port while another host is active. Its API tells clients to try another host.
+// Machines complete their handshake and wait, so that a takeover is quick.
 type standbyServer struct {
 	hs   *Host
 	port *port
-	keys *keyring.Keys // they are read anew when the waiting is over
+	keys *keyring.Keys // Host.Keys is reloaded when the standby ends
 
 	life context.Context //nolint:containedctx // ends when this host will not be active
 	end  context.CancelFunc
 
-	waiting sync.Map // *tls.Conn of a machine to the *x509.Certificate that it showed
+	waiting sync.Map // maps a machine's *tls.Conn to its *x509.Certificate
 
 	mu     sync.Mutex
 	parked map[string]int // connections that wait here, by machine
-	text   string         // why it waits
-	stop   func()         // nil: it is closed
-	closed chan struct{}  // by admit, when the store is ours and the fleet is known
+	text   string         // why this host stands by
+	stop   func()         // nil: the server was never opened
+	closed chan struct{}  // closed by Admit, once the store is ours and the fleet is loaded
 	over   *errgroup.Group
 }
 
@@ -100,7 +100,7 @@ func (hs *Host) newStandbyServer(p *port) *standbyServer {
 	return r
 }
 
-// Leave sends those away who still wait.
+// Leave closes the connections that still wait.
 func (r *standbyServer) Leave() {
 	if r == nil {
 		return
@@ -109,7 +109,7 @@ func (r *standbyServer) Leave() {
 	r.hs.Background.Wait()
 }
 
-// onWait returns what the store tells why it is not ours; nil: there is no waiting.
+// onWait returns the callback that the store calls while it waits, or nil if this host cannot stand by.
 func (r *standbyServer) onWait() func(string) {
 	if r == nil {
 		return nil
@@ -126,7 +126,7 @@ func (r *standbyServer) standby(text string) {
 	}
 }
 
-// renew gets newer keys until ctx ends.
+// renew fetches newer keys from the joined host until ctx ends.
 func (r *standbyServer) renew(ctx context.Context) {
 	for r.keys.SleepWhileValid(ctx, keysEvery) {
 		if err := r.hs.joinedTo.fetch(ctx, r.hs.Dir, ""); err != nil {
@@ -163,7 +163,7 @@ func (r *standbyServer) open() {
 		return nil
 	})
 	r.over.Go(func() error { r.closeExpiring(ctx); return nil })
-	r.hs.Background.Go(func() { _ = split.Run(ctx) }) // until the last session that began here has ended
+	r.hs.Background.Go(func() { _ = split.Run(ctx) }) // returns when the last session that began here has ended
 	r.over.Go(func() error { _ = api.Serve(split.HTTP()); return nil })
 	if err := r.hs.Dir.WriteFile(statedir.Address, []byte(r.port.Addr().String()+"\n")); err != nil {
 		r.hs.Log.Warn("standing by without telling the address", "error", err)
@@ -175,9 +175,8 @@ func (r *standbyServer) open() {
 	}
 }
 
-// mayWait admits machines with a certificate of ours, and overlords of this fleet. Whether a
-// certificate was revoked, and which overlords are below us, is looked at when they are let
-// in: it is in the store.
+// mayWait admits our machines and this fleet's overlords. Revocations and the list of our sub-overlords
+// are in the store, so wait checks them after the takeover.
 func mayWait(k *keyring.Keys) func(tls.ConnectionState) error {
 	trust, err := pki.NewTrust(k.NewestRoot())
 	return func(cs tls.ConnectionState) error {
@@ -194,8 +193,8 @@ func mayWait(k *keyring.Keys) func(tls.ConnectionState) error {
 	}
 }
 
-// answer tells an operator's program that another host is the active one, and on this
-// host more about it. The other hosts get what only the root's key can renew.
+// answer tells a client that this host stands by, with details on the socket. It also serves the install
+// script, and keys and renewals to the other hosts.
 func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 	if path := req.URL.Path; (path == PathKeys || path == pathRenew) && r.fromHost(req) {
 		if path == PathKeys {
@@ -211,7 +210,7 @@ func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.hs.Config.Name)
-	if req.TLS == nil { // by the socket; anybody can ask at the port
+	if req.TLS == nil { // details only on the socket: anybody can reach the port
 		r.mu.Lock()
 		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.hs.Config.Name, r.ready(), r.text)
 		r.mu.Unlock()
@@ -249,9 +248,8 @@ func (r *standbyServer) wait(conn *tls.Conn) {
 	r.hs.serve(conn)
 }
 
-// closeExpiring closes, until ctx ends, the connections whose certificate is about to end: the
-// machine has another one by then, and comes again with that. With the old one it would be
-// refused when this host takes over.
+// closeExpiring closes the connections whose certificate is about to expire, until ctx ends. The machine
+// reconnects with its renewed certificate. The old one would be refused at a takeover.
 func (r *standbyServer) closeExpiring(ctx context.Context) {
 	tick := time.NewTicker(keyring.RenewEvery)
 	defer tick.Stop()
@@ -282,7 +280,7 @@ func (r *standbyServer) ready() int {
 	return len(names)
 }
 
-// park counts a connection of a machine, or takes it back.
+// park adds n to a machine's count of waiting connections, up to maxParked.
 func (r *standbyServer) park(machine string, n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -295,7 +293,7 @@ func (r *standbyServer) park(machine string, n int) error {
 	return nil
 }
 
-// Admit has the machines that wait here served, and gives their names.
+// Admit starts the sessions of the waiting machines and returns their names.
 func (r *standbyServer) Admit() []string {
 	if r == nil {
 		return nil
@@ -306,13 +304,13 @@ func (r *standbyServer) Admit() []string {
 	return slices.Collect(maps.Keys(r.parked))
 }
 
-// AwaitSessions waits a moment for the sessions of machines that waited for this host: an order
-// that is given at once would miss them.
+// AwaitSessions waits briefly for the sessions of the machines that waited for this host. An immediate
+// order would miss them otherwise.
 func (hs *Host) AwaitSessions(ctx context.Context, machines []string) {
 	ctx, stop := context.WithTimeout(ctx, settleTime)
 	defer stop()
 	for _, m := range machines {
-		if here := hs.Fleet.Arrival(m); here != nil { // else it is not enrolled any more
+		if here := hs.Fleet.Arrival(m); here != nil { // nil: it is no longer enrolled
 			select {
 			case <-here:
 			case <-ctx.Done():
@@ -322,8 +320,7 @@ func (hs *Host) AwaitSessions(ctx context.Context, machines []string) {
 	}
 }
 
-// close ends the waiting: the port is free for the listener of an active overlord. It
-// says whether there was any.
+// close frees the port for the active overlord. It reports whether this host stood by.
 func (r *standbyServer) close() bool {
 	r.mu.Lock()
 	stop := r.stop
@@ -332,7 +329,7 @@ func (r *standbyServer) close() bool {
 		return false
 	}
 	stop()
-	_ = r.over.Wait() // they give none
+	_ = r.over.Wait() // they return no errors
 	return true
 }
 

@@ -22,31 +22,30 @@ import (
 	"dominion/internal/session"
 )
 
-// Times and bounds of looking for files at the overlord above.
+// Limits and timeouts for looking up files at the parent.
 const (
-	aboveFor      = 5 * time.Second  // that an answer is remembered
-	aboveTime     = 10 * time.Minute // for an answer: the digest of a large file takes time
-	maxAbove      = 4096             // answers that are remembered
-	aboveWidth    = 16               // questions at once
-	strangerBurst = 50               // questions for who has proved nothing, at once
-	strangerEvery = time.Second      // and then one in that time
+	aboveFor      = 5 * time.Second  // how long an answer is cached
+	aboveTime     = 10 * time.Minute // timeout for an answer: hashing a large file takes time
+	maxAbove      = 4096             // cached answers
+	aboveWidth    = 16               // concurrent lookups
+	strangerBurst = 50               // burst of lookups for unauthenticated nodes
+	strangerEvery = time.Second      // then one per interval
 
-	maxLooking    = 64             // questions of sub-overlords that are worked on
-	maxLookingSub = 2 * aboveWidth // of these, of one: it may have been started again meanwhile
+	maxLooking    = 64             // concurrent lookups by sub-overlords
+	maxLookingSub = 2 * aboveWidth // of these, by one sub-overlord, which may have restarted meanwhile
 )
 
-// parentFiles looks for files at the overlord above, and remembers for some seconds what
-// it said.
+// parentFiles looks up files at the parent and caches the answers for a few seconds.
 type parentFiles struct {
 	ns        *Service
 	width     *semaphore.Weighted
 	strangers *rate.Limiter
 
-	mu    sync.Mutex // covers known
+	mu    sync.Mutex // guards known
 	known map[string]*aboveReply
 }
 
-// aboveReply is the answer to one question; ready is closed when it is there.
+// aboveReply is the answer to one lookup. ready is closed once the other fields are set.
 type aboveReply struct {
 	ready  chan struct{}
 	until  time.Time
@@ -61,7 +60,7 @@ func newParentFiles(o *Service) *parentFiles {
 	}
 }
 
-// look is provision.Above.
+// look implements provision.Above.
 func (a *parentFiles) look(ctx context.Context, name string, hops int, stranger bool) (*provision.Remote, error) {
 	if hops > call.MaxHops {
 		return nil, call.Errorf(call.Invalid, "the question went through %d overlords", hops)
@@ -78,7 +77,7 @@ func (a *parentFiles) look(ctx context.Context, name string, hops int, stranger 
 	}
 }
 
-// find returns the answer to a question, which is asked if nobody has asked it lately.
+// find returns the cached or pending answer for name, or starts a lookup.
 func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, error) {
 	now := time.Now()
 	a.mu.Lock()
@@ -87,8 +86,8 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 	if old != nil && (old.until.IsZero() || now.Before(old.until)) {
 		return old, nil
 	}
-	// What was there may be asked for again: strangers who ask for names that they made
-	// up must not keep others from booting.
+	// A file that existed is exempt from the rate limit. Strangers who ask for made-up names must not keep
+	// others from booting.
 	there := old != nil && old.err == nil
 	if stranger && !there && !a.strangers.AllowN(now, 1) {
 		return nil, call.Errorf(call.Busy, "too many files are looked for at the overlord above")
@@ -105,11 +104,11 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 	}
 	f := &aboveReply{ready: make(chan struct{})}
 	a.known[name] = f
-	a.ns.Background.Go(func() { a.ask(f, name, hops) }) // whoever asked first may leave
+	a.ns.Background.Go(func() { a.ask(f, name, hops) }) // in the background, because the first caller may leave
 	return f, nil
 }
 
-// ask asks the overlord above.
+// ask runs one lookup and fills in f.
 func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 	ctx, cancel := context.WithTimeoutCause(a.ns.Life, aboveTime, call.Errorf(call.Timeout, "the overlord above did not answer within %s", aboveTime))
 	defer cancel()
@@ -118,7 +117,7 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 	defer a.mu.Unlock()
 	f.remote, f.err, f.until = remote, err, time.Now().Add(aboveFor)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		delete(a.known, name) // the next one asks again
+		delete(a.known, name) // do not cache the failure
 	}
 	close(f.ready)
 }
@@ -140,7 +139,7 @@ func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provi
 	}}, nil
 }
 
-// question is one session.MethodProvisionFile.
+// question makes one session.MethodProvisionFile call.
 func (a *parentFiles) question(ctx context.Context, name string, hops int) (info provision.FileInfo, d blob.Digest, err error) {
 	if err := a.width.Acquire(ctx, 1); err != nil {
 		return info, d, context.Cause(ctx)
@@ -171,7 +170,7 @@ func (a *parentFiles) question(ctx context.Context, name string, hops int) (info
 	return info, d, nil
 }
 
-// pull asks the overlord above for bytes.
+// pull fetches a file from the parent. If the file is gone or changed, it drops the cached answer.
 func (a *parentFiles) pull(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
 	in, err := a.bytes(ctx, name, hops, d, offset)
 	if call.CodeOf(err) == call.NotFound {
@@ -180,7 +179,7 @@ func (a *parentFiles) pull(ctx context.Context, name string, hops int, d blob.Di
 	return in, err
 }
 
-// forget drops what was said of a file.
+// forget drops the cached answer for a file.
 func (a *parentFiles) forget(name string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -189,8 +188,8 @@ func (a *parentFiles) forget(name string) {
 	}
 }
 
-// bytes is pull; an overlord that does not know any more that we may have them, because
-// it was started again, is asked for the file once more.
+// bytes opens the stream for pull. A parent that has restarted has forgotten our permission to read the
+// file, so after a denial bytes repeats the lookup and retries once.
 func (a *parentFiles) bytes(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
 	args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset})
 	if err != nil {
@@ -211,14 +210,14 @@ func (a *parentFiles) bytes(ctx context.Context, name string, hops int, d blob.D
 	return a.ns.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
 
-// peerLimit counts the questions of sub-overlords that are worked on. The zero value works.
+// peerLimit limits the concurrent lookups by sub-overlords. The zero value is ready.
 type peerLimit struct {
-	mu  sync.Mutex // covers what follows
+	mu  sync.Mutex // guards the fields below
 	all int
 	of  map[string]int
 }
 
-// enter reports whether there is room for one more of a sub-overlord; leave gives it back.
+// enter takes a slot for a sub-overlord and reports whether one was free. leave frees it.
 func (l *peerLimit) enter(peer string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -242,7 +241,7 @@ func (l *peerLimit) leave(peer string) {
 	}
 }
 
-// describeFile describes a file to a sub-overlord, and lets it read the bytes.
+// describeFile describes a file to a sub-overlord and permits it to read the content.
 func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (*session.ProvisionFileResult, error) {
 	var in session.ProvisionFileArgs
 	if err := json.Unmarshal(args, &in); err != nil {
@@ -267,7 +266,7 @@ func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (
 	return out, nil
 }
 
-// notHere gives what an overlord below is told of a file that nodes may not have.
+// notHere converts a provision.Refusal to the error for a sub-overlord.
 func notHere(err error) error {
 	f, ok := errors.AsType[*provision.Refusal](err)
 	switch {
@@ -281,8 +280,8 @@ func notHere(err error) error {
 	return call.Errorf(call.Unavailable, "%s", f.Detail)
 }
 
-// ServeProvisionFile answers a sub-overlord that looks for a file. It is not counted with
-// what machines ask else: every file of a boot is asked for.
+// ServeProvisionFile answers a sub-overlord's file lookup. It is exempt from the limit on machines' other
+// requests, because every file of a boot needs a lookup.
 func (ns *Service) ServeProvisionFile(s *session.Session, id uint64, c *fleetpb.Call) {
 	if s.Peer().Role != pki.Overlord {
 		ns.Reply(s, id, nil, call.Errorf(call.NotFound, "minions may not call %q", c.Method))
@@ -302,7 +301,7 @@ func (ns *Service) ServeProvisionFile(s *session.Session, id uint64, c *fleetpb.
 	})
 }
 
-// OpenBelow opens a file of nodes for a sub-overlord, if it still has the digest d.
+// OpenBelow opens a provisioning file for a sub-overlord, if the file still has the digest d.
 func (ns *Service) OpenBelow(ctx context.Context, peer, path string, d blob.Digest) (io.ReadSeekCloser, int64, error) {
 	nodes, err := ns.service()
 	if err != nil {

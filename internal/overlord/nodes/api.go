@@ -40,7 +40,7 @@ func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Servi
 	return ns
 }
 
-// resolve says which nodes an expression names.
+// resolve returns the nodes that an expression matches, all boot nonces, and the unknown names.
 func (ns *Service) resolve(ctx context.Context, s *provision.Service, expr, exclude string) (nodes []provision.Node, boots map[string]provision.Nonce, unknown []string, err error) {
 	e, err := targets.ParseTarget(expr, exclude)
 	if err != nil {
@@ -70,8 +70,8 @@ func (ns *Service) resolve(ctx context.Context, s *provision.Service, expr, excl
 	return nodes, boots, res.Unknown, nil
 }
 
-// names returns the names of the nodes of an expression that is to change them, and,
-// folded, the literal names that nobody has. Nobody at all is an error.
+// names resolves the target of a change. It returns the nodes' names and, folded, the literal names that
+// are unknown. It fails if both are empty.
 func (ns *Service) names(ctx context.Context, s *provision.Service, expr string) (names []string, unknown string, err error) {
 	nodes, _, missing, err := ns.resolve(ctx, s, expr, "")
 	if err != nil {
@@ -148,7 +148,7 @@ func (ns *Service) AddNode(ctx context.Context, r *connect.Request[apipb.AddNode
 	return connect.NewResponse(&apipb.AddNodeResponse{Node: nodePB(n, provision.Nonce{}), MissingVnfs: ns.missingCapsule(n.VNFS)}), nil
 }
 
-// admit gives the service to those who may do an action.
+// admit returns the provisioning service and the caller, if the caller may perform action.
 func (ns *Service) admit(ctx context.Context, action policy.Action, subject string) (*provision.Service, caller.Caller, error) {
 	s, err := ns.service()
 	if err != nil {

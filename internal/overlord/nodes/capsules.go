@@ -6,7 +6,7 @@ import (
 	"dominion/internal/provision/vnfs"
 )
 
-// capsules returns the names of the VNFS capsules that are there.
+// capsules returns the names of the imported VNFS capsules.
 func (p *provisioning) capsules() ([]string, error) {
 	s, err := vnfs.Open(p.cfg.Statedir)
 	if err != nil {
@@ -16,9 +16,8 @@ func (p *provisioning) capsules() ([]string, error) {
 	return s.Names()
 }
 
-// missingCapsule gives back the name of a capsule that is not there. A node may be given
-// one that is imported later, so this is no error; where it cannot be said, nothing is,
-// as below another overlord, from where files come that are not here.
+// missingCapsule returns name if there is no such capsule. That is no error: it may be imported later. It
+// returns "" if it cannot tell, as at a sub-overlord, which gets missing files from its parent.
 func (ns *Service) missingCapsule(name string) string {
 	if name == "" || ns.Parent != nil {
 		return ""

@@ -12,7 +12,7 @@ import (
 	"dominion/target"
 )
 
-// regroupDenied ends a transaction that would change a group for an operator who may not.
+// regroupDenied aborts a transaction that would change a group without the operator's right to do so.
 type regroupDenied struct{ group string }
 
 func (e regroupDenied) Error() string { return "the operator may not change group " + e.group }
@@ -62,7 +62,7 @@ func (t provTx) LeaveAll(nodes ...string) error {
 	return nil
 }
 
-// regroup is the only way in which a change of nodes changes a group, so it asks the policy.
+// regroup checks the policy and changes a group. Every group change in provisioning goes through it.
 func (t provTx) regroup(name string, change func([]string) []string) error {
 	if c := caller.From(t.ctx); c.Role == pki.Operator && !t.ns.access.Allows(c, policy.GroupsSet.Name) {
 		return regroupDenied{name}

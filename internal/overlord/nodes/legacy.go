@@ -15,10 +15,9 @@ import (
 	"dominion/internal/overlord/serving"
 )
 
-// fileLegacyAddress says where the old protocol is, while the overlord runs.
+// fileLegacyAddress holds the address of the old protocol while the overlord runs.
 const fileLegacyAddress = "legacy_address"
 
-// arpTable is where Linux shows what it knows by ARP.
 const arpTable = "/proc/net/arp"
 
 // neighbour looks up hardware addresses in a table such as /proc/net/arp:
@@ -50,7 +49,7 @@ func neighbour(table string) func(netip.Addr) (string, bool) {
 	}
 }
 
-// ListenLegacy opens the port of the old protocol, if it is spoken.
+// ListenLegacy opens the port of the old protocol. The listener is nil if that protocol is off.
 func (ns *Service) ListenLegacy() (net.Listener, error) {
 	if ns.prov == nil || ns.prov.cfg.LegacyListen == "" {
 		return nil, nil
@@ -66,7 +65,7 @@ func (ns *Service) ListenLegacy() (net.Listener, error) {
 	return ln, nil
 }
 
-// ServeLegacy speaks the old protocol until ctx ends.
+// ServeLegacy serves the old protocol until ctx ends.
 func (ns *Service) ServeLegacy(ctx context.Context, ln net.Listener) error {
 	ns.Log.Warn("the old protocol is spoken: it proves nobody, and hides nothing", "address", ln.Addr().String(), "rules", cmp.Or(ns.prov.cfg.Rules, "documented"))
 	return serving.IgnoreClosed(ns.prov.service.ServeLegacy(ctx, ln, time.Duration(ns.Config.Grace)))

@@ -8,11 +8,9 @@ import (
 	"dominion/internal/overlord/core"
 )
 
-// collector counts the nodes of provisioning when it is asked, all at the same
-// moment. An overlord that does not provision has none of these.
+// collector takes all node counts together at each scrape. It emits nothing if provisioning is off.
 type collector struct{ ns *Service }
 
-// nodeDescs are what it gives.
 func nodeDescs() []*prometheus.Desc {
 	return []*prometheus.Desc{
 		prometheus.NewDesc("dominion_nodes", "Nodes known to provisioning.", nil, nil),
@@ -34,7 +32,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	defer cancel()
 	n, err := c.ns.Counts(ctx)
 	if err != nil {
-		c.ns.Log.Warn("nodes not counted", "error", err) // an invalid metric would take the others with it
+		c.ns.Log.Warn("nodes not counted", "error", err) // an invalid metric would fail the whole scrape
 		return
 	}
 	if n == nil {

@@ -22,7 +22,7 @@ import (
 	"dominion/internal/provision/nodescript"
 )
 
-// fileBootAddress says where /boot is, while the overlord runs.
+// fileBootAddress holds the address of /boot while the overlord runs.
 const fileBootAddress = "boot_address"
 
 // Limits of the port for firmware.
@@ -33,24 +33,23 @@ const (
 	noProvisioning = "this overlord does not provision; set provision: {enabled: true} in its configuration"
 )
 
-// provisioning is what the overlord needs to provision nodes. A nil one does not.
+// provisioning holds the state of provisioning while it is enabled.
 type provisioning struct {
 	cfg      settings.ProvisionConfig
 	service  *provision.Service
 	port     string // of sessions and the API
 	boot     string // host:port of /boot
 	bootPort string
-	conns    *serving.ConnLimit // of that port
+	conns    *serving.ConnLimit // of the port for sessions and the API
 }
 
-// Open opens the directory of node scripts and files, which it
-// makes if it is missing.
+// Open prepares provisioning if it is enabled, and creates its directory if that is missing.
 func (ns *Service) Open() error {
 	c := ns.Config.Provision
 	if !c.Enabled {
 		return nil
 	}
-	// Once more: what was no link when the configuration was read may be one now.
+	// Check again: a path may have become a symbolic link since the configuration was read.
 	if err := settings.OutsideState(c.Statedir, ns.Dir.Path()); err != nil {
 		return err
 	}
@@ -97,20 +96,19 @@ func (ns *Service) Open() error {
 	return nil
 }
 
-// at returns our ports at an address by which this host was reached.
+// at returns the addresses of the API and of /boot on the IP address at which this host was reached.
 func (p *provisioning) at(reached netip.Addr) (server, boot string) {
 	return net.JoinHostPort(reached.String(), p.port), net.JoinHostPort(reached.String(), p.bootPort)
 }
 
-// proven notes that a connection is a node's, so that others do not push it aside.
+// proven marks a connection as a node's, so that strangers cannot evict it.
 func (p *provisioning) proven(r *http.Request) {
 	if c, ok := r.Context().Value(serving.NetConnKey{}).(net.Conn); ok {
 		p.conns.MarkNode(c)
 	}
 }
 
-// nodePeer returns the name of the minion of ours whose certificate a connection
-// shows.
+// nodePeer verifies a connection's certificate and returns the name of our minion that it belongs to.
 func (ns *Service) nodePeer(r *http.Request) (string, error) {
 	if r.TLS == nil || len(r.TLS.PeerCertificates) == 0 {
 		return "", errors.New("without a certificate")
@@ -134,7 +132,7 @@ func (ns *Service) nodeToken(ctx context.Context, node string) (text, id string,
 	return text, t.ID, err
 }
 
-// ListenBoot opens the port for firmware.
+// ListenBoot opens the port for firmware. The listener is nil if provisioning is off.
 func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
 	if ns.prov == nil {
 		return nil, nil
@@ -159,8 +157,7 @@ func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
 	return ln, nil
 }
 
-// ServeBoot answers firmware until ctx ends; requests that are under way then
-// may go on as long as others may.
+// ServeBoot answers firmware until ctx ends. Running requests then get the grace period.
 func (ns *Service) ServeBoot(ctx context.Context, ln net.Listener) error {
 	s := &http.Server{
 		Handler: ns.prov.service.BootHandler(), ReadHeaderTimeout: serving.HeaderTimeout, ReadTimeout: serving.HeaderTimeout, WriteTimeout: bootWrite, IdleTimeout: serving.IdleTimeout,
@@ -181,7 +178,7 @@ func (ns *Service) ServeBoot(ctx context.Context, ln net.Listener) error {
 	return g.Wait()
 }
 
-// service returns the service, or says that there is none.
+// service returns the provisioning service, or an error if provisioning is off.
 func (ns *Service) service() (*provision.Service, error) {
 	if ns.prov == nil {
 		return nil, call.Errorf(call.Unavailable, "%s", noProvisioning)
@@ -189,7 +186,7 @@ func (ns *Service) service() (*provision.Service, error) {
 	return ns.prov.service, nil
 }
 
-// Counts says how many nodes there are; nil: this overlord does not provision.
+// Counts returns the numbers of nodes, or nil if provisioning is off.
 func (ns *Service) Counts(ctx context.Context) (*apipb.NodeCounts, error) {
 	if ns.prov == nil {
 		return nil, nil
@@ -198,7 +195,7 @@ func (ns *Service) Counts(ctx context.Context) (*apipb.NodeCounts, error) {
 	return &apipb.NodeCounts{All: uint64(c.All), Held: uint64(c.Held), Claimed: uint64(c.Claimed)}, err
 }
 
-// SetConnLimit names the limit in which the connections of nodes get places of their own.
+// SetConnLimit sets the ConnLimit in which the connections of proven nodes are marked.
 func (ns *Service) SetConnLimit(conns *serving.ConnLimit) {
 	if ns.prov != nil {
 		ns.prov.conns = conns
@@ -213,8 +210,7 @@ func (ns *Service) Handler() http.Handler {
 	return ns.prov.service.Handler()
 }
 
-// Reapprove takes the rules of a configuration for nodes that become known from
-// now on.
+// Reapprove applies the approval rules of c to the nodes that register from now on.
 func (ns *Service) Reapprove(c settings.ProvisionConfig) error {
 	if ns.prov == nil {
 		return nil
@@ -226,6 +222,7 @@ func (ns *Service) Reapprove(c settings.ProvisionConfig) error {
 	return ns.prov.service.SetApprove(rules)
 }
 
+// Close releases the provisioning service, if there is one.
 func (ns *Service) Close() error {
 	if ns.prov == nil {
 		return nil

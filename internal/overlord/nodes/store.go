@@ -24,10 +24,10 @@ func (t provTx) Revoked(hwaddr string) (bool, error) {
 	return err == nil, err
 }
 
-// provStore gives a provision.Service the store in its own words.
+// provStore adapts the store to provision.Store.
 type provStore struct{ ns *Service }
 
-// Update implements provision.Store. Groups that changed are read again.
+// Update implements provision.Store. It reloads the groups if fn changed one.
 func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) error {
 	regrouped := false
 	err := s.ns.Storage.DB.Update(ctx, func(tx *store.Tx) error {
@@ -41,7 +41,7 @@ func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) erro
 		return s.ns.access.Deny(ctx, policy.GroupsSet.Name, e.group)
 	}
 	if err == nil && regrouped {
-		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // they are changed, whether or not the caller stays
+		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
 		s.ns.jobs.Review()
 	}
 	return err
@@ -52,7 +52,7 @@ func (s provStore) View(ctx context.Context, fn func(provision.View) error) erro
 	return fn(provView{ctx, s.ns.Storage.DB})
 }
 
-// nodeReader is what reads in the store: its readers, or a transaction.
+// nodeReader is the store or a transaction.
 type nodeReader interface {
 	Node(ctx context.Context, name string) (provision.Node, error)
 	NodeOf(ctx context.Context, hwaddr string) (provision.Node, error)
@@ -63,8 +63,7 @@ type nodeReader interface {
 	Nonces(ctx context.Context) ([]provision.Nonce, error)
 }
 
-// provView lives as long as the function that got it, so it may hold the
-// context that its methods need.
+// provView is valid only during the function that receives it, so it may hold a context.
 type provView struct {
 	ctx context.Context //nolint:containedctx // see above
 	r   nodeReader
@@ -157,8 +156,8 @@ func (t provTx) Count() (int, error) { return t.tx.CountNodes(t.ctx) }
 // Names implements provision.RoomTx.
 func (t provTx) Names() ([]string, error) { return t.tx.NodeNames(t.ctx) }
 
-// Taken implements provision.RoomTx. The top's own certificate is not in the store,
-// nor are those of the overlords that a sub-overlord let in.
+// Taken implements provision.RoomTx. It checks names that the store has no certificate for, too: the top
+// overlord's own, and those of the overlords that a sub-overlord admitted.
 func (t provTx) Taken(name string) (bool, error) {
 	if _, is := t.ns.Fleet.State(name); is || name == t.ns.Config.Name {
 		return true, nil
@@ -172,11 +171,10 @@ func (t provTx) Audit(r *auditpb.Record) error {
 	return err
 }
 
-// CertLife returns how long the certificate of a machine lives; zero: as long as usual. A node
-// that is provisioned at each boot gets another one then, with another key, and the one
-// before stays on the revocation list until it would have ended: so its life is short.
-// Whether a node script installs to a disk is not known here, only that the node is to
-// boot from it next time.
+// CertLife returns the lifetime of a machine's certificate; zero means the default. A node that is
+// provisioned at each boot gets a new key and certificate each time. The old one stays on the revocation
+// list until it expires, so its life is short. CertLife goes by the node's next boot mode: it cannot know
+// whether a script installs to disk.
 func (ns *Service) CertLife(tx enrol.Tx, machine string) (time.Duration, error) {
 	t, ok := tx.(storage.EnrolTx)
 	if !ok || !ns.Config.Provision.Enabled {
