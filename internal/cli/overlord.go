@@ -133,7 +133,7 @@ func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 	defer hup.stop()
 	cfg.Reload = hup.out
 	log := a.DaemonLog(cfg.Level, cfg.LogFormat)
-	if err := tuning.Batch(); err != nil {
+	if err := tuning.UseBatchScheduling(); err != nil {
 		log.Warn("going on without", "error", err)
 	}
 	go tuning.RareCollections(ctx)

@@ -99,7 +99,7 @@ func (p part) play(ctx context.Context) error {
 
 func (p *overlordPart) run(ctx context.Context) error {
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	if err := tuning.Batch(); err != nil {
+	if err := tuning.UseBatchScheduling(); err != nil {
 		return err
 	}
 	go tuning.RareCollections(ctx)

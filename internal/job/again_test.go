@@ -69,7 +69,7 @@ func (f *forgetful) Send(m string, again bool, _, _ []byte) error {
 }
 
 func (f *forgetful) Ask(m string, number uint64, _ bool) error {
-	go f.run.Told(m, job.Answer{Number: number, State: job.None})
+	go f.run.DeliverAnswer(m, job.Answer{Number: number, State: job.None})
 	return nil
 }
 func (f *forgetful) Cancel(string)   {}

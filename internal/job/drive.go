@@ -69,7 +69,7 @@ func (d *driver) drive(ctx context.Context, done <-chan struct{}) {
 	d.move(ctx)
 	d.sent = time.Now()
 	d.patrol = d.sent.Add(AskEvery)
-	d.timer = time.NewTimer(d.pause())
+	d.timer = time.NewTimer(d.untilNextTimer())
 	defer d.timer.Stop()
 	for stop, exceeded := d.r.stop, d.r.exceeded(); ; {
 		select {
@@ -84,12 +84,12 @@ func (d *driver) drive(ctx context.Context, done <-chan struct{}) {
 			stop = nil
 			d.cancel()
 		case <-d.r.poke:
-			d.hear()
+			d.handleNews()
 		case <-d.timer.C:
-			d.look()
+			d.handleTimers()
 		}
 		d.move(ctx)
-		d.timer.Reset(d.pause())
+		d.timer.Reset(d.untilNextTimer())
 	}
 }
 
@@ -127,8 +127,8 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// pause returns the time until the next event is due.
-func (d *driver) pause() time.Duration {
+// untilNextTimer returns the time until the next event is due.
+func (d *driver) untilNextTimer() time.Duration {
 	wait := time.Hour
 	for _, t := range [...]time.Time{d.deadline, d.expiry, d.confirm, d.patrol, d.next} {
 		if !t.IsZero() {
@@ -177,7 +177,7 @@ func (d *driver) sendAll(ctx context.Context) {
 			return
 		default:
 		}
-		if !d.r.Routes.carried(i) {
+		if !d.r.Routes.isDelegated(i) {
 			d.send(i, name, false)
 		}
 	}
@@ -186,10 +186,10 @@ func (d *driver) sendAll(ctx context.Context) {
 // resume sends the calls that were never sent, and queries the other machines that have no result.
 func (d *driver) resume() {
 	for i := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
+		if d.r.callState(i) >= call.Finished || d.r.Routes.isDelegated(i) {
 			continue
 		}
-		if d.r.at(i) == call.Planned {
+		if d.r.callState(i) == call.Planned {
 			d.sendFirst(i)
 			continue
 		}
@@ -238,7 +238,7 @@ func (d *driver) send(i int, name string, again bool) {
 		return
 	}
 	code, detail := call.CodeOf(err), call.DetailOf(err)
-	if code == call.NoSession && d.elsewhere(i) {
+	if code == call.NoSession && d.tryOtherRoute(i) {
 		return
 	}
 	passing := code == call.NoSession || code == call.Busy || code == call.Unavailable
@@ -258,7 +258,7 @@ func (d *driver) send(i int, name string, again bool) {
 
 // planAgain resets a sent call to planned. It returns false if the call or the job has ended.
 func (d *driver) planAgain(i int, name string) bool {
-	if !d.r.back(i) {
+	if !d.r.resetToPlanned(i) {
 		return false
 	}
 	select {
@@ -275,8 +275,8 @@ func (d *driver) planAgain(i int, name string) bool {
 	}
 }
 
-// at makes sure that the timer fires no later than t.
-func (d *driver) at(t time.Time) {
+// wakeAt makes sure that the timer fires no later than t.
+func (d *driver) wakeAt(t time.Time) {
 	if d.next.IsZero() || t.Before(d.next) {
 		d.next = t
 	}
@@ -284,20 +284,20 @@ func (d *driver) at(t time.Time) {
 
 func (d *driver) retry(l *retryState, t time.Time) {
 	l.retry = t
-	d.at(t)
+	d.wakeAt(t)
 }
 
 func (d *driver) endAt(l *retryState, t time.Time) {
 	l.end = t
 	if !t.IsZero() {
-		d.at(t)
+		d.wakeAt(t)
 	}
 }
 
 // resend sends a planned call that was lost or had to wait.
 func (d *driver) resend(i int, l *retryState) {
 	l.heard, l.orphan, l.retry, l.end = time.Now(), false, time.Time{}, time.Time{}
-	d.watchOver()
+	d.schedulePatrol()
 	d.send(i, d.r.name(i), !l.sent.IsZero())
 }
 
@@ -306,7 +306,7 @@ func (d *driver) cancel() {
 	d.cancelled = time.Now()
 	d.confirm = d.cancelled.Add(confirmTime)
 	for i, name := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
+		if d.r.callState(i) >= call.Finished || d.r.Routes.isDelegated(i) {
 			continue
 		}
 		switch l := d.retries[i]; {
@@ -320,8 +320,8 @@ func (d *driver) cancel() {
 	}
 }
 
-// look handles the timers that are due.
-func (d *driver) look() {
+// handleTimers handles the timers that are due.
+func (d *driver) handleTimers() {
 	now := time.Now()
 	due := func(t *time.Time) bool {
 		if t.IsZero() || now.Before(*t) {
@@ -340,22 +340,22 @@ func (d *driver) look() {
 		d.unconfirmed()
 	}
 	if due(&d.patrol) {
-		d.search(now)
+		d.querySilent(now)
 	}
 	if due(&d.next) {
 		d.lookLate(now)
 	}
 }
 
-// search queries the machines that have been silent for AskEvery.
-func (d *driver) search(now time.Time) {
+// querySilent queries the machines that have been silent for AskEvery.
+func (d *driver) querySilent(now time.Time) {
 	if d.r.Plan.Order.Early(now) {
 		d.patrol = d.r.Plan.NextLook().Add(AskEvery)
 		return
 	}
 	flying := false
 	for i := range d.machines {
-		if at := d.r.at(i); at == call.Planned || at >= call.Finished || d.r.Routes.carried(i) {
+		if at := d.r.callState(i); at == call.Planned || at >= call.Finished || d.r.Routes.isDelegated(i) {
 			continue
 		}
 		l := d.retries[i]
@@ -375,7 +375,7 @@ func (d *driver) search(now time.Time) {
 // expire ends the calls that still wait for their machines when the order expires.
 func (d *driver) expire() {
 	for i, name := range d.machines {
-		if d.r.at(i) != call.Planned || d.r.Routes.carried(i) {
+		if d.r.callState(i) != call.Planned || d.r.Routes.isDelegated(i) {
 			continue
 		}
 		l := d.retryOf(i)
@@ -391,7 +391,7 @@ func (d *driver) expire() {
 // have their own deadline in retryState.end.
 func (d *driver) unconfirmed() {
 	for i := range d.machines {
-		if d.r.at(i) >= call.Finished || d.r.Routes.carried(i) {
+		if d.r.callState(i) >= call.Finished || d.r.Routes.isDelegated(i) {
 			continue
 		}
 		if l := d.retryOf(i); l.end.IsZero() {
@@ -405,7 +405,7 @@ func (d *driver) giveUp(detail string) {
 	mayExtend := !d.extended
 	d.extended = true
 	for i, name := range d.machines {
-		if d.r.Routes.carried(i) { // its batch has the same deadline
+		if d.r.Routes.isDelegated(i) { // its batch has the same deadline
 			continue
 		}
 		if mayExtend && d.r.takeEnding(name) {

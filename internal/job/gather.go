@@ -42,7 +42,7 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	r.Routes.wait()
 	if err == nil && r.end == nil {
 		r.end = &End{r.Watch(0).Counts, r.reason()}
-		err = r.insist(ctx, "the end of the job", func() error { return k.CloseJob(ctx, r.Plan.ID, *r.end) })
+		err = r.retryWrite(ctx, "the end of the job", func() error { return k.CloseJob(ctx, r.Plan.ID, *r.end) })
 	}
 	r.mu.Lock()
 	r.budget.used.Add(-r.held)
@@ -50,7 +50,7 @@ func (r *Run) Do(ctx context.Context, w wire, k keeper) error {
 	if r.closed, r.stopped = err == nil, err != nil; r.closed {
 		r.why = r.end.Reason
 	}
-	r.tellLocked()
+	r.notifyWatchersLocked()
 	r.mu.Unlock()
 	close(r.over)
 	return err
@@ -61,7 +61,7 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) error {
 	if r.allStored() { // an earlier process stored them all
 		return nil
 	}
-	for fold, last := r.Plan.folds(); ; fold = min(2*fold, last) {
+	for fold, last := r.Plan.storeIntervals(); ; fold = min(2*fold, last) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
@@ -77,12 +77,12 @@ func (r *Run) gather(ctx context.Context, w wire, k keeper) error {
 	}
 }
 
-// folds returns how long results are collected before they are stored. The first wait is short, so that
+// storeIntervals returns how long results are collected before they are stored. The first wait is short, so that
 // the user sees some results. Later waits grow up to last, because each write costs a transaction, a
 // signed checkpoint and an event per watcher. The writes dominate in a large job (6 µs of CPU per call for
 // 5,000 machines at a fixed 5 ms), so the waits grow with the number of machines. A sub-overlord waits
 // longer, because no user watches it. The wait ends early when all machines have answered.
-func (p *Plan) folds() (first, last time.Duration) {
+func (p *Plan) storeIntervals() (first, last time.Duration) {
 	n := time.Duration(len(p.machines))
 	first = min(max(n*20*time.Microsecond, 5*time.Millisecond), 100*time.Millisecond)
 	last = min(max(n*100*time.Microsecond, 100*time.Millisecond), 500*time.Millisecond)
@@ -126,7 +126,7 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) error {
 	if counts.Done() == counts.Targeted && !r.Plan.Stream {
 		end = &End{counts, r.reason()}
 	}
-	if err := r.insist(ctx, "results", func() error { return k.KeepResults(ctx, r.Plan.ID, groups, end) }); err != nil {
+	if err := r.retryWrite(ctx, "results", func() error { return k.KeepResults(ctx, r.Plan.ID, groups, end) }); err != nil {
 		return err
 	}
 	r.end = end
@@ -134,14 +134,14 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) error {
 	r.problem = ""
 	r.groups = append(r.groups, groups...)
 	if r.held > maxHeld {
-		r.letGoLocked()
+		r.evictGroupsLocked()
 	}
 	r.known = counts
 	for _, g := range groups {
 		r.keptLocked(g.Names)
 	}
 	if end == nil { // otherwise Do announces the results and the end together
-		r.tellLocked()
+		r.notifyWatchersLocked()
 	}
 	r.mu.Unlock()
 	for _, g := range groups {
@@ -152,9 +152,9 @@ func (r *Run) store(ctx context.Context, w wire, k keeper) error {
 	return nil
 }
 
-// letGoLocked drops the stored groups from memory; watchers read them from the store instead. A job can
+// evictGroupsLocked drops the stored groups from memory; watchers read them from the store instead. A job can
 // stay open for days, and its outputs would use up the budget of other jobs.
-func (r *Run) letGoLocked() {
+func (r *Run) evictGroupsLocked() {
 	for _, g := range r.groups {
 		for _, name := range g.Names {
 			if i, ok := r.Plan.index(name); ok {
@@ -168,10 +168,10 @@ func (r *Run) letGoLocked() {
 	r.groups = nil // snapshots still share the old slice
 }
 
-// insist retries a write until it succeeds or ctx ends. Meanwhile the data waits in memory and watchers
+// retryWrite retries a write until it succeeds or ctx ends. Meanwhile the data waits in memory and watchers
 // see the error. It logs the failure at most once a minute, and the recovery; what names the data in the
 // log.
-func (r *Run) insist(ctx context.Context, what string, do func() error) error {
+func (r *Run) retryWrite(ctx context.Context, what string, do func() error) error {
 	told := false
 	for {
 		err := do()
@@ -189,7 +189,7 @@ func (r *Run) insist(ctx context.Context, what string, do func() error) error {
 		}
 		if r.problem == "" {
 			r.problem = err.Error()
-			r.tellLocked()
+			r.notifyWatchersLocked()
 		}
 		r.mu.Unlock()
 		if tell {
@@ -203,7 +203,7 @@ func (r *Run) insist(ctx context.Context, what string, do func() error) error {
 	return nil
 }
 
-func (r *Run) tellLocked() {
+func (r *Run) notifyWatchersLocked() {
 	close(r.changed)
 	r.changed = make(chan struct{})
 }

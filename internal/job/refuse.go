@@ -11,12 +11,12 @@ func (r *Run) Refuse(machines []string, code call.Code, detail string) (carried 
 		i, ok := r.Plan.index(name)
 		switch {
 		case !ok:
-		case r.Routes.carried(i):
-			carried = carried || r.at(i) < call.Finished
+		case r.Routes.isDelegated(i):
+			carried = carried || r.callState(i) < call.Finished
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)):
 			res := call.Result{Machine: name, Code: code, Detail: detail}
-			if r.Routes.otherwiseLocked(i) {
-				res = honest(res)
+			if r.Routes.mayHaveBegunLocked(i) {
+				res = asMaybeBegun(res)
 			}
 			r.addLocked(i, res)
 		}
@@ -27,5 +27,5 @@ func (r *Run) Refuse(machines []string, code call.Code, detail string) (carried 
 // Pending reports whether a machine of the job has no result yet.
 func (r *Run) Pending(machine string) bool {
 	i, ok := r.Plan.index(machine)
-	return ok && r.at(i) < call.Finished
+	return ok && r.callState(i) < call.Finished
 }

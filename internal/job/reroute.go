@@ -38,7 +38,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 			continue
 		}
 		if lost && b.sent {
-			r.Routes.mayHaveBegun(i)
+			r.Routes.markMaybeBegun(i)
 		}
 		if b.left == nil {
 			b.left = make(map[int32]bool)
@@ -46,7 +46,7 @@ func (b *batch) reroute(ctx context.Context, rest []int32, lost bool) (left []in
 		b.left[i] = true
 		r.Routes.via[i].Store(int32(h)) // only this batch moves the machines that it holds
 		if h == direct {
-			r.tell(int(i), func(n *news) { n.rerouted = true })
+			r.postNews(int(i), func(n *news) { n.rerouted = true })
 			continue
 		}
 		x := to{h, back || r.Routes.sentBefore(h)}
@@ -65,7 +65,7 @@ func (rt *Routes) backToFirst(i int32, from int16) bool {
 	rt.run.mu.Lock()
 	defer rt.run.mu.Unlock()
 	ways := rt.ways.more[i]
-	if !rt.otherwiseLocked(int(i)) || len(ways) == 0 || ways[0].hop == direct || ways[0].hop == from || rt.tried[i]&1 != 0 {
+	if !rt.mayHaveBegunLocked(int(i)) || len(ways) == 0 || ways[0].hop == direct || ways[0].hop == from || rt.tried[i]&1 != 0 {
 		return false
 	}
 	if rt.tried == nil {
@@ -75,8 +75,8 @@ func (rt *Routes) backToFirst(i int32, from int16) bool {
 	return true
 }
 
-// mayHaveBegun records that a machine's call may have begun on the route that it is leaving.
-func (rt *Routes) mayHaveBegun(i int32) {
+// markMaybeBegun records that a machine's call may have begun on the route that it is leaving.
+func (rt *Routes) markMaybeBegun(i int32) {
 	rt.run.mu.Lock()
 	defer rt.run.mu.Unlock()
 	if rt.begun == nil {
@@ -116,9 +116,9 @@ func (rt *Routes) another(i int32, from int16, again bool, up func(hop string) b
 	return 0, false
 }
 
-// counting returns the machines of at for which the sub-overlord's result counts. For a rerouted machine
+// acceptedFor returns the machines of at for which the sub-overlord's result counts. For a rerouted machine
 // it counts only if the machine itself produced it.
-func (b *batch) counting(at []int32, res call.Result) []int32 {
+func (b *batch) acceptedFor(at []int32, res call.Result) []int32 {
 	if len(b.r.Plan.ways.more) == 0 || !neverBegan(res) && res.Code != call.SessionLost && res.Code != call.NoAnswer {
 		return at
 	}
@@ -136,8 +136,8 @@ func neverBegan(res call.Result) bool {
 	return true
 }
 
-// otherwiseLocked reports whether a call may have begun on an earlier route. The caller holds Run.mu.
-func (rt *Routes) otherwiseLocked(i int) bool {
+// mayHaveBegunLocked reports whether a call may have begun on an earlier route. The caller holds Run.mu.
+func (rt *Routes) mayHaveBegunLocked(i int) bool {
 	r := rt.run
 	return rt.begun[int32(i)] || r.resumed && rt.ways != nil && slices.ContainsFunc(rt.ways.more[int32(i)], func(w way) bool {
 		if w.hop == direct {
@@ -147,8 +147,8 @@ func (rt *Routes) otherwiseLocked(i int) bool {
 	})
 }
 
-// honest rewrites a "never began" result as SessionLost, for a call that an earlier route may have begun.
-func honest(res call.Result) call.Result {
+// asMaybeBegun rewrites a "never began" result as SessionLost, for a call that an earlier route may have begun.
+func asMaybeBegun(res call.Result) call.Result {
 	return call.Result{Machine: res.Machine, Code: call.SessionLost, Detail: detailOtherwise + res.Code.String() + ": " + res.Detail}
 }
 
@@ -161,8 +161,8 @@ func (d *driver) move(ctx context.Context) {
 	d.moved = nil
 }
 
-// elsewhere moves a disconnected machine to a route through a sub-overlord, and reports whether it did.
-func (d *driver) elsewhere(i int) bool {
+// tryOtherRoute moves a disconnected machine to a route through a sub-overlord, and reports whether it did.
+func (d *driver) tryOtherRoute(i int) bool {
 	r := d.r
 	if r.Routes.via == nil || len(r.Plan.ways.more) == 0 || !d.cancelled.IsZero() {
 		return false
@@ -179,9 +179,9 @@ func (d *driver) elsewhere(i int) bool {
 	return true
 }
 
-// spareLocked marks a machine whose stored result shows that its sub-overlord never took the order. The
+// excludeRefusedLocked marks a machine whose stored result shows that its sub-overlord never took the order. The
 // resumed job leaves the machine out, so that its call does not begin after all.
-func (rt *Routes) spareLocked(i int, g Group) {
+func (rt *Routes) excludeRefusedLocked(i int, g Group) {
 	if rt.ways == nil || !neverBegan(call.Result{Code: g.Code, Detail: g.Detail}) {
 		return
 	}

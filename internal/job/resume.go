@@ -36,8 +36,8 @@ type news struct {
 	answer   Answer // Number 0: none
 }
 
-// tell records an event and wakes the driver. Each call has one entry, however much its machine sends.
-func (r *Run) tell(i int, set func(n *news)) {
+// postNews records an event and wakes the driver. Each call has one entry, however much its machine sends.
+func (r *Run) postNews(i int, set func(n *news)) {
 	r.newsMu.Lock()
 	n := r.news[i]
 	if n == nil {
@@ -65,8 +65,8 @@ func (r *Run) takeNews() map[int]*news {
 
 // tellOpen calls tell for a machine that has no result yet and is reached directly.
 func (r *Run) tellOpen(machine string, set func(n *news)) {
-	if i, ok := r.Plan.index(machine); ok && r.at(i) < call.Finished && !r.Routes.carried(i) {
-		r.tell(i, set)
+	if i, ok := r.Plan.index(machine); ok && r.callState(i) < call.Finished && !r.Routes.isDelegated(i) {
+		r.postNews(i, set)
 	}
 }
 
@@ -80,8 +80,8 @@ func (r *Run) Lost(machine string) { r.tellOpen(machine, func(n *news) { n.lost 
 // Finishing reports that a machine has finished its call. The run asks for the result. It never blocks.
 func (r *Run) Finishing(machine string) { r.tellOpen(machine, func(n *news) { n.look = true }) }
 
-// Told takes a machine's answer to a query about its call. It never blocks.
-func (r *Run) Told(machine string, a Answer) {
+// DeliverAnswer takes a machine's answer to a query about its call. It never blocks.
+func (r *Run) DeliverAnswer(machine string, a Answer) {
 	i, ok := r.Plan.index(machine)
 	if !ok {
 		return
@@ -91,7 +91,7 @@ func (r *Run) Told(machine string, a Answer) {
 		r.deliver(i, a.Result)
 		return
 	}
-	r.tell(i, func(n *news) {
+	r.postNews(i, func(n *news) {
 		if a.Number > n.answer.Number {
 			n.answer = a
 		}
@@ -104,7 +104,7 @@ func (r *Run) Kept(machine string) bool {
 	if !ok {
 		return false
 	}
-	if at := r.at(i); at != call.Finished {
+	if at := r.callState(i); at != call.Finished {
 		return at == call.Stored
 	}
 	r.mu.Lock()
@@ -131,7 +131,7 @@ func (r *Run) Busy(connected func(machine string) bool) bool {
 		if hop := r.Routes.hopOf(i); hop != "" {
 			name = hop
 		}
-		if at := r.at(i); at > call.Planned && at < call.Finished && connected(name) {
+		if at := r.callState(i); at > call.Planned && at < call.Finished && connected(name) {
 			return true
 		}
 	}
@@ -149,7 +149,7 @@ func (r *Run) Restore(g Group) {
 	for _, name := range g.Names {
 		if i, ok := r.Plan.index(name); ok {
 			r.state[i].Store(uint32(call.Stored))
-			r.Routes.spareLocked(i, g)
+			r.Routes.excludeRefusedLocked(i, g)
 			continue
 		}
 		if r.unknown == nil {
@@ -159,9 +159,9 @@ func (r *Run) Restore(g Group) {
 	}
 }
 
-// Remains extends the order's expiry to at least left from now. Call it before Resume if the clock may be
+// ExtendExpiry extends the order's expiry to at least left from now. Call it before Resume if the clock may be
 // ahead, as after a boot with a dead battery. Machines still refuse an expired order.
-func (r *Run) Remains(left time.Duration) {
+func (r *Run) ExtendExpiry(left time.Duration) {
 	r.expiry = later(r.expiry, time.Now().Add(left))
 }
 
@@ -182,7 +182,7 @@ func (r *Run) Resume(cancelled bool) {
 	defer r.mu.Unlock()
 	r.resumed = true
 	for i := range r.state {
-		if r.unsent[r.name(i)] && !r.Routes.carried(i) {
+		if r.unsent[r.name(i)] && !r.Routes.isDelegated(i) {
 			continue
 		}
 		if r.rolling == nil || int(r.Plan.stageOf[i]) < r.rolling.state.Begun {

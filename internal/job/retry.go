@@ -54,11 +54,11 @@ func (d *driver) ask(i int, l *retryState) {
 		d.endAt(l, earlier(l.heard.Add(confirmTime), d.cancelled.Add(2*returnGrace)))
 	}
 	l.away = false
-	d.watchOver()
+	d.schedulePatrol()
 }
 
-// watchOver schedules a search for lost answers, unless one is scheduled.
-func (d *driver) watchOver() {
+// schedulePatrol schedules a search for lost answers, unless one is scheduled.
+func (d *driver) schedulePatrol() {
 	if d.patrol.IsZero() {
 		d.patrol = time.Now().Add(AskEvery)
 	}
@@ -91,10 +91,10 @@ func (d *driver) awaitedUntil(lost time.Time) time.Time {
 	return time.Time{}
 }
 
-// hear handles the events that tell has recorded.
-func (d *driver) hear() {
+// handleNews handles the events that tell has recorded.
+func (d *driver) handleNews() {
 	for i, n := range d.r.takeNews() {
-		if d.r.at(i) >= call.Finished {
+		if d.r.callState(i) >= call.Finished {
 			delete(d.retries, i)
 			continue
 		}
@@ -118,12 +118,12 @@ func (d *driver) hear() {
 			if d.planAgain(i, d.r.name(i)) {
 				d.resend(i, l)
 			}
-		case d.r.at(i) >= call.Finished:
+		case d.r.callState(i) >= call.Finished:
 			delete(d.retries, i)
-		case n.arrived && d.r.at(i) == call.Planned:
+		case n.arrived && d.r.callState(i) == call.Planned:
 			l.away = false
 			d.resend(i, l)
-		case d.r.at(i) == call.Planned:
+		case d.r.callState(i) == call.Planned:
 		case n.arrived || n.lost:
 			d.ask(i, l)
 		case n.look && l.asked != 0:
@@ -158,7 +158,7 @@ func (d *driver) answered(i int, l *retryState, a Answer) {
 	switch {
 	case a.Err == nil && a.State == Running:
 	case a.Err == nil && a.State == None:
-		d.none(i, l, a.Birth)
+		d.handleUnknownCall(i, l, a.Birth)
 	case call.CodeOf(a.Err) == call.SessionLost || call.CodeOf(a.Err) == call.NoSession:
 		l.orphan = true
 		d.askSoon(i, l)
@@ -170,8 +170,8 @@ func (d *driver) answered(i int, l *retryState, a Answer) {
 	}
 }
 
-// none handles a machine that has no record of the call.
-func (d *driver) none(i int, l *retryState, birth time.Time) {
+// handleUnknownCall handles a machine that has no record of the call.
+func (d *driver) handleUnknownCall(i int, l *retryState, birth time.Time) {
 	p, name, now := d.r.Plan, d.r.name(i), time.Now()
 	res := call.Result{Machine: name}
 	switch {
@@ -206,7 +206,7 @@ func (d *driver) expired(l *retryState) string {
 // lookLate handles the entries of retries that are due.
 func (d *driver) lookLate(now time.Time) {
 	for i, l := range d.retries {
-		switch at := d.r.at(i); {
+		switch at := d.r.callState(i); {
 		case at >= call.Finished:
 			delete(d.retries, i)
 			continue
@@ -222,7 +222,7 @@ func (d *driver) lookLate(now time.Time) {
 		}
 		for _, t := range [...]time.Time{l.end, l.retry} {
 			if !t.IsZero() {
-				d.at(t)
+				d.wakeAt(t)
 			}
 		}
 	}

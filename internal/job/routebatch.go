@@ -73,7 +73,7 @@ func (b *batch) holds(i int32) bool { return b.r.Routes.via[i].Load() == int32(b
 func (b *batch) rest() []int32 {
 	var out []int32
 	for k, i := range b.at {
-		if b.r.at(int(i)) < call.Finished && b.holds(i) {
+		if b.r.callState(int(i)) < call.Finished && b.holds(i) {
 			if out == nil {
 				out = make([]int32, 0, len(b.at)-k)
 			}
@@ -116,11 +116,11 @@ func (b *batch) run(ctx context.Context) {
 			b.end(rest, code, behind(b.name, why))
 			return
 		case code == call.NoSession, code == call.SessionLost, code == call.Unavailable, code == call.Busy && b.r.Plan.Wait:
-			if !b.again(ctx, rest, code, why) {
+			if !b.awaitRetry(ctx, rest, code, why) {
 				return
 			}
 			if b.sent {
-				b.breathe(ctx)
+				b.paceRetry(ctx)
 			}
 		default:
 			b.end(rest, code, b.name+": "+why)
@@ -154,7 +154,7 @@ func (b *batch) once(life context.Context) error {
 		if withdrawn.IsZero() {
 			withdrawn = time.Now()
 		}
-		t := time.NewTimer(b.patience(goesOn, withdrawn))
+		t := time.NewTimer(b.cancelTimeout(goesOn, withdrawn))
 		defer t.Stop()
 		select {
 		case <-t.C:
@@ -163,11 +163,11 @@ func (b *batch) once(life context.Context) error {
 		}
 	}()
 	for i := range b.left { // the request still includes the rerouted machines
-		b.r.Routes.mayHaveBegun(i)
+		b.r.Routes.markMaybeBegun(i)
 	}
 	b.skipped = b.seen > 0
 	b.begun = time.Now()
-	err := b.w.Delegate(ctx, b.name, b.request(), b.r.stop, func(g Told) { b.take(life, g) })
+	err := b.w.Delegate(ctx, b.name, b.request(), b.r.stop, func(g HopResults) { b.take(life, g) })
 	b.sent = b.sent || call.CodeOf(err) != call.NoSession
 	if time.Since(b.begun) > 2*retryEvery {
 		b.lost = time.Time{} // the session was up until now
@@ -175,10 +175,10 @@ func (b *batch) once(life context.Context) error {
 	return err
 }
 
-// patience returns how much longer a sub-overlord has to confirm a cancellation. It gives its machines
+// cancelTimeout returns how much longer a sub-overlord has to confirm a cancellation. It gives its machines
 // confirmTime. If the order waits for machines or is being continued, it also gives disconnected machines
 // returnGrace. Repeated session losses do not extend the total.
-func (b *batch) patience(goesOn bool, withdrawn time.Time) time.Duration {
+func (b *batch) cancelTimeout(goesOn bool, withdrawn time.Time) time.Duration {
 	hops := time.Duration(b.depth) * time.Second
 	if !goesOn && !b.r.Plan.Wait {
 		return confirmTime + hops
@@ -186,8 +186,8 @@ func (b *batch) patience(goesOn bool, withdrawn time.Time) time.Duration {
 	return min(returnGrace+confirmTime, time.Until(withdrawn.Add(2*returnGrace))) + hops
 }
 
-// breathe spaces out the attempts, in case the sub-overlord loses its session each time it gets the order.
-func (b *batch) breathe(ctx context.Context) {
+// paceRetry spaces out the attempts, in case the sub-overlord loses its session each time it gets the order.
+func (b *batch) paceRetry(ctx context.Context) {
 	wait := hurry - time.Since(b.begun)
 	if !b.deadline.IsZero() {
 		wait = min(wait, time.Until(b.deadline))
@@ -221,9 +221,9 @@ func (b *batch) request() *fleetpb.Delegate {
 	return d
 }
 
-// again waits until the order can be resent. It returns false if it cannot; the remaining machines have
+// awaitRetry waits until the order can be resent. It returns false if it cannot; the remaining machines have
 // then been ended or rerouted, unless ctx has ended.
-func (b *batch) again(ctx context.Context, rest []int32, code call.Code, why string) bool {
+func (b *batch) awaitRetry(ctx context.Context, rest []int32, code call.Code, why string) bool {
 	p := b.r.Plan
 	switch code {
 	case call.NoSession:
@@ -369,7 +369,7 @@ func (b *batch) end(rest []int32, code call.Code, detail string) {
 }
 
 // take records a group from the sub-overlord. It drops and notes machines outside the batch.
-func (b *batch) take(ctx context.Context, g Told) {
+func (b *batch) take(ctx context.Context, g HopResults) {
 	b.seen++
 	at, others := b.own(g.At)
 	if len(others) > 0 || len(g.Others) > 0 {
@@ -382,7 +382,7 @@ func (b *batch) take(ctx context.Context, g Told) {
 	if len(g.Took) > 0 {
 		res.Took = Micros(slices.Max(g.Took)) // the status depends on whether the call ran
 	}
-	left := b.counting(at, res)
+	left := b.acceptedFor(at, res)
 	if g.Code == call.NoSession { // another route may reach them
 		left = b.reroute(ctx, left, false)
 	}

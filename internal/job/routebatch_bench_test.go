@@ -29,9 +29,9 @@ func (noMachines) Stored([]string)                         {}
 
 func (h *hopsAtOnce) Arrival(string) <-chan struct{} { return nil }
 
-func (h *hopsAtOnce) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, take func(job.Told)) error {
+func (h *hopsAtOnce) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, take func(job.HopResults)) error {
 	at, _, err := h.plan.Find(h.folded[hop])
-	take(job.Told{At: at, Output: []byte(`{"ok":true}`), Took: h.took[:len(at)]})
+	take(job.HopResults{At: at, Output: []byte(`{"ok":true}`), Took: h.took[:len(at)]})
 	return err
 }
 

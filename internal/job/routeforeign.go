@@ -20,13 +20,13 @@ func (rt *Routes) Leads(machine, hop string) bool {
 	return is(rt.ways.best[i]) || slices.ContainsFunc(rt.ways.more[int32(i)], func(w way) bool { return is(w.hop) })
 }
 
-// Hop reports whether any route of the order begins with the named sub-overlord.
-func (rt *Routes) Hop(name string) bool {
+// HasHop reports whether any route of the order begins with the named sub-overlord.
+func (rt *Routes) HasHop(name string) bool {
 	return rt.ways != nil && slices.ContainsFunc(rt.ways.hops, func(h hop) bool { return h.name == name })
 }
 
-// Foreign records that a sub-overlord answered for a machine that was not delegated to it.
-func (rt *Routes) Foreign(hop, machine string) {
+// NoteForeign records that a sub-overlord answered for a machine that was not delegated to it.
+func (rt *Routes) NoteForeign(hop, machine string) {
 	if name, err := call.ParseName(machine); err == nil {
 		rt.note(hop, []string{name})
 	}

@@ -50,13 +50,13 @@ type carrier interface {
 	// cancels the order there if the cause wraps ErrGivenUp. Other errors are *call.Error: NoSession (not
 	// sent), SessionLost or Unavailable (may be retried), NoAnswer (an invalid answer), Cancelled
 	// (withdrawn before the sub-overlord began), or the sub-overlord's refusal.
-	Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(Told)) error
+	Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(HopResults)) error
 	// Arrival returns a channel that is closed once hop has a session, which may be at once.
 	Arrival(hop string) <-chan struct{}
 }
 
-// Told is a group of equal results as a sub-overlord reports it.
-type Told struct {
+// HopResults is a group of equal results as a sub-overlord reports it.
+type HopResults struct {
 	At     []int32  // positions in Plan.Machines, ascending
 	Others []string // names that are not in Plan.Machines
 	Code   call.Code
@@ -70,8 +70,8 @@ type Told struct {
 // cause its job continues: this overlord is stopping, or has all results.
 var ErrGivenUp = errors.New("given up")
 
-// carried reports whether a machine's call goes through a sub-overlord.
-func (rt *Routes) carried(i int) bool { return rt.via != nil && rt.via[i].Load() >= 0 }
+// isDelegated reports whether a machine's call goes through a sub-overlord.
+func (rt *Routes) isDelegated(i int) bool { return rt.via != nil && rt.via[i].Load() >= 0 }
 
 // hopOf returns the sub-overlord that a machine's call goes through, or "".
 func (rt *Routes) hopOf(i int) string {
@@ -130,7 +130,7 @@ func (rt *Routes) carryBatch(ctx context.Context, w carrier, h int16, at []int32
 	}
 	if len(rt.ways.more) > 0 || len(b.at) < len(hop.best) {
 		var err error
-		b.reach, err = only(hop.branch, func(name string) bool {
+		b.reach, err = filterBranch(hop.branch, func(name string) bool {
 			i, ok := rt.run.Plan.index(name)
 			if ok {
 				_, ok = slices.BinarySearch(b.at, int32(i))
@@ -155,8 +155,8 @@ func (rt *Routes) finishAll(at []int32, res call.Result, took []uint64) {
 	ended, all := at, true
 	for k, i := range at {
 		counts := r.advance(int(i), call.Finished)
-		if counts && doubted && rt.otherwiseLocked(int(i)) {
-			r.addAllLocked([]int32{i}, honest(res))
+		if counts && doubted && rt.mayHaveBegunLocked(int(i)) {
+			r.addAllLocked([]int32{i}, asMaybeBegun(res))
 			counts = false
 		}
 		switch {

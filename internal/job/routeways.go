@@ -217,8 +217,8 @@ func locate(all, some []string) []int32 {
 	return out
 }
 
-// only returns the part of a branch that leads to the machines that keep accepts, or nil.
-func only(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, error) {
+// filterBranch returns the part of a branch that leads to the machines that keep accepts, or nil.
+func filterBranch(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, error) {
 	out := &fleetpb.Branch{Name: b.GetName()}
 	if b.GetMachines() != "" {
 		list, err := target.Expand(b.GetMachines())
@@ -232,7 +232,7 @@ func only(b *fleetpb.Branch, keep func(name string) bool) (*fleetpb.Branch, erro
 		}
 	}
 	for _, sub := range b.GetBelow() {
-		o, err := only(sub, keep)
+		o, err := filterBranch(sub, keep)
 		if err != nil {
 			return nil, err
 		}

@@ -115,7 +115,7 @@ type Run struct {
 	complete  chan struct{}   // closed when every result is known
 	over      chan struct{}   // closed when Do has ended
 	unknown   map[string]bool // names of Plan.Unknown whose result an earlier process stored
-	base      int             // number of groups that are only in the store; see Restore and letGoLocked
+	base      int             // number of groups that are only in the store; see Restore and evictGroupsLocked
 	groups    []Group         // stored groups, from number base on
 	known     call.Counts     // of all stored groups
 	unsent    map[string]bool // machines and sub-overlords to which no earlier process sent the order
@@ -157,11 +157,11 @@ func (r *Run) Deliver(res call.Result) bool {
 	}
 	switch res.Code {
 	case call.Repeated:
-		r.tell(i, func(n *news) { n.look = true })
+		r.postNews(i, func(n *news) { n.look = true })
 		return false
 	case call.Busy, call.Unavailable:
 		if r.Plan.Wait {
-			r.tell(i, func(n *news) { n.refused = res.Code.String() + ": " + res.Detail })
+			r.postNews(i, func(n *news) { n.refused = res.Code.String() + ": " + res.Detail })
 			return false
 		}
 	}
@@ -181,8 +181,8 @@ func (r *Run) finish(i int, res call.Result) bool {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if neverBegan(res) && r.Routes.otherwiseLocked(i) {
-		res = honest(res)
+	if neverBegan(res) && r.Routes.mayHaveBegunLocked(i) {
+		res = asMaybeBegun(res)
 	}
 	r.addLocked(i, res)
 	return true
@@ -201,8 +201,8 @@ func (r *Run) advance(i int, to call.State) bool {
 	}
 }
 
-// back resets a call that did not arrive to call.Planned. It returns false if the call has a result.
-func (r *Run) back(i int) bool {
+// resetToPlanned resets a call that did not arrive to call.Planned. It returns false if the call has a result.
+func (r *Run) resetToPlanned(i int) bool {
 	for {
 		old := r.state[i].Load()
 		if old >= uint32(call.Finished) {
@@ -216,8 +216,8 @@ func (r *Run) back(i int) bool {
 
 func (r *Run) name(i int) string { return r.Plan.Machines()[i] }
 
-// at returns the state of a call.
-func (r *Run) at(i int) call.State { return call.State(r.state[i].Load()) }
+// callState returns the state of a call.
+func (r *Run) callState(i int) call.State { return call.State(r.state[i].Load()) }
 
 func (r *Run) addLocked(place int, res call.Result) {
 	r.fold.took[place] = res.Took
@@ -228,7 +228,7 @@ func (r *Run) addLocked(place int, res call.Result) {
 func (r *Run) addAllLocked(at []int32, res call.Result) {
 	r.fold.add(at, res, r.keepLocked)
 	r.counts.Add(res.Status(), len(at))
-	r.judgeLocked(at, res.Code, res.Status())
+	r.countFailuresLocked(at, res.Code, res.Status())
 	if r.counts.Done() == r.counts.Targeted {
 		close(r.complete)
 	}
@@ -266,7 +266,7 @@ func (r *Run) Awaits(machine string) bool {
 	if !ok {
 		return false
 	}
-	at := r.at(i)
+	at := r.callState(i)
 	return at > call.Planned && at < call.Finished
 }
 
@@ -283,12 +283,12 @@ func (r *Run) Cancel() (running, skipped []string) {
 		switch {
 		case r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)): // the sender will skip it
 			res := call.Result{Machine: name, Code: call.Cancelled, Detail: detailNeverSent}
-			if r.Routes.otherwiseLocked(i) {
-				res = honest(res)
+			if r.Routes.mayHaveBegunLocked(i) {
+				res = asMaybeBegun(res)
 			}
 			r.addLocked(i, res)
 			skipped = append(skipped, name)
-		case r.at(i) < call.Finished:
+		case r.callState(i) < call.Finished:
 			running = append(running, name)
 		}
 	}
@@ -328,7 +328,7 @@ func (r *Run) Closed() <-chan struct{} { return r.over }
 func (r *Run) Waiting(limit int) []string {
 	var out []string
 	for i, name := range r.Plan.Machines() {
-		if r.at(i) < call.Finished && len(out) < limit {
+		if r.callState(i) < call.Finished && len(out) < limit {
 			out = append(out, name)
 		}
 	}

@@ -78,8 +78,8 @@ func (r *Run) exceeded() <-chan struct{} {
 	return r.rolling.exceeded
 }
 
-// judgeLocked counts a result against the rollout's tolerance for failures.
-func (r *Run) judgeLocked(at []int32, code call.Code, status call.Status) {
+// countFailuresLocked counts a result against the rollout's tolerance for failures.
+func (r *Run) countFailuresLocked(at []int32, code call.Code, status call.Status) {
 	ro := r.rolling
 	if ro == nil {
 		return
@@ -126,7 +126,7 @@ func (r *Run) restoreLocked(g Group) {
 			at = append(at, int32(len(r.Plan.Machines())+i))
 		}
 	}
-	r.judgeLocked(at, g.Code, g.Status)
+	r.countFailuresLocked(at, g.Code, g.Status)
 	r.keptLocked(g.Names)
 }
 
@@ -154,7 +154,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		back = time.Now().Add(returnGrace)
 	}
 	for ctx.Err() == nil {
-		if r.rest(ctx, k) != nil {
+		if r.recordPauseStart(ctx, k) != nil {
 			return
 		}
 		r.mu.Lock()
@@ -182,7 +182,7 @@ func (r *Run) roll(ctx context.Context, w wire, k keeper) {
 		case r.Plan.Order.Early(time.Now()):
 			r.hold(ctx, r.Plan.NextLook())
 		case now.Step == rollout.Begin:
-			if time.Now().Before(back) && !r.returned(ctx, w, back) {
+			if time.Now().Before(back) && !r.awaitStageSessions(ctx, w, back) {
 				continue
 			}
 			if r.begin(ctx, k) != nil {
@@ -209,9 +209,9 @@ func (r *Run) hold(ctx context.Context, until time.Time) {
 	}
 }
 
-// returned waits, at most until the given time, for the next stage's machines to connect. It returns false
+// awaitStageSessions waits, at most until the given time, for the next stage's machines to connect. It returns false
 // if an operator's command or ctx interrupts it.
-func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
+func (r *Run) awaitStageSessions(ctx context.Context, w wire, until time.Time) bool {
 	r.mu.Lock()
 	next := r.Plan.stages[r.rolling.state.Begun]
 	r.mu.Unlock()
@@ -241,8 +241,8 @@ func (r *Run) returned(ctx context.Context, w wire, until time.Time) bool {
 	return true
 }
 
-// rest stores the start of the pause after a stage, if the rules have one and it is not stored yet.
-func (r *Run) rest(ctx context.Context, k keeper) error {
+// recordPauseStart stores the start of the pause after a stage, if the rules have one and it is not stored yet.
+func (r *Run) recordPauseStart(ctx context.Context, k keeper) error {
 	r.mu.Lock()
 	s := r.rolling.state
 	begins := r.Plan.Rollout.Rules.Pause > 0 && s.Rested.IsZero() && s.Begun > 0 && s.Begun < len(r.rolling.over) && r.rolling.awaited[s.Begun-1] == 0
@@ -272,7 +272,7 @@ func (r *Run) begin(ctx context.Context, k keeper) error {
 
 // keepStage stores the fields of the rollout's state that the run owns; operators own the others.
 func (r *Run) keepStage(ctx context.Context, k keeper, s rollout.State) error {
-	if err := r.insist(ctx, "the stage", func() error { return k.KeepStage(ctx, r.Plan.ID, s) }); err != nil {
+	if err := r.retryWrite(ctx, "the stage", func() error { return k.KeepStage(ctx, r.Plan.ID, s) }); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -280,7 +280,7 @@ func (r *Run) keepStage(ctx context.Context, k keeper, s rollout.State) error {
 	now := &r.rolling.state
 	now.Begun, now.Since, now.Rested = s.Begun, s.Since, s.Rested
 	r.problem = ""
-	r.tellLocked()
+	r.notifyWatchersLocked()
 	return nil
 }
 
@@ -326,8 +326,8 @@ func (r *Run) leaveOut(res call.Result) {
 	for i := range r.state {
 		switch {
 		case !r.state[i].CompareAndSwap(uint32(call.Planned), uint32(call.Finished)):
-		case r.Routes.otherwiseLocked(i):
-			r.addLocked(i, honest(res))
+		case r.Routes.mayHaveBegunLocked(i):
+			r.addLocked(i, asMaybeBegun(res))
 		default:
 			at = append(at, int32(i))
 		}
@@ -377,7 +377,7 @@ func (r *Run) steer(set func(*rollout.State)) {
 		return
 	}
 	set(&r.rolling.state)
-	r.tellLocked()
+	r.notifyWatchersLocked()
 	select {
 	case r.rolling.steered <- struct{}{}:
 	default:

@@ -402,7 +402,7 @@ func (l *liar) Ask(m string, number uint64, _ bool) error {
 	defer l.mu.Unlock()
 	l.asked++
 	go func() {
-		l.run.Told(m, job.Answer{Number: number, State: job.None})
+		l.run.DeliverAnswer(m, job.Answer{Number: number, State: job.None})
 		for range 100 {
 			l.run.Finishing(m)
 		}

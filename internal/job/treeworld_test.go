@@ -85,7 +85,7 @@ func (l *level) Arrival(hop string) <-chan struct{} {
 }
 
 // Delegate implements the run's wire.
-func (l *level) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.Told)) error {
+func (l *level) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.HopResults)) error {
 	s := l.hops[hop]
 	if s == nil {
 		return call.Errorf(call.NoSession, "there is no %s", hop)
@@ -145,12 +145,12 @@ func (l *level) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, w
 }
 
 // told returns a group as a parent hears of it.
-func told(p *job.Plan, g job.Group) job.Told {
+func told(p *job.Plan, g job.Group) job.HopResults {
 	at, others, err := p.Find(target.Fold(g.Names))
 	if err != nil {
 		panic(err)
 	}
-	t := job.Told{At: at, Others: others, Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
+	t := job.HopResults{At: at, Others: others, Code: g.Code, Detail: g.Detail, Output: g.Output, Cut: g.Cut}
 	if len(g.Took) == len(at) && len(others) == 0 {
 		t.Took = micros(g.Took)
 	}

@@ -133,7 +133,7 @@ func (w *machines) Ask(name string, number uint64, cancel bool) error {
 		a.State = job.None
 	}
 	slow := m.slow
-	go func() { time.Sleep(slow); w.run.Told(name, a) }()
+	go func() { time.Sleep(slow); w.run.DeliverAnswer(name, a) }()
 	return nil
 }
 
@@ -168,6 +168,6 @@ type noHops struct{}
 
 func (noHops) Arrival(string) <-chan struct{} { return nil }
 
-func (noHops) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, _ func(job.Told)) error {
+func (noHops) Delegate(_ context.Context, hop string, _ *fleetpb.Delegate, _ <-chan struct{}, _ func(job.HopResults)) error {
 	return call.Errorf(call.NoSession, "there is no %s", hop)
 }

@@ -127,7 +127,7 @@ func (a auditAPI) records(ctx context.Context, m *apipb.AuditListRequest, search
 				return
 			}
 			rec, err := audit.Decode(row.Leaf)
-			if err == nil && !fits(rec, m) {
+			if err == nil && !matchesFilter(rec, m) {
 				continue
 			}
 			// An unreadable record is listed too; Verify explains the damage.
@@ -167,7 +167,7 @@ func folded(records iter.Seq2[*apipb.AuditRecord, error]) iter.Seq2[*apipb.Audit
 	}
 }
 
-func fits(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
+func matchesFilter(rec *auditpb.Record, r *apipb.AuditListRequest) bool {
 	return (r.Action == "" || rec.Action == r.Action) && (r.Subject == "" || rec.Subject == r.Subject) && (r.Actor == "" || rec.Actor == r.Actor)
 }
 

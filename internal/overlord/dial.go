@@ -21,7 +21,7 @@ func (o *Overlord) dial(ctx context.Context, name, addr string) (serve func(), e
 		o.Log.Debug("minion not reached", "machine", name, "address", addr, "error", err)
 		return nil, err
 	}
-	return func() { o.serve(conn) }, nil
+	return func() { o.serveSession(conn) }, nil
 }
 
 // dialAgain reconnects to a dialled machine that has a fresh certificate. The new session replaces the one

@@ -21,7 +21,7 @@ import (
 // endsAt returns what the status says at a time, and the events that are open then.
 func endsAt(t *testing.T, o *Overlord, now time.Time) (s *apipb.StatusResponse, open []string) {
 	t.Helper()
-	o.certs.WatchEnds(t.Context(), now)
+	o.certs.CheckExpiries(t.Context(), now)
 	resp, err := fleetAPI{o}.Status(t.Context(), connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestEndsAreToldAbove(t *testing.T) {
 	t.Parallel()
 	top := started(t, settings.Config{Name: "top"})
 	low := below(t, top, top, "low")
-	low.certs.WatchEnds(t.Context(), time.Now().Add(pki.OverlordLife))
+	low.certs.CheckExpiries(t.Context(), time.Now().Add(pki.OverlordLife))
 	wait.Until(t, "top has the events of low", func() bool {
 		rows, err := top.Storage.DB.OpenEventsOf(t.Context(), "low")
 		if err != nil {

@@ -19,8 +19,8 @@ func (o *Overlord) registerMetrics() {
 		func() float64 { return float64(len(o.Fleet.Refusing())) })
 	gauge("dominion_jobs_running", "Jobs with calls in the air.", func() float64 { return float64(o.jobs.Table.Count()) })
 	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.Storage.LogSize()) })
-	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return truth(o.Storage.AuditProblem() != "") })
-	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return truth(o.Storage.Problem() != "") })
+	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return boolToFloat(o.Storage.AuditProblem() != "") })
+	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return boolToFloat(o.Storage.Problem() != "") })
 	gauge("dominion_handshakes_pending", "TLS handshakes under way.", func() float64 { return float64(o.sessions.stats.Pending.Load()) })
 	total := func(name, help string, f func() uint64) {
 		o.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(f()) }))
@@ -37,7 +37,7 @@ func (o *Overlord) registerMetrics() {
 	o.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }
 
-func truth(b bool) float64 {
+func boolToFloat(b bool) float64 {
 	if b {
 		return 1
 	}

@@ -30,9 +30,9 @@ import (
 	"dominion/internal/session"
 )
 
-// guard lets only operators through to h. The exceptions check their callers themselves: enrolment, which
+// routeByCaller lets only operators through to h. The exceptions check their callers themselves: enrolment, which
 // answers anybody, installation, key sharing between hosts, and provisioning.
-func (o *Overlord) guard(h http.Handler) http.Handler {
+func (o *Overlord) routeByCaller(h http.Handler) http.Handler {
 	stranger := serving.WithReadDeadline(h, serving.StrangerBody)
 	node := serving.WithReadDeadline(o.nodes.Handler(), serving.StrangerBody)
 	operator := o.access.OperatorsOnly(h)
@@ -63,7 +63,7 @@ type sessions struct {
 
 func (o *Overlord) prepareSessions() {
 	o.sessions.options = session.Options{
-		Hello: o.answer, Ready: o.ready, Answer: true, Handler: handler{o}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0),
+		Hello: o.answerHello, Ready: o.sessionReady, Answer: true, Handler: handler{o}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0),
 		Stats: &o.sessions.stats, Log: o.Log,
 	}
 	o.sessions.requests = semaphore.NewWeighted(256)
@@ -78,14 +78,14 @@ func (o *Overlord) newListener(ln net.Listener) *session.Listener {
 		// guard checks API certificates on each request instead. It can explain a refusal, whereas a TLS
 		// alert may never reach the client.
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: serving.LimitPeerCerts},
-		Serve: func(_ context.Context, conn *tls.Conn) { o.serve(conn) },
+		Serve: func(_ context.Context, conn *tls.Conn) { o.serveSession(conn) },
 		Stats: &o.sessions.stats, Log: o.Log,
 	})
 }
 
-// serve runs one minion's session until it ends. It uses Life as its context, because sessions outlive the
+// serveSession runs one minion's session until it ends. It uses Life as its context, because sessions outlive the
 // listener by the grace period.
-func (o *Overlord) serve(conn *tls.Conn) {
+func (o *Overlord) serveSession(conn *tls.Conn) {
 	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
 		if _, ok := o.sessions.connects.Take(time.Now(), id.Name, access.SessionsPerMinute); !ok {
 			o.Log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
@@ -130,7 +130,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle("GET "+install.Path+"/", o.hosts.Installer(d))
 	o.nodes.SetConnLimit(d)
 	return &http.Server{
-		Handler: serving.WithStallLimit(o.guard(mux), serving.StallTimeout), ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
+		Handler: serving.WithStallLimit(o.routeByCaller(mux), serving.StallTimeout), ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: serving.MaxStreams, MaxReceiveBufferPerConnection: serving.StrangerWindow, MaxReceiveBufferPerStream: serving.StrangerWindow},
 		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: serving.QuietLog(o.Log),
 	}
@@ -164,7 +164,7 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 	defer renew.Stop()
 	defer show.Stop()
 	defer look.Stop()
-	o.certs.MarkUnlisted() // the clock may have been wrong under an older release
+	o.certs.ScheduleRelist() // the clock may have been wrong under an older release
 	o.certs.CheckClock(ctx)
 	o.certs.Relist(ctx)
 	o.certs.ReadEnds(ctx, time.Now())
@@ -176,7 +176,7 @@ func (o *Overlord) housekeeping(ctx context.Context) error {
 			if o.Keys.Root != nil { // without the key, KeepRenewed or KeepShared does it
 				o.certs.RenewOwn(ctx, time.Now())
 			}
-			o.certs.WatchEnds(ctx, time.Now())
+			o.certs.CheckExpiries(ctx, time.Now())
 		case <-show.C:
 			o.MarkClock(ctx)
 			o.certs.Relist(ctx)
@@ -212,7 +212,7 @@ func (o *Overlord) reload() {
 		if rerr == nil {
 			c.Level = o.Config.Level
 			if c, rerr = c.WithDefaults(); rerr == nil {
-				rerr = errors.Join(o.Registrar.SetAutosign(settings.AutosignRules(c.Autosign)), o.nodes.Reapprove(c.Provision))
+				rerr = errors.Join(o.Registrar.SetAutosign(settings.AutosignRules(c.Autosign)), o.nodes.SetApprovalRules(c.Provision))
 			}
 		}
 		err = errors.Join(err, rerr)
@@ -224,8 +224,8 @@ func (o *Overlord) reload() {
 	o.Log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
 }
 
-// startWatching starts the polling loops for presence, rules and the index of the audit log.
-func (o *Overlord) startWatching(ctx context.Context, g *errgroup.Group) {
+// startPolling starts the polling loops for presence, rules and the index of the audit log.
+func (o *Overlord) startPolling(ctx context.Context, g *errgroup.Group) {
 	every := func(period time.Duration, what string, do func(context.Context) error) {
 		g.Go(func() error {
 			for failed := false; await.Sleep(ctx, period) == nil; {

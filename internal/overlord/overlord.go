@@ -71,7 +71,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs)
-	o.hosts = hosts.New(co, o.access, m, o.routes, o.serve)
+	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
 	o.certs = certs.New(co, certs.Parts{Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
 	o.tree = tree.New(co, tree.Parts{Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
 
@@ -94,15 +94,15 @@ func Run(ctx context.Context, cfg settings.Config, log *slog.Logger) (err error)
 	}
 	run.HideDescriptors()
 	for {
-		if err = once(ctx, &cfg, log); !errors.Is(err, hosts.ErrTakenOver) || ctx.Err() != nil {
+		if err = runOnce(ctx, &cfg, log); !errors.Is(err, hosts.ErrTakenOver) || ctx.Err() != nil {
 			return err
 		}
 		log.Warn("another host of this overlord has taken over; this one writes nothing more, and stands by", "name", cfg.Name)
 	}
 }
 
-// once runs the daemon until it stops or another host takes over its store.
-func once(ctx context.Context, config *settings.Config, log *slog.Logger) (err error) {
+// runOnce runs the daemon until it stops or another host takes over its store.
+func runOnce(ctx context.Context, config *settings.Config, log *slog.Logger) (err error) {
 	cfg := *config
 	var ln net.Listener // opened early if this host may have to stand by
 	if cfg.Store != "" {
@@ -173,10 +173,10 @@ func (o *Overlord) run(ctx context.Context, ln, sock, boot, legacy net.Listener)
 	g.Go(func() error { return o.sessions.dialer.Run(gctx) })
 	g.Go(func() error { return o.housekeeping(gctx) })
 	g.Go(func() error { o.access.RelistUnlisted(gctx); return nil })
-	g.Go(func() error { o.retain(gctx); return nil })
+	g.Go(func() error { o.pruneLoop(gctx); return nil })
 	g.Go(func() error { o.cluster.Run(gctx); return nil })
 	g.Go(func() error { o.events.RunHooks(gctx); return nil })
-	o.startWatching(gctx, g)
+	o.startPolling(gctx, g)
 	if o.Parent != nil {
 		g.Go(func() error { return o.Parent.Agent.Run(gctx, time.Duration(o.Config.Grace)) })
 		g.Go(func() error { return o.tree.KeepRenewed(gctx) })

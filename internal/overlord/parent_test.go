@@ -45,7 +45,7 @@ func TestTimeFor(t *testing.T) {
 	for ms, want := range map[uint64]time.Duration{
 		0: fleet.CallTimeout, 1: time.Millisecond, 1000: 980 * time.Millisecond, 30_000: fleet.CallTimeout - 20*time.Millisecond, 1 << 60: fleet.CallTimeout,
 	} {
-		if got := timeFor(ms); got != want {
+		if got := requestTimeout(ms); got != want {
 			t.Errorf("timeFor(%d) = %s; want %s", ms, got, want)
 		}
 	}

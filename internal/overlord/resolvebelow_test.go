@@ -167,7 +167,7 @@ func TestMinionsMayNotAskForGroups(t *testing.T) {
 	t.Parallel()
 	o := opened(t)
 	for _, m := range []string{session.MethodGroups, session.MethodMap, session.MethodDelegate} {
-		if _, err := o.minionAsks(t.Context(), nil, &fleetpb.Call{Method: m, Args: []byte("{}")}); call.CodeOf(err) != call.NotFound {
+		if _, err := o.handleMinionCall(t.Context(), nil, &fleetpb.Call{Method: m, Args: []byte("{}")}); call.CodeOf(err) != call.NotFound {
 			t.Errorf("%s: %v; want not found", m, err)
 		}
 	}

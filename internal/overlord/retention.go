@@ -11,14 +11,14 @@ import (
 // soon is the longest delay before the first pruning. The delay lets machines reconnect first.
 const soon = 5 * time.Minute
 
-// retain prunes the store by the retention settings until ctx ends. It removes nothing while the clock is
+// pruneLoop prunes the store by the retention settings until ctx ends. It removes nothing while the clock is
 // in doubt, because a clock that is years ahead makes everything look too old.
-func (o *Overlord) retain(ctx context.Context) {
+func (o *Overlord) pruneLoop(ctx context.Context) {
 	c, db := o.Config.Retention, o.Storage.DB
 	pruner := db.Pruner(store.Retention{Jobs: c.ResultsFor(), Records: time.Duration(c.Audit), RecordSize: int64(c.AuditSize)})
-	next := time.NewTimer(min(soon, c.Every()))
+	next := time.NewTimer(min(soon, c.PruneInterval()))
 	defer next.Stop()
-	for told := ""; ; next.Reset(c.Every()) {
+	for told := ""; ; next.Reset(c.PruneInterval()) {
 		select {
 		case <-ctx.Done():
 			return

@@ -25,13 +25,13 @@ func TestRootReachesSubOverlords(t *testing.T) {
 	if err := top.Keys.Renew(now); err != nil {
 		t.Fatal(err)
 	}
-	top.certs.WatchEnds(t.Context(), now)
+	top.certs.CheckExpiries(t.Context(), now)
 	if k, err := pki.OpenLogKey(old, top.Storage.LogKeyStatement()); err != nil || !k.NotAfter.Equal(next.Cert.NotAfter) {
 		t.Errorf("the statement about the log key ends at %s, %v; want %s", k.NotAfter, err, next.Cert.NotAfter)
 	}
 	low.Parent.Agent.Reconnect(t.Context())
 	wait.Until(t, "low knows the newer root", func() bool { return low.Trust.Root().Equal(next.Cert) })
-	low.certs.WatchEnds(t.Context(), now)
+	low.certs.CheckExpiries(t.Context(), now)
 	b, err := low.Dir.ReadFile(statedir.RootCert)
 	if err != nil {
 		t.Fatal(err)

@@ -14,12 +14,12 @@ import (
 
 const maxFacts = 256 << 10 // bytes of JSON
 
-// answer builds the reply to a minion's HELLO. It carries the revocation list if ours is newer, and the
+// answerHello builds the reply to a minion's HELLO. It carries the revocation list if ours is newer, and the
 // audit log's head with a proof that it extends the minion's checkpoint.
-func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
+func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleetpb.Hello, error) {
 	out := &fleetpb.Hello{AgentVersion: o.Config.Version, TimeMs: time.Now().UnixMilli()}
 	if len(hello.JournalId) > 0 { // the minion keeps the first birth time that it gets
-		out.JournalBirthMs = fleet.BirthOf(hello, time.Now()).UnixMilli()
+		out.JournalBirthMs = fleet.JournalBirth(hello, time.Now()).UnixMilli()
 	}
 	list := o.access.Revocations()
 	out.RevocationNumber = list.Number()
@@ -38,8 +38,8 @@ func (o *Overlord) answer(s *session.Session, hello *fleetpb.Hello) (*fleetpb.He
 	return out, nil
 }
 
-// ready registers a session after the HELLO exchange.
-func (o *Overlord) ready(s *session.Session) {
+// sessionReady registers a session after the HELLO exchange.
+func (o *Overlord) sessionReady(s *session.Session) {
 	peer := s.Peer()
 	var reason string
 	var revoked bool // since the handshake
@@ -57,7 +57,7 @@ func (o *Overlord) ready(s *session.Session) {
 	o.Fleet.CloneRenamed(s.PeerHello().FormerName)
 	o.rules.Resend()
 	o.jobs.Arrived(peer.Name)
-	if st, ok := o.Fleet.State(peer.Name); ok && st.Refusal.Doubtful() {
+	if st, ok := o.Fleet.State(peer.Name); ok && st.Refusal.NeedsRecheck() {
 		o.presence.AskAgain(s)
 	}
 	o.cluster.Arrived(s)
@@ -90,7 +90,7 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		o.nodes.ServeProvisionFile(s, id, c)
 		return
 	}
-	if !o.Fleet.MayAsk(s.Peer().Name, time.Now()) {
+	if !o.Fleet.AllowRequest(s.Peer().Name, time.Now()) {
 		o.Reply(s, id, nil, call.Errorf(call.Busy, "this machine asks too often; at most %d times at once and once in %s", fleet.AskBurst, fleet.AskEvery))
 		return
 	}
@@ -100,16 +100,16 @@ func (h handler) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 	}
 	o.Background.Go(func() {
 		defer o.sessions.requests.Release(1)
-		ctx, cancel := context.WithTimeout(o.Life, timeFor(c.TimeoutMs))
+		ctx, cancel := context.WithTimeout(o.Life, requestTimeout(c.TimeoutMs))
 		defer cancel()
-		out, err := o.minionAsks(ctx, s, c)
+		out, err := o.handleMinionCall(ctx, s, c)
 		o.Reply(s, id, out, err)
 	})
 }
 
-// timeFor returns the time limit for a request whose peer waits ms milliseconds (zero: unspecified). The
+// requestTimeout returns the time limit for a request whose peer waits ms milliseconds (zero: unspecified). The
 // limit is a little shorter, so that the peer still learns which further step timed out.
-func timeFor(ms uint64) time.Duration {
+func requestTimeout(ms uint64) time.Duration {
 	const margin = 20 * time.Millisecond
 	if ms == 0 || ms > uint64(fleet.CallTimeout/time.Millisecond) {
 		return fleet.CallTimeout
@@ -117,8 +117,8 @@ func timeFor(ms uint64) time.Duration {
 	return max(time.Duration(ms)*time.Millisecond-margin, time.Millisecond)
 }
 
-// minionAsks carries out one of the few methods that minions may call.
-func (o *Overlord) minionAsks(ctx context.Context, s *session.Session, c *fleetpb.Call) (any, error) {
+// handleMinionCall carries out one of the few methods that minions may call.
+func (o *Overlord) handleMinionCall(ctx context.Context, s *session.Session, c *fleetpb.Call) (any, error) {
 	switch c.Method {
 	case session.MethodFacts:
 		var doc map[string]json.RawMessage

@@ -9,10 +9,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Batch switches this process to SCHED_BATCH (see sched(7)), so that a waking thread does not preempt the
+// UseBatchScheduling switches this process to SCHED_BATCH (see sched(7)), so that a waking thread does not preempt the
 // running one. The daemon then reads many answers per wakeup; with an idle processor nothing changes. It
 // affects the whole process, so the daemon's main calls it before it starts anything.
-func Batch() error {
+func UseBatchScheduling() error {
 	tasks, err := os.ReadDir("/proc/self/task")
 	if err != nil {
 		return fmt.Errorf("schedule in batches: %w", err)

@@ -20,7 +20,7 @@ func TestBatch(t *testing.T) {
 		}
 		return
 	}
-	if err := tuning.Batch(); err != nil {
+	if err := tuning.UseBatchScheduling(); err != nil {
 		t.Fatal(err)
 	}
 	attr, err := unix.SchedGetAttr(0, 0)

@@ -55,7 +55,7 @@ func (ac *Control) LoadPolicy() error {
 		return fmt.Errorf("policy %s is gone; without it everything would be allowed, which takes a restart", path)
 	}
 	if p != nil {
-		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.PatternOf)
+		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.PolicyLiveGroup)
 	}
 	ac.policy.Store(p)
 	return nil

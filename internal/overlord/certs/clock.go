@@ -19,7 +19,7 @@ func (cm *Manager) CheckClock(ctx context.Context) {
 	}
 	if cm.Keys.Root != nil && (cm.Keys.Due(now) || !cm.renewFailed.IsZero()) && time.Since(cm.renewFailed) >= renewPause {
 		cm.RenewOwn(ctx, now)
-		cm.WatchEnds(ctx, now)
+		cm.CheckExpiries(ctx, now)
 	}
 	if sure { // a wrong clock would cut every machine's session
 		cm.cutExpired(now)
@@ -53,5 +53,5 @@ func (cm *Manager) Relist(ctx context.Context) {
 	}
 }
 
-// MarkUnlisted makes the next Relist compare the revocation list with the store.
-func (cm *Manager) MarkUnlisted() { cm.unlisted.Store(true) }
+// ScheduleRelist makes the next Relist compare the revocation list with the store.
+func (cm *Manager) ScheduleRelist() { cm.unlisted.Store(true) }

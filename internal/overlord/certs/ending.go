@@ -66,8 +66,8 @@ type ends struct {
 	shownLate []*apipb.CertificateEnd
 }
 
-// WatchEnds puts the newest root in force, and raises events for overdue certificates.
-func (cm *Manager) WatchEnds(ctx context.Context, now time.Time) {
+// CheckExpiries puts the newest root in force, and raises events for overdue certificates.
+func (cm *Manager) CheckExpiries(ctx context.Context, now time.Time) {
 	if err := cm.followRoot(); err != nil {
 		cm.Log.Error("the newest root is not in force", "error", err)
 	}

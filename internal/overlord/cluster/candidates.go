@@ -244,7 +244,7 @@ func (c *candidates) announceOnce(v *version, s *session.Session, name string, h
 	case serves:
 		done = seen.Serial == v.serial && reason == "" && r.Serving
 	default: // it has dropped our data, or never had any
-		done = seen.Serial == v.serial && reason == "" || !v.mine(seen, c.k.Config.Name)
+		done = seen.Serial == v.serial && reason == "" || !v.sameOrigin(seen, c.k.Config.Name)
 	}
 	outdated := c.k.current() != v // an error about a replaced version does not count
 	c.mu.Lock()
@@ -305,26 +305,26 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 		return seen, truncate.Bytes("our own header does not hold: "+err.Error(), 1000)
 	}
 	switch {
-	case !v.mine(seen, mine.Signer):
+	case !v.sameOrigin(seen, mine.Signer):
 		if reason == "" {
 			reason = fmt.Sprintf("it has data of cluster %s signed by overlord/%s", seen.Cluster, seen.Signer)
 		}
 	case seen.Serial > mine.Serial:
-		return seen, c.raise(name, seen, "")
+		return seen, c.raiseAboveCandidate(name, seen, "")
 	case seen.Serial == mine.Serial && !seen.Same(&mine.Header):
 		c.k.Log.Error("two versions of the cluster data have one serial: the store is an older copy; a newer version takes the place of both", "machine", name, "serial", seen.Serial)
-		return seen, c.raise(name, seen, "with other content ")
+		return seen, c.raiseAboveCandidate(name, seen, "with other content ")
 	}
 	return seen, reason
 }
 
-// mine reports whether h belongs to v's cluster and was signed by the given overlord.
-func (v *version) mine(h *cluster.Signed, overlord string) bool {
+// sameOrigin reports whether h belongs to v's cluster and was signed by the given overlord.
+func (v *version) sameOrigin(h *cluster.Signed, overlord string) bool {
 	return h.Cluster == v.doc.UUID() && h.Signer == overlord
 }
 
-// raise makes a version above the one that a machine has. It returns the reason for a failure, or "".
-func (c *candidates) raise(name string, seen *cluster.Signed, how string) string {
+// raiseAboveCandidate makes a version above the one that a machine has. It returns the reason for a failure, or "".
+func (c *candidates) raiseAboveCandidate(name string, seen *cluster.Signed, how string) string {
 	if seen.Serial > maxRaise {
 		return fmt.Sprintf("it holds serial %d, signed by overlord/%s: no version is made above that; stop its agent, remove cluster/header from its state directory and start it again", seen.Serial, seen.Signer)
 	}

@@ -69,7 +69,7 @@ func FuzzClusterAnswer(f *testing.F) {
 		if len(reason) > 1000 {
 			t.Fatalf("a reason of %d bytes", len(reason))
 		}
-		if seen != nil && (seen.Serial != v.serial || !v.mine(seen, "main")) {
+		if seen != nil && (seen.Serial != v.serial || !v.sameOrigin(seen, "main")) {
 			t.Fatalf("taken for a header of ours: %x", r.Header)
 		}
 	})

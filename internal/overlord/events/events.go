@@ -234,7 +234,7 @@ func (ek *Keeper) CloseAllOf(source string) {
 	err := ek.Storage.DB.Update(ek.Life, func(tx *store.Tx) error {
 		rows, err := tx.OpenEventsOf(ek.Life, source)
 		if err == nil {
-			rows, err = withOwn(ek.Life, tx, rows, source)
+			rows, err = withRefusalEvent(ek.Life, tx, rows, source)
 		}
 		if err != nil || len(rows) == 0 {
 			return err
@@ -359,8 +359,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// withOwn appends the machine's open fleet.RefusalEvent to rows. Presence closes its own events.
-func withOwn(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
+// withRefusalEvent appends the machine's open fleet.RefusalEvent to rows. Presence closes its own events.
+func withRefusalEvent(ctx context.Context, tx *store.Tx, rows []store.Event, machine string) ([]store.Event, error) {
 	own, err := tx.OpenEventsOf(ctx, OwnSource)
 	for _, r := range own {
 		if r.Machine == machine && r.Name == fleet.RefusalEvent {

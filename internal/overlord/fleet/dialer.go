@@ -22,13 +22,13 @@ type Dialer struct {
 	connect   func(ctx context.Context, name, addr string) (serve func(), err error)
 
 	wake   chan struct{} // capacity 1: an address changed or a session ended
-	news   chan dialNews
+	news   chan dialProgress
 	next   map[string]*attempt
 	inHand int // connection attempts in progress
 }
 
-// dialNews reports the progress of an attempt.
-type dialNews struct {
+// dialProgress reports the progress of an attempt.
+type dialProgress struct {
 	name   string
 	made   bool // dialling has succeeded or failed
 	over   bool // the session has ended, or never began
@@ -46,7 +46,7 @@ type attempt struct {
 func NewDialer(f *Fleet, connect func(ctx context.Context, name, addr string) (serve func(), err error)) *Dialer {
 	return &Dialer{
 		addresses: f.dialled, connected: func(name string) bool { return f.Session(name) != nil }, connect: connect,
-		wake: make(chan struct{}, 1), news: make(chan dialNews), next: make(map[string]*attempt),
+		wake: make(chan struct{}, 1), news: make(chan dialProgress), next: make(map[string]*attempt),
 	}
 }
 
@@ -79,13 +79,13 @@ func (d *Dialer) Run(ctx context.Context) error {
 		case <-d.wake:
 		case <-timer.C:
 		case n := <-d.news:
-			d.hear(n)
+			d.applyProgress(n)
 		}
 		timer.Reset(d.start(ctx, &attempts))
 	}
 }
 
-func (d *Dialer) hear(n dialNews) {
+func (d *Dialer) applyProgress(n dialProgress) {
 	a := d.next[n.name]
 	if n.made {
 		d.inHand--
@@ -134,12 +134,12 @@ func (d *Dialer) start(ctx context.Context, attempts *sync.WaitGroup) time.Durat
 func (d *Dialer) session(ctx context.Context, name, addr string, b *session.Backoff) {
 	serve, err := d.connect(ctx, name, addr)
 	if err != nil {
-		d.news <- dialNews{name: name, made: true, over: true}
+		d.news <- dialProgress{name: name, made: true, over: true}
 		return
 	}
 	b.Reset()
-	d.news <- dialNews{name: name, made: true}
+	d.news <- dialProgress{name: name, made: true}
 	began := time.Now()
 	serve()
-	d.news <- dialNews{name: name, over: true, lasted: time.Since(began) > settled}
+	d.news <- dialProgress{name: name, over: true, lasted: time.Since(began) > settled}
 }

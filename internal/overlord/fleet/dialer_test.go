@@ -66,7 +66,7 @@ func TestDialer(t *testing.T) {
 		}
 		d := &Dialer{
 			addresses: func() map[string]string { return addresses }, connected: s.connected, connect: s.connect,
-			wake: make(chan struct{}, 1), news: make(chan dialNews), next: make(map[string]*attempt),
+			wake: make(chan struct{}, 1), news: make(chan dialProgress), next: make(map[string]*attempt),
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)
@@ -106,7 +106,7 @@ func TestDialerSeesWhoLeft(t *testing.T) {
 		s := &scene{sessions: map[string]chan struct{}{"m000": make(chan struct{})}, attempts: make(map[string]int)}
 		d := &Dialer{
 			addresses: func() map[string]string { return map[string]string{"m000": "somewhere"} }, connected: s.connected, connect: s.connect,
-			wake: make(chan struct{}, 1), news: make(chan dialNews), next: make(map[string]*attempt),
+			wake: make(chan struct{}, 1), news: make(chan dialProgress), next: make(map[string]*attempt),
 		}
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan error)

@@ -51,8 +51,8 @@ const (
 // NewAskLimiter returns the rate limiter for one peer's requests.
 func NewAskLimiter() *rate.Limiter { return rate.NewLimiter(rate.Every(AskEvery), AskBurst) }
 
-// MayAsk counts a minion's request and reports whether it is within the rate limit.
-func (f *Fleet) MayAsk(name string, now time.Time) bool {
+// AllowRequest counts a minion's request and reports whether it is within the rate limit.
+func (f *Fleet) AllowRequest(name string, now time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	m := f.known[name]
@@ -174,9 +174,9 @@ func (f *Fleet) Join(s *session.Session, now time.Time, refused func() bool) (ol
 		close(m.arrive)
 		m.arrive = nil
 	}
-	m.birth = BirthOf(s.PeerHello(), now)
+	m.birth = JournalBirth(s.PeerHello(), now)
 	m.Refusal.ahead, m.Refusal.birth = aheadOf(s.PeerHello().TimeMs, now), m.birth
-	m.Refusal.settle(now)
+	m.Refusal.updateSince(now)
 	return old
 }
 

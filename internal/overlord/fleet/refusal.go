@@ -50,8 +50,8 @@ func (r *refusal) Why(now time.Time) string {
 	return ""
 }
 
-// settle sets or clears Since.
-func (r *refusal) settle(now time.Time) {
+// updateSince sets or clears Since.
+func (r *refusal) updateSince(now time.Time) {
 	switch refuses := r.Why(now) != ""; {
 	case !refuses:
 		r.Since = time.Time{}
@@ -81,7 +81,7 @@ func (f *Fleet) SetRefusal(s *session.Session, audit string, said session.Checkp
 	if said.TimeMs != 0 { // released agents do not report it
 		m.Refusal.ahead, m.Refusal.TellsClock = aheadOf(said.TimeMs, now), true
 	}
-	m.Refusal.settle(now)
+	m.Refusal.updateSince(now)
 	return before, m.Refusal
 }
 
@@ -91,25 +91,25 @@ func (f *Fleet) ClearRefusal(s *session.Session, now time.Time) {
 	defer f.mu.Unlock()
 	if m := f.known[s.Peer().Name]; m != nil && m.Session == s {
 		m.Refusal.audit, m.Refusal.ahead = "", 0
-		m.Refusal.settle(now)
+		m.Refusal.updateSince(now)
 	}
 }
 
-// DoubtfulSessions returns the sessions of the machines that refuse orders or have an open refusal event.
-func (f *Fleet) DoubtfulSessions() []*session.Session {
+// SessionsToRecheck returns the sessions of the machines that refuse orders or have an open refusal event.
+func (f *Fleet) SessionsToRecheck() []*session.Session {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	var out []*session.Session
 	for _, m := range f.known {
-		if m.Session != nil && m.Refusal.Doubtful() {
+		if m.Session != nil && m.Refusal.NeedsRecheck() {
 			out = append(out, m.Session)
 		}
 	}
 	return out
 }
 
-// Doubtful reports whether the machine refuses orders or has an open refusal event.
-func (r *refusal) Doubtful() bool { return r.told || !r.Since.IsZero() }
+// NeedsRecheck reports whether the machine refuses orders or has an open refusal event.
+func (r *refusal) NeedsRecheck() bool { return r.told || !r.Since.IsZero() }
 
 // Refusing returns the sorted names of the connected machines that refuse orders.
 func (f *Fleet) Refusing() []string {

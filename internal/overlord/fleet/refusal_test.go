@@ -34,11 +34,11 @@ func TestRefusal(t *testing.T) {
 	}
 
 	r := refusal{audit: "an older copy"}
-	r.settle(now)
+	r.updateSince(now)
 	if _, due := r.Event("m01", now); due {
 		t.Error("there is an event at once")
 	}
-	r.settle(now.Add(refusalAfter))
+	r.updateSince(now.Add(refusalAfter))
 	if e, due := r.Event("m01", now.Add(refusalAfter)); !due || e.Level != int(event.Critical) || !e.Since.Equal(now) || !strings.Contains(e.Text, "older copy") {
 		t.Errorf("after a while the event is %+v, %v", e, due)
 	}
@@ -47,7 +47,7 @@ func TestRefusal(t *testing.T) {
 		t.Error("there is a second event")
 	}
 	r.audit = ""
-	r.settle(now)
+	r.updateSince(now)
 	if e, due := r.Event("m01", now); !due || e.Level != int(event.OK) {
 		t.Errorf("at the end the event is %+v, %v", e, due)
 	}

@@ -28,16 +28,16 @@ func CallJSON(ctx context.Context, s *session.Session, method string, args, resu
 // CallTimeout is the timeout of session methods, in both directions.
 const CallTimeout = 30 * time.Second
 
-// BirthOf returns when an overlord first saw a minion's journal, which is now for a new journal.
-func BirthOf(hello *fleetpb.Hello, now time.Time) time.Time {
+// JournalBirth returns when an overlord first saw a minion's journal, which is now for a new journal.
+func JournalBirth(hello *fleetpb.Hello, now time.Time) time.Time {
 	if hello.JournalBirthMs > 0 {
 		return time.UnixMilli(hello.JournalBirthMs)
 	}
 	return now
 }
 
-// NotTaken returns the error text in a minion's encoded result, or "" on success.
-func NotTaken(body []byte) string {
+// ResultError returns the error text in a minion's encoded result, or "" on success.
+func ResultError(body []byte) string {
 	var r fleetpb.Result
 	switch err := proto.Unmarshal(body, &r); {
 	case err != nil:

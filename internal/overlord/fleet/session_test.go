@@ -22,13 +22,13 @@ func TestListNotTaken(t *testing.T) {
 		}
 		return b
 	}
-	if why := NotTaken(encode(&fleetpb.Result{Output: []byte("{}")})); why != "" {
+	if why := ResultError(encode(&fleetpb.Result{Output: []byte("{}")})); why != "" {
 		t.Errorf("taken: %q", why)
 	}
-	if why := NotTaken(encode(&fleetpb.Result{Code: uint32(call.Conflict), Detail: "an older revocation list"})); !strings.Contains(why, "older") {
+	if why := ResultError(encode(&fleetpb.Result{Code: uint32(call.Conflict), Detail: "an older revocation list"})); !strings.Contains(why, "older") {
 		t.Errorf("an older one: %q", why)
 	}
-	if why := NotTaken([]byte("x")); why == "" {
+	if why := ResultError([]byte("x")); why == "" {
 		t.Error("noise counts as taken")
 	}
 }

@@ -155,7 +155,7 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 		return nil, err
 	}
 	from.Address, from.Pin = hs.Config.Join, hs.Config.Pin
-	if err := from.first(ctx, hs); err != nil {
+	if err := from.fetchWithToken(ctx, hs); err != nil {
 		return nil, err
 	}
 	b, err := json.Marshal(from)
@@ -166,8 +166,8 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 	return from, hs.Dir.WriteFile(fileJoined, b)
 }
 
-// first fetches the keys with a token. It retries while the other host is unreachable.
-func (j joined) first(ctx context.Context, o *Host) error {
+// fetchWithToken fetches the keys with a token. It retries while the other host is unreachable.
+func (j joined) fetchWithToken(ctx context.Context, o *Host) error {
 	token, err := o.Config.JoinToken()
 	if err != nil {
 		return err
@@ -206,7 +206,7 @@ func (j joined) fetch(ctx context.Context, dir *pki.Dir, token string) error {
 func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, body []byte) ([]byte, error) {
 	ctx, stop := context.WithTimeout(ctx, keysTime)
 	defer stop()
-	cfg, err := j.tls(dir, token == "")
+	cfg, err := j.tlsConfig(dir, token == "")
 	if err != nil {
 		return nil, err
 	}
@@ -241,9 +241,9 @@ func (j joined) request(ctx context.Context, dir *pki.Dir, path, token string, b
 	return nil, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(truncate.Bytes(string(b), 200)))
 }
 
-// tls returns the client configuration. With show it presents this host's certificate and requires the
+// tlsConfig returns the client configuration. With show it presents this host's certificate and requires the
 // same overlord at the other end, because a different one would send its own keys.
-func (j joined) tls(dir *pki.Dir, show bool) (*tls.Config, error) {
+func (j joined) tlsConfig(dir *pki.Dir, show bool) (*tls.Config, error) {
 	trust, err := pki.TrustPin(j.Pin)
 	if err != nil {
 		return nil, err
@@ -298,7 +298,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	if err != nil {
 		return fmt.Errorf("the other host gives an issuing CA that cannot be read: %w", err)
 	}
-	if stale(dir, came[0], time.Now()) {
+	if olderThanLocal(dir, came[0], time.Now()) {
 		return errors.New("the other host gives keys that are to be renewed, and those at hand are not; is its clock wrong?")
 	}
 	for _, name := range sharedFiles() {
@@ -317,8 +317,8 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	return nil
 }
 
-// stale reports whether the received issuing CA is due for renewal while the local one is not.
-func stale(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
+// olderThanLocal reports whether the received issuing CA is due for renewal while the local one is not.
+func olderThanLocal(dir *pki.Dir, came *x509.Certificate, now time.Time) bool {
 	b, err := dir.ReadFile(statedir.IssuingCert)
 	if err != nil || !pki.Due(came, now) {
 		return false

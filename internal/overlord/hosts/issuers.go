@@ -27,7 +27,7 @@ func (hs *Host) OpenIssuers(ctx context.Context) error {
 	case !hs.Keys.Disowned:
 		certs, err := pki.ParseCerts([]byte(text))
 		if err == nil {
-			err = hs.Keys.Adopt(certs, hs.Keys.Issuing.Load().Cert)
+			err = hs.Keys.AdoptIssuers(certs, hs.Keys.Issuing.Load().Cert)
 		}
 		if err != nil {
 			return fmt.Errorf("read the issuing CAs in the store: %w", err)

@@ -113,7 +113,7 @@ func (hs *Host) Overdue(now time.Time) string {
 	}
 	what := fmt.Sprintf("operators are locked out when their certificates end, %d days after they were made", pki.OperatorLife/(24*time.Hour))
 	if due := hs.Keys.RenewAt(); now.After(due) {
-		what += ", and all machines on " + hs.Keys.LastDay().UTC().Format(time.DateOnly)
+		what += ", and all machines on " + hs.Keys.SharedExpiry().UTC().Format(time.DateOnly)
 	}
 	return fmt.Sprintf("renewals are overdue: the host of the root's key has not answered since %s; start dominion overlord on %s, where it may stand by: otherwise %s (%s)",
 		c.heard.UTC().Format(time.RFC3339), hs.joinedTo.Address, what, c.err)

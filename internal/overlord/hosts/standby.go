@@ -126,8 +126,8 @@ func (r *standbyServer) standby(text string) {
 	}
 }
 
-// renew fetches newer keys from the joined host until ctx ends.
-func (r *standbyServer) renew(ctx context.Context) {
+// fetchKeysLoop fetches newer keys from the joined host until ctx ends.
+func (r *standbyServer) fetchKeysLoop(ctx context.Context) {
 	for r.keys.SleepWhileValid(ctx, keysEvery) {
 		if err := r.hs.joinedTo.fetch(ctx, r.hs.Dir, ""); err != nil {
 			r.hs.Log.Debug("no newer keys", "error", err)
@@ -146,7 +146,7 @@ func (r *standbyServer) open() {
 	split := session.NewListener(r.port.view(), session.ListenOptions{
 		Fleet: session.TLSOptions{Certificate: cert, Verify: mayWait(keys)},
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: serving.LimitPeerCerts},
-		Serve: func(_ context.Context, conn *tls.Conn) { r.wait(conn) }, Standby: true, Log: r.hs.Log,
+		Serve: func(_ context.Context, conn *tls.Conn) { r.parkConn(conn) }, Standby: true, Log: r.hs.Log,
 	})
 	strangers := serving.NewConnLimit(func(net.Conn, []*x509.Certificate) bool { return false })
 	api := &http.Server{
@@ -156,7 +156,7 @@ func (r *standbyServer) open() {
 	context.AfterFunc(ctx, func() { api.Close() })
 	r.over.Go(func() error {
 		if r.hs.joinedTo != nil {
-			r.renew(ctx)
+			r.fetchKeysLoop(ctx)
 		} else {
 			r.renewShared(ctx)
 		}
@@ -212,7 +212,7 @@ func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 	err := call.Errorf(call.Unavailable, "this host of overlord/%s stands by; ask another one", r.hs.Config.Name)
 	if req.TLS == nil { // details only on the socket: anybody can reach the port
 		r.mu.Lock()
-		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.hs.Config.Name, r.ready(), r.text)
+		err = call.Errorf(call.Unavailable, "this host of overlord/%s stands by, with %d machines ready to change over: %s", r.hs.Config.Name, r.countReady(), r.text)
 		r.mu.Unlock()
 	}
 	if refuse := connect.NewErrorWriter(); refuse.IsSupported(req) {
@@ -223,11 +223,11 @@ func (r *standbyServer) answer(w http.ResponseWriter, req *http.Request) {
 	http.Error(w, err.Detail, http.StatusServiceUnavailable)
 }
 
-// wait keeps a machine's connection until this host is active, and then serves it.
-func (r *standbyServer) wait(conn *tls.Conn) {
+// parkConn keeps a machine's connection until this host is active, and then serves it.
+func (r *standbyServer) parkConn(conn *tls.Conn) {
 	id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0])
 	if err == nil {
-		err = r.park(id.Name, 1)
+		err = r.countParked(id.Name, 1)
 	}
 	if err == nil {
 		stay := context.AfterFunc(r.life, func() { conn.Close() })
@@ -235,7 +235,7 @@ func (r *standbyServer) wait(conn *tls.Conn) {
 		err = session.Hold(conn, r.closed)
 		r.waiting.Delete(conn)
 		stay()
-		_ = r.park(id.Name, -1)
+		_ = r.countParked(id.Name, -1)
 	}
 	if err != nil {
 		r.hs.Log.Debug("a machine waits no more", "from", conn.RemoteAddr().String(), "error", err)
@@ -268,8 +268,8 @@ func (r *standbyServer) closeExpiring(ctx context.Context) {
 	}
 }
 
-// ready counts the machines that wait with a valid certificate. The others would be refused.
-func (r *standbyServer) ready() int {
+// countReady counts the machines that wait with a valid certificate. The others would be refused.
+func (r *standbyServer) countReady() int {
 	names := make(map[pki.Identity]bool)
 	for _, shown := range r.waiting.Range {
 		cert := shown.(*x509.Certificate)
@@ -280,8 +280,8 @@ func (r *standbyServer) ready() int {
 	return len(names)
 }
 
-// park adds n to a machine's count of waiting connections, up to maxParked.
-func (r *standbyServer) park(machine string, n int) error {
+// countParked adds n to a machine's count of waiting connections, up to maxParked.
+func (r *standbyServer) countParked(machine string, n int) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.parked[machine]+n > maxParked {

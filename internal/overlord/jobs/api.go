@@ -112,7 +112,7 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 			seen = snap.Base
 		}
 		if snap.Closed && !r.Run.Plan.Stream {
-			serving.EndAnswer(ctx)
+			serving.SkipFlushes(ctx)
 		}
 		for _, g := range snap.Groups {
 			if err := out.Send(&apipb.CallEvent{Event: &apipb.CallEvent_Results{Results: groupPB(g)}}); err != nil {

@@ -174,7 +174,7 @@ func (a *question) awaitOutput(stream uint64) {
 
 func (a *question) tell(doc []byte, err error) {
 	a.done()
-	a.r.Run.Told(a.machine, a.answer(doc, err))
+	a.r.Run.DeliverAnswer(a.machine, a.answer(doc, err))
 }
 
 // answer decodes a machine's answer. An unreadable one becomes the call's final result.
@@ -226,7 +226,7 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 		}
 		id := call.JobID(b)
 		switch r := jm.Table.awaiting(id, s.Peer().Name); {
-		case !jm.unwanted(r, s.Peer().Name):
+		case !jm.mayDiscardResult(r, s.Peer().Name):
 			if r != nil {
 				r.Run.Finishing(s.Peer().Name)
 			}
@@ -254,10 +254,10 @@ func (jm *Manager) takeFinished(s *session.Session, jobs [][]byte) {
 	})
 }
 
-// unwanted reports whether a machine may discard its result; r is nil if the job is not open. It may not
+// mayDiscardResult reports whether a machine may discard its result; r is nil if the job is not open. It may not
 // while the audit log has a problem: the store may be an old copy that lacks recent jobs, and an operator
 // may yet restore the newer one.
-func (jm *Manager) unwanted(r *Running, machine string) bool {
+func (jm *Manager) mayDiscardResult(r *Running, machine string) bool {
 	if r != nil {
 		return r.Run.Kept(machine)
 	}

@@ -21,11 +21,11 @@ func TestResultsOfAnOlderStoreAreKept(t *testing.T) {
 	if err := o.LoadOpen(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if !o.unwanted(nil, "m1") {
+	if !o.mayDiscardResult(nil, "m1") {
 		t.Error("of a job that is not open any more")
 	}
 	coretest.RollBack(t, o.Core)
-	if o.unwanted(nil, "m1") {
+	if o.mayDiscardResult(nil, "m1") {
 		t.Error("with a log that was rolled back")
 	}
 }

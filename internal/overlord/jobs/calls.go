@@ -255,7 +255,7 @@ func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Error())
 		return nil, err
 	}
-	if err := Expired(p.Order); err != nil {
+	if err := CheckExpiry(p.Order); err != nil {
 		return nil, err
 	}
 	p.Wait = p.Wait || p.Order.Timed() && rules == nil
@@ -267,16 +267,16 @@ func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), "policy, for "+target.Fold(denied))
 		return nil, call.Errorf(call.Denied, "operator %q may not call %s on %s", c.Name, p.Order.Method, target.Fold(denied))
 	}
-	m.Describe(p)
-	if err := jm.confirmed(m.Effect(), p.Order); err != nil {
+	m.SetPlanTraits(p)
+	if err := jm.checkConfirmed(m.Effect(), p.Order); err != nil {
 		jm.access.AuditDenied(ctx, c, p.Order.Method, p.Order.Job.String(), err.Detail)
 		return nil, err
 	}
 	return p, private.Error(req.Salt, m.Validate(req.Args))
 }
 
-// confirmed refuses an order that destroys, or changes many machines, unless it confirms their number.
-func (jm *Manager) confirmed(e module.Effect, order *call.Order) *call.Error {
+// checkConfirmed refuses an order that destroys, or changes many machines, unless it confirms their number.
+func (jm *Manager) checkConfirmed(e module.Effect, order *call.Order) *call.Error {
 	grave := e == module.Destroy || e == module.Change && order.Count > jm.Config.Guard
 	if !grave || order.Confirmed == order.Count {
 		return nil
@@ -352,7 +352,7 @@ func (r *Running) busy() bool {
 // FilesOf returns the files that the open jobs of an order let a peer read.
 func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Copy) {
 	for _, r := range jm.Table.Of(order) {
-		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Routes.Hop(peer.Name)) {
+		if r.copied != nil && (r.Run.Awaits(peer.Name) || peer.Role == pki.Overlord && r.Run.Routes.HasHop(peer.Name)) {
 			out = append(out, r.copied)
 		}
 	}
@@ -362,9 +362,9 @@ func (jm *Manager) FilesOf(order call.JobID, peer pki.Identity) (out []*files.Co
 // ErrNotBegun is the error for an order that was withdrawn before a sub-overlord began it.
 var ErrNotBegun = call.Errorf(call.Cancelled, "the order is withdrawn, and had not begun here")
 
-// Expired returns an error if an order has expired. Such an order must not begin: it may have run already,
+// CheckExpiry returns an error if an order has expired. Such an order must not begin: it may have run already,
 // and its job may have been pruned from the store.
-func Expired(order *call.Order) error {
+func CheckExpiry(order *call.Order) error {
 	now := time.Now()
 	if !now.After(order.Expiry.Add(call.Tolerance)) {
 		return nil

@@ -72,7 +72,7 @@ type hopAnswer struct {
 func (r *Running) Arrival(hop string) <-chan struct{} { return r.jm.Fleet.Arrival(hop) }
 
 // Delegate implements job's wire.
-func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.Told)) error {
+func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate, withdraw <-chan struct{}, take func(job.HopResults)) error {
 	s := r.jm.Fleet.Session(hop)
 	if s == nil {
 		return call.Errorf(call.NoSession, "%s", r.jm.Fleet.WhyAway(hop))
@@ -211,7 +211,7 @@ func (r *Running) forwardBelow(hop string, st *session.Stream) {
 			r.pass(out)
 			passed()
 		case !r.Run.Routes.Leads(out.Machine, hop):
-			r.Run.Routes.Foreign(hop, out.Machine)
+			r.Run.Routes.NoteForeign(hop, out.Machine)
 			st.CloseWithReason("it is of a machine that you were not sent the order for")
 			return
 		default: // the machine has been rerouted
@@ -270,9 +270,9 @@ func (c *hopCall) end() {
 }
 
 // wait passes results to take until the sub-overlord has answered.
-func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(job.Told)) error {
+func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(job.HopResults)) error {
 	var reading *eventReader
-	var groups chan job.Told
+	var groups chan job.HopResults
 	answered, answer := false, hopAnswer{}
 	defer func() {
 		if reading != nil {
@@ -326,7 +326,7 @@ func (c *hopCall) wait(ctx context.Context, withdraw <-chan struct{}, take func(
 }
 
 // takeInline passes the inline results of an answer to take.
-func (c *hopCall) takeInline(events []byte, take func(job.Told)) error {
+func (c *hopCall) takeInline(events []byte, take func(job.HopResults)) error {
 	in, told := bufio.NewReaderSize(bytes.NewReader(events), 16), groupReader{scope: c.r.Run.Plan.Scope}
 	for {
 		g, err := told.next(in)

@@ -24,14 +24,14 @@ type groupReader struct {
 }
 
 // next returns the next group, or io.EOF at a clean end.
-func (t *groupReader) next(in *bufio.Reader) (job.Told, error) {
+func (t *groupReader) next(in *bufio.Reader) (job.HopResults, error) {
 	most := len(t.scope.Machines())
 	for limit := eventLimit(most); ; {
 		ev, err := readEvent(in, limit)
 		if err != nil {
-			return job.Told{}, err
+			return job.HopResults{}, err
 		}
-		g := job.Told{}
+		g := job.HopResults{}
 		if ev.GetResults() != nil {
 			if g, err = toldOfPB(t.scope, ev.GetResults()); err != nil {
 				return g, err
@@ -50,13 +50,13 @@ func (t *groupReader) next(in *bufio.Reader) (job.Told, error) {
 type eventReader struct {
 	st     *session.Stream
 	told   groupReader
-	groups chan job.Told // closed at the end; err is set then
+	groups chan job.HopResults // closed at the end; err is set then
 	done   chan struct{}
 	err    error // nil after a clean end
 }
 
 func (c *hopCall) readEvents(st *session.Stream) *eventReader {
-	er := &eventReader{st: st, told: groupReader{scope: c.r.Run.Plan.Scope}, groups: make(chan job.Told), done: make(chan struct{})}
+	er := &eventReader{st: st, told: groupReader{scope: c.r.Run.Plan.Scope}, groups: make(chan job.HopResults), done: make(chan struct{})}
 	go er.read() // ends with the stream, at the latest with the session
 	return er
 }
@@ -147,16 +147,16 @@ func AppendEvent(b []byte, ev *apipb.CallEvent) ([]byte, error) {
 }
 
 // toldOfPB checks and converts a group of results from a sub-overlord.
-func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.Told, error) {
+func toldOfPB(scope *job.Scope, p *apipb.ResultGroup) (job.HopResults, error) {
 	at, others, err := scope.Find(p.Names)
 	if err != nil {
-		return job.Told{}, fmt.Errorf("%w: %v", errEvent, err)
+		return job.HopResults{}, fmt.Errorf("%w: %v", errEvent, err)
 	}
 	names := len(at) + len(others)
 	if names == 0 || len(p.Output) > maxResult || p.Cut > maxCut {
-		return job.Told{}, fmt.Errorf("%w: %d machines with %d bytes of output, and %d that were not kept", errEvent, names, len(p.Output), p.Cut)
+		return job.HopResults{}, fmt.Errorf("%w: %d machines with %d bytes of output, and %d that were not kept", errEvent, names, len(p.Output), p.Cut)
 	}
-	g := job.Told{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
+	g := job.HopResults{At: at, Others: others, Code: call.Code(p.Code), Detail: truncate.Bytes(p.Detail, session.MaxDetail), Output: p.Output, Cut: p.Cut}
 	if len(p.TookUs) == len(at) && len(others) == 0 {
 		g.Took = p.TookUs
 	}

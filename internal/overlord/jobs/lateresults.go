@@ -147,7 +147,7 @@ func (jm *Manager) LateForParent(ctx context.Context, raw []byte) (session.LateR
 		return nil, call.Errorf(call.Invalid, "arguments: %v", err)
 	}
 	j, err := jm.oneJob(ctx, in.Job)
-	if err != nil || !PassedOn(nil, j) {
+	if err != nil || !IsFromParent(nil, j) {
 		return nil, err
 	}
 	jm.collectBelow(ctx, j)

@@ -15,13 +15,13 @@ import (
 	"dominion/target"
 )
 
-// PassedOn reports whether a job, running or stored, came from the parent.
-func PassedOn(r *Running, j store.Job) bool {
+// IsFromParent reports whether a job, running or stored, came from the parent.
+func IsFromParent(r *Running, j store.Job) bool {
 	if r != nil {
 		return r.Run.Plan.Part
 	}
 	var req job.Request
-	return len(j.Delegated) > 0 && delegatedTo(&req, j.Delegated) == nil && req.Part
+	return len(j.Delegated) > 0 && restoreRoutes(&req, j.Delegated) == nil && req.Part
 }
 
 // LoadOpen loads the jobs that an earlier process left open. Their machines are queried when they connect.
@@ -37,7 +37,7 @@ func (jm *Manager) LoadOpen(ctx context.Context) error {
 		}
 		if err != nil {
 			jm.Log.Error("open job cannot go on", "job", j.ID.String(), "error", err)
-			if err := jm.closeUnread(ctx, j, err); err != nil { // one bad row must not keep the overlord from starting
+			if err := jm.closeUnreadable(ctx, j, err); err != nil { // one bad row must not keep the overlord from starting
 				jm.Log.Error("nor can it be closed; that is tried again at the next start", "job", j.ID.String(), "error", err)
 			}
 			continue
@@ -74,7 +74,7 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 	}
 	_, req.Comment = j.Note.Text()
 	if len(j.Delegated) > 0 {
-		if err := delegatedTo(&req, j.Delegated); err != nil {
+		if err := restoreRoutes(&req, j.Delegated); err != nil {
 			return nil, err
 		}
 	}
@@ -86,12 +86,12 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 		return nil, err
 	}
 	if m, ok := jm.Methods.Lookup(p.Order.Method); ok {
-		m.Describe(p)
+		m.SetPlanTraits(p)
 	}
 	r := jm.newRunning(p, nil)
 	r.WatcherLeft() // nobody watches its live output
 	if seen, doubt := jm.Clock.Began(); doubt {
-		r.Run.Remains(p.Order.Expiry.Sub(seen))
+		r.Run.ExtendExpiry(p.Order.Expiry.Sub(seen))
 	}
 	for g, err := range jm.Storage.DB.Results(ctx, j.ID, 0) {
 		if err != nil {
@@ -115,8 +115,8 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 	return r, nil
 }
 
-// delegatedTo restores the fields of a request that came from a parent or goes through sub-overlords.
-func delegatedTo(req *job.Request, stored []byte) error {
+// restoreRoutes restores the fields of a request that came from a parent or goes through sub-overlords.
+func restoreRoutes(req *job.Request, stored []byte) error {
 	d := new(fleetpb.Delegate)
 	if err := proto.Unmarshal(stored, d); err != nil {
 		return call.Errorf(call.Internal, "the ways of the job cannot be read: %v", err)
@@ -133,9 +133,9 @@ func delegatedTo(req *job.Request, stored []byte) error {
 	return nil
 }
 
-// closeUnread closes a job whose order cannot be read. Machines without a stored result count as lost. If
+// closeUnreadable closes a job whose order cannot be read. Machines without a stored result count as lost. If
 // even their names are unreadable, only their number is accounted for.
-func (jm *Manager) closeUnread(ctx context.Context, j store.Job, why error) error {
+func (jm *Manager) closeUnreadable(ctx context.Context, j store.Job, why error) error {
 	missing, readable := make(map[string]bool), true
 	for _, folded := range []string{j.Names, j.Unknown} {
 		names, err := target.Unfold(folded)

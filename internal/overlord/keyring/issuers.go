@@ -22,9 +22,9 @@ func (k *Keys) Issuers() []*x509.Certificate {
 	return append([]*x509.Certificate{a.Cert}, *k.former.Load()...)
 }
 
-// Adopt adds our issuing CAs among certs, except present, to the former ones: machines still hold
+// AdoptIssuers adds our issuing CAs among certs, except present, to the former ones: machines still hold
 // certificates that they signed.
-func (k *Keys) Adopt(certs []*x509.Certificate, present *x509.Certificate) error {
+func (k *Keys) AdoptIssuers(certs []*x509.Certificate, present *x509.Certificate) error {
 	for _, c := range slices.Backward(certs) { // oldest first, the order in which retire keeps them
 		if sameKey(c, present) || !bytes.Equal(c.RawSubject, present.RawSubject) || pki.VerifyIssuing(k.RootCert, c) != nil {
 			continue

@@ -85,14 +85,14 @@ func sans(c settings.Config) (dns []string, ips []net.IP) {
 }
 
 func (k *Keys) loadRoot(now time.Time) error {
-	key, cert, err := k.pair(statedir.RootKey, statedir.RootCert)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errHalf) && k.unused() {
+	key, cert, err := k.readPair(statedir.RootKey, statedir.RootCert)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errHalf) && k.storeNeverOpened() {
 		root, err := pki.NewRoot(now)
 		if err != nil {
 			return err
 		}
 		k.Root = root
-		return k.write(statedir.RootKey, statedir.RootCert, root.Key, root.Cert)
+		return k.writePair(statedir.RootKey, statedir.RootCert, root.Key, root.Cert)
 	}
 	if err != nil {
 		return err
@@ -101,8 +101,8 @@ func (k *Keys) loadRoot(now time.Time) error {
 	return err
 }
 
-// unused reports whether no store was ever opened here, so that nobody has seen a signature of the root.
-func (k *Keys) unused() bool {
+// storeNeverOpened reports whether no store was ever opened here, so that nobody has seen a signature of the root.
+func (k *Keys) storeNeverOpened() bool {
 	_, err := k.dir.Root().Stat(statedir.Store)
 	_, cerr := k.dir.Root().Stat(statedir.Checkpoint) // the store may be elsewhere
 	return errors.Is(err, fs.ErrNotExist) && errors.Is(cerr, fs.ErrNotExist)
@@ -112,8 +112,8 @@ func (k *Keys) unused() bool {
 // the two writes. Callers recreate the pair where that is safe.
 var errHalf = errors.New("half of a pair")
 
-// pair reads a key and its certificate. The error wraps fs.ErrNotExist only if both are missing.
-func (k *Keys) pair(keyFile, certFile string) (crypto.Signer, *x509.Certificate, error) {
+// readPair reads a key and its certificate. The error wraps fs.ErrNotExist only if both are missing.
+func (k *Keys) readPair(keyFile, certFile string) (crypto.Signer, *x509.Certificate, error) {
 	kb, err := k.dir.ReadFile(keyFile)
 	cb, cerr := k.dir.ReadFile(certFile)
 	if missing := errors.Is(err, fs.ErrNotExist); missing != errors.Is(cerr, fs.ErrNotExist) {
@@ -136,7 +136,7 @@ func (k *Keys) pair(keyFile, certFile string) (crypto.Signer, *x509.Certificate,
 	return key, certs[0], nil
 }
 
-func (k *Keys) write(keyFile, certFile string, key crypto.Signer, certs ...*x509.Certificate) error {
+func (k *Keys) writePair(keyFile, certFile string, key crypto.Signer, certs ...*x509.Certificate) error {
 	b, err := pki.MarshalKey(key)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", keyFile, err)
@@ -213,7 +213,7 @@ func (k *Keys) renewIssuing(now time.Time) error {
 	if err := k.loadFormer(); err != nil {
 		return err
 	}
-	key, cert, err := k.pair(statedir.IssuingKey, statedir.IssuingCert)
+	key, cert, err := k.readPair(statedir.IssuingKey, statedir.IssuingCert)
 	if err == nil && !pki.Due(cert, now) {
 		k.Issuing.Store(&pki.Authority{Cert: cert, Key: key})
 		return nil
@@ -230,7 +230,7 @@ func (k *Keys) renewIssuing(now time.Time) error {
 		return err
 	}
 	// Write it before using it: if it were lost, the machines that it signed would have to enrol again.
-	if err := k.write(statedir.IssuingKey, statedir.IssuingCert, key, cert, k.NewestRoot()); err != nil {
+	if err := k.writePair(statedir.IssuingKey, statedir.IssuingCert, key, cert, k.NewestRoot()); err != nil {
 		return err
 	}
 	k.Issuing.Store(&pki.Authority{Cert: cert, Key: key})
@@ -287,7 +287,7 @@ func (k *Keys) IssuerOf(leaf *x509.Certificate) *x509.Certificate {
 
 // renewLeaf returns a fresh leaf under the root that matches t. It reuses the stored one if it can.
 func (k *Keys) renewLeaf(keyFile, certFile string, t pki.Template, now time.Time) (*x509.Certificate, crypto.Signer, error) {
-	key, cert, err := k.pair(keyFile, certFile)
+	key, cert, err := k.readPair(keyFile, certFile)
 	if err == nil && !pki.Due(cert, now) && matchesTemplate(cert, t) {
 		return cert, key, nil
 	}
@@ -303,7 +303,7 @@ func (k *Keys) renewLeaf(keyFile, certFile string, t pki.Template, now time.Time
 	if cert, err = k.Authority().Sign(t, now); err != nil {
 		return nil, nil, err
 	}
-	return cert, key, k.write(keyFile, certFile, key, cert, k.NewestRoot())
+	return cert, key, k.writePair(keyFile, certFile, key, cert, k.NewestRoot())
 }
 
 func matchesTemplate(cert *x509.Certificate, t pki.Template) bool {

@@ -32,11 +32,11 @@ func LoadShared(dir *pki.Dir, c settings.Config) (*Keys, error) {
 
 // ReadShared reloads the shared keys that get renewed: the issuing CA and the TLS certificate.
 func (k *Keys) ReadShared() error {
-	issuingKey, issuing, err := k.pair(statedir.IssuingKey, statedir.IssuingCert)
+	issuingKey, issuing, err := k.readPair(statedir.IssuingKey, statedir.IssuingCert)
 	if err != nil {
 		return err
 	}
-	tlsKey, leaf, err := k.pair(statedir.TLSKey, statedir.TLSCert)
+	tlsKey, leaf, err := k.readPair(statedir.TLSKey, statedir.TLSCert)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (k *Keys) ReadShared() error {
 	if err := k.loadFormer(); err != nil { // includes the previous issuing CA
 		return err
 	}
-	if err := k.Adopt(known, issuing); err != nil {
+	if err := k.AdoptIssuers(known, issuing); err != nil {
 		return err
 	}
 	k.Issuing.Store(&pki.Authority{Cert: issuing, Key: issuingKey})
@@ -76,8 +76,8 @@ func (k *Keys) SleepWhileValid(ctx context.Context, most time.Duration) bool {
 	}
 }
 
-// LastDay returns the time at which the first shared certificate expires.
-func (k *Keys) LastDay() time.Time {
+// SharedExpiry returns the time at which the first shared certificate expires.
+func (k *Keys) SharedExpiry() time.Time {
 	leaf, issuing := k.Server.Load().Leaf.NotAfter, k.Issuing.Load().Cert.NotAfter
 	if leaf.Before(issuing) {
 		return leaf

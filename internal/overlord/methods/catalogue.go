@@ -144,12 +144,12 @@ func (c *Catalogue) noteDigest(machine string, digest []byte) bool {
 		return true
 	}
 	c.last[machine] = string(digest)
-	return c.settled(machine, digest)
+	return c.assignIfKnownLocked(machine, digest)
 }
 
-// settled assigns a known offer to a machine. It reports whether nothing is left to fetch, which is also
+// assignIfKnownLocked assigns a known offer to a machine. It reports whether nothing is left to fetch, which is also
 // true if the machine has since sent another digest. The caller holds c.mu.
-func (c *Catalogue) settled(machine string, digest []byte) bool {
+func (c *Catalogue) assignIfKnownLocked(machine string, digest []byte) bool {
 	if c.last[machine] != string(digest) {
 		return true
 	}
@@ -174,7 +174,7 @@ func (c *Catalogue) fetchOffer(ctx context.Context, s *session.Session, digest [
 	d := offerDigest(digest)
 	for {
 		c.mu.Lock()
-		if c.settled(s.Peer().Name, digest) {
+		if c.assignIfKnownLocked(s.Peer().Name, digest) {
 			c.mu.Unlock()
 			return nil
 		}
@@ -235,7 +235,7 @@ func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDi
 		c.offers[d] = known
 		c.size += known.size
 		for machine := range c.last { // including machines whose own fetch failed
-			c.settled(machine, d[:])
+			c.assignIfKnownLocked(machine, d[:])
 		}
 	}
 	return nil

@@ -103,8 +103,8 @@ func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 	return out, err
 }
 
-// Describe sets the plan's Read and Restarts from the method.
-func (m Method) Describe(p *job.Plan) {
+// SetPlanTraits sets the plan's Read and Restarts from the method.
+func (m Method) SetPlanTraits(p *job.Plan) {
 	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes()
 }
 

@@ -123,7 +123,7 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 }
 
 func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provision.Remote, error) {
-	info, d, err := a.question(ctx, name, hops)
+	info, d, err := a.callLookup(ctx, name, hops)
 	if err != nil {
 		return nil, err
 	}
@@ -139,8 +139,8 @@ func (a *parentFiles) remote(ctx context.Context, name string, hops int) (*provi
 	}}, nil
 }
 
-// question makes one session.MethodProvisionFile call.
-func (a *parentFiles) question(ctx context.Context, name string, hops int) (info provision.FileInfo, d blob.Digest, err error) {
+// callLookup makes one session.MethodProvisionFile call.
+func (a *parentFiles) callLookup(ctx context.Context, name string, hops int) (info provision.FileInfo, d blob.Digest, err error) {
 	if err := a.width.Acquire(ctx, 1); err != nil {
 		return info, d, context.Cause(ctx)
 	}
@@ -172,7 +172,7 @@ func (a *parentFiles) question(ctx context.Context, name string, hops int) (info
 
 // pull fetches a file from the parent. If the file is gone or changed, it drops the cached answer.
 func (a *parentFiles) pull(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
-	in, err := a.bytes(ctx, name, hops, d, offset)
+	in, err := a.openStream(ctx, name, hops, d, offset)
 	if call.CodeOf(err) == call.NotFound {
 		a.forget(name)
 	}
@@ -188,9 +188,9 @@ func (a *parentFiles) forget(name string) {
 	}
 }
 
-// bytes opens the stream for pull. A parent that has restarted has forgotten our permission to read the
+// openStream opens the stream for pull. A parent that has restarted has forgotten our permission to read the
 // file, so after a denial bytes repeats the lookup and retries once.
-func (a *parentFiles) bytes(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
+func (a *parentFiles) openStream(ctx context.Context, name string, hops int, d blob.Digest, offset int64) (io.ReadCloser, error) {
 	args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset})
 	if err != nil {
 		return nil, fmt.Errorf("encode the question: %w", err)
@@ -199,7 +199,7 @@ func (a *parentFiles) bytes(ctx context.Context, name string, hops int, d blob.D
 	if call.CodeOf(err) != call.Denied {
 		return in, err
 	}
-	if _, now, err := a.question(ctx, name, hops); err != nil {
+	if _, now, err := a.callLookup(ctx, name, hops); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			err = call.Errorf(call.NotFound, "%s is gone at the overlord above", name)
 		}
@@ -256,7 +256,7 @@ func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (
 	}
 	info, err := nodes.Look(ctx, in.Path, in.Hops+1)
 	if err != nil {
-		return nil, notHere(err)
+		return nil, refusalToCallError(err)
 	}
 	ns.files.Grant(peer, in.Path, info.Sum)
 	out := &session.ProvisionFileResult{Digest: blob.Digest(info.Sum).String(), Size: info.Size}
@@ -266,8 +266,8 @@ func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (
 	return out, nil
 }
 
-// notHere converts a provision.Refusal to the error for a sub-overlord.
-func notHere(err error) error {
+// refusalToCallError converts a provision.Refusal to the error for a sub-overlord.
+func refusalToCallError(err error) error {
 	f, ok := errors.AsType[*provision.Refusal](err)
 	switch {
 	case !ok:
@@ -309,7 +309,7 @@ func (ns *Service) OpenBelow(ctx context.Context, peer, path string, d blob.Dige
 	}
 	info, body, err := nodes.Open(ctx, path)
 	if err != nil {
-		return nil, 0, notHere(err)
+		return nil, 0, refusalToCallError(err)
 	}
 	if info.Sum != d {
 		body.Close()

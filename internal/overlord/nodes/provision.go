@@ -50,7 +50,7 @@ func (ns *Service) Open() error {
 		return nil
 	}
 	// Check again: a path may have become a symbolic link since the configuration was read.
-	if err := settings.OutsideState(c.Statedir, ns.Dir.Path()); err != nil {
+	if err := settings.CheckOutsideState(c.Statedir, ns.Dir.Path()); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(c.Statedir, 0o700); err != nil {
@@ -210,8 +210,8 @@ func (ns *Service) Handler() http.Handler {
 	return ns.prov.service.Handler()
 }
 
-// Reapprove applies the approval rules of c to the nodes that register from now on.
-func (ns *Service) Reapprove(c settings.ProvisionConfig) error {
+// SetApprovalRules applies the approval rules of c to the nodes that register from now on.
+func (ns *Service) SetApprovalRules(c settings.ProvisionConfig) error {
 	if ns.prov == nil {
 		return nil
 	}

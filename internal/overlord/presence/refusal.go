@@ -49,7 +49,7 @@ func (w *Watcher) AskAgain(s *session.Session) {
 // overlord's clock may be the wrong one.
 func (w *Watcher) Answered(s *session.Session, code call.Code) {
 	st, ok := w.Fleet.State(s.Peer().Name)
-	switch refuses := st.Refusal.Doubtful(); {
+	switch refuses := st.Refusal.NeedsRecheck(); {
 	case !ok:
 	case !refuses && (code == call.AuditRefused || code == call.ClockSkew || code == call.Unavailable):
 		w.AskAgain(s)
@@ -64,7 +64,7 @@ func (w *Watcher) CheckRefusals() {
 		return // the previous check is still running
 	}
 	defer w.asksRefusing.Unlock()
-	asked := w.Fleet.DoubtfulSessions()
+	asked := w.Fleet.SessionsToRecheck()
 	heard := make([]bool, len(asked))
 	var g errgroup.Group
 	g.SetLimit(maxShowing)
@@ -77,7 +77,7 @@ func (w *Watcher) CheckRefusals() {
 	_ = g.Wait() // they return no errors
 	now := time.Now()
 	most := w.Fleet.RefusedByMost(now)
-	if err := w.raiseMost(w.Life, most); err != nil {
+	if err := w.raiseFleetRefusal(w.Life, most); err != nil {
 		w.Log.Warn("event about refused orders not stored; that is tried again", "error", err)
 	}
 	var news []store.Event
@@ -100,8 +100,8 @@ func (w *Watcher) CheckRefusals() {
 	}
 }
 
-// raiseMost keeps an event about this overlord open while most machines refuse orders.
-func (w *Watcher) raiseMost(ctx context.Context, why string) error {
+// raiseFleetRefusal keeps an event about this overlord open while most machines refuse orders.
+func (w *Watcher) raiseFleetRefusal(ctx context.Context, why string) error {
 	rows, err := w.Storage.DB.OpenEventsOf(ctx, w.Config.Name)
 	if err != nil {
 		return err

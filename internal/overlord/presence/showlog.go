@@ -86,7 +86,7 @@ func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointRes
 	var refused error
 	var before [][]byte
 	for {
-		now, err := tellHead(ctx, s, nil)
+		now, err := sendLogHead(ctx, s, nil)
 		if err != nil {
 			return now, err
 		}
@@ -97,16 +97,16 @@ func (w *Watcher) showCheckpoint(s *session.Session) (said session.CheckpointRes
 		if err != nil {
 			return now, err
 		}
-		if _, refused = tellHead(ctx, s, head); call.CodeOf(refused) != call.AuditRefused {
+		if _, refused = sendLogHead(ctx, s, head); call.CodeOf(refused) != call.AuditRefused {
 			return now, refused
 		}
 		before = now.Checkpoints
 	}
 }
 
-// tellHead sends a machine the log's head, unless head is nil, and returns the checkpoints that the
+// sendLogHead sends a machine the log's head, unless head is nil, and returns the checkpoints that the
 // machine then has.
-func tellHead(ctx context.Context, s *session.Session, head *fleetpb.LogHead) (out session.CheckpointResult, err error) {
+func sendLogHead(ctx context.Context, s *session.Session, head *fleetpb.LogHead) (out session.CheckpointResult, err error) {
 	var args session.CheckpointArgs
 	if head != nil {
 		if args.Head, err = proto.Marshal(head); err != nil {

@@ -326,8 +326,8 @@ func (g *groupsFinder) group(name string) ([]string, bool) {
 // silent returns the sub-overlords that gave no usable answer.
 func (g *groupsFinder) silent() []string { return slices.Sorted(maps.Keys(g.mute)) }
 
-// doubt returns a suffix for the error about an unknown group, if some sub-overlords did not answer.
-func (g *groupsFinder) doubt(err error) string {
+// silentSuffix returns a suffix for the error about an unknown group, if some sub-overlords did not answer.
+func (g *groupsFinder) silentSuffix(err error) string {
 	if !errors.Is(err, target.ErrGroup) || len(g.mute) == 0 {
 		return ""
 	}

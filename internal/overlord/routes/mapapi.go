@@ -65,7 +65,7 @@ func (rt *Router) currentMap() (delegation.Map, *apipb.MapResponse, error) {
 	if err != nil {
 		return m, nil, err
 	}
-	found, err := rt.readFound()
+	found, err := rt.readBuildFindings()
 	if err != nil {
 		return m, nil, err
 	}
@@ -258,7 +258,7 @@ func (rt *Router) LoadStoredMap(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the map in the store: %w", err)
 	}
-	if here, err := rt.readFound(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
+	if here, err := rt.readBuildFindings(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
 		return nil // same build; keep any later edits to the file
 	}
 	rt.Log.Info("the map is that of another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))

@@ -130,7 +130,7 @@ func (rt *Router) freshIndex() error {
 	if now == rt.index.stamps {
 		return nil
 	}
-	found, err := rt.readFound()
+	found, err := rt.readBuildFindings()
 	if err != nil {
 		return err
 	}
@@ -160,8 +160,8 @@ func (rt *Router) ReadMap() (delegation.Map, error) {
 	return m, err
 }
 
-// readFound reads the findings of the last build. They are empty if there has been none.
-func (rt *Router) readFound() (*apipb.MapResponse, error) {
+// readBuildFindings reads the findings of the last build. They are empty if there has been none.
+func (rt *Router) readBuildFindings() (*apipb.MapResponse, error) {
 	out := &apipb.MapResponse{}
 	f, err := rt.Dir.Root().Open(fileMapFound)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -41,7 +41,7 @@ func (rt *Router) MapBelow(ctx context.Context, args []byte) (session.MapResult,
 	if len(in.Path) == 0 {
 		return rt.mapPage(ctx, in.After)
 	}
-	ctx, cancel, err := lessTime(ctx, in.Path[0])
+	ctx, cancel, err := nextHopContext(ctx, in.Path[0])
 	if err != nil {
 		return session.MapResult{}, err
 	}
@@ -129,8 +129,8 @@ func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapR
 	return decodePage(b, hop)
 }
 
-// lessTime returns a context for the next hop, with a slightly earlier deadline than ctx.
-func lessTime(ctx context.Context, hop string) (context.Context, context.CancelFunc, error) {
+// nextHopContext returns a context for the next hop, with a slightly earlier deadline than ctx.
+func nextHopContext(ctx context.Context, hop string) (context.Context, context.CancelFunc, error) {
 	end, ok := ctx.Deadline()
 	if !ok {
 		ctx, cancel := context.WithCancel(ctx)

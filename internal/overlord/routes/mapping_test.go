@@ -29,7 +29,7 @@ func TestLessTimeAtEachHop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		above, stop := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer stop()
-		ctx, cancel, err := lessTime(above, "x")
+		ctx, cancel, err := nextHopContext(above, "x")
 		if err != nil {
 			t.Fatal(err)
 		}

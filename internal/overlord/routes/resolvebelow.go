@@ -67,7 +67,7 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	}
 	res, err := g.ix.Match(e, g.group)
 	if err != nil {
-		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.doubt(err))
+		return match{}, call.Errorf(call.Invalid, "%v%s", err, g.silentSuffix(err))
 	}
 	conflicts, err := g.conflicts(e, res.Names)
 	if err != nil {

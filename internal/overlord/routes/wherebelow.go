@@ -153,7 +153,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 	for text, ref := range cond.refs {
 		list, ok := g.group(ref)
 		if !ok {
-			return nil, nil, call.Errorf(call.Invalid, "--where: there is no group %q; groups: dominion group list%s", ref, g.doubt(target.ErrGroup))
+			return nil, nil, call.Errorf(call.Invalid, "--where: there is no group %q; groups: dominion group list%s", ref, g.silentSuffix(target.ErrGroup))
 		}
 		members[text] = list
 	}

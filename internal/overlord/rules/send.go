@@ -109,7 +109,7 @@ func (k *Keeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCa
 	list := []rules.Signed{}
 	for i, d := range docs {
 		fixed, _ := k.Storage.Group(d.Group)
-		switch live := k.Storage.PatternOf(d.Group); {
+		switch live := k.Storage.PolicyLiveGroup(d.Group); {
 		case !sub:
 			d.Signed.Members = ""
 		case d.Signed.Members != "":
@@ -135,7 +135,7 @@ type rulesSent struct{ k *Keeper }
 
 // Result implements session.Waiter.
 func (w rulesSent) Result(s *session.Session, _ uint64, body []byte) {
-	if why := fleet.NotTaken(body); why != "" {
+	if why := fleet.ResultError(body); why != "" {
 		w.k.Log.Warn("a minion does not take its rules", "machine", s.Peer().Name, "why", why)
 	}
 }

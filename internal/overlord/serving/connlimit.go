@@ -135,8 +135,8 @@ type stallWriter struct {
 // stallWriterKey is the context key of a request's *stallWriter.
 type stallWriterKey struct{}
 
-// EndAnswer skips the later flushes of a response that is about to end, so the rest is one write.
-func EndAnswer(ctx context.Context) {
+// SkipFlushes skips the later flushes of a response that is about to end, so the rest is one write.
+func SkipFlushes(ctx context.Context) {
 	if p, ok := ctx.Value(stallWriterKey{}).(*stallWriter); ok {
 		p.ending = true
 	}

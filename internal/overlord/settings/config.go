@@ -260,17 +260,17 @@ func (c Config) WithDefaults() (Config, error) {
 	if err := c.Retention.check(); err != nil {
 		return c, err
 	}
-	if err := c.settleParent(); err != nil {
+	if err := c.checkParent(); err != nil {
 		return c, err
 	}
-	if err := c.Provision.settle(c.State); err != nil {
+	if err := c.Provision.applyDefaults(c.State); err != nil {
 		return c, err
 	}
 	return c, errors.Join(c.Groups.check(), c.Hooks.check(), c.checkAddress(), c.checkAutosign())
 }
 
-// settleParent validates parent, join and their related keys, and adds the default port to addresses.
-func (c *Config) settleParent() error {
+// checkParent validates parent, join and their related keys, and adds the default port to addresses.
+func (c *Config) checkParent() error {
 	if _, err := c.Confd.Address(); err != nil {
 		return err
 	}

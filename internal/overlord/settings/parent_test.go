@@ -30,7 +30,7 @@ func TestSettleParent(t *testing.T) {
 		{Config{Confd: minion.Confd{Listen: "a b"}}, "confd: listen:"},
 	} {
 		c := tt.cfg
-		err := c.settleParent()
+		err := c.checkParent()
 		if strings.Contains(tt.want, " ") {
 			if err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("%+v: %v; want %q", tt.cfg.Parent, err, tt.want)

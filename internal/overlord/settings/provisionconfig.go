@@ -96,8 +96,8 @@ func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 	return n.Decode((*[]ApproveRule)(a))
 }
 
-// settle fills in the defaults and validates c. state is the state directory.
-func (c *ProvisionConfig) settle(state string) error {
+// applyDefaults fills in the defaults and validates c. state is the state directory.
+func (c *ProvisionConfig) applyDefaults(state string) error {
 	c.Statedir = cmp.Or(c.Statedir, filepath.Join(state, "perceus"))
 	c.Listen = cmp.Or(c.Listen, ":"+DefaultBootPort)
 	c.Names = cmp.Or(c.Names, "n####")
@@ -138,7 +138,7 @@ func (c *ProvisionConfig) settle(state string) error {
 	if !c.Enabled {
 		return nil
 	}
-	return OutsideState(c.Statedir, state)
+	return CheckOutsideState(c.Statedir, state)
 }
 
 func (c *ProvisionConfig) checkStates() error {
@@ -183,9 +183,9 @@ func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 	return out, nil
 }
 
-// OutsideState refuses a provisioning directory that is or contains the state directory, even through
+// CheckOutsideState refuses a provisioning directory that is or contains the state directory, even through
 // symbolic links. Nodes could read the keys otherwise.
-func OutsideState(statedir, state string) error {
+func CheckOutsideState(statedir, state string) error {
 	files, err := realPath(statedir)
 	if err != nil {
 		return fmt.Errorf("provision.statedir: %w", err)

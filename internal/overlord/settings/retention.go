@@ -48,8 +48,8 @@ func (c *RetentionConfig) check() error {
 	return nil
 }
 
-// Every returns the interval between two prunings.
-func (c *RetentionConfig) Every() time.Duration {
+// PruneInterval returns the interval between two prunings.
+func (c *RetentionConfig) PruneInterval() time.Duration {
 	every := time.Hour
 	if r := c.ResultsFor(); r > 0 { // Audit is never shorter
 		every = min(every, r/10)

@@ -38,7 +38,7 @@ func TestRetentionConfig(t *testing.T) {
 func TestRetentionLooksOften(t *testing.T) {
 	t.Parallel()
 	for results, want := range map[time.Duration]time.Duration{0: time.Hour, 8760 * time.Hour: time.Hour, time.Hour: 6 * time.Minute, 3 * time.Second: time.Second} {
-		if got := (&RetentionConfig{Results: new(Duration(results))}).Every(); got != want {
+		if got := (&RetentionConfig{Results: new(Duration(results))}).PruneInterval(); got != want {
 			t.Errorf("every with results: %s = %s; want %s", results, got, want)
 		}
 	}

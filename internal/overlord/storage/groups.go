@@ -130,9 +130,9 @@ func ErrLive(g store.Group) error {
 // LiveGroup returns nil if no live group has the name.
 func (k *Storage) LiveGroup(name string) *LiveGroup { return (*k.Live.Load())[name] }
 
-// PatternOf returns a live group's expression for the policy. It returns nil for a group that depends on
+// PolicyLiveGroup returns a live group's expression for the policy. It returns nil for a group that depends on
 // facts: a machine must not use its facts to choose who commands it.
-func (k *Storage) PatternOf(name string) *target.Expr {
+func (k *Storage) PolicyLiveGroup(name string) *target.Expr {
 	if g := k.LiveGroup(name); g != nil && g.Where == "" {
 		return g.Expr
 	}

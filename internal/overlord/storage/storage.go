@@ -109,7 +109,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	if err := k.LoadGroups(ctx); err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
-	if k.Recorded, err = k.newest(ctx); err != nil {
+	if k.Recorded, err = k.newestRecordTime(ctx); err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
 	if w := k.DB.Warning(ctx); w != "" {
@@ -124,8 +124,8 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 // Close closes the store.
 func (k *Storage) Close() error { return k.DB.Close() }
 
-// newest returns the time of the newest audit record, or the current time if it is missing or unreadable.
-func (k *Storage) newest(ctx context.Context) (time.Time, error) {
+// newestRecordTime returns the time of the newest audit record, or the current time if it is missing or unreadable.
+func (k *Storage) newestRecordTime(ctx context.Context) (time.Time, error) {
 	for row, err := range k.DB.LogRowsBackwards(ctx, k.LogSize()) {
 		if err != nil {
 			return time.Time{}, err
@@ -192,7 +192,7 @@ func (k *Storage) Head(ctx context.Context, machine string, notes [][]byte) (*fl
 	for _, n := range notes {
 		if c, err := audit.PeekCheckpoint(n); err == nil && c.LogID == k.LogID() {
 			mine = n
-			k.compare(machine, c, n)
+			k.noteIfAhead(machine, c, n)
 		}
 	}
 	h, err := k.DB.HeadFor(ctx, mine)
@@ -203,21 +203,21 @@ func (k *Storage) Head(ctx context.Context, machine string, notes [][]byte) (*fl
 	return h, nil
 }
 
-// compare records a checkpoint that we signed and that is ahead of the log: the store was rolled back.
-func (k *Storage) compare(machine string, c audit.Checkpoint, note []byte) {
+// noteIfAhead records a checkpoint that we signed and that is ahead of the log: the store was rolled back.
+func (k *Storage) noteIfAhead(machine string, c audit.Checkpoint, note []byte) {
 	now, _ := k.DB.Checkpoint()
 	ahead := c.Epoch > now.Epoch || c.Epoch == now.Epoch && c.Size > now.Size
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if ahead && machine != "" && len(k.seen) < maxSeen && k.ours(note) {
+	if ahead && machine != "" && len(k.seen) < maxSeen && k.signedByUs(note) {
 		k.seen[machine] = slices.Clone(note)
 	} else {
 		delete(k.seen, machine)
 	}
 }
 
-// ours reports whether our own log key signed a checkpoint.
-func (k *Storage) ours(note []byte) bool {
+// signedByUs reports whether our own log key signed a checkpoint.
+func (k *Storage) signedByUs(note []byte) bool {
 	_, err := audit.OpenCheckpoint(note, k.logKey)
 	return err == nil
 }

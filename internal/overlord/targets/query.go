@@ -85,8 +85,8 @@ type query struct {
 	among                  string // folded
 }
 
-// asker is any request that selects machines.
-type asker interface {
+// targetRequest is any request that selects machines.
+type targetRequest interface {
 	GetTarget() string
 	GetExclude() string
 	GetNarrow() bool
@@ -94,7 +94,7 @@ type asker interface {
 }
 
 // QueryOf extracts the query from a request.
-func QueryOf(r asker) query {
+func QueryOf(r targetRequest) query {
 	q := query{Target: r.GetTarget(), exclude: r.GetExclude(), Narrow: r.GetNarrow(), among: r.GetAmong()}
 	if w, ok := r.(interface{ GetWhere() string }); ok { // a ping has no condition
 		q.where = w.GetWhere()

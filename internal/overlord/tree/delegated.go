@@ -139,7 +139,7 @@ func (l *Link) planDelegated(ctx context.Context, parent string, req *fleetpb.De
 	}
 	p.Operator = who.Name
 	if m, ok := l.Methods.Lookup(p.Order.Method); ok {
-		m.Describe(p)
+		m.SetPlanTraits(p)
 	}
 	if denied := l.Access.Policy().AllowAll(who.Name, p.Order.Method, p.Machines()); len(denied) > 0 {
 		why := "the policy of overlord/" + l.Config.Name + " does not let " + who.String() + " call " + p.Order.Method + " on " + truncate.Bytes(target.Fold(denied), 300)
@@ -160,7 +160,7 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 	for p.ID = p.Order.Job; ; {
 		r, j, err := l.Jobs.Find(ctx, p.ID.String())
 		switch {
-		case err == nil && !jobs.PassedOn(r, j):
+		case err == nil && !jobs.IsFromParent(r, j):
 			return nil, j, nil, call.Errorf(call.Conflict, "the order was given to overlord/%s itself, and is no affair of overlord/%s", l.Config.Name, parent)
 		case r != nil && slices.Equal(r.Run.Plan.Machines(), p.Machines()), r == nil && err == nil && j.Names == folded:
 			return r, j, nil, nil
@@ -172,8 +172,8 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 			continue
 		case call.CodeOf(err) != call.NotFound:
 			return nil, j, nil, err
-		case jobs.Expired(p.Order) != nil:
-			return nil, j, nil, jobs.Expired(p.Order)
+		case jobs.CheckExpiry(p.Order) != nil:
+			return nil, j, nil, jobs.CheckExpiry(p.Order)
 		case cancelled:
 			return nil, j, nil, jobs.ErrNotBegun
 		}
@@ -209,7 +209,7 @@ func otherID(order call.JobID, machines string) call.JobID {
 // answerParent sends a job's results to the parent until the job is closed. If they are few and arrive
 // without a wait, it returns them for the answer instead.
 func (l *Link) answerParent(ctx context.Context, d minion.Delegation, r *jobs.Running, j store.Job, live <-chan *apipb.Output, seen int) ([]byte, error) {
-	up := &upward{open: func() (*session.Stream, error) { return d.Session.Open(ctx, d.ID, jobs.StreamEvents) }}
+	up := &resultSender{open: func() (*session.Stream, error) { return d.Session.Open(ctx, d.ID, jobs.StreamEvents) }}
 	var err error
 	if r == nil {
 		err = l.Jobs.SendStored(ctx, j.ID, seen, store.MaxGroups, up)
@@ -280,16 +280,16 @@ func (l *Link) sendOutput(ctx context.Context, d minion.Delegation, r *jobs.Runn
 // maxInlineEvents bounds the bytes of results that go inline with the answer.
 const maxInlineEvents = 128 << 10
 
-// upward sends result events to the parent and drops the others. It buffers them until the job goes idle
+// resultSender sends result events to the parent and drops the others. It buffers them until the job goes idle
 // or they exceed maxInlineEvents.
-type upward struct {
+type resultSender struct {
 	open func() (*session.Stream, error)
 	st   *session.Stream // nil: not opened yet
 	held []byte
 }
 
 // Send buffers or sends an event of jobs.Stream.
-func (u *upward) Send(ev *apipb.CallEvent) error {
+func (u *resultSender) Send(ev *apipb.CallEvent) error {
 	if ev.GetResults() == nil {
 		return nil
 	}
@@ -304,7 +304,7 @@ func (u *upward) Send(ev *apipb.CallEvent) error {
 }
 
 // flush opens the stream and sends the buffer. Later events are sent directly.
-func (u *upward) flush() error {
+func (u *resultSender) flush() error {
 	if u.st != nil || len(u.held) == 0 {
 		return nil
 	}

@@ -64,4 +64,4 @@ func (h parentHandler) Delegate(ctx context.Context, d minion.Delegation) *fleet
 }
 
 // Opened implements minion.Host.
-func (h parentHandler) Opened() { h.l.Background.Go(h.l.askWhatIsOver) }
+func (h parentHandler) Opened() { h.l.Background.Go(h.l.cancelEndedOrders) }

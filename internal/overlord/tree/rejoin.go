@@ -25,14 +25,14 @@ func (l *Link) KeepEnrolled(ctx context.Context) {
 			l.Log.Warn("no session with the parent, and it grants nothing", "parent", l.Parent.Address, "error", err)
 		}
 	}
-	if l.ended() { // the certificate expired while the overlord was down
+	if l.certExpired() { // the certificate expired while the overlord was down
 		ask()
 	}
 	whenMissed(ctx, func() bool { _, ok := l.Parent.Agent.Connected(); return ok }, ask)
 }
 
-// ended reports whether this overlord's certificate has expired, so that it cannot get a session.
-func (l *Link) ended() bool { return time.Now().After(l.Keys.Server.Load().Leaf.NotAfter) }
+// certExpired reports whether this overlord's certificate has expired, so that it cannot get a session.
+func (l *Link) certExpired() bool { return time.Now().After(l.Keys.Server.Load().Leaf.NotAfter) }
 
 // whenMissed calls ask after missAfter checks without a session, then every missAgain, until ctx ends.
 func whenMissed(ctx context.Context, connected func() bool, ask func()) {
@@ -66,7 +66,7 @@ func (l *Link) Rejoin(ctx context.Context) error {
 		return err
 	}
 	attempts := 0
-	if !l.ended() {
+	if !l.certExpired() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, missTime)
 		defer cancel()

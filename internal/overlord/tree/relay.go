@@ -58,7 +58,7 @@ func (p *relayLimit) take(now time.Time, most float64) bool {
 // limit a second time, so that one peer cannot use up the share of the others.
 func (l *Link) mayRelay(peer string) error {
 	now := time.Now()
-	if !l.Fleet.MayAsk(peer, now) || !l.relayed.take(now, passBelow) {
+	if !l.Fleet.AllowRequest(peer, now) || !l.relayed.take(now, passBelow) {
 		return call.Errorf(call.Busy, "too much is passed on by overlord/%s at this moment", l.Config.Name)
 	}
 	return nil
@@ -214,7 +214,7 @@ func (l *Link) Adopt(ctx context.Context, signed []byte, list *pki.RevocationLis
 	defer l.adopting.Unlock()
 	if list.Number() > l.Access.Revocations().Number() {
 		l.Certs.OnRevoked(signed, list, l.storeListOrLog(ctx, signed, list))
-		l.Certs.MarkUnlisted() // the clock of the list's issuer may have been wrong
+		l.Certs.ScheduleRelist() // the clock of the list's issuer may have been wrong
 	}
 }
 

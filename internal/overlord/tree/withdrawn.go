@@ -16,9 +16,9 @@ import (
 
 const overTime = 30 * time.Second // timeout for the parent's answer to session.orders
 
-// askWhatIsOver cancels the jobs that the parent cancelled or gave up on while there was no session. The
+// cancelEndedOrders cancels the jobs that the parent cancelled or gave up on while there was no session. The
 // parent waits for a sub-overlord only briefly, and waiting calls could otherwise begin much later.
-func (l *Link) askWhatIsOver() {
+func (l *Link) cancelEndedOrders() {
 	open := slices.DeleteFunc(l.Jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Part })
 	for page := range slices.Chunk(open, session.MaxOrders) {
 		args := session.OrdersArgs{Jobs: make([]string, len(page))}
