@@ -133,7 +133,7 @@ linters:
       - text: net\.(Listen|LookupPort) must not be called
         linters: [noctx]
       # These hang on the daemon's life, or on the session, not on a request.
-      - text: (showCheckpoint|sendOutput|announce->poke|find->find\$1->ask|raw->raw|do->do)
+      - text: (showCheckpoint|sendOutput|announce->notify|find->find\$1->ask|raw->raw|do->do)
         linters: [contextcheck]
       # Man pages are for everybody.
       - path: ^internal/cli/man.go

@@ -1,8 +1,9 @@
-// Package await waits for time to pass, and looks at channels without waiting.
+// Package await waits for time to pass, and uses channels without waiting.
 package await
 
 import (
 	"context"
+	"iter"
 	"time"
 )
 
@@ -25,5 +26,31 @@ func Closed(c <-chan struct{}) bool {
 		return true
 	default:
 		return false
+	}
+}
+
+// Ticks yields once in every period, until ctx ends. A slow loop misses ticks.
+func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		ticker := time.NewTicker(period)
+		defer ticker.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case now := <-ticker.C:
+				if !yield(now) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Notify signals a channel of capacity 1, unless a signal is pending there.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }

@@ -74,9 +74,7 @@ func (a *App) copyCmd() *cobra.Command {
 		opt.Stream = a.ErrTerm && a.Output == OutText && !how.async
 		if opt.Stream {
 			v.taker = c.progress
-			if opt.Timeout == 0 {
-				opt.Timeout = -1
-			}
+			opt.Timeout = cmp.Or(opt.Timeout, -1)
 		}
 		err = v.follow(ctx, func(ctx context.Context) (*client.Job, error) { return c.order(ctx, opt) })
 		if err == nil && c.unread > 0 {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -62,9 +63,7 @@ func (a *App) fetchCmd() *cobra.Command {
 			return err
 		}
 		opt.Stream = true
-		if opt.Timeout == 0 {
-			opt.Timeout = -1
-		}
+		opt.Timeout = cmp.Or(opt.Timeout, -1)
 		f := NewFetching(words[1], path.Clean(from))
 		v := &JobView{App: a, Name: cmd.CommandPath(), target: where, method: copy.MethodGet, body: resultLines, way: how.way, taker: f.Take, answered: f.Answered}
 		f.v = v

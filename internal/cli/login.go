@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -79,9 +80,7 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	if err := pki.CheckPin(pin); err != nil {
 		return nil, Usagef("--pin: %v", err)
 	}
-	if name == "" {
-		name = id
-	}
+	name = cmp.Or(name, id)
 	parsed, err := call.ParseName(name)
 	if err != nil {
 		return nil, Usagef("--name %q: use letters, digits, hyphens and dots", name)

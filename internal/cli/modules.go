@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -110,10 +111,7 @@ func renderVersions(versions []client.OfferedMethod) string {
 		if i > 0 {
 			title = "another version"
 		}
-		where := v.Names
-		if where == "" {
-			where = "behind sub-overlords"
-		}
+		where := cmp.Or(v.Names, "behind sub-overlords")
 		b.WriteString("\n" + title + "\n  " + EscapeLine(fmt.Sprintf("%d: %s", v.Machines, where)) + "\n")
 		if i > 0 {
 			for l := range strings.Lines(renderSchema(v.Schema)) {

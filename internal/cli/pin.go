@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,10 +42,7 @@ it is read from the state directory, whether or not the overlord runs.`,
 func (a *App) pin(ctx context.Context) (string, error) {
 	e := a.Endpoint()
 	if e.Overlord == "" && e.Context == "" {
-		state := e.State
-		if state == "" {
-			state = client.DefaultState
-		}
+		state := cmp.Or(e.State, client.DefaultState)
 		b, err := os.ReadFile(filepath.Join(state, "ca", "root.crt"))
 		switch {
 		case err == nil:

@@ -24,27 +24,23 @@ type Progress struct {
 	last  time.Time
 }
 
-// Show replaces the line, at most ten times a second.
+// Show replaces the line with the counts of a job.
 func (p *Progress) Show(c call.Counts, waiting string) {
-	if p.w == nil {
-		return
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	now := time.Now()
-	if now.Sub(p.last) < 100*time.Millisecond {
-		return
-	}
-	p.last, p.shown = now, true
-	if p.more != nil {
-		fmt.Fprintf(p.w, "\r\x1b[K%s", shortened(progressLine(c, "", p.width())+p.more(), p.width()-1))
-		return
-	}
-	fmt.Fprintf(p.w, "\r\x1b[K%s", progressLine(c, waiting, p.width()-1))
+	p.draw(func() string {
+		if p.more != nil {
+			return shortened(progressLine(c, "", p.width())+p.more(), p.width()-1)
+		}
+		return progressLine(c, waiting, p.width()-1)
+	})
 }
 
 // text shows a line that is not about a job.
 func (p *Progress) text(line string) {
+	p.draw(func() string { return shortened(line, p.width()-1) })
+}
+
+// draw replaces the line, at most ten times a second.
+func (p *Progress) draw(line func() string) {
 	if p.w == nil {
 		return
 	}
@@ -55,7 +51,7 @@ func (p *Progress) text(line string) {
 		return
 	}
 	p.last, p.shown = now, true
-	fmt.Fprintf(p.w, "\r\x1b[K%s", shortened(line, p.width()-1))
+	fmt.Fprintf(p.w, "\r\x1b[K%s", line())
 }
 
 // Clear erases the line. Call it before writing anything else.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -165,10 +166,7 @@ func statusTable(d statusDoc) Table {
 		t = append(t, []string{"parent", p.Name + " at " + p.Address + ", " + state})
 	}
 	if !d.RootKeyHere {
-		host := d.RootHost
-		if host == "" {
-			host = "elsewhere"
-		}
+		host := cmp.Or(d.RootHost, "elsewhere")
 		t = append(t, []string{"root key", "on " + host + ": operators, revocation lists and renewal of overlords need it"})
 	}
 	if e := d.NextEnd; e != nil && e.Ends != nil {

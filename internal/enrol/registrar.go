@@ -1,6 +1,7 @@
 package enrol
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -140,9 +141,7 @@ func New(cfg Config) (*Registrar, error) {
 	if err := cfg.Issuing.Cert.CheckSignatureFrom(cfg.RootCert); err != nil {
 		return nil, fmt.Errorf("make registrar: the issuing CA is not under the root: %w", err)
 	}
-	if cfg.Retry == 0 {
-		cfg.Retry = DefaultRetry
-	}
+	cfg.Retry = cmp.Or(cfg.Retry, DefaultRetry)
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}

@@ -79,12 +79,8 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 	if _, err := r.compile(spec.Name, spec.Networks); err != nil {
 		return "", Token{}, err
 	}
-	if spec.Uses == 0 {
-		spec.Uses = 1
-	}
-	if spec.Life == 0 {
-		spec.Life = DefaultTokenLife
-	}
+	spec.Uses = cmp.Or(spec.Uses, 1)
+	spec.Life = cmp.Or(spec.Life, DefaultTokenLife)
 	if spec.Uses > MaxTokenUses || spec.Life < 0 || spec.Life > MaxTokenLife {
 		return "", Token{}, call.Errorf(call.Invalid, "%d uses for %s; at most %d for %s are allowed", spec.Uses, spec.Life, MaxTokenUses, MaxTokenLife)
 	}

@@ -3,6 +3,7 @@
 package fleettest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,9 +70,7 @@ func Start(t testing.TB, cfg settings.Config) *Fleet {
 	if cfg.State == "" {
 		cfg.State = filepath.Join(t.TempDir(), "overlord")
 	}
-	if cfg.Name == "" {
-		cfg.Name = "overlord"
-	}
+	cfg.Name = cmp.Or(cfg.Name, "overlord")
 	if cfg.Listen == "" {
 		cfg.Listen = freeport.Address(t, "tcp")
 	}
@@ -159,12 +158,8 @@ func (f *Fleet) Enrol(name string, cfg minion.Config) *Minion {
 		cfg.State = filepath.Join(f.T.TempDir(), name)
 	}
 	cfg.Name, cfg.Pin = name, f.Pin
-	if cfg.Confd.Listen == "" {
-		cfg.Confd.Listen = "127.0.0.1:0" // many fleets cannot share port 1814
-	}
-	if cfg.ModulesDir == "" {
-		cfg.ModulesDir = filepath.Join(cfg.State, "modules.d") // not the host's own; it need not exist
-	}
+	cfg.Confd.Listen = cmp.Or(cfg.Confd.Listen, "127.0.0.1:0")                     // many fleets cannot share port 1814
+	cfg.ModulesDir = cmp.Or(cfg.ModulesDir, filepath.Join(cfg.State, "modules.d")) // not the host's own; it need not exist
 	if len(cfg.Overlords) == 0 && cfg.Listen == "" {
 		cfg.Overlords = []string{f.Address}
 	}

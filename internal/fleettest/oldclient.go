@@ -52,10 +52,7 @@ func (c OldClient) Run(ctx context.Context, words ...string) (OldReply, error) {
 	if _, err := conn.Write([]byte(strings.Join(words, " ") + "\n\x00")); err != nil {
 		return OldReply{}, err
 	}
-	shell := c.Shell
-	if shell == "" {
-		shell = "/bin/sh"
-	}
+	shell := cmp.Or(c.Shell, "/bin/sh")
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", shell)
 	cmd.Dir = c.Dir
 	var out bytes.Buffer

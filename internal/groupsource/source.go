@@ -1,6 +1,7 @@
 package groupsource
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,15 +69,9 @@ type answer struct {
 
 // New returns the sources in opt.Dir. It reads nothing yet, because programs may come and go.
 func New(opt Options) *Sources {
-	if opt.Dir == "" {
-		opt.Dir = DefaultDir
-	}
-	if opt.Life == 0 {
-		opt.Life = DefaultLife
-	}
-	if opt.Timeout == 0 {
-		opt.Timeout = DefaultTimeout
-	}
+	opt.Dir = cmp.Or(opt.Dir, DefaultDir)
+	opt.Life = cmp.Or(opt.Life, DefaultLife)
+	opt.Timeout = cmp.Or(opt.Timeout, DefaultTimeout)
 	return &Sources{opt: opt, runs: make(chan struct{}, maxRuns), kept: make(map[key]*answer)}
 }
 

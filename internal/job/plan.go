@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -88,9 +89,7 @@ func NewPlan(r Request) (*Plan, error) {
 	if r.ID.IsZero() {
 		r.ID = o.Job
 	}
-	if r.Nominal == 0 {
-		r.Nominal = r.Timeout
-	}
+	r.Nominal = cmp.Or(r.Nominal, r.Timeout)
 	slices.Sort(r.Unknown)
 	r.Unknown = slices.Compact(r.Unknown)
 	shared, err := proto.Marshal(&fleetpb.Call{

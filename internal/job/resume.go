@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 )
 
 // State is the state of a call as its machine reports it.
@@ -49,10 +50,7 @@ func (r *Run) postNews(i int, set func(n *news)) {
 	}
 	set(n)
 	r.newsMu.Unlock()
-	select {
-	case r.poke <- struct{}{}:
-	default:
-	}
+	await.Notify(r.poke)
 }
 
 func (r *Run) takeNews() map[int]*news {

@@ -58,9 +58,9 @@ const maxTold = 8
 
 // appendForeignLocked appends a sentence about each sub-overlord that answered for foreign machines.
 func (rt *Routes) appendForeignLocked(parts []string) []string {
-	for _, hop := range slices.Sorted(maps.Keys(rt.foreign)) {
+	for i, hop := range slices.Sorted(maps.Keys(rt.foreign)) {
 		if len(parts) >= maxTold {
-			parts = append(parts, fmt.Sprintf("and so did %d more", len(rt.foreign)-maxTold))
+			parts = append(parts, fmt.Sprintf("and so did %d more", len(rt.foreign)-i))
 			break
 		}
 		parts = append(parts, fmt.Sprintf("overlord/%s answered for machines that it was not sent, which was dropped: %s", hop, target.Fold(rt.foreign[hop])))

@@ -232,10 +232,7 @@ func (r *Run) addAllLocked(at []int32, res call.Result) {
 	if r.counts.Done() == r.counts.Targeted {
 		close(r.complete)
 	}
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	await.Notify(r.wake)
 }
 
 func (r *Run) keepLocked(n int) bool {

@@ -378,8 +378,5 @@ func (r *Run) steer(set func(*rollout.State)) {
 	}
 	set(&r.rolling.state)
 	r.notifyWatchersLocked()
-	select {
-	case r.rolling.steered <- struct{}{}:
-	default:
-	}
+	await.Notify(r.rolling.steered)
 }

@@ -1,6 +1,7 @@
 package minion
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -157,9 +158,7 @@ func New(opt Options) (*Agent, error) {
 		a.states.id = make([]byte, 16)
 		rand.Read(a.states.id) // never fails (crypto/rand since Go 1.24)
 	}
-	if a.version == "" {
-		a.version = "devel"
-	}
+	a.version = cmp.Or(a.version, "devel")
 	if a.now == nil {
 		a.now = time.Now
 	}
@@ -168,12 +167,8 @@ func New(opt Options) (*Agent, error) {
 	}
 	a.own.tell = a.log
 	a.workers = workerPool{running: opt.MaxRunning, queued: opt.MaxQueued, do: a.work}
-	if a.workers.running == 0 {
-		a.workers.running = defaultRunning
-	}
-	if a.workers.queued == 0 {
-		a.workers.queued = defaultQueued
-	}
+	a.workers.running = cmp.Or(a.workers.running, defaultRunning)
+	a.workers.queued = cmp.Or(a.workers.queued, defaultQueued)
 	a.verifier.name, a.verifier.trust, a.verifier.methods, a.verifier.jobs = name, opt.Trust, opt.Table, &a.states
 	a.verifier.policy = opt.Policy
 	for _, o := range opt.Overlords {

@@ -198,15 +198,9 @@ func (c Config) check() (settings, error) {
 	if err := s.setName(c.Name); err != nil {
 		return settings{}, err
 	}
-	if s.state == "" {
-		s.state = DefaultState
-	}
-	if s.policy == "" {
-		s.policy = filepath.Join(s.state, "policy.yaml")
-	}
-	if s.version == "" {
-		s.version = "devel"
-	}
+	s.state = cmp.Or(s.state, DefaultState)
+	s.policy = cmp.Or(s.policy, filepath.Join(s.state, "policy.yaml"))
+	s.version = cmp.Or(s.version, "devel")
 	for _, a := range c.Overlords {
 		addr, err := withPort(a, "51235")
 		if err != nil {
@@ -259,9 +253,7 @@ func (c Config) check() (settings, error) {
 
 func (s *settings) setModules(c Config) error {
 	s.modulesDir, s.modulesPush = c.ModulesDir, c.ModulesPush
-	if s.modulesDir == "" {
-		s.modulesDir = site.DefaultDir
-	}
+	s.modulesDir = cmp.Or(s.modulesDir, site.DefaultDir)
 	if !filepath.IsAbs(s.modulesDir) {
 		return fmt.Errorf("modules_dir: %q is not absolute", s.modulesDir)
 	}

@@ -196,7 +196,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		return err
 	}
 	d.agent.opened = func() {
-		notify(d.wake)
+		await.Notify(d.wake)
 		if d.agent.former != "" {
 			_ = d.dir.Remove(fileFormer) // at worst the former name is sent again
 		}
@@ -332,10 +332,7 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 		if d.acl != nil {
 			d.acl.Reload()
 		}
-		select {
-		case d.again <- struct{}{}:
-		default: // a retry is already pending
-		}
+		await.Notify(d.again)
 		p, err := d.readPolicy()
 		if err == nil && p == nil && d.agent.verifier.currentPolicy() != nil {
 			err = fmt.Errorf("%s is gone; without it everything would be allowed, which takes a restart", d.cfg.policy)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/event"
 	"dominion/internal/minion/rules"
 	"dominion/internal/session"
@@ -31,10 +32,7 @@ type Feed interface {
 // TellEvents notifies every session that the feed has new events.
 func (a *Agent) TellEvents() {
 	for _, l := range a.allLinks() {
-		select {
-		case l.events <- struct{}{}:
-		default:
-		}
+		await.Notify(l.events)
 	}
 }
 

@@ -35,10 +35,7 @@ func (a *Agent) tellRecords() {
 		return
 	}
 	for _, l := range a.allLinks() {
-		select {
-		case l.records <- struct{}{}:
-		default:
-		}
+		await.Notify(l.records)
 	}
 }
 

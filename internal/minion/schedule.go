@@ -85,17 +85,9 @@ func (s *schedule) accept(l *link, id uint64, c *fleetpb.Call, d verdict) error 
 	w.link, w.id, w.stream = l, id, c.Stream
 	l.remember(w)
 	s.waiting[d.order.Job] = w
-	notify(s.wake)
+	await.Notify(s.wake)
 	s.agent.logOrder("order waits", w, "until", stamp(d.order.NotBefore))
 	return nil
-}
-
-// notify signals a channel of capacity 1 without blocking.
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // load verifies the orders that an earlier process kept. It needs the site's modules.
@@ -178,7 +170,7 @@ func (s *schedule) putBack(w *work) {
 	defer s.mu.Unlock()
 	again := *w // the worker pool may still hold w
 	s.waiting[w.verdict.order.Job] = &again
-	time.AfterFunc(timedLook, func() { notify(s.wake) })
+	time.AfterFunc(timedLook, func() { await.Notify(s.wake) })
 }
 
 // find returns an order that waits, or nil.

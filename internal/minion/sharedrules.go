@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/check"
 )
@@ -47,7 +48,7 @@ func (d *daemon) openSharedRules() {
 // review triggers a new check of the rules, after a change of policy or revocations.
 func (s *sharedRules) review() {
 	if s != nil {
-		notify(s.changed)
+		await.Notify(s.changed)
 	}
 }
 

@@ -97,9 +97,7 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 // Minions implements FleetServiceHandler.
 func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsRequest]) (*connect.Response[apipb.MinionsResponse], error) {
 	q := targets.QueryOf(r.Msg)
-	if q.Target == "" {
-		q.Target = "*"
-	}
+	q.Target = cmp.Or(q.Target, "*")
 	res, err := a.o.targets.Select(ctx, q, 0)
 	if err != nil {
 		return nil, err
@@ -204,10 +202,7 @@ func (a fleetAPI) Ping(ctx context.Context, r *connect.Request[apipb.PingRequest
 			return err
 		}
 	}
-	timeout := time.Duration(r.Msg.TimeoutMs) * time.Millisecond
-	if timeout == 0 {
-		timeout = defaultPing
-	}
+	timeout := cmp.Or(time.Duration(r.Msg.TimeoutMs)*time.Millisecond, defaultPing)
 	if err := a.o.ping(ctx, res.Names, timeout, send); err != nil {
 		return err
 	}

@@ -132,7 +132,7 @@ func (o *Overlord) newServer() *http.Server {
 	return &http.Server{
 		Handler: serving.WithStallLimit(o.routeByCaller(mux), serving.StallTimeout), ConnContext: serving.ConnContext, ConnState: func(c net.Conn, s http.ConnState) { d.State(c, s); o.access.Shares.ConnState(c, s) }, Protocols: p,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: serving.MaxStreams, MaxReceiveBufferPerConnection: serving.StrangerWindow, MaxReceiveBufferPerStream: serving.StrangerWindow},
-		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: 64 << 10, ErrorLog: serving.QuietLog(o.Log),
+		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: serving.MaxHeaderBytes, ErrorLog: serving.QuietLog(o.Log),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/session"
 )
@@ -53,10 +54,7 @@ func (p *pinger) answer(machine string, c call.Code, detail string) {
 	}
 	delete(p.started, machine)
 	p.ready = append(p.ready, pong{machine: machine, code: c, detail: detail, took: time.Since(start)})
-	select {
-	case p.wake <- struct{}{}:
-	default:
-	}
+	await.Notify(p.wake)
 }
 
 func (p *pinger) take() (ready []pong, waiting int) {

@@ -25,7 +25,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := o.prepareRegistrar(ctx); err != nil {
+	if err := o.prepareRegistrar(); err != nil {
 		return err
 	}
 	if err := o.access.LoadRevocations(ctx); err != nil {
@@ -61,7 +61,7 @@ func (o *Overlord) prepare(ctx context.Context) error {
 	return o.jobs.LoadOpen(ctx)
 }
 
-func (o *Overlord) prepareRegistrar(ctx context.Context) error {
+func (o *Overlord) prepareRegistrar() error {
 	o.events.PrepareHooks()
 	r, err := enrol.New(enrol.Config{
 		Store: o.Storage.Enrolment(), RootCert: o.Keys.RootCert, Root: o.Keys.Root, Issuing: o.Keys.Issuing.Load(),

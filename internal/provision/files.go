@@ -269,10 +269,10 @@ type seenKey struct {
 	from                netip.Addr
 }
 
-// seen caches the downloads that the audit log has recorded.
-type seen struct {
+// seen caches events that the audit log has recorded, so that repeats are left out.
+type seen[K comparable] struct {
 	mu sync.Mutex
-	at map[seenKey]time.Time
+	at map[K]time.Time
 }
 
 // Limits of seen. It is cleared when full, and each entry expires.
@@ -281,18 +281,27 @@ const (
 	seenFor = time.Hour
 )
 
-func (s *seen) has(k seenKey, now time.Time) bool {
+func (s *seen[K]) has(k K, now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at, ok := s.at[k]
 	return ok && now.Sub(at).Abs() < seenFor
 }
 
-func (s *seen) add(k seenKey, now time.Time) {
+// again reports whether k is cached, and adds it if not.
+func (s *seen[K]) again(k K, now time.Time) bool {
+	if s.has(k, now) {
+		return true
+	}
+	s.add(k, now)
+	return false
+}
+
+func (s *seen[K]) add(k K, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.at == nil || len(s.at) >= maxSeen {
-		s.at = make(map[seenKey]time.Time)
+		s.at = make(map[K]time.Time)
 	}
 	s.at[k] = now
 }

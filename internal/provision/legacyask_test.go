@@ -230,13 +230,13 @@ func TestLegacyStrangersAreBounded(t *testing.T) {
 	}
 	s.pass(time.Minute)
 	s.want("127.0.0.2", "ready nodeid=52:54:00:02:00:00", oldStart, 1, "records like this before it were left out")
-	if s.old.has("x", s.now) || !s.old.has("x", s.now.Add(legacySeenFor-1)) || s.old.has("x", s.now.Add(legacySeenFor)) {
+	if s.old.again("x", s.now) || !s.old.again("x", s.now.Add(seenFor-1)) || s.old.again("x", s.now.Add(seenFor)) {
 		t.Error("a refusal is not new once an hour")
 	}
-	for i := range 2 * maxLegacySeen {
-		s.old.has(fmt.Sprint(i), s.now)
+	for i := range 2 * maxSeen {
+		s.old.again(fmt.Sprint(i), s.now)
 	}
-	if n := len(s.old.at); n > maxLegacySeen {
+	if n := len(s.old.at); n > maxSeen {
 		t.Errorf("%d refusals are remembered", n)
 	}
 }

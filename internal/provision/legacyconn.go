@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
 	"dominion/internal/provision/nodescript"
@@ -55,7 +54,7 @@ func (c *legacyConn) pong(req LegacyRequest) {
 // once. Other refusals end at once, since waiting would only waste the client's time.
 func (l *legacyServer) refuse(ctx context.Context, c *legacyConn, err error) {
 	s := l.s
-	if f, ok := errors.AsType[*Refusal](err); ok && s.old.has(f.node+" "+c.from.String()+" "+f.why+f.Detail, s.cfg.Now()) {
+	if f, ok := errors.AsType[*Refusal](err); ok && s.old.again(f.node+" "+c.from.String()+" "+f.why+f.Detail, s.cfg.Now()) {
 		again := *f
 		again.quiet = true
 		err = &again
@@ -171,31 +170,4 @@ func (l *legacyServer) assemble(ctx context.Context, c *legacyConn, a legacyAsk,
 		return nil, fmt.Errorf("assemble the script of %s in state %s: %w", n.Name, a.State, err)
 	}
 	return made, l.s.legacyHand(ctx, a, made)
-}
-
-// legacySeen caches the refusals that the audit log has recorded. The old client keeps retrying, every six
-// seconds while it waits for approval.
-type legacySeen struct {
-	mu sync.Mutex
-	at map[string]time.Time
-}
-
-// Limits of legacySeen. It is cleared when full, and each entry expires.
-const (
-	maxLegacySeen = 4096
-	legacySeenFor = time.Hour
-)
-
-// has reports whether a refusal is cached, and adds it if not.
-func (s *legacySeen) has(key string, now time.Time) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if at, ok := s.at[key]; ok && now.Sub(at).Abs() < legacySeenFor {
-		return true
-	}
-	if s.at == nil || len(s.at) >= maxLegacySeen {
-		s.at = make(map[string]time.Time)
-	}
-	s.at[key] = now
-	return false
 }

@@ -43,7 +43,7 @@ func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		if f, ok := errors.AsType[*Refusal](err); ok && !f.quiet {
 			f.why = LegacyPath + truncate.Bytes(name, 200) + ": " + f.why
-			f.quiet = s.old.has(from.String(), s.cfg.Now())
+			f.quiet = s.old.again(from.String(), s.cfg.Now())
 		}
 		return err
 	}

@@ -9,6 +9,8 @@ import (
 	"net/netip"
 	"sync"
 	"time"
+
+	"dominion/internal/limit"
 )
 
 // Limits of the old protocol. At maxLegacyConns a new connection evicts the oldest idle one, which is
@@ -45,13 +47,12 @@ func defaultLegacyTimes() legacyTimes {
 type legacyServer struct {
 	s *Service
 
-	mu     sync.Mutex
-	conns  map[*legacyConn]struct{}
-	from   map[netip.Addr]int
-	idle   list.List // of *legacyConn, the oldest first
-	work   int
-	ofNode map[string]int
-	ends   bool
+	mu    sync.Mutex
+	conns map[*legacyConn]struct{}
+	from  map[netip.Addr]int
+	idle  list.List // of *legacyConn, the oldest first
+	work  limit.Slots[string]
+	ends  bool
 }
 
 type legacyConn struct {
@@ -66,7 +67,7 @@ type legacyConn struct {
 // ServeLegacy serves the old protocol until ctx ends, then gives requests in progress at most grace to
 // finish. It closes the listener. All of its goroutines have ended when it returns.
 func (s *Service) ServeLegacy(ctx context.Context, ln net.Listener, grace time.Duration) error {
-	l := &legacyServer{s: s, conns: make(map[*legacyConn]struct{}), from: make(map[netip.Addr]int), ofNode: make(map[string]int)}
+	l := &legacyServer{s: s, conns: make(map[*legacyConn]struct{}), from: make(map[netip.Addr]int)}
 	life, endLife := context.WithCancel(context.WithoutCancel(ctx))
 	defer endLife()
 	stop := context.AfterFunc(ctx, func() {
@@ -169,11 +170,9 @@ func (l *legacyServer) leaveLocked(c *legacyConn) {
 func (l *legacyServer) begin(c *legacyConn, node string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, is := l.conns[c]; !is || l.ends || l.work >= maxLegacyWork || l.ofNode[node] >= maxLegacyOfNode {
+	if _, is := l.conns[c]; !is || l.ends || !l.work.Take(node, maxLegacyWork, maxLegacyOfNode) {
 		return false
 	}
-	l.work++
-	l.ofNode[node]++
 	l.idle.Remove(c.place)
 	c.place = nil
 	return true
@@ -186,10 +185,7 @@ func (l *legacyServer) done(c *legacyConn, node string) {
 	if _, is := l.conns[c]; is {
 		c.place = l.idle.PushBack(c)
 	}
-	l.work--
-	if l.ofNode[node]--; l.ofNode[node] == 0 {
-		delete(l.ofNode, node)
-	}
+	l.work.Free(node)
 }
 
 // end closes the idle connections and refuses new ones.

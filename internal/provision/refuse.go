@@ -53,10 +53,7 @@ func (s *Service) refuseTo(ctx context.Context, from, action string, err error) 
 	if f.quiet {
 		return f
 	}
-	why := f.why
-	if why == "" {
-		why = f.Detail
-	}
+	why := cmp.Or(f.why, f.Detail)
 	s.cfg.Log.Warn("node refused", "from", from, "action", action, "node", f.node, "why", truncate.Bytes(why, 500))
 	meter := s.meter
 	if f.Status == http.StatusNotFound { // a separate quota, so that nodes do not hide what strangers do

@@ -12,7 +12,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -100,7 +99,7 @@ type Service struct {
 	records limit.PerMinute // by node
 	root    *os.Root
 	sums    sums
-	seen    seen          // downloads that are already in the audit log
+	seen    seen[seenKey] // downloads that are already in the audit log
 	meets   *rate.Limiter // limits registrations of new machines
 	lacks   *rate.Limiter // limits log lines about missing boot files
 	meter   *audit.Meter  // limits audit records of refusals and claims
@@ -108,14 +107,11 @@ type Service struct {
 
 	approve  atomic.Pointer[approval]
 	times    legacyTimes
-	old      legacySeen
+	old      seen[string] // refusals of the old client, which retries every six seconds
 	at       addresses
-	looks    *rate.Limiter // limits lookups of nodes by address
-	messages *audit.Meter  // limits the log requests of nodes
-
-	mu     sync.Mutex
-	all    int            // requests in progress
-	ofNode map[string]int // the same, by node
+	looks    *rate.Limiter       // limits lookups of nodes by address
+	messages *audit.Meter        // limits the log requests of nodes
+	requests limit.Slots[string] // by node
 }
 
 // New checks the configuration and opens the state directory. The caller closes the Service.
@@ -147,7 +143,7 @@ func New(cfg Config) (*Service, error) {
 	s := &Service{
 		cfg: cfg, root: root, meets: rate.NewLimiter(rate.Every(meetEvery), meetBurst), looks: rate.NewLimiter(rate.Every(lookEvery), lookBurst),
 		lacks: rate.NewLimiter(rate.Every(time.Minute), 4), meter: audit.NewMeter(cfg.Now), asked: audit.NewMeter(cfg.Now),
-		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(), ofNode: make(map[string]int),
+		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(),
 	}
 	s.approve.Store(&approval{cfg.Approve})
 	return s, nil
@@ -248,21 +244,14 @@ func (s *Service) admit(r *http.Request, node string) (leave func(), err error) 
 
 // enter takes a request slot, which leave releases. If node is empty, only the overall limit applies.
 func (s *Service) enter(node string) (leave func(), err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.all >= maxAtOnce || node != "" && s.ofNode[node] >= maxOfNode {
+	most := maxOfNode
+	if node == "" {
+		most = maxAtOnce
+	}
+	if !s.requests.Take(node, maxAtOnce, most) {
 		return nil, &Refusal{Refusal: refusalOf(http.StatusTooManyRequests, "too many requests at once; ask again"), node: node, quiet: true}
 	}
-	s.all++
-	s.ofNode[node]++
-	return func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.all--
-		if s.ofNode[node]--; s.ofNode[node] == 0 {
-			delete(s.ofNode, node)
-		}
-	}, nil
+	return func() { s.requests.Free(node) }, nil
 }
 
 // proof holds the credentials of a request.

@@ -1,12 +1,15 @@
 package session
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"dominion/internal/await"
 )
 
 // ErrDead ends a session whose peer has been silent for too long.
@@ -39,12 +42,8 @@ type beat struct {
 
 // NewClock makes a clock. Zero times mean PingEvery and DeadAfter.
 func NewClock(interval, dead time.Duration) *Clock {
-	if interval == 0 {
-		interval = PingEvery
-	}
-	if dead == 0 {
-		dead = DeadAfter
-	}
+	interval = cmp.Or(interval, PingEvery)
+	dead = cmp.Or(dead, DeadAfter)
 	return &Clock{interval: interval, dead: dead, wake: make(chan struct{}, 1)}
 }
 
@@ -103,10 +102,7 @@ func (c *Clock) add(b *beat) {
 	first := c.heap[0] == b
 	c.mu.Unlock()
 	if first {
-		select {
-		case c.wake <- struct{}{}:
-		default:
-		}
+		await.Notify(c.wake)
 	}
 }
 

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"crypto/tls"
@@ -10,6 +11,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"dominion/internal/await"
 )
 
 // ListenOptions configure a Listener.
@@ -61,15 +64,9 @@ type Listener struct {
 
 // NewListener takes over ln.
 func NewListener(ln net.Listener, opt ListenOptions) *Listener {
-	if opt.Pending == 0 {
-		opt.Pending = 4096
-	}
-	if opt.Slots == 0 {
-		opt.Slots = 4 * runtime.GOMAXPROCS(0)
-	}
-	if opt.Timeout == 0 {
-		opt.Timeout = 10 * time.Second
-	}
+	opt.Pending = cmp.Or(opt.Pending, 4096)
+	opt.Slots = cmp.Or(opt.Slots, 4*runtime.GOMAXPROCS(0))
+	opt.Timeout = cmp.Or(opt.Timeout, 10*time.Second)
 	if opt.Stats == nil {
 		opt.Stats = new(Stats)
 	}
@@ -144,10 +141,7 @@ func (l *Listener) accept(ctx context.Context) error {
 		default: // out of descriptors, or a connection that was reset in the queue
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
 			l.opt.Log.Warn("accept", "error", err, "pause", pause)
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
+			_ = await.Sleep(ctx, pause) // the next Accept fails if ctx has ended
 		}
 	}
 }
@@ -194,10 +188,7 @@ func (l *Listener) forget(h *handshake) {
 }
 
 func (l *Listener) signal() {
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
+	await.Notify(l.changed)
 }
 
 // handshake is a connection whose handshake is not complete.

@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"container/list"
 	"sync"
 )
@@ -25,9 +26,7 @@ type Pool struct {
 
 // NewPool makes a pool of size bytes; at least one MaxWindow, zero means DefaultPool.
 func NewPool(size int) *Pool {
-	if size == 0 {
-		size = DefaultPool
-	}
+	size = cmp.Or(size, DefaultPool)
 	size = max(size, MaxWindow)
 	return &Pool{size: size, free: size}
 }

@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/truncate"
 )
 
@@ -268,10 +269,7 @@ func (s *Session) onData(id uint64, body []byte, pooled *[bufSize]byte) (kept bo
 
 // signal wakes the reader or writer.
 func (st *Stream) signal() {
-	select {
-	case st.wake <- struct{}{}:
-	default:
-	}
+	await.Notify(st.wake)
 }
 
 // Read implements io.Reader. It returns buffered data first. Then it returns io.EOF if the peer closed the

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -126,9 +127,7 @@ func open(ctx context.Context, e engine, opt Options) (_ *DB, err error) {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	if opt.MaxOutput == 0 {
-		opt.MaxOutput = 2 << 30
-	}
+	opt.MaxOutput = cmp.Or(opt.MaxOutput, 2<<30)
 	db := &DB{place: e.String(), engine: e, opt: opt, log: opt.Log, queue: make(chan *op, maxGroup), latest: make(chan []byte, 1), fenced: make(chan struct{})}
 	if db.sealKey, err = seal.NewKey(opt.LogKey); err != nil {
 		return nil, err

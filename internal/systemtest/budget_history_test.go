@@ -110,3 +110,20 @@ func TestBudgetsOrderCost(t *testing.T) {
 	before, after := median(cost[0]), median(cost[1])
 	within(t, fmt.Sprintf("CPU of an order, overlord and agent: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond)), after, before*105/100)
 }
+
+// TestBudgetsCall measures one command from start to end, in turns with the release.
+func TestBudgetsCall(t *testing.T) {
+	const rounds = 101
+	var sites [2]*site
+	for i, binary := range []string{program.Released(t), program.Today(t)} {
+		sites[i] = startSite(t, binary, 1)
+	}
+	var took [2][]time.Duration
+	for round := range 2 * rounds {
+		began := time.Now()
+		sites[round%2].root.do("call m01 test.ping")
+		took[round%2] = append(took[round%2], time.Since(began))
+	}
+	before, after := median(took[0]), median(took[1])
+	within(t, fmt.Sprintf("dominion call m01 test.ping: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond)), after, before/2)
+}

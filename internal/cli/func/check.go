@@ -1,6 +1,7 @@
 package funccmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -180,9 +181,7 @@ func (c *funcCheck) checkAgent(ctx context.Context) {
 	}
 	state := c.agent
 	for _, other := range []string{cfg.State, minion.DefaultState} {
-		if state == "" {
-			state = other
-		}
+		state = cmp.Or(state, other)
 	}
 	if _, err := os.ReadDir(state); err != nil {
 		if errors.Is(err, fs.ErrPermission) {

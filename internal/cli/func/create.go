@@ -1,6 +1,7 @@
 package funccmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -180,9 +181,7 @@ func (m *newModule) program() (string, error) {
 	}
 	name := moduleName(m.name)
 	d := module.Description{Name: name, Doc: m.doc, Version: "0.0.1"}
-	if d.Doc == "" {
-		d.Doc = "No description provided"
-	}
+	d.Doc = cmp.Or(d.Doc, "No description provided")
 	for _, method := range m.methods {
 		d.Methods = append(d.Methods, module.Schema{
 			Name: moduleName(method), Doc: "Does nothing yet.", Effect: module.Read, Timeout: "1m",

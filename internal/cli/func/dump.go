@@ -1,6 +1,7 @@
 package funccmd
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"path/filepath"
@@ -75,9 +76,7 @@ the modules that can be called, and the map.`,
 func (l *funcLine) credentials(conn *client.Conn) (cli.Table, error) {
 	e := l.a.Endpoint()
 	dir, key, cert, root := e.State, "operator.key", "operator.crt", filepath.Join("ca", "root.crt")
-	if dir == "" {
-		dir = client.DefaultState
-	}
+	dir = cmp.Or(dir, client.DefaultState)
 	if !conn.Local() {
 		contexts, err := client.ContextsDir()
 		if err != nil {

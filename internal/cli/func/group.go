@@ -1,6 +1,7 @@
 package funccmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -208,9 +209,7 @@ func memberships(word string) ([]membership, error) {
 		if !ok || name == "" {
 			return nil, cli.Usagef("%q: write @GROUP:MACHINES", part)
 		}
-		if machines == "" {
-			machines = "*"
-		}
+		machines = cmp.Or(machines, "*")
 		out = append(out, membership{strings.ToLower(name), machines})
 	}
 	return out, nil

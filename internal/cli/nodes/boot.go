@@ -2,6 +2,7 @@ package nodes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,9 +93,7 @@ func (a *app) buildForAll(ctx context.Context, statedir *StatedirFlag, f *initra
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) { //nolint:gosec // nodes may read all of it
 		return fmt.Errorf("make the folder of what nodes boot: %w", err)
 	}
-	if f.kernel == "" {
-		f.kernel = filepath.Join(dir, "kernel")
-	}
+	f.kernel = cmp.Or(f.kernel, filepath.Join(dir, "kernel"))
 	return a.buildInitramfs(ctx, filepath.Join(dir, "initramfs"), f)
 }
 

@@ -81,7 +81,7 @@ func (f Fact) Wire() any { return wire(f.Value) }
 func wire(v any) any {
 	switch v := v.(type) {
 	case int:
-		return number(int64(v))
+		return xmlrpc.Whole(int64(v))
 	case string:
 		return xmlrpc.Text(v)
 	}

@@ -2,6 +2,7 @@ package funcd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -21,9 +22,7 @@ import (
 func native(m module.Method) *Method {
 	schema := m.Schema()
 	out := &Method{Name: baseName(schema.Name), Doc: schema.Doc, Effect: m.Effect(), Timeout: m.Timeout(), loose: true}
-	if out.Timeout == 0 {
-		out.Timeout = -1
-	}
+	out.Timeout = cmp.Or(out.Timeout, -1)
 	for _, f := range schema.Fields {
 		out.Args = append(out.Args, argOf(f))
 		out.Secret = out.Secret || f.Secret
@@ -81,7 +80,7 @@ func whole(s string) any {
 	if err != nil {
 		return nil
 	}
-	return number(v)
+	return xmlrpc.Whole(v)
 }
 
 func double(s string) any {
@@ -90,14 +89,6 @@ func double(s string) any {
 		return nil
 	}
 	return v
-}
-
-// number returns an int, or a Long for one of more than 32 bits.
-func number(v int64) any {
-	if v < -1<<31 || v > 1<<31-1 {
-		return xmlrpc.Long(v)
-	}
-	return int(v)
 }
 
 // fieldsOf builds the JSON input of a method. Arguments fill the fields in the schema's order, and nil
@@ -254,7 +245,7 @@ func plain(v any, given func(string) any) any {
 		return given(v)
 	case json.Number:
 		if n, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
-			return number(n)
+			return xmlrpc.Whole(n)
 		}
 		f, err := v.Float64()
 		if err != nil {

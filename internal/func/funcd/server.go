@@ -1,6 +1,7 @@
 package funcd
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/tls"
@@ -97,9 +98,7 @@ func New(opt Options) (*Server, error) {
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
-	if opt.Running == 0 {
-		opt.Running = defaultRunning
-	}
+	opt.Running = cmp.Or(opt.Running, defaultRunning)
 	s.slots = make(chan struct{}, opt.Running)
 	s.jobs.now = s.opt.now
 	s.life, s.end = context.WithCancel(context.Background())

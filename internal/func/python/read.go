@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"time"
 
@@ -60,7 +59,7 @@ func toXMLRPC(v any) any {
 	switch v := v.(type) {
 	case json.Number:
 		if n, err := strconv.ParseInt(v.String(), 10, 64); err == nil {
-			return whole(n)
+			return xmlrpc.Whole(n)
 		}
 		f, err := v.Float64()
 		if err != nil {
@@ -68,7 +67,7 @@ func toXMLRPC(v any) any {
 		}
 		return f
 	case int:
-		return whole(int64(v))
+		return xmlrpc.Whole(int64(v))
 	case uint64:
 		return float64(v) // more than 63 bits
 	case time.Time:
@@ -89,12 +88,4 @@ func toXMLRPC(v any) any {
 		return out
 	}
 	return v
-}
-
-// whole returns an int, or a Long beyond 32 bits.
-func whole(n int64) any {
-	if n < math.MinInt32 || n > math.MaxInt32 {
-		return xmlrpc.Long(n)
-	}
-	return int(n)
 }

@@ -3,6 +3,7 @@ package xmlrpc
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -131,4 +132,12 @@ func parseDouble(s string) (float64, bool) {
 	}
 	v, err := strconv.ParseFloat(s, 64)
 	return v, err == nil || errors.Is(err, strconv.ErrRange)
+}
+
+// Whole returns an int, or a Long if n needs more than Func's 32 bits.
+func Whole(n int64) any {
+	if n < math.MinInt32 || n > math.MaxInt32 {
+		return Long(n)
+	}
+	return int(n)
 }

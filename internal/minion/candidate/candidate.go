@@ -29,6 +29,7 @@ import (
 	"time"
 
 	"dominion/confd"
+	"dominion/internal/await"
 	"dominion/internal/cluster"
 	"dominion/internal/pki"
 	"dominion/internal/session"
@@ -269,10 +270,7 @@ func (c *Candidate) setServer(s *confd.Server, data *confd.Cluster) {
 		s.SetData(data)
 	}
 	c.server, c.deaf = s, ""
-	select {
-	case c.swap <- struct{}{}:
-	default:
-	}
+	await.Notify(c.swap)
 }
 
 // drop accepts a header that does not name this machine, stops serving, and deletes data and key.

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -35,12 +36,8 @@ func (e *damageError) Error() string {
 // unfinished write at the end. It renames a damaged file and begins a new journal. Both repairs appear in
 // the log and in Notes. The caller must ensure that only one Journal is open on a directory.
 func Open(path string, opt Options) (*Journal, error) {
-	if opt.Entries == 0 {
-		opt.Entries = 100_000
-	}
-	if opt.Results == 0 {
-		opt.Results = 64 << 20
-	}
+	opt.Entries = cmp.Or(opt.Entries, 100_000)
+	opt.Results = cmp.Or(opt.Results, 64<<20)
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}

@@ -3,6 +3,7 @@
 package disk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -213,9 +214,7 @@ func ask(ctx context.Context, point string, stat statter, patience time.Duration
 
 func filesystem(m mountinfo.Mount, s unix.Statfs_t) Filesystem {
 	unit := uint64(max(s.Frsize, 0))
-	if unit == 0 {
-		unit = uint64(max(s.Bsize, 0))
-	}
+	unit = cmp.Or(unit, uint64(max(s.Bsize, 0)))
 	used := s.Blocks - min(s.Bfree, s.Blocks)
 	f := Filesystem{
 		Mount: truncate.Bytes(m.Point, maxText), Device: truncate.Bytes(m.Source, maxText), Type: truncate.Bytes(m.Type, maxText), ReadOnly: s.Flags&unix.ST_RDONLY != 0,

@@ -82,9 +82,7 @@ func (f *Facts) release(files ...string) error {
 			return err
 		}
 		f.OS, f.Version = parseRelease(b)
-		if f.OS == "" {
-			f.OS = "linux" // the default that os-release(5) names
-		}
+		f.OS = cmp.Or(f.OS, "linux") // the default that os-release(5) names
 		return nil
 	}
 	f.OS = "linux"

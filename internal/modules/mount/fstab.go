@@ -144,12 +144,8 @@ func (s machine) complete(in *mountIn) error {
 	for line := range bytes.Lines(b) {
 		if e, ok := parseEntry(string(line)); ok && e.same(Entry{Path: in.Path}, mounted) {
 			in.Source = e.Source
-			if in.Type == "" {
-				in.Type = e.Type
-			}
-			if in.Options == "" {
-				in.Options = e.Options
-			}
+			in.Type = cmp.Or(in.Type, e.Type)
+			in.Options = cmp.Or(in.Options, e.Options)
 			return nil
 		}
 	}

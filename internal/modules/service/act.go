@@ -1,6 +1,7 @@
 package service
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -165,9 +166,7 @@ func (u *unit) failed(ctx context.Context, a action, result string) error {
 		"canceled": "another job took its place", "timeout": "it was not done in the time that systemd gives it",
 		"dependency": "a unit that it needs failed", "collected": "systemd forgot it", "once": "it may be started only once",
 	}[result]
-	if why == "" {
-		why = "systemd says " + result
-	}
+	why = cmp.Or(why, "systemd says "+result)
 	if p, err := u.service(ctx); err == nil && result == "failed" {
 		if r := get[string](p, "Result"); r != "" && r != "success" {
 			why = "it ended with " + r

@@ -12,6 +12,7 @@
 package site
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -77,12 +78,8 @@ type Set struct {
 // New returns a Set that has not read its directory yet.
 func New(opt Options) *Set {
 	s := &Set{dir: opt.Dir, push: opt.Push, taken: opt.Taken, memory: opt.Memory, runner: run.System, log: opt.Log, onChange: opt.OnChange, wake: make(chan struct{}, 1), wait: describeTime, tidied: opt.Guest}
-	if s.dir == "" {
-		s.dir = DefaultDir
-	}
-	if s.memory == 0 {
-		s.memory = DefaultMemory
-	}
+	s.dir = cmp.Or(s.dir, DefaultDir)
+	s.memory = cmp.Or(s.memory, DefaultMemory)
 	if opt.Runner != nil {
 		s.runner = *opt.Runner
 	}

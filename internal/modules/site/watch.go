@@ -52,14 +52,7 @@ func (s *Set) Run(ctx context.Context, reload <-chan struct{}) {
 }
 
 // poke asks Run to announce a change that another goroutine has found.
-func (s *Set) poke() { signal(s.wake) }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (s *Set) poke() { await.Notify(s.wake) }
 
 // watch signals changes of the directory until ctx ends. If inotify fails, it signals every lookOver.
 func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
@@ -74,7 +67,7 @@ func (s *Set) watch(ctx context.Context, events chan<- struct{}) {
 				return
 			}
 		}
-		signal(events)
+		await.Notify(events)
 	}
 }
 
@@ -116,7 +109,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 			}
 		}
 	} else {
-		signal(events) // covers changes from before the watch
+		await.Notify(events) // covers changes from before the watch
 	}
 	buf := make([]byte, 64<<10)
 	for {
@@ -129,7 +122,7 @@ func (s *Set) listen(ctx context.Context, events chan<- struct{}) error {
 		}
 		changed, moved := parseEvents(buf[:n], next)
 		if changed {
-			signal(events)
+			await.Notify(events)
 		}
 		if moved || changed && next != "" {
 			return nil

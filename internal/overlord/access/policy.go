@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
@@ -39,10 +40,7 @@ func (ac *Control) Policy() *policy.Policy { return ac.policy.Load() }
 
 // LoadPolicy reloads the policy file. After an error the old policy stays in force.
 func (ac *Control) LoadPolicy() error {
-	path := ac.Config.Policy
-	if path == "" {
-		path = filepath.Join(ac.Dir.Path(), statedir.Policy)
-	}
+	path := cmp.Or(ac.Config.Policy, filepath.Join(ac.Dir.Path(), statedir.Policy))
 	p, err := policy.Load(path)
 	if err != nil {
 		return err

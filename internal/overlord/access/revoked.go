@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 	"dominion/internal/store"
@@ -83,14 +84,7 @@ func (ac *Control) notListed(unsigned *pki.RevocationList) []pki.Revoked {
 
 // RelistUnlisted requests a new signed list whenever a revocation is missing from it, until ctx ends.
 func (ac *Control) RelistUnlisted(ctx context.Context) {
-	tick := time.NewTicker(relistEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range await.Ticks(ctx, relistEvery) {
 		if len(ac.notListed(ac.unsigned.Load())) == 0 {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/cluster"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/pki"
@@ -127,10 +128,7 @@ func (c *candidates) notify(v *version, name string, s *session.Session) {
 	if h.done == s && !slices.Contains(v.candidates, name) {
 		return
 	}
-	select {
-	case h.again <- struct{}{}:
-	default:
-	}
+	await.Notify(h.again)
 	if !h.busy {
 		h.busy = true
 		c.k.Background.Go(func() { c.announceUntilTaken(name, h) })

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/cluster"
 	"dominion/internal/overlord/fleet"
 	"dominion/internal/store"
@@ -96,10 +97,7 @@ func (i *inventoryReader) machines(f *fleet.Fleet, now time.Time) []cluster.Mach
 
 // InventoryChanged signals that the inventory may have changed. It does not block.
 func (k *Keeper) InventoryChanged() {
-	select {
-	case k.kick <- struct{}{}:
-	default: // a signal is already pending
-	}
+	await.Notify(k.kick)
 }
 
 // Run keeps the cluster's nodes in sync with the inventory until ctx ends.

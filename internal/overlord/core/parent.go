@@ -20,7 +20,7 @@ type Parent struct {
 	Name     string `json:"name,omitempty"`      // empty until it has granted our certificate
 	RootHost string `json:"root_host,omitempty"` // the overlord with the root's key, according to the parent
 
-	Agent *minion.Embedded
+	Agent *minion.Embedded `json:"-"`
 }
 
 // OpenParent returns the parent of a sub-overlord's state directory, or nil if there is none. If cfg names

@@ -69,7 +69,7 @@ func (ek *Keeper) RunHooks(ctx context.Context) {
 // hookNext runs the hooks for the next few events, and returns the new cursor.
 func (ek *Keeper) hookNext(ctx context.Context, done, last int64) (int64, error) {
 	if !ek.Hooks.Has(pointEvent) {
-		return last, nil // without a hook the events are skipped, not queued
+		return last, ek.setHooked(ctx, last) // without a hook the events are skipped, not queued
 	}
 	rows, err := ek.Storage.DB.Events(ctx, store.EventQuery{After: done, Limit: hookWidth})
 	if err != nil {

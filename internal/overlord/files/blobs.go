@@ -16,6 +16,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/limit"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
 	"dominion/internal/pki"
@@ -45,13 +46,12 @@ type Service struct {
 
 	access    *access.Control
 	sentBytes prometheus.Counter
-	buffers   sync.Pool // *[blobChunk]byte
+	buffers   sync.Pool           // *[blobChunk]byte
+	streams   limit.Slots[string] // by peer
 
-	mu      sync.Mutex // guards the fields below
-	all     int        // streams being sent
-	sending map[string]int
-	grants  map[grantKey]grant
-	copies  map[blob.Digest]*Copy
+	mu     sync.Mutex // guards the fields below
+	grants map[grantKey]grant
+	copies map[blob.Digest]*Copy
 }
 
 // New returns a Service. The caller sets Readable and OpenNodeFile.
@@ -59,7 +59,7 @@ func New(co *core.Core, ac *access.Control) *Service {
 	return &Service{
 		Core: co, access: ac, sentBytes: co.Counter("dominion_blob_sent_bytes_total", "Bytes of files sent to machines and sub-overlords."),
 		buffers: sync.Pool{New: func() any { return new([blobChunk]byte) }},
-		sending: make(map[string]int), grants: make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
+		grants:  make(map[grantKey]grant), copies: make(map[blob.Digest]*Copy),
 	}
 }
 
@@ -123,25 +123,14 @@ func (sv *Service) granted(peer string, d blob.Digest) (path string, ok bool) {
 
 // acquireStream takes a slot for a stream; leave releases it.
 func (sv *Service) acquireStream(peer pki.Identity) (leave func(), err error) {
-	limit := maxSendingOne
+	most := maxSendingOne
 	if peer.Role == pki.Overlord {
-		limit = maxSendingSub
+		most = maxSendingSub
 	}
-	sv.mu.Lock()
-	defer sv.mu.Unlock()
-	if sv.all >= maxSending || sv.sending[peer.Name] >= limit {
-		return nil, call.Errorf(call.Busy, "too many files are sent at once: %d in all, %d to %s", sv.all, sv.sending[peer.Name], peer.Name)
+	if !sv.streams.Take(peer.Name, maxSending, most) {
+		return nil, call.Errorf(call.Busy, "too many files are sent at once: the limit is %d in all, and %d to %s", maxSending, most, peer.Name)
 	}
-	sv.all++
-	sv.sending[peer.Name]++
-	return func() {
-		sv.mu.Lock()
-		defer sv.mu.Unlock()
-		sv.all--
-		if sv.sending[peer.Name]--; sv.sending[peer.Name] == 0 {
-			delete(sv.sending, peer.Name)
-		}
-	}, nil
+	return func() { sv.streams.Free(peer.Name) }, nil
 }
 
 // sendRequested sends the requested file, from the requested offset on.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/session"
 )
 
@@ -52,10 +53,7 @@ func NewDialer(f *Fleet, connect func(ctx context.Context, name, addr string) (s
 
 // Wake makes the dialer recheck addresses and sessions.
 func (d *Dialer) Wake() {
-	select {
-	case d.wake <- struct{}{}:
-	default:
-	}
+	await.Notify(d.wake)
 }
 
 // Run dials until ctx ends, then waits for all attempts and their sessions.

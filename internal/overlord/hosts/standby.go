@@ -18,6 +18,7 @@ import (
 
 	"dominion/api/apierr"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/install"
 	"dominion/internal/overlord/keyring"
 	"dominion/internal/overlord/serving"
@@ -150,8 +151,8 @@ func (r *standbyServer) open() {
 	})
 	strangers := serving.NewConnLimit(func(net.Conn, []*x509.Certificate) bool { return false })
 	api := &http.Server{
-		Handler: http.HandlerFunc(r.answer), ConnState: strangers.State,
-		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, ErrorLog: serving.QuietLog(r.hs.Log),
+		Handler: serving.WithStallLimit(serving.WithReadDeadline(http.HandlerFunc(r.answer), serving.StrangerBody), serving.StallTimeout), ConnState: strangers.State,
+		ReadHeaderTimeout: serving.HeaderTimeout, IdleTimeout: serving.IdleTimeout, MaxHeaderBytes: serving.MaxHeaderBytes, ErrorLog: serving.QuietLog(r.hs.Log),
 	}
 	context.AfterFunc(ctx, func() { api.Close() })
 	r.over.Go(func() error {
@@ -251,14 +252,7 @@ func (r *standbyServer) parkConn(conn *tls.Conn) {
 // closeExpiring closes the connections whose certificate is about to expire, until ctx ends. The machine
 // reconnects with its renewed certificate. The old one would be refused at a takeover.
 func (r *standbyServer) closeExpiring(ctx context.Context) {
-	tick := time.NewTicker(keyring.RenewEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+	for range await.Ticks(ctx, keyring.RenewEvery) {
 		r.waiting.Range(func(conn, cert any) bool {
 			if time.Until(cert.(*x509.Certificate).NotAfter) < 2*keyring.RenewEvery {
 				conn.(*tls.Conn).Close()

@@ -369,9 +369,7 @@ func (jm *Manager) pageOfJobs(ctx context.Context, m *apipb.JobsRequest) ([]stor
 	if c := caller.From(ctx); c.Limited() {
 		q.Operator = c.Name
 	}
-	if q.Limit == 0 {
-		q.Limit = defaultJobs
-	}
+	q.Limit = cmp.Or(q.Limit, defaultJobs)
 	if m.Before != "" {
 		if q.Before, err = call.ParseJobID(m.Before); err != nil {
 			return nil, call.Errorf(call.Invalid, "%v", err)

@@ -168,5 +168,5 @@ func (jm *Manager) closeUnreadable(ctx context.Context, j store.Job, why error) 
 		}
 	}
 	counts.Add(lost.Status, max(rest, 0))
-	return jm.Storage.EndJob(ctx, j.ID, counts, "the overlord could not go on with it: "+why.Error())
+	return jm.Storage.CloseJob(ctx, j.ID, job.End{Counts: counts, Reason: "the overlord could not go on with it: " + why.Error()})
 }

@@ -341,8 +341,11 @@ func FirstName(dir *pki.Dir) (string, error) {
 	return id.Name, nil
 }
 
-// LogKeyOf returns the key that signs the audit log. It creates the key if it is missing.
+// LogKeyOf returns the key that signs the audit log.
 func LogKeyOf(dir *pki.Dir) (ed25519.PrivateKey, error) {
+	if _, err := dir.ReadFile(statedir.LogKey); err != nil {
+		return nil, err // loadLogKey would make a new one
+	}
 	k := &Keys{dir: dir}
 	err := k.loadLogKey()
 	return k.LogKey, err

@@ -210,37 +210,6 @@ func (a *parentFiles) openStream(ctx context.Context, name string, hops int, d b
 	return a.ns.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
 
-// peerLimit limits the concurrent lookups by sub-overlords. The zero value is ready.
-type peerLimit struct {
-	mu  sync.Mutex // guards the fields below
-	all int
-	of  map[string]int
-}
-
-// enter takes a slot for a sub-overlord and reports whether one was free. leave frees it.
-func (l *peerLimit) enter(peer string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.all >= maxLooking || l.of[peer] >= maxLookingSub {
-		return false
-	}
-	if l.of == nil {
-		l.of = make(map[string]int)
-	}
-	l.all++
-	l.of[peer]++
-	return true
-}
-
-func (l *peerLimit) leave(peer string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.all--
-	if l.of[peer]--; l.of[peer] == 0 {
-		delete(l.of, peer)
-	}
-}
-
 // describeFile describes a file to a sub-overlord and permits it to read the content.
 func (ns *Service) describeFile(ctx context.Context, peer string, args []byte) (*session.ProvisionFileResult, error) {
 	var in session.ProvisionFileArgs
@@ -288,12 +257,12 @@ func (ns *Service) ServeProvisionFile(s *session.Session, id uint64, c *fleetpb.
 		return
 	}
 	peer := s.Peer().Name
-	if !ns.fileLookups.enter(peer) {
+	if !ns.fileLookups.Take(peer, maxLooking, maxLookingSub) {
 		ns.Reply(s, id, nil, call.Errorf(call.Busy, "too many files are looked for at once"))
 		return
 	}
 	ns.Background.Go(func() {
-		defer ns.fileLookups.leave(peer)
+		defer ns.fileLookups.Free(peer)
 		ctx, cancel := context.WithTimeout(ns.Life, aboveTime)
 		defer cancel()
 		out, err := ns.describeFile(ctx, peer, c.Args)

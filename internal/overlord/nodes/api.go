@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/limit"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
@@ -29,8 +30,8 @@ type Service struct {
 	files   *files.Service
 	jobs    *jobs.Manager
 
-	prov        *provisioning // nil: provisioning is off
-	fileLookups peerLimit     // of sub-overlords
+	prov        *provisioning       // nil: provisioning is off
+	fileLookups limit.Slots[string] // of sub-overlords
 }
 
 // New returns a Service. Open prepares it.
@@ -110,10 +111,7 @@ func (ns *Service) Nodes(ctx context.Context, r *connect.Request[apipb.NodesRequ
 	if err != nil {
 		return nil, err
 	}
-	expr := r.Msg.Target
-	if expr == "" {
-		expr = "*"
-	}
+	expr := cmp.Or(r.Msg.Target, "*")
 	nodes, boots, unknown, err := ns.resolve(ctx, s, expr, r.Msg.Exclude)
 	if err != nil {
 		return nil, err

@@ -159,7 +159,7 @@ func (k *Keeper) SetRules(ctx context.Context, r *connect.Request[apipb.SignedRu
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	old, known := k.own[doc.Group]
-	size := len(doc.Signed.Body) - len(old.Signed.Body)
+	size := len(doc.Signed.Body) + len(doc.Signed.Cert) - len(old.Signed.Body) - len(old.Signed.Cert)
 	for _, d := range k.own {
 		size += len(d.Signed.Body) + len(d.Signed.Cert)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"dominion/internal/await"
 )
 
 // Heartbeat intervals of a quiet stream. A client gives up on an overlord that is silent for 45 s.
@@ -22,14 +24,7 @@ func WithKeepalive(ctx context.Context, every time.Duration, tell func() error, 
 		gone error // written before wg is done
 	)
 	wg.Go(func() {
-		tick := time.NewTicker(every)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
+		for range await.Ticks(ctx, every) {
 			if gone = tell(); gone != nil {
 				stop()
 				return

@@ -6,56 +6,35 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+
+	"dominion/internal/limit"
 )
 
-// listenerLimit is a listener that closes the connections that exceed its limits.
-type listenerLimit struct {
+// ListenerLimit is a listener that closes the connections that exceed its limits.
+type ListenerLimit struct {
 	net.Listener
-	log *slog.Logger
-
-	mu   sync.Mutex
-	all  int
-	from map[netip.Addr]int
+	log   *slog.Logger
+	conns limit.Slots[netip.Addr]
 }
 
 // NewListenerLimit wraps the firmware port's listener with limits in total and per address.
-func NewListenerLimit(ln net.Listener, log *slog.Logger) *listenerLimit {
-	return &listenerLimit{Listener: ln, log: log, from: make(map[netip.Addr]int)}
+func NewListenerLimit(ln net.Listener, log *slog.Logger) *ListenerLimit {
+	return &ListenerLimit{Listener: ln, log: log}
 }
 
 // Accept implements net.Listener.
-func (c *listenerLimit) Accept() (net.Conn, error) {
+func (c *ListenerLimit) Accept() (net.Conn, error) {
 	for {
 		conn, err := c.Listener.Accept()
 		if err != nil {
 			return nil, err
 		}
 		ap, err := netip.ParseAddrPort(conn.RemoteAddr().String())
-		if err == nil && c.enter(ap.Addr()) {
-			return &countedConn{Conn: conn, leave: sync.OnceFunc(func() { c.leave(ap.Addr()) })}, nil
+		if err == nil && c.conns.Take(ap.Addr(), maxBootConns, maxBootSource) {
+			return &countedConn{Conn: conn, leave: sync.OnceFunc(func() { c.conns.Free(ap.Addr()) })}, nil
 		}
 		c.log.Debug("connection of a booting node refused: too many", "from", conn.RemoteAddr().String())
 		conn.Close()
-	}
-}
-
-func (c *listenerLimit) enter(a netip.Addr) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.all >= maxBootConns || c.from[a] >= maxBootSource {
-		return false
-	}
-	c.all++
-	c.from[a]++
-	return true
-}
-
-func (c *listenerLimit) leave(a netip.Addr) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.all--
-	if c.from[a]--; c.from[a] == 0 {
-		delete(c.from, a)
 	}
 }
 

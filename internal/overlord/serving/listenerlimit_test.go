@@ -61,10 +61,8 @@ func TestCrowdIsBounded(t *testing.T) {
 	t.Cleanup(func() {
 		srv.Close()
 		<-done
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		if c.all != 0 || len(c.from) != 0 {
-			t.Errorf("%d connections of %d addresses are left over", c.all, len(c.from))
+		if n := c.conns.Taken(); n != 0 {
+			t.Errorf("%d connections are left over", n)
 		}
 	})
 	dial := func() (net.Conn, bool) {

@@ -87,9 +87,10 @@ func (w lineWriter) Write(p []byte) (int, error) {
 
 // Limits of the API.
 const (
-	MaxRequest    = 20 << 20 // bytes of one message: the folded names of a million machines fit
-	HeaderTimeout = 10 * time.Second
-	IdleTimeout   = 2 * time.Minute
+	MaxRequest     = 20 << 20 // bytes of one message: the folded names of a million machines fit
+	HeaderTimeout  = 10 * time.Second
+	IdleTimeout    = 2 * time.Minute
+	MaxHeaderBytes = 64 << 10
 )
 
 // IgnoreClosed returns nil for the errors of a normal shutdown, and err otherwise.

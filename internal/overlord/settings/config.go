@@ -198,15 +198,9 @@ func (c Config) WithDefaults() (Config, error) {
 	c.State = cmp.Or(c.State, DefaultState)
 	c.Listen = cmp.Or(c.Listen, ":"+DefaultPort)
 	c.LogLevel = cmp.Or(c.LogLevel, "info")
-	if c.Grace == 0 {
-		c.Grace = Duration(30 * time.Second)
-	}
-	if c.MaxJobs == 0 {
-		c.MaxJobs = 1000
-	}
-	if c.Guard == 0 {
-		c.Guard = 100
-	}
+	c.Grace = cmp.Or(c.Grace, Duration(30*time.Second))
+	c.MaxJobs = cmp.Or(c.MaxJobs, 1000)
+	c.Guard = cmp.Or(c.Guard, 100)
 	c.Version = cmp.Or(c.Version, "devel")
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.LogLevel)); err != nil {

@@ -147,10 +147,5 @@ func (k *Storage) CancelJob(ctx context.Context, c caller.Caller, id call.JobID)
 
 // CloseJob implements job's keeper.
 func (k *Storage) CloseJob(ctx context.Context, id call.JobID, end job.End) error {
-	return k.EndJob(ctx, id, end.Counts, end.Reason)
-}
-
-// EndJob closes a job, if it is open.
-func (k *Storage) EndJob(ctx context.Context, id call.JobID, c call.Counts, reason string) error {
-	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.CloseJob(ctx, id, time.Now(), c, reason) })
+	return k.DB.Update(ctx, func(tx *store.Tx) error { return tx.CloseJob(ctx, id, time.Now(), end.Counts, end.Reason) })
 }

@@ -96,7 +96,7 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 	var members []string
 	switch m := r.Msg; {
 	case m.Live && m.Mode == apipb.SetGroupRequest_REPLACE:
-		members, err = tr.setLiveGroup(ctx, c, &storage.LiveGroup{store.Group{Name: name, Live: m.Members, Where: m.Where}, e})
+		members, err = tr.setLiveGroup(ctx, c, &storage.LiveGroup{Group: store.Group{Name: name, Live: m.Members, Where: m.Where}, Expr: e})
 	case m.Live || m.Where != "":
 		err = call.Errorf(call.Invalid, "a condition needs --live, and a live group is set as a whole")
 	default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/pki"
 )
@@ -36,15 +37,8 @@ func (l *Link) certExpired() bool { return time.Now().After(l.Keys.Server.Load()
 
 // whenMissed calls ask after missAfter checks without a session, then every missAgain, until ctx ends.
 func whenMissed(ctx context.Context, connected func() bool, ask func()) {
-	tick := time.NewTicker(missLook)
-	defer tick.Stop()
 	missed, asked := 0, time.Time{}
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for range await.Ticks(ctx, missLook) {
 		if missed++; connected() {
 			missed = 0
 		}

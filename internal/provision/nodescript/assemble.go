@@ -1,6 +1,7 @@
 package nodescript
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -62,15 +63,9 @@ func (c Config) check() (Config, error) {
 			return c, err
 		}
 	}
-	if c.Places == 0 {
-		c.Places = max(4, 2*runtime.NumCPU())
-	}
-	if c.Time == 0 {
-		c.Time = DefaultTime
-	}
-	if c.Output == 0 {
-		c.Output = DefaultOutput
-	}
+	c.Places = cmp.Or(c.Places, max(4, 2*runtime.NumCPU()))
+	c.Time = cmp.Or(c.Time, DefaultTime)
+	c.Output = cmp.Or(c.Output, DefaultOutput)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}

@@ -1,6 +1,7 @@
 package nodescript
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -206,9 +207,7 @@ func environment(r Rules, n Node, state, statedir string, t Transfer) []string {
 	if n.Debug > 0 {
 		debug = fmt.Sprint(n.Debug)
 	}
-	if master == "" {
-		master = n.Master
-	}
+	master = cmp.Or(master, n.Master)
 	return []string{
 		"PATH=" + scriptPath,
 		"STATE=" + state, "NODENAME=" + n.Name, "VNFS=" + n.VNFS, "ENABLED=" + enabled, "DEBUG=" + debug,

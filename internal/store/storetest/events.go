@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,9 +51,7 @@ func (s *eventSite) add(e store.Event) (id int64) {
 // finds wants the events that a query finds.
 func (s *eventSite) finds(what string, q store.EventQuery, want ...int64) {
 	s.t.Helper()
-	if q.Limit == 0 {
-		q.Limit = 100
-	}
+	q.Limit = cmp.Or(q.Limit, 100)
 	rows, err := s.db.Events(s.t.Context(), q)
 	if err != nil {
 		s.t.Fatal(err)

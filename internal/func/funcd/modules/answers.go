@@ -27,12 +27,7 @@ func failureValue(env *funcd.Env, err error, value any) (any, error) {
 }
 
 // number returns an int, or a Long for one that has more than Func's 32 bits.
-func number(n uint64) any {
-	if n > math.MaxInt32 {
-		return xmlrpc.Long(min(n, math.MaxInt64))
-	}
-	return int(n)
-}
+func number(n uint64) any { return xmlrpc.Whole(int64(min(n, math.MaxInt64))) }
 
 // lines splits a program's output into lines, with an empty one after the last line feed.
 func lines(text string) []any {

@@ -244,7 +244,7 @@ func (f tracked) block() string {
 }
 
 func (f tracked) row() []any {
-	row := []any{xmlrpc.Text(f.Path), f.mode(), int(f.Modified.Unix()), id(f.UID), id(f.GID), f.hash}
+	row := []any{xmlrpc.Text(f.Path), f.mode(), int(f.Modified.Unix()), xmlrpc.Whole(f.UID), xmlrpc.Whole(f.GID), f.hash}
 	if f.data != nil {
 		row = append(row, f.data)
 	}

@@ -2,6 +2,7 @@ package modules
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -65,9 +66,7 @@ func (m machine) scriptsRunning(ctx context.Context, env *funcd.Env) ([]any, err
 			continue
 		}
 		word := map[int]string{0: "running", 1: "dead", 2: "locked"}[status]
-		if word == "" {
-			word = "stopped"
-		}
+		word = cmp.Or(word, "stopped")
 		out = append(out, []any{name, word, xmlrpc.Text(strings.TrimSpace(text))})
 	}
 	return out, nil

@@ -1,6 +1,7 @@
 package modules
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strconv"
@@ -58,9 +59,7 @@ func (p installed) parts() (name string, epoch int, version, release, arch strin
 }
 
 func findPackages(ctx context.Context, env *funcd.Env, pattern string) ([]installed, error) {
-	if pattern == "" {
-		pattern = "*"
-	}
+	pattern = cmp.Or(pattern, "*")
 	var out struct {
 		Packages []installed
 		Cut      int
@@ -92,9 +91,7 @@ func listPackages(ctx context.Context, env *funcd.Env, pattern string, flatten b
 func verifyPackages(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	pattern := a.Text(0, "")
-	if pattern == "" {
-		pattern = "*"
-	}
+	pattern = cmp.Or(pattern, "*")
 	var found struct {
 		Files []struct {
 			Package, File string

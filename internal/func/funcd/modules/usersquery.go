@@ -80,20 +80,12 @@ func (k kind) find(ctx context.Context, env *funcd.Env, key funcd.Args) ([]entry
 	}
 	var all []entry
 	for _, u := range out.Users {
-		all = append(all, entry{u.Name, id(u.UID), []any{u.Name, "x", id(u.UID), id(u.GID), xmlrpc.Text(u.Comment), xmlrpc.Text(u.Home), xmlrpc.Text(u.Shell)}})
+		all = append(all, entry{u.Name, xmlrpc.Whole(u.UID), []any{u.Name, "x", xmlrpc.Whole(u.UID), xmlrpc.Whole(u.GID), xmlrpc.Text(u.Comment), xmlrpc.Text(u.Home), xmlrpc.Text(u.Shell)}})
 	}
 	for _, g := range out.Groups {
-		all = append(all, entry{g.Name, id(g.GID), []any{g.Name, "x", id(g.GID), plainList(g.Members)}})
+		all = append(all, entry{g.Name, xmlrpc.Whole(g.GID), []any{g.Name, "x", xmlrpc.Whole(g.GID), plainList(g.Members)}})
 	}
 	return all, nil
-}
-
-// id returns an int, or a Long beyond Func's 32 bits.
-func id(n int64) any {
-	if n > 1<<31-1 {
-		return xmlrpc.Long(n)
-	}
-	return int(n)
 }
 
 func plainList(texts []string) []any {

@@ -1,6 +1,7 @@
 package modules
 
 import (
+	"cmp"
 	"context"
 	"path"
 	"slices"
@@ -144,10 +145,7 @@ func packageCall(ctx context.Context, env *funcd.Env, action string, names []str
 	}
 	lines := make([]string, len(out.Changes))
 	for i, c := range out.Changes {
-		version := c.To
-		if version == "" {
-			version = c.From
-		}
+		version := cmp.Or(c.To, c.From)
 		lines[i] = installed{c.Name, version, c.Arch}.String() + "\n"
 	}
 	return lines, nil
