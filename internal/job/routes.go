@@ -66,7 +66,7 @@ type HopResults struct {
 	Took   []uint64 // microseconds for each of At; nil: not reported
 }
 
-// ErrGivenUp, wrapped in the cause that ends a delegation, tells the sub-overlord to stop. With any other
+// ErrGivenUp tells the sub-overlord to stop, if the cause that ends a delegation wraps it. With any other
 // cause its job continues: this overlord is stopping, or has all results.
 var ErrGivenUp = errors.New("given up")
 
