@@ -89,7 +89,7 @@ func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 	for _, item := range n.Content { // yaml.Node.Decode does not reject unknown keys
 		for i := 0; item.Kind == yaml.MappingNode && i+1 < len(item.Content); i += 2 {
 			if k := item.Content[i]; k.Value != "mac" && k.Value != "network" {
-				return fmt.Errorf("line %d: an approval rule has no key %s; its keys are mac and network", k.Line, k.Value)
+				return fmt.Errorf("line %d: field %s not found in type settings.ApproveRule", k.Line, k.Value)
 			}
 		}
 	}
