@@ -1,0 +1,104 @@
+package input
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Decode removes a byte-order mark, and converts UTF-16 with such a mark to UTF-8. It changes nothing else.
+func Decode(b []byte) ([]byte, error) {
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(b, []byte("\xff\xfe")):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(b, []byte("\xfe\xff")):
+		order = binary.BigEndian
+	default:
+		return bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")), nil
+	}
+	if len(b)%2 != 0 {
+		return nil, errors.New("it begins as UTF-16 and does not go on so; save it as UTF-8")
+	}
+	units := make([]uint16, len(b)/2-1)
+	for i := range units {
+		units[i] = order.Uint16(b[2+2*i:])
+	}
+	return []byte(string(utf16.Decode(units))), nil
+}
+
+// Text reads the content of a text file. It does what Decode does, and turns every line end into "\n".
+func Text(b []byte) ([]byte, error) {
+	b, err := Decode(b)
+	switch {
+	case err != nil:
+		return nil, err
+	case bytes.IndexByte(b, 0) >= 0:
+		return nil, errors.New("it has NUL bytes, so it is not text; save it as UTF-8")
+	case bytes.IndexByte(b, '\r') < 0:
+		return b, nil
+	}
+	return bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n")), nil
+}
+
+// maxTokenFile is the size limit of a token file, in bytes.
+const maxTokenFile = 4 << 10
+
+// TokenFile reads a file that holds one join token.
+func TokenFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", fmt.Errorf("read token: %w", err)
+	}
+	defer f.Close()
+	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile+1))
+	if err != nil {
+		return "", fmt.Errorf("read token: %w", err)
+	}
+	if len(b) > maxTokenFile {
+		return "", fmt.Errorf("read token: %s has more than %d bytes", path, maxTokenFile)
+	}
+	b, err = Text(b)
+	if words := strings.Fields(string(b)); err == nil && len(words) == 1 {
+		return words[0], nil
+	}
+	return "", fmt.Errorf("read token: %s does not hold one token on one line", path)
+}
+
+// CheckJSON returns nil for valid JSON, or else the place of the first mistake and its reason.
+func CheckJSON(b []byte) error {
+	var value json.RawMessage
+	syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(b, &value))
+	if !ok {
+		return nil
+	}
+	if strings.HasPrefix(syntax.Error(), "unexpected end") {
+		return errors.New("it ends too early; a quote, } or ] is missing")
+	}
+	at := min(max(int(syntax.Offset)-1, 0), len(b))
+	r, _ := utf8.DecodeRune(b[at:])
+	why := "a comma, colon or value is wrong here"
+	switch {
+	case Pasted(string(r)) != "":
+		why = "there is " + Pasted(string(r))
+	case r == '\'':
+		why = "JSON has only double quotes"
+	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], blanks), []byte(",")):
+		why = "remove the comma before " + string(r)
+	case r == '\n' || r == '\t':
+		why = `inside quotes write \n and \t`
+	case strings.Contains(syntax.Error(), "escape"):
+		why = `inside quotes write \\ for a backslash`
+	case r >= 'A' && r <= 'Z' || r >= 'a' && r <= 'z':
+		why = "keys and texts need double quotes; true and false are in lower case"
+	}
+	start := bytes.LastIndexByte(b[:at], '\n') + 1
+	return fmt.Errorf("line %d, character %d: %s", bytes.Count(b[:at], []byte("\n"))+1, utf8.RuneCount(b[start:at])+1, why)
+}
