@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"cmp"
 	"crypto/ecdsa"
 	"crypto/tls"
@@ -9,19 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
-	"go.yaml.in/yaml/v3"
-
 	"dominion/call"
+	"dominion/internal/config"
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -83,25 +79,11 @@ func Address(s string) (string, error) {
 }
 
 func address(s string) (string, error) {
-	host, port, err := net.SplitHostPort(s)
+	addr, err := input.Dial(s, DefaultPort)
 	if err != nil {
-		host, port = strings.Trim(s, "[]"), DefaultPort
+		return "", call.Errorf(call.Invalid, "%v; write HOST or HOST:PORT, and a comma before another host of the same overlord", err)
 	}
-	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || !hostOK(host) {
-		return "", call.Errorf(call.Invalid, "%q is not an address; write HOST or HOST:PORT, and a comma before another host of the same overlord", s)
-	}
-	return net.JoinHostPort(host, port), nil
-}
-
-// hostOK accepts IP addresses and plausible host names.
-func hostOK(host string) bool {
-	if _, err := netip.ParseAddr(host); err == nil {
-		return true
-	}
-	odd := func(r rune) bool {
-		return r != '.' && r != '-' && r != '_' && (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z')
-	}
-	return host != "" && strings.IndexFunc(host, odd) < 0
+	return addr, nil
 }
 
 // FindContext reads the context called name. Without a name, it finds the context whose overlord is at
@@ -206,12 +188,11 @@ func readContext(dir, name string) (*Context, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read context %s: %w", name, err)
 	}
-	var cfg contextConfig
-	dec := yaml.NewDecoder(bytes.NewReader(b))
-	dec.KnownFields(true)
-	if err := dec.Decode(&cfg); err != nil {
-		return nil, fmt.Errorf("read context %s: %s: %w", name, configFile, err)
+	cfg, err := config.Parse[contextConfig](configFile, b)
+	if err != nil {
+		return nil, fmt.Errorf("read context %s: %w", name, err)
 	}
+	cfg.Pin = input.Lower(cfg.Pin)
 	c := &Context{Name: filepath.Base(path), Pin: cfg.Pin, Operator: cfg.Operator, dir: path}
 	if c.Overlord, err = Address(cfg.Overlord); err != nil {
 		return nil, fmt.Errorf("read context %s: overlord: %w", name, err)

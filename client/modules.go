@@ -157,13 +157,21 @@ func (c *Conn) ParseArgs(ctx context.Context, method string, words []string) ([]
 	return module.ParseArgsOf(versions, words)
 }
 
-// Validate checks that args, a JSON object, fits at least one version of the method.
+// Validate checks that args, a JSON object, fits at least one version of the method. Like Client.Call, it
+// accepts values as people write them, such as "5min".
 func (c *Conn) Validate(ctx context.Context, method string, args []byte) error {
+	_, err := c.plainArgs(ctx, method, args)
+	return err
+}
+
+// plainArgs validates args, and returns them in the form that machines read.
+func (c *Conn) plainArgs(ctx context.Context, method string, args []byte) ([]byte, error) {
 	versions, err := c.Versions(ctx, method)
-	if err != nil {
-		return err
+	if err != nil || module.ValidateAny(versions, args) == nil {
+		return args, err
 	}
-	return module.ValidateAny(versions, args)
+	args = module.PlainArgs(versions, args)
+	return args, module.ValidateAny(versions, args)
 }
 
 // hint suggests alternatives to a method that does not exist.

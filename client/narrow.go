@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/target"
 )
 
@@ -51,7 +52,7 @@ func (c *Client) narrowed(ctx context.Context) (narrowing, error) {
 	}
 	if c.opt.Narrow {
 		for _, name := range c.opt.Among {
-			low, err := call.ParseName(name)
+			low, err := input.Name(name)
 			if err != nil {
 				return n, call.Errorf(call.Invalid, "%v", err)
 			}

@@ -29,7 +29,7 @@ func TestParseSample(t *testing.T) {
 			t.Errorf("ParseSample(%q) = %+v, %q, %v; want %+v", tt.in, got, got, err, tt.want)
 		}
 	}
-	for _, in := range []string{"", "0", "-1", "%", "0%", "0.00%", "100.01%", "101%", "1.234%", "x", "5 %", "1e3", "99999999999999999999", "300%", "+5%"} {
+	for _, in := range []string{"", "0", "-1", "%", "0%", "0.00%", "100.01%", "101%", "1.234%", "x", "5 5%", "1e3", "99999999999999999999", "300%", "+5%"} {
 		if got, err := client.ParseSample(in); call.CodeOf(err) != call.Invalid {
 			t.Errorf("ParseSample(%q) = %+v, %v; want an error", in, got, err)
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/rollout"
 )
 
 // Sample selects a reproducible subset of machines.
@@ -27,25 +28,11 @@ type Sample struct {
 
 // ParseSample reads "5" or "10%" or "0.25%".
 func ParseSample(s string) (Sample, error) {
-	bad := call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a part of them, such as 10%%", s)
-	share, percent := strings.CutSuffix(s, "%")
-	if !percent {
-		n, err := strconv.Atoi(s)
-		if err != nil || n < 1 {
-			return Sample{}, bad
-		}
-		return Sample{Count: n}, nil
+	share, ok := rollout.ParseShare(s)
+	if !ok || share.None() {
+		return Sample{}, call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a part of them, such as 10%%", s)
 	}
-	whole, part, _ := strings.Cut(share, ".")
-	n, err := strconv.ParseUint(whole, 10, 8)
-	if err != nil || len(part) > 2 {
-		return Sample{}, bad
-	}
-	p, err := strconv.ParseUint((part + "00")[:2], 10, 8)
-	if err != nil || n*100+p == 0 || n*100+p > 10000 {
-		return Sample{}, bad
-	}
-	return Sample{Hundredths: int(n*100 + p)}, nil
+	return Sample{Count: share.Count, Hundredths: share.Hundredths}, nil
 }
 
 // String returns the form that ParseSample accepts, or "" for all.

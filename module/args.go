@@ -14,7 +14,7 @@ import (
 //   - Every other word sets the next field, in the schema's order, that was not set by name. Maps are
 //     skipped. A list takes all remaining words.
 //
-// The error is a *call.Error with code Invalid.
+// Values may have every form of docs/values.md. The error is a *call.Error with code Invalid.
 func ParseArgs(schema Schema, words []string) ([]byte, error) {
 	s, err := newSpec(&schema)
 	if err != nil {
@@ -36,6 +36,11 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 	if err := s.positional(values, rest); err != nil {
 		return nil, err
 	}
+	return s.checkedObject(values)
+}
+
+// checkedObject encodes the values, and validates the result.
+func (s *spec) checkedObject(values []any) ([]byte, error) {
 	b, err := s.object(values)
 	if err != nil {
 		return nil, err
@@ -88,13 +93,13 @@ func (s *spec) addWord(values []any, i int, word string) error {
 		values[i] = m
 		return nil
 	}
-	v, ok := f.parseText(word)
+	v, ok := f.parseWritten(word)
 	if !ok {
 		return s.refuse(f, word)
 	}
 	if f.Type == "[]string" {
 		list, _ := values[i].([]string)
-		values[i] = append(list, word)
+		values[i] = append(list, f.entries(word)...)
 		return nil
 	}
 	if values[i] != nil {

@@ -38,7 +38,7 @@ func TestParseArgs(t *testing.T) {
 		{"not a number", []string{"x", "many"}, `m.all: field "count": got "many"; wants a whole number, 1 to 10`, true},
 		{"out of bounds", []string{"x", "11"}, `m.all: field "count": got "11"; wants a whole number, 1 to 10`, true},
 		{"not a ratio", []string{"x", "ratio=NaN"}, `m.all: field "ratio": got "NaN"`, true},
-		{"not a bool", []string{"x", "force=yes"}, `m.all: field "force": got "yes"; wants true or false`, true},
+		{"not a bool", []string{"x", "force=sure"}, `m.all: field "force": got "sure"; wants true or false`, true},
 		{"twice", []string{"name=x", "name=y"}, `m.all: field "name" is given twice`, true},
 		{"entry twice", []string{"x", "env=A=1", "env=A=2"}, `m.all: field "env": got "A=2"; wants entries KEY=VALUE, each key once`, true},
 		{"entry without value", []string{"x", "env=A"}, `m.all: field "env": got "A"`, true},

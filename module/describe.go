@@ -188,7 +188,7 @@ func checkOutput(fields []Field, depth int) error {
 // equalField compares the attributes that only input fields may have.
 func equalField(a, b Field) bool {
 	return a.Required == b.Required && a.Default == b.Default && a.Min == b.Min && a.Max == b.Max &&
-		a.Pattern == b.Pattern && a.Secret == b.Secret && len(a.Enum) == len(b.Enum)
+		a.Pattern == b.Pattern && a.Unit == b.Unit && a.Secret == b.Secret && len(a.Enum) == len(b.Enum)
 }
 
 // elementOf returns a type's innermost element type and its depth: int and 2 for "[]map[string]int".

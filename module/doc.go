@@ -19,6 +19,7 @@
 //	min, max  numbers and durations: the bounds; texts: bytes; lists and maps: entries
 //	enum      the values allowed, separated by commas (of each element, for lists)
 //	pattern   an RE2 expression that the whole text must match (each element, for lists)
+//	unit      percent, bytes or seconds for a number, names for a list: operators may write 80%, 20G, 5min or a,b
 //	secret    "true": the value is never shown in an error, a log or a job
 //
 // Default, min and max are written as a person would type them: 3, 1m30s, true.
@@ -51,5 +52,5 @@
 //	output      the output
 //
 // Each field is an object with the keys name, type, doc, required, default,
-// min, max, enum, pattern, secret, and fields for objects.
+// min, max, enum, pattern, unit, secret, and fields for objects.
 package module

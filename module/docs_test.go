@@ -115,6 +115,7 @@ func limits(f module.Field) string {
 	add("at most %s"+unit, f.Max)
 	add("one of %s", strings.Join(f.Enum, ", "))
 	add("of the form `%s`", strings.ReplaceAll(f.Pattern, "|", `\|`)) // a bar would end the cell
+	add("also as %s", map[string]string{"percent": "`80%`", "bytes": "`20M`", "seconds": "`5min`", "names": "`a,b`"}[f.Unit])
 	if f.Secret {
 		s = append(s, "secret: never shown")
 	}

@@ -62,7 +62,7 @@ func describe(sf reflect.StructField) (Field, error) {
 	}
 	f := Field{
 		Name: name, Doc: sf.Tag.Get("doc"), Default: sf.Tag.Get("default"),
-		Min: sf.Tag.Get("min"), Max: sf.Tag.Get("max"), Pattern: sf.Tag.Get("pattern"),
+		Min: sf.Tag.Get("min"), Max: sf.Tag.Get("max"), Pattern: sf.Tag.Get("pattern"), Unit: sf.Tag.Get("unit"),
 	}
 	for key, to := range map[string]*bool{"required": &f.Required, "secret": &f.Secret} {
 		switch v := sf.Tag.Get(key); v {

@@ -30,6 +30,7 @@ type Field struct {
 	Max      string   `json:"max,omitempty"`
 	Enum     []string `json:"enum,omitempty"`
 	Pattern  string   `json:"pattern,omitempty"`
+	Unit     string   `json:"unit,omitempty"` // percent, bytes, seconds or names; it allows more forms of a value
 	Secret   bool     `json:"secret,omitempty"`
 	Fields   []Field  `json:"fields,omitempty"` // of an object, or of the objects in a list or map
 }

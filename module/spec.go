@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/truncate"
 )
 
@@ -196,12 +198,13 @@ func within[T int64 | float64 | time.Duration](v T, low, high any) bool {
 func (f *fieldSpec) wants() string {
 	s := map[string]string{
 		"string": "a text", "bytes": `a text or {"base64": "…"}`, "bool": "true or false", "int": "a whole number",
-		"float": "a number", "duration": "a duration such as 1m30s", "[]string": "a list of texts",
+		"float": "a number", "duration": "a duration such as 1m30s or 2d", "[]string": "a list of texts",
 		"map[string]string": "entries KEY=VALUE, each key once",
 	}[f.Type]
 	if s == "" {
 		s = f.Type
 	}
+	s += map[string]string{unitPercent: " such as 80 or 80%", unitBytes: " or a size such as 500M or 20G", unitSeconds: " or a duration such as 90s or 5min"}[f.Unit]
 	unit := map[string]string{"string": " bytes", "bytes": " bytes", "[]string": " entries", "map[string]string": " entries"}[f.Type]
 	switch {
 	case f.Min != "" && f.Max != "":
@@ -224,6 +227,8 @@ func (f *fieldSpec) wants() string {
 func (s *spec) refuse(f *fieldSpec, given string) error {
 	if f.Secret {
 		given = "a secret value"
+	} else if what := input.Pasted(given); what != "" && f.Type != "bytes" {
+		given = quote(given) + ", which has " + what
 	} else {
 		given = quote(given)
 	}
@@ -232,6 +237,14 @@ func (s *spec) refuse(f *fieldSpec, given string) error {
 
 func (s *spec) invalid(format string, args ...any) error {
 	return call.Errorf(call.Invalid, "%s: %s", s.method, truncate.Marked(fmt.Sprintf(format, args...), MaxDetail-call.MaxMethod-2))
+}
+
+// noField returns the error for an unknown field.
+func (s *spec) noField(name string) error {
+	if near := input.Nearest(name, slices.Sorted(maps.Keys(s.index))); len(near) > 0 {
+		return s.invalid("no field %s; %s; did you mean %s?", quote(name), s.known(), near[0])
+	}
+	return s.invalid("no field %s; %s", quote(name), s.known())
 }
 
 // known lists the fields, as a hint in an error.

@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/input"
 )
 
 // decode checks a JSON object of arguments and returns one value per field, nil if it is missing. Unlike
@@ -31,7 +32,7 @@ func (s *spec) decode(args []byte) ([]any, error) {
 		for _, m := range list {
 			i, ok := s.index[m.name]
 			if !ok {
-				return nil, s.invalid("no field %s; %s", quote(m.name), s.known())
+				return nil, s.noField(m.name)
 			}
 			f := &s.fields[i]
 			v, ok := f.value(m.value)
@@ -162,9 +163,7 @@ func checkText(b []byte) error {
 		return errors.New("not UTF-8; bytes that are not text go into a field that takes base64")
 	}
 	if !json.Valid(b) {
-		var v json.RawMessage
-		err := json.Unmarshal(b, &v)
-		return fmt.Errorf("not JSON: %v", err)
+		return fmt.Errorf("not JSON: %w", input.CheckJSON(b))
 	}
 	if lone := loneSurrogate(b); lone >= 0 {
 		return fmt.Errorf("byte %d: half of a surrogate pair", lone)

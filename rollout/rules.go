@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/input"
 )
 
 const (
@@ -144,8 +145,8 @@ func (r *Rules) set(name, value string) (err error) {
 	case "--order-by":
 		r.OrderBy = value
 	case "--pause":
-		if r.Pause, err = time.ParseDuration(value); err != nil {
-			err = call.Errorf(call.Invalid, "--pause %.40q: give a duration such as 30s", value)
+		if r.Pause, err = input.Duration(value); err != nil {
+			err = call.Errorf(call.Invalid, "--pause %.40q: %v", value, err)
 		}
 	default:
 		err = call.Errorf(call.Invalid, "%.40q is no rule of a roll-out", name)
@@ -155,7 +156,7 @@ func (r *Rules) set(name, value string) (err error) {
 
 // ParseStages reads the value of --canary: "1,10%,100%".
 func ParseStages(s string) ([]Share, error) {
-	words := strings.Split(s, ",")
+	words := strings.Split(strings.Join(strings.Fields(strings.NewReplacer(" %", "%", ", ", ",", " ,", ",").Replace(s)), ","), ",")
 	out := make([]Share, len(words))
 	for i, w := range words {
 		var ok bool

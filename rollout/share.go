@@ -3,6 +3,8 @@ package rollout
 import (
 	"strconv"
 	"strings"
+
+	"dominion/internal/input"
 )
 
 // Share is a number of machines, or a percentage of all. The zero Share is no machines.
@@ -13,7 +15,7 @@ type Share struct {
 
 // ParseShare reads "5", "10%" or "0.25%"; false for anything else.
 func ParseShare(s string) (Share, bool) {
-	share, percent := strings.CutSuffix(s, "%")
+	share, percent := input.CutPercent(s)
 	whole, part, point := strings.Cut(share, ".")
 	if !digits(whole) || point && (!percent || !digits(part) || len(part) > 2) {
 		return Share{}, false

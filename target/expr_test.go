@@ -265,7 +265,7 @@ func TestParseErrors(t *testing.T) {
 		{strings.Repeat("a.", 127) + "a", `position 1: the name is longer than 253 bytes; make it shorter`},
 		{strings.Repeat("a", 58) + "[1-100000]", `has a label of 64 bytes, more than 63`},
 		{strings.Repeat("?", 507), `position 507: the pattern is longer than any name, 253 bytes; make it shorter`},
-		{strings.Repeat("a,", 32<<10) + "a", `"…: position 65537: 65537 bytes are more than 65536; use a group or a glob`},
+		{strings.Repeat("a,", 32<<10) + "a", `"…: position 65537: 65537 bytes are more than 65536; use a group, a glob or --hosts-from`},
 		{strings.Repeat("*,", 1100) + "a", `position 2049: there are more than 1024 globs, groups and intersections; make a group of the machines`},
 	} {
 		name := tt.expr[:min(len(tt.expr), 20)]

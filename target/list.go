@@ -28,7 +28,7 @@ func ReadList(text string) ([]string, error) {
 			if pt.text == "" {
 				continue
 			}
-			p, bad := parseNames(pt.text, part{text: pt.text}, &total, inList)
+			p, bad := parseNames(withoutFinalDot(pt.text), part{text: withoutFinalDot(pt.text)}, &total, inList)
 			if bad != nil {
 				return nil, bad.shift(pt.at).in(fmt.Sprintf("line %d:", n), strings.TrimRight(line, blanks))
 			}

@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"dominion/call"
+	"dominion/internal/input"
+	"dominion/internal/lazyregexp"
 )
 
 // Limits; see the package documentation.
@@ -59,7 +61,16 @@ func split(s, separators string) iter.Seq[part] {
 // parsePattern parses one pattern. also is an extra byte to allow besides those of a name, or 0.
 func parsePattern(s string, also byte) (*pattern, *problem) {
 	p := &pattern{}
-	return p, p.parse(s, also, isRange)
+	return p, p.parse(withoutFinalDot(s), also, isRange)
+}
+
+// withoutFinalDot removes the dot that dig and host print. "*." keeps it: that is "*.$DOMAIN" with an empty
+// variable, and must not mean all machines.
+func withoutFinalDot(s string) string {
+	if name, ok := strings.CutSuffix(s, "."); ok && name != "" && !strings.ContainsAny(name[len(name)-1:], "*?.") {
+		return name
+	}
+	return s
 }
 
 // parse is parsePattern with the rule that tells ranges from classes.
@@ -122,6 +133,9 @@ func checkText(s string, also byte) *problem {
 			return problemf(i, "there is a blank inside a name; separate names by commas")
 		}
 		r, _ := utf8.DecodeRuneInString(s[i:])
+		if what := input.Pasted(string(r)); what != "" {
+			return problemf(i, "%s cannot stand in a name; type it anew", what)
+		}
 		return problemf(i, "%q cannot stand in a name; names hold letters, digits, hyphens and dots", string(r))
 	}
 	return nil
@@ -169,6 +183,9 @@ func isRange(inner string) bool {
 	return false
 }
 
+// signBetweenDigits finds the ranges of other programs, such as 1..3 and 1:3.
+var signBetweenDigits = lazyregexp.New(`[0-9][^0-9A-Za-z-][^0-9A-Za-z]*[0-9]|[0-9]-[^0-9A-Za-z]+[0-9]`)
+
 // parseClass parses the inside of a character class: characters and spans, negated by a leading "!". A
 // dash at either end is literal.
 func parseClass(s string) (*[2]uint64, *problem) {
@@ -177,6 +194,9 @@ func parseClass(s string) (*[2]uint64, *problem) {
 	at := len(s) - len(rest)
 	if rest == "" {
 		return nil, problemf(at, "the bracket is empty; write characters as in [abc] or numbers as in [1,2]")
+	}
+	if m := signBetweenDigits().FindStringIndex(rest); m != nil {
+		return nil, problemf(at+m[0]+1, "only a hyphen makes a range; write [1-3] or [01-20]")
 	}
 	if bad := checkText(rest, '_'); bad != nil {
 		return nil, bad.shift(at)
@@ -266,5 +286,5 @@ func (s *sum) add(p *pattern) *problem {
 }
 
 func tooLong(what, s string, limit int) error {
-	return problemf(limit, "%d bytes are more than %d; use a group or a glob", len(s), limit).in(what, s)
+	return problemf(limit, "%d bytes are more than %d; use a group, a glob or --hosts-from", len(s), limit).in(what, s)
 }

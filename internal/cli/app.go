@@ -2,7 +2,9 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -71,6 +73,11 @@ func (a *App) main(ctx context.Context, args []string) int {
 		}
 	}
 	root.SetArgs(args)
+	found, _, _ := root.Find(args) // Execute reports the error
+	if root.TraverseChildren {
+		found = root
+	}
+	readValuesAsWritten(cmp.Or(found, root))
 	cmd, err := root.ExecuteContextC(ctx)
 	if ferr := a.Stdout.Flush(); ferr != nil && err == nil {
 		err = Ran(fmt.Errorf("write the answer: %w", ferr))
@@ -79,6 +86,9 @@ func (a *App) main(ctx context.Context, args []string) int {
 		return exitOK
 	}
 	code, text := Verdict(err)
+	if pasted := checkPastedWords(args, -1); pasted != nil && code == ExitUsage && !errors.As(err, new(*ranError)) {
+		_, text = Verdict(pasted) // the likelier cause
+	}
 	if text != "" {
 		fmt.Fprintf(a.Stderr, "%s: %s\n", cmd.CommandPath(), EscapeText(text))
 	}
@@ -89,7 +99,7 @@ func (a *App) main(ctx context.Context, args []string) int {
 // with [Ran] to tell them from usage errors.
 func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		if err := a.checkOutput(); err != nil {
+		if err := a.checkWords(cmd, args); err != nil {
 			return err
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
@@ -108,7 +118,7 @@ func (a *App) Action(f func(ctx context.Context, cmd *cobra.Command, args []stri
 // RawAction is Action for commands that handle signals themselves.
 func (a *App) RawAction(f func(ctx context.Context, cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		if err := a.checkOutput(); err != nil {
+		if err := a.checkWords(cmd, args); err != nil {
 			return err
 		}
 		if err := f(cmd.Context(), cmd, args); err != nil {
@@ -146,4 +156,12 @@ func (a *App) Dial(ctx context.Context) (*client.Conn, error) {
 func (a *App) Note(format string, args ...any) {
 	_ = a.Stdout.Flush() // keeps the order on a terminal; the last flush reports any error
 	fmt.Fprintln(a.Stderr, EscapeText(fmt.Sprintf(format, args...)))
+}
+
+// checkWords makes the checks that all commands share.
+func (a *App) checkWords(cmd *cobra.Command, args []string) error {
+	if err := checkPastedWords(args, cmd.ArgsLenAtDash()); err != nil {
+		return cmd.FlagErrorFunc()(cmd, err)
+	}
+	return a.checkOutput()
 }

@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/module"
 )
 
@@ -81,7 +82,7 @@ func (a *App) callCmd() *cobra.Command {
 			return Usagef("--args gives all arguments; leave out %q", words[2])
 		}
 		v := &JobView{App: a, Name: cmd.CommandPath(), target: words[0], async: how.async, dry: how.dryRun, way: how.way, view: view}
-		v.setMethod(words[1])
+		v.setMethod(input.Lower(words[1]))
 		if live && !how.async {
 			v.aside, v.seen, opt.Stream = newLiveWriter(a.Stderr, a.Stderr, false), liveBytes{}, true
 		}
@@ -177,8 +178,8 @@ func (a *App) readArgs(s string) ([]byte, error) {
 			return nil, Usagef("--args %s: %v", s, err)
 		}
 	}
-	if !json.Valid(b) {
-		return nil, Usagef("--args: not a JSON object: %.60q", b)
+	if err := input.CheckJSON(b); err != nil {
+		return nil, Usagef("--args: not a JSON object: %v", err)
 	}
 	return b, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/internal/modules/check"
 	"dominion/module"
 )
@@ -73,7 +74,7 @@ func (a *App) runPlugin(ctx context.Context, opt client.Options, way Way, words 
 	if len(words) < 2 {
 		return answer, errors.New("give a machine and a plugin; see: dominion check --help")
 	}
-	machine, err := call.ParseName(words[0])
+	machine, err := input.Name(words[0])
 	if err != nil {
 		return answer, err
 	}

@@ -79,11 +79,7 @@ func (a *App) checkConfig(kind, file string) error {
 			return badConfig(err)
 		}
 		if err := cfg.Check(); err != nil {
-			if e, ok := errors.AsType[*config.Error](err); ok {
-				e.Path = file
-				return badConfig(e)
-			}
-			return Usagef("%s: %v", file, err)
+			return badConfig(config.Locate(file, err))
 		}
 		return nil
 	case "overlord":

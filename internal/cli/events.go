@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/event"
+	"dominion/internal/input"
 )
 
 func (a *App) eventsCmd() *cobra.Command {
@@ -46,7 +47,7 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 			}
 			req.Level = uint32(l)
 		}
-		if d, isSpan := parseSpan(since); !isSpan || d > 0 {
+		if d, err := input.Duration(since); err != nil || d > 0 {
 			t, err := parseSince(since, time.Now())
 			if err != nil {
 				return err

@@ -81,7 +81,7 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 		}
 		return string(b), nil
 	}
-	b, err := ReadText(stdin, file, call.MaxArgs)
+	b, err := readVerbatim(stdin, file, call.MaxArgs)
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err // the name may be a password that begins with @
 	}

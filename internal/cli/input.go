@@ -5,8 +5,7 @@ import (
 	"io"
 	"os"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
+	"dominion/internal/input"
 )
 
 // readInput reads a file of at most n bytes. The name "-" means standard input.
@@ -22,15 +21,22 @@ func readInput(in io.Reader, name string, n int) ([]byte, error) {
 	return ReadLimited(f, n)
 }
 
-// ReadText is readInput for text that people write. It strips the byte-order mark that Windows editors and
-// spreadsheets add, and converts text marked as UTF-16 to UTF-8.
+// ReadText is readInput for text that people write, with any byte-order mark and line ends.
 func ReadText(in io.Reader, name string, n int) ([]byte, error) {
 	b, err := readInput(in, name, n)
 	if err != nil {
 		return nil, err
 	}
-	b, _, err = transform.Bytes(unicode.BOMOverride(transform.Nop), b)
-	return b, err
+	return input.Text(b)
+}
+
+// readVerbatim is ReadText for scripts and secrets, whose line ends and other bytes must stay.
+func readVerbatim(in io.Reader, name string, n int) ([]byte, error) {
+	b, err := readInput(in, name, n)
+	if err != nil {
+		return nil, err
+	}
+	return input.Decode(b)
 }
 
 // ReadLimited reads all of r. It fails if r has more than n bytes.

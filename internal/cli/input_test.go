@@ -7,7 +7,7 @@ import (
 
 func TestReadText(t *testing.T) {
 	for _, tt := range []struct{ name, in, want string }{
-		{"UTF-8", "é\r\n", "é\r\n"},
+		{"UTF-8", "é\r\n", "é\n"},
 		{"marked", "\xef\xbb\xbfé", "é"},
 		{"UTF-16, the low byte first", "\xff\xfea\x00\xe9\x00", "aé"},
 		{"UTF-16, the high byte first", "\xfe\xff\x00a\x00\xe9", "aé"},

@@ -206,9 +206,6 @@ It goes by the map if that job did (the overlord's own, unless --map names one),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		opt := client.Options{Timeout: timeout}
-		if timeout < 0 {
-			return Usagef("--timeout %s: give a duration such as 30s, or 0 for none", timeout)
-		}
 		if err := how.set(cmd, &opt); err != nil {
 			return err
 		}

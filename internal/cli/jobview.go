@@ -30,10 +30,7 @@ func (f *jobFlags) register(cmd *cobra.Command, timeout string) {
 // options validates the flags. An explicit --timeout 0 means no limit.
 func (f *jobFlags) options(cmd *cobra.Command) (client.Options, error) {
 	o := client.Options{Timeout: f.timeout}
-	switch {
-	case f.timeout < 0:
-		return o, Usagef("--timeout %s: give a duration such as 30s, or 0 for none", f.timeout)
-	case f.timeout == 0 && cmd.Flags().Changed("timeout"):
+	if f.timeout == 0 && cmd.Flags().Changed("timeout") {
 		o.Timeout = -1
 	}
 	return o, f.set(cmd, &o)
@@ -197,7 +194,7 @@ func InterruptedOr(ctx context.Context, err error) error {
 
 func (v *JobView) tell(format string, args ...any) {
 	v.Bar.Clear()
-	v.App.Note(v.Name+": "+format, args...)
+	v.App.Note("%s: %s", v.Name, EscapeLine(fmt.Sprintf(format, args...))) // a machine's text must not begin a line
 }
 
 func (v *JobView) event(job *client.Job, e client.Event) error {

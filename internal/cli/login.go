@@ -12,6 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/enrol"
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -63,7 +64,7 @@ an overlord directly under that root; nothing is trusted on first use.`,
 
 // loginContext validates the arguments of login and returns the context to create.
 func (a *App) loginContext(operator, pin, name string) (*client.Context, error) {
-	id, err := call.ParseName(operator)
+	id, err := input.Name(operator)
 	if err != nil {
 		return nil, Usagef("%q is no name for an operator: use letters, digits, hyphens and dots", operator)
 	}
@@ -81,7 +82,7 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 		return nil, Usagef("--pin: %v", err)
 	}
 	name = cmp.Or(name, id)
-	parsed, err := call.ParseName(name)
+	parsed, err := input.Name(name)
 	if err != nil {
 		return nil, Usagef("--name %q: use letters, digits, hyphens and dots", name)
 	}

@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -11,6 +10,7 @@ import (
 
 	"dominion/client"
 	"dominion/delegation"
+	"dominion/internal/input"
 )
 
 func (a *App) mapCmd() *cobra.Command {
@@ -36,10 +36,7 @@ func (s *Seconds) Type() string { return "SECONDS" }
 
 // Set implements pflag.Value.
 func (s *Seconds) Set(text string) error {
-	d, err := time.ParseDuration(text)
-	if n, nerr := strconv.ParseUint(text, 10, 31); nerr == nil {
-		d, err = time.Duration(n)*time.Second, nil
-	}
+	d, err := input.Duration(text)
 	if err != nil || d <= 0 || d > 24*time.Hour {
 		return fmt.Errorf("give seconds, such as 60, or a duration such as 2m; at most 24h")
 	}

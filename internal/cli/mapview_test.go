@@ -130,7 +130,7 @@ func TestFoldPaths(t *testing.T) {
 }
 
 func TestSeconds(t *testing.T) {
-	for text, want := range map[string]time.Duration{"60": time.Minute, "2m": 2 * time.Minute, "0.5s": time.Second / 2, "86400": 24 * time.Hour, "0": 0, "-1": 0, "x": 0, "1.5": 0, "25h": 0, "": 0, "99999999999": 0} {
+	for text, want := range map[string]time.Duration{"60": time.Minute, "2m": 2 * time.Minute, "0.5s": time.Second / 2, "86400": 24 * time.Hour, "0": 0, "-1": 0, "x": 0, "1.5": 1500 * time.Millisecond, "25h": 0, "": 0, "99999999999": 0} {
 		var s Seconds
 		err := s.Set(text)
 		if (err == nil) != (want > 0) || time.Duration(s) != want {

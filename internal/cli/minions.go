@@ -14,6 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 )
 
 // minionDoc is the JSON form of a machine. Times are RFC 3339 in UTC.
@@ -139,7 +140,7 @@ func (a *App) minionsSetCmd() *cobra.Command {
 		Args:              Args(2, 2, "a minion's name and address=HOST:PORT"),
 		ValidArgsFunction: a.CompleteTarget,
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
-			name, err := call.ParseName(words[0])
+			name, err := input.Name(words[0])
 			if err != nil {
 				return Usagef("%v", err)
 			}

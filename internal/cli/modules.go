@@ -11,6 +11,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/module"
 )
 
@@ -35,7 +36,7 @@ machine are listed at the end, with the reason.`,
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 			name := ""
 			if len(words) == 1 {
-				name = words[0]
+				name = input.Lower(words[0])
 			}
 			conn, err := a.Dial(ctx)
 			if err != nil {

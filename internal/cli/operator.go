@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/internal/policy"
 )
 
@@ -38,7 +38,7 @@ nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
 		Args:    Args(1, 1, "the operator's name"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		name, err := call.ParseName(words[0])
+		name, err := input.Name(words[0])
 		if err != nil {
 			return Usagef("%q is no name for an operator: use letters, digits, hyphens and dots", words[0])
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"dominion/internal/config"
 	"dominion/internal/overlord"
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/settings"
@@ -146,7 +147,7 @@ func (a *App) checkOverlordConfig(file string) error {
 		return badConfig(err)
 	}
 	if err := cfg.Check(); err != nil {
-		return Usagef("%s: %v", file, err)
+		return badConfig(config.Locate(file, err))
 	}
 	warnings, err := hosts.PolicyWarningsOf(cfg)
 	if errors.Is(err, policy.ErrPolicy) {

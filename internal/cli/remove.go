@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -22,7 +23,7 @@ func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Con
 	cmd.Flags().StringVar(&req.Reason, "reason", "removed", "`TEXT` for the revocation list and the audit log")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what the revocation would end")
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-		name, err := call.ParseName(words[0])
+		name, err := input.Name(words[0])
 		if err != nil {
 			return Usagef("%v", err)
 		}

@@ -82,7 +82,7 @@ func incomplete(c call.Counts, groups []*client.Group) error {
 	var reasons []string
 	for _, g := range groups {
 		if g.Status != call.Answered {
-			reasons = append(reasons, target.Fold(g.Names)+": "+Reason(g.Code, g.Detail))
+			reasons = append(reasons, target.Fold(g.Names)+": "+EscapeLine(Reason(g.Code, g.Detail)))
 		}
 	}
 	if more := len(reasons) - maxReasons; more > 0 {

@@ -10,6 +10,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -185,7 +186,7 @@ func (f *runFlags) arguments(in io.Reader, command []string) (string, []byte, er
 			if !ok {
 				v, ok = os.LookupEnv(k)
 			}
-			if !ok || k == "" {
+			if !ok || k == "" || strings.ContainsFunc(k, unicode.IsSpace) {
 				return "", nil, Usagef("--env %q: write it as KEY=VALUE, or export a variable of that name", kv)
 			}
 			env[k] = v

@@ -50,7 +50,7 @@ removed. A script has at most 16 MiB; logs show its name, arguments and digest.`
 		if n := cmd.ArgsLenAtDash(); n != 2 && (n >= 0 || len(words) > 2) {
 			return Usagef("give a file and one target, then -- and the script's arguments")
 		}
-		content, err := ReadText(a.Stdin, words[0], command.MaxScript)
+		content, err := readVerbatim(a.Stdin, words[0], command.MaxScript)
 		if err != nil {
 			return Usagef("read the script: %v", err)
 		}

@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/input"
 	"dominion/internal/minion"
 	"dominion/internal/pki"
 	"dominion/internal/setup"
@@ -77,7 +77,7 @@ func (s *setupRun) minionFile(f *MinionFlags, token string) (*setup.Config[minio
 	if first, _, _ := strings.Cut(s.doc.Name, "."); first == "localhost" && f.Name == "" {
 		return nil, Usagef("the host name %s tells no machines apart%s", s.doc.Name, otherName)
 	}
-	if _, err := call.ParseName(s.doc.Name); err != nil && s.doc.Name != "" {
+	if _, err := input.Name(s.doc.Name); err != nil && s.doc.Name != "" {
 		return nil, Usagef("%v%s", err, otherName)
 	}
 	return file, badConfig(file.Value.Check())

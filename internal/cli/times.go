@@ -1,36 +1,17 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"dominion/client"
+	"dominion/internal/input"
 	"dominion/internal/lazyregexp"
 	"dominion/target"
 )
-
-var daysAndWeeks = lazyregexp.New(`^(\d{1,4})([dw])`)
-
-// parseSpan reads 90, 90s, 5min, 1h30m, 2d or 1w.
-func parseSpan(text string) (time.Duration, bool) {
-	var days time.Duration
-	if m := daysAndWeeks().FindStringSubmatch(text); m != nil {
-		n, _ := strconv.Atoi(m[1]) // four digits
-		if days, text = time.Duration(n)*24*time.Hour, cmp.Or(text[len(m[0]):], "0"); m[2] == "w" {
-			days *= 7
-		}
-	}
-	if _, err := strconv.Atoi(text); err == nil {
-		text += "s"
-	}
-	d, err := time.ParseDuration(strings.Replace(text, "min", "m", 1))
-	return days + d, err == nil && d >= 0 && days+d >= 0
-}
 
 var (
 	namedDays = map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}
@@ -99,7 +80,7 @@ func parseMoment(text string, now time.Time, step int) (time.Time, error) {
 
 // parseAt reads the value of --at.
 func parseAt(text string, now time.Time) (t time.Time, err error) {
-	if d, ok := parseSpan(strings.TrimPrefix(text, "+")); ok && strings.HasPrefix(text, "+") {
+	if d, notSpan := input.Duration(text); notSpan == nil && strings.HasPrefix(text, "+") {
 		t = now.Add(d)
 	} else if t, err = parseMoment(text, now, 1); err != nil {
 		return t, fmt.Errorf("%w; or count from now, as in +2h", err)
@@ -112,7 +93,7 @@ func parseAt(text string, now time.Time) (t time.Time, err error) {
 
 // parseSince reads the value of --since.
 func parseSince(text string, now time.Time) (time.Time, error) {
-	if d, ok := parseSpan(text); ok {
+	if d, err := input.Duration(text); err == nil {
 		return now.Add(-d), nil
 	}
 	t, err := parseMoment(text, now, -1)

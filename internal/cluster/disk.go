@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"dominion/call"
+	"dominion/internal/input"
 )
 
 // Ganeti's port range for DRBD, and the size of DRBD's metadata in MiB.
@@ -313,11 +313,9 @@ func (d *Document) usedNodes() map[string]bool {
 // ParseSize parses a disk size such as "512", "20G" or "1T", and returns it in MiB. The default unit is
 // MiB.
 func ParseSize(s string) (uint64, error) {
-	digits := strings.TrimRight(s, "mMgGtT")
-	shift, ok := map[string]int{"": 0, "m": 0, "g": 10, "t": 20}[strings.ToLower(s[len(digits):])]
-	n, err := strconv.ParseUint(digits, 10, 40)
-	if err != nil || !ok || n == 0 || n > maxDisk>>shift || digits[0] == '+' {
+	n, err := input.MiB(s)
+	if err != nil || n == 0 || uint64(n) > maxDisk {
 		return 0, call.Errorf(call.Invalid, "size %.30q: a number of MiB, or one such as 20G or 1T", s)
 	}
-	return n << shift, nil
+	return uint64(n), nil
 }

@@ -300,12 +300,12 @@ func TestNew(t *testing.T) {
 }
 
 func TestParseSize(t *testing.T) {
-	for in, want := range map[string]uint64{"512": 512, "512m": 512, "20G": 20 << 10, "1T": 1 << 20, "1048576T": 1 << 40} {
+	for in, want := range map[string]uint64{"512": 512, "1.5G": 1536, "20 GB": 20 << 10, "512m": 512, "20G": 20 << 10, "1T": 1 << 20, "1048576T": 1 << 40} {
 		if got, err := cluster.ParseSize(in); err != nil || got != want {
 			t.Errorf("ParseSize(%q) = %d, %v; want %d", in, got, err, want)
 		}
 	}
-	for _, in := range []string{"", "0", "G", "-1", "+1", "1.5G", "1K", "1GG", "20 G", "1048577T", "99999999999999999999", "1e3"} {
+	for _, in := range []string{"", "0", "G", "-1", "1.5", "1GG", "1048577T", "99999999999999999999", "1e3"} {
 		if got, err := cluster.ParseSize(in); call.CodeOf(err) != call.Invalid {
 			t.Errorf("ParseSize(%q) = %d, %v; want invalid", in, got, err)
 		}

@@ -8,11 +8,7 @@ import (
 	"io"
 	"os"
 	"reflect"
-	"regexp"
 	"strconv"
-	"strings"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // MaxSize is the size limit of a configuration file, in bytes.
@@ -67,61 +63,19 @@ func Parse[T any](path string, b []byte) (T, error) {
 	if len(b) > MaxSize {
 		return none, &Error{Path: path, Err: fmt.Errorf("it has more than %d bytes", MaxSize)}
 	}
-	dec := yaml.NewDecoder(strings.NewReader(string(b)))
-	dec.KnownFields(true)
-	if err := dec.Decode(&v); err != nil && !errors.Is(err, io.EOF) {
-		return none, located(path, err, reflect.TypeFor[T]())
-	}
-	var rest yaml.Node
-	if err := dec.Decode(&rest); !errors.Is(err, io.EOF) {
-		return none, &Error{Path: path, Line: rest.Line, Err: errors.New("a second document; one file holds one")}
-	}
-	return v, nil
-}
-
-// located extracts line, key and reason from the decoder's message.
-func located(path string, err error, t reflect.Type) error {
-	if e, ok := errors.AsType[*Error](err); ok { // from a type's own UnmarshalYAML
-		e.Path = path
-		return e
-	}
-	text := err.Error()
-	if e, ok := errors.AsType[*yaml.TypeError](err); ok && len(e.Errors) > 0 {
-		text = e.Errors[0]
-	}
-	out := &Error{Path: path, Err: errors.New(strings.TrimPrefix(text, "yaml: "))}
-	m := regexp.MustCompile(`line (\d+): (.*)`).FindStringSubmatch(text)
-	if m == nil {
-		return out
-	}
-	out.Line, _ = strconv.Atoi(m[1]) // the regexp matched only digits
-	out.Err = errors.New(m[2])
-	if u := regexp.MustCompile(`^field (\S+) (?:not found|already set) in type (\S+)`).FindStringSubmatch(m[2]); u != nil {
-		out.Key = u[1]
-		out.Err = errors.New("unknown, or given twice; the keys are " + strings.Join(keysOf(t, u[2]), ", "))
-	}
-	return out
-}
-
-// keysOf lists the keys of the struct called name within t.
-func keysOf(t reflect.Type, name string) []string {
-	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice || t.Kind() == reflect.Map {
-		t = t.Elem()
-	}
-	if t.Kind() != reflect.Struct {
-		return nil
-	}
-	var keys []string
-	for f := range t.Fields() {
-		key, _, _ := strings.Cut(f.Tag.Get("yaml"), ",")
-		if key == "-" {
-			continue
-		}
-		if t.String() == name {
-			keys = append(keys, key)
-		} else if found := keysOf(f.Type, name); found != nil {
-			return found
+	n, err := Document(b)
+	if n != nil {
+		if n, err = new(fitter).fit(n, reflect.TypeFor[T](), "", ""); err == nil {
+			err = n.Decode(&v)
 		}
 	}
-	return keys
+	if err == nil {
+		return v, nil
+	}
+	e, ok := errors.AsType[*Error](err)
+	if !ok {
+		e = &Error{Err: errors.New("a value has a tag such as !!int that does not fit it; leave the tag out")}
+	}
+	e.Path = path
+	return none, e
 }

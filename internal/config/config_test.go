@@ -2,8 +2,12 @@ package config_test
 
 import (
 	"errors"
+	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
+	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -11,10 +15,12 @@ import (
 )
 
 type daemon struct {
-	Name  string `yaml:"name"`
-	Count int    `yaml:"count"`
-	Rules []rule `yaml:"rules"`
-	Gone  string `yaml:"-"`
+	Name  string   `yaml:"name"`
+	Count int      `yaml:"count"`
+	Rules []rule   `yaml:"rules"`
+	Hosts []string `yaml:"hosts"`
+	Below rule     `yaml:"below"`
+	Gone  string   `yaml:"-"`
 }
 
 type rule struct {
@@ -31,13 +37,48 @@ func TestParse(t *testing.T) {
 	}
 }
 
+var libraryWords = regexp.MustCompile(`unmarshal|!!str|\[\]string|strconv|token|config_test\.|yaml: line`)
+
+func TestParseShortForms(t *testing.T) {
+	got, err := config.Parse[daemon]("d.yaml", []byte("# CR alone\rname: 010\rhosts: a:1\rrules: &r {glob: x}\rbelow: {<<: *r}"))
+	if want := (daemon{Name: "010", Hosts: []string{"a:1"}, Rules: []rule{{"x"}}, Below: rule{"x"}}); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("Parse = %+v, %v; want %+v", got, err, want)
+	}
+}
+
+func TestLocate(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "d.yaml")
+	if err := os.WriteFile(path, []byte("name: a\nbelow:\n  glob: x\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for text, place := range map[string]string{"name: bad": ":1", "below: glob: bad": ":3", "below.glob: bad": ":3", "below: other: bad": ":2", "count: bad": ""} {
+		if got, want := config.Locate(path, errors.New(text)).Error(), path+place+": "+text; got != want {
+			t.Errorf("Locate = %q; want %q", got, want)
+		}
+	}
+}
+
 func TestParseRefuses(t *testing.T) {
 	for _, tt := range []struct{ name, text, want string }{
-		{"unknown key", "name: a\ncolour: red\n", `d.yaml:2: key "colour": unknown, or given twice; the keys are name, count, rules`},
-		{"unknown key below", "rules:\n- glub: x\n", `d.yaml:2: key "glub": unknown, or given twice; the keys are glob`},
-		{"wrong type", "count: many\n", "d.yaml:1: cannot unmarshal"},
-		{"key twice", "name: a\nname: b\n", "already defined"},
-		{"no YAML", "name: [\n", "d.yaml:"},
+		{"unknown key", "name: a\ncolour: red\n", `d.yaml:2: key "colour": unknown; the keys are name, count, rules`},
+		{"unknown key below", "rules:\n- glub: x\n", `d.yaml:2: key "glub": unknown; did you mean glob?`},
+		{"unknown key merged", "below: {<<: {glub: x}}\n", `d.yaml:1: key "glub": unknown`},
+		{"merged into itself", "below: &a {<<: *a}\n", "too many values"},
+		{"aliases of aliases", "below: &a {<<: [" + strings.Repeat("*a,", 1000) + "]}\n", "too many values"},
+		{"wrong type", "count: many\n", `d.yaml:1: key "count": got "many"; wants a whole number`},
+		{"list for a value", "name: [a, b]\n", `key "name": wants one value`},
+		{"value for keys", "below: off\n", "has keys of its own; write below: {glob: off}"},
+		{"wrong tag", "name: !!int a\n", "leave the tag out"},
+		{"key twice", "name: a\nname: b\n", `d.yaml:2: key "name": given twice; it is in line 1`},
+		{"open bracket", "name: [\n", "a bracket or a comma is missing"},
+		{"open quote", "name: 'a\n", "a quote is not closed"},
+		{"glob", "name: *\n", "in quotes"},
+		{"tab", "below:\n\tglob: x\n", "d.yaml:2: character 1 is a tab"},
+		{"no-break space after a colon", "name:\u00a0a\ncount: 1\n", "d.yaml:1: character 6 is a no-break space"},
+		{"no-break space in the only line", "name:\u00a0a\n", "a no-break space"},
+		{"no-break space as indentation", "below:\n\u00a0\u00a0glob: x\n", "a no-break space"},
+		{"no space after a colon", "name:a\n", "a space after the colon"},
+		{"Latin-1", "name: \xe9t\xe9\n", "save it as UTF-8"},
 		{"two documents", "name: a\n---\nname: b\n", "a second document"},
 		{"too long", strings.Repeat("#", config.MaxSize+1), "more than"},
 	} {
@@ -45,6 +86,9 @@ func TestParseRefuses(t *testing.T) {
 			_, err := config.Parse[daemon]("d.yaml", []byte(tt.text))
 			if _, ok := errors.AsType[*config.Error](err); !ok || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("Parse = %v; want an error with %q", err, tt.want)
+			}
+			if word := libraryWords.FindString(fmt.Sprint(err)); word != "" {
+				t.Errorf("%v has the word %q", err, word)
 			}
 		})
 	}

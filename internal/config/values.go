@@ -1,20 +1,22 @@
 package config
 
 import (
-	"fmt"
+	"errors"
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/input"
 )
 
-// Duration is a time.Duration written as "30s" or "5m".
+// Duration is a time.Duration written as "30s", "5min" or "2d".
 type Duration time.Duration
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (d *Duration) UnmarshalYAML(n *yaml.Node) error {
-	v, err := time.ParseDuration(n.Value)
-	if err != nil || v < 0 {
-		return fmt.Errorf("line %d: %q is not a duration such as 30s", n.Line, n.Value)
+	v, err := input.Duration(n.Value)
+	if err != nil {
+		return Wrong(n, err)
 	}
 	*d = Duration(v)
 	return nil
@@ -29,7 +31,7 @@ type Text struct {
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (t *Text) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode || n.Tag == "!!null" {
-		return fmt.Errorf("line %d: a text is wanted here", n.Line)
+		return errOneValue
 	}
 	t.Value, t.Line = n.Value, n.Line
 	return nil
@@ -41,8 +43,21 @@ type LogFormat string
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (f *LogFormat) UnmarshalYAML(n *yaml.Node) error {
 	if n.Value != "text" && n.Value != "json" {
-		return fmt.Errorf("line %d: log_format: %q is neither text nor json", n.Line, n.Value)
+		return Wrong(n, errors.New("wants text or json"))
 	}
 	*f = LogFormat(n.Value)
+	return nil
+}
+
+// Bytes is a number of bytes, written as "500M" or "20G".
+type Bytes int64
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (b *Bytes) UnmarshalYAML(n *yaml.Node) error {
+	v, err := input.Size(n.Value, 1)
+	if err != nil {
+		return Wrong(n, err)
+	}
+	*b = Bytes(v)
 	return nil
 }

@@ -206,6 +206,9 @@ func isName(s string) bool {
 // CutRole splits a name that Sign and Reject take, such as "operator/alice" or "overlord/dc1". The default
 // role is minion.
 func CutRole(s string) (role pki.Role, name string) {
+	if s = strings.TrimSpace(s); isName(strings.TrimSuffix(s[strings.IndexByte(s, '/')+1:], ".")) {
+		s = strings.TrimSuffix(s, ".")
+	}
 	if role, name, ok := strings.Cut(s, "/"); ok && pki.Role(role).Valid() {
 		return pki.Role(role), name
 	}

@@ -15,6 +15,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -52,7 +53,7 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 // AddOperator makes a token that enrols one operator once. An operator who already has a certificate gets
 // an additional one, for another computer. Codes: Invalid, Busy, Unavailable.
 func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life time.Duration) (text string, t Token, err error) {
-	if name, err = call.ParseName(name); err != nil {
+	if name, err = input.Name(name); err != nil {
 		return "", Token{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if _, err := r.authority(pki.Operator); err != nil {
@@ -63,7 +64,7 @@ func (r *Registrar) AddOperator(ctx context.Context, actor, name string, life ti
 
 // overlordToken checks that a token for an overlord is for one name and one use.
 func (r *Registrar) overlordToken(spec *TokenSpec) error {
-	name, err := call.ParseName(spec.Name)
+	name, err := input.Name(spec.Name)
 	if err != nil {
 		return call.Errorf(call.Invalid, "a token for an overlord is for one name, not for %.80q", spec.Name)
 	}

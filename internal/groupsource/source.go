@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/input"
 	"dominion/internal/modules/run"
 	"dominion/target"
 )
@@ -188,7 +189,7 @@ func (s *Sources) life(out []byte) time.Duration {
 			break
 		}
 		if v, ok := strings.CutPrefix(strings.TrimSpace(text), "life:"); ok {
-			if d, err := time.ParseDuration(strings.TrimSpace(v)); err == nil && d >= 0 {
+			if d, err := input.Duration(v); err == nil {
 				return min(d, maxLife)
 			}
 		}

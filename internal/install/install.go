@@ -11,9 +11,9 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"strings"
 
+	"dominion/internal/input"
 	"dominion/internal/lazyregexp"
 )
 
@@ -27,23 +27,18 @@ const ProgramPrefix = "dominion-linux-"
 var script string
 
 var (
-	hostName = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,252}$`)
-	token    = lazyregexp.New(`^[0-9a-f]{64}$`)
-	keyPin   = lazyregexp.New(`^sha256//[A-Za-z0-9+/]{43}=$`)
+	token  = lazyregexp.New(`^[0-9a-f]{64}$`)
+	keyPin = lazyregexp.New(`^sha256//[A-Za-z0-9+/]{43}=$`)
 )
 
 // ParseAddress returns HOST:PORT for a host with or without a port. The result is safe in a URL.
 func ParseAddress(text, defaultPort string) (string, error) {
-	host, port, err := net.SplitHostPort(text)
-	if err != nil {
-		host, port = strings.Trim(text, "[]"), defaultPort
-	}
-	ip, err := netip.ParseAddr(host)
-	usable := err == nil && ip.Zone() == "" && !ip.IsUnspecified() || err != nil && hostName().MatchString(host)
-	if n, err := strconv.ParseUint(port, 10, 16); !usable || err != nil || n == 0 {
+	addr, err := input.Dial(text, defaultPort)
+	host, _, _ := net.SplitHostPort(addr)
+	if ip, notIP := netip.ParseAddr(host); err != nil || notIP == nil && (ip.Zone() != "" || ip.IsUnspecified()) {
 		return "", fmt.Errorf("%.80q is not HOST or HOST:PORT, such as dc1.example.org", text)
 	}
-	return net.JoinHostPort(host, port), nil
+	return addr, nil
 }
 
 // KeyPin returns the digest of a certificate's key, in the format of curl's --pinnedpubkey.

@@ -6,16 +6,15 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
 
-	"dominion/call"
 	"dominion/confd"
 	"dominion/internal/config"
+	"dominion/internal/input"
 	"dominion/internal/minion/candidate"
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/check"
@@ -70,7 +69,7 @@ type Config struct {
 	ModulesPush bool `yaml:"modules_push"`
 	// ModulesMemory bounds the private memory of each process of such a module, in MiB.
 	// Zero: 512.
-	ModulesMemory int `yaml:"modules_memory_mb"`
+	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
 	// ChecksDir is the absolute path of the plugins that check.run runs. Only root and the agent's user
 	// may be able to write to it and its parents. Empty: /usr/lib/nagios/plugins.
 	ChecksDir string `yaml:"checks_dir"`
@@ -141,7 +140,7 @@ func (c Confd) Address() (string, error) {
 	if c.Listen == "" {
 		return ":" + port, nil
 	}
-	addr, err := withPort(c.Listen, port)
+	addr, err := listenAddress(c.Listen, port)
 	if err != nil {
 		return "", fmt.Errorf("confd: listen: %w", err)
 	}
@@ -190,7 +189,7 @@ func (c Config) Level() (slog.Level, error) { return parseLevel(c.LogLevel) }
 func (c Config) check() (settings, error) {
 	s := settings{
 		state: c.State, token: c.Token, tokenFile: c.TokenFile, policy: c.Policy, policyMust: c.Policy != "",
-		version: c.Version, pin: c.Pin, now: c.Now,
+		version: c.Version, pin: input.Lower(c.Pin), now: c.Now,
 	}
 	if s.now == nil {
 		s.now = time.Now
@@ -202,14 +201,17 @@ func (c Config) check() (settings, error) {
 	s.policy = cmp.Or(s.policy, filepath.Join(s.state, "policy.yaml"))
 	s.version = cmp.Or(s.version, "devel")
 	for _, a := range c.Overlords {
-		addr, err := withPort(a, "51235")
+		addr, err := input.Dial(a, "51235")
+		if strings.HasPrefix(a, ":") && err != nil { // this machine
+			addr, err = input.Listen(a, "51235")
+		}
 		if err != nil {
 			return settings{}, fmt.Errorf("overlords: %w", err)
 		}
 		s.overlords = append(s.overlords, addr)
 	}
 	if c.Listen != "" {
-		addr, err := withPort(c.Listen, "51234")
+		addr, err := listenAddress(c.Listen, "51234")
 		if err != nil {
 			return settings{}, fmt.Errorf("listen: %w", err)
 		}
@@ -273,7 +275,7 @@ func (s *settings) setName(name string) error {
 		}
 		name = host
 	}
-	n, err := call.ParseName(name)
+	n, err := input.Name(name)
 	if err != nil {
 		return fmt.Errorf("name: %w", err)
 	}
@@ -302,20 +304,10 @@ func bound(key string, v, def, highest int) (int, error) {
 	return v, nil
 }
 
-// withPort returns addr as host:port, with port as the default.
-func withPort(addr, port string) (string, error) {
-	host, p, err := net.SplitHostPort(addr)
-	if err != nil {
-		host, p = strings.TrimSuffix(strings.TrimPrefix(addr, "["), "]"), port
-		if _, err := netip.ParseAddr(host); err != nil && strings.Contains(host, ":") {
-			return "", fmt.Errorf("%q is not host:port", addr)
-		}
+// listenAddress is input.Listen, but also accepts a host name without a port.
+func listenAddress(addr, port string) (string, error) {
+	if full, err := input.Dial(addr, port); err == nil && !strings.Contains(addr, ":") {
+		return full, nil
 	}
-	if addr == "" || strings.ContainsAny(host, " \t\r\n/@?#") {
-		return "", fmt.Errorf("%q is not host:port", addr)
-	}
-	if _, err := net.LookupPort("tcp", p); err != nil {
-		return "", fmt.Errorf("%q: %q is not a port", addr, p)
-	}
-	return net.JoinHostPort(host, p), nil
+	return input.Listen(addr, port)
 }

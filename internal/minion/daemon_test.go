@@ -415,7 +415,7 @@ func TestTokenFile(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "token")
 	d := &daemon{cfg: settings{tokenFile: path}}
-	for text, want := range map[string]string{"abc\n": "abc", " abc ": "abc", "": "!", "a b": "!", "a\nb": "!", strings.Repeat("x", maxToken+1): "!"} {
+	for text, want := range map[string]string{"abc\n": "abc", " abc ": "abc", "": "!", "a b": "!", "a\nb": "!", strings.Repeat("x", 4<<10+1): "!"} {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}

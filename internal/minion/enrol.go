@@ -11,17 +11,15 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"dominion/call"
 	"dominion/internal/await"
 	"dominion/internal/enrol"
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
-
-const maxToken = 4 << 10 // bytes of a token file
 
 // errKnown ends a request to another host of an overlord that this machine already has a certificate from.
 var errKnown = errors.New("this machine has a certificate of that overlord")
@@ -231,15 +229,7 @@ func (d *daemon) token() (string, error) {
 	if d.cfg.token != "" || d.cfg.tokenFile == "" {
 		return d.cfg.token, nil
 	}
-	b, err := readBounded(d.cfg.tokenFile, maxToken)
-	if err != nil {
-		return "", fmt.Errorf("read token: %w", err)
-	}
-	token := strings.TrimSpace(string(b))
-	if token == "" || strings.ContainsAny(token, " \t\r\n") {
-		return "", fmt.Errorf("read token: %w", errors.New("the file does not hold one token on one line"))
-	}
-	return token, nil
+	return input.TokenFile(d.cfg.tokenFile)
 }
 
 // enrolsAgain serves a machine that only listens. If its certificate from addr expires or is rejected, the

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/policy"
@@ -136,7 +137,7 @@ func (a fleetAPI) Minions(ctx context.Context, r *connect.Request[apipb.MinionsR
 
 // SetMinion implements FleetServiceHandler.
 func (a fleetAPI) SetMinion(ctx context.Context, r *connect.Request[apipb.SetMinionRequest]) (*connect.Response[apipb.SetMinionResponse], error) {
-	name, err := call.ParseName(r.Msg.Name)
+	name, err := input.Name(r.Msg.Name)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}

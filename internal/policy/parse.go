@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"dominion/internal/config"
+	"dominion/internal/input"
 	"dominion/target"
 )
 
@@ -79,22 +80,11 @@ func Parse(text []byte) (*Policy, error) {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrPolicy, len(text), MaxFile)
 	}
 	p := &Policy{}
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	var doc, more yaml.Node
-	switch err := dec.Decode(&doc); {
-	case errors.Is(err, io.EOF):
-		return p, nil
-	case err != nil:
-		return nil, fmt.Errorf("%w: %s", ErrPolicy, strings.TrimPrefix(err.Error(), "yaml: "))
+	root, err := config.Document(text)
+	if e, ok := errors.AsType[*config.Error](err); ok {
+		return nil, wrong(&yaml.Node{Line: max(e.Line, 1)}, e.Err.Error())
 	}
-	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: there is a second document, or something that is not YAML, behind the list", ErrPolicy)
-	}
-	if doc.Kind != yaml.DocumentNode || len(doc.Content) != 1 {
-		return nil, fmt.Errorf("%w: it is no YAML document", ErrPolicy)
-	}
-	root := doc.Content[0]
-	if root.Kind == yaml.ScalarNode && root.ShortTag() == "!!null" {
+	if root == nil || root.Kind == yaml.ScalarNode && root.ShortTag() == "!!null" {
 		return p, nil
 	}
 	if root.Kind != yaml.SequenceNode {
@@ -145,9 +135,9 @@ func parseLine(n *yaml.Node) (line, error) {
 
 func (l *line) set(name string, key, value *yaml.Node) error {
 	if name != "operators" && name != "methods" && name != "targets" {
-		return wrong(key, fmt.Sprintf("key %.60q is unknown; wants %s", name, keys))
+		return wrong(key, fmt.Sprintf("key %.60q is unknown; %s", name, input.Hint(name, []string{"operators", "methods", "targets"})))
 	}
-	text, err := scalar(value)
+	text, err := joined(value)
 	if err != nil {
 		return fmt.Errorf("%w (key %q)", err, name)
 	}
@@ -212,6 +202,24 @@ func alternatives(text string) []string {
 		}
 	}
 	return append(out, text[from:])
+}
+
+// joined returns a YAML string, or the strings of a list with commas between them.
+func joined(n *yaml.Node) (string, error) {
+	if n.Kind != yaml.SequenceNode {
+		return scalar(n)
+	}
+	entries := make([]string, len(n.Content))
+	for i, entry := range n.Content {
+		var err error
+		if entries[i], err = scalar(entry); err != nil {
+			return "", err
+		}
+		if strings.ContainsAny(entries[i], "!&") { // they would apply to the earlier entries too
+			return "", wrong(entry, `with ! or & write one text, such as "web*,db*!db1"`)
+		}
+	}
+	return strings.Join(entries, ","), nil
 }
 
 // scalar returns a YAML string. It refuses other scalars (yes, 1, ~) and aliases.

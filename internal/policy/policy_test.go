@@ -152,14 +152,15 @@ func TestAllowAll(t *testing.T) {
 func TestParseRefuses(t *testing.T) {
 	const good = `- {operators: "a", methods: "*", targets: "*"}` + "\n"
 	for _, test := range []struct{ name, text, want string }{
-		{"unknown key", good + `- {operators: a, methods: b, target: c}`, `line 2: key "target" is unknown; wants operators, methods and targets`},
+		{"unknown key", good + `- {operators: a, methods: b, target: c}`, `line 2: key "target" is unknown; did you mean targets?`},
 		{"twice", `- {operators: a, operators: b, methods: b, targets: c}`, `line 1: key "operators" is there twice`},
 		{"missing", good + good + `- {operators: a, methods: b}`, `line 3: key "targets" is missing; write "*" for all`},
 		{"group of a program", `- {operators: a, methods: b, targets: "*!@batch/idle"}`, `group of a program, which no policy can name`},
 		{"number", `- {operators: 1, methods: b, targets: c}`, `line 1: wants a text; put "1" in quotes`},
 		{"bool", `- {operators: a, methods: true, targets: c}`, `line 1: wants a text; put "true" in quotes if it is meant as one (key "methods")`},
 		{"null", `- {operators: a, methods: , targets: c}`, `wants a text`},
-		{"list", `- {operators: [a, b], methods: b, targets: c}`, `wants a text`},
+		{"list in a list", `- {operators: [[a], b], methods: b, targets: c}`, `wants a text`},
+		{"list with an exclusion", `- {operators: [a, b], methods: b, targets: [c, "d*!c"]}`, `write one text`},
 		{"binary", `- {operators: !!binary YQ==, methods: b, targets: c}`, `wants a text`},
 		{"key is a number", `- {1: a, methods: b, targets: c}`, `wants a text`},
 		{"alias", `- {operators: &x a, methods: *x , targets: c}`, `wants a text`},

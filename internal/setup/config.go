@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"dominion/internal/config"
+	"dominion/internal/input"
 	"dominion/internal/modules/place"
 	"dominion/packaging"
 )
@@ -49,6 +50,10 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 	}
 	if _, err := config.Parse[T](path, text); err != nil {
 		return nil, err
+	}
+	if bytes.IndexByte(text, 0) >= 0 { // UTF-16; keys are added as UTF-8
+		text, _ = input.Text(text) // Parse has passed it
+		old = text
 	}
 	var has map[string]yaml.Node
 	if err := yaml.Unmarshal(text, &has); err != nil {

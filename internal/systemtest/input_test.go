@@ -83,7 +83,7 @@ func testBadWords(t *testing.T, binary string) {
 		{[]string{"call", "m0[", "test.ping"}, "m0["},
 		{[]string{"call", "m01", "test.ping", "--timeout", "soon"}, "soon"},
 		{[]string{"call", "m01", "test.ping", "--timeout", "-1s"}, "-1s"},
-		{[]string{"call", "m01", "test.ping", "--timeout", "5"}, "5"},
+		{[]string{"call", "m01", "test.ping", "--timeout", "5M"}, "5M"},
 		{[]string{"ping", "m01", "--timeout", "0"}, "--timeout"},
 		{[]string{"call", "m01", "test.ping", "-o", "xml"}, "xml"},
 		{[]string{"call", "m01", "test.ping", "--limit", "-1"}, "--limit"},

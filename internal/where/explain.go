@@ -16,6 +16,9 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 	if len(errs) == 0 {
 		return oneLine(issues.Err().Error())
 	}
+	if advice := habit(text); advice != "" && len(p.missing) == 0 {
+		return advice
+	}
 	first := errs[0]
 	at := ""
 	if line, col := first.Location.Line(), first.Location.Column(); line == 1 && col >= 0 {
@@ -23,7 +26,7 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 	} else if line > 1 {
 		at = fmt.Sprintf(" (line %d, character %d)", line, col+1)
 	}
-	msg := oneLine(first.Message)
+	msg := plainMessage(oneLine(first.Message))
 	if len(msg) > 300 {
 		msg = strings.ToValidUTF8(msg[:300], "") + "…"
 	}

@@ -58,7 +58,7 @@ func TestFiguresRefuse(t *testing.T) {
 		"cpu.usr > 1":             "there is no figure cpu.usr; near: cpu.user",
 		"facts.os == 'x'":         "there are cpu, disk, uptime",
 		"cpu.user":                "its value is a number",
-		`disk["/"].percent > "a"`: "no matching overload",
+		`disk["/"].percent > "a"`: "does not work on",
 	} {
 		_, err := l.Compile(text)
 		if !errors.Is(err, where.ErrCondition) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--where") {

@@ -114,6 +114,7 @@ func (l *Language) compile(text string, options ...cel.ProgramOption) (*cel.Ast,
 	if t := tree.OutputType(); !t.IsExactType(cel.BoolType) {
 		return nil, nil, refusef("its value is %s, not true or false; compare it with something", typeWord(t))
 	}
+	lowerNames(tree)
 	prog, err := env.Program(tree, append([]cel.ProgramOption{
 		cel.CostLimit(maxCost), cel.MemoryLimit(maxMemory), cel.InterruptCheckFrequency(checkEvery), cel.EvalOptions(cel.OptOptimize),
 	}, options...)...)

@@ -21,7 +21,7 @@ type OffsetIn struct {
 	Server  string  `json:"server" doc:"the time server: a name or an address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Port    int     `json:"port" doc:"its port" default:"123" min:"1" max:"65535"`
 	Samples int     `json:"samples" doc:"how often it is asked; the answer that came fastest counts" default:"3" min:"1" max:"8"`
-	Seconds float64 `json:"seconds" doc:"how long to wait for each answer" default:"2" min:"0.01" max:"6"`
+	Seconds float64 `json:"seconds" doc:"how long to wait for each answer" default:"2" min:"0.01" max:"6" unit:"seconds"`
 }
 
 // Offset is the answer of offset.

@@ -42,7 +42,7 @@ var Module = module.Module{
 type usageIn struct {
 	Path string `json:"path" doc:"only the file system that this file or directory lies on" max:"4095"`
 	All  bool   `json:"all" doc:"those of the kernel too, which have no size"`
-	Over int    `json:"over" doc:"only file systems of which at least so much is used, of bytes or of inodes, in per cent" min:"0" max:"100"`
+	Over int    `json:"over" doc:"only file systems of which at least so much is used, of bytes or of inodes, in per cent" min:"0" max:"100" unit:"percent"`
 }
 
 // Usage is the answer of usage.

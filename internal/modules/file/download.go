@@ -21,7 +21,7 @@ type downloadIn struct {
 	Path string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Access
 	SHA256 string `json:"sha256" doc:"the digest that it must have, in hexadecimal: whoever answers for the URL can give no other file; nothing is fetched when the file has it already" pattern:"([0-9a-f]{64})?"`
-	Limit  int64  `json:"limit" doc:"most bytes that it may have" default:"1073741824" min:"1"`
+	Limit  int64  `json:"limit" doc:"most bytes that it may have" default:"1073741824" min:"1" unit:"bytes"`
 	DryRun bool   `json:"dry_run" doc:"fetch it, and only say what would change"`
 }
 

@@ -54,8 +54,8 @@ func checksum(ctx context.Context, _ *module.Env, in checksumIn) (Checksum, erro
 
 type readIn struct {
 	Path   string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Offset int64  `json:"offset" doc:"first byte to read; below 0, counted from the end"`
-	Limit  int    `json:"limit" doc:"most bytes to read; fewer come when they would not fit into an answer" default:"262144" min:"1" max:"524288"`
+	Offset int64  `json:"offset" doc:"first byte to read; below 0, counted from the end" unit:"bytes"`
+	Limit  int    `json:"limit" doc:"most bytes to read; fewer come when they would not fit into an answer" default:"262144" min:"1" max:"524288" unit:"bytes"`
 }
 
 // Content is the answer of read.

@@ -235,7 +235,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 // MembersIn is the input of join and leave.
 type MembersIn struct {
 	Name   string   `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
 	DryRun bool     `json:"dry_run" doc:"only say what would change"`
 }
 

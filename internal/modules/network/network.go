@@ -103,7 +103,7 @@ type CheckIn struct {
 	Host     string  `json:"host" doc:"name or address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Port     int     `json:"port" doc:"the port" required:"true" min:"1" max:"65535"`
 	Protocol string  `json:"protocol" doc:"how" default:"tcp" enum:"tcp,udp"`
-	Seconds  float64 `json:"seconds" doc:"how long to wait" default:"3" min:"0.01" max:"50"`
+	Seconds  float64 `json:"seconds" doc:"how long to wait" default:"3" min:"0.01" max:"50" unit:"seconds"`
 	Payload  string  `json:"payload" doc:"what is sent by UDP; a server answers only to what it understands" max:"1400"`
 }
 
@@ -121,7 +121,7 @@ type ResolveIn struct {
 	Name    string  `json:"name" doc:"a name, or an address for its names" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Type    string  `json:"type" doc:"what to look for; addresses are looked for in /etc/hosts too" default:"address" enum:"address,cname,mx,ns,txt,srv,ptr"`
 	Server  string  `json:"server" doc:"a name server's address, with a port or without; when left out those of /etc/resolv.conf" max:"128" pattern:"[A-Za-z0-9_.:%\\[\\]-]*"`
-	Seconds float64 `json:"seconds" doc:"how long to wait" default:"5" min:"0.01" max:"50"`
+	Seconds float64 `json:"seconds" doc:"how long to wait" default:"5" min:"0.01" max:"50" unit:"seconds"`
 }
 
 // Resolved is the answer of resolve.

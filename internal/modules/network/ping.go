@@ -21,7 +21,7 @@ import (
 type PingIn struct {
 	Host    string  `json:"host" doc:"name or address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Count   int     `json:"count" doc:"requests to send, 0.2 s apart or more" default:"4" min:"1" max:"100"`
-	Seconds float64 `json:"seconds" doc:"how long to wait for the answer to each" default:"1" min:"0.01" max:"50"`
+	Seconds float64 `json:"seconds" doc:"how long to wait for the answer to each" default:"1" min:"0.01" max:"50" unit:"seconds"`
 }
 
 // Pinged is the answer of ping. Times are in milliseconds, and omitted if no reply arrived.

@@ -67,7 +67,7 @@ type Values struct {
 }
 
 type getIn struct {
-	Names []string `json:"names" doc:"their names" required:"true" min:"1" max:"500"`
+	Names []string `json:"names" doc:"their names" required:"true" min:"1" max:"500" unit:"names"`
 }
 
 // file converts a name to a path below /proc/sys, and to the canonical name that answers use.

@@ -42,7 +42,7 @@ type Text struct {
 func echo(_ context.Context, _ *module.Env, in Text) (Text, error) { return in, nil }
 
 type sleepIn struct {
-	Seconds float64 `json:"seconds" doc:"how long, in seconds" required:"true" min:"0" max:"3600"`
+	Seconds float64 `json:"seconds" doc:"how long, in seconds" required:"true" min:"0" max:"3600" unit:"seconds"`
 }
 
 func sleep(ctx context.Context, _ *module.Env, in sleepIn) (OK, error) {

@@ -17,7 +17,7 @@ type AddIn struct {
 	Which
 	UID     int64    `json:"uid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
 	Group   string   `json:"group" doc:"its primary group; when left out one of its own, or what the machine does" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	Groups  []string `json:"groups" doc:"other groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Groups  []string `json:"groups" doc:"other groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
 	Comment string   `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
 	Home    string   `json:"home" doc:"home directory; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`
 	Shell   string   `json:"shell" doc:"login shell; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`

@@ -13,6 +13,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/input"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
@@ -23,7 +24,7 @@ import (
 // RevokeCert implements AdminServiceHandler.
 func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.RevokeCertRequest]) (*connect.Response[apipb.RevokeCertResponse], error) {
 	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
-	name, err := call.ParseName(asked)
+	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
 		return nil, call.Errorf(call.Invalid, "%q of role %q is no identity", asked, role)
 	}

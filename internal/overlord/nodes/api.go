@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/limit"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
@@ -227,7 +228,7 @@ func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.Del
 
 // ReplaceNode implements NodeServiceHandler.
 func (ns *Service) ReplaceNode(ctx context.Context, r *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
-	name, err := call.ParseName(r.Msg.Name)
+	name, err := input.Name(r.Msg.Name)
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}

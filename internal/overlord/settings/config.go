@@ -5,18 +5,18 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
-	"dominion/call"
 	"dominion/internal/config"
 	"dominion/internal/enrol"
+	"dominion/internal/input"
 	"dominion/internal/install"
 	"dominion/internal/minion"
 	"dominion/internal/overlord/statedir"
@@ -107,8 +107,8 @@ type Config struct {
 	// /etc/dominion/modules.d), whether orders may change them (default false), and MiB of memory per
 	// process (default 512).
 	ModulesDir    string `yaml:"modules_dir"`
-	ModulesPush   bool   `yaml:"modules_push"`      // see modules_dir
-	ModulesMemory int    `yaml:"modules_memory_mb"` // see modules_dir
+	ModulesPush   bool   `yaml:"modules_push"`                 // see modules_dir
+	ModulesMemory int    `yaml:"modules_memory_mb" unit:"MiB"` // see modules_dir
 	// Provisioning of bare-metal machines.
 	Provision ProvisionConfig `yaml:"provision"`
 
@@ -183,6 +183,9 @@ func (c HooksConfig) check() error {
 // Duration is a time.Duration written as "30s" or "5m".
 type Duration = config.Duration
 
+// Bytes is a number of bytes, written as "500M" or "20G".
+type Bytes = config.Bytes
+
 // LoadConfig reads a configuration file; see package config for its errors. It does not validate the
 // result, because flags may still change it. Check and overlord.Run validate it.
 func LoadConfig(path string) (Config, error) { return config.Load[Config](path) }
@@ -225,24 +228,24 @@ func (c Config) WithDefaults() (Config, error) {
 		}
 		c.Name, c.hostNamed = host, true
 	}
-	name, err := call.ParseName(c.Name)
+	name, err := input.Name(c.Name)
 	if err != nil {
 		return c, fmt.Errorf("name: %w", err)
 	}
 	c.Name = name
-	for _, a := range []struct{ key, value string }{{"listen", c.Listen}, {"metrics_listen", c.MetricsListen}} {
-		if _, _, err := net.SplitHostPort(a.value); a.value != "" && err != nil {
-			return c, fmt.Errorf("%s: %q is not host:port", a.key, a.value)
-		}
+	c.Pin = input.Lower(c.Pin)
+	if err := cmp.Or(listenAddress("listen", &c.Listen, "", DefaultPort), listenAddress("metrics_listen", &c.MetricsListen, "127.0.0.1", "")); err != nil {
+		return c, err
 	}
 	if host, _, _ := net.SplitHostPort(c.MetricsListen); c.MetricsListen != "" && !loopback(host) {
 		return c, fmt.Errorf("metrics_listen: %q is not a loopback address; elsewhere /metrics is on the API, for operators", c.MetricsListen)
 	}
-	for _, n := range c.Names {
+	c.Names = slices.Clone(c.Names)
+	for i, n := range c.Names {
 		if _, err := netip.ParseAddr(n); err == nil {
 			continue
 		}
-		if _, err := call.ParseName(n); err != nil {
+		if c.Names[i], err = input.Name(n); err != nil {
 			return c, fmt.Errorf("names: %q is neither an address nor a DNS name", n)
 		}
 	}
@@ -261,6 +264,21 @@ func (c Config) WithDefaults() (Config, error) {
 		return c, err
 	}
 	return c, errors.Join(c.Groups.check(), c.Hooks.check(), c.checkAddress(), c.checkAutosign())
+}
+
+// listenAddress completes the address of a key, unless it is empty. host is the default for a port alone.
+func listenAddress(key string, addr *string, host, port string) error {
+	if *addr == "" {
+		return nil
+	}
+	if _, notPort := input.Whole(*addr); notPort == nil {
+		*addr = host + ":" + strings.TrimSpace(*addr)
+	}
+	var err error
+	if *addr, err = input.Listen(*addr, port); err != nil {
+		return fmt.Errorf("%s: %w", key, err)
+	}
+	return nil
 }
 
 // checkParent validates parent, join and their related keys, and adds the default port to addresses.
@@ -287,14 +305,10 @@ func (c *Config) checkParent() error {
 		hosts = strings.Split(*to, ",")
 	}
 	for i, addr := range hosts {
-		addr = strings.TrimSpace(addr)
-		if _, _, err := net.SplitHostPort(addr); err != nil {
-			addr = net.JoinHostPort(strings.Trim(addr, "[]"), DefaultPort)
+		var err error
+		if hosts[i], err = input.Dial(addr, DefaultPort); err != nil {
+			return fmt.Errorf("%s: %w", key, err)
 		}
-		if host, _, err := net.SplitHostPort(addr); err != nil || host == "" || strings.ContainsAny(host, " \t\r\n/@?#,") {
-			return fmt.Errorf("%s: %q is not host:port", key, hosts[i])
-		}
-		hosts[i] = addr
 	}
 	*to = strings.Join(hosts, ",")
 	if c.Pin == "" {
@@ -357,27 +371,12 @@ func AutosignRules(rules []AutosignRule) []enrol.Rule {
 	return out
 }
 
-const maxTokenFile = 4 << 10 // bytes
-
 // JoinToken returns the token for the first start, or "" if there is none.
 func (c Config) JoinToken() (string, error) {
 	if c.Token != "" || c.TokenFile == "" {
 		return c.Token, nil
 	}
-	f, err := os.Open(c.TokenFile)
-	if err != nil {
-		return "", fmt.Errorf("read token: %w", err)
-	}
-	defer f.Close()
-	b, err := io.ReadAll(io.LimitReader(f, maxTokenFile))
-	if err != nil {
-		return "", fmt.Errorf("read token: %w", err)
-	}
-	token := strings.TrimSpace(string(b))
-	if token == "" || strings.ContainsAny(token, " \t\r\n") {
-		return "", fmt.Errorf("read token: %s does not hold one token on one line", c.TokenFile)
-	}
-	return token, nil
+	return input.TokenFile(c.TokenFile)
 }
 
 // PresenceConfig is the key presence of overlord.yaml.

@@ -81,17 +81,10 @@ type ApproveRule struct {
 func (a *ApproveRules) UnmarshalYAML(n *yaml.Node) error {
 	if n.Kind == yaml.ScalarNode {
 		if n.Value != "all" {
-			return fmt.Errorf("line %d: approve: %q is neither all nor a list of {mac, network}", n.Line, n.Value)
+			return fmt.Errorf("%q is neither all nor a list of {mac, network}", n.Value)
 		}
 		*a = ApproveRules{{MAC: "*"}}
 		return nil
-	}
-	for _, item := range n.Content { // yaml.Node.Decode does not reject unknown keys
-		for i := 0; item.Kind == yaml.MappingNode && i+1 < len(item.Content); i += 2 {
-			if k := item.Content[i]; k.Value != "mac" && k.Value != "network" {
-				return fmt.Errorf("line %d: field %s not found in type settings.ApproveRule", k.Line, k.Value)
-			}
-		}
 	}
 	return n.Decode((*[]ApproveRule)(a))
 }
@@ -105,8 +98,8 @@ func (c *ProvisionConfig) applyDefaults(state string) error {
 	if c.States == nil {
 		c.States = []string{provision.StateInit, "ready"}
 	}
-	if _, _, err := net.SplitHostPort(c.LegacyListen); c.LegacyListen != "" && err != nil {
-		return fmt.Errorf("provision.legacy_listen: %q is not host:port, such as :987", c.LegacyListen)
+	if err := cmp.Or(listenAddress("provision.legacy_listen", &c.LegacyListen, "", "987"), listenAddress("provision.listen", &c.Listen, "", DefaultBootPort)); err != nil {
+		return err
 	}
 	if _, _, err := net.SplitHostPort(c.Listen); err != nil {
 		return fmt.Errorf("provision.listen: %q is not host:port", c.Listen)

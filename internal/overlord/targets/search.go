@@ -8,6 +8,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/store"
 	"dominion/target"
 )
@@ -49,7 +50,7 @@ func (tr *Resolver) SearchOf(ctx context.Context, m *apipb.Search) (s *store.Sea
 // machineFilter returns a function that reports whether a folded list has a machine of a target. A pattern
 // also matches machines that were removed. A group stands for its current members.
 func (tr *Resolver) machineFilter(ctx context.Context, text string) (func(folded string) bool, error) {
-	if name, err := call.ParseName(text); err == nil {
+	if name, err := input.Name(text); err == nil {
 		return func(folded string) bool { return target.Contains(folded, name) }, nil
 	}
 	expr, err := target.Parse(text)
