@@ -147,7 +147,7 @@ func (b *Box) Command(ctx context.Context, argv ...string) *exec.Cmd {
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	args := append([]string{"-t", strconv.Itoa(pid), "--net", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--root", "--wd=/", "--"}, argv...)
+	args := append([]string{"-t", strconv.Itoa(pid), "--net", "--mount", "--uts", "--ipc", "--pid", "--cgroup", "--root", "--wd", "--"}, argv...)
 	cmd := exec.CommandContext(ctx, "/usr/bin/nsenter", args...)
 	cmd.Env = run.Environment()
 	return cmd

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 )
 
@@ -35,6 +36,14 @@ func NewNetwork(t testing.TB, suite string, packages ...string) *Network {
 		t.Fatalf("make a root with %s: %v", suite, err)
 	}
 	return &Network{t: t, image: strings.TrimSpace(string(image))}
+}
+
+// EachDebian runs a subtest on a fresh Debian 12 and, at night, on Debian 13.
+func EachDebian(t *testing.T, test func(*testing.T, *Box)) {
+	t.Helper()
+	for _, suite := range night.Or([]string{"bookworm"}, []string{"bookworm", "trixie"}) {
+		t.Run(suite, func(t *testing.T) { test(t, NewNetwork(t, suite).Add(suite)) })
+	}
 }
 
 // Add boots a machine. The first one is 192.0.2.1, the second 192.0.2.2, and so on.
