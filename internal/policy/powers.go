@@ -23,7 +23,7 @@ var powers = map[Power]string{ //nolint:gosec // user.password is the name of a 
 		package.install sysctl.set user.add user.key_add user.modify user.password user.unlock`,
 	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail track.add track.check`,
 	Disturb: `group.leave group.remove module.remove mount.fstab_remove mount.umount package.remove package.upgrade process.kill
-		process.match reboot.cancel reboot.now service.disable service.enable service.reload service.restart service.start
+		process.match reboot.cancel reboot.now service.daemon_reload service.disable service.enable service.reload service.restart service.start
 		service.stop sysctl.forget track.accept track.remove user.key_remove user.lock user.remove`,
 	Look: `agent.log agent.version check.list cron.list disk.devices disk.usage facts.all file.checksum file.list file.stat
 		group.list hardware.devices hardware.info log.journal metric.read metric.watch module.list mount.fstab mount.list

@@ -74,6 +74,9 @@ func (s Service) Start(ctx context.Context, restart bool) error {
 	if !restart && s.Running(ctx) {
 		return nil
 	}
+	if _, err := run(ctx, "systemctl", "daemon-reload"); err != nil { // the unit or a drop-in may have been edited
+		return err
+	}
 	if err := s.Systemctl(ctx, "restart"); err != nil {
 		return err
 	}

@@ -35,14 +35,14 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 		return Acted{}, err
 	}
 	defer s.conn.Close()
-	u, err := s.load(ctx, in.Name)
+	u, err := s.loadFor(ctx, in.Name, a, in.DryRun)
 	if err != nil {
 		return Acted{}, err
 	}
-	if err := u.allows(a); err != nil {
+	if err := u.allows(a, in.DryRun); err != nil {
 		return Acted{}, err
 	}
-	out := Acted{Name: u.name, Changed: !u.idle(a)}
+	out := Acted{Name: u.name, Changed: !u.idle(a), DaemonReload: u.reloaded}
 	if out.Changed && !in.DryRun {
 		later := a.method == restart.method && u.runsAgent(ctx) && u.leaveNote(env)
 		if err = u.act(ctx, a); err != nil {
@@ -72,6 +72,15 @@ func (m machine) act(ctx context.Context, env *module.Env, in ActIn, a action) (
 	return out, err
 }
 
+// loadFor loads a unit for an action. A stop uses the settings that systemd has, because a daemon-reload
+// would drop the ExecStop of a removed file.
+func (s *systemd) loadFor(ctx context.Context, name string, a action, dry bool) (*unit, error) {
+	if a.method == stop.method {
+		return s.load(ctx, name)
+	}
+	return s.loadCurrent(ctx, name, dry)
+}
+
 // idle reports whether the unit is in the wanted state, with no systemd job about to change that.
 func (u *unit) idle(a action) bool {
 	job := get[[]any](u.props, "Job") // id and path; the id is 0 if there is no job
@@ -82,16 +91,17 @@ func (u *unit) idle(a action) bool {
 }
 
 // allows returns an error if systemd would refuse the action, so that a dry run does not promise it.
-func (u *unit) allows(a action) error {
+func (u *unit) allows(a action, dry bool) error {
 	load := u.text("LoadState")
 	switch {
 	case a.method == stop.method:
+	case a.method == reload.method && load == "loaded" && !u.runs():
+		return call.Errorf(call.Failed, "reload %s: it does not run", u.name)
+	case dry && u.reloaded: // the other cases depend on files that systemd has not read yet
 	case load == "masked":
 		return call.Errorf(call.Failed, "%s %s: it is masked", a.verb, u.name)
 	case load != "loaded":
 		return call.Errorf(call.Failed, "%s %s: its file could not be read (%s)", a.verb, u.name, load)
-	case a.method == reload.method && !u.runs():
-		return call.Errorf(call.Failed, "reload %s: it does not run", u.name)
 	case a.method == reload.method && !get[bool](u.props, "CanReload"):
 		return call.Errorf(call.Failed, "reload %s: it cannot be reloaded; restart it", u.name)
 	}

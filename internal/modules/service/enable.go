@@ -16,11 +16,15 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 		return Enabled{}, err
 	}
 	defer s.conn.Close()
-	u, err := s.load(ctx, in.Name)
+	act := start
+	if !on {
+		act = stop
+	}
+	u, err := s.loadFor(ctx, in.Name, act, in.DryRun)
 	if err != nil {
 		return Enabled{}, err
 	}
-	out := Enabled{Name: u.name}
+	out := Enabled{Name: u.name, DaemonReload: u.reloaded}
 	if out.Enabled, err = u.fileState(ctx); err != nil {
 		return Enabled{}, err
 	}
@@ -28,13 +32,9 @@ func (m machine) enabling(ctx context.Context, in EnableIn, on bool) (Enabled, e
 	if err != nil {
 		return out, err
 	}
-	act := start
-	if !on {
-		act = stop
-	}
 	run := in.Now && !u.idle(act)
 	if run {
-		if err := u.allows(act); err != nil {
+		if err := u.allows(act, in.DryRun); err != nil {
 			return out, err
 		}
 	}
@@ -107,7 +107,7 @@ func (u *unit) setEnabled(ctx context.Context, on, runtime bool) ([]string, erro
 	for _, l := range links {
 		names = append(names, l.File)
 	}
-	if err := u.ask(ctx, u.root, manager+"Reload", nil); err != nil {
+	if err := u.daemonReload(ctx); err != nil {
 		return names, fmt.Errorf("%s %s: it is done, and systemd did not read its files again: %w", verb, u.name, err)
 	}
 	return names, nil

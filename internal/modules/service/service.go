@@ -13,6 +13,7 @@ import (
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
 	Doc: "Units of systemd. A name without a suffix is that of a service: sshd is sshd.service. What starts or stops something waits until systemd has done it; when the call's time is over before, systemd goes on with it. " +
+		"If unit files, drop-ins or fstab have changed, start, restart, reload and enable run daemon-reload first. " +
 		"The new agent answers a restart of the agent's own unit. A stop of that unit is answered when systemd has begun it. " +
 		"A machine without systemd answers with an error that says so.",
 	Methods: []module.Method{
@@ -24,6 +25,7 @@ var Module = module.Module{
 		module.Func("reload", "Makes a unit that runs read its configuration again.", module.Change, here.reload, actTime),
 		module.Func("enable", "Has a unit started at boot.", module.Change, here.enable, module.MethodOptions{}),
 		module.Func("disable", "Has a unit no longer started at boot.", module.Change, here.disable, module.MethodOptions{}),
+		module.Func("daemon_reload", "Makes systemd read all unit files again, as systemctl daemon-reload does.", module.Change, here.daemonReload, module.MethodOptions{}),
 	},
 }
 
@@ -45,6 +47,7 @@ type Status struct {
 	Load        string     `json:"load" doc:"whether its file could be read: loaded, masked, error …"`
 	Enabled     string     `json:"enabled" doc:"what becomes of it at boot: enabled, disabled, static, masked …; empty when it has no file"`
 	File        string     `json:"file,omitempty" doc:"its file"`
+	NeedsReload bool       `json:"needs_daemon_reload,omitempty" doc:"its files have changed since the last daemon-reload"`
 	Since       *time.Time `json:"since,omitempty" doc:"when it came into its present active state"`
 	PID         uint32     `json:"pid,omitempty" doc:"the main process of a service"`
 	MemoryBytes uint64     `json:"memory_bytes,omitempty" doc:"memory of a service, where the kernel counts it"`
@@ -90,6 +93,18 @@ type Acted struct {
 	Active  string `json:"active" doc:"its state afterwards: active, inactive, failed …"`
 	Sub     string `json:"sub" doc:"the state in words of its kind"`
 	Result  string `json:"result,omitempty" doc:"how a service ended that failed"`
+
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`
+}
+
+// DaemonReloadIn is the input of daemon_reload.
+type DaemonReloadIn struct {
+	DryRun bool `json:"dry_run" doc:"only say what would change"`
+}
+
+// Reloaded is the answer of daemon_reload.
+type Reloaded struct {
+	Changed bool `json:"changed" doc:"whether systemd read its files again, or would"`
 }
 
 // EnableIn is the input of enable and disable.
@@ -106,6 +121,8 @@ type Enabled struct {
 	Enabled string   `json:"enabled" doc:"what becomes of it at boot, afterwards"`
 	Links   []string `json:"links,omitempty" doc:"links that were made or removed; unknown to a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
+
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`
 }
 
 func (m machine) status(ctx context.Context, _ *module.Env, in Which) (Status, error) {

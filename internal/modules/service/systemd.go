@@ -98,6 +98,8 @@ type unit struct {
 	name   string
 	object dbus.BusObject
 	props  map[string]dbus.Variant // of the Unit interface
+	// reloaded reports that loadCurrent ran daemon-reload, or would have without dry_run.
+	reloaded bool
 }
 
 // fullName adds ".service" to a name without a unit suffix.
@@ -111,8 +113,27 @@ func fullName(name string) string {
 	return name + ".service"
 }
 
-// load looks up a unit. systemd loads its file if necessary.
+// load is lookUp for a unit that must exist. A unit that still runs without its file exists.
 func (s *systemd) load(ctx context.Context, name string) (*unit, error) {
+	u, err := s.lookUp(ctx, name)
+	if err == nil && u.missing() && u.text("ActiveState") == "inactive" {
+		return nil, u.notFound()
+	}
+	return u, err
+}
+
+// missing reports whether systemd has found no file for the unit.
+func (u *unit) missing() bool { return u.text("LoadState") == "not-found" }
+
+func (u *unit) notFound() error {
+	if u.runs() {
+		return call.Errorf(call.Failed, "the file of %s has been removed; the unit still runs, and service.stop ends it", u.name)
+	}
+	return call.Errorf(call.Failed, "there is no unit %s on this machine", u.name)
+}
+
+// lookUp looks up a unit. systemd loads its file if necessary.
+func (s *systemd) lookUp(ctx context.Context, name string) (*unit, error) {
 	u := &unit{systemd: s, name: fullName(name)}
 	var p dbus.ObjectPath
 	if err := s.ask(ctx, s.root, manager+"LoadUnit", []any{&p}, u.name); err != nil {
@@ -121,9 +142,6 @@ func (s *systemd) load(ctx context.Context, name string) (*unit, error) {
 	u.object = s.conn.Object(dest, p)
 	if err := u.refresh(ctx); err != nil {
 		return nil, err
-	}
-	if u.text("LoadState") == "not-found" {
-		return nil, call.Errorf(call.Failed, "there is no unit %s on this machine", u.name)
 	}
 	if id := u.text("Id"); id != "" {
 		u.name = id // name may be an alias, which cannot be enabled
@@ -166,6 +184,11 @@ func (u *unit) status(ctx context.Context) (Status, error) {
 	if err != nil {
 		return Status{}, err
 	}
+	files, err := u.unitFiles(ctx)
+	if err != nil {
+		return Status{}, err
+	}
+	st.NeedsReload = files.changed(u)
 	st.PID, st.Restarts = get[uint32](p, "MainPID"), get[uint32](p, "NRestarts")
 	st.MemoryBytes, st.Tasks = counted(p, "MemoryCurrent"), counted(p, "TasksCurrent")
 	if r := get[string](p, "Result"); r != "success" {
@@ -224,7 +247,7 @@ func (s *systemd) list(ctx context.Context, in ListIn) (Units, error) {
 	}
 	all := map[string]Unit{}
 	for _, u := range loaded {
-		if u.Load != "not-found" { // not-found: referenced by another unit, but missing
+		if u.Load != "not-found" || u.Active != "inactive" { // otherwise only another unit's reference keeps it listed
 			all[u.Name] = Unit{Name: u.Name, Description: u.Description, Load: u.Load, Active: u.Active, Sub: u.Sub}
 		}
 	}
