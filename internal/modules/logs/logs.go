@@ -35,7 +35,7 @@ type JournalIn struct {
 	Since      time.Duration `json:"since" doc:"only what is younger; 0s: all" default:"0s" min:"0s" max:"87600h"`
 	Grep       string        `json:"grep" doc:"only messages that match this expression of Perl's kind" max:"1024"`
 	Boot       bool          `json:"boot" doc:"only what was logged since the kernel started"`
-	Lines      int           `json:"lines" doc:"how many, counted from the end" default:"100" min:"0" max:"100000"`
+	Lines      int           `json:"lines" doc:"how many of the newest entries; they are shown in order of time" default:"100" min:"0" max:"100000"`
 	Follow     time.Duration `json:"follow" doc:"for how long to show new lines too" default:"0s" min:"0s" max:"24h"`
 }
 

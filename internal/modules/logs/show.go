@@ -4,17 +4,13 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"strconv"
 	"time"
 
 	"dominion/blob"
-	"dominion/call"
 	"dominion/internal/modules/place"
-	"dominion/internal/modules/run"
 	"dominion/module"
 )
 
@@ -56,85 +52,6 @@ func (o *output) text() Text {
 		t.Lines++ // the last line has no line end
 	}
 	return t
-}
-
-// machine locates the journal. Tests use their own.
-type machine struct {
-	args []string // extra arguments for journalctl
-}
-
-var here machine
-
-// errFollowed is the context's cause when the follow time has passed.
-var errFollowed = errors.New("the time of following is over")
-
-func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Text, error) {
-	file, err := run.Find("journalctl")
-	if err != nil {
-		return Text{}, err
-	}
-	c := run.Tool(env, file, append(append([]string{}, m.args...), in.options()...)...)
-	o := newOutput(env)
-	c.Stdout, c.KeepStdout = o, 0
-	limit, why := readTime, fmt.Errorf("journalctl did not end within %s", readTime)
-	if in.Follow > 0 {
-		limit, why = in.Follow, errFollowed
-	}
-	within, cancel := context.WithTimeoutCause(ctx, limit, why)
-	defer cancel()
-	r, err := run.System.Run(within, c)
-	if r == nil {
-		return Text{}, err
-	}
-	words := bytes.TrimSpace(r.Stderr.Bytes())
-	switch {
-	case in.Follow > 0 && errors.Is(err, errFollowed):
-	case err != nil && ctx.Err() == nil && len(words) > 0:
-		return o.text(), fmt.Errorf("journalctl: %w: %s", err, words)
-	case err != nil && ctx.Err() == nil && in.Grep != "" && r.Exit == 1: // no match
-	case err != nil:
-		return o.text(), fmt.Errorf("journalctl: %w", err)
-	}
-	if o.lines == 0 {
-		err = m.checkJournalExists(ctx, env, file)
-	} else {
-		err = nil
-	}
-	return o.text(), err
-}
-
-// checkJournalExists returns an error if an empty result means that there is no journal. journalctl succeeds without
-// one, and only prints a warning when --quiet is absent.
-func (m machine) checkJournalExists(ctx context.Context, env *module.Env, file string) error {
-	c := run.Tool(env, file, append(append([]string{}, m.args...), "--no-pager", "--lines=1")...)
-	r, err := run.System.Run(ctx, c)
-	if err == nil && bytes.Contains(r.Stderr.Bytes(), []byte("No journal files")) {
-		return call.Errorf(call.Failed, "this machine keeps no journal that the agent can read")
-	}
-	return err
-}
-
-// options returns the arguments of journalctl(1).
-func (in JournalIn) options() []string {
-	args := []string{"--no-pager", "--quiet", "--output=short-iso", "--lines=" + strconv.Itoa(in.Lines), "--priority=" + in.Priority}
-	option := func(name, value string) {
-		if value != "" {
-			args = append(args, name+"="+value)
-		}
-	}
-	option("--unit", in.Unit)
-	option("--identifier", in.Identifier)
-	option("--grep", in.Grep)
-	if in.Since > 0 {
-		option("--since", "@"+strconv.FormatInt(time.Now().Add(-in.Since).Unix(), 10))
-	}
-	if in.Boot {
-		args = append(args, "--boot")
-	}
-	if in.Follow > 0 {
-		args = append(args, "--follow")
-	}
-	return args
 }
 
 const tailTick = 200 * time.Millisecond // poll interval for new lines

@@ -1,0 +1,174 @@
+package logs
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/modules/run"
+	"dominion/module"
+)
+
+// machine locates the journal. Tests use their own.
+type machine struct {
+	args []string // extra arguments for journalctl
+}
+
+var here machine
+
+// errFollowed is the context's cause when the follow time has passed.
+var errFollowed = errors.New("the time of following is over")
+
+// journal runs journalctl twice: backwards to find the first entry of the answer, then forwards from there.
+//
+// Only with --reverse does --lines mean the newest matches in every version of systemd. Without it, --since
+// can give the oldest entries, and --grep can reverse the order or count entries that do not match.
+func (m machine) journal(ctx context.Context, env *module.Env, in JournalIn) (Text, error) {
+	now := time.Now()
+	cursor, err := m.firstCursor(ctx, env, in, now)
+	if err != nil {
+		return Text{}, err
+	}
+	o := newOutput(env)
+	start := "--cursor=" + cursor
+	switch {
+	case in.Follow > 0:
+		if cursor == "" {
+			start = since(now)
+		}
+		err = m.journalctl(ctx, env, in, o, in.Follow, "--output=short-iso", start, "--follow", "--no-tail")
+	case cursor != "":
+		err = m.journalctl(ctx, env, in, &firstEntries{to: o, left: in.Lines}, 0, "--output=short-iso", start)
+	}
+	if err == nil && o.lines == 0 {
+		err = m.checkJournalExists(ctx, env)
+	}
+	return o.text(), err
+}
+
+// firstCursor returns the cursor of the oldest entry to show, or "" if there is none.
+func (m machine) firstCursor(ctx context.Context, env *module.Env, in JournalIn, now time.Time) (string, error) {
+	if in.Lines == 0 {
+		return "", nil
+	}
+	args := []string{"--output=json", "--reverse", "--lines=" + strconv.Itoa(in.Lines)}
+	if in.Since > 0 {
+		args = append(args, since(now.Add(-in.Since)))
+	}
+	var last lastLine
+	if err := m.journalctl(ctx, env, in, &last, 0, args...); err != nil || len(last.text) == 0 {
+		return "", err
+	}
+	var entry struct {
+		Cursor string `json:"__CURSOR"`
+	}
+	if err := json.Unmarshal(last.text, &entry); err != nil || entry.Cursor == "" {
+		return "", call.Errorf(call.Failed, "journalctl printed an entry without a cursor: %.100q", last.text)
+	}
+	return entry.Cursor, nil
+}
+
+func since(t time.Time) string {
+	return fmt.Sprintf("--since=@%d.%06d", t.Unix(), t.Nanosecond()/1000)
+}
+
+// journalctl runs journalctl with the input's filters. If follow is not zero, it stops the program after
+// that time.
+func (m machine) journalctl(ctx context.Context, env *module.Env, in JournalIn, to io.Writer, follow time.Duration, args ...string) error {
+	file, err := run.Find("journalctl")
+	if err != nil {
+		return err
+	}
+	c := run.Tool(env, file, slices.Concat(m.args, in.filters(), args)...)
+	c.Stdout, c.KeepStdout = to, 0
+	limit, why := readTime, fmt.Errorf("journalctl did not end within %s", readTime)
+	if follow > 0 {
+		limit, why = follow, errFollowed
+	}
+	within, cancel := context.WithTimeoutCause(ctx, limit, why)
+	defer cancel()
+	r, err := run.System.Run(within, c)
+	switch {
+	case err == nil || errors.Is(err, errFollowed):
+		return nil
+	case r == nil:
+		return err
+	case ctx.Err() == nil && in.Grep != "" && r.Exit == 1 && r.Words() == "": // no match
+		return nil
+	}
+	return fmt.Errorf("journalctl: %w%s", err, r.Words())
+}
+
+// checkJournalExists returns an error if an empty result means that there is no journal. journalctl succeeds without
+// one, and only prints a warning when --quiet is absent.
+func (m machine) checkJournalExists(ctx context.Context, env *module.Env) error {
+	file, err := run.Find("journalctl")
+	if err != nil {
+		return err
+	}
+	r, err := run.System.Run(ctx, run.Tool(env, file, append(slices.Clone(m.args), "--no-pager", "--lines=1")...))
+	if err == nil && bytes.Contains(r.Stderr.Bytes(), []byte("No journal files")) {
+		return call.Errorf(call.Failed, "this machine keeps no journal that the agent can read")
+	}
+	return err
+}
+
+// filters returns the arguments of journalctl(1) that both runs share.
+func (in JournalIn) filters() []string {
+	args := []string{"--no-pager", "--quiet", "--priority=" + in.Priority}
+	option := func(name, value string) {
+		if value != "" {
+			args = append(args, name+"="+value)
+		}
+	}
+	option("--unit", in.Unit)
+	option("--identifier", in.Identifier)
+	option("--grep", in.Grep)
+	if in.Boot {
+		args = append(args, "--boot")
+	}
+	return args
+}
+
+// lastLine keeps the last line that is written to it.
+type lastLine struct{ text []byte }
+
+func (l *lastLine) Write(p []byte) (int, error) {
+	for line := range bytes.Lines(p) {
+		if bytes.HasSuffix(l.text, []byte("\n")) {
+			l.text = l.text[:0]
+		}
+		l.text = append(l.text, line...)
+	}
+	return len(p), nil
+}
+
+// firstEntries passes on a number of entries, and drops those that were logged after the first run.
+// journalctl indents the further lines of a message.
+type firstEntries struct {
+	to     io.Writer
+	left   int  // entries; negative once one was dropped
+	inLine bool // the last write ended in the middle of a line
+}
+
+func (f *firstEntries) Write(p []byte) (int, error) {
+	end := 0
+	for line := range bytes.Lines(p) {
+		if !f.inLine && line[0] != ' ' {
+			f.left--
+		}
+		f.inLine = line[len(line)-1] != '\n'
+		if f.left >= 0 {
+			end += len(line)
+		}
+	}
+	_, err := f.to.Write(p[:end])
+	return len(p), err
+}
