@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"dominion/call"
 	"dominion/internal/modules/lineend"
 	"dominion/internal/modules/mountinfo"
@@ -79,13 +81,16 @@ func (e Entry) line() string {
 	return fmt.Sprintf("%s\t%d\t%d", strings.Join(f, "\t"), e.Dump, e.Pass)
 }
 
-// swap reports whether the entry has no directory.
-func (e Entry) swap() bool { return e.Path == "none" || e.Path == "swap" }
+// swap reports whether the entry has no directory. swapon ignores the second field of swap space.
+func (e Entry) swap() bool { return e.Type == "swap" || e.Path == "none" || e.Path == "swap" }
 
 // same reports whether the entry is for the wanted directory, or swap space.
 func (e Entry) same(want Entry, mounted points) bool {
 	if e.swap() && want.swap() {
 		return sameSource(e.Source, want.Source) || want.Source == "" && want.Path == "swap" && e.Path == "swap"
+	}
+	if e.swap() != want.swap() && want.Type != "" {
+		return false
 	}
 	return mounted.resolve(e.Path) == mounted.resolve(want.Path)
 }
@@ -145,6 +150,9 @@ func (s machine) complete(in *mountIn) error {
 		if e, ok := parseEntry(string(line)); ok && e.same(Entry{Path: in.Path}, mounted) {
 			in.Source = e.Source
 			in.Type = cmp.Or(in.Type, e.Type)
+			if parseOptions(in.Options).flags&unix.MS_REMOUNT != 0 { // a remount must not drop nosuid and the like
+				in.Options = e.Options + "," + in.Options
+			}
 			in.Options = cmp.Or(in.Options, e.Options)
 			return nil
 		}
@@ -161,18 +169,27 @@ type addIn struct {
 type Edited struct {
 	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
 	Diff    string `json:"diff,omitempty" doc:"what changes in it, with *** for passwords"`
+
+	DaemonReload bool `json:"daemon_reload,omitempty" doc:"systemd has read the new file"`
 }
 
-func (s machine) add(_ context.Context, _ *module.Env, in addIn) (Edited, error) {
+func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, error) {
 	for _, f := range []string{in.Source, in.Path, in.Type, in.Options} {
 		if strings.ContainsAny(f, "\x00\n\r") {
 			return Edited{}, call.Errorf(call.Invalid, "%.60q: a zero byte or a line feed", masked(f))
 		}
 	}
+	if err := normalise(&in.Source, &in.Type, &in.Options); err != nil {
+		return Edited{}, err
+	}
+	if in.Source == "" || in.Type == "" {
+		return Edited{}, call.Errorf(call.Invalid, "the source and the type must not be blank")
+	}
+	in.Options = cmp.Or(in.Options, "defaults")
 	if !in.swap() && !strings.HasPrefix(in.Path, "/") {
 		return Edited{}, call.Errorf(call.Invalid, "field path: got %.100q; wants an absolute path, or none for swap space", in.Path)
 	}
-	return s.edit(in.Entry, in.Entry.line(), in.DryRun)
+	return s.edit(ctx, in.Entry, in.Entry.line(), in.DryRun)
 }
 
 type removeIn struct {
@@ -181,12 +198,18 @@ type removeIn struct {
 	DryRun bool   `json:"dry_run" doc:"only say what would change"`
 }
 
-func (s machine) remove(_ context.Context, _ *module.Env, in removeIn) (Edited, error) {
-	return s.edit(Entry{Source: in.Source, Path: in.Path}, "", in.DryRun)
+func (s machine) remove(ctx context.Context, _ *module.Env, in removeIn) (Edited, error) {
+	if err := normalise(&in.Source, new(string), new(string)); err != nil {
+		return Edited{}, err
+	}
+	if in.Path == "none" && in.Source == "" {
+		return Edited{}, call.Errorf(call.Invalid, "give the source of the swap space; mount.fstab lists the entries")
+	}
+	return s.edit(ctx, Entry{Source: in.Source, Path: in.Path}, "", in.DryRun)
 }
 
 // edit replaces the entry for e's directory with line. An empty line removes the entry.
-func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
+func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edited, error) {
 	old, err := s.read()
 	if err != nil {
 		return Edited{}, err
@@ -210,6 +233,11 @@ func (s machine) edit(e Entry, line string, dry bool) (Edited, error) {
 	}
 	if err := place.WriteFile(s.fstab, content, place.As{}); err != nil {
 		return Edited{}, err
+	}
+	if s.daemonReload != nil {
+		if out.DaemonReload, err = s.daemonReload(ctx); err != nil {
+			return out, fmt.Errorf("%s is changed, but systemd has not read it: %w", s.fstab, err)
+		}
 	}
 	return out, nil
 }

@@ -22,6 +22,7 @@ import (
 	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/place"
 	"dominion/internal/modules/run"
+	"dominion/internal/modules/service"
 	"dominion/module"
 )
 
@@ -34,8 +35,8 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "mount",
-	Doc: "Mounts, and the entries of /etc/fstab. Types that have a helper program (nfs, cifs), sources such as UUID=… and loop devices are mounted by the program mount, all others by the kernel directly. " +
-		"Where systemd runs it reads fstab again when it is told to (systemctl daemon-reload). " +
+	Doc: "Mounts, and the entries of /etc/fstab. Types that have a helper program (nfs, cifs), sources such as UUID=…, image files and options such as rshared or X-mount.mkdir are mounted by the program mount, all others by the kernel directly. " +
+		"Under systemd, a change of fstab is followed by a daemon-reload. A swap entry is identified by its source. " +
 		"All spellings of a directory mean the same entry: /srv, /srv/, //srv/. and root's symbolic links to it. " +
 		"Options are secret, as they can hold a password. The program mount gets password= of cifs in its environment, and all other options as arguments, which local users can see: for other secrets name a file, as with secretfile= of ceph.",
 	Methods: []module.Method{
@@ -49,9 +50,12 @@ var Module = module.Module{
 }
 
 // machine locates fstab. Tests use their own file.
-type machine struct{ fstab string }
+type machine struct {
+	fstab        string
+	daemonReload func(context.Context) (bool, error) // nil: systemd is not told of changes
+}
 
-var system = machine{fstab: "/etc/fstab"}
+var system = machine{fstab: "/etc/fstab", daemonReload: service.DaemonReload}
 
 type listIn struct {
 	Type  string `json:"type" doc:"only file systems of this type" max:"64"`
@@ -105,7 +109,7 @@ func list(_ context.Context, _ *module.Env, in listIn) (List, error) {
 func text(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
 
 type mountIn struct {
-	Path    string `json:"path" doc:"absolute path of the directory; it must exist" required:"true" max:"4095"`
+	Path    string `json:"path" doc:"absolute path of the directory; it must exist, except with the option X-mount.mkdir" required:"true" max:"4095"`
 	Source  string `json:"source" doc:"what to mount: a device, UUID=…, server:/directory, or a directory with the option bind; as fstab says when it is left out" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system; found out by the program mount when it is left out" pattern:"[A-Za-z0-9_.-]*" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas, as in fstab" secret:"true" max:"4000"`
@@ -119,24 +123,17 @@ type Changed struct {
 }
 
 func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Changed, error) {
-	if in.Source == "" {
-		if err := s.complete(&in); err != nil {
-			return Changed{}, err
-		}
-	}
-	if strings.ContainsAny(in.Source+in.Options, "\x00\n") {
-		return Changed{}, call.Errorf(call.Invalid, "a zero byte or a line feed in the source or the options")
-	}
-	o, err := parseOptions(in.Options)
+	o, err := s.prepare(&in)
 	if err != nil {
 		return Changed{}, err
 	}
-	p, err := place.Follow(in.Path)
+	p, below, err := findPoint(in.Path, o.mkdir)
 	if err != nil {
 		return Changed{}, err
 	}
 	defer p.Close()
-	there, err := present(p.Path())
+	point := path.Join(p.Path(), below)
+	there, err := present(point)
 	if err != nil {
 		return Changed{}, err
 	}
@@ -155,7 +152,7 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 		return out, nil
 	}
 	if program != "" {
-		err := byProgram(ctx, env, p, program, in)
+		err := byProgram(ctx, env, p, point, program, in)
 		return Changed{Changed: err == nil, How: program}, err
 	}
 	if err := byKernel(p, in, o); err != nil {
@@ -166,6 +163,39 @@ func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Change
 		return Changed{Changed: err != nil || now == nil || now.Options != there.Options || now.Super != there.Super, How: out.How}, err
 	}
 	return out, nil
+}
+
+// prepare corrects the input's spelling, completes it from fstab, and parses its options.
+func (s machine) prepare(in *mountIn) (options, error) {
+	if strings.ContainsAny(in.Source+in.Options, "\x00\n") {
+		return options{}, call.Errorf(call.Invalid, "a zero byte or a line feed in the source or the options")
+	}
+	if err := normalise(&in.Source, &in.Type, &in.Options); err != nil {
+		return options{}, err
+	}
+	// In fstab such options are ignored, as mount(8) does.
+	if o := parseOptions(in.Options); o.flags&unix.MS_BIND != 0 && len(o.data) > 0 {
+		return o, call.Errorf(call.Invalid, "option %.60q does not go with bind", masked(o.data[0]))
+	}
+	if in.Source == "" {
+		if err := s.complete(in); err != nil {
+			return options{}, err
+		}
+	}
+	return parseOptions(in.Options), nil
+}
+
+// findPoint finds a mount point. With mkdir, directories on the way may be missing: p is then the first of
+// them, and below is the rest of the path.
+func findPoint(name string, mkdir bool) (p *place.Place, below string, err error) {
+	for {
+		p, err = place.Follow(name)
+		if !mkdir || !errors.Is(err, fs.ErrNotExist) || name == "/" {
+			return p, below, err
+		}
+		name = path.Clean(name)
+		name, below = path.Dir(name), path.Join(path.Base(name), below)
+	}
 }
 
 // present returns the top mount on a directory, or nil.
@@ -192,7 +222,8 @@ func checkExisting(p *place.Place, there *mountinfo.Mount, in mountIn, o options
 		return nil
 	case o.flags&unix.MS_BIND != 0:
 		return checkBindMount(p, in)
-	case !sameSource(there.Source, in.Source) && !isTagSource(in.Source) || in.Type != "" && in.Type != "auto" && in.Type != there.Type:
+	case !sameSource(there.Source, in.Source) && !isTagSource(in.Source) && !isLoopOf(there.Source, in.Source),
+		in.Type != "" && in.Type != "auto" && !slices.Contains(strings.Split(in.Type, ","), there.Type):
 		return call.Errorf(call.Conflict, "%s (%s) is mounted on %s", there.Source, there.Type, p.Path())
 	}
 	return nil
@@ -223,12 +254,16 @@ func isTagSource(source string) bool {
 
 // helper returns the path of mount(8) if this mount needs it, and otherwise "".
 func helper(in mountIn, o options) (string, error) {
-	needed := in.Type == "" || in.Type == "auto" || isTagSource(in.Source) || o.program
+	needed := in.Type == "" || in.Type == "auto" || strings.Contains(in.Type, ",") || isTagSource(in.Source) || o.program
 	if o.flags&(unix.MS_BIND|unix.MS_REMOUNT) != 0 && !o.program {
 		needed = false
 	}
+	if o.flags&unix.MS_REMOUNT == 0 && isFile(in.Source) { // an image needs a loop device; a bind mount is on a file
+		needed = true
+	}
+	kind, _, _ := strings.Cut(in.Type, ".") // mount.fuse mounts fuse.sshfs
 	for _, dir := range []string{"/sbin", "/usr/sbin"} {
-		if _, err := os.Stat(dir + "/mount." + in.Type); in.Type != "" && err == nil {
+		if _, err := os.Stat(dir + "/mount." + kind); kind != "" && err == nil {
 			needed = true
 		}
 	}
@@ -238,9 +273,26 @@ func helper(in mountIn, o options) (string, error) {
 	return run.Find("mount")
 }
 
-func byProgram(ctx context.Context, env *module.Env, p *place.Place, program string, in mountIn) error {
+// isFile reports whether a source is a regular file.
+func isFile(source string) bool {
+	info, err := os.Stat(source)
+	return path.IsAbs(source) && err == nil && info.Mode().IsRegular()
+}
+
+// byProgram runs mount(8) for point, which is p or lies below it.
+func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, program string, in mountIn) error {
 	if !p.Trusted {
 		return call.Errorf(call.Denied, "others can write to directories on the way to %s, and the program %s goes by its path", p.Path(), program)
+	}
+	if parseOptions(in.Options).flags&(unix.MS_BIND|unix.MS_REMOUNT) == unix.MS_BIND {
+		from, err := place.Follow(in.Source)
+		if err != nil {
+			return err
+		}
+		defer from.Close()
+		if !from.Trusted {
+			return call.Errorf(call.Denied, "others can write to directories on the way to %s, and the program %s goes by its path", from.Path(), program)
+		}
 	}
 	args := []string{}
 	if in.Type != "" {
@@ -250,9 +302,19 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, program str
 	if rest != "" {
 		args = append(args, "-o", rest)
 	}
-	c := run.Tool(env, program, append(args, "--", in.Source, p.Path())...)
+	c := run.Tool(env, program, append(args, "--", in.Source, point)...)
 	c.Env = run.Environment(secret...)
-	_, err := run.System.Output(ctx, c)
+	if _, err := run.System.Output(ctx, c); err != nil {
+		return err
+	}
+	words := splitOptions(in.Options)
+	if !slices.Contains(words, "nofail") || slices.Contains(words, "bg") { // with bg, mount.nfs keeps trying
+		return nil
+	}
+	there, err := present(point)
+	if err == nil && there == nil {
+		return call.Errorf(call.Failed, "nothing was mounted on %s: %s is missing, and with nofail the program mount ignores that", point, in.Source)
+	}
 	return err
 }
 
@@ -289,6 +351,9 @@ func mountOn(dir *os.Root, p *place.Place, source, kind string, o options) error
 	}
 	if errors.Is(err, unix.ENODEV) {
 		return call.Errorf(call.Failed, "mount on %s: this kernel has no file system %q", p.Path(), kind)
+	}
+	if errors.Is(err, unix.EINVAL) && len(o.data) > 0 {
+		return fmt.Errorf("mount on %s: %w: check the source, the type and the options %s; dmesg may say more", p.Path(), err, o.dataNames())
 	}
 	if err != nil {
 		return fmt.Errorf("mount on %s: %w", p.Path(), err)

@@ -187,7 +187,6 @@ func TestRefused(t *testing.T) {
 		{"a file", mountIn{Path: dir + "/f", Source: "x", Type: "tmpfs"}, call.Internal},
 		{"no such type", mountIn{Path: dir + "/m", Source: "x", Type: "nosuchfs"}, call.Failed},
 		{"remount of nothing", mountIn{Path: dir + "/m", Source: "x", Options: "remount,ro"}, call.Failed},
-		{"how mounts spread", mountIn{Path: dir + "/m", Source: "x", Options: "bind,rshared"}, call.Invalid},
 		{"bind with data", mountIn{Path: dir + "/m", Source: dir, Options: "bind,size=1"}, call.Invalid},
 		{"not in fstab", mountIn{Path: dir + "/m"}, call.Invalid},
 		{"line feed", mountIn{Path: dir + "/m", Source: "a\nb"}, call.Invalid},

@@ -1,11 +1,11 @@
 package mount
 
 import (
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
 
-	"dominion/call"
 	"dominion/internal/lazyregexp"
 )
 
@@ -15,6 +15,7 @@ type options struct {
 	flags   uintptr
 	data    []string
 	program bool
+	mkdir   bool // mount(8) creates the directory
 }
 
 // flag sets or clears bits.
@@ -37,33 +38,77 @@ var flags = map[string]flag{
 	"lazytime": {set: unix.MS_LAZYTIME}, "nolazytime": {clear: unix.MS_LAZYTIME},
 	"silent": {set: unix.MS_SILENT}, "loud": {clear: unix.MS_SILENT},
 	"bind": {set: unix.MS_BIND}, "rbind": {set: unix.MS_BIND | unix.MS_REC},
-	"remount": {set: unix.MS_REMOUNT},
-	// These are meant for the programs that read fstab.
-	"defaults": {}, "auto": {}, "noauto": {}, "nofail": {}, "_netdev": {}, "user": {set: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC}, "nouser": {},
+	"remount":     {set: unix.MS_REMOUNT},
+	"nosymfollow": {set: unix.MS_NOSYMFOLLOW}, "symfollow": {clear: unix.MS_NOSYMFOLLOW},
+	"iversion": {set: unix.MS_I_VERSION}, "noiversion": {clear: unix.MS_I_VERSION},
+	"mand": {set: unix.MS_MANDLOCK}, "nomand": {clear: unix.MS_MANDLOCK},
+	// These are meant for the programs that read fstab. Some imply flags, for root too.
+	"defaults": {}, "auto": {}, "noauto": {}, "nofail": {}, "_netdev": {},
+	"user": {set: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC}, "nouser": {},
+	"users": {set: unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC}, "nousers": {},
+	"owner": {set: unix.MS_NOSUID | unix.MS_NODEV}, "noowner": {},
+	"group": {set: unix.MS_NOSUID | unix.MS_NODEV}, "nogroup": {},
 }
 
-func parseOptions(text string) (options, error) {
+// programOptions are the names of options that only mount(8) can carry out. It drops those of SELinux on a
+// machine without SELinux.
+var programOptions = []string{
+	"loop", "offset", "sizelimit", "helper", "uhelper", "encryption", "user",
+	"context", "fscontext", "defcontext", "rootcontext", "seclabel",
+}
+
+func isFlag(word string) bool {
+	_, known := flags[word]
+	return known
+}
+
+// splitOptions splits at commas, except in quotes and at the doubled commas of a password.
+func splitOptions(text string) []string {
+	var words []string
+	start, quoted := 0, false
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case c != '"' && c != ',':
+		case isSecret(strings.TrimSpace(text[start:i])) && (c == '"' || strings.HasPrefix(text[i:], ",,")):
+			if c == ',' {
+				i++
+			}
+		case c == '"':
+			quoted = !quoted
+		case !quoted:
+			words, start = append(words, text[start:i]), i+1
+		}
+	}
+	return append(words, text[start:])
+}
+
+func parseOptions(text string) options {
 	var o options
-	for word := range strings.SplitSeq(text, ",") {
+	for _, word := range splitOptions(text) {
 		key, _, _ := strings.Cut(word, "=")
 		f, known := flags[word]
 		switch {
-		case word == "":
 		case known:
 			o.flags = o.flags&^f.clear | f.set
-		case strings.HasPrefix(word, "x-"):
-		case strings.HasPrefix(word, "X-"), key == "loop", key == "offset", key == "sizelimit", key == "helper", key == "encryption":
+		case key == "X-mount.mkdir", key == "x-mount.mkdir":
+			o.program, o.mkdir = true, true
+		case word == "", key == "comment", strings.HasPrefix(word, "x-"):
+		case strings.HasPrefix(word, "X-"), strings.HasPrefix(word, "verity."), slices.Contains(programOptions, key), isPropagation(word):
 			o.program = true
-		case isPropagation(word):
-			return o, call.Errorf(call.Invalid, "option %q: how mounts spread is not set here", word)
 		default:
 			o.data = append(o.data, word)
 		}
 	}
-	if o.flags&unix.MS_BIND != 0 && len(o.data) > 0 {
-		return o, call.Errorf(call.Invalid, "option %.60q does not go with bind", masked(o.data[0]))
+	return o
+}
+
+// dataNames lists the file system's own options without their values, which may be secret.
+func (o options) dataNames() string {
+	names := make([]string, len(o.data))
+	for i, word := range o.data {
+		names[i], _, _ = strings.Cut(word, "=")
 	}
-	return o, nil
+	return strings.Join(names, ", ")
 }
 
 func isPropagation(word string) bool {
@@ -79,6 +124,12 @@ var (
 	secretOption = lazyregexp.New(`\b((?:pass|passwd|password2?|secret)=)(?:,,|[^,\t\n])*`)
 	cifsPassword = lazyregexp.New(`,pass(?:word)?=([^,](?:,,|[^,])*)`)
 )
+
+// isSecret reports whether a text begins with an option that holds a secret.
+func isSecret(text string) bool {
+	at := secretOption().FindStringIndex(text)
+	return at != nil && at[0] == 0
+}
 
 // masked hides the secrets of the options in a text.
 func masked(text string) string { return secretOption().ReplaceAllString(text, "${1}***") }

@@ -24,6 +24,9 @@ func clean(name string) string {
 // sameSource reports whether two words name one device or export.
 func sameSource(a, b string) bool {
 	resolve := func(source string) string {
+		if tag, value, _ := strings.Cut(source, "="); isTagSource(source) { // udev's name of the device
+			source = "/dev/disk/by-" + strings.ToLower(tag) + "/" + strings.NewReplacer(" ", `\x20`, "/", `\x2f`).Replace(strings.Trim(value, `"'`))
+		}
 		if strings.HasPrefix(source, "/dev/") {
 			if device, err := filepath.EvalSymlinks(source); err == nil {
 				return device
@@ -32,6 +35,20 @@ func sameSource(a, b string) bool {
 		return path.Clean(source)
 	}
 	return resolve(a) == resolve(b)
+}
+
+// isLoopOf reports whether device is a loop device for an image file.
+func isLoopOf(device, image string) bool {
+	name, ok := strings.CutPrefix(device, "/dev/loop")
+	if !ok {
+		return false
+	}
+	backing, err := os.ReadFile("/sys/block/loop" + name + "/loop/backing_file")
+	if err != nil {
+		return false
+	}
+	image, err = filepath.EvalSymlinks(image)
+	return err == nil && image == strings.TrimSuffix(string(backing), "\n")
 }
 
 // points maps each mount point to whether its file system is local.
