@@ -39,7 +39,7 @@ type Device struct {
 	Serial     string   `json:"serial,omitempty" doc:"its serial number, where the kernel knows it"`
 	Label      string   `json:"label,omitempty" doc:"of a mapped device: its name below /dev/mapper"`
 	Holders    []string `json:"holders,omitempty" doc:"devices that are made of it"`
-	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted; at most 20"`
+	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted, or [SWAP]; every disk of a btrfs has its mounts; at most 20"`
 }
 
 func devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) {
@@ -52,17 +52,12 @@ func devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) 
 		return Devices{}, fmt.Errorf("read block devices: %w", err)
 	}
 	defer sys.Close()
-	return scan(ctx, sys, in.All, mounts)
+	swaps, _ := os.ReadFile("/proc/swaps") // a kernel without swap lacks it
+	return scan(ctx, sys, in.All, mountPoints(sys, mounts, string(swaps), deviceNumber))
 }
 
-// scan reads /sys/block. Its links stay within /sys.
-func scan(ctx context.Context, sys *os.Root, all bool, mounts []mountinfo.Mount) (Devices, error) {
-	where := map[string][]string{}
-	for _, m := range mounts {
-		if list := where[m.Device]; len(list) < 20 && !slices.Contains(list, truncate.Bytes(m.Point, maxText)) {
-			where[m.Device] = append(list, truncate.Bytes(m.Point, maxText))
-		}
-	}
+// scan reads /sys/block. Its links stay within /sys. where is the result of mountPoints.
+func scan(ctx context.Context, sys *os.Root, all bool, where map[string][]string) (Devices, error) {
 	out := Devices{Devices: []Device{}}
 	disks, err := names(sys, "block")
 	if err != nil {

@@ -183,7 +183,7 @@ func TestDevices(t *testing.T) {
 	sys, err := os.OpenRoot(dir)
 	must(t, err)
 	defer sys.Close()
-	got, err := scan(t.Context(), sys, false, []mountinfo.Mount{{Device: "253:0", Point: "/"}, {Device: "253:0", Point: "/x"}})
+	got, err := scan(t.Context(), sys, false, mountPoints(sys, []mountinfo.Mount{{Device: "253:0", Point: "/"}, {Device: "253:0", Point: "/x"}}, "", deviceNumber))
 	must(t, err)
 	b, err := json.Marshal(got)
 	must(t, err)
