@@ -51,7 +51,10 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 		return out, nil
 	}
 	if err := m.Tool(ctx, env, "", "useradd", append(in.options(), "--", in.Name)...); err != nil {
-		out.Changed = false
+		if u, out.Changed, _ = m.FindUser(in.Name); out.Changed { // useradd may fail after it has written the account
+			out.UID = new(u.UID)
+			err = fmt.Errorf("the account is made, but: %w", err)
+		}
 		return out, err
 	}
 	if in.Hash != "" {

@@ -16,7 +16,8 @@ type key struct {
 	options, kind, blob, comment string // blob is base64
 }
 
-// parseKey parses one line, without its line end.
+// parseKey parses one line, without its line end. It takes damaged keys too, so that they can be listed and
+// removed; see key.check.
 func parseKey(line string) (key, error) {
 	line = strings.Trim(line, " \t\r")
 	if line == "" || line[0] == '#' || strings.ContainsAny(line, "\n\x00") {
@@ -59,10 +60,18 @@ func parseBare(line string) (key, error) {
 		return key{}, errKey
 	}
 	n := binary.BigEndian.Uint32(data)
-	if kind == "" || uint64(n) > uint64(len(data)-4) || string(data[4:4+n]) != kind || int(n) == len(data)-4 {
+	if kind == "" || uint64(n) > uint64(len(data)-4) || string(data[4:4+n]) != dataType(kind) || int(n) == len(data)-4 {
 		return key{}, errKey
 	}
 	return key{kind: kind, blob: blob, comment: comment}, nil
+}
+
+// dataType returns the type in the data of a key. sshd also takes the name of a signature algorithm.
+func dataType(kind string) string {
+	if kind == "rsa-sha2-256" || kind == "rsa-sha2-512" {
+		return "ssh-rsa"
+	}
+	return strings.TrimPrefix(kind, "webauthn-")
 }
 
 // word cuts the first word from a line.

@@ -3,6 +3,8 @@ package user
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -46,12 +48,13 @@ type Key struct {
 	Fingerprint string `json:"fingerprint" doc:"SHA256:… as ssh-keygen -l shows it"`
 	Comment     string `json:"comment,omitempty" doc:"its comment"`
 	Options     string `json:"options,omitempty" doc:"what it may be used for"`
+	Problem     string `json:"problem,omitempty" doc:"why sshd cannot use the key"`
 }
 
 // KeyIn is the input of key_add.
 type KeyIn struct {
 	Which
-	Key    string `json:"key" doc:"the key as a line of authorized_keys: options if any, type, base64 and a comment" required:"true" max:"32768"`
+	Key    string `json:"key" doc:"one key as a line of authorized_keys: options if any, type, base64 and a comment" required:"true" max:"32768"`
 	DryRun bool   `json:"dry_run" doc:"only say what would change"`
 }
 
@@ -89,12 +92,16 @@ func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) 
 		if err != nil {
 			continue
 		}
-		size += 6 * (len(k.comment) + len(k.options)) // worst case in JSON
+		size += 100 + 6*(len(k.comment)+len(k.options)) // worst case in JSON
 		if len(out.Keys) == maxKeys || size > module.MaxOutput/2 {
 			out.Cut++
 			continue
 		}
-		out.Keys = append(out.Keys, Key{Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options)})
+		listed := Key{Type: k.kind, Fingerprint: k.fingerprint(), Comment: valid(k.comment), Options: valid(k.options)}
+		if err := k.check(); err != nil {
+			listed.Problem = err.Error()
+		}
+		out.Keys = append(out.Keys, listed)
 	}
 	return out, nil
 }
@@ -102,7 +109,7 @@ func (m machine) keys(_ context.Context, _ *module.Env, in Which) (Keys, error) 
 func valid(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
 
 func (m machine) keyAdd(ctx context.Context, _ *module.Env, in KeyIn) (KeyChanged, error) {
-	k, err := parseKey(strings.TrimSpace(in.Key))
+	k, err := parseNewKey(in.Key)
 	if err != nil {
 		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", err)
 	}
@@ -154,15 +161,11 @@ func withKey(text []byte, k key) (after []byte, options []string) {
 func parseKeyLine(line []byte) (key, error) { return parseKey(strings.TrimSuffix(string(line), "\n")) }
 
 func (m machine) keyRemove(ctx context.Context, _ *module.Env, in KeyRemoveIn) (KeyChanged, error) {
-	print := strings.TrimSpace(in.Key)
-	if !strings.HasPrefix(print, "SHA256:") {
-		k, err := parseKey(strings.TrimSpace(in.Key))
-		if err != nil {
-			return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v, and no fingerprint", err)
-		}
-		print = k.fingerprint()
+	print, damage := fingerprintOf(in.Key)
+	if print == "" {
+		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
 	}
-	return m.changeKeys(ctx, in.Name, print, in.DryRun, func(text []byte) (after []byte) {
+	out, err := m.changeKeys(ctx, in.Name, print, in.DryRun, func(text []byte) (after []byte) {
 		for line := range bytes.Lines(text) {
 			if k, err := parseKeyLine(line); err != nil || k.fingerprint() != print {
 				after = append(after, line...)
@@ -170,6 +173,33 @@ func (m machine) keyRemove(ctx context.Context, _ *module.Env, in KeyRemoveIn) (
 		}
 		return after
 	})
+	if err == nil && !out.Changed && damage != nil { // the whole key may still open the account
+		return KeyChanged{}, call.Errorf(call.Invalid, "field \"key\": %v", damage)
+	}
+	return out, err
+}
+
+// fingerprintOf reads a key or a fingerprint. For a damaged key it returns both a fingerprint and an error.
+func fingerprintOf(text string) (string, error) {
+	line := strings.TrimSpace(text)
+	if digest, ok := strings.CutPrefix(line, "SHA256:"); ok {
+		if b, err := base64.RawStdEncoding.DecodeString(digest); err != nil || len(b) != sha256.Size {
+			return "", errors.New("a fingerprint has 43 characters after SHA256:, as user.keys shows it")
+		}
+		return line, nil
+	}
+	k, damage := parseNewKey(text)
+	if damage == nil {
+		return k.fingerprint(), nil
+	}
+	k, err := parseKey(line)
+	switch {
+	case err != nil || k.hasKeyInComment():
+		return "", damage
+	case k.check() == nil: // the options do not matter here
+		return k.fingerprint(), nil
+	}
+	return k.fingerprint(), damage
 }
 
 // changeKeys replaces a user's authorized_keys with the result of change.
@@ -191,7 +221,7 @@ func (m machine) changeKeys(ctx context.Context, name, print string, dry bool, c
 	after := change(before)
 	out := KeyChanged{Name: u.Name, Fingerprint: print, Changed: !bytes.Equal(before, after)}
 	for l := range bytes.Lines(after) {
-		if _, err := parseKeyLine(l); err == nil {
+		if k, err := parseKeyLine(l); err == nil && k.check() == nil {
 			out.Keys++
 		}
 	}

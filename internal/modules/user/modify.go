@@ -47,7 +47,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 	}
 	if !in.DryRun {
 		if err := m.Tool(ctx, env, "", "usermod", append(args, "--", u.Name)...); err != nil {
-			return out, err
+			return m.afterFailure(u, s, in, err)
 		}
 	}
 	out.Changed = true
@@ -58,6 +58,17 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 		out.UID = new(uint32(in.UID))
 	}
 	return out, nil
+}
+
+// afterFailure returns the answer of a modify whose usermod failed. usermod changes the account before it
+// moves the home.
+func (m machine) afterFailure(before account.User, secret account.Secret, in ModifyIn, failure error) (Changed, error) {
+	for _, name := range []string{before.Name, in.NewName} {
+		if u, s, err := m.secret(name); err == nil && (u != before || s != secret) {
+			return Changed{Name: u.Name, Changed: true, UID: new(u.UID)}, fmt.Errorf("the account is changed, but: %w", failure)
+		}
+	}
+	return Changed{Name: before.Name, UID: new(before.UID)}, failure
 }
 
 // differing returns the arguments of usermod(8) for the fields that differ.

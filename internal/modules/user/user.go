@@ -153,6 +153,10 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 			args = append(args, "--force")
 		}
 		if err := m.Tool(ctx, env, "", "userdel", append(args, "--", u.Name)...); err != nil {
+			if _, there, e := m.FindUser(u.Name); e == nil && !there { // userdel removes the account before the home
+				out.Changed = true
+				err = fmt.Errorf("the account is removed, but: %w", err)
+			}
 			return out, err
 		}
 	}
