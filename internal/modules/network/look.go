@@ -159,10 +159,10 @@ func routesOf(head []byte, name func(int) string) []Route {
 			if isAddr {
 				r.To = netip.PrefixFrom(addr, int(head[1])).String()
 			}
-		case syscall.RTA_GATEWAY:
-			if isAddr {
-				r.Via = addr.String()
-			}
+		case syscall.RTA_GATEWAY, unix.RTA_VIA:
+			r.Via = gateway(kind, value)
+		case rtaNexthopID:
+			r.NexthopID, _ = native32(value)
 		case syscall.RTA_PREFSRC:
 			if isAddr {
 				r.Source = addr.String()
@@ -199,14 +199,29 @@ func (r Route) split(hops []byte, name func(int) string) []Route {
 		hop := r
 		hop.Interface = name(int(int32(binary.NativeEndian.Uint32(hops[4:]))))
 		for kind, value := range attributes(hops[unix.SizeofRtNexthop:n]) {
-			if addr, ok := netip.AddrFromSlice(value); ok && kind == unix.RTA_GATEWAY {
-				hop.Via = addr.String()
+			if kind == unix.RTA_GATEWAY || kind == unix.RTA_VIA {
+				hop.Via = gateway(kind, value)
 			}
 		}
 		all = append(all, hop)
 		hops = hops[min((n+3)&^3, len(hops)):]
 	}
 	return all
+}
+
+// rtaNexthopID is RTA_NH_ID in linux/rtnetlink.h.
+const rtaNexthopID = 30
+
+// gateway returns the address in RTA_GATEWAY or RTA_VIA, or "". RTA_VIA holds a gateway of the other family
+// (RFC 8950), after the two bytes of that family's number.
+func gateway(kind uint16, value []byte) string {
+	if kind == unix.RTA_VIA {
+		value = value[min(2, len(value)):]
+	}
+	if addr, ok := netip.AddrFromSlice(value); ok {
+		return addr.String()
+	}
+	return ""
 }
 
 func native32(b []byte) (uint32, bool) {

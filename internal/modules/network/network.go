@@ -67,7 +67,8 @@ type Routes struct {
 // Route is an entry of a routing table.
 type Route struct {
 	To        string `json:"to" doc:"the network; 0.0.0.0/0 and ::/0 are the default"`
-	Via       string `json:"via,omitempty" doc:"the gateway; missing: directly"`
+	Via       string `json:"via,omitempty" doc:"the gateway; that of an IPv4 route may be an IPv6 address. Missing: directly, or as nexthop_id says"`
+	NexthopID uint32 `json:"nexthop_id,omitempty" doc:"the route's next hop object, as ip nexthop lists it"`
 	Interface string `json:"interface,omitempty" doc:"the interface"`
 	Source    string `json:"source,omitempty" doc:"preferred address of the sender"`
 	Metric    uint32 `json:"metric,omitempty" doc:"its metric"`

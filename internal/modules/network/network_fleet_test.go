@@ -60,6 +60,10 @@ func TestFleetInNamespace(t *testing.T) {
 		"route add 10.0.0.0/8 nexthop via 192.0.2.7 dev eth7 nexthop via 192.0.2.8 dev eth7",
 		"-6 route add default via 2001:db8::ffff",
 		"route add 10.9.0.0/16 dev eth7 table 300",
+		"route add 172.16.0.0/16 via inet6 fe80::1 dev eth7",
+		"route add 172.17.0.0/16 nexthop via inet6 fe80::2 dev eth7 nexthop via 192.0.2.8 dev eth7",
+		"nexthop add id 5 via fe80::3 dev eth7",
+		"route add 172.18.0.0/16 nhid 5",
 		"link add down0 type veth peer name down1",
 	} {
 		if out, err := exec.Command("ip", strings.Fields(line)...).CombinedOutput(); err != nil {
@@ -103,6 +107,10 @@ func inRoutes(t *testing.T) {
 		{To: "0.0.0.0/0", Via: "192.0.2.254", Interface: "eth7", Metric: 50, Kind: "unicast", Table: 254, Origin: "dhcp"},
 		{To: "10.0.0.0/8", Via: "192.0.2.7", Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
 		{To: "10.0.0.0/8", Via: "192.0.2.8", Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
+		{To: "172.16.0.0/16", Via: "fe80::1", Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
+		{To: "172.17.0.0/16", Via: "fe80::2", Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
+		{To: "172.17.0.0/16", Via: "192.0.2.8", Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
+		{To: "172.18.0.0/16", Via: "fe80::3", NexthopID: 5, Interface: "eth7", Kind: "unicast", Table: 254, Origin: "boot"},
 		{To: "192.0.2.0/24", Interface: "eth7", Source: "192.0.2.1", Kind: "unicast", Table: 254, Origin: "kernel"},
 		{To: "198.51.100.0/24", Via: "192.0.2.253", Interface: "eth7", Source: "192.0.2.1", Kind: "unicast", Table: 254, Origin: "static"},
 		{To: "203.0.113.0/24", Kind: "blackhole", Table: 254, Origin: "boot"},
