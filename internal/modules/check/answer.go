@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dominion/internal/lazyregexp"
 	"dominion/internal/truncate"
 	"dominion/module"
 )
@@ -120,12 +121,12 @@ func cutLabel(s string) (label, rest string) {
 	return "", ""
 }
 
+// number matches the beginning of a value. An exponent needs digits, so EB stays a unit.
+var number = lazyregexp.New(`^[-+0-9.,]*(?:[eE][-+]?[0-9]+)?`)
+
 func parseFigure(label, s string) (Figure, bool) {
 	p := append(strings.Split(s, ";"), "", "", "", "")
-	digits := strings.IndexFunc(p[0], func(r rune) bool { return !strings.ContainsRune("0123456789.,+-", r) })
-	if digits < 0 {
-		digits = len(p[0])
-	}
+	digits := len(number().FindString(p[0]))
 	// Some plugins use their locale's decimal comma.
 	v, err := strconv.ParseFloat(strings.Replace(p[0][:digits], ",", ".", 1), 64)
 	if err != nil || label == "" || v-v != 0 {

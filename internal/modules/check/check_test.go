@@ -70,6 +70,22 @@ func TestRun(t *testing.T) {
 	}
 }
 
+func TestExponents(t *testing.T) {
+	got := parseFigures("a=1.5e-05s;1;2 b=1e+06B c=-2E3 d=1,5e2% e=3EB f=2e3EiB g=4events h=1e999 i=U j=e5")
+	want := []Figure{
+		{Label: "a", Value: 0.000015, Unit: "s", Warning: "1", Critical: "2"},
+		{Label: "b", Value: 1e6, Unit: "B"},
+		{Label: "c", Value: -2000},
+		{Label: "d", Value: 150, Unit: "%"},
+		{Label: "e", Value: 3, Unit: "EB"},
+		{Label: "f", Value: 2000, Unit: "EiB"},
+		{Label: "g", Value: 4, Unit: "events"},
+	}
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("figures (-want +got):\n%s", d)
+	}
+}
+
 func TestNoWayOut(t *testing.T) {
 	p := plugins(t, map[string]string{"check_it": "exit 0"})
 	must(t, os.WriteFile(p.Dir+"/utils.sh", nil, 0o644))
