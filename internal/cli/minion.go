@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"log/slog"
+	"os"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -59,6 +60,9 @@ func (f *MinionFlags) Register(a *App, cmd *cobra.Command) {
 
 // StartMinion runs the agent with its configuration until it is told to end.
 func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
+	if os.Getpid() == 1 {
+		return runAsInit()
+	}
 	cfg, path, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
 	if err != nil {
 		return err
@@ -70,6 +74,15 @@ func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
 		return Usagef("%v", err)
 	}
 	return a.runMinion(ctx, cfg, path)
+}
+
+// runAsInit runs the command again below process 1, and ends with its exit status.
+func runAsInit() error {
+	status, err := minion.RunAsInit()
+	if err != nil || status == 0 {
+		return err
+	}
+	return QuietExit(status)
 }
 
 // MinionConfig applies the flags to cfg.

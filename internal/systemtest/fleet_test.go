@@ -58,6 +58,7 @@ func TestFleet(t *testing.T) {
 		{"BigOutput", testBigOutput},
 		{"Reboot", testReboot},
 		{"OwnUnit", testOwnUnit},
+		{"ProcessOne", testProcessOne},
 		{"AddressWithZone", testAddressWithZone},
 		{"Everyday", testEveryday},
 		{"Candidates", testCandidates},
