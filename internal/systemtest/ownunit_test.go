@@ -40,6 +40,7 @@ func testOwnUnit(t *testing.T, binary string) {
 	}
 
 	s.root.run("run", "m01,mid", "--shell", "--", "exec >/dev/null 2>&1; nohup sleep 7771 & setsid -f sh -c 'sleep 7771; :'").exits(0)
+	s.root.run("run", "m01,mid", "--shell", "--", "nohup sh -c 'until [ -e /srv/write ]; do sleep 0.1; done; echo a && echo b >&2 && sleep 7774' &").exits(0)
 	cancelled := s.root.start("run", "m01,mid", "--shell", "--", "setsid -f sleep 7772; sleep 7772")
 	sleeping("7772", "4")
 	cancelled.signal(syscall.SIGINT)
@@ -62,6 +63,8 @@ func testOwnUnit(t *testing.T, binary string) {
 	sleeping("7773", "0")
 
 	sleeping("7771", "4")
+	b.Do("touch", "/srv/write") // the agent that read their output is gone
+	sleeping("7774", "2")
 	b.Do("systemctl", "stop", "dominion-*.scope")
 	sleeping("7771", "0")
 }

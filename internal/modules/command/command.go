@@ -27,7 +27,8 @@ const (
 var Module = module.Module{
 	Name: "command",
 	Doc: "Run programs. When a call ends early, its program and all that this started get SIGTERM, and SIGKILL if they are still there 5 s after the call's time-out, or 1.5 s after it was cancelled. " +
-		"A process that left the program's process group is found through a cgroup of the call's own, where the agent may make one (Linux 5.7, cgroup version 2). What a program that ends by itself leaves running goes on.",
+		"A process that left the program's process group is found through a cgroup of the call's own, where the agent may make one (Linux 5.7, cgroup version 2). " +
+		"If a program ends by itself, its background processes keep running, and their later output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
 	Methods: []module.Method{
 		module.Func("run", "Runs a program with arguments, without a shell.", module.Change, runProgram, module.MethodOptions{}),
 		module.Func("shell", "Runs a script with a shell.", module.Change, runScript, module.MethodOptions{}),

@@ -87,6 +87,9 @@ func TestAnswers(t *testing.T) {
 			fmt.Sprintf(`{"exit":0,"stdout":"%d\n","stderr":""}`, os.Getuid()), "",
 		},
 		{"not found", "run", args{"argv": []string{"nosuch-program"}}, "", `failed: "nosuch-program": not found in /usr/local/sbin:`},
+		{"a line in quotes", "run", args{"argv": []string{"ls -l"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls -l": not found in /bin; leave out the quotes, or add --shell`},
+		{"with a path", "run", args{"argv": []string{"/bin/ls -l"}}, "", "failed: /bin/ls -l: no such file or directory; leave out the quotes, or add --shell"},
+		{"a pipe", "run", args{"argv": []string{"ls|wc"}, "env": args{"PATH": "/bin"}}, "", `failed: "ls|wc": not found in /bin; this needs a shell: add --shell`},
 		{"empty name", "run", args{"argv": []string{""}}, "", `failed: ""`},
 		{"no such file", "run", args{"argv": []string{"/nosuch/x"}}, "", "failed: /nosuch/x: no such file or directory"},
 		{"not executable", "run", args{"argv": []string{"./data"}, "dir": dir}, "", "failed: " + dir + "/data: is not an executable file"},
@@ -299,11 +302,26 @@ func TestBackground(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		killErr := syscall.Kill(pid, syscall.SIGKILL)
-		if killErr != nil && !strings.HasPrefix(script, "yes") { // yes dies of its closed pipe
-			t.Errorf("the background process is gone: %v", killErr)
+		if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+			t.Errorf("the background process is gone: %v", err)
 		}
 	}
+}
+
+// A background process can write more than a pipe holds after the call has ended.
+func TestBackgroundWrites(t *testing.T) {
+	dir := t.TempDir()
+	script := `(until [ -e go ] || [ ! -d "$PWD" ]; do sleep 0.02; done; seq 50000 && seq 50000 >&2 && touch done) &`
+	if _, err := system.run(t.Context(), &module.Env{}, []string{"sh", "-c", script}, Options{Dir: dir}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(dir+"/go", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wait.Until(t, "the background process has written everything", func() bool {
+		_, err := os.Stat(dir + "/done")
+		return err == nil
+	})
 }
 
 func TestEnds(t *testing.T) {

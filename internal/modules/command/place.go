@@ -90,12 +90,16 @@ func environment(a account, machine string, more map[string]string) (list []stri
 // lookPath finds a program's file. A name with a slash is resolved against dir. Other names are searched
 // for in the absolute directories of path.
 func lookPath(name, dir, path string) (string, error) {
+	hint := shellHint(name)
 	if strings.Contains(name, "/") {
 		if !filepath.IsAbs(name) {
 			name = filepath.Join(dir, name)
 		}
 		if err := executable(name); err != nil {
-			return "", call.Errorf(call.Failed, "%s: %v", name, err)
+			if _, e := os.Lstat(name); e == nil {
+				hint = ""
+			}
+			return "", call.Errorf(call.Failed, "%s: %v%s", name, err, hint)
 		}
 		return name, nil
 	}
@@ -113,7 +117,19 @@ func lookPath(name, dir, path string) (string, error) {
 			found = fmt.Errorf("%s: %w", file, err)
 		}
 	}
-	return "", call.Errorf(call.Failed, "%q: %v", name, found)
+	return "", call.Errorf(call.Failed, "%q: %v%s", name, found, hint)
+}
+
+// shellHint returns advice for a program's name that looks like a command line, or "".
+func shellHint(name string) string {
+	first, _, _ := strings.Cut(name, " ")
+	switch {
+	case strings.ContainsAny(name, "|&;<>$*`\n") || strings.Contains(first, "=") || slices.Contains([]string{"cd", "export", "source", "ulimit", "umask"}, first):
+		return "; this needs a shell: add --shell"
+	case strings.ContainsAny(name, " \t"):
+		return "; leave out the quotes, or add --shell"
+	}
+	return ""
 }
 
 func executable(file string) error {

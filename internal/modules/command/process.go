@@ -55,6 +55,6 @@ func prepare(ctx context.Context, env *module.Env, argv []string, opt Options) (
 	}
 	return run.Command{
 		Path: file, Args: argv, Env: vars, Dir: opt.Dir, Credential: who.credential, Stdin: opt.Stdin,
-		Stdout: env.Stdout, Stderr: env.Stderr, KeepStdout: keepStdout, KeepStderr: keepStderr, Job: env.Job,
+		Stdout: env.Stdout, Stderr: env.Stderr, KeepStdout: keepStdout, KeepStderr: keepStderr, Job: env.Job, DiscardLater: true,
 	}, nil
 }

@@ -39,6 +39,9 @@ type process struct {
 	drain    chan struct{} // closed when we stop waiting for more output
 	copied   chan struct{} // closed when input and output have been copied
 	out, err module.Limit  // each belongs to its copy goroutine until copied is closed
+
+	discardLater bool    // see Command.DiscardLater
+	atEOF        [2]bool // for each reader; belongs to its copy goroutine until copied is closed
 }
 
 // start starts the program and the goroutines that wait joins.
@@ -76,8 +79,8 @@ func (p *process) start(c *Command) error {
 		return err
 	}
 	var copies sync.WaitGroup
-	copies.Go(func() { p.copy(p.readers[0], &p.out, c.Stdout) })
-	copies.Go(func() { p.copy(p.readers[1], &p.err, c.Stderr) })
+	copies.Go(func() { p.atEOF[0] = p.copy(p.readers[0], &p.out, c.Stdout) })
+	copies.Go(func() { p.atEOF[1] = p.copy(p.readers[1], &p.err, c.Stderr) })
 	if p.stdin != nil {
 		copies.Go(func() {
 			_, _ = p.stdin.Write(c.Stdin) // if the program does not read it, EPIPE or our deadline ends the write
@@ -145,7 +148,7 @@ func (p *process) newGroup(job call.JobID) (*group, error) {
 
 // copy reads r until EOF. Once drain is closed, it does not wait for other processes that hold the pipe:
 // it reads at most about pipeSize more bytes, and stops when the pipe is idle.
-func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
+func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) (atEOF bool) {
 	buf := make([]byte, chunk)
 	left, patient := pipeSize, true
 	for left > 0 {
@@ -166,12 +169,13 @@ func (p *process) copy(r *os.File, keep *module.Limit, live io.Writer) {
 		case patient && errors.Is(err, os.ErrDeadlineExceeded):
 			patient = false // the deadline may have passed while the live reader was slow
 		default:
-			return
+			return errors.Is(err, io.EOF)
 		}
 		if await.Closed(p.drain) {
 			_ = r.SetReadDeadline(time.Now().Add(p.Idle))
 		}
 	}
+	return false
 }
 
 // wait returns when the program has exited, its output is read and its goroutines are done. It reports
@@ -194,7 +198,10 @@ func (p *process) wait(ctx context.Context) (stopped bool) {
 		_ = p.stdin.SetWriteDeadline(time.Now())
 	}
 	<-p.copied
-	for _, r := range p.readers {
+	for i, r := range p.readers {
+		if p.discardLater && !stopped && !p.atEOF[i] {
+			p.discard(r)
+		}
 		r.Close()
 	}
 	_ = p.cmd.Wait() // the status is in ProcessState

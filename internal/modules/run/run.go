@@ -8,8 +8,8 @@
 // create a cgroup (version 2) for each call, processes that left the group get both signals too. Only a
 // process that moved to another cgroup, as root can, survives.
 //
-// If a program exits by itself, its background processes keep running unless Command.Whole is set, but
-// their output is not read. Under systemd they move to a scope unit, so that they outlive the agent's
+// If a program exits by itself, its background processes keep running unless Command.Whole is set. Their
+// later output is not kept. Under systemd they move to a scope unit, so that they outlive the agent's
 // service.
 //
 // Most methods need only Find and Output:
@@ -68,6 +68,9 @@ type Command struct {
 	// Whole sends SIGKILL to all remaining processes when the first one exits. Without a cgroup they are
 	// found by the environment variable DOMINION_RUN, so a process that unsets it is missed.
 	Whole bool
+	// DiscardLater lets background processes write to their output after the call. Without it they get
+	// SIGPIPE.
+	DiscardLater bool
 	// Memory limits the private memory of each process (RLIMIT_DATA), in bytes. Allocations beyond it
 	// fail. Zero inherits the agent's limit.
 	Memory uint64
@@ -136,6 +139,7 @@ func (t Runner) spawn(c *Command) (*process, error) {
 		exited: make(chan struct{}), drain: make(chan struct{}), copied: make(chan struct{}),
 	}
 	p.out.Max, p.err.Max, p.memory = c.KeepStdout, c.KeepStderr, c.Memory
+	p.discardLater = c.DiscardLater
 	if c.Whole {
 		p.mark = newMark()
 		p.cmd.Env = append(p.cmd.Env, p.mark)
