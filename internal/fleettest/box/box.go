@@ -179,7 +179,7 @@ func (b *Box) DoTest(name string) {
 	}
 	b.Copy(self, "box.test")
 	cmd := b.Command(b.t.Context(), "/srv/box.test", "-test.v", "-test.run", "^"+name+"$")
-	cmd.Env = append(cmd.Env, inside+"=1")
+	cmd.Env = append(cmd.Env, inside+"=1", "DOMINION_NIGHT="+os.Getenv("DOMINION_NIGHT"))
 	out, err := cmd.CombinedOutput()
 	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+name)) {
 		b.t.Fatalf("%s in the box: %v\n%s", name, err, out)

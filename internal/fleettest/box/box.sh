@@ -38,6 +38,8 @@ Wants=dbus.service
 [Service]
 Type=oneshot
 RemainAfterExit=yes
+# systemd takes its name on the bus some time after the bus has started.
+ExecStartPre=/bin/sh -c 'until busctl call org.freedesktop.DBus / org.freedesktop.DBus GetNameOwner s org.freedesktop.systemd1 >/dev/null 2>&1; do sleep 0.02; done'
 ExecStart=/usr/bin/touch /run/box-is-up
 EOF
 mkdir units/box.target.wants
