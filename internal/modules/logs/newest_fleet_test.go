@@ -11,11 +11,12 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/wait"
 	"dominion/module"
 )
 
-// TestFleetNewestEntries compares each combination of filters with the end of journalctl's whole output.
+// TestFleetNewestEntries compares combinations of filters with the end of journalctl's whole output.
 func TestFleetNewestEntries(t *testing.T) {
 	if !box.Inside() {
 		box.EachDebian(t, func(_ *testing.T, b *box.Box) { b.DoTest("TestFleetNewestEntries") })
@@ -27,7 +28,7 @@ func TestFleetNewestEntries(t *testing.T) {
 	wait.Until(t, "the journal has the entries", func() bool {
 		return len(entries(shell(t, "journalctl --sync; journalctl -q -o short-iso -t talk"))) == 16
 	})
-	for bits := range 1 << 6 {
+	for bits := 0; bits < 1<<6; bits += night.Or(5, 1) {
 		in := JournalIn{Priority: "debug", Lines: []int{3, 1000, 1}[bits%3]}
 		oracle := "journalctl -q -o short-iso"
 		for i, set := range []func() string{

@@ -91,7 +91,7 @@ func removedUnit(t *testing.T, do func(string, any) (map[string]any, error)) {
 func shell(t *testing.T, script string) string {
 	t.Helper()
 	const prelude = `cd /etc/systemd/system; lib=/lib/systemd/system
-unit() { printf '[Service]\nExecStart=sleep %sd\n' $1; }
+unit() { printf '[Unit]\nStartLimitIntervalSec=0\n[Service]\nExecStart=sleep %sd\n' $1; }
 dropin() { mkdir $2; printf '[Service]\nExecStart=\nExecStart=sleep %sd\n' $1 >$2/x.conf; }
 `
 	out, err := exec.Command("sh", "-ec", prelude+script).CombinedOutput()
