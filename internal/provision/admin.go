@@ -9,6 +9,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/internal/truncate"
 	"dominion/target"
 )
@@ -112,7 +113,7 @@ func (s *Service) Add(ctx context.Context, actor string, spec Spec) (Node, error
 		return Node{}, call.Errorf(call.Invalid, "%v", err)
 	}
 	if spec.Name != "" {
-		if spec.Name, err = call.ParseName(spec.Name); err != nil {
+		if spec.Name, err = input.Name(spec.Name); err != nil {
 			return Node{}, call.Errorf(call.Invalid, "%v", err)
 		}
 	}
@@ -316,7 +317,10 @@ func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, 
 		if err != nil {
 			return err
 		}
-		if hwErr != nil {
+		if _, ok, err = tx.Node(strings.ToLower(by)); err != nil {
+			return err
+		}
+		if ok || hwErr != nil { // a node's name may look like an address
 			hw, err = takeHardwareOf(tx, name, by)
 		} else if other, ok, oerr := tx.NodeOf(hw); oerr == nil && ok {
 			err = call.Errorf(call.Conflict, "%s is the hardware of node %q; name that", hw, other.Name)
@@ -351,7 +355,7 @@ func takeHardwareOf(tx Tx, name, by string) (string, error) {
 	case err != nil:
 		return "", err
 	case !ok:
-		return "", call.Errorf(call.NotFound, "%.80q is neither a node nor a hardware address", by)
+		return "", call.Errorf(call.NotFound, "%.80q is neither a node nor a MAC address", by)
 	case other.Name == name:
 		return "", call.Errorf(call.Invalid, "node %q cannot replace itself", name)
 	}

@@ -34,7 +34,9 @@ func TestRulesApprove(t *testing.T) {
 		rules []Rule
 		want  bool
 	}{
-		"no rule": {nil, false}, "all": {[]Rule{{MAC: "*"}}, true}, "its maker": {[]Rule{{MAC: "52:54:00:*"}}, true}, "small letters": {[]Rule{{MAC: "52:54:00:00:00:0a"}}, true},
+		"no rule": {nil, false}, "all": {[]Rule{{MAC: "*"}}, true}, "its maker": {[]Rule{{MAC: "52:54:00:*"}}, true}, "dashes": {[]Rule{{MAC: "52-54-00-*"}}, true},
+		"Cisco's form": {[]Rule{{MAC: "5254.0000.000a"}}, true}, "a part without a star": {[]Rule{{MAC: "52:54:00"}}, false},
+		"small letters": {[]Rule{{MAC: "52:54:00:00:00:0a"}}, true},
 		"another maker": {[]Rule{{MAC: "52:55:*"}}, false}, "its network": {[]Rule{{Network: net}}, true}, "both": {[]Rule{{MAC: "52:*", Network: net}}, true},
 		"another network": {[]Rule{{MAC: "*", Network: netip.MustParsePrefix("198.51.100.0/24")}}, false}, "the second": {[]Rule{{MAC: "00:*"}, {Network: net}}, true},
 	} {

@@ -12,6 +12,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/provision/mac"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/truncate"
 )
@@ -63,16 +64,15 @@ func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a leg
 // legacyID parses a nodeid. In init, like the old daemon, it ignores a prefix 01: on an unknown address.
 func (s *Service) legacyID(v View, id string, init bool) (string, error) {
 	hwaddr, err := ParseHWAddr(id)
-	bare, ok := strings.CutPrefix(id, "01:")
-	if err == nil || !ok || !init {
+	if err != nil || !strings.HasPrefix(id, "01:") {
 		return hwaddr, err
 	}
-	if hwaddr, err = ParseHWAddr(bare); err != nil {
-		return "", err
+	if !init {
+		return "", fmt.Errorf("%w: %.40q has the prefix 01:, which only init takes", mac.ErrAddress, id)
 	}
 	_, known, err := v.NodeOf(hwaddr)
 	if err == nil && known {
-		err = fmt.Errorf("%w: %.40q is 01: before one that is known", ErrHWAddr, id)
+		err = fmt.Errorf("%w: %.40q is 01: before one that is known", mac.ErrAddress, id)
 	}
 	return hwaddr, err
 }

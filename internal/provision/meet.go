@@ -96,7 +96,7 @@ func (s *Service) ensureRoom(tx Tx, n Node) error {
 		return err
 	}
 	if count >= MaxNodes {
-		return call.Errorf(call.Busy, "there are %d nodes already; delete some: dominion node list", count)
+		return call.Errorf(call.Busy, "an overlord takes at most %d nodes; delete some (dominion node list), or give them to a sub-overlord", MaxNodes)
 	}
 	if !n.held() {
 		return nil

@@ -1,13 +1,12 @@
 package provision
 
 import (
-	"errors"
 	"fmt"
-	"net"
 	"net/netip"
 	"strings"
 	"time"
 
+	"dominion/internal/provision/mac"
 	"dominion/internal/provision/nodescript"
 )
 
@@ -90,27 +89,10 @@ type Nonce struct {
 // open reports whether the nonce is unused and unexpired.
 func (n *Nonce) open(now time.Time) bool { return n.Used.IsZero() && now.Before(n.Expires) }
 
-// ErrHWAddr is wrapped by every error about a MAC address.
-var ErrHWAddr = errors.New("not a hardware address")
-
-// ParseHWAddr parses a MAC address of six octets, separated by colons or hyphens. It returns the address
-// in upper case with colons, and refuses multicast and all-zero addresses.
+// ParseHWAddr reads a MAC address with mac.Parse, and returns it as nodes have it: in upper case with colons.
 func ParseHWAddr(s string) (string, error) {
-	const form = 17 // bytes
-	if len(s) != form || strings.Contains(s, ".") {
-		return "", fmt.Errorf("%w: %.40q; want six octets, AA:BB:CC:DD:EE:FF", ErrHWAddr, s)
-	}
-	hw, err := net.ParseMAC(s)
-	if err != nil || len(hw) != 6 {
-		return "", fmt.Errorf("%w: %.40q; want six octets, AA:BB:CC:DD:EE:FF", ErrHWAddr, s)
-	}
-	if hw[0]&1 != 0 {
-		return "", fmt.Errorf("%w: %.40q is the address of a group of machines", ErrHWAddr, s)
-	}
-	if [6]byte(hw) == ([6]byte{}) {
-		return "", fmt.Errorf("%w: %.40q is nobody's", ErrHWAddr, s)
-	}
-	return strings.ToUpper(hw.String()), nil
+	hw, err := mac.Parse(s)
+	return strings.ToUpper(hw.String()), err
 }
 
 // maxVNFS limits the name of a capsule, in bytes.

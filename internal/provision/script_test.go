@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"dominion/call"
+	"dominion/internal/provision/mac"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/provision/wire"
 )
@@ -226,8 +227,8 @@ func FuzzParseHWAddr(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		hw, err := ParseHWAddr(s)
 		if err != nil {
-			if !errors.Is(err, ErrHWAddr) {
-				t.Fatalf("error %v does not wrap ErrHWAddr", err)
+			if !errors.Is(err, mac.ErrAddress) {
+				t.Fatalf("error %v does not wrap ErrAddress", err)
 			}
 			return
 		}

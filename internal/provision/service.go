@@ -19,6 +19,7 @@ import (
 
 	"dominion/audit"
 	"dominion/internal/limit"
+	"dominion/internal/provision/mac"
 	"dominion/internal/provision/nodescript"
 	"dominion/internal/provision/wire"
 )
@@ -77,7 +78,7 @@ type Assembler interface {
 
 // Rule approves nodes at their first contact.
 type Rule struct {
-	MAC     string       // glob of MAC addresses; empty: any
+	MAC     string       // glob of MAC addresses, as mac.Glob takes it; empty: any
 	Network netip.Prefix // of the client's address; invalid: any
 }
 
@@ -89,7 +90,7 @@ func (r Rule) covers(hwaddr string, source netip.Addr) bool {
 	if r.MAC == "" {
 		return true
 	}
-	ok, err := path.Match(strings.ToUpper(r.MAC), hwaddr)
+	ok, err := path.Match(mac.Glob(r.MAC), hwaddr)
 	return err == nil && ok
 }
 
@@ -130,7 +131,7 @@ func New(cfg Config) (*Service, error) {
 			return nil, fmt.Errorf("states: %w", err)
 		}
 	}
-	if err := checkRules(cfg.Approve); err != nil {
+	if err := checkRules(cfg.Approve, cfg.Log); err != nil {
 		return nil, err
 	}
 	if err := cfg.Names.Check(); err != nil {
@@ -152,10 +153,15 @@ func New(cfg Config) (*Service, error) {
 // approval holds the rules that approve nodes at first contact.
 type approval struct{ rules []Rule }
 
-func checkRules(rules []Rule) error {
+// checkRules refuses malformed globs. A rule that can match no address only gets a warning, since the
+// overlord has to start with a file that it once accepted.
+func checkRules(rules []Rule, log *slog.Logger) error {
 	for _, r := range rules {
-		if _, err := path.Match(strings.ToUpper(r.MAC), ""); err != nil {
+		if _, err := path.Match(mac.Glob(r.MAC), ""); err != nil {
 			return fmt.Errorf("approve: mac %q: %w", r.MAC, err)
+		}
+		if _, err := mac.Parse(r.MAC); err != nil && r.MAC != "" && !strings.ContainsAny(r.MAC, "*?[") {
+			log.Warn("an approval rule matches no node; end the beginning of an address with *", "error", err)
 		}
 	}
 	return nil
@@ -163,7 +169,7 @@ func checkRules(rules []Rule) error {
 
 // SetApprove replaces the approval rules. Nodes that are already held or approved stay so.
 func (s *Service) SetApprove(rules []Rule) error {
-	if err := checkRules(rules); err != nil {
+	if err := checkRules(rules, s.cfg.Log); err != nil {
 		return err
 	}
 	s.approve.Store(&approval{slices.Clone(rules)})

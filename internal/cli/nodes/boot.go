@@ -18,6 +18,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/cli"
+	"dominion/internal/input"
 	"dominion/internal/provision/boot"
 )
 
@@ -195,7 +196,7 @@ func (a *app) bootDHCPCmd() *cobra.Command {
 from an overlord: by iPXE if they have it, and with --tftp-root by loading iPXE
 first. The overlord's approved nodes get their names. Instead of them --hosts
 gives machines that are to have fixed names and perhaps addresses, one on a line:
-HARDWARE-ADDRESS NAME [ADDRESS]; the overlord is not asked then.`,
+MAC-ADDRESS NAME [ADDRESS]; the overlord is not asked then.`,
 		Example: `  dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --files 192.0.2.1:51237
   dominion boot dhcp-config --for kea --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --files dc1:51237 --hosts machines`,
 		Args: cli.Args(0, 0, "flags only"),
@@ -241,23 +242,26 @@ func (f *dhcpFlags) read(ctx context.Context, a *app) (boot.DHCP, error) {
 	addr := func(flag, text string) netip.Addr {
 		x, err := netip.ParseAddr(strings.TrimSpace(text))
 		if err != nil && bad == nil {
-			bad = cli.Usagef("--%s %q is no address", flag, text)
+			bad = cli.Usagef("--%s %q is not an IP address such as 192.0.2.1", flag, text)
 		}
 		return x
 	}
-	network, err := netip.ParsePrefix(f.network)
+	network, err := boot.ParseNetwork(f.network)
 	if err != nil {
-		return d, cli.Usagef("--network %q is no network", f.network)
+		return d, cli.Usagef("--network %v", err)
 	}
-	first, last, _ := strings.Cut(f.pool, "-")
-	d.Network, d.First, d.Last = network, addr("range", first), addr("range", last)
+	ends := input.List(strings.ReplaceAll(f.pool, "-", " "))
+	if len(ends) != 2 {
+		return d, cli.Usagef("--range %+q: write the first and the last address, such as 192.0.2.100-192.0.2.199", f.pool)
+	}
+	d.Network, d.First, d.Last = network, addr("range", ends[0]), addr("range", ends[1])
 	if f.router != "" {
 		d.Router = addr("router", f.router)
 	}
 	if f.tftp != "" {
 		d.TFTP = addr("tftp", f.tftp)
 	}
-	for _, s := range f.dns {
+	for _, s := range input.List(strings.Join(f.dns, ",")) {
 		d.DNS = append(d.DNS, addr("dns", s))
 	}
 	if bad != nil {

@@ -11,6 +11,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
+	"dominion/internal/input"
 )
 
 func (a *app) nodeCmd() *cobra.Command {
@@ -50,8 +51,11 @@ func (a *app) nodeAddCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "add HWADDR [NAME]", Short: "Make a node known before it boots, and approve it",
-		Long: `Add makes a node of a hardware address. Without NAME it gets the next free one of
-the overlord's pattern. What an operator adds is approved.`,
+		Long: `Add makes a node of a MAC address, and approves it. Without NAME it gets the next
+free name of the overlord's pattern.
+
+The address may have colons or dashes, Cisco's dots, no separators, or PXE's 01- in
+front.`,
 		Example: "  dominion node add 52:54:00:12:34:56\n  dominion node add 52:54:00:12:34:56 web1 --group web --vnfs debian13",
 		Args:    cli.Args(1, 2, "a hardware address and, perhaps, a name"),
 	}
@@ -186,6 +190,14 @@ One key and its value may also be two words.`,
 	}
 }
 
+// ParseEnabled reads the value of a node's field enabled: yes or no in any form, or t or f.
+func ParseEnabled(value string) (bool, error) {
+	if yes, err := strconv.ParseBool(value); err == nil {
+		return yes, nil
+	}
+	return input.Bool(value)
+}
+
 // nodeChange parses the arguments of node set.
 func nodeChange(words []string) (*apipb.SetNodesRequest, error) {
 	req := &apipb.SetNodesRequest{Target: words[0]}
@@ -208,9 +220,9 @@ func nodeChange(words []string) (*apipb.SetNodesRequest, error) {
 		case "desc", "description":
 			req.Description = &value
 		case "enabled":
-			yes, err := strconv.ParseBool(value)
+			yes, err := ParseEnabled(value)
 			if err != nil {
-				return nil, cli.Usagef("enabled=%q: use true or false", value)
+				return nil, cli.Usagef("enabled=%q: use true or false, yes or no", value)
 			}
 			req.Enabled = &yes
 		case "debug":

@@ -13,8 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/internal/cli"
+	"dominion/internal/input"
+	"dominion/internal/provision/mac"
 	"dominion/internal/provision/nodescript"
 )
 
@@ -47,7 +48,7 @@ func (f *nodeFlags) on(cmd *cobra.Command) {
 	fl.BoolVar(&f.node.Enabled, "enabled", true, "whether the node is enabled")
 	fl.IntVar(&f.node.Debug, "debug", 0, "the node's debug `LEVEL`, 0 to 9")
 	fl.StringVar(&f.node.Addr, "ip", "", "the node's `ADDR`")
-	fl.StringVar(&f.node.ID, "id", "", "the node's hardware `ADDR`")
+	fl.StringVar(&f.node.ID, "id", "", "the node's MAC `ADDR`")
 	rulesFlag(cmd, &f.rules)
 }
 
@@ -70,7 +71,10 @@ func (f *nodeFlags) read(ctx context.Context, a *app, cmd *cobra.Command, words 
 		return nodescript.Node{}, "", 0, cli.Usagef("--%v", err)
 	}
 	n := f.node
-	if n.Name, err = call.ParseName(words[0]); err != nil {
+	if hw, err := mac.Parse(n.ID); err == nil {
+		n.ID = hw.String()
+	}
+	if n.Name, err = input.Name(words[0]); err != nil {
 		return nodescript.Node{}, "", 0, cli.Usagef("%v", err)
 	}
 	return n, words[1], rules, nil

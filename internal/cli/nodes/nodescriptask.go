@@ -9,6 +9,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/cli"
+	"dominion/internal/input"
 )
 
 // askOverlord fills in the overlord's record of a node and its provisioning settings. If no overlord runs,
@@ -17,7 +18,7 @@ func (f *nodeFlags) askOverlord(ctx context.Context, a *app, cmd *cobra.Command,
 	if f.dir != "" {
 		return nil
 	}
-	name, err := call.ParseName(node)
+	name, err := input.Name(node)
 	if err != nil {
 		return cli.Usagef("%v", err)
 	}

@@ -17,6 +17,9 @@ const maxPerceusNames = 100_000
 // bracketRange matches a word with a range. It is greedy, like Perceus' own pattern.
 var bracketRange = lazyregexp.New(`^(.*)\[(.+)\](.*)$`)
 
+// mistypedRange matches two numbers with anything but a hyphen between them, such as 1..3.
+var mistypedRange = lazyregexp.New(`[0-9][^0-9a-z]+[0-9]`)
+
 // perceusMatch returns the names that words match, sorted and without duplicates, and the literal names
 // that do not exist. A word is a name, a pattern with * and ?, or has one range in brackets. A range pads
 // its numbers to the width of the longer bound, and the rest of that word is literal.
@@ -66,7 +69,8 @@ func perceusMatch(names, words []string) (found, missing []string, err error) {
 	return found, missing, nil
 }
 
-// bracketNames expands before[list]after. It ignores items that are neither a number nor FIRST-LAST.
+// bracketNames expands before[list]after. It refuses a mistyped range. Like Perceus, it ignores other items
+// that are neither a number nor FIRST-LAST.
 func bracketNames(before, list, after string) (names []string, err error) {
 	for item := range strings.SplitSeq(list, ",") {
 		first, last, isRange := strings.Cut(item, "-")
@@ -76,6 +80,9 @@ func bracketNames(before, list, after string) (names []string, err error) {
 		from, err1 := strconv.ParseUint(first, 10, 32)
 		to, err2 := strconv.ParseUint(last, 10, 32)
 		if err1 != nil || err2 != nil {
+			if mistypedRange().MatchString(item) {
+				return nil, cli.Usagef("%s[%s]%s: %+q is not a range; write [1-3] or [01-20]", before, list, after, item)
+			}
 			continue
 		}
 		digits := max(len(first), len(last))

@@ -16,6 +16,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/cli"
+	"dominion/internal/provision/mac"
 	"dominion/target"
 )
 
@@ -105,13 +106,12 @@ func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*a
 	return out, len(missing), nil
 }
 
-// nodeIDOf formats a MAC address as the overlord does. It drops the hardware type prefix "01:".
+// nodeIDOf formats a MAC address as the overlord does. Any other word stays, in upper case.
 func nodeIDOf(word string) string {
-	word = strings.ToUpper(strings.ReplaceAll(word, "-", ":"))
-	if strings.Count(word, ":") == 6 {
-		word = strings.TrimPrefix(word, "01:")
+	if hw, err := mac.Parse(word); err == nil {
+		word = hw.String()
 	}
-	return word
+	return strings.ToUpper(word)
 }
 
 // pickGroups chooses by the exact name of the primary group.

@@ -39,7 +39,7 @@ func TestPerceusMatch(t *testing.T) {
 			}
 		})
 	}
-	for _, bomb := range []string{"n[0-4294967295]", "n[0-99999,0-99999]"} {
+	for _, bomb := range []string{"n[0-4294967295]", "n[0-99999,0-99999]", "n[10,1..3]", "n[1:3]", "n[1–3]"} {
 		if e, ok := errors.AsType[*cli.ExitError](second(perceusMatch(names, []string{bomb}))); !ok || e.Code != cli.ExitUsage {
 			t.Errorf("perceusMatch(%q) gives no wrong usage", bomb)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/internal/cli"
+	"dominion/internal/cli/nodes"
 )
 
 // set changes one field of the nodes that words name.
@@ -75,7 +76,7 @@ func perceusChange(key, value string) (req *apipb.SetNodesRequest, why string) {
 	case "desc":
 		req.Description = &value
 	case "enabled":
-		yes, err := strconv.ParseBool(value)
+		yes, err := nodes.ParseEnabled(value)
 		if err != nil && value != "" {
 			return nil, fmt.Sprintf("enabled is 1 or 0, not '%s'", value)
 		}

@@ -260,7 +260,7 @@ func (p *perceus) config(ctx context.Context, words []string) error {
 	var value string
 	switch words[0] {
 	case "statedir":
-		value = filepath.Clean(how.GetStatedir())
+		value = filepath.Clean(how.GetStatedir()) + "/" // as $STATEDIR: scripts append a name
 	case "sysconfdir":
 		value = "/etc"
 	case "vnfs transfer method":

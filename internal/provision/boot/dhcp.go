@@ -2,10 +2,16 @@ package boot
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"strconv"
 	"strings"
+
+	"dominion/internal/input"
+	"dominion/internal/lazyregexp"
+	"dominion/internal/provision/mac"
 )
 
 // DHCP describes the settings of a site's DHCP server for network boot. IPv4 only.
@@ -35,8 +41,8 @@ type Host struct {
 // MaxHosts limits the input of ParseHosts, in bytes.
 const MaxHosts = 16 << 20
 
-// ParseHosts parses one machine a line: MAC-ADDRESS NAME [ADDRESS]. # begins a comment. Errors wrap
-// ErrText and name the line.
+// ParseHosts parses one machine a line: MAC-ADDRESS NAME [ADDRESS], with blanks or commas between them.
+// # begins a comment. Errors wrap ErrText and name the line.
 func ParseHosts(text []byte) ([]Host, error) {
 	if len(text) > MaxHosts {
 		return nil, fmt.Errorf("%w: more than %d bytes", ErrText, MaxHosts)
@@ -46,29 +52,57 @@ func ParseHosts(text []byte) ([]Host, error) {
 	for line := range strings.Lines(string(text)) {
 		n++
 		line, _, _ = strings.Cut(line, "#")
-		f := strings.Fields(line)
-		if len(f) == 0 {
+		words := input.List(line)
+		if len(words) == 0 {
 			continue
 		}
-		if len(f) < 2 || len(f) > 3 {
-			return nil, fmt.Errorf("%w: line %d has %d words; wanted are a hardware address, a name and perhaps an address", ErrText, n, len(f))
-		}
-		hw, err := net.ParseMAC(f[0])
-		if err != nil || len(hw) != 6 {
-			return nil, fmt.Errorf("%w: line %d: %.40q is no hardware address", ErrText, n, f[0])
-		}
-		h := Host{HWAddr: hw.String(), Name: f[1]}
-		if !word(h.Name, ".-") {
-			return nil, fmt.Errorf("%w: line %d: %.80q is no name", ErrText, n, f[1])
-		}
-		if len(f) == 3 {
-			if h.Addr, err = netip.ParseAddr(f[2]); err != nil || !h.Addr.Is4() {
-				return nil, fmt.Errorf("%w: line %d: %.80q is no IPv4 address", ErrText, n, f[2])
-			}
+		h, err := parseHost(words)
+		if err != nil {
+			return nil, fmt.Errorf("%w: line %d: %v", ErrText, n, err)
 		}
 		hosts = append(hosts, h)
 	}
 	return hosts, nil
+}
+
+// parseHost reads the words of one line.
+func parseHost(words []string) (h Host, err error) {
+	if len(words) < 2 || len(words) > 3 {
+		return h, errors.New("write a MAC address, a name and perhaps an IP address")
+	}
+	hw, err := mac.Parse(words[0])
+	if err != nil {
+		return h, err
+	}
+	h.HWAddr = hw.String()
+	if h.Name, err = input.Name(words[1]); err != nil {
+		return h, err
+	}
+	if len(words) == 3 {
+		if h.Addr, err = netip.ParseAddr(words[2]); err != nil || !h.Addr.Is4() {
+			return h, fmt.Errorf("%.80q is not an IPv4 address", words[2])
+		}
+	}
+	return h, nil
+}
+
+// ParseNetwork reads an IPv4 network with a prefix length or a netmask. It refuses the address of a machine
+// in the place of the network's.
+func ParseNetwork(s string) (netip.Prefix, error) {
+	text, size, _ := strings.Cut(strings.TrimSpace(s), "/")
+	if mask, err := netip.ParseAddr(size); err == nil && mask.Is4() {
+		if ones, bits := net.IPMask(mask.AsSlice()).Size(); bits != 0 {
+			size = strconv.Itoa(ones)
+		}
+	}
+	p, err := netip.ParsePrefix(text + "/" + size)
+	switch {
+	case err != nil || !p.Addr().Is4():
+		return p, fmt.Errorf("%.80q is not an IPv4 network such as 192.0.2.0/24 or 192.0.2.0/255.255.255.0", s)
+	case p != p.Masked():
+		return p, fmt.Errorf("%.80q is the address of a machine; write %s", s, p.Masked())
+	}
+	return p, nil
 }
 
 // Servers whose configuration DHCP.Config writes.
@@ -98,8 +132,8 @@ func (d DHCP) Config(server string) ([]byte, error) {
 }
 
 func (d DHCP) check() error {
-	if !d.Network.IsValid() || !d.Network.Addr().Is4() || d.Network != d.Network.Masked() {
-		return fmt.Errorf("%w: %s is no IPv4 network", ErrText, d.Network)
+	if _, err := ParseNetwork(d.Network.String()); err != nil {
+		return fmt.Errorf("%w: %v", ErrText, err)
 	}
 	if !d.Network.Contains(d.First) || !d.Network.Contains(d.Last) || d.Last.Less(d.First) {
 		return fmt.Errorf("%w: %s-%s is no range of %s", ErrText, d.First, d.Last, d.Network)
@@ -117,9 +151,12 @@ func (d DHCP) check() error {
 	}
 	names, macs, addrs := map[string]bool{}, map[string]bool{}, map[netip.Addr]bool{}
 	for _, h := range d.Hosts {
-		hw, err := net.ParseMAC(h.HWAddr)
-		if err != nil || len(hw) != 6 || !word(h.Name, ".-") || h.Addr.IsValid() && !d.Network.Contains(h.Addr) {
-			return fmt.Errorf("%w: machine %.80q %.80q %s", ErrText, h.HWAddr, h.Name, h.Addr)
+		hw, err := mac.Parse(h.HWAddr)
+		if err != nil || !word(h.Name, ".-") {
+			return fmt.Errorf("%w: machine %.80q %.80q", ErrText, h.HWAddr, h.Name)
+		}
+		if h.Addr.IsValid() && !d.Network.Contains(h.Addr) {
+			return fmt.Errorf("%w: the address %s of %s is not in %s", ErrText, h.Addr, h.Name, d.Network)
 		}
 		if names[h.Name] || macs[hw.String()] || h.Addr.IsValid() && addrs[h.Addr] {
 			return fmt.Errorf("%w: machine %s %s is there twice, or its address", ErrText, h.HWAddr, h.Name)
@@ -129,8 +166,9 @@ func (d DHCP) check() error {
 	return nil
 }
 
-func mac(s string) string {
-	hw, _ := net.ParseMAC(s) // checked
+// mac returns the MAC address in lower case with colons.
+func (h Host) mac() string {
+	hw, _ := mac.Parse(h.HWAddr) // checked
 	return hw.String()
 }
 
@@ -178,14 +216,24 @@ func (d DHCP) dnsmasq() []byte {
 		line("dhcp-boot=tag:!ipxe,tag:!efi,undionly.kpxe\ndhcp-boot=tag:!ipxe,tag:efi,ipxe.efi")
 	}
 	for _, h := range d.Hosts {
+		fields := h.mac()
 		if h.Addr.IsValid() {
-			line("dhcp-host=%s,%s,%s", mac(h.HWAddr), h.Addr, h.Name)
-		} else {
-			line("dhcp-host=%s,%s", mac(h.HWAddr), h.Name)
+			fields += "," + h.Addr.String()
 		}
+		if !dnsmasqSpecial().MatchString(h.Name) {
+			line("dhcp-host=%s,%s", fields, h.Name)
+			continue
+		}
+		tag := "name-" + strings.ReplaceAll(h.mac(), ":", "")
+		line("# dhcp-host would not read %s as a name, so it goes in option 12 (host name). DNS does not have it.", h.Name)
+		line("dhcp-host=%s,set:%s\ndhcp-option-force=tag:%s,12,%q", fields, tag, tag, h.Name)
 	}
 	return []byte(s.String())
 }
+
+// dnsmasqSpecial matches the names that dhcp-host reads as a lease time, a keyword or an IPv4 address. Its
+// other special words have a colon or a bracket, which no name has.
+var dnsmasqSpecial = lazyregexp.New(`^(?i:[0-9]+[smhdw]?|infinite|ignore|[0-9]+(\.[0-9]+){3})$`)
 
 func (d DHCP) isc() []byte {
 	var s strings.Builder
@@ -216,7 +264,7 @@ func (d DHCP) isc() []byte {
 		if h.Addr.IsValid() {
 			fixed = " fixed-address " + h.Addr.String() + ";"
 		}
-		line("host %s { hardware ethernet %s;%s option host-name %q; }", h.Name, mac(h.HWAddr), fixed, h.Name)
+		line("host %s { hardware ethernet %s;%s option host-name %q; }", h.Name, h.mac(), fixed, h.Name)
 	}
 	return []byte(s.String())
 }
@@ -246,7 +294,7 @@ func (d DHCP) kea() ([]byte, error) {
 	}
 	hosts := []object{}
 	for _, h := range d.Hosts {
-		r := object{"hw-address": mac(h.HWAddr), "hostname": h.Name}
+		r := object{"hw-address": h.mac(), "hostname": h.Name}
 		if h.Addr.IsValid() {
 			r["ip-address"] = h.Addr.String()
 		}

@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
+
+	"dominion/internal/provision/mac"
 )
 
 // Kind is what a machine does when it boots.
@@ -23,7 +25,7 @@ const (
 type IPXE struct {
 	Kind   Kind
 	Files  string // host:port that serves /boot/; required
-	HWAddr string // of the interface that booted; required
+	HWAddr string // of the interface that booted, with colons; required
 	Node   string // its name, for the screen; empty: none is shown
 	Why    string // with Hold: the reason to display; only printable ASCII is kept
 
@@ -95,8 +97,8 @@ func (b IPXE) check() error {
 	if err := checkAddress("address of the files", b.Files); err != nil {
 		return err
 	}
-	if hw, err := net.ParseMAC(b.HWAddr); err != nil || len(hw) != 6 {
-		return fmt.Errorf("%w: hardware address %.40q", ErrText, b.HWAddr)
+	if hw, err := mac.Parse(b.HWAddr); err != nil || !strings.EqualFold(hw.String(), b.HWAddr) {
+		return fmt.Errorf("%w: MAC address %.40q", ErrText, b.HWAddr)
 	}
 	if b.Node != "" && !word(b.Node, ".-_") {
 		return fmt.Errorf("%w: name %.80q", ErrText, b.Node)

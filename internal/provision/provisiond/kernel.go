@@ -3,8 +3,9 @@ package provisiond
 import (
 	"errors"
 	"fmt"
-	"net"
 	"strings"
+
+	"dominion/internal/provision/mac"
 )
 
 // kernelArgs are the dominion.* words of the kernel's command line.
@@ -46,11 +47,11 @@ func parseCmdline(line string) (kernelArgs, error) {
 			}
 			k.nonce = v
 		case "mac":
-			mac, err := parseMAC(v)
+			hw, err := parseMAC(v)
 			if err != nil {
 				return kernelArgs{}, fmt.Errorf("%w: dominion.mac: %v", errCmdline, err)
 			}
-			k.mac = mac
+			k.mac = hw
 		case "server":
 			k.servers = nil
 			for s := range strings.SplitSeq(v, ",") {
@@ -66,13 +67,10 @@ func parseCmdline(line string) (kernelArgs, error) {
 	return k, nil
 }
 
-// parseMAC parses a MAC address of six bytes, in either case, with colons or hyphens.
+// parseMAC returns a MAC address as the kernel shows it.
 func parseMAC(s string) (string, error) {
-	hw, err := net.ParseMAC(s)
-	if err != nil || len(hw) != 6 {
-		return "", fmt.Errorf("%.40q is no hardware address of six bytes", s)
-	}
-	return hw.String(), nil
+	hw, err := mac.Parse(s)
+	return hw.String(), err
 }
 
 // plainWord reports whether s is non-empty and needs no quoting in a shell, systemd, a header or a URL.

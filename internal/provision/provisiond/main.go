@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -174,7 +175,10 @@ func (p *program) findPin(o options, k kernelArgs) (string, error) {
 		}
 	}
 	if b, err := os.ReadFile(p.pinFile); err == nil {
-		return strings.TrimSpace(string(b)), nil
+		if b, err = input.Text(b); err != nil {
+			return "", fmt.Errorf("read %s: %w", p.pinFile, err)
+		}
+		return input.Lower(string(b)), nil
 	}
 	if k.pin != "" {
 		return k.pin, nil
