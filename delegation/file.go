@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/internal/fileop"
+	"dominion/internal/input"
 )
 
 const (
@@ -21,18 +22,30 @@ const (
 	staleAfter = time.Hour
 )
 
-// Load reads a map file with Parse. The error wraps fs.ErrNotExist if the file is missing, and ErrMap if
-// it holds no valid map.
+// Load reads a map file with Parse. The file may have any line ends, and may be UTF-16 with a byte-order
+// mark. The error wraps fs.ErrNotExist if the file is missing, and ErrMap if it holds no valid map.
 func Load(path string) (Map, error) {
 	text, err := read(path)
 	if err != nil {
 		return Map{}, fmt.Errorf("read map: %w", err)
 	}
-	m, err := Parse(text)
+	m, err := parseFile(text)
 	if err != nil {
 		return Map{}, fmt.Errorf("read map %s: %w; mend it, or write a fresh one: dominion map build", path, err)
 	}
 	return m, nil
+}
+
+// parseFile is Parse for the bytes of a file that an editor may have saved.
+func parseFile(b []byte) (Map, error) {
+	if len(b) > MaxFile { // read cut it, and decoding could make it fit
+		return Parse(b)
+	}
+	text, err := input.Text(b)
+	if err != nil {
+		return Map{}, faultf("%v", err)
+	}
+	return Parse(text)
 }
 
 func read(path string) ([]byte, error) {

@@ -119,6 +119,18 @@ func TestLoadErrors(t *testing.T) {
 	}
 }
 
+func TestLoadAsEditorsSaveIt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "map")
+	for _, text := range []string{"\ufeffa:\r\n", "# old Mac\ra:\r", "\xff\xfea\x00:\x00", "\xfe\xff\x00a\x00:"} {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if m, err := delegation.Load(path); err != nil || m.String() != "---\na: {}\n" {
+			t.Errorf("Load of %q = %q, %v; want the machine a", text, m, err)
+		}
+	}
+}
+
 // A Save that cannot end leaves the old file and nothing else.
 func TestSaveErrors(t *testing.T) {
 	dir := t.TempDir()

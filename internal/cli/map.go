@@ -68,7 +68,7 @@ func (a *App) BuildMap(ctx context.Context, conn *client.Conn, name string, f *M
 		Observe: func(line string, warning bool) {
 			switch {
 			case warning:
-				a.Note("%s: %s", name, line)
+				a.Note("%s: %s", name, WithoutMapAdvice(line))
 			case f.Verbose && a.Output == OutText:
 				_ = a.Text("%s\n", line) // the last flush reports any error
 				_ = a.Stdout.Flush()
@@ -77,6 +77,12 @@ func (a *App) BuildMap(ctx context.Context, conn *client.Conn, name string, f *M
 			}
 		},
 	})
+}
+
+// WithoutMapAdvice cuts the advice of delegation.Load off a warning about a map that a build replaces. The
+// overlord sends such warnings as text.
+func WithoutMapAdvice(warning string) string {
+	return strings.TrimSuffix(warning, "; mend it, or write a fresh one: dominion map build")
 }
 
 // mapSummary is the JSON output of map build.
@@ -137,6 +143,7 @@ Here -o is --onlyalive; --output has no short form.`,
 		if err != nil {
 			return err
 		}
+		m.Cut = allCuts(m)
 		s := mapSummaryOf(m)
 		for _, d := range s.Silent {
 			a.Note("%s: %s: %s", cmd.CommandPath(), d.Path, d.Problem)
@@ -184,9 +191,7 @@ func (a *App) loadMap(ctx context.Context, file string) (client.FleetMap, error)
 			return client.FleetMap{}, err
 		}
 		out := client.FleetMap{Map: m}
-		for _, c := range m.Cuts {
-			out.Cut = append(out.Cut, c.String())
-		}
+		out.Cut = allCuts(out)
 		return out, nil
 	}
 	conn, err := a.Dial(ctx)

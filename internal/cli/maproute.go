@@ -211,6 +211,9 @@ is 1, as with diff.`,
 			if fresh, err = delegation.Load(words[0]); err != nil {
 				return err
 			}
+			for _, c := range fresh.Cuts {
+				a.Note("%s: %s", cmd.CommandPath(), c)
+			}
 		} else {
 			m, err := a.BuildMap(ctx, conn, cmd.CommandPath(), &f, true)
 			if err != nil {

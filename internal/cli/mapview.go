@@ -73,6 +73,17 @@ func mapDocOf(m client.FleetMap) mapDoc {
 	return d
 }
 
+// allCuts returns the overlord's notes on what it left out, and those about a file read on this machine.
+func allCuts(m client.FleetMap) []string {
+	notes := slices.Clone(m.Cut)
+	for _, c := range m.Cuts {
+		if !slices.Contains(m.Cut, c.String()) {
+			notes = append(notes, c.String())
+		}
+	}
+	return notes
+}
+
 // Limits of the text output. JSON is complete.
 const (
 	maxFolded   = 1000 // characters of one line's names

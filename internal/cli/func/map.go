@@ -67,7 +67,7 @@ func (a *app) saveFuncMap(file string, m client.FleetMap, merge bool) error {
 				a.Note("%s: %s: %s", funcBuildMap, file, c)
 			}
 		case !errors.Is(err, fs.ErrNotExist):
-			a.Note("%s: the old map could not be read, and the fresh one replaces it: %v", funcBuildMap, err)
+			a.Note("%s: the old map could not be read, and the fresh one replaces it: %s", funcBuildMap, cli.WithoutMapAdvice(err.Error()))
 		}
 	}
 	if file == funcMapFile {
