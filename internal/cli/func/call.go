@@ -92,6 +92,7 @@ have to hold; with --filteror one is enough. Other machines are not in the answe
 	fl.StringVarP(&c.progress, "progress", "r", "", "wait for `HOST` to end a job, whose id is the only word")
 	fl.StringVar(&c.filter, "filter", "", "only where all facts of `EXPR` match")
 	fl.StringVar(&c.filterOr, "filteror", "", "only where one fact of `EXPR` matches")
+	selectors(fl, "filter", "filteror")
 	fl.StringVar(&c.forced, "async-methods", funcForced, "read force_async from `FILE`")
 	if err := fl.MarkHidden("async-methods"); err != nil {
 		panic(err) // a bug: the flag does not exist

@@ -71,6 +71,9 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 			if len(hosts) == 0 && act.need != "" {
 				return a.exitWithNote(cli.ExitUsage, "%s", act.need)
 			}
+			if slices.ContainsFunc(hosts, func(h string) bool { return strings.TrimSpace(h) == "" }) {
+				return cli.Usagef("a HOST is empty; write '*' for all machines")
+			}
 			var err error
 			if c.conn, err = a.Dial(ctx); err != nil {
 				return err

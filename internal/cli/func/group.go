@@ -28,7 +28,7 @@ type funcGroup struct {
 	addGroup, removeGroup, listGroup string
 	listAll                          bool
 	addHost, removeHost, listHosts   string
-	exclude                          string
+	exclude                          exclusions
 }
 
 func (a *app) funcGroupRoot() *cobra.Command {
@@ -69,7 +69,8 @@ names. The options have short names, too: --ag --rg --lg --la --ah --rh --lh --e
 	fl.StringVar(&g.addHost, "add_host", "", "add `MEMBERS`")
 	fl.StringVar(&g.removeHost, "remove_host", "", "take `MEMBERS` out")
 	fl.StringVar(&g.listHosts, "list_hosts", "", "list `MEMBERS`")
-	fl.StringVar(&g.exclude, "exclude", "", "but not the machines, or groups, of `TARGET`")
+	fl.Var(&g.exclude, "exclude", "but not the machines, or groups, of `TARGET`")
+	selectors(fl, "add_host", "remove_host", "remove_group")
 	return cmd
 }
 
@@ -117,8 +118,8 @@ func (g *funcGroup) matching(groups map[string][]string, word string) ([]string,
 		return nil, cli.Usagef("%v", err)
 	}
 	var not target.Pattern
-	if g.exclude != "" {
-		if not, err = target.Glob(cli.GroupName(g.exclude)); err != nil {
+	if len(g.exclude) > 0 {
+		if not, err = target.Glob(strings.NewReplacer("@", "", ";", ",").Replace(g.exclude.String())); err != nil {
 			return nil, cli.Usagef("--exclude: %v", err)
 		}
 	}
@@ -203,11 +204,14 @@ type membership struct{ group, machines string }
 // memberships parses MEMBERS, such as '@web:web1,web2;@db:db*'.
 func memberships(word string) ([]membership, error) {
 	var out []membership
-	for part := range strings.SplitSeq(word, ";") {
+	for part := range strings.SplitSeq(trimTarget(word), ";") {
 		name, ok := strings.CutPrefix(strings.TrimSpace(part), "@")
-		name, machines, _ := strings.Cut(name, ":")
+		name, machines, colon := strings.Cut(name, ":")
 		if !ok || name == "" {
 			return nil, cli.Usagef("%q: write @GROUP:MACHINES", part)
+		}
+		if colon && machines == "" {
+			return nil, cli.Usagef("%q names no machine after the colon; write @%s:* for all", part, name)
 		}
 		machines = cmp.Or(machines, "*")
 		out = append(out, membership{strings.ToLower(name), machines})
@@ -222,7 +226,7 @@ func (g *funcGroup) join(ctx context.Context, conn *client.Conn, groups map[stri
 		return err
 	}
 	for _, m := range list {
-		c, err := conn.Target(m.machines, client.Options{Exclude: g.exclude})
+		c, err := conn.Target(m.machines, client.Options{Exclude: g.exclude.String()})
 		if err != nil {
 			return err
 		}
@@ -294,9 +298,9 @@ func (g *funcGroup) among(groups map[string][]string, m membership) ([]string, e
 		return r.Names, nil
 	}
 	names, err := named(m.machines)
-	if err != nil || g.exclude == "" {
+	if err != nil || len(g.exclude) == 0 {
 		return names, err
 	}
-	not, err := named(g.exclude)
+	not, err := named(g.exclude.String())
 	return slices.DeleteFunc(names, func(n string) bool { return slices.Contains(not, n) }), err
 }

@@ -67,6 +67,9 @@ now. A group that is here already stays, unless --replace is given.
 
 The map: it becomes this overlord's, unless that has one and --replace is not given.
 
+Machines in hosts_down.lst become the group func-hosts-down, which Func's commands
+do not call.
+
 Access lists: --acl-out DIR writes them for func: {acl_dir: …} in minion.yaml, with the
 CN-HASH that machines have here; read them before you use them.
 
@@ -89,6 +92,7 @@ shows who has come. docs/func.md tells what old programs find.`,
 	fl.BoolVar(&f.dry, "dry-run", false, "only say what would be done; also without an overlord")
 	fl.BoolVar(&f.replace, "replace", false, "replace groups and files that are there")
 	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
+	selectors(fl, "only")
 	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
 	fl.DurationVar(&f.life, "for", 7*24*time.Hour, "how long the token is good for, a `DURATION`")
 	fl.StringSliceVar(&f.networks, "network", nil, "the token is good only from this `CIDR`; may be repeated")

@@ -65,6 +65,7 @@ TREE is new or empty at first; one of Func's own is taken over.`,
 		case json:
 			v.format = funccall.JSON
 		}
+		v.spec = trimTarget(v.spec)
 		return v.run(ctx)
 	})
 	fl := cmd.Flags()
@@ -76,6 +77,7 @@ TREE is new or empty at first; one of Func's own is taken over.`,
 	fl.BoolVarP(&v.noGit, "no-git", "n", false, "keep no history")
 	fl.BoolVarP(&xml, "xmlrpc", "x", false, "write answers as XML-RPC")
 	fl.BoolVarP(&json, "json", "j", false, "write answers as JSON")
+	selectors(fl, "server-spec")
 	cmd.MarkFlagsMutuallyExclusive("xmlrpc", "json")
 	return cmd
 }

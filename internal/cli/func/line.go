@@ -22,7 +22,8 @@ type funcLine struct {
 	a *app
 
 	target   string
-	exclude  string
+	exclude  exclusions
+	down     hostsDown
 	seconds  float64 // timeout of a call; 0 means the method's own
 	conf     string  // overlord.conf, which is not read
 	yesCount int
@@ -41,7 +42,8 @@ func (a *app) funcLineRoot() *cobra.Command {
 		Long: `Func does what the command of that name did, with its words, options and output, for
 the machines of an overlord. Options stand before the words that they belong to.
 
-TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'.
+TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'. Members of the group
+` + hostsDownGroup + ` are not called.
 
 The exit codes are those of dominion: 0 done, 1 failed, 2 usage, 3 incomplete (some or
 all machines failed or did not answer), 4 no machine matched, 130 interrupted.
@@ -81,7 +83,7 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl.SetInterspersed(false)
 	fl.StringVar(&l.target, "target", "", "the machines")
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "how many `SECONDS` a machine may take (default: as the method has it)")
-	fl.StringVarP(&l.exclude, "exclude", "e", "", "leave out the machines of `TARGET`")
+	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`; may be repeated")
 	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read: --state and --context say where the overlord is")
 	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
 	fl.IntVar(&l.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
@@ -194,6 +196,7 @@ func (l *funcLine) values(ctx context.Context, conn *client.Conn, in *cli.Interr
 
 // check validates the options that come before the target.
 func (l *funcLine) check() error {
+	l.target = trimTarget(l.target)
 	switch {
 	case l.target == "":
 		return cli.Usagef("machines come before the command, such as: func '*' ping")
@@ -208,7 +211,7 @@ func (l *funcLine) check() error {
 // options returns the options of a command's order. mapped forces routing by the map.
 func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) (client.Options, error) {
 	o := client.Options{
-		Exclude: l.exclude, Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
+		Exclude: l.exclude.String(), Timeout: time.Duration(l.seconds * float64(time.Second)), Reconnect: l.a.Reconnect,
 		Delegate: mapped || l.delegates == cli.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
 			if len(r.Silent) > 0 {
@@ -216,10 +219,13 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 			}
 		},
 	}
-	if mapped {
-		return o, nil
+	if !mapped {
+		if err := l.delegates.Decide(ctx, conn, &o); err != nil {
+			return o, err
+		}
 	}
-	return o, l.delegates.Decide(ctx, conn, &o)
+	err := l.down.exclude(ctx, conn, l.target, &o, l.tell)
+	return o, err
 }
 
 func (l *funcLine) tell(format string, words ...any) { l.a.Note(funcName+": "+format, words...) }

@@ -25,11 +25,13 @@ type oldSite struct {
 	ending   string   // extension of the certificate files
 	requests []string // directories of pending requests
 	database string   // the groups database; empty if groups are in a file
+	down     string   // the list of machines that are not called
 }
 
 // site reads the old configuration. Missing keys get the defaults of Func and certmaster.
 func (p oldPlaces) site() oldSite {
 	s := oldSite{certs: []string{"var/lib/certmaster/certmaster/certs"}, ending: ".cert", requests: []string{"var/lib/certmaster/certmaster/csrs"}}
+	s.down = "var/lib/func/hosts_down.lst"
 	peers, database, sqlite := "var/lib/certmaster/peers", "var/lib/certmaster/groups.db", false
 	for _, opt := range p.options("etc/certmaster/certmaster.conf") {
 		main := opt.Section == "main"
@@ -45,7 +47,7 @@ func (p oldPlaces) site() oldSite {
 			s.requests = append(s.requests, at)
 		case opt.Key == "peerroot":
 			peers = at
-		case opt.Key == "peering" && slices.Contains([]string{"0", "no", "false"}, strings.ToLower(opt.Value)):
+		case opt.Key == "peering" && slices.Contains([]string{"0", "no", "false", "off"}, strings.ToLower(opt.Value)):
 			peers = ""
 		case opt.Key == "cert_extension":
 			s.ending = "." + opt.Value
@@ -59,6 +61,8 @@ func (p oldPlaces) site() oldSite {
 		case opt.Section != "main" || opt.Value == "":
 		case opt.Key == "backend":
 			sqlite = opt.Value == "sqlite"
+		case opt.Key == "host_down_list":
+			s.down = strings.TrimPrefix(path.Clean("/"+opt.Value), "/")
 		case opt.Key == "group_db":
 			database = strings.TrimPrefix(path.Clean("/"+opt.Value), "/")
 		}

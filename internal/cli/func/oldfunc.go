@@ -25,7 +25,7 @@ const (
 
 // importDoc is one item of an old overlord and the outcome of its import.
 type importDoc struct {
-	What string `json:"what"` // machines, group, acl, map
+	What string `json:"what"` // machines, group, hosts down, acl, map
 	Name string `json:"name"`
 	Did  string `json:"did"`
 	Note string `json:"note,omitempty"`
@@ -98,7 +98,8 @@ func (p oldPlaces) spot(flag, usual string) (rootedPath, error) {
 	return rootedPath{tree, name, filepath.Join(dir, name)}, nil
 }
 
-// read returns the spot's own file, or one below it. It refuses files that could block, such as a FIFO.
+// read returns the text of the spot's own file, or of one below it. It refuses files that could block, such
+// as a FIFO.
 func (s rootedPath) read(below string) ([]byte, error) {
 	f, err := s.tree.OpenFile(path.Join(s.name, below), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
@@ -108,7 +109,11 @@ func (s rootedPath) read(below string) ([]byte, error) {
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
 		return nil, errors.Join(err, errors.New("it is no regular file"))
 	}
-	return cli.ReadLimited(f, maxOldFile)
+	b, err := cli.ReadLimited(f, maxOldFile)
+	if err != nil {
+		return nil, err
+	}
+	return funcd.FileText(b)
 }
 
 // names returns the sorted names of the directory's files that have an ending, with the ending cut off.
@@ -157,6 +162,7 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	} else {
 		parts = append(parts, oldPart{"group", "--groups", p.groups, "etc/func/groups", false, o.readGroups})
 	}
+	parts = append(parts, oldPart{"hosts down", "", "", site.down, true, o.readHostsDown})
 	parts = append(parts, oldPart{"acl", "--acls", p.acls, "etc/func/minion-acl.d", false, o.readACLs})
 	for _, part := range parts {
 		if err := o.take(p, part); err != nil {

@@ -74,6 +74,7 @@ func (l *funcLine) listCmd() *cobra.Command {
 		Args:    cli.Args(0, 0, "nothing"),
 	}
 	cmd.RunE = l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
+		l.down.ignore = true
 		opt, err := l.options(ctx, conn, false)
 		if err != nil {
 			return err

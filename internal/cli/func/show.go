@@ -18,7 +18,7 @@ func (l *funcLine) showCmd() *cobra.Command {
 	fl.SetInterspersed(false)
 	fl.BoolP("verbose", "v", false, "accepted")
 	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "as -t before the machines, in `SECONDS`")
-	fl.StringVarP(&l.exclude, "exclude", "e", "", "as -e before the machines: leave out those of `TARGET`")
+	fl.VarP(&l.exclude, "exclude", "e", "as -e before the machines: leave out those of `TARGET`")
 	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read")
 	return cmd
 }

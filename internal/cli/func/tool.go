@@ -42,7 +42,8 @@ type funcTool struct {
 	delegate, no bool
 	yesCount     int // the confirmed number of machines
 	upTo         int
-	exclude      string // a target
+	exclude      exclusions
+	down         hostsDown
 	mapFile      string
 	facts        any // a query, in the form of funccall.Options.Facts
 
@@ -66,6 +67,7 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	fl := cmd.Flags()
 	fl.StringArrayVar(&t.hosts, "host", nil, "ask the machines of `TARGET`; may be repeated (default: all)")
 	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask those that `FILE` names, or - for standard input: one TARGET on a line")
+	selectors(fl, "hosts-from-file")
 	fl.IntVar(&t.timeout, "timeout", timeout, "how long it may take, in `SECONDS`; 0: no limit")
 	fl.IntVar(&t.forks, "forks", 40, "taken as ever; machines are always asked at the same time")
 	fl.String("outputpath", "", "taken as ever; nothing is written to `DIR`")
@@ -118,12 +120,16 @@ func (t *funcTool) target() (string, error) {
 	if len(hosts) == 0 {
 		return "*", nil
 	}
-	return strings.Join(hosts, ";"), nil
+	joined, err := joinTargets(hosts)
+	if err != nil {
+		return "", cli.Usagef("--host: %v", err)
+	}
+	return joined, nil
 }
 
 // options returns the options for a call to target.
 func (t *funcTool) options(ctx context.Context, target string) (funccall.Options, error) {
-	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate, Exclude: t.exclude, MapFile: t.mapFile}, Facts: t.facts}
+	o := funccall.Options{Options: client.Options{Confirmed: t.yesCount, Delegate: t.delegate, Exclude: t.exclude.String(), MapFile: t.mapFile}, Facts: t.facts}
 	switch t.timeout {
 	case 0:
 		o.Timeout = -1
@@ -137,10 +143,17 @@ func (t *funcTool) options(ctx context.Context, target string) (funccall.Options
 		}
 		return t.a.funcConfirm(ctx, t.name, target, t.upTo, g)
 	}
-	if t.delegate || t.no {
-		return o, nil
+	if !t.delegate && !t.no {
+		if err := cli.WayUndecided.Decide(ctx, t.conn, &o.Options); err != nil {
+			return o, err
+		}
 	}
-	return o, cli.WayUndecided.Decide(ctx, t.conn, &o.Options)
+	err := t.down.exclude(ctx, t.conn, target, &o.Options, t.tell)
+	return o, err
+}
+
+func (t *funcTool) tell(format string, words ...any) {
+	t.a.Note(t.name+": "+format, words...)
 }
 
 // call calls a method on the selected machines, prints their errors, and returns the other answers.

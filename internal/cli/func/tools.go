@@ -30,6 +30,7 @@ The exit code is 0 also when there are some.`,
 		Example: "  func-down-hosts\n  func-down-hosts --host 'web*' --timeout 3",
 		Args:    cli.Args(0, 0, "options only"),
 	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
+		t.down.ignore = true
 		target, err := t.target()
 		if err != nil {
 			return err
@@ -209,7 +210,7 @@ func (a *app) psCompareRoot() *cobra.Command {
 			return nil
 		},
 	}, 10, func(ctx context.Context, t *funcTool, words []string) error {
-		values, err := t.ask(ctx, strings.Join(words, ";"), "process.info", "axw")
+		values, err := t.ask(ctx, trimTarget(strings.Join(words, ";")), "process.info", "axw")
 		if err != nil {
 			return err
 		}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,15 +18,6 @@ import (
 
 const funcTransmit = "func-transmit"
 
-// transmission is the call that an input document of func-transmit describes.
-type transmission struct {
-	clients string // a target
-	module  string // empty for a method of Func's client
-	method  string
-	args    []any
-	async   bool
-}
-
 func (a *app) transmitRoot() *cobra.Command {
 	var (
 		json, yaml bool
@@ -40,11 +29,14 @@ func (a *app) transmitRoot() *cobra.Command {
 		Long: `Read one document of JSON or YAML from standard input, call the method that it names,
 and write one document, with the answer of each machine by its name. The keys:
 
-    clients     machines: a TARGET, or a list of them (default: all)
+    clients     machines: a TARGET, or a list of them; without this key, all
     module      the method's module
     method      its name
     parameters  its arguments, a list; a single one may stand alone
     async       true: do not wait; the answer is the job's id
+    nforks      accepted; all machines are called at the same time
+
+Any other key is refused, and so is an empty clients.
 
 Without a module the method is one of Func's client: job_status, with a job's id, gives
 [CODE, ANSWERS] (1: it is done, 3: some machines have yet to answer, 2: nobody knows it),
@@ -61,11 +53,11 @@ What keeps the method from being called is told by a document, too:
 	})
 	a.EndpointFlags(cmd)
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-		format, read := funccall.JSON, python.ReadJSON
+		format := funccall.JSON
 		if yaml {
-			format, read = funccall.YAML, python.ReadYAML
+			format = funccall.YAML
 		}
-		value, err := t.transmit(ctx, read)
+		value, err := t.transmit(ctx, format)
 		if err != nil && ctx.Err() == nil {
 			return t.refuse(format, err)
 		}
@@ -93,7 +85,7 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 	var way cli.DelegateFlags
 	way.Register(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&t.exclude, "exclude", "", "leave out the machines of `TARGET`")
+	fl.Var(&t.exclude, "exclude", "leave out the machines of `TARGET`; may be repeated")
 	fl.Func("timeout", "how many `SECONDS` a machine may take (default: as the method has it)", func(text string) error {
 		var s cli.Seconds
 		err := s.Set(text)
@@ -101,7 +93,9 @@ func (t *funcTool) addClientFlags(cmd *cobra.Command) {
 		return err
 	})
 	fl.Func("facts", `only where facts match a query in JSON, such as ["AND", [["os__icontains", "debian"]]]`, func(text string) (err error) {
-		t.facts, err = python.ReadJSON([]byte(text))
+		if t.facts, err = python.ReadJSON([]byte(text)); err == nil && t.facts == nil {
+			return errEmptySelector
+		}
 		return err
 	})
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -130,18 +124,14 @@ func (t *funcTool) refuse(f funccall.Format, err error) error {
 }
 
 // transmit reads the document, makes the call and returns the answer.
-func (t *funcTool) transmit(ctx context.Context, read func([]byte) (any, error)) (any, error) {
+func (t *funcTool) transmit(ctx context.Context, format funccall.Format) (any, error) {
 	b, err := cli.ReadText(t.a.Stdin, "-", python.MaxDocument)
 	if err != nil {
 		return nil, cli.Usagef("standard input: %v", err)
 	}
-	doc, err := read(b)
+	r, err := parseTransmission(b, format)
 	if err != nil {
 		return nil, cli.Usagef("standard input: %v", err)
-	}
-	r, err := transmissionOf(doc)
-	if err != nil {
-		return nil, err
 	}
 	if t.conn, err = t.a.Dial(ctx); err != nil {
 		return nil, err
@@ -166,41 +156,6 @@ func (t *funcTool) answer(ctx context.Context, r transmission) (any, error) {
 		t.failed = t.failed || funccall.IsError(v)
 	}
 	return values, err
-}
-
-// transmissionOf reads the known keys of a document and ignores the others.
-func transmissionOf(doc any) (transmission, error) {
-	r := transmission{clients: "*", method: "unknown"}
-	keys, ok := doc.(map[string]any)
-	if !ok {
-		return r, cli.Usagef("standard input: wants one object, with the keys clients, module, method, parameters, async")
-	}
-	if v := keys["clients"]; v != nil {
-		r.clients = strings.Join(wordsIn(v), ";")
-	}
-	if strings.TrimSpace(r.clients) == "" {
-		return r, cli.Usagef("clients: it names no machine")
-	}
-	if v := keys["module"]; v != nil {
-		r.module = textOf(v)
-	}
-	if v := keys["method"]; v != nil {
-		r.method = textOf(v)
-	}
-	switch v := keys["parameters"].(type) {
-	case nil:
-	case []any:
-		r.args = v
-	default:
-		r.args = []any{v}
-	}
-	switch v := keys["async"].(type) {
-	case bool:
-		r.async = v
-	default:
-		r.async = !slices.Contains([]string{"", "0", "f", "false", "n"}, strings.ToLower(textOf(v)))
-	}
-	return r, nil
 }
 
 // begin orders the call and returns the job's id.
@@ -249,6 +204,7 @@ func (t *funcTool) local(ctx context.Context, r transmission) (any, error) {
 	case "open_job_ids":
 		return t.openJobs(ctx)
 	case "list_minions", "local.utils.list_minions":
+		t.down.ignore = true
 		opt, err := t.options(ctx, r.clients)
 		if err != nil {
 			return nil, err

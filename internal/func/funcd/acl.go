@@ -1,6 +1,7 @@
 package funcd
 
 import (
+	"bytes"
 	"crypto/x509"
 	"encoding/asn1"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -37,6 +39,10 @@ func ParseACL(text []byte) ([]Entry, error) {
 	if len(text) > MaxACL {
 		return nil, fmt.Errorf("%w: the file has %d bytes, more than %d", ErrACL, len(text), MaxACL)
 	}
+	text, err := FileText(text)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %v", ErrACL, err)
+	}
 	var entries []Entry
 	var problems []error
 	n := 0
@@ -58,6 +64,16 @@ func ParseACL(text []byte) ([]Entry, error) {
 		entries = append(entries, e)
 	}
 	return entries, errors.Join(problems...)
+}
+
+// FileText is input.Text for Func's files, in which a bad line leaves the others in force. So a NUL byte
+// becomes U+FFFD, and spoils only its line.
+func FileText(b []byte) ([]byte, error) {
+	b, err := input.Decode(b)
+	if err != nil {
+		return nil, err
+	}
+	return input.Text(bytes.ReplaceAll(b, []byte{0}, []byte("\ufffd")))
 }
 
 // ParseLine parses one line of an access list that is not a comment. The error wraps ErrACL.

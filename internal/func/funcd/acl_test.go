@@ -23,6 +23,14 @@ func pemOf(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
+func TestACLAsEditorsSaveIt(t *testing.T) {
+	for _, text := range []string{"\ufeff* = a.b\r\n", "# old Mac\r* = a.b\r", "\xff\xfe*\x00=\x00a\x00.\x00b\x00"} {
+		if got, err := ParseACL([]byte(text)); err != nil || len(got) != 1 || got[0].String() != "* = a.b" {
+			t.Errorf("ParseACL(%q) = %v, %v; want * = a.b", text, got, err)
+		}
+	}
+}
+
 func TestParseACL(t *testing.T) {
 	const text = "# a comment\n\n  \nWeb1-123 = test.add, command.*  service.status\r\noperator/* = *\n" +
 		"no equals\na = b = c\n= x\na b = x\nc =\nü = x\nd = \x01\n * = *.info"

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -30,10 +30,46 @@ func ReadJSON(b []byte) (any, error) {
 	})
 }
 
-// ReadYAML is ReadJSON for YAML. Dates and non-string keys become strings.
-func ReadYAML(b []byte) (any, error) {
+// ReadYAML is ReadJSON for YAML. Dates stay the texts that they are, and keys become texts. So do numbers
+// below textKeys at the top of the document, where 010 is a name and not 8.
+func ReadYAML(b []byte, textKeys ...string) (any, error) {
 	d := yaml.NewDecoder(bytes.NewReader(b))
-	return read(b, d.Decode, func() error { return d.Decode(new(yaml.Node)) })
+	decode := func(v any) error {
+		var doc yaml.Node
+		if err := d.Decode(&doc); err != nil {
+			return err
+		}
+		for _, top := range doc.Content {
+			if err := keepText(top, false, textKeys); err != nil {
+				return err
+			}
+		}
+		err := doc.Decode(v)
+		if e, ok := errors.AsType[*yaml.TypeError](err); ok {
+			return errors.New(e.Errors[0])
+		}
+		return err
+	}
+	return read(b, decode, func() error { return d.Decode(new(yaml.Node)) })
+}
+
+// keepText marks the dates in n as texts, and with numbers its numbers too. It refuses keys that are not
+// scalars.
+func keepText(n *yaml.Node, numbers bool, textKeys []string) error {
+	if tag := n.ShortTag(); n.Kind == yaml.ScalarNode && (tag == "!!timestamp" || numbers && (tag == "!!int" || tag == "!!float")) {
+		n.Tag = "!!str"
+	}
+	for i, child := range n.Content {
+		isMap, isKey := n.Kind == yaml.MappingNode, i%2 == 0
+		if isMap && isKey && (child.Kind == yaml.MappingNode || child.Kind == yaml.SequenceNode) {
+			return fmt.Errorf("line %d: a list or an object stands in the place of a key, as in a {{ variable }} that was not filled in", child.Line)
+		}
+		named := isMap && !isKey && slices.Contains(textKeys, n.Content[i-1].Value)
+		if err := keepText(child, numbers || named, nil); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // read decodes a document and refuses trailing data.
@@ -70,8 +106,6 @@ func toXMLRPC(v any) any {
 		return xmlrpc.Whole(int64(v))
 	case uint64:
 		return float64(v) // more than 63 bits
-	case time.Time:
-		return v.Format(time.RFC3339Nano)
 	case []any:
 		for i := range v {
 			v[i] = toXMLRPC(v[i])

@@ -11,6 +11,8 @@ import (
 	"dominion/internal/func/xmlrpc"
 )
 
+func readYAML(b []byte) (any, error) { return ReadYAML(b, "names") }
+
 // formats are those that are both read and written.
 var formats = []struct {
 	name  string
@@ -18,7 +20,7 @@ var formats = []struct {
 	write func(any) (string, error)
 }{
 	{"json", ReadJSON, func(v any) (string, error) { return JSON(v), nil }},
-	{"yaml", ReadYAML, YAML},
+	{"yaml", readYAML, YAML},
 }
 
 // Python's own yaml and json read what we write as what it was.
@@ -57,13 +59,17 @@ func TestRead(t *testing.T) {
 		doc, want string // a Python literal, or a part of the error
 	}{
 		{ReadJSON, `{"a": [1, 1.0, 1e3, 99999999999, true, null, "x"]}`, "{'a': [1, 1.0, 1000.0, 99999999999, True, None, 'x']}"},
-		{ReadYAML, "a: [1, 1.0, yes, 'yes', 99999999999, ~]\nb: 2001-01-01\n3: {}", "{'3': {}, 'a': [1, 1.0, 'yes', 'yes', 99999999999, None], 'b': '2001-01-01T00:00:00Z'}"},
+		{readYAML, "a: [1, 1.0, yes, 'yes', 99999999999, ~]\nb: 2001-01-01\n3: {}", "{'3': {}, 'a': [1, 1.0, 'yes', 'yes', 99999999999, None], 'b': '2001-01-01'}"},
+		{readYAML, "[2027-1-2, 2027-01-02 10:00:00, 2027-01-02T10:00:00+01:00, {2027-01-02: 12:30}]", "['2027-1-2', '2027-01-02 10:00:00', '2027-01-02T10:00:00+01:00', {'2027-01-02': '12:30'}]"},
+		{readYAML, "{names: [010, 1e3, 10.10, ~], other: {names: 10}}", "{'names': ['010', '1e3', '10.10', None], 'other': {'names': 10}}"},
+		{readYAML, "a: 1\nb: {{ x }}", "bad document: line 2: a list or an object stands in the place of a key"},
+		{readYAML, "a: 1\na: 2", `bad document: line 2: mapping key "a" already defined at line 1`},
 		{ReadJSON, `{} {}`, "something behind it"},
-		{ReadYAML, "a\n---\nb", "something behind it"},
+		{readYAML, "a\n---\nb", "something behind it"},
 		{ReadJSON, ``, "there is none"},
-		{ReadYAML, "", "there is none"},
+		{readYAML, "", "there is none"},
 		{ReadJSON, `{'a': 1}`, "invalid character"},
-		{ReadYAML, "a: b: c", "mapping values are not allowed"},
+		{readYAML, "a: b: c", "mapping values are not allowed"},
 		{ReadJSON, strings.Repeat(" ", MaxDocument+1), "more than 4194304 bytes"},
 	} {
 		v, err := c.read([]byte(c.doc))

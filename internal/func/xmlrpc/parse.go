@@ -63,7 +63,9 @@ func newParser(doc []byte) (*parser, error) {
 	if len(doc) > MaxDocument {
 		return nil, fmt.Errorf("%w: %d bytes are more than %d", ErrMalformed, len(doc), MaxDocument)
 	}
-	return &parser{d: xml.NewDecoder(bytes.NewReader(doc))}, nil
+	d := xml.NewDecoder(bytes.NewReader(doc))
+	d.CharsetReader = func(string, io.Reader) (io.Reader, error) { return nil, errors.New("send UTF-8") }
+	return &parser{d: d}, nil
 }
 
 // token returns the next start tag, end tag or text. XML that XML-RPC does not allow is an error.
