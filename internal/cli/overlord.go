@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -57,6 +58,9 @@ for up to 30 s; a second one ends at once.`,
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if a.Overlord != "" || a.Context != "" {
 			return Usagef("--overlord and --context are for commands that speak to an overlord; this one runs it")
+		}
+		if os.Getpid() == 1 {
+			return runAsInit()
 		}
 		cfg, path, err := LoadConfig(f.config, settings.DefaultConfig, settings.LoadConfig)
 		if err != nil {
