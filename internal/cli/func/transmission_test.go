@@ -40,7 +40,7 @@ func TestParseTransmission(t *testing.T) {
 		{`"hosts": "a"`, `unknown key "hosts"; did you mean clients`},
 		{`"modul": "a"`, `unknown key "modul"; did you mean module`},
 		{`"mehtod": "a"`, `unknown key "mehtod"; did you mean method`},
-		{`"paramters": 1`, `unknown key "paramters"; did you mean parameters`},
+		{`"parameterz": 1`, `unknown key "parameterz"; did you mean parameters`},
 		{`"asnyc": true`, `unknown key "asnyc"; did you mean async`},
 		{`"forks": 1`, `unknown key "forks"; did you mean nforks`},
 		{`"exclude": "a"`, `unknown key "exclude"; the keys are clients, `},

@@ -76,8 +76,8 @@ func environment(a account, machine string, more map[string]string) (list []stri
 		"PATH": defaultPath, "HOME": a.home, "USER": a.name, "LOGNAME": a.name, "LANG": "C.UTF-8", "DOMINION_MACHINE": machine,
 	}
 	for k, v := range more {
-		if k == "" || strings.ContainsAny(k, "=\x00") || strings.ContainsRune(v, 0) {
-			return nil, "", call.Errorf(call.Invalid, "environment variable %q: a name needs a character and no =, and neither takes a zero byte", k)
+		if k == "" || strings.ContainsAny(k, "= \t\n\x00") || strings.ContainsRune(v, 0) {
+			return nil, "", call.Errorf(call.Invalid, "environment variable %q: a name needs a character, and no = or blank; neither name nor value takes a zero byte", k)
 		}
 		vars[k] = v
 	}
