@@ -9,7 +9,6 @@ import (
 	"os"
 	"path"
 	"slices"
-	"time"
 
 	"dominion/call"
 	"dominion/internal/modules/run"
@@ -18,18 +17,16 @@ import (
 
 // machine locates the package database. Tests use their own.
 type machine struct {
+	root string   // prefix of the files that are read without a program
 	env  []string // added to the environment of all programs
 	dnf  []string // added to the arguments of dnf
 	rpm  []string // added to the arguments of rpm
 	only string   // "apt" or "dnf"; empty: detect it
+
+	skipUnavailable bool // of one call: go on without a repository that cannot be reached
 }
 
 var here machine
-
-// slowStop gives apt and dnf time to stop cleanly.
-var slowStop = run.Runner{Grace: 30 * time.Second, Cancel: 30 * time.Second, Idle: run.System.Idle, Cgroup: run.System.Cgroup}
-
-const lockTick = 500 * time.Millisecond // retry interval for the lock
 
 // missing implements Module.Missing.
 func (m machine) missing() string {
@@ -45,7 +42,7 @@ const noManager = "this machine has neither apt nor dnf (looked for apt-get with
 func (m machine) manager(env *module.Env) (manager, error) {
 	apt, aptErr := run.Find("apt-get")
 	query, queryErr := run.Find("dpkg-query")
-	dnf, dnfErr := run.Find("dnf5", "dnf")
+	dnf, dnfErr := run.Find("dnf", "dnf5")
 	rpm, rpmErr := run.Find("rpm")
 	info, err := os.Stat("/var/lib/dpkg/status")
 	byApt := errors.Join(aptErr, queryErr) == nil && (m.only == "apt" || m.only == "" && err == nil && info.Size() > 0)
@@ -54,7 +51,7 @@ func (m machine) manager(env *module.Env) (manager, error) {
 		cache, err := run.Find("apt-cache")
 		return &aptManager{tools: tools{m: m, env: env}, apt: apt, cache: cache, query: query}, err
 	case errors.Join(dnfErr, rpmErr) == nil && m.only != "apt":
-		return &dnfManager{tools: tools{m: m, env: env}, dnf: dnf, rpm: rpm}, nil
+		return &dnfManager{tools: tools{m: m, env: env}, dnf: dnf, rpm: rpm, dialect: dialectOf(dnf)}, nil
 	}
 	return nil, call.Errorf(call.Failed, noManager)
 }
@@ -65,13 +62,26 @@ type tools struct {
 	env *module.Env
 }
 
-func (t tools) output(ctx context.Context, file string, args ...string) (string, error) {
+func (t tools) command(file string, args ...string) run.Command {
 	c := run.Tool(t.env, file, args...)
 	c.Env = run.Environment(append([]string{
 		"DEBIAN_FRONTEND=noninteractive", "APT_LISTCHANGES_FRONTEND=none", "NEEDRESTART_MODE=l", "COLUMNS=200",
 	}, t.m.env...)...)
 	c.KeepStdout = 16 << 20 // a large machine has some 5000 packages
-	out, err := slowStop.Output(ctx, c)
+	return c
+}
+
+// output runs a program that changes no package, and so may be stopped at any time.
+func (t tools) output(ctx context.Context, file string, args ...string) (string, error) {
+	out, err := run.System.Output(ctx, t.command(file, args...))
+	return string(out), err
+}
+
+// transaction runs a program that changes packages. It runs to its end, whatever happens to the call.
+func (t tools) transaction(ctx context.Context, file string, args ...string) (string, error) {
+	c := t.command(file, args...)
+	c.Env = append(c.Env, ownMark)
+	out, err := run.Detached(ctx, c)
 	return string(out), err
 }
 
@@ -85,6 +95,7 @@ func (m machine) list(ctx context.Context, env *module.Env, in ListIn) (Packages
 	}
 	all = slices.DeleteFunc(all, func(p Package) bool { ok, _ := path.Match(in.Pattern, p.Name); return !ok || p.removed() })
 	out := Packages{Manager: mgr.name(), Packages: all[:min(len(all), maxPackages)], Cut: max(0, len(all)-maxPackages)}
+	out.Busy = mgr.holder(ctx).program
 	if out.Packages == nil {
 		out.Packages = []Package{}
 	}
@@ -97,22 +108,27 @@ func (m machine) known(ctx context.Context, env *module.Env) (manager, inventory
 	if err != nil {
 		return nil, nil, err
 	}
+	all, err := listSorted(ctx, mgr)
+	return mgr, all, err
+}
+
+func listSorted(ctx context.Context, mgr manager) (inventory, error) {
 	all, err := mgr.list(ctx)
 	if err != nil {
-		return nil, nil, fmt.Errorf("list packages: %w", err)
+		return nil, fmt.Errorf("list packages: %w", err)
 	}
 	slices.SortFunc(all, func(a, b Package) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch), cmp.Compare(a.Version, b.Version))
 	})
-	return mgr, all, nil
+	return all, nil
 }
 
 func (m machine) installed(ctx context.Context, env *module.Env, in NamesIn) (Installed, error) {
-	_, all, err := m.known(ctx, env)
+	mgr, all, err := m.known(ctx, env)
 	if err != nil {
 		return Installed{}, err
 	}
-	out := Installed{All: true}
+	out := Installed{All: true, Busy: mgr.holder(ctx).program}
 	for _, name := range in.Names {
 		s := all.state(name)
 		out.All = out.All && s.Installed
@@ -130,33 +146,6 @@ func versions(all []Package) map[string][]string {
 	return v
 }
 
-func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pending, error) {
-	mgr, have, err := m.known(ctx, env)
-	if err != nil {
-		return Pending{}, err
-	}
-	if in.Refresh {
-		if err := m.retryLocked(ctx, mgr, time.Minute, mgr.refresh); err != nil {
-			return Pending{}, fmt.Errorf("fetch the lists: %w", err)
-		}
-	}
-	all, err := mgr.pending(ctx)
-	if err != nil {
-		return Pending{}, fmt.Errorf("look for newer versions: %w", err)
-	}
-	slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
-	out := Pending{Manager: mgr.name(), Updates: all[:min(len(all), maxUpdates)], Cut: max(0, len(all)-maxUpdates)}
-	if out.Updates == nil {
-		out.Updates = []Update{}
-	}
-	held, err := mgr.heldBack(ctx, have)
-	if err != nil {
-		return Pending{}, err
-	}
-	out.Held, out.Cut = held[:min(len(held), maxHeld)], out.Cut+max(0, len(held)-maxHeld)
-	return out, nil
-}
-
 // with adds the changes to an answer, sorted and cut to maxChanges. A change that names no version gets
 // the installed one.
 func (c Changed) with(changes []Change, before []Package) Changed {
@@ -171,27 +160,6 @@ func (c Changed) with(changes []Change, before []Package) Changed {
 	})
 	c.Changed, c.Changes = len(changes) > 0, changes[:min(len(changes), maxChanges)]
 	return c
-}
-
-// retryLocked retries f while another program holds the lock, for at most limit.
-func (m machine) retryLocked(ctx context.Context, mgr manager, limit time.Duration, f func(context.Context) error) error {
-	late := time.NewTimer(limit)
-	defer late.Stop()
-	tick := time.NewTicker(lockTick)
-	defer tick.Stop()
-	for {
-		err := f(ctx)
-		if err == nil || !mgr.locked(err) {
-			return err
-		}
-		select {
-		case <-tick.C:
-		case <-late.C:
-			return fmt.Errorf("another program has held the packages' lock for %s: %w", limit, err)
-		case <-ctx.Done():
-			return fmt.Errorf("another program holds the packages' lock (%v): %w", err, context.Cause(ctx))
-		}
-	}
 }
 
 // difference returns the changes between two lists of installed packages.

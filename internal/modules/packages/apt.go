@@ -1,7 +1,6 @@
 package packages
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,8 +46,25 @@ func parseDpkg(out string) []Package {
 }
 
 func (a *aptManager) refresh(ctx context.Context) error {
-	_, err := a.output(ctx, a.apt, "-qq", "update")
-	return err
+	r, err := run.System.Run(ctx, a.command(a.apt, "-qq", "-o", "APT::Update::Error-Mode=any", "update"))
+	switch {
+	case r == nil:
+		return err
+	case err != nil:
+		return fmt.Errorf("apt-get: %w%s", err, r.Words())
+	case strings.Contains(r.Words(), "W: Failed to fetch"): // apt before 2.1.16 has no Error-Mode, and exits with 0
+		return fmt.Errorf("apt-get%s", r.Words())
+	}
+	return nil
+}
+
+func (a *aptManager) holder(context.Context) holder {
+	return lockHolder(a.m.root+"/var/lib/dpkg/lock-frontend", a.m.root+"/var/lib/dpkg/lock")
+}
+
+// interrupted reports whether apt-get refuses to work until dpkg has configured what an earlier run left.
+func interrupted(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "dpkg was interrupted")
 }
 
 // locked matches the messages of apt and dpkg, because they have no exit status for a held lock.
@@ -58,55 +74,20 @@ func (a *aptManager) locked(err error) bool {
 		strings.Contains(s, "locked by another process")
 }
 
-func (a *aptManager) pending(ctx context.Context) ([]Update, error) {
-	return a.updates(ctx)
-}
-
-func (a *aptManager) heldBack(ctx context.Context, have inventory) ([]Update, error) {
-	held := have.where(Package.held)
-	if len(held) == 0 {
-		return nil, nil
-	}
-	all, err := a.updates(ctx, "--ignore-hold", allowHeld)
-	if err != nil {
-		return nil, fmt.Errorf("look for newer versions of held packages: %w", err)
-	}
-	slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
-	return slices.DeleteFunc(all, func(u Update) bool { return len(held.named(u.Name)) == 0 }), nil
-}
-
 const allowHeld = "--allow-change-held-packages"
 
-// get runs apt-get. It replaces apt's advice to use an option that a call cannot pass.
+// get runs apt-get for work that changes no package.
 func (a *aptManager) get(ctx context.Context, args ...string) (string, error) {
 	out, err := a.output(ctx, a.apt, args...)
-	if err != nil && strings.Contains(err.Error(), allowHeld) {
-		err = call.Errorf(call.Failed, "this would change a held package; apt-mark showhold lists the holds, and apt-mark unhold NAME lifts one")
-	}
-	return out, err
+	return out, explainHold(err)
 }
 
-func (a *aptManager) configure(ctx context.Context) error {
-	dpkg, err := run.Find("dpkg")
-	if err == nil {
-		_, err = a.output(ctx, dpkg, "--force-confdef", "--force-confold", "--configure", "--pending")
+// explainHold replaces apt's advice to use an option that a call cannot pass.
+func explainHold(err error) error {
+	if err != nil && strings.Contains(err.Error(), allowHeld) {
+		return call.Errorf(call.Failed, "this would change a held package; apt-mark showhold lists the holds, and apt-mark unhold NAME lifts one")
 	}
 	return err
-}
-
-// updates returns the installed packages that dist-upgrade would replace.
-func (a *aptManager) updates(ctx context.Context, options ...string) ([]Update, error) {
-	plan, err := a.simulate(ctx, append(options, "dist-upgrade")...)
-	if err != nil {
-		return nil, err
-	}
-	var all []Update
-	for _, s := range plan {
-		if s.verb == "Inst" && s.from != "" {
-			all = append(all, Update{Name: s.name, Arch: s.arch, From: s.from, To: s.to, Origin: s.origin})
-		}
-	}
-	return all, nil
 }
 
 // verb returns the arguments of apt-get for a task.
@@ -119,7 +100,12 @@ func (a *aptManager) verb(t task) []string {
 	if t.downgrade {
 		words = append(words, "--allow-downgrades")
 	}
+	if t.security || t.verb == fixBroken {
+		words = append(words, "--no-remove")
+	}
 	switch {
+	case t.verb == fixBroken:
+		return append(words, "--fix-broken", "install")
 	case t.verb == "install":
 		words = append(words, "install")
 	case t.verb == "remove" && t.purge:
@@ -129,7 +115,7 @@ func (a *aptManager) verb(t task) []string {
 	case len(t.names) == 0:
 		return append(words, "--with-new-pkgs", "upgrade") // never removes a package
 	default:
-		words = append(words, "--only-upgrade", "install")
+		words = append(words, "-o", "APT::Get::Mark-Auto=true", "--only-upgrade", "install") // a dependency stays marked as one
 	}
 	return append(append(words, "--"), t.names...)
 }
@@ -162,12 +148,27 @@ func (a *aptManager) simulate(ctx context.Context, words ...string) ([]step, err
 	return parseSimulation(out), nil
 }
 
-func (a *aptManager) do(ctx context.Context, t task) error {
-	if err := a.check(ctx, t); err != nil {
-		return err
+func (a *aptManager) download(ctx context.Context, t task) ([]Change, error) {
+	if t.verb == configure {
+		return nil, nil
 	}
-	_, err := a.get(ctx, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
-	return err
+	changes, err := a.plan(ctx, t)
+	if err == nil && slices.ContainsFunc(changes, func(c Change) bool { return c.To != "" }) {
+		_, err = a.get(ctx, append([]string{"-qq", "--yes", "--download-only"}, a.verb(t)...)...)
+	}
+	return changes, err
+}
+
+func (a *aptManager) do(ctx context.Context, t task) (string, error) {
+	if t.verb != configure {
+		out, err := a.transaction(ctx, a.apt, append([]string{"-qq", "--yes"}, a.verb(t)...)...)
+		return out, explainHold(err)
+	}
+	dpkg, err := run.Find("dpkg")
+	if err != nil {
+		return "", err
+	}
+	return a.transaction(ctx, dpkg, "--force-confdef", "--force-confold", "--configure", "--pending")
 }
 
 // check verifies that each name is a known package. apt-get treats any other name as a regular expression,

@@ -1,7 +1,6 @@
 package packages
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,20 +9,24 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/modules/run"
 	"dominion/module"
 )
 
 const maxNamed = 10 // packages in one error
 
 func (m machine) install(ctx context.Context, env *module.Env, in InstallIn) (Changed, error) {
+	m.skipUnavailable = in.SkipUnavailable
 	return m.act(ctx, env, order{
 		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, task: task{verb: "install", names: in.Names, downgrade: in.Downgrade},
 	})
 }
 
 func (m machine) upgrade(ctx context.Context, env *module.Env, in UpgradeIn) (Changed, error) {
+	m.skipUnavailable = in.SkipUnavailable
 	return m.act(ctx, env, order{
-		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0, task: task{verb: "upgrade", names: in.Names},
+		refresh: in.Refresh, wait: in.LockWait, dry: in.DryRun, all: len(in.Names) == 0,
+		task: task{verb: "upgrade", names: in.Names, security: in.Security},
 	})
 }
 
@@ -54,63 +57,44 @@ func (o order) covers(p Package) bool {
 	return o.all || slices.ContainsFunc(o.names, func(name string) bool { return means(name, p.Name, p.Arch) })
 }
 
+// hasWork reports whether the order may change something.
+func (o order) hasWork(have inventory) bool {
+	return o.all || slices.ContainsFunc(o.names, func(name string) bool { return o.needs(name, have) })
+}
+
 func (m machine) act(ctx context.Context, env *module.Env, o order) (Changed, error) {
-	mgr, before, err := m.known(ctx, env)
+	mgr, err := m.manager(env)
 	if err != nil {
 		return Changed{}, err
 	}
-	out := Changed{Manager: mgr.name()}
+	s := &session{order: o, mgr: mgr, touched: map[string]bool{}, out: Changed{Manager: mgr.name()}}
 	if o.refresh {
-		if err := m.retryLocked(ctx, mgr, o.wait, mgr.refresh); err != nil {
-			return out, fmt.Errorf("fetch the lists: %w", err)
+		if s.out.Warning, err = m.refresh(ctx, mgr, o.wait); err != nil {
+			return s.out, err
 		}
 	}
-	have, err := m.configure(ctx, mgr, o, before)
-	if err != nil {
+	if err := s.begin(ctx); err != nil {
+		return s.out, err
+	}
+	before := s.have
+	planned, err := s.run(ctx)
+	if errors.Is(err, run.ErrStillRunning) {
+		return s.out, err
+	}
+	changes := planned
+	if !o.dry {
+		changes = difference(before.where(Package.present), s.have.where(Package.present))
+		// Another program may have had the lock between two of our steps.
+		changes = slices.DeleteFunc(changes, func(c Change) bool { return !s.touched[c.Name] && !s.touched[c.Name+"."+c.Arch] })
+	}
+	out := s.out.with(withStates(changes, before, s.have), before.where(Package.present))
+	if err != nil && ctx.Err() != nil {
 		return out, err
 	}
-	o.names = slices.DeleteFunc(slices.Clone(o.names), func(name string) bool { return !o.needs(name, have) })
-	if out.Held, err = o.blocked(ctx, mgr, have); err != nil {
-		return out, err
+	if err == nil {
+		out.KeptBack = s.keptBack(changes)
 	}
-	o.names = slices.DeleteFunc(o.names, func(name string) bool { return have.named(name).has(Package.held) })
-	var changes []Change
-	after := have
-	switch {
-	case len(o.names) == 0 && !o.all:
-	case o.dry:
-		changes, err = mgr.plan(ctx, o.task)
-		if err == nil {
-			after = o.expected(have)
-		}
-	default:
-		if err = m.do(ctx, mgr, o, have); ctx.Err() != nil {
-			return out, err
-		}
-		var listErr error
-		if after, listErr = mgr.list(ctx); listErr != nil {
-			return out, cmp.Or(err, fmt.Errorf("list packages: %w", listErr))
-		}
-		changes = difference(before.where(Package.present), after.where(Package.present))
-	}
-	return out.with(withStates(changes, before, after), before.where(Package.present)), o.explain(err, out.Held, after)
-}
-
-// configure finishes unpacked packages if the order wants one of them, and returns the new inventory.
-// apt-get alone leaves triggers pending, and refuses all work after dpkg was interrupted.
-func (m machine) configure(ctx context.Context, mgr manager, o order, have inventory) (inventory, error) {
-	if o.verb == "remove" || !have.where(Package.unfinished).has(o.covers) {
-		return have, nil
-	}
-	if o.dry {
-		return have.finished(Package.unconfigured), nil
-	}
-	// Ignore other failures: apt-get may fix them with a dependency or a newer version, or else reports
-	// them.
-	if err := m.retryLocked(ctx, mgr, o.wait, mgr.configure); err != nil && mgr.locked(err) {
-		return nil, err
-	}
-	return mgr.list(ctx)
+	return out, s.explain(err, out.Held, s.have)
 }
 
 // expected returns the states that the packages have if the order succeeds.
@@ -121,8 +105,8 @@ func (o order) expected(have inventory) inventory {
 	return have.finished(func(p Package) bool { return p.unconfigured() || p.lacksFiles() && o.covers(p) })
 }
 
-// do carries out the order. It first reinstalls the packages whose files are incomplete.
-func (m machine) do(ctx context.Context, mgr manager, o order, have inventory) error {
+// unpackAgain returns the task that unpacks again the order's packages whose files are incomplete.
+func (o order) unpackAgain(have inventory) task {
 	again := task{verb: "install", reinstall: true, downgrade: o.downgrade}
 	for _, p := range have.where(Package.lacksFiles) {
 		if i := slices.IndexFunc(o.names, func(name string) bool { return means(name, p.Name, p.Arch) }); i >= 0 {
@@ -131,24 +115,13 @@ func (m machine) do(ctx context.Context, mgr manager, o order, have inventory) e
 			again.names = append(again.names, p.Name+":"+p.Arch)
 		}
 	}
-	return m.retryLocked(ctx, mgr, o.wait, func(ctx context.Context) error {
-		if o.verb != "remove" && len(again.names) > 0 {
-			if err := mgr.do(ctx, again); err != nil {
-				return err
-			}
-		}
-		return mgr.do(ctx, o.task)
-	})
+	return again
 }
 
 // blocked returns the held packages that the order would otherwise change.
-func (o order) blocked(ctx context.Context, mgr manager, have inventory) ([]string, error) {
+func (o order) blocked(have inventory, updates []Update) []string {
 	held := have.where(Package.held).where(o.covers)
 	if o.verb == "upgrade" {
-		updates, err := mgr.heldBack(ctx, held)
-		if err != nil {
-			return nil, err
-		}
 		held = held.where(func(p Package) bool {
 			return p.unfinished() || slices.ContainsFunc(updates, func(u Update) bool { return u.Name == p.Name })
 		})
@@ -160,7 +133,7 @@ func (o order) blocked(ctx context.Context, mgr manager, have inventory) ([]stri
 		}
 		names = append(names, p.Name)
 	}
-	return names, nil
+	return names
 }
 
 // explain returns the order's error. Unlike apt-get, it names the held and unfinished packages.

@@ -2,6 +2,8 @@ package packages
 
 import (
 	"context"
+	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -11,7 +13,28 @@ import (
 
 type dnfManager struct {
 	tools
+	dialect
 	dnf, rpm string // paths of the programs
+}
+
+// A dialect has the words in which dnf 4 and dnf5 differ. The parsers read the output of both.
+type dialect struct {
+	options    []string // for each run
+	showTable  []string // options that keep a quiet configuration from hiding the transaction table
+	noExcludes []string // options that lift excludes and version locks
+	check      string   // the command that lists updates
+	advisories string   // the command that lists advisories
+}
+
+// dialectOf returns the dialect of a program. Since Fedora 41, dnf is a link to dnf5.
+func dialectOf(file string) dialect {
+	if target, err := filepath.EvalSymlinks(file); err == nil && filepath.Base(target) == "dnf5" {
+		return dialect{noExcludes: []string{"--setopt=disable_excludes=*"}, check: "check-upgrade", advisories: "advisory"}
+	}
+	return dialect{
+		options: []string{"--setopt=exit_on_lock=1", "--color=never"}, showTable: []string{"--setopt=debuglevel=2"},
+		noExcludes: []string{"--disableexcludes=all", "--disableplugin=versionlock"}, check: "check-update", advisories: "updateinfo",
+	}
 }
 
 func (d *dnfManager) name() string { return "dnf" }
@@ -19,12 +42,29 @@ func (d *dnfManager) name() string { return "dnf" }
 // Exit statuses of dnf (dnf(8)).
 const (
 	dnfAborted = 1   // after --assumeno, or an error
-	dnfLocked  = 200 // with exit_on_lock
+	dnfUpdates = 100 // of check-update: there are some
+	dnfLocked  = 200 // of dnf 4, with exit_on_lock
 )
 
-func (d *dnfManager) run(ctx context.Context, words ...string) (string, error) {
-	args := append([]string{"--setopt=exit_on_lock=1"}, d.m.dnf...)
-	return d.output(ctx, d.dnf, append(args, words...)...)
+// args returns the whole arguments of dnf. With complete, an unreachable repository is an error even if its
+// configuration says skip_if_unavailable, as Fedora's does.
+func (d *dnfManager) args(complete bool, words ...string) []string {
+	args := slices.Concat(d.options, d.m.dnf)
+	if complete {
+		args = append(args, "--setopt=*.skip_if_unavailable=0")
+	} else if d.m.skipUnavailable {
+		args = append(args, "--setopt=*.skip_if_unavailable=1")
+	}
+	return append(args, words...)
+}
+
+// query runs a command whose answer is wrong without the lists of all repositories.
+func (d *dnfManager) query(ctx context.Context, words ...string) (string, error) {
+	out, err := d.output(ctx, d.dnf, d.args(!d.m.skipUnavailable, words...)...)
+	if err != nil && strings.Contains(err.Error(), "Failed to download metadata") {
+		err = fmt.Errorf("%s: %w", fetchLists, err)
+	}
+	return out, err
 }
 
 func (d *dnfManager) list(ctx context.Context) ([]Package, error) {
@@ -50,52 +90,77 @@ func parseRPM(out string) []Package {
 }
 
 func (d *dnfManager) refresh(ctx context.Context) error {
-	_, err := d.run(ctx, "--quiet", "--assumeyes", "--refresh", "makecache")
+	words := []string{"--assumeyes", "--refresh", "makecache"} // --quiet would hide the mirror's address
+	_, err := d.output(ctx, d.dnf, d.args(true, words...)...)
+	if err != nil && d.m.skipUnavailable && !d.locked(err) {
+		_, _ = d.output(ctx, d.dnf, d.args(false, words...)...) // dnf stopped at the first repository that failed
+	}
 	return err
+}
+
+// holder looks at rpm's own lock, which every version of dnf holds during a transaction.
+func (d *dnfManager) holder(ctx context.Context) holder {
+	file, err := d.output(ctx, d.rpm, "--eval", "%{_rpmlock_path}")
+	if err != nil {
+		return holder{}
+	}
+	return lockHolder(d.m.root + strings.TrimSpace(file))
 }
 
 func (d *dnfManager) locked(err error) bool {
 	status, ok := run.Status(err)
-	// dnf sometimes exits with status 1 if the lock's holder exits at that moment.
-	return ok && (status == dnfLocked || strings.Contains(err.Error(), " already locked by "))
+	return ok && (status == dnfLocked || slices.ContainsFunc([]string{
+		" already locked by ",                   // dnf 4 sometimes exits with 1 if the holder exits at that moment
+		"Failed to obtain rpm transaction lock", // dnf5
+		"can't create transaction lock",         // rpm
+	}, func(text string) bool { return strings.Contains(err.Error(), text) }))
 }
 
-func (d *dnfManager) pending(ctx context.Context) ([]Update, error) {
-	out, err := d.run(ctx, "--quiet", "repoquery", "--upgrades", "--latest-limit=1", "--qf", `%{name}\t%{evr}\t%{arch}\t%{repoid}\n`)
-	if err != nil {
-		return nil, err
+func (d *dnfManager) available(ctx context.Context, have inventory, security bool) (offer, error) {
+	updates, err := d.updates(ctx, have, security, d.noExcludes...)
+	o := offer{updates: updates, security: security}
+	if err == nil && security && len(updates) == 0 {
+		// dnf 4 writes "Important/Sec." or "security" in each row, and dnf5 "security".
+		if out, err := d.query(ctx, "--quiet", d.advisories, "list", "--all", "--security"); err == nil && !strings.Contains(strings.ToLower(out), "sec") {
+			o.warning = "no repository has security advisories for this machine's packages, so security=true finds nothing"
+		}
 	}
-	installed, err := d.list(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return parseUpgrades(out, installed), nil
+	return o, err
 }
 
-// heldBack finds nothing: rpm has no holds.
-func (d *dnfManager) heldBack(context.Context, inventory) ([]Update, error) { return nil, nil }
-
-// configure does nothing: rpm has no unfinished packages.
-func (d *dnfManager) configure(context.Context) error { return nil }
-
-// parseUpgrades parses the output of pending's dnf call. An older dnf adds its own newline, which causes
-// empty lines.
-func parseUpgrades(out string, installed []Package) []Update {
-	var all []Update
-	for line := range strings.Lines(out) {
-		f := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
-		if len(f) != 4 || f[0] == "" {
-			continue
-		}
-		u := Update{Name: f[0], To: plainVersion(f[1]), Arch: f[2], Origin: f[3]}
-		for _, p := range installed {
-			if p.Name == u.Name && p.Arch == u.Arch {
-				u.From = p.Version
-			}
-		}
-		all = append(all, u)
+func (d *dnfManager) installable(ctx context.Context, have inventory, o offer) (updates, held []Update, err error) {
+	if len(o.updates) == 0 {
+		return nil, nil, nil
 	}
-	return all
+	if updates, err = d.updates(ctx, have, o.security); err != nil {
+		return nil, nil, err
+	}
+	for _, u := range o.updates {
+		if !slices.ContainsFunc(updates, func(v Update) bool { return u.samePackage(v) && u.To == v.To }) {
+			u.Reason = "excluded"
+			held = append(held, u)
+		}
+	}
+	return updates, held, nil
+}
+
+// narrow leaves the choice to dnf's --security.
+func (d *dnfManager) narrow(_ context.Context, t task, _ []Update) (task, bool, error) {
+	return t, true, nil
+}
+
+// updates asks check-update. repoquery ignores the priorities of repositories, and misses a security fix
+// that a later version has replaced.
+func (d *dnfManager) updates(ctx context.Context, have inventory, security bool, options ...string) ([]Update, error) {
+	words := append(slices.Clone(options), d.check)
+	if security {
+		words = append(words, "--security")
+	}
+	out, err := d.query(ctx, words...)
+	if status, ok := run.Status(err); ok && status == dnfUpdates {
+		err = nil
+	}
+	return parseUpgrades(out, have), err
 }
 
 // plainVersion drops an epoch of 0, which is the same as no epoch.
@@ -105,6 +170,9 @@ func plainVersion(evr string) string { return strings.TrimPrefix(evr, "0:") }
 // mistaken for an option.
 func (d *dnfManager) verb(t task) []string {
 	words := []string{t.verb}
+	if t.security {
+		words = append(words, "--security")
+	}
 	for _, n := range t.names {
 		name, version, _ := strings.Cut(n, "=")
 		name, arch, _ := strings.Cut(name, ":")
@@ -120,107 +188,36 @@ func (d *dnfManager) verb(t task) []string {
 }
 
 func (d *dnfManager) plan(ctx context.Context, t task) ([]Change, error) {
-	rows, err := d.table(ctx, t)
-	if err != nil {
-		return nil, err
-	}
-	installed, err := d.list(ctx)
-	if err != nil {
-		return nil, err
-	}
-	have := map[[2]string]string{}
-	for _, p := range installed {
-		have[[2]string{p.Name, p.Arch}] = p.Version
-	}
-	changes := make([]Change, len(rows))
-	for i, r := range rows {
-		if r.replaces {
-			r.From = have[[2]string{r.Name, r.Arch}]
-		}
-		changes[i] = r.Change
-	}
-	return changes, nil
+	return d.table(ctx, t, append([]string{"--assumeno"}, d.verb(t)...))
 }
 
-// table asks dnf what it would do. dnf downgrades without asking, so table refuses a downgrade that the
-// task does not allow.
-func (d *dnfManager) table(ctx context.Context, t task) ([]row, error) {
-	out, err := d.run(ctx, append([]string{"--assumeno"}, d.verb(t)...)...)
+func (d *dnfManager) download(ctx context.Context, t task) ([]Change, error) {
+	if t.verb == "remove" {
+		return d.plan(ctx, t)
+	}
+	return d.table(ctx, t, slices.Concat([]string{"--assumeyes"}, d.verb(t), []string{"--downloadonly"}))
+}
+
+// table runs dnf without a transaction, and returns the changes in its table. dnf downgrades without asking,
+// so table refuses a downgrade that the task does not allow.
+func (d *dnfManager) table(ctx context.Context, t task, words []string) ([]Change, error) {
+	out, err := d.output(ctx, d.dnf, d.args(false, slices.Concat(d.showTable, words)...)...)
 	rows := parseTable(out)
-	if status, ok := run.Status(err); ok && status == dnfAborted && len(rows) > 0 {
-		err = nil // caused by --assumeno
+	if status, ok := run.Status(err); ok && status == dnfAborted && len(rows) > 0 && words[0] == "--assumeno" {
+		err = nil
+	}
+	if err != nil {
+		return nil, err
 	}
 	for _, r := range rows {
-		if r.older && !t.downgrade && err == nil {
-			err = call.Errorf(call.Failed, "%s would become the older version %s; downgrade=true allows that", r.Name, r.To)
+		if r.older && !t.downgrade {
+			return nil, call.Errorf(call.Failed, "%s would become the older version %s; downgrade=true allows that", r.Name, r.To)
 		}
 	}
-	return rows, err
+	installed, err := d.list(ctx)
+	return difference(installed, apply(rows, installed)), err
 }
 
-func (d *dnfManager) do(ctx context.Context, t task) error {
-	if !t.downgrade && slices.ContainsFunc(t.names, func(n string) bool { return strings.Contains(n, "=") }) {
-		if _, err := d.table(ctx, t); err != nil {
-			return err
-		}
-	}
-	_, err := d.run(ctx, append([]string{"--quiet", "--assumeyes"}, d.verb(t)...)...)
-	return err
-}
-
-// row is a row of dnf's transaction table.
-type row struct {
-	Change
-	replaces bool // it replaces a version that the table does not show
-	older    bool
-}
-
-// parseTable parses dnf's transaction table. It has sections such as "Upgrading:", and rows with name,
-// architecture, version, repository and size. A row begins with one space. A line with deeper indentation
-// continues a row that was too long.
-func parseTable(out string) []row {
-	var all []row
-	section := ""
-	var cells []string
-	end := func() {
-		if len(cells) >= 3 {
-			all = append(all, rowOf(section, cells))
-		}
-		cells = nil
-	}
-	for line := range strings.Lines(out) {
-		line = strings.TrimRight(line, "\n ")
-		switch {
-		case strings.HasPrefix(line, "   ") && section != "":
-			if f := strings.Fields(line); len(f) >= 3 && f[0] == "replacing" { // replacing NAME.ARCH VERSION
-				if i := strings.LastIndexByte(f[1], '.'); i > 0 {
-					all = append(all, row{Change: Change{Name: f[1][:i], Arch: f[1][i+1:], From: plainVersion(f[2])}})
-				}
-				continue
-			}
-			cells = append(cells, strings.Fields(line)...)
-		case strings.HasPrefix(line, " ") && section != "":
-			end()
-			cells = strings.Fields(line)
-		default:
-			end()
-			section = ""
-			if s, ok := strings.CutSuffix(line, ":"); ok {
-				section = s
-			}
-		}
-	}
-	end()
-	return all
-}
-
-func rowOf(section string, cells []string) row {
-	c := Change{Name: cells[0], Arch: cells[1], To: plainVersion(cells[2])}
-	switch {
-	case strings.HasPrefix(section, "Removing"):
-		c.From, c.To = c.To, ""
-	case strings.HasPrefix(section, "Upgrading"), strings.HasPrefix(section, "Downgrading"), strings.HasPrefix(section, "Reinstalling"):
-		return row{Change: c, replaces: true, older: section == "Downgrading"}
-	}
-	return row{Change: c}
+func (d *dnfManager) do(ctx context.Context, t task) (string, error) {
+	return d.transaction(ctx, d.dnf, d.args(false, append([]string{"--assumeyes"}, d.verb(t)...)...)...)
 }

@@ -1,6 +1,9 @@
 // Package packages installs, upgrades and removes a machine's packages: with apt on Debian-like systems,
 // with dnf on Fedora-like ones. A call finds its changes by comparing the installed packages before and
 // after. A dry run reports the plan of apt or dnf.
+//
+// A change has two parts. Waiting for the lock, planning and downloading end with the call. The transaction
+// does not (run.Detached), because dpkg and rpm leave packages half installed when they get a signal.
 package packages
 
 import (
@@ -13,11 +16,14 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "package", Missing: here.missing,
-	Doc: "Packages of the machine, by apt or dnf. Files of configuration that somebody changed are kept as they are, and nothing is asked. " +
-		"A method that changes something waits while another program holds the packages' lock. When such a call ends early, apt or dnf get 30 s to come to an orderly end. " +
-		"A name may have an architecture: libc6:amd64, or glibc.i686 with dnf. " +
-		"A package counts as installed only when dpkg has wholly configured it; install and upgrade finish the others. " +
-		"A package that apt holds stays as it is: a call that names it changes the other packages, and then fails. The excludes and version locks of dnf are not reported.",
+	Doc: "Packages of the machine, by apt, dnf 4 or dnf5. Changed configuration files are kept, and nothing is asked. " +
+		"A method that changes something waits while another program holds the packages' lock. " +
+		"A timeout or a cancellation stops a call while it waits or downloads. Once dpkg or rpm has started, it runs to its end, even if the agent is killed; a shutdown waits up to 10 minutes for it. " +
+		"The call then fails and lists the changes as running, and package.list shows busy until they are done. " +
+		"A package counts as installed only when dpkg has wholly configured it; after a crash, the next install or upgrade finishes the others. " +
+		"A repository that cannot be reached is an error when its list is fetched: with refresh=true, and when dnf finds it expired in package.pending or package.upgrade. " +
+		"A package that apt holds stays as it is: a call that names it changes the other packages, and then fails. " +
+		"A name may have an architecture: libc6:amd64, or glibc.i686 with dnf.",
 	Methods: []module.Method{
 		module.Func("list", "Lists installed and unfinished packages, by name.", module.Read, here.list, module.MethodOptions{}),
 		module.Func("installed", "Tells whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
@@ -34,7 +40,7 @@ var long = module.MethodOptions{Timeout: 30 * time.Minute}
 const (
 	maxPackages = 8000 // in one answer, which leaves some 120 bytes for each
 	maxUpdates  = 4000 // likewise 250
-	maxChanges  = 6000 // likewise 170
+	maxChanges  = 6000 // likewise 160
 	maxHeld     = 500
 )
 
@@ -48,6 +54,7 @@ type Packages struct {
 	Manager  string    `json:"manager" doc:"apt or dnf"`
 	Packages []Package `json:"packages" doc:"the packages, by name; 8000 at most"`
 	Cut      int       `json:"cut,omitempty" doc:"packages that were left out"`
+	Busy     string    `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 }
 
 // Package is an installed package.
@@ -68,6 +75,7 @@ type NamesIn struct {
 type Installed struct {
 	Packages []State `json:"packages" doc:"one for each name, as asked"`
 	All      bool    `json:"all" doc:"whether all are installed"`
+	Busy     string  `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 }
 
 // State reports whether a package is installed.
@@ -81,15 +89,19 @@ type State struct {
 
 // PendingIn is the input of pending.
 type PendingIn struct {
-	Refresh bool `json:"refresh" doc:"fetch the lists of what there is before"`
+	Refresh         bool `json:"refresh" doc:"fetch the lists of what there is before"`
+	Security        bool `json:"security" doc:"only packages that lack a security fix: a version from a suite such as bookworm-security, or one that an advisory of dnf names"`
+	SkipUnavailable bool `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
 
 // Pending is the answer of pending.
 type Pending struct {
 	Manager string   `json:"manager" doc:"apt or dnf"`
 	Updates []Update `json:"updates" doc:"the packages, by name; 4000 at most"`
-	Held    []Update `json:"held,omitempty" doc:"updates that a hold prevents, which apt-mark unhold lifts; 500 at most"`
+	Held    []Update `json:"held,omitempty" doc:"updates that an upgrade leaves out, each with its reason; 500 at most"`
 	Cut     int      `json:"cut,omitempty" doc:"packages that were left out"`
+	Busy    string   `json:"busy,omitempty" doc:"the program that is changing packages right now"`
+	Warning string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped repository, or no source of security fixes"`
 }
 
 // Update is an installed package for which there is a newer version.
@@ -99,23 +111,27 @@ type Update struct {
 	From   string `json:"from" doc:"the version that is installed"`
 	To     string `json:"to" doc:"the newest version"`
 	Origin string `json:"origin,omitempty" doc:"where that comes from, as apt or dnf name it"`
+	Reason string `json:"reason,omitempty" doc:"only under held: hold (apt-mark hold), phased (not yet this machine's turn), dependencies (apt cannot meet them), or excluded (by dnf's configuration, or a version lock of dnf 4)"`
 }
 
 // InstallIn is the input of install.
 type InstallIn struct {
-	Names     []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
-	Refresh   bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
-	Downgrade bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
-	LockWait  time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
-	DryRun    bool          `json:"dry_run" doc:"only say what would change"`
+	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
+	Refresh         bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
+	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
+	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
+	DryRun          bool          `json:"dry_run" doc:"only say what would change"`
+	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
 
 // UpgradeIn is the input of upgrade.
 type UpgradeIn struct {
-	Names    []string      `json:"names" doc:"the packages; when left out all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
-	Refresh  bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
-	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
-	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
+	Names           []string      `json:"names" doc:"the packages; when left out all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
+	Refresh         bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
+	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
+	DryRun          bool          `json:"dry_run" doc:"only say what would change"`
+	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
+	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
 
 // RemoveIn is the input of remove.
@@ -128,10 +144,14 @@ type RemoveIn struct {
 
 // Changed is the answer of methods that change something.
 type Changed struct {
-	Manager string   `json:"manager" doc:"apt or dnf"`
-	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
-	Changes []Change `json:"changes,omitempty" doc:"what changed, or would, by name; 6000 at most"`
-	Held    []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; 500 at most"`
+	Manager  string   `json:"manager" doc:"apt or dnf"`
+	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
+	Changes  []Change `json:"changes,omitempty" doc:"what changed, or would, by name; 6000 at most"`
+	Held     []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; 500 at most"`
+	KeptBack []string `json:"kept_back,omitempty" doc:"other packages whose newer version an upgrade leaves out: phased, excluded, or with dependencies that need a removal or cannot be met; 500 at most"`
+	Running  []Change `json:"running,omitempty" doc:"the changes of a transaction that goes on after the call has ended; 6000 at most"`
+	Note     string   `json:"note,omitempty" doc:"what goes on after the call has ended"`
+	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped repository, or no source of security fixes"`
 }
 
 // Change is one package that changed.
@@ -146,29 +166,46 @@ type Change struct {
 
 // A manager is apt or dnf.
 type manager interface {
+	name() string
 	// list returns, in any order, the packages that are at least partly on the machine.
 	list(ctx context.Context) ([]Package, error)
-	refresh(ctx context.Context) error
-	pending(ctx context.Context) ([]Update, error)
-	// heldBack returns the updates of the held packages in have.
-	heldBack(ctx context.Context, have inventory) ([]Update, error)
-	// configure finishes the packages that are unpacked.
-	configure(ctx context.Context) error
 	// verify returns the output of rpm --verify or dpkg --verify for a package.
 	verify(ctx context.Context, p Package) (string, error)
+
+	// refresh fetches the lists. It fails if one of them cannot be fetched.
+	refresh(ctx context.Context) error
+	// available returns the newer versions of the packages in have, whatever keeps them back.
+	available(ctx context.Context, have inventory, security bool) (offer, error)
+	// installable splits an offer into the updates that an upgrade takes, and the others with their reasons.
+	installable(ctx context.Context, have inventory, o offer) (updates, held []Update, err error)
+	// narrow returns an upgrade that takes only the given security updates. ok is false if it takes none.
+	narrow(ctx context.Context, t task, updates []Update) (_ task, ok bool, err error)
+
 	// plan returns the changes that do would make.
 	plan(ctx context.Context, t task) ([]Change, error)
-	do(ctx context.Context, t task) error
-	// locked reports whether an error means that another program holds the lock.
+	// download is like plan, and also fetches the packages.
+	download(ctx context.Context, t task) ([]Change, error)
+	// do runs the transaction, and returns its output. The error may wrap run.ErrStillRunning.
+	do(ctx context.Context, t task) (string, error)
+
+	// holder returns the program that is changing packages.
+	holder(ctx context.Context) holder
+	// locked reports whether an error means that another program holds a lock.
 	locked(err error) bool
-	name() string
 }
+
+// Verbs that repair dpkg's database. rpm has no unfinished packages.
+const (
+	configure = "configure"  // finish the packages that are unpacked
+	fixBroken = "fix-broken" // install what these need
+)
 
 // task is an operation on packages.
 type task struct {
-	verb      string // install, upgrade or remove
+	verb      string // install, upgrade, remove, configure or fixBroken
 	names     []string
 	purge     bool
 	downgrade bool
 	reinstall bool // unpack the packages again
+	security  bool
 }

@@ -22,6 +22,13 @@ import (
 // pkg is a package of the test's repository.
 type pkg struct{ name, version, needs string }
 
+// extras are the rarer parts of a package.
+type extras struct {
+	script   string // runs after its files are in place
+	control  string // more lines of the control file or the spec
+	security bool   // it comes from the security suite, or has an advisory
+}
+
 var offered = []pkg{
 	{"base", "1.0", ""},
 	{"app", "2.0", "base"},
@@ -30,16 +37,18 @@ var offered = []pkg{
 	{"a-package-with-quite-a-long-name-that-does-not-fit-in-any-column", "1.0", "base"},
 }
 
-var newer = pkg{"base", "1.1", ""}
+var newerBase = pkg{"base", "1.1", ""}
 
 // repo is a repository, and an empty machine that installs from it.
 type repo struct {
 	machine
-	add  func(t *testing.T, p pkg) // to the repository
-	lock func(t *testing.T) (unlock func())
-	rel  string // what the manager adds to a version
-	root string // of the machine
+	addWith func(t *testing.T, p pkg, x extras) // to the repository
+	dir     string                              // has the repository and the configuration
+	lock    func(t *testing.T) (unlock func())
+	rel     string // what the manager adds to a version
 }
+
+func (r repo) add(t *testing.T, p pkg) { r.addWith(t, p, extras{}) }
 
 func needs(t *testing.T, tools ...string) {
 	t.Helper()
@@ -94,15 +103,23 @@ func aptRepo(t *testing.T) repo {
 	write(t, dir+"/apt.conf", fmt.Sprintf(`Dir "%[1]s"; Dir::State::status "%[1]s/var/lib/dpkg/status"; Dir::Bin::dpkg "/usr/bin/dpkg"; Dir::Bin::methods "/usr/lib/apt/methods";
 Dir::Etc::parts "%[1]s/etc/apt/apt.conf.d"; Dir::Etc::main "apt.conf"; Dir::Log "%[1]s/var/log/apt"; APT::Sandbox::User "root";`, root))
 	return repo{
-		root:    root,
-		machine: machine{only: "apt", env: []string{"APT_CONFIG=" + dir + "/apt.conf", "DPKG_ROOT=" + root}},
-		add: func(t *testing.T, p pkg) {
-			d := t.TempDir()
+		dir:     dir,
+		machine: machine{root: root, only: "apt", env: []string{"APT_CONFIG=" + dir + "/apt.conf", "DPKG_ROOT=" + root, "DPKG_FORCE=script-chrootless,unsafe-io,downgrade"}},
+		addWith: func(t *testing.T, p pkg, x extras) {
+			d, pool := t.TempDir(), pool
+			if x.security {
+				pool = dir + "/fixes"
+				write(t, root+"/etc/apt/sources.list.d/fixes.list", "deb [trusted=yes] file:"+pool+" ./\n")
+			}
 			control := fmt.Sprintf("Package: %s\nVersion: %s\nArchitecture: all\nMaintainer: x <x@example.org>\nDescription: a test\n", p.name, p.version)
 			if p.needs != "" {
 				control += "Depends: " + p.needs + "\n"
 			}
+			control += x.control
 			write(t, d+"/DEBIAN/control", control)
+			if x.script != "" {
+				must(t, os.WriteFile(d+"/DEBIAN/postinst", []byte("#!/bin/sh\n"+x.script+"\n"), 0o755))
+			}
 			write(t, d+"/usr/share/"+p.name+"/version", p.version)
 			file := fmt.Sprintf("%s/%s_%s_all.deb", pool, p.name, p.version)
 			if err := os.MkdirAll(pool, 0o755); err != nil {
@@ -115,13 +132,16 @@ Dir::Etc::parts "%[1]s/etc/apt/apt.conf.d"; Dir::Etc::main "apt.conf"; Dir::Log 
 			}
 			index, _ := os.ReadFile(pool + "/Packages")
 			write(t, pool+"/Packages", string(index)+fmt.Sprintf("%sFilename: ./%s\nSize: %d\nSHA256: %x\n\n", control, filepath.Base(file), len(b), sha256.Sum256(b)))
+			if index, _ := os.ReadFile(pool + "/Packages"); x.security {
+				write(t, pool+"/Release", fmt.Sprintf("Label: Debian-Security\nDate: Thu, 01 Jan 2026 00:00:00 UTC\nSHA256:\n %x %d Packages\n", sha256.Sum256(index), len(index)))
+			}
 		},
 		lock: func(t *testing.T) func() {
 			f, err := os.OpenFile(root+"/var/lib/dpkg/lock-frontend", os.O_RDWR|os.O_CREATE, 0o640)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := unix.FcntlFlock(f.Fd(), unix.F_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
+			if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
 				t.Fatal(err)
 			}
 			return func() { f.Close() }
@@ -133,21 +153,29 @@ Dir::Etc::parts "%[1]s/etc/apt/apt.conf.d"; Dir::Etc::main "apt.conf"; Dir::Log 
 func dnfRepo(t *testing.T) repo {
 	needs(t, "dnf", "rpm", "rpmbuild", "createrepo_c")
 	dir := t.TempDir()
-	pool := dir + "/repo"
-	write(t, dir+"/dnf.conf", fmt.Sprintf("[main]\nreposdir=%[1]s/none\ncachedir=%[1]s/cache\nlogdir=%[1]s/log\npersistdir=%[1]s/persist\nplugins=0\ngpgcheck=0\nmodule_platform_id=platform:el9\n[test]\nname=test\nbaseurl=file://%[1]s/repo\nmetadata_expire=1\n", dir))
+	pool, advisories := dir+"/repo", ""
+	write(t, dir+"/dnf.conf", fmt.Sprintf("[main]\nreposdir=%[1]s/none\ncachedir=%[1]s/cache\nlogdir=%[1]s/log\npersistdir=%[1]s/persist\nplugins=0\ngpgcheck=0\nbest=0\nmodule_platform_id=platform:el9\n[test]\nname=test\nbaseurl=file://%[1]s/repo\nmetadata_expire=1\nskip_if_unavailable=1\n", dir))
 	return repo{
 		rel:     "-1",
-		root:    dir + "/root",
-		machine: machine{only: "dnf", dnf: []string{"--config", dir + "/dnf.conf", "--installroot", dir + "/root", "--releasever", "9"}, rpm: []string{"--root", dir + "/root"}},
-		add: func(t *testing.T, p pkg) {
+		dir:     dir,
+		machine: machine{root: dir + "/root", only: "dnf", dnf: []string{"--config", dir + "/dnf.conf", "--installroot", dir + "/root", "--releasever", "9"}, rpm: []string{"--root", dir + "/root"}},
+		addWith: func(t *testing.T, p pkg, x extras) {
 			spec := t.TempDir() + "/x.spec"
 			text := fmt.Sprintf("Name: %s\nVersion: %s\nRelease: 1\nSummary: a test\nLicense: x\nBuildArch: noarch\n", p.name, p.version)
 			if p.needs != "" {
 				text += "Requires: " + p.needs + "\n"
 			}
-			write(t, spec, text+fmt.Sprintf("%%description\na test\n%%install\nmkdir -p %%{buildroot}/usr/share/%[1]s\nprintf %[2]s > %%{buildroot}/usr/share/%[1]s/version\n%%files\n/usr/share/%[1]s/version\n", p.name, p.version))
+			text += x.control
+			write(t, spec, text+fmt.Sprintf("%%description\na test\n%%install\nmkdir -p %%{buildroot}/usr/share/%[1]s\nprintf %[2]s > %%{buildroot}/usr/share/%[1]s/version\n%%files\n/usr/share/%[1]s/version\n", p.name, p.version)+"%post -p <lua>\n"+x.script+"\n")
 			do(t, "rpmbuild", "-bb", "--quiet", "--define", "_topdir "+dir+"/build", "--define", "_rpmdir "+pool, spec)
 			do(t, "createrepo_c", "-q", pool)
+			if x.security {
+				advisories += fmt.Sprintf(`<update type="security"><id>FIX-%[1]s</id><pkglist><collection><package name="%[1]s" version="%[2]s" release="1" epoch="0" arch="noarch"/></collection></pkglist></update>`, p.name, p.version)
+			}
+			if advisories != "" {
+				write(t, dir+"/updateinfo.xml", "<updates>"+advisories+"</updates>")
+				do(t, "modifyrepo_c", dir+"/updateinfo.xml", pool+"/repodata")
+			}
 		},
 		lock: func(t *testing.T) func() {
 			other := exec.Command("sleep", "100")
@@ -189,19 +217,24 @@ func methods(t *testing.T, m machine) func(name string, in any) (string, error) 
 
 type args map[string]any
 
-func TestFleetPackages(t *testing.T) {
-	for _, kind := range []struct {
-		name string
-		make func(t *testing.T) repo
-	}{{"apt", aptRepo}, {"dnf", dnfRepo}} {
-		t.Run(kind.name, func(t *testing.T) {
-			r := kind.make(t)
-			for _, p := range offered {
-				r.add(t, p)
-			}
-			everything(t, kind.name, r)
+// eachManager runs a test with apt and with dnf, side by side.
+func eachManager(t *testing.T, test func(t *testing.T, name string, r repo)) {
+	t.Parallel()
+	for name, newRepo := range map[string]func(*testing.T) repo{"apt": aptRepo, "dnf": dnfRepo} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, name, newRepo(t))
 		})
 	}
+}
+
+func TestFleetPackages(t *testing.T) {
+	eachManager(t, func(t *testing.T, name string, r repo) {
+		for _, p := range offered {
+			r.add(t, p)
+		}
+		everything(t, name, r)
+	})
 }
 
 func everything(t *testing.T, name string, r repo) {
@@ -252,7 +285,7 @@ func everything(t *testing.T, name string, r repo) {
 	check("missing", "verify", args{}, fmt.Sprintf(`{"manager":"%s","packages":4,"files":[{"package":"base","file":"/usr/share/base/version","problems":["missing"],"config":false}]}`, name), "")
 	check("nothing is newer", "pending", args{}, fmt.Sprintf(`{"manager":"%s","updates":[]}`, name), "")
 	check("nothing to upgrade", "upgrade", args{}, same, "")
-	r.add(t, newer)
+	r.add(t, newerBase)
 	<-time.After(1100 * time.Millisecond) // dnf's lists expire after a second
 	got, err := call("pending", args{"refresh": true})
 	if want := fmt.Sprintf(`{"name":"base","arch":"%s","from":"1.0%s","to":"1.1%s","origin":"`, arch, r.rel, r.rel); err != nil || !strings.Contains(got, want) {

@@ -1,6 +1,9 @@
 package packages
 
 import (
+	"errors"
+	"os"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -78,9 +81,106 @@ func TestParseLists(t *testing.T) {
 	if d := cmp.Diff([]Package{{"a", "1-1", "noarch", "", false}, {"b", "2:1-1", "x86_64", "", false}}, rpm); d != "" {
 		t.Errorf("rpm (-want +got):\n%s", d)
 	}
-	up := parseUpgrades("a\t0:2-1\tnoarch\tmain\n\nb\t2:2-1\tx86_64\tmain\nbroken\n", rpm)
-	if d := cmp.Diff([]Update{{"a", "noarch", "1-1", "2-1", "main"}, {"b", "x86_64", "2:1-1", "2:2-1", "main"}}, up); d != "" {
-		t.Errorf("upgrades (-want +got):\n%s", d)
+}
+
+func TestParseUpgrades(t *testing.T) {
+	have := parseRPM("a\t1-1\tnoarch\npython3.12\t2:1-1\tx86_64\nkernel\t5.14.0-427\tx86_64\nkernel\t5.14.0-70\tx86_64\n")
+	got := parseUpgrades(`Upgrades (available for reinstall, available for upgrade)
+a.x86_64          0:2-1       main
+a.src             2-1         source
+python3.12.x86_64
+                  2:2-1       main
+kernel.x86_64     5.14.0-503  baseos
+Security: kernel-core-5.14.0-427.x86_64 is an installed security update
+Obsoleting Packages
+new.noarch        1-1         main
+    a.noarch      1-1         @main
+`, have)
+	want := []Update{{"a", "x86_64", "1-1", "2-1", "main", ""}, {"python3.12", "x86_64", "2:1-1", "2:2-1", "main", ""}, {"kernel", "x86_64", "5.14.0-427", "5.14.0-503", "baseos", ""}}
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("-want +got:\n%s", d)
+	}
+}
+
+// The table is written after the source of dnf5 5.2 and its users' reports; no test runs dnf5.
+func TestDnf5Table(t *testing.T) {
+	have := parseRPM("python3.12\t3.12.7-1\tx86_64\nkernel\t6.11.2-300\tx86_64\nkernel\t6.11.3-300\tx86_64\nold.tool\t1-1\tnoarch\ndoc\t1-1\tx86_64\nstuck\t1-1\tnoarch\n")
+	rows := parseTable(`Package                  Arch   Version          Repository      Size
+Removing:                                                             
+ kernel                  x86_64 6.11.2-300       updates      0.0   B
+Upgrading:
+ python3.12              x86_64 0:3.12.8-1       updates     31.8 KiB
+   replacing python3.12  x86_64 0:3.12.7-1       <unknown>   31.8 KiB
+ doc                     noarch 2-1              updates      1.0 KiB
+  replacing doc          x86_64 1-1              fedora       1.0 KiB
+Installing:
+ kernel                  x86_64 6.11.4-300       updates      0.0   B
+ tool                    noarch 1:2-1            updates      1.0 MiB
+   replacing old.tool    noarch 1-1              fedora       1.0 MiB
+Installing weak dependencies:
+ extra                   noarch 1-1              fedora       1.0 KiB
+Changing reason:
+ stuck                   noarch 1-1              fedora       1.0 KiB
+   Dependency -> User
+Installing groups:
+ C Development Tools and Libraries
+Skipping packages with broken dependencies:
+ stuck                   noarch 2-1              updates      1.0 KiB
+
+Transaction Summary:
+ Installing:         3 packages
+ Upgrading:          2 packages
+`)
+	want := []Change{
+		{"doc", "noarch", "", "2-1", "", ""},
+		{"doc", "x86_64", "1-1", "", "", ""},
+		{"extra", "noarch", "", "1-1", "", ""},
+		{"kernel", "x86_64", "6.11.2-300", "6.11.4-300", "", ""},
+		{"old.tool", "noarch", "1-1", "", "", ""},
+		{"python3.12", "x86_64", "3.12.7-1", "3.12.8-1", "", ""},
+		{"tool", "noarch", "", "1:2-1", "", ""},
+	}
+	if d := cmp.Diff(want, Changed{}.with(difference(have, apply(rows, have)), nil).Changes); d != "" {
+		t.Errorf("-want +got:\n%s", d)
+	}
+}
+
+// A script stands in for dnf5, and fails as its source does when another transaction runs.
+func TestDnf5Lock(t *testing.T) {
+	dir := t.TempDir()
+	script := "#!/bin/sh\necho \"$*: Transaction failed: Failed to obtain rpm transaction lock. Another transaction is in progress.\" >&2; exit 1\n"
+	if err := errors.Join(os.WriteFile(dir+"/dnf5", []byte(script), 0o755), os.Symlink("dnf5", dir+"/dnf")); err != nil {
+		t.Fatal(err)
+	}
+	d := &dnfManager{dnf: dir + "/dnf", dialect: dialectOf(dir + "/dnf")}
+	_, err := d.do(t.Context(), task{verb: "upgrade", security: true})
+	if err == nil || !d.locked(err) || !strings.Contains(err.Error(), "exit 1: --assumeyes upgrade --security: ") {
+		t.Errorf("do: %v; want the lock's error, and no option of dnf 4", err)
+	}
+}
+
+func TestSecuritySources(t *testing.T) {
+	got := parseSecuritySources(`Package files:
+ 100 /var/lib/dpkg/status
+     release a=now
+ 500 http://debian.example/ buster/updates/main amd64 Packages
+     release v=10,o=Debian,a=oldstable,n=buster,l=Debian-Security,c=main,b=amd64
+     origin debian.example
+ 510 http://esm.example/ubuntu jammy-infra-security/main amd64 Packages
+     release v=22.04,o=UbuntuESM,a=jammy-infra-security,n=jammy,l=UbuntuESM,c=main,b=amd64
+ 500 http://mirror.example/it-security/ubuntu jammy-updates/main amd64 Packages
+     release v=22.04,o=Ubuntu,a=jammy-updates,n=jammy,l=Ubuntu,c=main,b=amd64
+ 500 file:/srv bookworm-security/main amd64 Packages
+     release c=main
+Pinned packages:
+`)
+	want := map[string]bool{
+		"http://debian.example/ buster/updates/main amd64 Packages":          true,
+		"http://esm.example/ubuntu jammy-infra-security/main amd64 Packages": true,
+		"file:/srv bookworm-security/main amd64 Packages":                    true,
+	}
+	if d := cmp.Diff(want, got); d != "" {
+		t.Errorf("-want +got:\n%s", d)
 	}
 }
 
@@ -132,6 +232,9 @@ func FuzzParse(f *testing.F) {
 		}
 		parseUpgrades(out, nil)
 		parsePolicy(out)
+		parseUpgradable(out)
+		parseSecuritySources(out)
+		parseVersionTables(out)
 	})
 }
 

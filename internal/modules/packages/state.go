@@ -8,13 +8,14 @@ import (
 // States of a package, as dpkg(1) names them. An installed package has the empty state.
 const (
 	configFiles    = "config-files"
+	unpacked       = "unpacked"
 	halfInstalled  = "half-installed"
 	reinstRequired = "reinst-required"
 )
 
 // dpkgStates maps the status letters of dpkg-query(1) to states.
 var dpkgStates = map[byte]string{
-	'i': "", 'c': configFiles, 'H': halfInstalled, 'U': "unpacked", 'F': "half-configured", 'W': "triggers-awaited", 't': "triggers-pending",
+	'i': "", 'c': configFiles, 'H': halfInstalled, 'U': unpacked, 'F': "half-configured", 'W': "triggers-awaited", 't': "triggers-pending",
 }
 
 func (p Package) removed() bool      { return p.State == configFiles }

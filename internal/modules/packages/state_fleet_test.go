@@ -42,7 +42,6 @@ const succeeds = "} <nil>"
 func twoInstalled(t *testing.T) repo {
 	t.Helper()
 	r := aptRepo(t)
-	r.env = append(r.env, "DPKG_FORCE=script-chrootless,unsafe-io")
 	r.add(t, pkg{"one", "1", ""})
 	r.add(t, pkg{"two", "1", ""})
 	r.says(t, "install", names("one", "two").and("refresh"), succeeds)
@@ -50,6 +49,7 @@ func twoInstalled(t *testing.T) repo {
 }
 
 func TestFleetUnfinished(t *testing.T) {
+	t.Parallel()
 	r := twoInstalled(t)
 	for state, status := range map[string]string{
 		"unpacked": "ok unpacked", "half-configured": "ok half-configured",
@@ -86,6 +86,7 @@ func TestFleetUnfinished(t *testing.T) {
 }
 
 func TestFleetHeld(t *testing.T) {
+	t.Parallel()
 	r := twoInstalled(t)
 	r.setStatus(t, "one", "hold ok installed")
 	r.says(t, "upgrade", names("one"), `"changed":false`+succeeds)

@@ -1,0 +1,98 @@
+package packages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/module"
+)
+
+const (
+	pendingLockWait = time.Minute
+	fetchLists      = "fetch the lists (skip_unavailable=true goes on without them)"
+)
+
+// An offer is what the repositories have for a machine.
+type offer struct {
+	updates  []Update
+	security bool   // it has only security updates
+	warning  string // why it may be incomplete
+	stale    string // a warning that holds unless the lists were just fetched
+}
+
+// warnings joins the offer's warnings to an earlier one.
+func (o offer) warnings(earlier string, refreshed bool) string {
+	all := []string{earlier, o.warning}
+	if !refreshed {
+		all = append(all, o.stale)
+	}
+	return strings.Join(slices.DeleteFunc(all, func(s string) bool { return s == "" }), ". ")
+}
+
+func (u Update) samePackage(v Update) bool { return u.Name == v.Name && u.Arch == v.Arch }
+
+// refresh fetches the lists. With skipUnavailable, a list that cannot be fetched is only a warning.
+func (m machine) refresh(ctx context.Context, mgr manager, lockWait time.Duration) (warning string, err error) {
+	switch err = retryLocked(ctx, mgr, lockWait, mgr.refresh); {
+	case err == nil:
+		return "", nil
+	case gaveUp(ctx, err):
+		return "", fmt.Errorf("fetch the lists: %w", err)
+	case m.skipUnavailable:
+		return "some lists were not fetched: " + err.Error(), nil
+	}
+	return "", fmt.Errorf("%s: %w", fetchLists, err)
+}
+
+// lookForUpdates returns the offer for a machine. dnf needs a lock even for that.
+func lookForUpdates(ctx context.Context, mgr manager, lockWait time.Duration, have inventory, security bool) (o offer, err error) {
+	err = retryLocked(ctx, mgr, lockWait, func(ctx context.Context) (err error) {
+		o, err = mgr.available(ctx, have, security)
+		return err
+	})
+	if err != nil {
+		return o, fmt.Errorf("look for newer versions: %w", err)
+	}
+	return o, nil
+}
+
+func (m machine) pending(ctx context.Context, env *module.Env, in PendingIn) (Pending, error) {
+	m.skipUnavailable = in.SkipUnavailable
+	mgr, err := m.manager(env)
+	if err != nil {
+		return Pending{}, err
+	}
+	var warning string
+	if in.Refresh {
+		if warning, err = m.refresh(ctx, mgr, pendingLockWait); err != nil {
+			return Pending{}, err
+		}
+	}
+	have, err := listSorted(ctx, mgr)
+	if err != nil {
+		return Pending{}, err
+	}
+	o, err := lookForUpdates(ctx, mgr, pendingLockWait, have, in.Security)
+	if err != nil {
+		return Pending{}, err
+	}
+	var updates, held []Update
+	if err := retryLocked(ctx, mgr, pendingLockWait, func(ctx context.Context) (err error) {
+		updates, held, err = mgr.installable(ctx, have, o)
+		return err
+	}); err != nil {
+		return Pending{}, fmt.Errorf("look for newer versions: %w", err)
+	}
+	for _, all := range [][]Update{updates, held} {
+		slices.SortFunc(all, func(a, b Update) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.Arch, b.Arch)) })
+	}
+	return Pending{
+		Manager: mgr.name(), Busy: mgr.holder(ctx).program, Warning: o.warnings(warning, in.Refresh),
+		Updates: append([]Update{}, updates[:min(len(updates), maxUpdates)]...), Held: held[:min(len(held), maxHeld)],
+		Cut: max(0, len(updates)-maxUpdates) + max(0, len(held)-maxHeld),
+	}, nil
+}
