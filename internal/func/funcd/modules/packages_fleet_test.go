@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -83,6 +84,16 @@ func TestFleetPackages(t *testing.T) {
 	offer(t, pool, "base", "1:1.1-1")
 	m.gives(t, `["1:base-1.1-1.all"]`, "yumcmd.check_update", []string{"*"})
 	m.gives(t, `[]`, "yumcmd.check_update", "app x*")
+	status, err := os.ReadFile("/var/lib/dpkg/status")
+	if err != nil {
+		t.Fatal(err)
+	}
+	write(t, "/var/lib/dpkg/status", strings.NewReplacer(
+		"base\nStatus: install", "base\nStatus: hold", "app\nStatus: install ok installed", "app\nStatus: install ok half-configured",
+	).Replace(string(status)))
+	m.gives(t, `{"installed": ["1:base-1.0-2.all", "seed-0.1.all"], "updates": ["1:base-1.1-1.all"]}`, "yumcmd.get_package_lists")
+	m.gives(t, `[]`, "rpms.glob", "app")
+	write(t, "/var/lib/dpkg/status", string(status))
 	m.gives(t, `{"updates": ["1:base-1.1-1.all"]}`, "yumcmd.get_package_lists", "updates")
 	m.gives(t, `"command: update b* x*\nNo update matched for x*\n1:base-1.1-1.all\n"`, "yumcmd.update", "b* x*")
 

@@ -41,7 +41,10 @@ func rpms() funcd.Module {
 }
 
 // installed is a package in an answer of the module package.
-type installed struct{ Name, Version, Arch string }
+type installed struct{ Name, Version, Arch, State string }
+
+// unfinished reports whether dpkg has not wholly configured a package. Func's lists cannot show that.
+func (p installed) unfinished() bool { return p.State != "" }
 
 // parts returns name, epoch, version, release and architecture. A release is what comes
 // after the last hyphen, with dpkg too.
@@ -73,6 +76,7 @@ func findPackages(ctx context.Context, env *funcd.Env, pattern string) ([]instal
 
 func listPackages(ctx context.Context, env *funcd.Env, pattern string, flatten bool) ([]any, error) {
 	found, err := findPackages(ctx, env, pattern)
+	found = slices.DeleteFunc(found, installed.unfinished)
 	out := make([]any, len(found))
 	for i, p := range found {
 		name, epoch, version, release, arch := p.parts()

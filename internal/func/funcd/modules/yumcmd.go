@@ -135,7 +135,7 @@ func packageCall(ctx context.Context, env *funcd.Env, action string, names []str
 	case "update":
 		method, in["refresh"] = "package.upgrade", true
 	case "install":
-		in["refresh"] = !dry
+		in["refresh"], in["skip_unavailable"] = !dry, true // Func's callers cannot ask for that
 	}
 	var out struct {
 		Changes []struct{ Name, Arch, From, To string }
@@ -146,7 +146,7 @@ func packageCall(ctx context.Context, env *funcd.Env, action string, names []str
 	lines := make([]string, len(out.Changes))
 	for i, c := range out.Changes {
 		version := cmp.Or(c.To, c.From)
-		lines[i] = installed{c.Name, version, c.Arch}.String() + "\n"
+		lines[i] = installed{Name: c.Name, Version: version, Arch: c.Arch}.String() + "\n"
 	}
 	return lines, nil
 }
@@ -184,8 +184,8 @@ func multiple(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 // package lists.
 func updates(ctx context.Context, env *funcd.Env, refresh bool, filter []string, repo string) ([]any, error) {
 	var found struct {
-		Updates []struct{ Name, Arch, To, Origin string }
-		Cut     int
+		Updates, Held []struct{ Name, Arch, To, Origin, Reason string }
+		Cut           int
 	}
 	if err := env.Call(ctx, "package.pending", map[string]any{"refresh": refresh}, &found); err != nil {
 		return nil, err
@@ -194,10 +194,13 @@ func updates(ctx context.Context, env *funcd.Env, refresh bool, filter []string,
 		return nil, funcd.Raise("there are more updates than fit into one answer")
 	}
 	out := []any{}
-	for _, u := range found.Updates {
+	for _, u := range slices.Concat(found.Updates, found.Held) {
+		if u.Reason == "excluded" { // yum hides these too; apt lists a held package
+			continue
+		}
 		wanted := len(filter) == 0 || slices.ContainsFunc(filter, func(glob string) bool { ok, _ := path.Match(glob, u.Name); return ok })
 		if wanted && strings.Contains(u.Origin, repo) {
-			out = append(out, installed{u.Name, u.To, u.Arch}.String())
+			out = append(out, installed{Name: u.Name, Version: u.To, Arch: u.Arch}.String())
 		}
 	}
 	return out, nil
@@ -212,6 +215,7 @@ func packageLists(ctx context.Context, env *funcd.Env, args []any) (any, error) 
 			if err != nil {
 				return nil, err
 			}
+			all = slices.DeleteFunc(all, installed.unfinished)
 			list := make([]any, len(all))
 			for i, p := range all {
 				list[i] = p.String()
