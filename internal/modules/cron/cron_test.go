@@ -2,6 +2,7 @@ package cron
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -67,6 +68,29 @@ func TestList(t *testing.T) {
 	}
 	if got, err = at(t.TempDir()).list(t.Context(), nil, ListIn{}); err != nil || len(got.Jobs)+len(got.Problems) > 0 {
 		t.Errorf("a machine without cron: %+v, %v", got, err)
+	}
+}
+
+// TestCronie: cronie takes names with dots, but Debian's run-parts does not.
+func TestCronie(t *testing.T) {
+	for release, want := range map[string]string{
+		"os-release":     "/etc/cron.d/nightly.cron /etc/cron.daily/backup.sh /var/spool/cron/tabs/j.doe", // SUSE
+		"debian_version": "/etc/cron.d/nightly.cron /var/spool/cron/tabs/j.doe",
+	} {
+		cmd := exec.Command("sh", "-ec", `umask 077; mkdir -p etc/cron.d etc/cron.daily var/spool/cron/tabs usr/sbin; touch usr/sbin/crond etc/$0
+echo '@daily root true' >etc/cron.d/nightly.cron; echo '@daily true' >var/spool/cron/tabs/j.doe; install /dev/null etc/cron.daily/backup.sh`, release)
+		cmd.Dir = t.TempDir()
+		if out, err := cmd.CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+		got, err := at(cmd.Dir).list(t.Context(), nil, ListIn{})
+		var files []string
+		for _, j := range got.Jobs {
+			files = append(files, j.File)
+		}
+		if err != nil || strings.Join(files, " ") != want {
+			t.Errorf("%s: %+v, %v; want %s", release, got, err, want)
+		}
 	}
 }
 

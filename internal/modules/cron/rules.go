@@ -112,10 +112,11 @@ func (l *lister) checkScript(file string) error {
 		text, _ := l.read(dir + list) // most machines have none
 		return slices.Contains(strings.Split(text, "\n"), name)
 	}
+	debian := l.has("/etc/debian_version") // its run-parts has these rules under cronie too
 	_, st, err := l.stat(file)
 	switch {
 	case err != nil:
-	case l.debian && !plainName().MatchString(name):
+	case debian && !plainName().MatchString(name):
 		err = errName
 	case name == "jobs.deny" || name == "jobs.allow":
 		return os.ErrNotExist // neither a job nor a problem
@@ -123,7 +124,7 @@ func (l *lister) checkScript(file string) error {
 		err = errBackup
 	case st.Mode&0o111 == 0:
 		err = errors.New("it is not executable")
-	case !l.debian && (lists("jobs.deny") || l.has(dir+"jobs.allow") && !lists("jobs.allow")):
+	case !debian && (lists("jobs.deny") || l.has(dir+"jobs.allow") && !lists("jobs.allow")):
 		err = errors.New("jobs.deny or jobs.allow excludes it")
 	default:
 		return nil
