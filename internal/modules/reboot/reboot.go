@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,8 +28,11 @@ import (
 var Module = module.Module{
 	Name: "reboot",
 	Doc: "Restart the machine, through systemd-logind. " +
-		"A call of reboot.now with wait=true is answered when the machine has restarted and its agent is back. While the restart is to come an agent that alone was started again waits on; 25 min after its time the call fails. " +
-		"When the restart is taken back, such a call ends by its time-out.",
+		"reboot.now wait=true ends when the machine and its agent are back. It fails if the machine has not restarted 25 minutes after the planned time, and runs into its timeout if the restart is cancelled. " +
+		"Since systemd 257, a program can block a restart (systemd-inhibit); the error names it, and force=true restarts anyway. " +
+		"A restart is wanted if /run/reboot-required (Debian, Ubuntu) or /run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. " +
+		"With rpm, the other packages of dnf needs-restarting -r count too, such as glibc and systemd, even without that plugin. " +
+		"For patch day, call package.upgrade security=true refresh=true, and then reboot.now if_wanted=true wait=true.",
 	Methods: []module.Method{
 		module.Func("now", "Restarts the machine, at once or after a delay.", module.Destroy, here.now, module.MethodOptions{Timeout: 30 * time.Minute, Resume: here.resume}),
 		module.Func("cancel", "Takes back a restart, or a halt, that has not begun.", module.Change, here.cancel, module.MethodOptions{}),
@@ -51,26 +53,32 @@ type machine struct {
 	bus    string // socket
 	bootID string // file
 	root   string
+
+	rootObeysSince int // the first version of systemd in which inhibitors bind root
 }
 
-var here = machine{bus: bus.Socket, bootID: "/proc/sys/kernel/random/boot_id", root: "/"}
+var here = machine{bus: bus.Socket, bootID: "/proc/sys/kernel/random/boot_id", root: "/", rootObeysSince: 257}
 
 // NowIn is the input of now.
 type NowIn struct {
-	Delay   time.Duration `json:"delay" doc:"how long from now; 2s at least, so that the answer gets out" default:"0s" min:"0s" max:"168h"`
-	Message string        `json:"message" doc:"what those who are logged in are told" max:"512"`
-	Wait    bool          `json:"wait" doc:"let the call end when the machine is back; the call's time-out, 30m unless the order says otherwise, includes the delay"`
-	DryRun  bool          `json:"dry_run" doc:"only say what would change"`
+	Delay    time.Duration `json:"delay" doc:"how long from now; 2s at least, so that the answer gets out" default:"0s" min:"0s" max:"168h"`
+	Message  string        `json:"message" doc:"what those who are logged in are told" max:"512"`
+	Wait     bool          `json:"wait" doc:"let the call end when the machine is back; the call's time-out, 30m unless the order says otherwise, includes the delay"`
+	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
+	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted"`
+	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor"`
 }
 
 // Planned is the answer of now, and of a call that waited.
 type Planned struct {
-	Changed  bool       `json:"changed" doc:"whether the machine restarts, would, or did"`
-	At       *time.Time `json:"at,omitempty" doc:"when it restarts"`
-	Back     bool       `json:"back,omitempty" doc:"whether it has restarted and is back"`
-	BootID   string     `json:"boot_id,omitempty" doc:"of the kernel's start after which it is back"`
-	BootedAt *time.Time `json:"booted_at,omitempty" doc:"when that was"`
-	Seconds  float64    `json:"seconds,omitempty" doc:"from the call until the agent had started again"`
+	Changed   bool       `json:"changed" doc:"whether the machine restarts, would, or did"`
+	At        *time.Time `json:"at,omitempty" doc:"when it restarts"`
+	Back      bool       `json:"back,omitempty" doc:"whether it has restarted and is back"`
+	BootID    string     `json:"boot_id,omitempty" doc:"of the kernel's start after which it is back"`
+	BootedAt  *time.Time `json:"booted_at,omitempty" doc:"when that was"`
+	Seconds   float64    `json:"seconds,omitempty" doc:"from the call until the agent had started again"`
+	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that want the restart"`
+	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores: with force, or before systemd 257"`
 }
 
 // bootNote is the note that a waiting call saves.
@@ -81,14 +89,28 @@ type bootNote struct {
 }
 
 func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, error) {
+	out := Planned{Changed: true}
+	if in.IfWanted {
+		var err error
+		if out.Changed, out.For, err = m.wanted(ctx, env); err != nil || !out.Changed {
+			return Planned{}, err
+		}
+	}
 	l, err := m.dial(ctx)
 	if err != nil {
 		return Planned{}, err
 	}
 	defer l.Close()
+	var binding []string
+	if out.Overrides, binding, err = l.inhibitors(ctx, m.rootObeysSince); err != nil {
+		return Planned{}, err
+	}
+	if len(binding) > 0 && !in.Force {
+		return Planned{}, call.Errorf(call.Failed, "the restart is blocked by %s; try again later, or use force=true", strings.Join(binding, " and "))
+	}
 	begun := time.Now()
 	at := begun.Add(max(in.Delay, soonest)).UTC().Truncate(time.Millisecond)
-	out := Planned{Changed: true, At: &at}
+	out.At = &at
 	if in.DryRun {
 		return out, nil
 	}
@@ -97,10 +119,11 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 			return Planned{}, err
 		}
 	}
-	if err := l.ask(ctx, "SetWallMessage", nil, in.Message, true); err != nil {
-		return Planned{}, fmt.Errorf("tell those who are logged in: %w", err)
+	plan := l.schedule
+	if len(binding) > 0 {
+		plan = l.force
 	}
-	if err := l.ask(ctx, "ScheduleShutdown", nil, "reboot", uint64(at.UnixMicro())); err != nil {
+	if err := plan(ctx, at, in.Message); err != nil {
 		return Planned{}, fmt.Errorf("plan the restart: %w", err)
 	}
 	if in.Wait {
@@ -196,7 +219,7 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 	}
 	out := Cancelled{Changed: true, Kind: kind, At: at}
 	if !in.DryRun {
-		if err := l.ask(ctx, "CancelScheduledShutdown", []any{&out.Changed}); err != nil {
+		if out.Changed, err = l.cancel(ctx); err != nil {
 			return Cancelled{}, fmt.Errorf("take the restart back: %w", err)
 		}
 	}
@@ -205,15 +228,16 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 
 // Status is the answer of status.
 type Status struct {
-	BootID   string     `json:"boot_id" doc:"of this start of the kernel"`
-	BootedAt time.Time  `json:"booted_at" doc:"when it was"`
-	Planned  string     `json:"planned,omitempty" doc:"what is planned: reboot, poweroff or halt"`
-	At       *time.Time `json:"at,omitempty" doc:"when"`
-	Wanted   bool       `json:"wanted" doc:"whether packages were changed that want a restart, as Debian notes it in /run/reboot-required"`
-	For      []string   `json:"for,omitempty" doc:"those packages"`
+	BootID     string     `json:"boot_id" doc:"of this start of the kernel"`
+	BootedAt   time.Time  `json:"booted_at" doc:"when it was"`
+	Planned    string     `json:"planned,omitempty" doc:"what is planned: reboot, poweroff or halt"`
+	At         *time.Time `json:"at,omitempty" doc:"when"`
+	Wanted     bool       `json:"wanted" doc:"whether packages were changed that want a restart"`
+	For        []string   `json:"for,omitempty" doc:"those packages"`
+	Inhibitors []string   `json:"inhibitors,omitempty" doc:"programs that block a restart, with their reasons"`
 }
 
-func (m machine) status(ctx context.Context, _ *module.Env, _ struct{}) (Status, error) {
+func (m machine) status(ctx context.Context, env *module.Env, _ struct{}) (Status, error) {
 	var out Status
 	var err error
 	if out.BootID, err = m.boot(); err != nil {
@@ -222,10 +246,8 @@ func (m machine) status(ctx context.Context, _ *module.Env, _ struct{}) (Status,
 	if out.BootedAt, err = m.bootedAt(); err != nil {
 		return Status{}, fmt.Errorf("read when the machine started: %w", err)
 	}
-	if _, err := os.Stat(filepath.Join(m.root, "run/reboot-required")); err == nil {
-		out.Wanted = true
-		b, _ := os.ReadFile(filepath.Join(m.root, "run/reboot-required.pkgs"))
-		out.For = strings.Fields(string(b[:min(len(b), 64<<10)]))
+	if out.Wanted, out.For, err = m.wanted(ctx, env); err != nil {
+		return Status{}, err
 	}
 	l, err := m.dial(ctx)
 	if errors.As(err, new(*call.Error)) {
@@ -235,6 +257,9 @@ func (m machine) status(ctx context.Context, _ *module.Env, _ struct{}) (Status,
 		return Status{}, err
 	}
 	defer l.Close()
+	if out.Inhibitors, _, err = l.inhibitors(ctx, m.rootObeysSince); err != nil {
+		return Status{}, err
+	}
 	out.Planned, out.At, err = l.planned(ctx)
 	return out, err
 }
@@ -259,6 +284,28 @@ func (m machine) dial(ctx context.Context) (*logind, error) {
 		return nil, err
 	}
 	return l, nil
+}
+
+// schedule lets logind restart the machine. The plan replaces an earlier one.
+func (l *logind) schedule(ctx context.Context, at time.Time, message string) error {
+	if err := l.ask(ctx, "SetWallMessage", nil, message, true); err != nil {
+		return fmt.Errorf("tell those who are logged in: %w", err)
+	}
+	if err := l.ask(ctx, "ScheduleShutdown", nil, "reboot", uint64(at.UnixMicro())); err != nil {
+		return err
+	}
+	_, err := l.stopForced(ctx)
+	return err
+}
+
+// cancel takes back a planned restart, forced or not, and reports whether there was one.
+func (l *logind) cancel(ctx context.Context) (bool, error) {
+	forced, err := l.stopForced(ctx)
+	var scheduled bool
+	if err == nil {
+		err = l.ask(ctx, "CancelScheduledShutdown", []any{&scheduled})
+	}
+	return forced || scheduled, err
 }
 
 // ask calls a method of logind's Manager interface. The bus starts logind if necessary.
@@ -296,6 +343,9 @@ func (l *logind) planned(ctx context.Context) (kind string, at *time.Time, err e
 	kind, _ = pair[0].(string)
 	us, _ := pair[1].(uint64)
 	if kind == "" || us == 0 || us == ^uint64(0) {
+		if at = l.forced(ctx); at != nil {
+			return "reboot", at, nil
+		}
 		return "", nil, nil
 	}
 	return kind, new(time.UnixMicro(int64(us)).UTC()), nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,7 +23,40 @@ func at(t *testing.T, boot string) machine {
 	if err := os.WriteFile(file, []byte(boot+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
+	put(t, dir+"/var/lib/dpkg/status", "Package: dpkg\n")
 	return machine{bus: filepath.Join(dir, "none"), bootID: file, root: dir}
+}
+
+func put(t *testing.T, file, text string) {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o755), os.WriteFile(file, []byte(text), 0o644)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestWanted(t *testing.T) {
+	for file, want := range map[string]string{
+		"boot/config-6.1.0-40-amd64":  "false []",
+		"run/reboot-required":         "true []",
+		"run/reboot-needed":           "true []",
+		"boot/vmlinuz-6.1.0-40-amd64": "true [linux-image-6.1.0-40-amd64]",
+	} {
+		m := at(t, "x")
+		put(t, m.root+"/"+file, "")
+		if got, err := m.status(t.Context(), nil, struct{}{}); err != nil || fmt.Sprint(got.Wanted, got.For) != want {
+			t.Errorf("%s: %+v, %v; want %s", file, got, err, want)
+		}
+		if got := m.newKernels(time.Now().Add(time.Second)); got != nil {
+			t.Errorf("%s: after the next boot, %s is new", file, got)
+		}
+	}
+	if got, err := at(t, "x").now(t.Context(), nil, NowIn{IfWanted: true, Wait: true}); err != nil || got.Changed || got.At != nil {
+		t.Errorf("if_wanted, and it is not: %+v, %v", got, err)
+	}
+	// Written after dnf5's source.
+	if got := parseNeedsRestarting("Updated since boot-up:\n  * glibc\n  * kernel\n\nReboot is required.\n"); fmt.Sprint(got) != "[glibc kernel]" {
+		t.Errorf("parseNeedsRestarting = %s", got)
+	}
 }
 
 func TestResume(t *testing.T) {

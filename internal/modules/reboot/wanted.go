@@ -1,0 +1,132 @@
+package reboot
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"dominion/internal/modules/run"
+	"dominion/module"
+)
+
+const (
+	maxFor   = 200              // packages in one answer
+	dnf5Time = 20 * time.Second // dnf5 waits without a limit for its lock
+)
+
+// corePackages want a restart when rpm installs them, by the rule of dnf needs-restarting -r.
+var corePackages = []string{
+	"kernel", "kernel-core", "kernel-rt", "kernel-rt-core", "kernel-64k", "kernel-uek", "kernel-default",
+	"glibc", "linux-firmware", "microcode_ctl", "systemd", "dbus", "dbus-broker", "dbus-daemon",
+}
+
+// wanted reports whether packages want a restart, and which ones, as far as that is known.
+func (m machine) wanted(ctx context.Context, env *module.Env) (wanted bool, packages []string, err error) {
+	for _, flag := range []string{"run/reboot-required", "run/reboot-needed"} {
+		if _, err := os.Stat(filepath.Join(m.root, flag)); err == nil {
+			wanted = true
+			b, _ := os.ReadFile(filepath.Join(m.root, flag+".pkgs")) // not every package names itself
+			packages = append(packages, strings.Fields(string(b[:min(len(b), 64<<10)]))...)
+		}
+	}
+	since, err := m.startedAt()
+	if err != nil {
+		return false, nil, fmt.Errorf("read when the machine started: %w", err)
+	}
+	var more []string
+	if info, err := os.Stat(filepath.Join(m.root, "var/lib/dpkg/status")); err == nil && info.Size() > 0 {
+		more = m.newKernels(since)
+	} else if more, err = m.newRPMs(ctx, env, since); err != nil {
+		return false, nil, fmt.Errorf("find the packages that want a restart: %w", err)
+	}
+	var once []string
+	for _, name := range append(packages, more...) {
+		if len(once) < maxFor && !slices.Contains(once, name) {
+			once = append(once, name)
+		}
+	}
+	return wanted || len(once) > 0, once, nil
+}
+
+// startedAt returns when process 1 started. In a container that is later than the kernel's boot. Both figures
+// follow a clock that was set since.
+func (m machine) startedAt() (time.Time, error) {
+	at, err := m.bootedAt()
+	b, _ := os.ReadFile("/proc/1/stat") // hidden from other users with hidepid
+	if f := strings.Fields(string(b[strings.LastIndexByte(string(b), ')')+1:])); len(f) > 19 {
+		ticks, _ := strconv.ParseInt(f[19], 10, 64) // field 22 of proc_pid_stat(5), in hundredths of a second
+		at = at.Add(time.Duration(ticks) * 10 * time.Millisecond)
+	}
+	return at, err
+}
+
+// newKernels returns the Debian kernel packages that were unpacked after a time. Debian sets the flag for a
+// kernel only if unattended-upgrades is installed. A comparison of versions would restart a machine that
+// boots an older kernel on purpose again and again.
+func (m machine) newKernels(since time.Time) (packages []string) {
+	files, _ := filepath.Glob(filepath.Join(m.root, "boot/vmlinu[xz]-*")) // the pattern is valid
+	for _, file := range files {
+		var st syscall.Stat_t
+		if syscall.Stat(file, &st) == nil && time.Unix(st.Ctim.Unix()).After(since) { // dpkg keeps the package's mtime
+			packages = append(packages, "linux-image-"+filepath.Base(file)[len("vmlinuz-"):])
+		}
+	}
+	return packages
+}
+
+// newRPMs returns the core packages that were installed after a time. It asks rpm, because minimal systems
+// lack dnf's plugin.
+func (m machine) newRPMs(ctx context.Context, env *module.Env, since time.Time) (packages []string, err error) {
+	rpm, err := run.Find("rpm")
+	if err != nil {
+		return nil, nil // neither dpkg nor rpm
+	}
+	core := slices.Clone(corePackages)
+	lists, _ := filepath.Glob(filepath.Join(m.root, "etc/dnf/plugins/needs-restarting.d/*.conf")) // the pattern is valid
+	for _, file := range lists {
+		b, _ := os.ReadFile(file) // dnf skips a directory too
+		core = append(core, strings.Fields(string(b))...)
+	}
+	out, err := run.Output(ctx, env, rpm, "--root", m.root, "-qa", "--nodigest", "--nosignature", "--qf", `%{INSTALLTIME} %{NAME}\n`)
+	if err != nil {
+		return nil, err
+	}
+	for line := range strings.Lines(string(out)) {
+		when, name, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if at, _ := strconv.ParseInt(when, 10, 64); at > since.Unix() && slices.Contains(core, name) {
+			packages = append(packages, name)
+		}
+	}
+	packages = append(packages, advised(ctx, env)...)
+	slices.Sort(packages)
+	return packages, nil
+}
+
+// advised asks dnf5, which also knows the packages for which an advisory suggests a restart. It returns
+// nothing if dnf5, its plugin or its cached lists are missing.
+func advised(ctx context.Context, env *module.Env) []string {
+	dnf, err := run.Find("dnf5")
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dnf5Time)
+	defer cancel()
+	out, _ := run.Output(ctx, env, dnf, "--cacheonly", "needs-restarting") // it exits with 1 if it names a package
+	return parseNeedsRestarting(string(out))
+}
+
+// parseNeedsRestarting returns the names in lines such as "  * kernel".
+func parseNeedsRestarting(out string) (packages []string) {
+	for line := range strings.Lines(out) {
+		if f := strings.Fields(line); len(f) == 2 && f[0] == "*" {
+			packages = append(packages, f[1])
+		}
+	}
+	return packages
+}
