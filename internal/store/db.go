@@ -78,6 +78,7 @@ type DB struct {
 	problems problems
 	head     audit.Checkpoint // newest committed
 	headNote []byte
+	groups   map[string]struct{} // see ChangedGroups
 
 	sealKey seal.Key // of the arguments of open jobs
 }

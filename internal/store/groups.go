@@ -1,6 +1,10 @@
 package store
 
-import "context"
+import (
+	"context"
+	"maps"
+	"slices"
+)
 
 // Group is a named set of machines.
 type Group struct {
@@ -18,13 +22,37 @@ func scanGroup(s scanner) (Group, error) {
 
 // PutGroup creates or replaces a group.
 func (tx *Tx) PutGroup(ctx context.Context, g Group) error {
+	tx.groups = append(tx.groups, g.Name)
 	return tx.exec(ctx, "INSERT INTO machine_groups (name, members, live, live_where) VALUES ($1, $2, $3, $4) ON CONFLICT (name) "+
 		"DO UPDATE SET members = excluded.members, live = excluded.live, live_where = excluded.live_where", g.Name, g.Members, g.Live, g.Where)
 }
 
 // DeleteGroup removes a group; the error wraps ErrNotFound when it is not there.
 func (tx *Tx) DeleteGroup(ctx context.Context, name string) error {
+	tx.groups = append(tx.groups, name)
 	return tx.changed(ctx, "group "+name, "DELETE FROM machine_groups WHERE name = $1", name)
+}
+
+// ChangedGroups returns the names of the groups that committed writes have changed or deleted since the
+// last call. It serves one cache.
+func (db *DB) ChangedGroups() []string {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	names := slices.Collect(maps.Keys(db.groups))
+	db.groups = nil
+	return names
+}
+
+// noteGroups adds names to the result of ChangedGroups.
+func (db *DB) noteGroups(names []string) {
+	db.mu.Lock()
+	defer db.mu.Unlock()
+	for _, name := range names {
+		if db.groups == nil {
+			db.groups = make(map[string]struct{})
+		}
+		db.groups[name] = struct{}{}
+	}
 }
 
 // Group returns one group.

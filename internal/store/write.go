@@ -246,6 +246,7 @@ func (w *writer) finish(ctx context.Context, ops []*op, tx *Tx, note []byte, err
 	w.clearWriteProblem()
 	w.tree, w.epoch, w.nextJob = tx.tree, tx.epoch, tx.nextJob
 	w.outputBytes += tx.outputBytes
+	w.db.noteGroups(tx.groups)
 	if note != nil {
 		w.db.publish(audit.Checkpoint{LogID: w.db.LogID(), Epoch: tx.epoch, Size: tx.tree.Size(), Root: tx.tree.Root()}, note)
 	}
@@ -435,7 +436,8 @@ type Tx struct {
 	leaves  []audit.Row
 	outputs []output
 
-	outputBytes int64 // change of the kept outputs
+	outputBytes int64    // change of the kept outputs
+	groups      []string // names of the machine groups that changed
 }
 
 // output is what one write added to the outputs of a job.

@@ -291,28 +291,6 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 	return nil
 }
 
-func (f *funcImport) groups(ctx context.Context, old *oldFunc) error {
-	for _, g := range old.groups {
-		switch {
-		case f.here[g.name] && !f.replace:
-			f.did("group", g.name, didSkip, "there is a group of this name; --replace takes the old overlord's")
-			continue
-		case len(g.members) == 0:
-			f.did("group", g.name, didLeave, "it has no members")
-			continue
-		case !f.dry:
-			_, err := f.conn.Fleet.SetGroup(ctx, connect.NewRequest(&apipb.SetGroupRequest{
-				Name: g.name, Members: target.Fold(g.members), Mode: apipb.SetGroupRequest_REPLACE,
-			}))
-			if err != nil {
-				return fmt.Errorf("group %s: %w", g.name, err)
-			}
-		}
-		f.did("group", g.name, didDo, "%s: %s", cli.Plural(len(g.members), "machine"), cli.ShortTarget(target.Fold(g.members)))
-	}
-	return nil
-}
-
 func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 	if f.aclOut == "" || len(old.acls) == 0 {
 		for _, l := range old.acls {

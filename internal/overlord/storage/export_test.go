@@ -4,4 +4,4 @@ import "sync"
 
 var ReadMembers = (*Storage).readMembers
 
-func (k *Storage) GroupsLock() *sync.Mutex { return &k.reading }
+func (k *Storage) GroupsLock() *sync.Mutex { return &k.Groups.reading }

@@ -3,7 +3,6 @@ package storage
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"dominion/api/apipb"
@@ -14,40 +13,6 @@ import (
 	"dominion/internal/truncate"
 	"dominion/target"
 )
-
-// Group returns a fixed group's members from the cache. Targets and the policy call it for every order.
-func (k *Storage) Group(name string) ([]string, bool) {
-	members, ok := (*k.Groups.Load())[name]
-	return members, ok
-}
-
-// LoadGroups reloads the cache of groups from the store.
-func (k *Storage) LoadGroups(ctx context.Context) error {
-	k.reading.Lock()
-	defer k.reading.Unlock()
-	rows, err := k.DB.Groups(ctx)
-	if err != nil {
-		return err
-	}
-	out := make(map[string][]string, len(rows))
-	live := make(map[string]*LiveGroup)
-	for _, r := range rows {
-		if r.Live != "" {
-			e, err := target.Parse(r.Live)
-			if err != nil {
-				return fmt.Errorf("group %s: %w", r.Name, err)
-			}
-			live[r.Name] = &LiveGroup{r, e}
-			continue
-		}
-		if out[r.Name], err = target.Unfold(r.Members); err != nil {
-			return fmt.Errorf("group %s: %w", r.Name, err)
-		}
-	}
-	k.Live.Store(&live) // before Groups, whose new value signals a change in either
-	k.Groups.Store(&out)
-	return nil
-}
 
 // SetGroup changes the members of a group and returns the new list.
 func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
@@ -126,9 +91,6 @@ type LiveGroup struct {
 func ErrLive(g store.Group) error {
 	return call.Errorf(call.Invalid, "group %s is live (%s); change it with: dominion group set %[1]s EXPRESSION --live", g.Name, g.Live)
 }
-
-// LiveGroup returns nil if no live group has the name.
-func (k *Storage) LiveGroup(name string) *LiveGroup { return (*k.Live.Load())[name] }
 
 // PolicyLiveGroup returns a live group's expression for the policy. It returns nil for a group that depends on
 // facts: a machine must not use its facts to choose who commands it.

@@ -2,6 +2,7 @@ package storage_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/coretest"
 	"dominion/internal/pki"
+	"dominion/internal/store"
 )
 
 // A large group is changed in the time of its size: the store's writer, and so
@@ -84,5 +86,50 @@ func TestGroupChangedAndCallerLeft(t *testing.T) {
 	}
 	if members, _ := o.Storage.Group("web"); !slices.Equal(members, []string{"web1"}) {
 		t.Errorf("members in memory %q; want web1", members)
+	}
+}
+
+// The cache follows every kind of change, and reads only the groups that changed.
+func TestGroupCache(t *testing.T) {
+	t.Parallel()
+	o, ctx := coretest.Open(t), t.Context()
+	k := o.Storage
+	write := func(fn func(tx *store.Tx) error) {
+		t.Helper()
+		if err := errors.Join(k.DB.Update(ctx, fn), k.LoadGroups(ctx)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	coretest.SetGroup(t, o, "db", "db1")
+	coretest.SetGroup(t, o, "web", "web1")
+	db, _ := k.Group("db")
+	before := k.Groups.Load()
+	if k.Groups.Load() != before {
+		t.Error("Load returns another map without a change")
+	}
+
+	write(func(tx *store.Tx) error { return tx.PutGroup(ctx, store.Group{Name: "web", Live: "web*"}) })
+	if _, fixed := k.Group("web"); fixed || k.LiveGroup("web") == nil || k.Groups.Load() == before || len(*before) != 2 {
+		t.Errorf("after web became live: fixed %v, live %v, the earlier map %v", *k.Groups.Load(), k.LiveGroups(), *before)
+	}
+	coretest.SetGroup(t, o, "web", "web2")
+	if members, _ := k.Group("web"); !slices.Equal(members, []string{"web2"}) || k.LiveGroup("web") != nil {
+		t.Errorf("after web became fixed: members %q, live %v", members, k.LiveGroups())
+	}
+	write(func(tx *store.Tx) error { return tx.DeleteGroup(ctx, "web") })
+	if again, _ := k.Group("db"); len(*k.Groups.Load()) != 1 || &again[0] != &db[0] {
+		t.Errorf("after web was deleted: %v; want db alone, not read again", *k.Groups.Load())
+	}
+
+	// A change is not lost when reading it fails.
+	if err := k.DB.Update(ctx, func(tx *store.Tx) error { return tx.DeleteGroup(ctx, "db") }); err != nil {
+		t.Fatal(err)
+	}
+	ended, cancel := context.WithCancel(ctx)
+	cancel()
+	_ = k.LoadGroups(ended)
+	coretest.SetGroup(t, o, "mail", "mail1")
+	if _, there := k.Group("db"); there {
+		t.Error("db is still in the cache")
 	}
 }

@@ -67,10 +67,7 @@ type Storage struct {
 	Recorded   time.Time // time of the newest audit record at startup; the start time if there is none
 
 	members members
-
-	Groups  atomic.Pointer[map[string][]string]   // cache of the fixed groups; the map is immutable
-	Live    atomic.Pointer[map[string]*LiveGroup] // the same for live groups, which are not in Groups
-	reading sync.Mutex                            // serializes reloads, so that the last one stores the newest groups
+	Groups  GroupCache
 
 	mu   sync.Mutex
 	seen map[string][]byte // by minion, a checkpoint of our log that is ahead of the store; at most maxSeen

@@ -18,17 +18,12 @@ import (
 // Groups implements FleetServiceHandler.
 func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsRequest]) (*connect.Response[apipb.GroupsResponse], error) {
 	out := &apipb.GroupsResponse{}
-	if _, _, ok := target.Source(r.Msg.Name); ok {
-		name, err := target.GroupRef(r.Msg.Name)
-		if err != nil {
-			return nil, call.Errorf(call.Invalid, "%v", err)
-		}
-		groups, err := tr.Lookup(ctx, []string{name})
+	if r.Msg.Name != "" {
+		g, err := tr.oneGroup(ctx, r.Msg.Name)
 		if err != nil {
 			return nil, err
 		}
-		members, _ := groups.Get(name)
-		out.Groups = append(out.Groups, tr.groupPB(name, members))
+		out.Groups = append(out.Groups, g)
 		return connect.NewResponse(out), nil
 	}
 	all, err := tr.AllGroups(ctx, tr.Fleet.Names())
@@ -36,15 +31,10 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 		return nil, err
 	}
 	for name, members := range all {
-		if r.Msg.Name == "" || r.Msg.Name == name {
-			out.Groups = append(out.Groups, tr.groupPB(name, members))
-		}
-	}
-	if r.Msg.Name != "" && len(out.Groups) == 0 {
-		return nil, call.Errorf(call.NotFound, "no group %q; dominion group list shows them", r.Msg.Name)
+		out.Groups = append(out.Groups, tr.groupPB(name, members))
 	}
 	slices.SortFunc(out.Groups, func(a, b *apipb.Group) int { return strings.Compare(a.Name, b.Name) })
-	if r.Msg.Sources && r.Msg.Name == "" {
+	if r.Msg.Sources {
 		list, err := tr.sources.List(ctx)
 		if err != nil {
 			return nil, call.Errorf(call.Failed, "%v", err)
@@ -58,6 +48,24 @@ func (tr *Resolver) Groups(ctx context.Context, r *connect.Request[apipb.GroupsR
 		}
 	}
 	return connect.NewResponse(out), nil
+}
+
+// oneGroup returns a fixed, live or source group, without looking at the others.
+func (tr *Resolver) oneGroup(ctx context.Context, name string) (_ *apipb.Group, err error) {
+	if _, _, ok := target.Source(name); ok {
+		if name, err = target.GroupRef(name); err != nil {
+			return nil, call.Errorf(call.Invalid, "%v", err)
+		}
+	}
+	groups, err := tr.Lookup(ctx, []string{name})
+	if err != nil {
+		return nil, err
+	}
+	members, ok := groups.Get(name)
+	if !ok {
+		return nil, call.Errorf(call.NotFound, "no group %q; dominion group list shows them", name)
+	}
+	return tr.groupPB(name, members), nil
 }
 
 func (tr *Resolver) groupPB(name string, members []string) *apipb.Group {

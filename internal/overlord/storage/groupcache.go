@@ -1,0 +1,130 @@
+package storage
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"sync"
+
+	"dominion/internal/store"
+	"dominion/target"
+)
+
+// GroupCache holds the store's groups in memory. A change of one group does not touch the others.
+type GroupCache struct {
+	reading sync.Mutex // serializes LoadGroups, so that the last one stores the newest groups
+	whole   bool       // the cache lacks only the store's ChangedGroups; guarded by reading
+
+	mu       sync.RWMutex
+	fixed    map[string][]string
+	live     map[string]*LiveGroup
+	snapshot *map[string][]string // the result of Load; nil after a change
+}
+
+// Load returns all fixed groups. The caller must not change the map. The pointer stays the same until a
+// fixed or live group changes, and the first call after that copies the map.
+func (c *GroupCache) Load() *map[string][]string {
+	c.mu.RLock()
+	all := c.snapshot
+	c.mu.RUnlock()
+	if all != nil {
+		return all
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.snapshot == nil {
+		c.snapshot = new(maps.Clone(c.fixed))
+	}
+	return c.snapshot
+}
+
+// Group returns a fixed group's members from the cache. Targets and the policy call it for every order.
+func (k *Storage) Group(name string) ([]string, bool) {
+	k.Groups.mu.RLock()
+	defer k.Groups.mu.RUnlock()
+	members, ok := k.Groups.fixed[name]
+	return members, ok
+}
+
+// LiveGroup returns nil if no live group has the name.
+func (k *Storage) LiveGroup(name string) *LiveGroup {
+	k.Groups.mu.RLock()
+	defer k.Groups.mu.RUnlock()
+	return k.Groups.live[name]
+}
+
+// LiveGroups returns all live groups.
+func (k *Storage) LiveGroups() map[string]*LiveGroup {
+	k.Groups.mu.RLock()
+	defer k.Groups.mu.RUnlock()
+	return maps.Clone(k.Groups.live)
+}
+
+// LoadGroups brings the cache up to date. It reads the groups that have changed in the store; at the start
+// and after an error it reads all of them.
+func (k *Storage) LoadGroups(ctx context.Context) error {
+	c := &k.Groups
+	c.reading.Lock()
+	defer c.reading.Unlock()
+	changed := k.DB.ChangedGroups()
+	all := !c.whole || len(changed) > maxChanged
+	if !all && len(changed) == 0 { // another call has read them
+		return nil
+	}
+	c.whole = false
+	rows, err := k.readGroups(ctx, all, changed)
+	if err != nil {
+		return err
+	}
+	fixed, live, err := expandGroups(rows)
+	if err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.whole, c.snapshot = true, nil
+	if all {
+		c.fixed, c.live = fixed, live
+		return nil
+	}
+	for _, name := range changed {
+		delete(c.fixed, name)
+		delete(c.live, name)
+	}
+	maps.Copy(c.fixed, fixed)
+	maps.Copy(c.live, live)
+	return nil
+}
+
+// readGroups reads all groups, or those of names that exist.
+func (k *Storage) readGroups(ctx context.Context, all bool, names []string) (rows []store.Group, err error) {
+	if all {
+		return k.DB.Groups(ctx)
+	}
+	for _, name := range names {
+		g, exists, err := Found(k.DB.Group(ctx, name))
+		if err != nil {
+			return nil, err
+		}
+		if exists {
+			rows = append(rows, g)
+		}
+	}
+	return rows, nil
+}
+
+func expandGroups(rows []store.Group) (fixed map[string][]string, live map[string]*LiveGroup, err error) {
+	fixed, live = make(map[string][]string, len(rows)), make(map[string]*LiveGroup)
+	for _, r := range rows {
+		if r.Live == "" {
+			fixed[r.Name], err = target.Unfold(r.Members)
+		} else {
+			live[r.Name] = &LiveGroup{Group: r}
+			live[r.Name].Expr, err = target.Parse(r.Live)
+		}
+		if err != nil {
+			return nil, nil, fmt.Errorf("group %s: %w", r.Name, err)
+		}
+	}
+	return fixed, live, nil
+}
