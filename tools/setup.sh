@@ -26,6 +26,7 @@ command -v wget >/dev/null 2>&1 || need="$need wget"
 command -v git >/dev/null 2>&1 || need="$need git"
 command -v patch >/dev/null 2>&1 || need="$need patch"
 ls /usr/lib/postgresql/*/bin/initdb >/dev/null 2>&1 || need="$need postgresql"
+[ -x /usr/sbin/pgbouncer ] || need="$need pgbouncer" # a connection pooler; tests start their own
 command -v zsh >/dev/null 2>&1 || need="$need zsh"
 command -v fish >/dev/null 2>&1 || need="$need fish"
 command -v dash >/dev/null 2>&1 || need="$need dash"

@@ -36,6 +36,9 @@ type heldError struct {
 }
 
 func (e *heldError) Error() string {
+	if e.since.IsZero() { // the server hides the sessions of other roles
+		return "another overlord uses the store, connected as another role"
+	}
 	return fmt.Sprintf("another overlord uses the store, connected from %s since %s", e.where, e.since.Format(time.DateTime))
 }
 
@@ -43,36 +46,51 @@ func (e *heldError) Error() string {
 // ends with the connection. The error is a *heldError if another overlord holds it.
 func (l *postgresLink) lock(ctx context.Context) error {
 	var (
-		got    bool
-		since  time.Time
-		h      heldError
-		pid    int64
-		silent float64
+		got   bool
+		since time.Time
+		pid   int64
 	)
 	err := l.conn.QueryRowContext(ctx, "SELECT pg_try_advisory_lock($1, hashtext(current_schema())), pid, backend_start FROM pg_stat_activity WHERE pid = pg_backend_pid()",
 		lockClass).Scan(&got, &pid, &since)
 	if err != nil {
 		return err
 	}
-	if got {
-		l.place.pid, l.place.since = uint32(pid), since
-		return nil
+	if !got {
+		return l.lockHolder(ctx)
 	}
-	err = l.conn.QueryRowContext(ctx, `SELECT a.pid, coalesce(host(a.client_addr), 'the server itself'), a.backend_start,
-			CASE WHEN a.state LIKE 'idle%' THEN extract(epoch FROM clock_timestamp() - a.state_change) ELSE 0 END
+	l.place.pid, l.place.since = uint32(pid), since
+	if l.pooled {
+		_, err = l.conn.ExecContext(ctx, "SELECT pg_advisory_lock_shared($1, $2)", idClass, l.place.id)
+	}
+	return err
+}
+
+// lockHolder returns a *heldError that describes the holder of the lock, or errLeaving.
+func (l *postgresLink) lockHolder(ctx context.Context) error {
+	var (
+		h       heldError
+		pid     int64
+		since   sql.NullTime
+		silent  float64
+		showsID bool
+	)
+	err := l.conn.QueryRowContext(ctx, `SELECT a.pid, coalesce(host(a.client_addr), 'the server itself'), a.backend_start,
+			CASE WHEN a.state LIKE 'idle%' THEN extract(epoch FROM clock_timestamp() - a.state_change) ELSE 0 END,
+			EXISTS (SELECT FROM pg_locks i WHERE i.locktype = 'advisory' AND i.pid = a.pid AND i.classid = $2 AND i.objid::bigint = $3)
 		FROM pg_locks k JOIN pg_stat_activity a ON a.pid = k.pid
 		WHERE k.locktype = 'advisory' AND k.granted AND k.classid = $1 AND k.objid::bigint = hashtext(current_schema())::bigint & 4294967295
 			AND k.database = (SELECT oid FROM pg_database WHERE datname = current_database())`, // pg_locks covers all databases
-		lockClass).Scan(&pid, &h.where, &h.since, &silent)
+		lockClass, idClass, l.place.id).Scan(&pid, &h.where, &since, &silent, &showsID)
 	if errors.Is(err, sql.ErrNoRows) {
 		return errLeaving
 	}
 	if err != nil {
 		return err
 	}
-	h.pid, h.silent = uint32(pid), time.Duration(silent*float64(time.Second))
-	if h.pid == l.place.pid && h.since.Equal(l.place.since) { // the server has not noticed that our last connection is gone
-		return errors.Join(errLeaving, l.endOther(ctx, h.pid))
+	h.pid, h.since, h.silent = uint32(pid), since.Time, time.Duration(silent*float64(time.Second))
+	// A pooler may have given our last process to another overlord, so there the process proves nothing.
+	if h.pid == l.place.pid && h.since.Equal(l.place.since) && (showsID || !l.pooled) {
+		return errors.Join(errLeaving, l.endOther(ctx, h.pid)) // the server has not noticed that our last connection is gone
 	}
 	return &h
 }
@@ -160,10 +178,11 @@ func (l *postgresLink) evictSilentHolder(ctx context.Context, err error) error {
 // word implements talker.
 func (l *postgresLink) word(ctx context.Context) error {
 	return l.direct(func(c *pgx.Conn) error {
-		if err := c.Ping(ctx); err != nil {
-			return &engineError{faultAway, plain(err)}
+		backend, err := backendOf(ctx, c.PgConn())
+		if err == nil && backend != l.backend { // the pooler's mode has changed; the lock is in the old session
+			err = &engineError{faultAway, errPoolMode("transaction")}
 		}
-		return nil
+		return err
 	})
 }
 

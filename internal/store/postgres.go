@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	mrand "math/rand/v2"
 	"net"
 	"net/netip"
 	"slices"
@@ -36,6 +37,9 @@ type postgres struct {
 
 	pid   uint32    // of the link's process on the server
 	since time.Time // when that process began, since pids are reused
+	id    int32     // tells this writer from other clients of that process, behind a pooler
+
+	poolerChecked bool // checkPooler has passed once
 
 	standby func(text string)       // see Options.Standby
 	opens   func(note []byte) error // with standby: checks that a checkpoint is this overlord's
@@ -46,54 +50,42 @@ const (
 	silence        = 20 * time.Second // a peer that acknowledges nothing for this long counts as dead
 )
 
-// CheckURL validates the URL of a database without connecting.
-func CheckURL(url string) error {
-	if !IsURL(url) {
-		return fmt.Errorf("%.200q is not the URL of a database, such as postgres://dominion@db1/dominion", url)
-	}
-	_, err := newPostgres(url)
-	return err
-}
-
-// newPostgres parses a URL as libpq does, with its environment, password file and service file.
+// newPostgres prepares the connections to the database of a URL. It does not connect.
 func newPostgres(place string) (*postgres, error) {
-	if hasPassword(place) {
-		return nil, errors.New("the URL holds a password, which others may read: put it into the file that PGPASSFILE names, or ~/.pgpass, as HOST:PORT:DATABASE:USER:PASSWORD")
-	}
-	c, err := pgx.ParseConfig(place)
+	c, err := parseURL(place)
 	if err != nil {
-		return nil, fmt.Errorf("read the URL of the store: %w", err)
+		return nil, err
 	}
 	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
-	if c.ValidateConnect == nil { // of several servers, pick the writable one
-		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
-	}
 	c.DialFunc = (&net.Dialer{
 		KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: silence / 2, Interval: silence / 4, Count: 2}, Control: limitSilence,
 	}).DialContext
-	if c.RuntimeParams["application_name"] == "" {
-		c.RuntimeParams["application_name"] = "dominion"
+	validate, setup := c.ValidateConnect, sessionSetup(c.RuntimeParams)
+	if validate == nil { // of several servers, pick the writable one
+		validate = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
-	// The server must also notice when this client is gone, because the old link holds locks.
-	for name, value := range map[string]string{"tcp_keepalives_idle": "10", "tcp_keepalives_interval": "5", "tcp_keepalives_count": "2"} {
-		if _, set := c.RuntimeParams[name]; !set {
-			c.RuntimeParams[name] = value
+	c.ValidateConnect = func(ctx context.Context, conn *pgconn.PgConn) error { // AfterConnect would have no timeout
+		if err := conn.Exec(ctx, setup).Close(); err != nil {
+			return err
 		}
+		return validate(ctx, conn)
 	}
-	return &postgres{config: c, name: placeName(c)}, nil
+	return &postgres{config: c, name: placeName(c), id: mrand.Int32()}, nil
 }
 
-// hasPassword avoids the URL parser, whose errors would show the password.
-func hasPassword(place string) bool {
-	_, rest, _ := strings.Cut(place, "://")
-	authority := rest
-	if end := strings.IndexAny(rest, "/?"); end >= 0 {
-		authority = rest[:end]
+// sessionSetup returns the statements that each connection runs first. They are not startup parameters,
+// because PgBouncer refuses those that it does not know.
+func sessionSetup(fromURL map[string]string) string {
+	// A pooler without a reset query passes on the prepared statements of the session's last client.
+	// The writer needs the server's warnings: see noteWarning.
+	text := "DEALLOCATE ALL; SET client_min_messages = warning"
+	// The server must also notice when this client is gone, because the old link holds locks.
+	for _, s := range [][2]string{{"tcp_keepalives_idle", "10"}, {"tcp_keepalives_interval", "5"}, {"tcp_keepalives_count", "2"}} {
+		if _, set := fromURL[s[0]]; !set {
+			text += "; SET " + s[0] + " = " + s[1]
+		}
 	}
-	// A password may contain an unescaped "/" or "?".
-	user, _, found := strings.Cut(rest, "@")
-	return found && strings.Contains(user, ":") || strings.Contains(authority, "@") && strings.Contains(authority[:strings.LastIndex(authority, "@")], ":") ||
-		strings.Contains(strings.ToLower(rest), "password=")
+	return text
 }
 
 // placeName names servers and database, without user and parameters.
@@ -141,8 +133,15 @@ func (p *postgres) String() string { return p.name }
 
 // ddl implements engine. Texts are compared byte by byte, as Go and SQLite do it.
 func (*postgres) ddl(text string) string {
-	return strings.NewReplacer("TEXT ", `TEXT COLLATE "C" `).Replace(text)
+	return strings.NewReplacer("TEXT ", `TEXT COLLATE "C" `, eventsIndexWithWay, eventsIndex).Replace(text)
 }
+
+// An index entry of PostgreSQL holds 2,704 bytes, and an event's way can be longer. So the index leaves the
+// way out, and AddEvent alone keeps duplicates away. Every schema version works with either index.
+const (
+	eventsIndexWithWay = "CREATE UNIQUE INDEX events_once ON events (source, way, machine, name, time_ms)"
+	eventsIndex        = "CREATE INDEX events_rule ON events (source, machine, name, time_ms)"
+)
 
 // places implements engine.
 func (*postgres) places(rows, width int) string {
@@ -176,7 +175,10 @@ func (p *postgres) readers(context.Context) (readers, error) {
 }
 
 func (p *postgres) dial(ctx context.Context) (*postgresLink, error) {
-	pool := stdlib.OpenDB(*p.config)
+	l := &postgresLink{place: p, inserts: newInserts(p)}
+	config := *p.config
+	config.OnNotice = l.noteWarning
+	pool := stdlib.OpenDB(config)
 	conn, err := pool.Conn(ctx)
 	if pgconn.Timeout(err) && ctx.Err() == nil { // this process may have been stopped, or its host asleep
 		conn, err = pool.Conn(ctx)
@@ -184,8 +186,11 @@ func (p *postgres) dial(ctx context.Context) (*postgresLink, error) {
 	if err != nil {
 		return nil, errors.Join(&engineError{postgresFault(err), plain(err)}, pool.Close())
 	}
-	l := &postgresLink{place: p, pool: pool, conn: conn, inserts: newInserts(p)}
-	err = l.direct(func(c *pgx.Conn) error { l.pg = c.PgConn(); return nil })
+	l.pool, l.conn = pool, conn
+	err = l.direct(func(c *pgx.Conn) error {
+		l.pg = c.PgConn()
+		return l.checkPooler(ctx)
+	})
 	if err == nil {
 		err = l.checkSettings(ctx)
 	}
@@ -213,6 +218,8 @@ func (p *postgres) again(ctx context.Context) (link, bool, error) {
 	found, err := all(ctx, connQuerier{l.conn}, scanText, "SELECT value FROM meta WHERE name = 'writer' FOR UPDATE")
 	switch {
 	case err != nil:
+	case l.unreplicated.Load():
+		err = errUnreplicated
 	case slices.Equal(found, []string{p.next}):
 		p.stamp = p.next
 		return l, true, nil
@@ -224,12 +231,19 @@ func (p *postgres) again(ctx context.Context) (link, bool, error) {
 	return nil, false, errors.Join(err, l.close())
 }
 
-// checkSettings ensures that commits are durable.
+// checkSettings ensures that the tables have a schema, and that commits are durable.
 func (l *postgresLink) checkSettings(ctx context.Context) error {
-	var fsync, sync string
-	err := l.conn.QueryRowContext(ctx, "SELECT coalesce(current_setting('fsync', true), ''), coalesce(current_setting('synchronous_commit', true), '')").Scan(&fsync, &sync)
+	var fsync, sync, path string
+	var hasSchema bool
+	err := l.conn.QueryRowContext(ctx, `SELECT coalesce(current_setting('fsync', true), ''), coalesce(current_setting('synchronous_commit', true), ''),
+		current_setting('search_path'), current_schema() IS NOT NULL`).Scan(&fsync, &sync, &path, &hasSchema)
 	if err != nil {
 		return err
+	}
+	if !hasSchema {
+		role := pgx.Identifier{l.place.config.User}.Sanitize()
+		return fmt.Errorf("there is no schema to write to: search_path (%s) names none that exists and that role %s may use; "+
+			"correct search_path, or run: CREATE SCHEMA name AUTHORIZATION %[2]s", path, role)
 	}
 	if fsync == "off" {
 		return errors.New("the server runs with fsync = off and would lose what it acknowledged; set fsync = on there")
@@ -246,6 +260,10 @@ func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 	if host := unchecked(p.config); host != "" {
 		texts = append(texts, fmt.Sprintf("whoever is on the way to %s can read the database and change it, since the server's certificate is not checked; add sslmode=verify-full to the URL", host))
 	}
+	tracking, err := one(ctx, q, scanText, "track_activities", "SELECT coalesce(current_setting('track_activities', true), '')")
+	if err == nil && tracking == "off" { // lock cannot tell how long the holder has been silent
+		texts = append(texts, fmt.Sprintf("the database %s runs with track_activities = off, so no other host can take over from an overlord that hangs; set track_activities = on there", p.name))
+	}
 	alone, err := one(ctx, q, scanInt, "standbys", `SELECT CASE WHEN current_setting('synchronous_standby_names') <> '' THEN 0
 		WHEN $1::bigint > 1 THEN 1 ELSE (SELECT count(*) FROM pg_stat_replication WHERE state IS DISTINCT FROM 'backup') END`, len(servers(p.config)))
 	if err == nil && alone > 0 {
@@ -256,8 +274,7 @@ func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 
 // unchecked returns a remote server whose identity may go unverified; empty: none.
 func unchecked(c *pgx.ConnConfig) string {
-	ways := append([]*pgconn.FallbackConfig{{Host: c.Host, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
-	for _, w := range ways {
+	for _, w := range ways(c) {
 		ip, _ := netip.ParseAddr(w.Host)
 		here := strings.HasPrefix(w.Host, "/") || w.Host == "localhost" || ip.IsLoopback()
 		checked := w.TLSConfig != nil && (!w.TLSConfig.InsecureSkipVerify || w.TLSConfig.VerifyPeerCertificate != nil) // the latter by sslmode=verify-ca
@@ -268,11 +285,20 @@ func unchecked(c *pgx.ConnConfig) string {
 	return ""
 }
 
-// lockClass sets our advisory locks apart from those of others.
-const lockClass = 51235
+// These classes set our advisory locks apart from those of others.
+const (
+	lockClass = 51235 // the lock on the store
+	idClass   = 51236 // a lock that only shows postgres.id
+)
 
-// ready implements link. It writes this writer's first stamp.
+// ready implements link. It replaces eventsIndexWithWay, and writes this writer's first stamp.
 func (l *postgresLink) ready(ctx context.Context) error {
+	if _, err := l.conn.ExecContext(ctx, `DO $$ BEGIN
+		IF EXISTS (SELECT FROM pg_indexes WHERE schemaname = current_schema() AND indexname = 'events_once') THEN
+			DROP INDEX events_once; `+eventsIndex+`;
+		END IF; END $$`); err != nil {
+		return fmt.Errorf("replace the index of events: %w", err)
+	}
 	l.place.run = rand.Text()
 	l.place.stamp = l.place.run + "/0"
 	_, err := l.conn.ExecContext(ctx, "INSERT INTO meta (name, value) VALUES ('writer', $1) ON CONFLICT (name) DO UPDATE SET value = excluded.value", l.place.stamp)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -22,6 +23,10 @@ type postgresLink struct {
 	pool  *sql.DB
 	conn  *sql.Conn
 	pg    *pgconn.PgConn // conn without database/sql's locks, for reading its state
+
+	backend      string      // the pid of the session's process on the server
+	pooled       bool        // a pooler stands between this link and the server
+	unreplicated atomic.Bool // see noteWarning
 
 	inserts inserts
 
@@ -225,15 +230,29 @@ func (l *postgresLink) commit(ctx context.Context) error {
 		}
 		return nil
 	}
+	l.unreplicated.Store(false)
 	tag, err := l.simple(ctx, "COMMIT")
 	if err != nil {
 		return err
+	}
+	if l.unreplicated.Load() { // treated as a lost answer: reconnecting waits for the standby again
+		return &engineError{faultAway, errUnreplicated}
 	}
 	if tag != "COMMIT" {
 		return fmt.Errorf("the server answered the commit with %q", tag)
 	}
 	l.place.stamp = l.place.next
 	return nil
+}
+
+var errUnreplicated = errors.New("the wait for a synchronous standby was cancelled")
+
+// noteWarning notices when pg_cancel_backend ends a commit's wait for a synchronous standby. The server
+// then reports success, with a warning. That warning has no code of its own, and its text is translated.
+func (l *postgresLink) noteWarning(_ *pgconn.PgConn, n *pgconn.Notice) {
+	if n.Routine == "SyncRepWaitForLSN" {
+		l.unreplicated.Store(true)
+	}
 }
 
 func (l *postgresLink) rollback(ctx context.Context) error {
@@ -309,6 +328,8 @@ func postgresFault(err error) fault {
 	case "XX001", "XX002":
 		return faultDamaged
 	case "25006", "53300": // it became a standby; too many connections
+		return faultAway
+	case "26000", "42P05": // a prepared statement is missing, or exists: a pooler has changed the session
 		return faultAway
 	case "57014", "42501", "25P03": // a server timeout, missing rights
 		return faultIO

@@ -210,9 +210,15 @@ func (s *Server) run(name string, args ...string) string {
 	return strings.TrimSpace(out.String())
 }
 
-// programs returns the directory of the newest PostgreSQL that is installed.
+// BinVariable names the environment variable that holds the directory of another PostgreSQL's programs.
+const BinVariable = "DOMINION_POSTGRES_BIN"
+
+// programs returns the directory in BinVariable, or else that of the newest PostgreSQL that is installed.
 func programs(t testing.TB) string {
 	t.Helper()
+	if dir := os.Getenv(BinVariable); dir != "" {
+		return dir
+	}
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin/initdb")
 	if err != nil {
 		t.Fatal(err)
@@ -224,11 +230,17 @@ func programs(t testing.TB) string {
 		}
 		return filepath.Dir(slices.MaxFunc(found, func(a, b string) int { return version(a) - version(b) }))
 	}
-	if _, err := exec.LookPath("apt-get"); err == nil && os.Geteuid() == 0 {
-		t.Fatalf("%s: PostgreSQL is not installed; tools/setup.sh does it", t.Name())
-	}
-	t.Skipf("SKIPPED %s: PostgreSQL is not installed (Debian: postgresql)", t.Name())
+	missing(t, "postgresql")
 	return ""
+}
+
+// missing skips a test that lacks a Debian package. For root, who can install it, the test fails.
+func missing(t testing.TB, debianPackage string) {
+	t.Helper()
+	if _, err := exec.LookPath("apt-get"); err == nil && os.Geteuid() == 0 {
+		t.Fatalf("%s: %s is not installed; tools/setup.sh does it", t.Name(), debianPackage)
+	}
+	t.Skipf("SKIPPED %s: Debian's package %s is not installed", t.Name(), debianPackage)
 }
 
 // credential returns the user that servers run as, nil for the one we are: root may
@@ -254,4 +266,11 @@ func credential(t testing.TB) *syscall.Credential {
 		t.Fatal(err)
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
+}
+
+// Opens reports whether psql can connect by a URL.
+func (s *Server) Opens(url string) bool {
+	cmd := exec.CommandContext(s.t.Context(), filepath.Join(s.bin, "psql"), "--no-psqlrc", "--no-password", "--dbname", url, "--command", "")
+	cmd.Env = []string{"LC_ALL=C.UTF-8"}
+	return cmd.Run() == nil
 }

@@ -2,12 +2,15 @@ package storetest
 
 import (
 	"cmp"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"dominion/internal/event"
 	"dominion/internal/store"
 )
 
@@ -87,6 +90,28 @@ func testEvents(t *testing.T, p Place) {
 	check(t, "OpenEventsOf", []store.Event{crit})(s.db.OpenEventsOf(ctx, "m1"))
 	check(t, "EventSources", []string{"m1"})(s.db.EventSources(ctx, 1))
 	check(t, "EventMachines", []string{"m1", "m2"})(s.db.EventMachines(ctx))
+}
+
+// LongWayEvent returns an event whose way has the greatest length, and does not compress.
+func LongWayEvent() store.Event {
+	var way strings.Builder
+	for way.Len() < event.MaxWay {
+		way.WriteString(rand.Text())
+	}
+	at := time.UnixMilli(1_800_000_000_123)
+	return store.Event{Source: "dc1", Way: way.String()[:event.MaxWay], Machine: "m1", Name: "disk", Level: 1, Time: at, Since: at, Received: at}
+}
+
+// testEventsLongWay stores two events that differ only in their long ways, each once.
+func testEventsLongWay(t *testing.T, p Place) {
+	s := newEventSite(t, p)
+	first, second := LongWayEvent(), LongWayEvent()
+	got := []int64{s.add(first), s.add(second), s.add(first), s.add(second)}
+	if want := []int64{5, 6, 0, 0}; !slices.Equal(got, want) {
+		t.Errorf("AddEvent gave the ids %v; want %v", got, want)
+	}
+	first.ID, first.Open = 5, true
+	check(t, "Events", []store.Event{first})(s.db.Events(t.Context(), store.EventQuery{Limit: 1, After: 4}))
 }
 
 // testEventsGo has events close, and go by their age and number: what is open, and the

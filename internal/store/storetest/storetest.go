@@ -97,6 +97,7 @@ func Run(t *testing.T, fresh func(t *testing.T) Place) {
 		{"nodes and nonces", testNodes},
 		{"ends of certificates", testCertEnds},
 		{"events", testEvents},
+		{"events with long ways", testEventsLongWay},
 		{"events close and go", testEventsGo},
 		{"many at once", testMany},
 		{"verification beside writes", testVerifyBesideWrites},
