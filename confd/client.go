@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
 )
 
@@ -20,12 +22,14 @@ var (
 	ErrPeerAddress    = errors.New("peer address is invalid")
 	ErrMixedFamilies  = errors.New("peers must be of the same address family")
 	ErrCoverage       = errors.New("not enough candidates known to provide the desired coverage")
-	ErrNoRsalt        = errors.New("request has no rsalt")
 	ErrDuplicateRsalt = errors.New("request with this rsalt is outstanding")
 	ErrType           = errors.New("invalid request type")
 	ErrTooBig         = errors.New("request is too big")
 	ErrClosed         = errors.New("client is closed")
 )
+
+// ErrNoRsalt is never returned, because SendRequest draws a missing rsalt. Programs that name it still compile.
+var ErrNoRsalt = errors.New("request has no rsalt")
 
 // maxWaiting is how many unread datagrams a client buffers; more wait in the socket.
 const maxWaiting = 64
@@ -55,9 +59,12 @@ type Client struct {
 	cfg  ClientConfig
 	log  *slog.Logger
 	conn *net.UDPConn
+	raw  syscall.RawConn // of conn
 	in   chan packet
 	done chan struct{} // closed by Close
 	wg   sync.WaitGroup
+
+	moving atomic.Bool // read is moving a datagram from the socket to in
 
 	mu       sync.Mutex
 	closed   bool
@@ -110,8 +117,12 @@ func NewClient(cfg ClientConfig) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open a socket for confd: %w", err)
 	}
+	raw, err := conn.SyscallConn()
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("open a socket for confd: %w", err), conn.Close())
+	}
 	c := &Client{
-		cfg: cfg, log: cfg.Log, conn: conn, in: make(chan packet, maxWaiting), done: make(chan struct{}),
+		cfg: cfg, log: cfg.Log, conn: conn, raw: raw, in: make(chan packet, maxWaiting), done: make(chan struct{}),
 		peers: peers, requests: make(map[string]*outstanding), signer: newSigner(cfg.Key),
 	}
 	if c.log == nil {
@@ -165,31 +176,6 @@ func (c *Client) Close() error {
 	return err
 }
 
-// read moves datagrams from the socket to c.in.
-func (c *Client) read() {
-	b := make([]byte, 1<<16)
-	for {
-		n, from, err := c.conn.ReadFromUDPAddrPort(b)
-		if err != nil {
-			select {
-			case <-c.done:
-				return
-			default:
-			}
-			if errors.Is(err, net.ErrClosed) {
-				return
-			}
-			continue
-		}
-		p := packet{append([]byte(nil), b[:n]...), netip.AddrPortFrom(from.Addr().Unmap(), from.Port())}
-		select {
-		case c.in <- p:
-		case <-c.done:
-			return
-		}
-	}
-}
-
 // UpdatePeerList replaces the peers, by the rules of NewClient. They must have the socket's address
 // family. Outstanding requests are not affected.
 func (c *Client) UpdatePeerList(list []string) error {
@@ -215,9 +201,10 @@ func NewRsalt() string {
 }
 
 // SendRequest sends the same bytes to coverage randomly chosen peers; 0 means at most 6, and -1 all. args
-// is passed to the callback. With async, nothing is sent until FlushSendQueue.
+// is passed to the callback. With async, nothing is sent until FlushSendQueue. If r.Rsalt is empty,
+// SendRequest draws one and stores it there, for WaitForReply; clear it to send r again.
 //
-// It checks for ErrCallback, ErrCoverage, ErrNoRsalt, ErrDuplicateRsalt, ErrType and ErrTooBig, in this
+// It checks for ErrCallback, ErrCoverage, ErrDuplicateRsalt, ErrType and ErrTooBig, in this
 // order. After these errors the request is not outstanding; after a send error it is.
 func (c *Client) SendRequest(r *Request, args any, coverage int, async bool) error {
 	if c.cfg.Callback == nil {
@@ -230,13 +217,17 @@ func (c *Client) SendRequest(r *Request, args any, coverage int, async bool) err
 	if err != nil {
 		return err
 	}
+	o := &outstanding{request: *r, args: args, callback: c.cfg.Callback}
 	if r.Rsalt == "" {
-		return ErrNoRsalt
+		o.request.Rsalt = NewRsalt()
 	}
 	c.ExpireRequests()
 	mrand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	if err := c.enqueue(&outstanding{request: *r, args: args, callback: c.cfg.Callback}, targets[:n]); err != nil {
+	if err := c.enqueue(o, targets[:n]); err != nil {
 		return err
+	}
+	if r.Rsalt == "" {
+		r.Rsalt = o.request.Rsalt
 	}
 	if async {
 		return nil
@@ -367,21 +358,6 @@ func (c *Client) handle(payload []byte, ip netip.Addr, port uint16) {
 	}
 }
 
-// ReceiveReply waits up to timeout for one datagram and passes it to HandleResponse. It reports whether
-// one arrived, valid or not.
-func (c *Client) ReceiveReply(timeout time.Duration) bool {
-	t := time.NewTimer(timeout)
-	defer t.Stop()
-	select {
-	case p := <-c.in:
-		c.HandleResponse(p.payload, p.from.Addr(), p.from.Port())
-		return true
-	case <-t.C:
-	case <-c.done:
-	}
-	return false
-}
-
 // NeededReplies returns the quorum: all of one or two peers, all but one of three or four, and otherwise a
 // majority.
 func NeededReplies(peers int) int {
@@ -405,7 +381,7 @@ func (c *Client) WaitForReply(rsalt string, timeout time.Duration) (timedOut boo
 	c.mu.Unlock()
 	t := time.NewTimer(timeout)
 	defer t.Stop()
-	late := false
+	late, overdue := false, 0
 	for {
 		c.mu.Lock()
 		o := c.requests[rsalt]
@@ -418,8 +394,11 @@ func (c *Client) WaitForReply(rsalt string, timeout time.Duration) (timedOut boo
 		if received >= NeededReplies(sent) {
 			return false, sent, received
 		}
-		if late {
-			return true, sent, received
+		if late { // replies that have arrived still count
+			if overdue++; overdue > maxOverdue || !c.receiveArrived() {
+				return true, sent, received
+			}
+			continue
 		}
 		select {
 		case p := <-c.in:

@@ -103,7 +103,7 @@ func TestSendRequestErrors(t *testing.T) {
 	}{
 		"more than there are":       {Request{}, 10, ErrCoverage},
 		"negative":                  {Request{}, -2, ErrCoverage},
-		"no rsalt":                  {Request{Type: 99}, 0, ErrNoRsalt},
+		"no rsalt":                  {Request{Type: 99}, 0, ErrType},
 		"known rsalt before type":   {Request{Type: 99, Rsalt: "known"}, 0, ErrDuplicateRsalt},
 		"type 12":                   {Request{Type: 12, Rsalt: "a"}, 0, ErrType},
 		"type -33":                  {Request{Type: -33, Rsalt: "a"}, 0, ErrType},

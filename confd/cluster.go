@@ -43,6 +43,7 @@ type nodeEntry struct {
 	uuid, name, pip string
 	serial          int64
 	role            Role
+	candidate       bool  // also if it is drained or offline
 	primary, second []int // instances, ascending
 	drbd            drbdList
 }
@@ -50,10 +51,18 @@ type nodeEntry struct {
 type instanceEntry struct {
 	uuid, name, primary string
 	serial              int64
-	object              *value
-	disks               []*value // those that exist
+	object              *value   // packed
+	disks               []*value // packed; those that exist
 	missing             string   // the first disk that does not exist
-	hasMissing          bool
+	addresses           []address
+
+	hasMissing, hasName, hasPrimary bool
+}
+
+// address is the address of a NIC. It is kept only until buildLinks has indexed it.
+type address struct {
+	ip, link string
+	hasLink  bool
 }
 
 // link holds the answers about one network link.
@@ -68,25 +77,39 @@ func (c *Cluster) Serial() int64 { return c.serial }
 // Nodes returns the number of nodes.
 func (c *Cluster) Nodes() int { return len(c.nodes) }
 
-// ParseConfig parses a Ganeti 3.0 config.data as strictly as Ganeti's daemon does, up to MaxConfig bytes.
-// Errors wrap ErrConfig.
+// ParseConfig parses a Ganeti 3.0 config.data of up to MaxConfig bytes. It is as strict as Ganeti's daemon,
+// but passes on unknown words, such as a later version's NIC mode. Errors wrap ErrConfig.
 func ParseConfig(data []byte) (*Cluster, error) {
-	if len(data) > MaxConfig {
-		return nil, fmt.Errorf("%w: %d bytes, more than %d", ErrConfig, len(data), MaxConfig)
-	}
-	if len(data) == 0 || data[0] != '{' {
-		return nil, fmt.Errorf("%w: it does not begin with an object", ErrConfig)
-	}
-	sc := scanner{b: data}
-	v, ok := sc.value(0)
-	if !ok || !sc.end() {
-		return nil, fmt.Errorf("%w: malformed JSON near byte %d", ErrConfig, min(sc.i, len(data)))
-	}
-	v, err := newSchema().config(v)
+	v, err := readConfig(data)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+		return nil, err
 	}
 	return build(v), nil
+}
+
+// CheckConfig returns the error that ParseConfig would, without building indexes and answers.
+func CheckConfig(data []byte) error {
+	_, err := readConfig(data)
+	return err
+}
+
+func readConfig(data []byte) (value, error) {
+	if len(data) > MaxConfig {
+		return value{}, fmt.Errorf("%w: %d bytes, more than %d", ErrConfig, len(data), MaxConfig)
+	}
+	if len(data) == 0 || data[0] != '{' {
+		return value{}, fmt.Errorf("%w: it does not begin with an object", ErrConfig)
+	}
+	sc, schema := scanner{b: data}, newSchema()
+	v, ok := sc.config(schema.entries)
+	if !ok || !sc.end() {
+		return value{}, fmt.Errorf("%w: malformed JSON near byte %d", ErrConfig, min(sc.i, len(data)))
+	}
+	v, err := schema.config(v)
+	if err != nil {
+		return value{}, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	return v, nil
 }
 
 // member returns the text of a string, number or boolean member, or "" if it is missing.
@@ -128,14 +151,15 @@ func (c *Cluster) buildNodes() {
 	all := c.config.get("nodes")
 	c.nodeIndex = newIndex()
 	for i := range all.items {
-		v := &all.items[i]
+		v := all.items[i].unpack()
 		n := nodeEntry{uuid: v.member("uuid"), name: v.member("name"), pip: v.member("primary_ip"), serial: v.integer("serial_no")}
+		n.candidate = v.member("master_candidate") == "true"
 		switch {
 		case v.member("drained") == "true":
 			n.role = RoleDrained
 		case v.member("offline") == "true":
 			n.role = RoleOffline
-		case v.member("master_candidate") == "true":
+		case n.candidate:
 			n.role = RoleCandidate
 		default:
 			n.role = RoleRegular
@@ -149,25 +173,28 @@ func (c *Cluster) buildNodes() {
 func (c *Cluster) buildInstances() {
 	all := c.config.get("instances")
 	c.instIndex = newIndex()
+	c.instances = make([]instanceEntry, len(all.items))
 	for i := range all.items {
-		v := &all.items[i]
-		e := instanceEntry{
-			uuid: v.member("uuid"), name: v.member("name"), primary: v.member("primary_node"),
-			serial: v.integer("serial_no"), object: v,
+		v, e := all.items[i].unpack(), &c.instances[i]
+		*e = instanceEntry{
+			uuid: v.member("uuid"), name: v.member("name"), primary: v.member("primary_node"), serial: v.integer("serial_no"),
+			object: &all.items[i], hasName: v.get("name") != nil, hasPrimary: v.get("primary_node") != nil,
 		}
-		c.instances = append(c.instances, e)
+		for _, nic := range v.list("nics") {
+			if params := nic.get("nicparams"); nic.get("ip") != nil {
+				e.addresses = append(e.addresses, address{nic.member("ip"), params.member("link"), params.get("link") != nil})
+			}
+		}
+		c.findDisks(e, v.list("disks"))
 		c.instIndex.add(all.keys[i], e.name, i)
 	}
 	c.instIndex.forget("")
 	c.instIndex.finish()
-	for i := range c.instances {
-		c.findDisks(&c.instances[i])
-	}
 }
 
 // findDisks resolves an instance's disk UUIDs.
-func (c *Cluster) findDisks(e *instanceEntry) {
-	for _, d := range e.object.list("disks") {
+func (c *Cluster) findDisks(e *instanceEntry, uuids []value) {
+	for _, d := range uuids {
 		v := c.disks.get(d.text)
 		switch {
 		case v != nil:
@@ -205,10 +232,9 @@ func (c *Cluster) buildMaster() {
 func (c *Cluster) buildLists() {
 	c.ping = success(strconv.AppendInt(nil, c.config.integer("version"), 10), 0)
 	var all, mc []string
-	nodes := c.config.get("nodes").items
-	for i, n := range slices.Backward(c.nodes) {
+	for _, n := range slices.Backward(c.nodes) {
 		all = append(all, n.pip)
-		if nodes[i].member("master_candidate") == "true" {
+		if n.candidate {
 			mc = append(mc, n.pip)
 		}
 	}
@@ -251,19 +277,17 @@ func (c *Cluster) buildLinks() {
 		if _, ok := byName[e.name]; !ok {
 			byName[e.name] = e
 		}
-		for _, nic := range e.object.list("nics") {
-			ip, on := nic.get("ip"), c.defaultLink
-			if ip == nil {
-				continue
-			}
-			if l := nic.get("nicparams").get("link"); l != nil {
-				on = l.text
+		for _, a := range e.addresses {
+			on := c.defaultLink
+			if a.hasLink {
+				on = a.link
 			}
 			if owners[on] == nil {
 				owners[on] = make(map[string]*instanceEntry)
 			}
-			owners[on][ip.text] = e
+			owners[on][a.ip] = e
 		}
+		e.addresses = nil
 	}
 	unknown := failure(strconv.AppendInt(nil, ErrorUnknownEntry, 10))
 	perNode := make(map[int]*prepared)
@@ -274,7 +298,7 @@ func (c *Cluster) buildLinks() {
 		for ip, e := range byIP {
 			ips = append(ips, ip)
 			l.byIP[ip] = &unknown
-			if e.object.get("name") == nil {
+			if !e.hasName {
 				continue
 			}
 			at := c.nodeIndex.find(byName[e.name].primary)

@@ -185,13 +185,40 @@ func TestParseConfigRefuses(t *testing.T) {
 		"unknown":        {changed(t, func(c map[string]any) { in(c, "nodes", alpha)["surprise"] = 1 }), `nodes: ` + alpha + `: unknown member "surprise"`},
 		"a wrong type":   {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = 1 }), "cluster: master_ip: 1 is no string"},
 		"null":           {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = nil }), "master_ip: null is no string"},
-		"a wrong word":   {changed(t, func(c map[string]any) { in(c, "cluster")["enabled_hypervisors"] = []string{"vmware"} }), `"vmware" is no word of kvm`},
+		"a wrong word":   {changed(t, func(c map[string]any) { in(c, "cluster")["enabled_hypervisors"] = []string{"k v m"} }), `"k v m" is no word`},
 		"too big":        {make([]byte, MaxConfig+1), "more than"},
 		"absurd numbers": {[]byte(`{"version":1e999999999}`), "1e999999999 is no"},
 	} {
 		_, err := ParseConfig(tt.b)
 		if !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v; want %s", name, err, tt.want)
+		}
+	}
+}
+
+// Words of later versions of Ganeti are passed on.
+func TestNewWords(t *testing.T) {
+	const disk = "d1d1d1d1-0000-4000-8000-000000000001"
+	c, err := ParseConfig(changed(t, func(c map[string]any) {
+		in(in(c, "instances", db)["nics"].([]any)[0].(map[string]any), "nicparams")["mode"] = "ext"
+		in(c, "instances", db)["hypervisor"] = "xen-pvh"
+		in(c, "cluster", "hvparams")["xen-pvh"] = map[string]any{"kernel_path": "/k"}
+		in(c, "cluster")["ssh_key_type"] = "ed25519"
+		in(c, "cluster")["enabled_disk_templates"] = []string{"zfs"}
+		in(c, "disks", disk)["dev_type"], in(c, "disks", disk)["logical_id"] = "zfs", []any{"tank", 7}
+	}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{
+		"/instances/" + db + "/nics/0/nicparams/mode": `"ext"`,
+		"/instances/" + db + "/hypervisor":            `"xen-pvh"`,
+		"/cluster/hvparams/xen-pvh/kernel_path":       `"/k"`,
+		"/cluster/ssh_key_type":                       `"ed25519"`,
+		"/disks/" + disk + "/logical_id":              `["tank",7]`,
+	} {
+		if v := c.config.walk(path); v == nil || string(v.append(nil)) != want {
+			t.Errorf("%s = %v; want %s", path, v, want)
 		}
 	}
 }

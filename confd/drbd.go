@@ -24,7 +24,8 @@ func (c *Cluster) buildDRBD() {
 	for i := range c.instances {
 		e := &c.instances[i]
 		var nodes []string
-		for _, d := range e.disks {
+		disks := unpackAll(e.disks)
+		for _, d := range disks {
 			switch a, b, ok := drbdNodes(d); {
 			case !ok:
 			case a == e.primary:
@@ -33,10 +34,13 @@ func (c *Cluster) buildDRBD() {
 				nodes = append(nodes, a)
 			}
 		}
-		for n, d := range c.ownDisks(e) {
+		if own := c.ownDisks(e); !slices.Equal(own, e.disks) {
+			disks = unpackAll(own)
+		}
+		for n, d := range disks {
 			c.addMinors(byUUID, e, "disk/"+strconv.Itoa(n), d)
 		}
-		if e.object.get("primary_node") == nil {
+		if !e.hasPrimary {
 			continue
 		}
 		for _, at := range byUUID[e.primary] {

@@ -76,6 +76,21 @@ func versionOf(info fs.FileInfo) version {
 	return v
 }
 
+// young reports whether a further change could leave the timestamps as they are.
+func (v version) young() bool { return time.Since(time.Unix(0, max(v.mtime, v.ctime))).Abs() < settled }
+
+// sameContent reports whether the file is the one that was read last, without holding it in memory.
+func (f *follower) sameContent() bool {
+	file, err := os.Open(f.path)
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	h := sha256.New()
+	_, err = io.Copy(h, io.LimitReader(file, MaxConfig+1))
+	return err == nil && bytes.Equal(h.Sum(nil), f.sum[:])
+}
+
 // pollFile reads the file if it may have changed.
 func (f *follower) pollFile() {
 	info, err := os.Stat(f.path)
@@ -87,12 +102,16 @@ func (f *follower) pollFile() {
 	if v := versionOf(info); v == f.seen && !f.young {
 		return
 	}
+	if versionOf(info) == f.seen && f.have && f.sameContent() {
+		f.young = f.seen.young()
+		return
+	}
 	b, v, err := readVersion(f.path)
 	if err != nil {
 		f.missing(err)
 		return
 	}
-	f.seen, f.young = v, time.Since(time.Unix(0, max(v.mtime, v.ctime))).Abs() < settled
+	f.seen, f.young = v, v.young()
 	sum := sha256.Sum256(b)
 	if f.have && sum == f.sum {
 		return
@@ -164,7 +183,7 @@ func readVersion(path string) ([]byte, version, error) {
 	if !info.Mode().IsRegular() {
 		return nil, version{}, &fs.PathError{Op: "read", Path: path, Err: errors.New("it is no regular file")}
 	}
-	var b bytes.Buffer
-	_, err = io.Copy(&b, io.LimitReader(file, MaxConfig+1))
+	b := bytes.NewBuffer(make([]byte, 0, min(info.Size(), MaxConfig+1)+bytes.MinRead)) // growing would need twice the room
+	_, err = b.ReadFrom(io.LimitReader(file, MaxConfig+1))
 	return b.Bytes(), versionOf(info), err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -147,6 +148,9 @@ func TestFleetGanetiSameConfigurations(t *testing.T) {
 	}
 }
 
+// unknownWord matches the daemon's refusal of a word that is not in one of its enumerations.
+var unknownWord = regexp.MustCompile(`^"Cannot load.*Invalid string value [A-Za-z][A-Za-z0-9_-]* for type`)
+
 // compareConfig asks both servers about one configuration.
 func compareConfig(t *testing.T, d *daemon, name string, config []byte, more ...Request) {
 	t.Helper()
@@ -154,6 +158,9 @@ func compareConfig(t *testing.T, d *daemon, name string, config []byte, more ...
 	d.start(config)
 	theirs := d.ask(Ping().Request, wait.Patience)
 	c, err := ParseConfig(config)
+	if err == nil && unknownWord.Match(theirs.Answer) { // we pass such a word on
+		return
+	}
 	if refused := strings.HasPrefix(string(theirs.Answer), `"Cannot load`); refused != (err != nil) {
 		t.Errorf("%s: theirs %.300s, ours %v", name, theirs.Answer, err)
 		return

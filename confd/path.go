@@ -25,6 +25,8 @@ func (v *value) walk(path string) *value {
 
 func (v *value) step(part string) *value {
 	switch v.kind {
+	case packed:
+		return v.unpack().step(part)
 	case object:
 		return v.get(part)
 	case array:

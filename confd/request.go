@@ -33,7 +33,7 @@ type Request struct {
 	Protocol int
 	Type     Type
 	Query    Query
-	// Rsalt comes back as the salt of the reply. SendRequest requires it; Query generates its own.
+	// Rsalt comes back as the salt of the reply. SendRequest draws one if it is empty; Query draws its own.
 	Rsalt string
 }
 

@@ -42,7 +42,10 @@ func forthcoming(members []member) shape {
 
 // schema holds the shapes of a configuration. newSchema rebuilds it for each use, which is cheap compared
 // with reading a file.
-type schema struct{ config shape }
+type schema struct {
+	config  shape
+	entries map[string]shape // by the name of their table
+}
 
 func stamps() []member {
 	return []member{or(integer(0), "ctime", stamp), or(integer(0), "mtime", stamp)}
@@ -58,14 +61,6 @@ func tail() []member { return slices.Concat(stamps(), numbered(), []member{tags(
 func emptyMap() value  { return value{kind: object, sorted: true} }
 func emptyList() value { return value{kind: array} }
 
-func hypervisors() []string {
-	return []string{"kvm", "xen-pvm", "chroot", "xen-hvm", "lxc", "fake"}
-}
-
-func templates() shape {
-	return oneOf("diskless", "file", "sharedfile", "plain", "blockdev", "drbd", "rbd", "ext", "gluster")
-}
-
 func backend() []member {
 	return []member{
 		must("minmem", size), must("maxmem", size), must("vcpus", whole), must("auto_balance", flag),
@@ -74,7 +69,7 @@ func backend() []member {
 }
 
 func nicParams() []member {
-	return []member{must("mode", oneOf("bridged", "routed", "openvswitch", "pool")), must("link", str), must("vlan", str)}
+	return []member{must("mode", word), must("link", str), must("vlan", str)}
 }
 
 func nodeParams() []member {
@@ -94,21 +89,27 @@ func ispec() []member {
 func ipolicy(std shape) []member {
 	return []member{
 		must("minmax", listOf(record(must("min", record(ispec()...)), must("max", record(ispec()...))))),
-		must("std", std), must("spindle-ratio", real), must("vcpu-ratio", real), must("disk-templates", listOf(templates())),
+		must("std", std), must("spindle-ratio", real), must("vcpu-ratio", real), must("disk-templates", listOf(word)),
 	}
 }
 
 func newSchema() *schema {
 	free := mapOf(anything)
-	return &schema{record(slices.Concat([]member{
-		must("version", whole), must("cluster", cluster(free)), must("nodes", mapOf(node(free))),
-		must("nodegroups", mapOf(group(free))), must("instances", mapOf(instance(free))),
-		must("networks", mapOf(network())), must("disks", mapOf(disk(free))), must("filters", mapOf(filterRule())),
-	}, stamps(), []member{must("serial_no", whole)})...)}
+	table := mapOf(entry)
+	return &schema{
+		config: record(slices.Concat([]member{
+			must("version", whole), must("cluster", cluster(free)), must("nodes", table), must("nodegroups", table),
+			must("instances", table), must("networks", table), must("disks", table), must("filters", table),
+		}, stamps(), []member{must("serial_no", whole)})...),
+		entries: map[string]shape{
+			"nodes": node(free), "nodegroups": group(free), "instances": instance(free),
+			"networks": network(), "disks": disk(free), "filters": filterRule(),
+		},
+	}
 }
 
 func cluster(free shape) shape {
-	hv := mapOf(free, hypervisors()...)
+	hv := mapOf(free)
 	return record(slices.Concat([]member{
 		must("rsahostkeypub", str), may("dsahostkeypub", str), must("highest_used_port", whole),
 		must("tcpudp_port_pool", listOf(whole)), must("mac_prefix", str), may("volume_group_name", str),
@@ -116,7 +117,7 @@ func cluster(free shape) shape {
 		must("master_ip", str), must("master_netdev", str), must("master_netmask", whole),
 		must("use_external_mip_script", flag), must("cluster_name", str), must("file_storage_dir", str),
 		must("shared_file_storage_dir", str), must("gluster_storage_dir", str),
-		must("enabled_hypervisors", listOf(oneOf(hypervisors()...))), must("hvparams", hv), must("os_hvp", mapOf(hv)),
+		must("enabled_hypervisors", listOf(word)), must("hvparams", hv), must("os_hvp", mapOf(hv)),
 		must("beparams", mapOf(record(backend()...))), must("osparams", mapOf(mapOf(str))),
 		must("osparams_private_cluster", mapOf(mapOf(str))), must("nicparams", mapOf(record(nicParams()...))),
 		must("ndparams", record(nodeParams()...)), must("diskparams", mapOf(free)), must("candidate_pool_size", whole),
@@ -125,12 +126,12 @@ func cluster(free shape) shape {
 		must("default_iallocator_params", free), must("hidden_os", listOf(str)), must("blacklisted_os", listOf(str)),
 		must("primary_ip_family", oneNumberOf(2, 10)), must("prealloc_wipe_disks", flag),
 		must("ipolicy", record(ipolicy(record(ispec()...))...)), or(emptyMap(), "hv_state_static", free),
-		or(emptyMap(), "disk_state_static", free), must("enabled_disk_templates", listOf(templates())),
+		or(emptyMap(), "disk_state_static", free), must("enabled_disk_templates", listOf(word)),
 		must("candidate_certs", mapOf(str)), must("max_running_jobs", whole), must("max_tracked_jobs", whole),
 		must("install_image", str), must("instance_communication_network", str), must("zeroing_image", str),
 		must("compression_tools", listOf(str)), must("enabled_user_shutdown", flag),
 		must("data_collectors", mapOf(record(must("active", flag), must("interval", whole)))),
-		must("ssh_key_type", oneOf("rsa", "dsa", "ecdsa")), must("ssh_key_bits", whole),
+		must("ssh_key_type", word), must("ssh_key_bits", whole),
 	}, tail())...)
 }
 
@@ -146,7 +147,7 @@ func node(free shape) shape {
 func group(free shape) shape {
 	return record(slices.Concat([]member{
 		must("name", str), or(emptyList(), "members", listOf(str)), must("ndparams", partly(nodeParams())),
-		must("alloc_policy", oneOf("preferred", "last_resort", "unallocable")),
+		must("alloc_policy", word),
 		must("ipolicy", partly(ipolicy(partly(ispec())))), must("diskparams", mapOf(free)),
 		must("networks", mapOf(partly(nicParams()))), some("hv_state_static", free), some("disk_state_static", free),
 	}, tail())...)
@@ -157,10 +158,10 @@ func instance(free shape) shape {
 		must("mac", str), may("ip", str), must("nicparams", partly(nicParams())), may("network", str), may("name", str),
 		must("uuid", id))
 	return forthcoming(slices.Concat([]member{
-		must("name", str), must("primary_node", str), must("os", str), must("hypervisor", oneOf(hypervisors()...)),
+		must("name", str), must("primary_node", str), must("os", str), must("hypervisor", word),
 		or(emptyMap(), "hvparams", free), or(value{kind: object}, "beparams", partly(backend())),
 		or(emptyMap(), "osparams", mapOf(str)), or(emptyMap(), "osparams_private", mapOf(str)),
-		must("admin_state", oneOf("offline", "down", "up")), must("admin_state_source", oneOf("admin", "user")),
+		must("admin_state", word), must("admin_state_source", word),
 		or(emptyList(), "nics", listOf(nic)), or(emptyList(), "disks", listOf(str)), must("disks_active", flag),
 		may("network_port", whole),
 	}, tail()))
@@ -176,14 +177,14 @@ func network() shape {
 // disk is a disk with its children. maxDepth limits the recursion.
 func disk(free shape) shape {
 	logical := map[string]shape{
-		"plain": tuple(str, str), "drbd": tuple(str, str, whole, whole, whole, str), "file": tuple(driver(), str),
-		"sharedfile": tuple(driver(), str), "gluster": tuple(driver(), str), "blockdev": tuple(oneOf("manual"), str),
+		"plain": tuple(str, str), "drbd": tuple(str, str, whole, whole, whole, str), "file": tuple(word, str),
+		"sharedfile": tuple(word, str), "gluster": tuple(word, str), "blockdev": tuple(word, str),
 		"rbd": tuple(str, str), "ext": tuple(str, str),
 	}
 	var self shape
 	again := func(v value) (value, error) { return self(v) }
 	members := slices.Concat([]member{
-		must("logical_id", anything), must("dev_type", templates()),
+		must("logical_id", anything), must("dev_type", word),
 		or(emptyList(), "children", listOf(again)), or(emptyList(), "nodes", listOf(str)),
 		or(value{kind: text}, "iv_name", str), must("size", whole),
 		or(value{kind: text, text: "rw"}, "mode", oneOf("ro", "rw")), may("name", str), may("spindles", whole),
@@ -203,8 +204,11 @@ func disk(free shape) shape {
 			return v, errors.New("dev_type is missing")
 		}
 		s := logical[kind.text]
-		if s == nil {
+		if kind.text == "diskless" {
 			return v, at("dev_type", wrong(*kind, "kind of disk"))
+		}
+		if s == nil { // a kind of a later Ganeti
+			return out, nil
 		}
 		if *id, err = s(*id); err != nil {
 			return v, at("logical_id", err)
@@ -214,18 +218,16 @@ func disk(free shape) shape {
 	return self
 }
 
-func driver() shape { return oneOf("loop", "blktap", "blktap2") }
-
 func filterRule() shape {
 	action := func(v value) (value, error) {
 		if v.kind == array {
 			return tuple(oneOf("RATE_LIMIT"), natural)(v)
 		}
-		return oneOf("ACCEPT", "PAUSE", "REJECT", "CONTINUE")(v)
+		return word(v)
 	}
 	return record(
 		must("watermark", jobID), must("priority", natural),
-		must("predicates", listOf(tuple(oneOf("jobid", "opcode", "reason"), filterExpr))), must("action", action),
+		must("predicates", listOf(tuple(word, filterExpr))), must("action", action),
 		must("reason_trail", listOf(tuple(str, str, whole))), must("uuid", id))
 }
 

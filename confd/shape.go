@@ -179,6 +179,16 @@ func stamp(v value) (value, error) {
 	return value{kind: numeral, text: showDouble(s + float64(rest.Int64())/1e12)}, nil
 }
 
+// word is a value of one of Ganeti's enumerations, such as a hypervisor or the mode of a NIC. Any word is
+// accepted and passed on, because each version of Ganeti adds some.
+func word(v value) (value, error) {
+	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+	if v.kind != text || v.text == "" || !strings.Contains(letters, v.text[:1]) || strings.Trim(v.text, letters+"0123456789_-") != "" {
+		return v, wrong(v, "word")
+	}
+	return v, nil
+}
+
 // oneOf is a string out of a list.
 func oneOf(words ...string) shape {
 	return func(v value) (value, error) {
@@ -250,8 +260,8 @@ func setOfText(v value) (value, error) {
 	return v, nil
 }
 
-// mapOf is an object with free keys, or only those listed, written sorted. The last duplicate wins.
-func mapOf(s shape, keys ...string) shape {
+// mapOf is an object with free keys, written sorted. The last duplicate wins.
+func mapOf(s shape) shape {
 	return func(v value) (value, error) {
 		if v.kind != object {
 			return v, wrong(v, "object")
@@ -261,11 +271,8 @@ func mapOf(s shape, keys ...string) shape {
 			order[i] = i
 		}
 		slices.SortStableFunc(order, func(a, b int) int { return strings.Compare(v.keys[a], v.keys[b]) })
-		out := value{kind: object, sorted: true}
+		out := value{kind: object, sorted: true, keys: make([]string, 0, len(order)), items: make([]value, 0, len(order))}
 		for n, i := range order {
-			if len(keys) > 0 && !slices.Contains(keys, v.keys[i]) {
-				return v, fmt.Errorf("%q is none of %s", v.keys[i], strings.Join(keys, ", "))
-			}
 			x, err := s(v.items[i])
 			if err != nil {
 				return v, at(v.keys[i], err)
@@ -303,7 +310,7 @@ func read(v value, members []member, forthcoming bool) (value, error) {
 	if v.kind != object {
 		return v, wrong(v, "object")
 	}
-	out := value{kind: object}
+	out := value{kind: object, keys: make([]string, 0, len(v.keys)), items: make([]value, 0, len(v.keys))}
 	for i := range members {
 		m := &members[i]
 		x := v.get(m.name)

@@ -19,9 +19,11 @@ const (
 	text
 	array
 	object
+	packed  // an entry of a table: text is its JSON; see table.go
+	invalid // an entry of a table that the schema refused: text says why
 )
 
-// value is one JSON value. It is kept small, because a server holds thousands of nodes as values.
+// value is one JSON value.
 type value struct {
 	kind kind
 	// sorted is set if the object's keys are ascending and unique.
@@ -74,8 +76,9 @@ func (s *scanner) value(depth int) (value, bool) {
 		})
 		return v, ok
 	case '"':
-		b, ok := s.str(nil)
-		return value{kind: text, text: string(b)}, ok
+		var ok bool
+		s.key, ok = s.str(s.key[:0]) // the key is copied already, so its buffer is free
+		return value{kind: text, text: string(s.key)}, ok
 	case 't':
 		return value{kind: boolean, text: "true"}, s.word("true")
 	case 'f':
@@ -264,7 +267,7 @@ func exact(literal string) (string, bool) {
 		return r.Num().String(), true
 	}
 	f, _ := r.Float64()
-	return showDouble(f), true
+	return showDouble(f), !math.IsInf(f, 0)
 }
 
 // showDouble writes a number as Haskell does: 0.1 to 9999999 with a point,

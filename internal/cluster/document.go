@@ -15,7 +15,7 @@ import (
 )
 
 // MaxDocument is the size limit of a document in bytes, enough for about 30,000 instances. It is below
-// confd's limit, because parsing a document takes about twenty times its size in memory.
+// confd's limit, because each change checks, stores and sends the whole document.
 const MaxDocument = 64 << 20
 
 // ErrDocument is wrapped by every error about an invalid document.
@@ -38,7 +38,7 @@ func (d *Document) parts() map[string]**table {
 	return map[string]**table{"nodes": &d.nodes, "nodegroups": &d.groups, "instances": &d.instances, "disks": &d.disks}
 }
 
-// Parse parses a config.data of Ganeti 3.0. It is as strict as Ganeti's daemon, and also refuses duplicate
+// Parse parses a config.data of Ganeti 3.0. It is as strict as confd.ParseConfig, and also refuses duplicate
 // members and serials that are not written as integers. Every error wraps ErrDocument.
 func Parse(data []byte) (*Document, error) {
 	if len(data) > MaxDocument {
@@ -47,7 +47,7 @@ func Parse(data []byte) (*Document, error) {
 	if !utf8.Valid(data) {
 		return nil, fmt.Errorf("%w: it is not UTF-8", ErrDocument)
 	}
-	if _, err := confd.ParseConfig(data); err != nil { // also limits the depth
+	if err := confd.CheckConfig(data); err != nil { // also limits the depth
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)
 	}
 	var b bytes.Buffer
@@ -126,7 +126,7 @@ func (d *Document) Apply(now time.Time, changes ...Change) (*Document, error) {
 	if len(n.data) > MaxDocument {
 		return nil, fmt.Errorf("%w: it would have %d bytes, more than %d", ErrDocument, len(n.data), MaxDocument)
 	}
-	if _, err := confd.ParseConfig(n.data); err != nil {
+	if err := confd.CheckConfig(n.data); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDocument, err)
 	}
 	return n, nil

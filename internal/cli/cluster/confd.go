@@ -9,6 +9,8 @@ import (
 	"net"
 	"os"
 	"os/signal"
+	"runtime/debug"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -60,6 +62,11 @@ The key is read once. All its bytes count, a line end too.`,
 		ctx, stop := cli.DaemonContext(ctx)
 		defer stop()
 		signal.Ignore(syscall.SIGHUP) // the data file is reloaded without a signal
+		if os.Getenv("GOGC") == "" {
+			// A reload holds two versions and the file, and Go's default would double that.
+			// Most answers make no garbage, so only reloads pay for the extra collections.
+			debug.SetGCPercent(25)
+		}
 		return serveConfd(ctx, &f, a.DaemonLog(&level, ""))
 	})
 	fl := cmd.Flags()
@@ -75,6 +82,9 @@ func serveConfd(ctx context.Context, f *serveFlags, log *slog.Logger) error {
 	key, err := readKey(f.key)
 	if err != nil {
 		return err
+	}
+	if f.listen != "" && strings.Trim(f.listen, "0123456789") == "" { // a number alone is a port
+		f.listen = ":" + f.listen
 	}
 	if _, err := net.ResolveUDPAddr("udp", f.listen); err != nil {
 		return cli.Usagef("--listen %q: %v", f.listen, err)

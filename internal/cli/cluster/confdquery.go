@@ -170,19 +170,24 @@ func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 	return c, err
 }
 
-// addresses resolves the peers that are given by name.
-func addresses(ctx context.Context, peers []string) ([]string, error) {
-	out := make([]string, len(peers))
-	for i, p := range peers {
-		out[i] = strings.TrimSpace(p)
-		if _, err := netip.ParseAddr(out[i]); err == nil {
+// addresses resolves the peers that are given by name. Commas or blanks separate peers.
+func addresses(ctx context.Context, peers []string) (out []string, err error) {
+	for p := range strings.FieldsSeq(strings.Join(peers, " ")) {
+		if a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(p, "["), "]")); err == nil {
+			out = append(out, a.String())
 			continue
 		}
-		found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", out[i])
-		if err != nil {
-			return nil, cli.Usagef("--peers %s: it is no address, and %v", p, err)
+		if host, port, err := net.SplitHostPort(p); err == nil && host != "" && port != "" && strings.Trim(port, "0123456789") == "" {
+			return nil, cli.Usagef("--peers %s: all peers share one port; write --peers %s --port %s", p, host, port)
 		}
-		out[i] = found[0].Unmap().String()
+		found, err := net.DefaultResolver.LookupNetIP(ctx, "ip", p)
+		if dns, ok := errors.AsType[*net.DNSError](err); ok {
+			err = errors.New(dns.Err)
+		}
+		if err != nil {
+			return nil, cli.Usagef("--peers %s: not an IP address, and not a host name that resolves (%v)", p, err)
+		}
+		out = append(out, found[0].Unmap().String())
 	}
 	return out, nil
 }
