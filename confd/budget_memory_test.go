@@ -37,14 +37,14 @@ func withInstances(t *testing.T, n int) []byte {
 	})
 }
 
-// peakMemory returns the most memory that a process has had resident, in bytes.
-func (p peer) peakMemory(t *testing.T) float64 {
+// memory returns a field of a process's status, in bytes.
+func (p peer) memory(t *testing.T, field string) float64 {
 	t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.pid))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	_, rest, _ := strings.Cut(string(status), field+":")
 	var kib float64
 	if _, err := fmt.Sscan(rest, &kib); err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestBudgetsConfdMemory(t *testing.T) {
 		return path
 	}
 	key := replace("hmac.key", []byte(testKey))
-	for _, n := range []int{5000, 50_000} {
+	for _, n := range []int{5000, 15_000, 50_000} {
 		data, name, port := withInstances(t, n), fmt.Sprint("config", n), freePort(t)
 		p := run(t, port, nil, hello, binary, "confd", "serve", "--config-data", replace(name, data), "--key", key, "--listen", "127.0.0.1:"+strconv.Itoa(port))
 		c := newTestClient(t, ClientConfig{Peers: peers(1), Port: port})
@@ -82,6 +82,10 @@ func TestBudgetsConfdMemory(t *testing.T) {
 				return err == nil && res.Reply.Serial == serial
 			})
 		}
-		budget(t, fmt.Sprintf("peak memory of confd serve, %d instances, times its %d MB", n, len(data)/1e6), p.peakMemory(t)/float64(len(data)), 8, "")
+		what, peak := fmt.Sprintf("peak memory of confd serve, times its file of %d MB", len(data)/1e6), p.memory(t, "VmHWM")
+		if n == 5000 { // the shared pages of the program alone are 3 to 4 times so small a file
+			what, peak = what+", without the program's pages", peak-p.memory(t, "RssFile")
+		}
+		budget(t, what, peak/float64(len(data)), 8, "")
 	}
 }

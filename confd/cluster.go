@@ -79,8 +79,15 @@ func (c *Cluster) Nodes() int { return len(c.nodes) }
 
 // ParseConfig parses a Ganeti 3.0 config.data of up to MaxConfig bytes. It is as strict as Ganeti's daemon,
 // but passes on unknown words, such as a later version's NIC mode. Errors wrap ErrConfig.
-func ParseConfig(data []byte) (*Cluster, error) {
-	v, err := readConfig(data)
+func ParseConfig(data []byte) (*Cluster, error) { return parseVersion(data, nil) }
+
+// parseVersion is ParseConfig, but shares what has not changed with the previous version, which may be nil.
+func parseVersion(data []byte, previous *Cluster) (*Cluster, error) {
+	var old value
+	if previous != nil {
+		old = previous.config
+	}
+	v, err := readConfig(data, &old)
 	if err != nil {
 		return nil, err
 	}
@@ -89,11 +96,11 @@ func ParseConfig(data []byte) (*Cluster, error) {
 
 // CheckConfig returns the error that ParseConfig would, without building indexes and answers.
 func CheckConfig(data []byte) error {
-	_, err := readConfig(data)
+	_, err := readConfig(data, new(value))
 	return err
 }
 
-func readConfig(data []byte) (value, error) {
+func readConfig(data []byte, previous *value) (value, error) {
 	if len(data) > MaxConfig {
 		return value{}, fmt.Errorf("%w: %d bytes, more than %d", ErrConfig, len(data), MaxConfig)
 	}
@@ -101,7 +108,7 @@ func readConfig(data []byte) (value, error) {
 		return value{}, fmt.Errorf("%w: it does not begin with an object", ErrConfig)
 	}
 	sc, schema := scanner{b: data}, newSchema()
-	v, ok := sc.config(schema.entries)
+	v, ok := sc.config(schema.entries, previous)
 	if !ok || !sc.end() {
 		return value{}, fmt.Errorf("%w: malformed JSON near byte %d", ErrConfig, min(sc.i, len(data)))
 	}

@@ -196,6 +196,22 @@ func TestParseConfigRefuses(t *testing.T) {
 	}
 }
 
+// A version that shares entries with the previous one is the same as one that is read alone.
+func TestParseVersion(t *testing.T) {
+	data := changed(t, func(c map[string]any) {
+		in(c, "nodes", beta)["drained"] = true
+		delete(in(c, "instances"), db)
+	})
+	alone, err := ParseConfig(data)
+	shared, sharedErr := parseVersion(data, lab(t))
+	if err := errors.Join(err, sharedErr); err != nil {
+		t.Fatal(err)
+	}
+	if d := cmp.Diff(string(alone.config.append(nil)), string(shared.config.append(nil))); d != "" {
+		t.Errorf("the configuration differs (-alone +shared):\n%s", d)
+	}
+}
+
 // Words of later versions of Ganeti are passed on.
 func TestNewWords(t *testing.T) {
 	const disk = "d1d1d1d1-0000-4000-8000-000000000001"

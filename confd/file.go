@@ -122,7 +122,7 @@ func (f *follower) pollFile() {
 
 // take parses the file's content and gives it to the server.
 func (f *follower) take(b []byte) {
-	c, err := ParseConfig(b)
+	c, err := parseVersion(b, f.s.Data())
 	if err == nil {
 		f.s.SetData(c)
 		f.last = ""

@@ -149,7 +149,7 @@ func TestFleetGanetiSameConfigurations(t *testing.T) {
 }
 
 // unknownWord matches the daemon's refusal of a word that is not in one of its enumerations.
-var unknownWord = regexp.MustCompile(`^"Cannot load.*Invalid string value [A-Za-z][A-Za-z0-9_-]* for type`)
+var unknownWord = regexp.MustCompile(`^"Cannot load.*(Invalid string value for type \w+:|malformed FilterAction JSON:|bad parameter list for) (\\"|')[A-Za-z][\w-]*(\\"|')`)
 
 // compareConfig asks both servers about one configuration.
 func compareConfig(t *testing.T, d *daemon, name string, config []byte, more ...Request) {

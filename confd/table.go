@@ -1,18 +1,22 @@
 package confd
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+)
 
 // The tables of a configuration (nodes, instances, disks, …) hold nearly all of its bytes. Each entry is
 // checked while it is read, and then kept as packed JSON, so that only one entry at a time is a tree.
 
-// config reads a configuration. entries has the shapes of the entries of its tables.
-func (s *scanner) config(entries map[string]shape) (value, bool) {
+// config reads a configuration. entries has the shapes of the entries of its tables. Entries that are
+// the same in previous, an earlier configuration or the zero value, share their memory with it.
+func (s *scanner) config(entries map[string]shape, previous *value) (value, bool) {
 	top := value{kind: object}
 	ok := s.members(func(key []byte) (ok bool) {
 		name := string(key)
 		var v value
 		if check := entries[name]; check != nil && s.peek() == '{' {
-			v, ok = s.table(check)
+			v, ok = s.table(check, cmp.Or(previous.get(name), new(value)))
 		} else {
 			v, ok = s.value(1)
 		}
@@ -24,7 +28,7 @@ func (s *scanner) config(entries map[string]shape) (value, bool) {
 
 // table reads an object and packs its entries. It keeps an entry's error for the schema to report, because
 // malformed JSON later in the file comes first, and a repeated table is ignored.
-func (s *scanner) table(check shape) (value, bool) {
+func (s *scanner) table(check shape, previous *value) (value, bool) {
 	table := value{kind: object}
 	var buf []byte
 	ok := s.members(func(key []byte) bool {
@@ -39,7 +43,11 @@ func (s *scanner) table(check shape) (value, bool) {
 			return true
 		}
 		buf = v.append(buf[:0])
-		table.set(name, value{kind: packed, text: string(buf)})
+		if old := previous.get(name); old != nil && old.text == string(buf) {
+			table.set(name, *old)
+		} else {
+			table.set(name, value{kind: packed, text: string(buf)})
+		}
 		return true
 	})
 	return table, ok

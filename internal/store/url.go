@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"dominion/internal/input"
 	"dominion/internal/lazyregexp"
 )
 
@@ -171,7 +172,12 @@ func checkSettingName(name string) error {
 	if strings.Contains(name, ".") || slices.Contains(oneWord, name) || strings.Contains(name, "_") && !likeLibpq || name == "ssl_renegotiation_limit" {
 		return nil
 	}
-	return errors.New("PostgreSQL has no such parameter; common ones are host, port, user, sslmode, sslrootcert, connect_timeout and search_path")
+	common := strings.Fields("host hostaddr port dbname user passfile service sslmode sslrootcert sslcert sslkey channel_binding " +
+		"connect_timeout target_session_attrs application_name search_path")
+	if near := input.Nearest(name, common); len(near) > 0 {
+		return fmt.Errorf("PostgreSQL has no such parameter; did you mean %s?", near[0])
+	}
+	return fmt.Errorf("PostgreSQL has no such parameter; common ones are %s", strings.Join(common, ", "))
 }
 
 // ways returns the servers in the order in which the driver tries them. The first element is a copy. With

@@ -10,7 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"strings"
+	"strconv"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -18,6 +18,7 @@ import (
 
 	"dominion/confd"
 	"dominion/internal/cli"
+	"dominion/internal/input"
 )
 
 func (a *app) confdCmd() *cobra.Command {
@@ -65,7 +66,7 @@ The key is read once. All its bytes count, a line end too.`,
 		if os.Getenv("GOGC") == "" {
 			// A reload holds two versions and the file, and Go's default would double that.
 			// Most answers make no garbage, so only reloads pay for the extra collections.
-			debug.SetGCPercent(25)
+			debug.SetGCPercent(20)
 		}
 		return serveConfd(ctx, &f, a.DaemonLog(&level, ""))
 	})
@@ -83,8 +84,8 @@ func serveConfd(ctx context.Context, f *serveFlags, log *slog.Logger) error {
 	if err != nil {
 		return err
 	}
-	if f.listen != "" && strings.Trim(f.listen, "0123456789") == "" { // a number alone is a port
-		f.listen = ":" + f.listen
+	if addr, err := input.Listen(f.listen, strconv.Itoa(confd.DefaultPort)); err == nil { // it does not know UDP's service names
+		f.listen = addr
 	}
 	if _, err := net.ResolveUDPAddr("udp", f.listen); err != nil {
 		return cli.Usagef("--listen %q: %v", f.listen, err)

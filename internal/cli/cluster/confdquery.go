@@ -15,6 +15,7 @@ import (
 
 	"dominion/confd"
 	"dominion/internal/cli"
+	"dominion/internal/input"
 )
 
 // queryFlags are the flags of every dominion confd query.
@@ -172,7 +173,7 @@ func (f *queryFlags) client(ctx context.Context) (*confd.Client, error) {
 
 // addresses resolves the peers that are given by name. Commas or blanks separate peers.
 func addresses(ctx context.Context, peers []string) (out []string, err error) {
-	for p := range strings.FieldsSeq(strings.Join(peers, " ")) {
+	for _, p := range input.List(strings.Join(peers, ",")) {
 		if a, err := netip.ParseAddr(strings.TrimSuffix(strings.TrimPrefix(p, "["), "]")); err == nil {
 			out = append(out, a.String())
 			continue
