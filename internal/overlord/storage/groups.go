@@ -18,16 +18,9 @@ import (
 func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, named []string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
 	var members []string
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
-		var old []string
-		g, err := tx.Group(ctx, name)
-		if err == nil {
-			old, err = target.Unfold(g.Members)
-		}
-		if err != nil && !errors.Is(err, store.ErrNotFound) {
+		old, err := membersToEdit(ctx, tx, name, mode)
+		if err != nil {
 			return err
-		}
-		if g.Live != "" && mode != apipb.SetGroupRequest_REPLACE {
-			return ErrLive(g)
 		}
 		if mode != apipb.SetGroupRequest_REMOVE {
 			if err := ChangeListed(ctx, tx, name, nil, named); err != nil {
@@ -57,6 +50,21 @@ func (k *Storage) SetGroup(ctx context.Context, c caller.Caller, name string, na
 		return nil, err
 	}
 	return members, k.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
+}
+
+// membersToEdit returns the members that ADD or REMOVE starts from. REPLACE saves the query.
+func membersToEdit(ctx context.Context, tx *store.Tx, name string, mode apipb.SetGroupRequest_Mode) ([]string, error) {
+	if mode == apipb.SetGroupRequest_REPLACE {
+		return nil, nil
+	}
+	g, exists, err := Found(tx.Group(ctx, name))
+	switch {
+	case !exists:
+		return nil, err
+	case g.Live != "":
+		return nil, ErrLive(g)
+	}
+	return target.Unfold(g.Members)
 }
 
 // DeleteGroup deletes a group, audits that, and reloads the cache.
