@@ -18,7 +18,7 @@ import (
 )
 
 // ExpectRestart marks the machines that answered reboot.now and are about to restart.
-func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
+func (f *Fleet) ExpectRestart(p *job.Plan, g job.Group) {
 	if p.Order.Method != "reboot.now" {
 		return
 	}
@@ -30,10 +30,13 @@ func (f *Fleet) ExpectRestart(p *job.Plan, names []string) {
 	if json.Unmarshal(p.Args, &in) != nil || in.Wait || in.DryRun {
 		return
 	}
+	if out := (struct{ Changed bool }{true}); json.Unmarshal(g.Output, &out) == nil && !out.Changed {
+		return // with if_wanted, these machines need no restart
+	}
 	delay, _ := time.ParseDuration(in.Delay) // zero if it was left out
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, name := range names {
+	for _, name := range g.Names {
 		if m := f.known[name]; m != nil {
 			m.Restart = time.Now().Add(delay)
 		}

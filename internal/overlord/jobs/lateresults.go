@@ -38,7 +38,7 @@ type jobKeeper struct {
 func (k jobKeeper) KeepResults(ctx context.Context, id call.JobID, groups []job.Group, end *job.End) error {
 	for _, g := range groups {
 		if g.Code == call.OK {
-			k.r.jm.Fleet.ExpectRestart(k.r.Run.Plan, g.Names)
+			k.r.jm.Fleet.ExpectRestart(k.r.Run.Plan, g)
 		}
 		if !g.Code.Unheard() {
 			continue

@@ -39,15 +39,16 @@ func TestAwayEventsJoinWhoLeftTogether(t *testing.T) {
 
 func TestPlannedRestartIsNoAbsence(t *testing.T) {
 	p, now := New(new(core.Core), nil, nil, new(jobs.Manager)), time.Now()
-	p.Fleet.Load([]string{"planned", "dry", "died-before"}, nil)
-	for name, args := range map[string]string{"planned": `{}`, "dry": `{"dry_run":true}`, "died-before": `{"delay":"2h"}`} {
+	p.Fleet.Load([]string{"planned", "dry", "died-before", "unwanted"}, nil)
+	for name, args := range map[string]string{"planned": `{}`, "dry": `{"dry_run":true}`, "died-before": `{"delay":"2h"}`, "unwanted": `{"if_wanted":true}`} {
 		p.Fleet.Restore([]store.Minion{{Name: name, LastSeen: now, Away: "agent stopped"}}, 0, nil)
-		p.Fleet.ExpectRestart(&job.Plan{Request: job.Request{Args: []byte(args)}, Order: &call.Order{Method: "reboot.now"}}, []string{name})
+		p.Fleet.ExpectRestart(&job.Plan{Request: job.Request{Args: []byte(args)}, Order: &call.Order{Method: "reboot.now"}},
+			job.Group{Names: []string{name}, Output: fmt.Appendf(nil, `{"changed":%t}`, name != "unwanted")})
 	}
-	if got := p.withoutEvent(nil, now.Add(10*time.Minute)); len(got) != 2 || got[0].name == "planned" || got[1].name == "planned" {
+	if got := p.withoutEvent(nil, now.Add(10*time.Minute)); len(got) != 3 || got[0].name == "planned" || got[1].name == "planned" || got[2].name == "planned" {
 		t.Errorf("away after 10 minutes: %v", got)
 	}
-	if got := p.withoutEvent(nil, now.Add(time.Hour)); len(got) != 3 {
+	if got := p.withoutEvent(nil, now.Add(time.Hour)); len(got) != 4 {
 		t.Errorf("away after an hour: %v", got)
 	}
 }
