@@ -212,7 +212,11 @@ func (e *ending) text(now time.Time) string {
 	if !e.until.After(now) {
 		verb = "ended"
 	}
-	return fmt.Sprintf("%s %s on %s, and its renewal is overdue; %s", what, verb, e.until.UTC().Format(time.DateOnly), endKinds()[e.kind].without)
+	text := fmt.Sprintf("%s %s on %s", what, verb, e.until.UTC().Format(time.DateOnly))
+	if !e.late {
+		return text
+	}
+	return text + ", and its renewal is overdue; " + endKinds()[e.kind].without
 }
 
 func (e *ending) level(now time.Time) event.Level {
