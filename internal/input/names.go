@@ -86,7 +86,7 @@ func splitAddress(s, defaultPort string) (host, port string, err error) {
 		return "", "", errPort
 	}
 	if _, err := netip.ParseAddr(host); err != nil && host != "" && !hostName(host) {
-		return "", "", fmt.Errorf("%.80q is neither a host name nor an IP address", host)
+		return "", "", errors.New("the host is neither a name nor an IP address")
 	}
 	return host, strconv.Itoa(n), nil
 }

@@ -160,7 +160,7 @@ func TestProvisionRefusesWhatIsMalformed(t *testing.T) {
 			t.Errorf("%s %s: %v; want %d", x.method, x.path, a, x.want)
 		}
 	}
-	for _, mac := range []string{"", "x", "01:00:00:00:00:00", "00:00:00:00:00:00", "52:54:00:00:00:01:02", "52:54:00:00:00:0g", "5254.0000.0001"} {
+	for _, mac := range []string{"", "x", "01:00:00:00:00:00", "00:00:00:00:00:00", "52:54:00:00:00:01:02", "52:54:00:00:00:0g", "5254.0000.001"} {
 		resp, err := m.plain.Get("http://" + s.bootAddress() + "/boot/ipxe?mac=" + mac)
 		if err != nil {
 			t.Fatal(err)

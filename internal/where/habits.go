@@ -66,22 +66,19 @@ func plainMessage(msg string) string {
 	return msg
 }
 
-// lowerNames puts the texts that are compared with name or groups into lower case, since names have no case.
+// lowerNames puts the texts that are compared with name into lower case, since names have no case.
+// Groups keep their spelling: overlords exchange their members under it.
 func lowerNames(tree *cel.Ast) {
 	lower := func(e ast.Expr) {
 		if e.Kind() != ast.LiteralKind {
 			return
 		}
 		if s, ok := e.AsLiteral().Value().(string); ok {
-			source, group, external := strings.Cut(s, "/") // a program's group keeps its case
-			if s = strings.ToLower(source); external {
-				s += "/" + group
-			}
-			e.SetKindCase(ast.NewExprFactory().NewLiteral(e.ID(), types.String(s)))
+			e.SetKindCase(ast.NewExprFactory().NewLiteral(e.ID(), types.String(strings.ToLower(s))))
 		}
 	}
 	isName := func(e ast.Expr) bool {
-		return e.Kind() == ast.IdentKind && (e.AsIdent() == "name" || e.AsIdent() == "groups")
+		return e.Kind() == ast.IdentKind && e.AsIdent() == "name"
 	}
 	ast.PostOrderVisit(tree.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind {

@@ -58,7 +58,6 @@ func TestJudge(t *testing.T) {
 		{`name.matches("^web[0-9]+$")`, "yes", "no", "yes"},
 		{`name in ["WEB2", "Db1"]`, "no", "yes", "yes"},
 		{`"WEB1" == name || name.startsWith("D")`, "yes", "yes", "no"},
-		{`"Web" in groups`, "yes", "no", "no"},
 		{`name in ["web2", "db1"]`, "no", "yes", "yes"},
 		{`facts.os == "debian" || true`, "yes", "yes", "yes"},
 		{`facts.os == "debian" && false`, "no", "no", "no"},

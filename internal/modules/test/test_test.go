@@ -40,7 +40,7 @@ func TestMethods(t *testing.T) {
 		{"add a text", "add", `{"a":"2","b":1}`, "", `invalid: test.add: field "a": got "\"2\""; wants a whole number`},
 		{"fail", "fail", `{"message":"no\tdisk"}`, "", "failed: no\tdisk"},
 		{"fail without a message", "fail", `{}`, "", "failed: failed as asked"},
-		{"sleep too long", "sleep", `{"seconds":3601}`, "", `invalid: test.sleep: field "seconds": got "3601"; wants a number, 0 to 3600`},
+		{"sleep too long", "sleep", `{"seconds":3601}`, "", `invalid: test.sleep: field "seconds": got "3601"; wants a number or a duration such as 90s or 5min, 0 to 3600`},
 		{"sleep not", "sleep", `{"seconds":0}`, `{"ok":true}`, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
