@@ -6,7 +6,7 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unkn
 RELEASED = ae6d57e
 
 # With the same settings everywhere, programs, tests, linters and other checkouts share what Go
-# has compiled.
+# has compiled. Without cgo the program is static, and runs with any C library.
 export CGO_ENABLED = 0
 export GOFLAGS := $(sort $(shell $(GO) env GOFLAGS 2>/dev/null || true) -trimpath)
 
@@ -190,11 +190,12 @@ lint: setup
 	tools/lint-scripts.sh
 	$(GO) tool -modfile=tools/lint/go.mod golangci-lint run ./...
 
-## generate: the code of api/*.proto (needs protoc), docs/modules, and the table of rights
+## generate: the code of api/*.proto (needs protoc), docs/modules, the configuration keys, and the table of rights
 .PHONY: generate
 generate:
 	api/generate.sh
 	$(GO) test ./module -run TestDocs -count=1 -update
+	$(GO) test ./internal/overlord/settings -run TestConfigurationPage -count=1 -update
 	$(GO) test ./internal/overlord -run TestRightsPage -count=1 -update
 
 ## help: this list

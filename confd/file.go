@@ -35,7 +35,8 @@ func (s *Server) Load(path string) *Follower {
 
 // Follow reloads the file within 0.1 s of each change, until ctx ends. A broken version is logged and does
 // not replace good data. Removing the file drops the data, as in Ganeti, where a machine loses the file
-// when it stops being a candidate.
+// when it stops being a candidate. Polling, unlike inotify, also works behind a symbolic link and on a
+// network file system.
 func (f *Follower) Follow(ctx context.Context) {
 	tick := time.NewTicker(pollEvery)
 	defer tick.Stop()

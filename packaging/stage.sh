@@ -25,4 +25,4 @@ find "$dir/share/man/man1" -type f ! -name 'dominion*' -delete
 gzip -9n "$dir"/share/man/man1/*
 install -D -m 644 -t "$doc" README.md LICENSE bin/THIRD-PARTY-LICENCES
 install -D -m 644 -t "$doc/examples" packaging/etc/*
-find docs -name '*.md' ! -name PLAN.md | while read -r page; do put "$doc/$page" <"$page"; done
+find docs -name '*.md' | while read -r page; do put "$doc/$page" <"$page"; done

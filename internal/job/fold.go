@@ -12,7 +12,9 @@ import (
 	"dominion/target"
 )
 
-// Group is a set of machines with equal results. A run builds it and the store keeps it.
+// Group is a set of machines with equal results. A run builds it and the store keeps it as one row with
+// one audit record, so thousands of equal answers cost a few rows. Output is there even if it was streamed
+// live, because a stream may be dropped.
 type Group struct {
 	Number int      // within its job, from 0
 	Names  []string // sorted, read-only; the store neither reads nor sets it

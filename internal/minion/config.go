@@ -29,57 +29,68 @@ const DefaultState = "/var/lib/dominion/minion"
 const DefaultConfig = "/etc/dominion/minion.yaml"
 
 // Config holds the keys of minion.yaml, which configures the agent of one machine. Every key has a
-// default: an overlord and a pin are enough.
+// default: an overlord and a pin are enough. make generate copies the comments of the keys to
+// docs/configuration.md.
 type Config struct {
-	// Name of this machine: DNS labels, lower-cased. Empty: the full host name.
+	// Name of this machine.
+	// Default: the kernel's host name, which often lacks the domain. Example: `web1.example.org`.
 	Name string `yaml:"name"`
-	// State is the directory of keys, certificates and logs, made with mode
-	// 0700. Empty: /var/lib/dominion/minion.
+	// Directory for key, certificates, journal and log. It gets mode 0700.
+	// Default: `/var/lib/dominion/minion`. Example: `/srv/minion`.
 	State string `yaml:"state"`
-	// Overlords are the addresses to dial, host:port (default port 51235). The agent keeps a session with
-	// each. Empty is allowed only with Listen, for a machine that has enrolled before.
+	// Addresses of overlords, with port 51235 unless given. The agent connects to each. Only an enrolled
+	// machine with `listen` may have none.
+	// Default: none. Example: `[dc1.example.org, dc2.example.org]`.
 	Overlords []string `yaml:"overlords"`
-	// Pin is the digest of the fleet's root key, "sha256:…", as `dominion pin`
-	// prints it. Needed to enrol; afterwards the root is kept in the state
-	// directory and a pin given here must still match it.
+	// Fingerprint of the fleet's root key, from `dominion pin`. Enrolment needs it. Afterwards it is optional,
+	// but must still match.
+	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
-	// TokenFile holds a join token, on a line of its own; it is read only while
-	// there is no certificate. Empty: wait until an operator signs the request.
+	// File with a join token, read only while there is no valid certificate. Without a token the agent waits
+	// for `dominion cert sign`.
+	// Default: none. Example: `/etc/dominion/minion.token`.
 	TokenFile string `yaml:"token_file"`
-	// Listen is an address (":51234") on which overlords may dial this machine.
-	// Empty: none may.
+	// Address on which overlords may connect to this machine.
+	// Default: none. Example: `":51234"`.
 	Listen string `yaml:"listen"`
-	// Policy is a file that says which operators may call which methods here. No overlord can override it.
-	// Empty: policy.yaml in the state directory, if there is one. A file named here must exist.
+	// File that limits operators on this machine. No overlord can override it. A file named here must exist.
+	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/minion-policy.yaml`.
 	Policy string `yaml:"policy"`
-	// LogLevel is debug, info, warn or error. Empty: info.
+	// Lowest level that is logged: debug, info, warn or error.
+	// Default: `info`. Example: `debug`.
 	LogLevel string `yaml:"log_level"`
-	// LogFormat is text or json. Empty: text on a terminal, else json.
+	// Format of the log: text (key=value) or json. New installations set text.
+	// Default: text on a terminal, else json. Example: `text`.
 	LogFormat config.LogFormat `yaml:"log_format"`
-	// MaxRunning bounds the calls that run at a time. Zero: 64.
+	// Limit of calls that run at once, up to 10,000.
+	// Default: `64`. Example: `8`.
 	MaxRunning int `yaml:"max_running"`
-	// MaxQueued bounds the calls that wait to run; more are refused as busy.
-	// Zero: 1,024.
+	// Limit of calls that wait, up to 100,000; further ones are refused as busy.
+	// Default: `1024`. Example: `100`.
 	MaxQueued int `yaml:"max_queued"`
 
-	// ModulesDir is the absolute path of the site's own modules (docs/external-modules.md). Only root and
-	// the agent's user may be able to write to it and its parents. Empty: /etc/dominion/modules.d.
+	// Absolute path of your own modules. Only root and the agent's user may have write access to it and its
+	// parents. See docs/writing-modules.md.
+	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
 	ModulesDir string `yaml:"modules_dir"`
-	// ModulesPush lets operators install and remove those modules by orders (module.install).
+	// Let orders install and remove these modules (`dominion module push`).
+	// Default: `false`. Example: `true`.
 	ModulesPush bool `yaml:"modules_push"`
-	// ModulesMemory bounds the private memory of each process of such a module, in MiB.
-	// Zero: 512.
+	// Limit of private memory for each process of such a module.
+	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
-	// ChecksDir is the absolute path of the plugins that check.run runs. Only root and the agent's user
-	// may be able to write to it and its parents. Empty: /usr/lib/nagios/plugins.
+	// Absolute path of the Nagios plugins. Write access is limited as for `modules_dir`.
+	// Default: `/usr/lib/nagios/plugins`. Example: `/usr/lib64/nagios/plugins`.
 	ChecksDir string `yaml:"checks_dir"`
 
-	// Events are the rules by which the machine watches itself (docs/events.md).
+	// Up to 64 rules that raise events. Each needs `check`, or else `when` or `critical`. See
+	// docs/monitoring.md.
+	// Default: none. Example: `[{name: busy, when: load.m5 > 8.0}]`.
 	Events []rules.Rule `yaml:"events"`
 
-	// Confd says how this machine answers confd queries while it is a candidate.
+	// The server for confd queries, while this machine is a candidate. See docs/ganeti-confd.md.
 	Confd Confd `yaml:"confd"`
-	// Func says whether programs written for Func may call this machine.
+	// The XML-RPC interface for programs written for Func. See docs/func.md.
 	Func Func `yaml:"func"`
 
 	// Token is a join token. It takes precedence over TokenFile.
@@ -99,21 +110,23 @@ type Config struct {
 
 // Confd configures the answering of confd queries.
 type Confd struct {
-	// Listen is a UDP address, HOST:PORT or HOST with port 1814. With "off" this machine is never a
-	// candidate, whatever the overlord says. Empty: ":1814", all addresses.
+	// UDP address. With off, the machine is never a candidate.
+	// Default: `:1814`. Example: `192.0.2.1`.
 	Listen string `yaml:"listen"`
 }
 
 // Func configures the Func face: XML-RPC on the port of Listen, for the callers that access lists in
 // Func's format allow.
 type Func struct {
-	// Enabled turns it on. It needs Listen and ACLDir.
+	// Turn the interface on. It needs `acl_dir`, and uses the port of `listen`.
+	// Default: `false`. Example: `true`.
 	Enabled bool `yaml:"enabled"`
-	// ACLDir is the directory of access lists, files named *.acl, an absolute path. Only
-	// root, or the agent's user, may write it. They are read again when they change.
+	// Absolute path of the access lists, `*.acl`. Only root and the agent's user may have write access. The
+	// agent rereads lists that change.
+	// Default: none. Example: `/etc/dominion/acl.d`.
 	ACLDir string `yaml:"acl_dir"`
-	// OverlordOverride lets the overlords that this machine is enrolled with call
-	// everything, whatever the access lists say, as Func did.
+	// Let this machine's overlords call everything, whatever the access lists say.
+	// Default: `false`. Example: `true`.
 	OverlordOverride bool `yaml:"overlord_override"`
 }
 

@@ -41,7 +41,8 @@ func (a *Agent) tellRecords() {
 
 // forwardRecords sends the records of Func calls to the overlord until the session ends. It first asks for
 // the overlord's position, so that no record is lost or duplicated if either side restarts or loses its
-// store. Forwarding does not remove records from the machine's own log.
+// store. Forwarding does not remove records from the machine's own log. That log is the only queue: a second
+// one would have to agree with it after every crash.
 func (l *link) forwardRecords() {
 	next, asked := int64(0), false
 	l.forward("records of the func face", l.records, func(ctx context.Context) (again time.Duration, err error) {

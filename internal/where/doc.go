@@ -17,7 +17,8 @@
 // # Unknown and missing facts
 //
 // Compile checks an expression against the schema. An unknown fact is an error that wraps ErrCondition and
-// suggests similar names.
+// suggests similar names. The schema is the overlord's own, so that no machine can turn a typo into a known
+// fact by sending it.
 //
 // A machine may lack a known fact, because its agent is older or it never sent facts. That is not an
 // error. The machine does not match, however the expression uses the fact, unless the rest decides ("a ||

@@ -2,7 +2,8 @@
 // process of namespaces of its own, with the programs of this machine and
 // nothing else of it. It is as good as a machine for what systemd, its journal
 // and logind do; the kernel, the network and the devices are those of the host.
-// [Network.Add] gives one with a root and a network of its own.
+// [Network.Add] gives one with a root and a network of its own. A fake would
+// hide systemd's surprises: the start job of a simple service succeeds before its program fails.
 package box
 
 import (

@@ -35,23 +35,29 @@ const (
 
 // Rule is one rule of minion.yaml.
 type Rule struct {
-	// Name is the name of its events: letters, digits, dots, underscores and hyphens.
+	// Name of the event: letters, digits, dots, underscores and hyphens.
+	// Required. Example: `disk-full`.
 	Name config.Text `yaml:"name"`
-	// When is a condition in CEL over the figures of metric.read, such as
-	// disk["/"].percent > 90.
+	// Condition in CEL over the metrics of `metric.read`.
+	// Default: none. Example: `disk["/"].percent > 90`.
 	When config.Text `yaml:"when"`
-	// Level of the event while When holds: warning or critical. Empty: warning.
+	// Level of the event while `when` holds: warning or critical.
+	// Default: `warning`. Example: `critical`.
 	Level config.Text `yaml:"level"`
-	// Critical is a second condition: while it holds the event is critical, whatever When says.
+	// Second condition. While it holds, the event is critical.
+	// Default: none. Example: `disk["/"].percent > 97`.
 	Critical config.Text `yaml:"critical"`
-	// Check is a plugin and its arguments, in place of conditions. The plugin reports the level. There is
-	// no shell, so write arguments with spaces or quotes as a list.
+	// Plugin in `checks_dir` and its arguments. Its exit status gives the level. No shell reads the words.
+	// Default: none. Example: `[check_http, -H, localhost]`.
 	Check Command `yaml:"check"`
-	// For is how long a state must last before it raises an event. Zero: one check is enough.
+	// Time that a state must last before it raises an event, up to 24h.
+	// Default: `0`. Example: `10m`.
 	For config.Duration `yaml:"for"`
-	// Every is the time between two checks, at least 1s. Zero: 30s, and 1m for a plugin.
+	// Time between two checks, from 1s to 24h.
+	// Default: 30s, or 1m for a plugin. Example: `5m`.
 	Every config.Duration `yaml:"every"`
-	// Text is the event's message. Empty: the condition, or the plugin's output.
+	// Message of the event.
+	// Default: the condition, or the plugin's output. Example: `Call the storage team`.
 	Text string `yaml:"text"`
 }
 

@@ -3,7 +3,8 @@
 // It calls mount(2) on a directory that package place holds open, so nobody can swap the directory. It
 // runs mount(8) instead for loop devices, for sources that need a lookup, such as UUID=…, and for types
 // such as nfs whose helper program has its own options. mount(8) takes a path, so it only runs if no other
-// user can change that path. Unmounting always uses umount2(2).
+// user can change that path. Unmounting always uses umount2(2). Direct mounts are missing from libmount's
+// /run/mount/utab, which matters only to options of user space; those go through mount(8).
 package mount
 
 import (

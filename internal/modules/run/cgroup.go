@@ -35,6 +35,9 @@ const (
 // Cgroup returns this process's directory in the version 2 hierarchy (cgroups(7)), which may be mounted
 // beside version 1. Each call gets its own cgroup below it. The error explains why that is not possible
 // here. Calls then run with only a process group.
+//
+// A subreaper could find a call's processes too, but every daemon that a command starts would then stay
+// the agent's child.
 func Cgroup() (string, error) {
 	if dir := lastCgroup.Load(); dir != nil && unix.Faccessat(unix.AT_FDCWD, *dir, unix.W_OK, unix.AT_EACCESS) == nil {
 		return *dir, nil

@@ -33,83 +33,97 @@ const DefaultState = "/var/lib/dominion/overlord"
 // DefaultConfig is the configuration file that is read when none is named.
 const DefaultConfig = "/etc/dominion/overlord.yaml"
 
-// Config is overlord.yaml. Every key may be left out.
+// Config is overlord.yaml. Every key may be left out. make generate copies the comments of the keys to
+// docs/configuration.md.
 type Config struct {
-	// Directory of keys, store and socket; made with mode 0700. Default /var/lib/dominion/overlord.
+	// Directory for keys, store and socket. It gets mode 0700.
+	// Default: `/var/lib/dominion/overlord`. Example: `/srv/dominion`.
 	State string `yaml:"state"`
-	// DNS name in the overlord's certificate. Default: this host's name. The first start fixes it:
-	// afterwards it may be left out, and a different one is refused.
+	// DNS name in the overlord's certificate. The first start fixes it, and later starts refuse another.
+	// Default: the host name. Example: `dc1.example.org`.
 	Name string `yaml:"name"`
-	// Database for jobs, results, certificates and the audit log, postgres://USER@HOST/DATABASE. Of
-	// several comma-separated HOST:PORT, the one that accepts writes is used. The password comes from the
-	// file that PGPASSFILE names, or ~/.pgpass, as with PostgreSQL's own programs. Default:
-	// STATE/store.db, which needs no server.
+	// URL of a PostgreSQL database, without a password. See docs/postgresql.md.
+	// Default: the SQLite file `STATE/store.db`. Example: `postgres://dominion@db1/dominion`.
 	Store string `yaml:"store"`
-	// Address of sessions and the API, host:port. Default ":51235". With port 0 the kernel chooses; see
-	// STATE/address.
+	// Address for machines and operators. With port 0 the kernel chooses a port. `STATE/address` has the
+	// address in use.
+	// Default: `:51235`. Example: `192.0.2.1:51235`.
 	Listen string `yaml:"listen"`
-	// HOST or HOST:PORT by which machines reach this host, for the install line. Default: the first of names, or the
-	// address of listen, or that of the interface with the default route.
+	// Host, or host and port, that the install line gives to machines.
+	// Default: the first of `names`, the address in `listen`, or the main IP address. Example:
+	// `dc1.example.org`.
 	Address string `yaml:"address"`
-	// More DNS names and IP addresses of this overlord, for its certificate. Default: none.
+	// More DNS names and IP addresses for the overlord's certificate. A sub-overlord ignores them.
+	// Default: none. Example: `[dominion.example.org, 192.0.2.1]`.
 	Names []string `yaml:"names"`
-	// Rules that sign minions' requests at once. Default: none.
+	// Rules that enrol machines without a token. See docs/access.md.
+	// Default: none. Example: `[{names: "web*"}]`.
 	Autosign []AutosignRule `yaml:"autosign"`
-	// Policy file; default STATE/policy.yaml. Without the file every enrolled operator may do everything.
+	// File that limits operators. A file named here must exist. See docs/access.md.
+	// Default: `STATE/policy.yaml`, if it exists. Example: `/etc/dominion/policy.yaml`.
 	Policy string `yaml:"policy"`
-	// Loopback address of /metrics without a certificate; default: none, /metrics is on the API with an operator's certificate.
+	// Loopback address that serves /metrics without a certificate.
+	// Default: none. Example: `127.0.0.1:9235`.
 	MetricsListen string `yaml:"metrics_listen"`
-	// Lowest level that is logged: debug, info, warn or error. Default info.
+	// Lowest level that is logged: debug, info, warn or error.
+	// Default: `info`. Example: `debug`.
 	LogLevel string `yaml:"log_level"`
-	// Format of the log: text or json. Default: text on a terminal, otherwise json.
+	// Format of the log: text (key=value) or json. New installations set text.
+	// Default: text on a terminal, else json. Example: `text`.
 	LogFormat config.LogFormat `yaml:"log_format"`
-	// How long calls may go on after SIGTERM, a duration. Default 30s.
+	// Time that running calls get after SIGTERM. Open jobs resume at the next start.
+	// Default: `30s`. Example: `10s`.
 	Grace Duration `yaml:"grace"`
-	// Most jobs that run at once; further orders are refused as busy. Default 1000.
+	// Limit of open jobs; further orders are refused as busy. One operator, or the parent, may use half.
+	// Default: `1000`. Example: `2000`.
 	MaxJobs int `yaml:"max_jobs"`
 
-	// The operator must confirm the number of machines for a change on more than this many, and for every
-	// destructive method. Default 100.
+	// An operator must confirm a change on more machines than this.
+	// Default: `100`. Example: `20`.
 	Guard int `yaml:"guard"`
-	// Send orders by the map to machines below sub-overlords too, unless the command has --delegate=false.
-	// Default false.
+	// Send orders by the map, unless the command has `--delegate=false`. See docs/sub-overlords.md.
+	// Default: `false`. Example: `true`.
 	Delegate bool `yaml:"delegate"`
 
-	// Programs that list the members of groups, which targets name as @SOURCE/GROUP.
+	// Programs that list the members of groups named `@SOURCE/GROUP`. See docs/targets.md.
 	Groups GroupsConfig `yaml:"groups"`
-	// Programs that run before and after a machine is admitted or removed.
+	// Programs that run for enrolments, revocations and events. See docs/hooks.md.
 	Hooks HooksConfig `yaml:"hooks"`
-	// When an absent machine raises an event.
+	// Machines that are away. See docs/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
 
-	// Address of the overlord above this one, host:port (default port 51235), comma-separated if it has
-	// several hosts. The state directory must be fresh or already a sub-overlord's. A sub-overlord never
-	// has the root's key. Default: none.
+	// Address of the overlord above; separate several hosts by commas. It makes this a sub-overlord, and needs
+	// `pin` and a fresh state directory.
+	// Default: none. Example: `top.example.org`.
 	Parent string `yaml:"parent"`
-	// Another host of this overlord, host:port. At its first start this host fetches the name and all keys
-	// but the root's from there, and stands by until the store is free. It needs store, pin, and a token
-	// made there with `dominion token create --role overlord --name NAME`, where NAME is this overlord's.
-	// Default: this host is the first.
+	// Address of another host of this overlord, for the first start. It needs `store`, `pin` and a token, and
+	// excludes `parent`. See docs/standby.md.
+	// Default: none. Example: `dc1a.example.org`.
 	Join string `yaml:"join"`
-	// Digest of the fleet's root key, "sha256:…", as `dominion pin` prints it at the parent. Required with parent and join.
+	// Fingerprint of the fleet's root key, from `dominion pin`. Only with `parent` or `join`.
+	// Default: none. Example: `sha256:…`.
 	Pin string `yaml:"pin"`
-	// File with a token from `dominion token create --role overlord`. It is read only while there is no
-	// certificate. Default: wait until an operator signs the request.
+	// File with a token of role overlord, read only while there is no certificate. Only with `parent` or
+	// `join`.
+	// Default: none. Example: `/etc/dominion/overlord.token`.
 	TokenFile string `yaml:"token_file"`
 
-	// How the agent inside a sub-overlord answers confd queries while it is a candidate of its parent.
+	// As in minion.yaml, for the agent inside a sub-overlord.
 	Confd minion.Confd `yaml:"confd"`
-	// How long jobs, their results and the content of the audit log are kept.
+	// How long the store keeps jobs and audit records. See docs/backup.md.
 	Retention RetentionConfig `yaml:"retention"`
-	// Files that are passed on to machines and sub-overlords, in STATE/blobs.
+	// The cache of copied files in `STATE/blobs`. See docs/files.md.
 	Blobs BlobConfig `yaml:"blobs"`
-	// Site modules of the agent inside a sub-overlord, as in minion.yaml: their directory (default
-	// /etc/dominion/modules.d), whether orders may change them (default false), and MiB of memory per
-	// process (default 512).
-	ModulesDir    string `yaml:"modules_dir"`
-	ModulesPush   bool   `yaml:"modules_push"`                 // see modules_dir
-	ModulesMemory int    `yaml:"modules_memory_mb" unit:"MiB"` // see modules_dir
-	// Provisioning of bare-metal machines.
+	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Default: `/etc/dominion/modules.d`. Example: `/opt/modules`.
+	ModulesDir string `yaml:"modules_dir"`
+	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Default: `false`. Example: `true`.
+	ModulesPush bool `yaml:"modules_push"`
+	// As in minion.yaml, for the agent inside a sub-overlord.
+	// Default: `512`. Example: `1G`.
+	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
+	// Network boot of bare machines. See docs/provisioning.md.
 	Provision ProvisionConfig `yaml:"provision"`
 
 	// Token is a join token that does not come from a file. It overrides TokenFile.
@@ -131,28 +145,34 @@ type Config struct {
 
 // BlobConfig is the key blobs of overlord.yaml.
 type BlobConfig struct {
-	// Size limit, such as 500M or 20G; the least recently used files are removed first. Default 20G.
+	// Size limit. The least recently used files go first.
+	// Default: `20G`. Example: `100G`.
 	Max Bytes `yaml:"max"`
-	// Disk space that files leave free for the store. Default: a tenth of the disk, and at least 1G.
+	// Disk space that the cache leaves free.
+	// Default: a tenth of the disk, and at least 1G. Example: `5G`.
 	KeepFree Bytes `yaml:"keep_free"`
 }
 
 // AutosignRule signs the requests of minions whose name and address match.
 type AutosignRule struct {
-	// Names as in a target: globs and ranges, comma-separated. Required.
+	// Globs and ranges, separated by commas.
+	// Required. Example: `"web*,db[1-4]"`.
 	Names string `yaml:"names"`
-	// Networks (CIDR) the request must come from; default: any.
+	// Networks that the request must come from.
+	// Default: any. Example: `[10.0.0.0/8]`.
 	Networks []string `yaml:"networks"`
 }
 
 // GroupsConfig is the key groups of overlord.yaml.
 type GroupsConfig struct {
-	// Directory of the programs; the file name is the name of the source. They run as this overlord's user
-	// and must not be writable by others. Default /etc/dominion/groups.d; it need not exist.
+	// Absolute path of their directory.
+	// Default: `/etc/dominion/groups.d`. Example: `/opt/groups`.
 	Dir string `yaml:"dir"`
-	// How long an answer is cached unless it gives its own lifetime, a duration. Default 1m.
+	// Time that an answer is cached, unless it gives its own.
+	// Default: `1m`. Example: `10m`.
 	Life Duration `yaml:"life"`
-	// How long a program may take, a duration. Default 10s.
+	// Time that a program may take.
+	// Default: `10s`. Example: `30s`.
 	Timeout Duration `yaml:"timeout"`
 }
 
@@ -165,11 +185,11 @@ func (c GroupsConfig) check() error {
 
 // HooksConfig is the key hooks of overlord.yaml.
 type HooksConfig struct {
-	// Directory with a subdirectory for each hook point, such as sign/pre. The programs run as this
-	// overlord's user and must not be writable by others. Default /etc/dominion/hooks.d, which need not
-	// exist. If a directory that is set here is missing, every check fails.
+	// Absolute path of their directory. If a directory named here is missing, every check fails.
+	// Default: `/etc/dominion/hooks.d`, if it exists. Example: `/opt/hooks`.
 	Dir string `yaml:"dir"`
-	// How long all programs of a point may take together, a duration. Default 10s.
+	// Time that all programs of one hook point may take together.
+	// Default: `10s`. Example: `30s`.
 	Timeout Duration `yaml:"timeout"`
 }
 
@@ -381,7 +401,8 @@ func (c Config) JoinToken() (string, error) {
 
 // PresenceConfig is the key presence of overlord.yaml.
 type PresenceConfig struct {
-	// How long a machine must be without a session before it raises an event, a duration. Default 5m.
+	// Time without a session before the event `away`.
+	// Default: `5m`. Example: `15m`.
 	After Duration `yaml:"after"`
 }
 

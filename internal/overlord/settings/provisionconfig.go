@@ -24,45 +24,57 @@ const DefaultBootPort = "51237"
 
 // ProvisionConfig is the key provision of overlord.yaml.
 type ProvisionConfig struct {
-	// Provision machines. Default false: the other keys are only validated.
+	// Turn provisioning on.
+	// Default: `false`. Example: `true`.
 	Enabled bool `yaml:"enabled"`
 	// Directory of node scripts, capsules and files. It must not be or contain the state directory.
-	// Default STATE/perceus.
+	// Default: `STATE/perceus`. Example: `/srv/provision`.
 	Statedir string `yaml:"statedir"`
-	// Rules for choosing scripts: documented or perceus-1.9.3. Default documented.
+	// Rules that choose node scripts: documented or perceus-1.9.3.
+	// Default: `documented`. Example: `perceus-1.9.3`.
 	Rules string `yaml:"rules"`
-	// What happens when a script fails: stop or ignore. Default: it depends on rules.
+	// What follows a failed node script: stop or ignore.
+	// Default: stop, but ignore with the rules perceus-1.9.3. Example: `ignore`.
 	OnFailure string `yaml:"on_failure"`
-	// Absolute path of the shell for node scripts with #!/bin/sh. Default: none, they run unchanged.
+	// Absolute path of the shell for node scripts that begin with `#!/bin/sh`.
+	// Default: none, they run unchanged. Example: `/bin/bash`.
 	Shell string `yaml:"shell"`
-	// The states in which nodes may ask for scripts; init must be among them. Default [init, ready].
+	// States in which nodes may ask for scripts; init is required.
+	// Default: `[init, ready]`. Example: `[init, ready, burnin]`.
 	States []string `yaml:"states"`
-	// How nodes get files.
+	// Tells node scripts how nodes get files.
 	VNFS VNFSConfig `yaml:"vnfs"`
-	// Address of /boot, plain HTTP, host:port. Default ":51237". With port 0 the kernel chooses; see
-	// STATE/boot_address.
+	// Address of /boot, in plain HTTP. `STATE/boot_address` has the address in use.
+	// Default: `:51237`. Example: `10.1.0.1:51237`.
 	Listen string `yaml:"listen"`
-	// Extra kernel arguments for booting nodes, such as console=ttyS0. Default: none.
+	// More arguments for the kernels of nodes.
+	// Default: none. Example: `console=ttyS0`.
 	KernelArgs string `yaml:"kernel_args"`
-	// Address of the old plain-text protocol, host:port; old clients use port 987. It has no
-	// authentication and no encryption: see docs/security.md. STATE/legacy_address shows the address in
-	// use. Default: none, the protocol is off.
+	// Address for Perceus's protocol, which has no authentication or encryption: read docs/security.md first.
+	// `STATE/legacy_address` has the address in use.
+	// Default: none. Example: `10.1.0.1:987`.
 	LegacyListen string `yaml:"legacy_listen"`
-	// Nodes that are approved at first contact: all, or a list of {mac, network}. Default: none, an operator approves them.
+	// Rules that approve nodes at first contact, or the word all. A node must match every key of a rule.
+	// Default: none. Example: `all`.
 	Approve ApproveRules `yaml:"approve"`
-	// How nodes are named at first contact: a run of # stands for a number. Default n####.
+	// Pattern for the names of new nodes. A run of `#` stands for a number.
+	// Default: `n####`. Example: `"node##"`.
 	Names string `yaml:"names"`
-	// The lowest of these numbers. Default 0.
+	// Lowest number in these names.
+	// Default: `0`. Example: `1`.
 	FirstNumber int `yaml:"first_number"`
 }
 
 // VNFSConfig is the key vnfs in provision.
 type VNFSConfig struct {
-	// http or nfs. Default http.
+	// Either http or nfs.
+	// Default: `http`. Example: `nfs`.
 	Method string `yaml:"method"`
-	// Address from which nodes get files. Default: the address at which the node reached the overlord.
+	// Address of the file server.
+	// Default: the overlord's address, as the node reached it. Example: `10.1.0.2`.
 	Master string `yaml:"master"`
-	// Prefix for the paths of files. Default: none.
+	// Prefix for the paths of files.
+	// Default: none. Example: `/export`.
 	Prefix string `yaml:"prefix"`
 }
 
@@ -71,9 +83,11 @@ type ApproveRules []ApproveRule
 
 // ApproveRule covers the nodes whose MAC address and network both match.
 type ApproveRule struct {
-	// Glob of MAC addresses, such as "52:54:00:*". Default: any.
+	// Glob of MAC addresses.
+	// Default: any. Example: `"52:54:00:*"`.
 	MAC string `yaml:"mac"`
-	// Network (CIDR) that the request must come from. Default: any.
+	// Network that the request must come from.
+	// Default: any. Example: `10.1.0.0/16`.
 	Network string `yaml:"network"`
 }
 

@@ -8,15 +8,17 @@ import (
 
 // RetentionConfig is the key retention of overlord.yaml. Data beyond an age or size limit are removed.
 type RetentionConfig struct {
-	// How long ended jobs and their results are kept, such as 2160h. Default 8760h, a year; 0: for ever.
+	// Time that closed jobs and their results stay; 0 keeps them for ever.
+	// Default: `365d`. Example: `90d`.
 	Results *Duration `yaml:"results"`
-	// Total size of all jobs' outputs, such as 500M or 20G. The oldest are removed first; their results
-	// stay. Default 2G.
+	// Total size of all jobs' outputs.
+	// Default: `2G`. Example: `20G`.
 	Outputs Bytes `yaml:"outputs"`
-	// How long audit records keep their content; at least as long as results. Hashes always stay. Default
-	// 0: for ever.
+	// Time that audit records keep their content; at least as long as `results`.
+	// Default: `0`, for ever. Example: `730d`.
 	Audit Duration `yaml:"audit"`
-	// Total content size of the audit records older than results, such as 10G. Default 0: no limit.
+	// Total size of the audit records that are older than `results`.
+	// Default: `0`, no limit. Example: `10G`.
 	AuditSize Bytes `yaml:"audit_size"`
 }
 
