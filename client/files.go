@@ -28,7 +28,7 @@ import (
 	"dominion/internal/await"
 )
 
-// pathFiles is the overlord's upload endpoint; see docs/files.md.
+// pathFiles is the overlord's upload endpoint; see docs/protocol/files.md.
 const pathFiles = "/files/v1/"
 
 // smallFile is the size up to which a file is always hashed before it is sent, which saves a request.

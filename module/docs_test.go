@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -18,18 +19,20 @@ var update = flag.Bool("update", false, "rewrite the pages in docs/modules")
 
 const docs = "../docs/modules"
 
-// TestDocs: each built-in module has a page that says what its schema says.
+// TestDocs: each built-in module has a page that says what its schema says, and a row in the index.
 func TestDocs(t *testing.T) {
 	tab, err := module.NewTable(minion.Modules(nil, nil))
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := map[string]bool{}
-	for _, mod := range minion.Modules(nil, nil) {
-		known[mod.Name+".md"] = true
-		t.Run(mod.Name, func(t *testing.T) {
-			want := page(mod, tab.Schemas())
-			file := filepath.Join(docs, mod.Name+".md")
+	mods := minion.Modules(nil, nil)
+	pages := map[string]string{"README.md": index(mods, tab.Schemas())}
+	for _, mod := range mods {
+		pages[mod.Name+".md"] = page(mod, tab.Schemas())
+	}
+	for name, want := range pages {
+		t.Run(strings.TrimSuffix(name, ".md"), func(t *testing.T) {
+			file := filepath.Join(docs, name)
 			if *update {
 				if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 					t.Fatal(err)
@@ -49,10 +52,40 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, f := range files {
-		if !known[filepath.Base(f)] {
+		if pages[filepath.Base(f)] == "" {
 			t.Errorf("%s is the page of no built-in module", f)
 		}
 	}
+}
+
+const indexHead = `# Modules
+
+Every agent has these modules, and you can [write your own](../writing-modules.md).
+
+    dominion modules service.restart                # show a method's arguments and result
+    dominion call 'web*' service.restart nginx      # call it
+
+| module | methods |
+|---|---|
+`
+
+// index returns the page that lists all modules with their methods.
+func index(mods []module.Module, schemas []module.Schema) string {
+	var rows []string
+	for _, mod := range mods {
+		var methods []string
+		for _, s := range schemas {
+			if name, ok := strings.CutPrefix(s.Name, mod.Name+"."); ok {
+				methods = append(methods, name)
+			}
+		}
+		if mod.Name == "func" { // too many for one row
+			methods = []string{"the methods of [Func](../from-func.md), with their old names and results"}
+		}
+		rows = append(rows, fmt.Sprintf("| [%s](%[1]s.md) | %s |\n", mod.Name, strings.Join(methods, ", ")))
+	}
+	slices.Sort(rows)
+	return indexHead + strings.Join(rows, "")
 }
 
 func page(mod module.Module, schemas []module.Schema) string {

@@ -23,6 +23,6 @@ bin/dominion man "$dir/share/man/man1"
 # Pages under the names of older programs would clash with the packages of those.
 find "$dir/share/man/man1" -type f ! -name 'dominion*' -delete
 gzip -9n "$dir"/share/man/man1/*
-install -D -m 644 -t "$doc" README.md LICENSE bin/THIRD-PARTY-LICENCES
+install -D -m 644 -t "$doc" README.md CHANGELOG.md SECURITY.md LICENSE bin/THIRD-PARTY-LICENCES
 install -D -m 644 -t "$doc/examples" packaging/etc/*
 find docs -name '*.md' | while read -r page; do put "$doc/$page" <"$page"; done

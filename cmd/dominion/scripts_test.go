@@ -30,7 +30,7 @@ func TestEveryModuleIsCalledByAScript(t *testing.T) {
 			t.Errorf("no script has %q with module %s", command, module)
 		}
 	}
-	pages, err := filepath.Glob("../../docs/modules/*.md")
+	pages, err := filepath.Glob("../../docs/modules/[a-z]*.md") // all but README.md
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("pages of modules: %v, %v", pages, err)
 	}

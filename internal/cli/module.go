@@ -21,7 +21,7 @@ func (a *App) moduleCmd() *cobra.Command {
 	return ParentCommand("module", "Put modules of your own on machines",
 		`Module installs, removes and lists the modules of a site's own: programs in any
 language that describe themselves and are run for each call
-(docs/external-modules.md). dominion modules shows what can be called.
+(docs/writing-modules.md). dominion modules shows what can be called.
 
 Install and remove are orders: signed, on the audit log, and refused by machines
 whose minion.yaml does not say modules_push: true.`,

@@ -253,21 +253,41 @@ func TestRightsOfMethods(t *testing.T) {
 func rightsTables(t *testing.T) string {
 	t.Helper()
 	var b strings.Builder
-	b.WriteString("| action | what it can bring about | rights that it needs |\n|---|---|---|\n")
+	b.WriteString("| action | effect | also needs |\n|---|---|---|\n")
 	for _, a := range policy.Actions() {
-		fmt.Fprintf(&b, "| %s | %s | `%s` |\n", strings.TrimSpace("`"+a.Name+"` "+a.When), a.Can, strings.Join(a.Rights(), "`, `"))
+		also := ""
+		if len(a.Also) > 0 {
+			also = "`" + strings.Join(a.Also, "`, `") + "` "
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s|\n", strings.TrimSpace("`"+a.Name+"` "+a.When), a.Can, also)
 	}
 	byPower := make(map[policy.Power][]string)
 	for _, m := range builtinMethods(t) {
-		power := policy.PowerOf(m.Name, m.Effect == module.Read)
-		byPower[power] = append(byPower[power], m.Name)
+		reads := m.Effect == module.Read
+		power := policy.PowerOf(m.Name, reads)
+		if strings.HasPrefix(m.Name, "func.") && power == policy.PowerOf("func.any", reads) {
+			continue // funcRule covers it
+		}
+		byPower[power] = append(byPower[power], "`"+m.Name+"`")
 	}
 	if missing := byPower[""]; len(missing) > 0 {
 		t.Errorf("internal/policy/powers.go lacks %v", missing)
 	}
-	b.WriteString("\n| on the machine, a caller can | by these methods |\n|---|---|\n")
+	funcRule := map[policy.Power]string{
+		policy.Root: "and each method of `func` that changes something",
+		policy.Look: "and the other methods of `func`",
+	}
+	b.WriteString("\nOn a machine, a caller can:\n\n")
 	for _, power := range []policy.Power{policy.Root, policy.Secrets, policy.Disturb, policy.Look} {
-		fmt.Fprintf(&b, "| %s | `%s` |\n", power, strings.Join(byPower[power], "` `"))
+		line := "* **" + string(power) + "**:"
+		for _, word := range append(byPower[power], strings.Fields(funcRule[power])...) {
+			if len(line)+1+len(word) > 120 {
+				b.WriteString(line + "\n")
+				line = " "
+			}
+			line += " " + word
+		}
+		b.WriteString(line + "\n")
 	}
 	return b.String()
 }

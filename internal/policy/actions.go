@@ -14,20 +14,20 @@ func (a Action) Rights() []string { return append([]string{a.Name}, a.Also...) }
 
 // The administrative actions.
 var (
-	CertSign            = Action{"cert.sign", "", nil, "lets a machine in that asks; with `--replace` under the name of another, which is revoked"}
-	CertSignOverlord    = Action{"cert.sign", "for an overlord", []string{"overlord.add"}, "lets a sub-overlord in, which makes certificates for machines"}
-	CertReject          = Action{"cert.reject", "", nil, "keeps a machine, operator or overlord out that asks"}
+	CertSign            = Action{"cert.sign", "", nil, "admits a waiting machine; with `--replace` it revokes the one that has the name"}
+	CertSignOverlord    = Action{"cert.sign", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, which issues certificates for machines"}
+	CertReject          = Action{"cert.reject", "", nil, "rejects a waiting machine, operator or overlord"}
 	CertRevoke          = Action{"cert.revoke", "", nil, "locks anybody out, operators too, and withdraws their tokens, approvals and waiting orders"}
-	TokenCreate         = Action{"token.create", "", nil, "lets machines in; with `--replace` under the names of others, which are revoked"}
-	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "lets a sub-overlord in, or gives a standby host the overlord's keys"}
+	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace` it revokes those that have the names"}
+	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, or gives a standby host the keys"}
 	TokenRevoke         = Action{"token.revoke", "", nil, "withdraws anybody's token"}
-	OperatorAdd         = Action{"operator.add", "", nil, "makes or signs an operator of any name: all rights that any line gives"}
+	OperatorAdd         = Action{"operator.add", "", nil, "makes an operator of any name, and so gains the rights of any policy line"}
 	MinionSet           = Action{"minion.set", "", nil, "makes the overlord dial any address; only the machine's own certificate opens a session there"}
-	GroupsSet           = Action{"groups.set", "", nil, "widens each line that names a group to any machine, and steers other operators' orders to groups"}
-	GroupsDelete        = Action{"groups.delete", "", nil, "makes each line that names the group allow nothing"}
-	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "stops it, also where it runs"}
+	GroupsSet           = Action{"groups.set", "", nil, "can widen any policy line that names a group, and redirect other operators' orders"}
+	GroupsDelete        = Action{"groups.delete", "", nil, "disables each policy line that names the group"}
+	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "cancels it, including running calls"}
 	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "holds its next stage"}
-	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, as far as its own operator still may"}
+	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, if its operator still has the right"}
 	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; rules run nothing"}
 	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
@@ -37,11 +37,11 @@ var (
 	ClusterExport       = Action{"cluster.export", "", nil, "shows the cluster's data, DRBD secrets included"}
 	ClusterKeyShow      = Action{"cluster.key.show", "", nil, "shows the key of confd"}
 	ClusterKeyRotate    = Action{"cluster.key.rotate", "", nil, "chooses and shows the key of confd"}
-	NodeAdd             = Action{"node.add", "", []string{"token.create"}, "lets a machine in at each boot, in the place of one that has the name"}
+	NodeAdd             = Action{"node.add", "", []string{"token.create"}, "admits a machine at each boot, replacing any that has the name"}
 	NodeApprove         = Action{"node.approve", "", []string{"token.create"}, "the same as `node.add`, also for a machine that was revoked"}
 	NodeReplace         = Action{"node.replace", "", []string{"token.create"}, "gives a node's name to other hardware"}
-	NodeSet             = Action{"node.set", "", nil, "keeps a node from booting, or chooses its capsule and what its scripts are told"}
-	NodeSetProvision    = Action{"node.set", "with `boot=provision`", []string{"token.create"}, "gives the machine's name to whoever boots with its MAC address"}
+	NodeSet             = Action{"node.set", "", nil, "keeps a node from booting, or chooses its capsule and the input of its scripts"}
+	NodeSetProvision    = Action{"node.set", "with `boot=provision`", []string{"token.create"}, "gives its name to any machine with its MAC address"}
 	NodeSetGroup        = Action{"node.set", "with `group=`", []string{"groups.set"}, "changes the members of groups"}
 	NodeDelete          = Action{"node.delete", "", nil, "keeps a node from booting under its name"}
 )

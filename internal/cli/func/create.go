@@ -222,7 +222,7 @@ const pythonForm = `#!/usr/bin/python3
 {{with .Author}}# Written by {{.}}.
 {{end}}#
 # A module of a site's own for Dominion. DESCRIPTION says what its methods take, answer
-# and do to a machine (read, change, destroy): docs/external-modules.md lists the keys.
+# and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
 import json
 import sys
 
@@ -253,7 +253,7 @@ const shellForm = `#!/bin/sh
 {{with .Author}}# Written by {{.}}.
 {{end}}#
 # A module of a site's own for Dominion. describe says what its methods take, answer
-# and do to a machine (read, change, destroy): docs/external-modules.md lists the keys.
+# and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
 set -eu
 
 describe() {

@@ -13,7 +13,7 @@ import (
 // TestPage: the smallest module on the page for authors works as it stands there, and
 // the page names the words that are reserved.
 func TestPage(t *testing.T) {
-	b, err := os.ReadFile("../../../docs/external-modules.md")
+	b, err := os.ReadFile("../../../docs/writing-modules.md")
 	must(t, err)
 	_, after, ok := strings.Cut(string(b), "```sh\n")
 	text, _, ended := strings.Cut(after, "```")
@@ -32,7 +32,7 @@ func TestPage(t *testing.T) {
 	}
 	_, list, _ := strings.Cut(string(b), "begin with them: ")
 	list, _, _ = strings.Cut(list, ".\n")
-	words := strings.Split(strings.ReplaceAll(list, "`", ""), ", ")
+	words := strings.Fields(strings.NewReplacer("`", "", ",", "").Replace(list))
 	for _, w := range words {
 		if !module.Reserved(w) {
 			t.Errorf("%q is not reserved", w)

@@ -55,7 +55,7 @@ func RefuseRequest(w http.ResponseWriter, r *http.Request, err error) {
 	http.Error(w, err.Error(), http.StatusForbidden)
 }
 
-// PathFiles is the API path to which operators upload files; see docs/files.md.
+// PathFiles is the API path to which operators upload files; see docs/protocol/files.md.
 const PathFiles = "/files/v1/"
 
 // IPOf returns the IP address in host:port, or the zero address.
