@@ -54,7 +54,8 @@ func TestFleetOldLists(t *testing.T) {
 func TestFleetKeptBack(t *testing.T) {
 	t.Parallel()
 	r := twoInstalled(t)
-	appendTo(t, r.dir+"/apt.conf", `APT::Machine-ID "0123456789abcdef0123456789abcdef";`)
+	// apt does not phase updates without a machine id, or where it suspects a chroot.
+	appendTo(t, r.dir+"/apt.conf", `APT::Machine-ID "0123456789abcdef0123456789abcdef"; Dir::Bin::ischroot "/bin/false";`)
 	r.addWith(t, pkg{"one", "2", ""}, extras{control: "Phased-Update-Percentage: 0\n"})
 	r.add(t, pkg{"two", "2", "missing"})
 	r.says(t, "pending", args{"refresh": true}, `"updates":[],"held":[{"name":"one"`, `"reason":"phased"},{"name":"two"`, `"reason":"dependencies"}]`)
