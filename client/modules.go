@@ -167,11 +167,10 @@ func (c *Conn) Validate(ctx context.Context, method string, args []byte) error {
 // plainArgs validates args, and returns them in the form that machines read.
 func (c *Conn) plainArgs(ctx context.Context, method string, args []byte) ([]byte, error) {
 	versions, err := c.Versions(ctx, method)
-	if err != nil || module.ValidateAny(versions, args) == nil {
-		return args, err
+	if err != nil {
+		return nil, err
 	}
-	args = module.PlainArgs(versions, args)
-	return args, module.ValidateAny(versions, args)
+	return module.PlainArgs(versions, args)
 }
 
 // hint suggests alternatives to a method that does not exist.

@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"unicode/utf8"
+
+	"dominion/internal/input"
 )
 
 // ParseArgs turns the words of a command line into a JSON object of arguments
 // that Validate accepts:
 //
 //   - name=VALUE sets the field of that name. If no such field is declared, the word is an ordinary
-//     value. For a list or a map (env=KEY=VALUE), each repetition adds an entry.
+//     value, unless it is a misspelt dry_run. For a list or a map (env=KEY=VALUE), each repetition adds an entry.
 //   - Every other word sets the next field, in the schema's order, that was not set by name. Maps are
 //     skipped. A list takes all remaining words.
 //
@@ -26,6 +28,9 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 		name, text, found := strings.Cut(w, "=")
 		i, declared := s.index[name]
 		if !found || !declared {
+			if s.misspeltDryRun(name, text) {
+				return nil, s.invalid("no field %s; write dry_run=%s, or name the field that this value is for", quote(name), text)
+			}
 			rest = append(rest, w)
 			continue
 		}
@@ -37,6 +42,14 @@ func ParseArgs(schema Schema, words []string) ([]byte, error) {
 		return nil, err
 	}
 	return s.checkedObject(values)
+}
+
+// misspeltDryRun reports whether a word such as dry-run=true was meant for the field dry_run. As the value of
+// another field it would turn a dry run into a real one.
+func (s *spec) misspeltDryRun(name, text string) bool {
+	_, has := s.index["dry_run"]
+	_, notBool := input.Bool(text)
+	return has && notBool == nil && strings.HasPrefix(strings.ToLower(name), "dry") && !strings.Contains(name, " ")
 }
 
 // checkedObject encodes the values, and validates the result.

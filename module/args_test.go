@@ -252,3 +252,22 @@ func BenchmarkRun(b *testing.B) {
 		})
 	}
 }
+
+func TestMisspeltDryRun(t *testing.T) {
+	schema := Schema{Name: "m.write", Fields: []Field{{Name: "content", Type: "string"}, {Name: "dry_run", Type: "bool"}}}
+	for word, refused := range map[string]bool{
+		"dryrun=true": true, "dry-run=yes": true, "Dry_run=1": true, "dry=on": true, "dry_rn=true": true,
+		"dry_run=true": false, "content=dryrun=true": false, "RUN=yes": false, "dryer=hot": false, "dry": false,
+	} {
+		if got, err := ParseArgs(schema, []string{word}); (err != nil) != refused {
+			t.Errorf("ParseArgs(%q) = %s, %v; want refused: %t", word, got, err, refused)
+		}
+	}
+}
+
+func TestPlainArgsNamesTheMistake(t *testing.T) {
+	_, err := PlainArgs([]Schema{allMethod(t).Schema()}, []byte(`{"name":"x","wait":"5min","cuont":1}`))
+	if err == nil || !strings.Contains(err.Error(), "did you mean count") {
+		t.Errorf("PlainArgs = %v; want an error about the unknown field", err)
+	}
+}

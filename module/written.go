@@ -1,12 +1,14 @@
 package module
 
 import (
+	"cmp"
 	"encoding/json"
 	"math"
 	"slices"
 	"strings"
 	"time"
 
+	"dominion/call"
 	"dominion/internal/input"
 )
 
@@ -95,20 +97,29 @@ func (f *fieldSpec) entries(word string) []string {
 
 // PlainArgs converts the values in a JSON object of arguments, such as "5min" or "90%", to the forms
 // that Validate accepts. versions are those of ParseArgsOf. It returns args itself if they are valid
-// already, or if no conversion makes them valid.
-func PlainArgs(versions []Schema, args []byte) []byte {
-	if ValidateAny(versions, args) == nil || checkText(args) != nil {
-		return args
+// already. The error is that of the first version.
+func PlainArgs(versions []Schema, args []byte) ([]byte, error) {
+	strict := ValidateAny(versions, args)
+	if strict == nil {
+		return args, nil
 	}
-	given, _ := members(args) // none if args is not an object
+	given, problem := members(args)
+	if problem != "" || len(args) > call.MaxArgs || checkText(args) != nil {
+		return nil, strict
+	}
+	var first error
 	for i := range versions {
-		if s, err := newSpec(&versions[i]); err == nil && len(given) > 0 {
-			if plain, err := s.plainObject(given); err == nil {
-				return plain
-			}
+		s, err := newSpec(&versions[i])
+		if err != nil {
+			continue
 		}
+		plain, err := s.plainObject(given)
+		if err == nil {
+			return plain, nil
+		}
+		first = cmp.Or(first, err)
 	}
-	return args
+	return nil, cmp.Or(first, strict)
 }
 
 func (s *spec) plainObject(given []member) ([]byte, error) {
