@@ -29,6 +29,9 @@ type Sample struct {
 // ParseSample reads "5" or "10%" or "0.25%".
 func ParseSample(s string) (Sample, error) {
 	share, ok := rollout.ParseShare(s)
+	if n, err := strconv.Atoi(s); err == nil && n > 0 { // also with a plus sign
+		share, ok = rollout.Share{Count: n}, true
+	}
 	if !ok || share.None() {
 		return Sample{}, call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a part of them, such as 10%%", s)
 	}

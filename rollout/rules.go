@@ -156,7 +156,7 @@ func (r *Rules) set(name, value string) (err error) {
 
 // ParseStages reads the value of --canary: "1,10%,100%".
 func ParseStages(s string) ([]Share, error) {
-	words := strings.Split(strings.Join(strings.Fields(strings.NewReplacer(" %", "%", ", ", ",", " ,", ",").Replace(s)), ","), ",")
+	words := strings.Split(s, ",")
 	out := make([]Share, len(words))
 	for i, w := range words {
 		var ok bool

@@ -55,8 +55,8 @@ func TestSize(t *testing.T) {
 }
 
 func TestNumbers(t *testing.T) {
-	forms(t, input.Whole, map[int64][]string{10: {"10", "010", " +10 "}, -1: {"-1"}},
-		map[string][]string{"5 or 1000": {"", "1.000", "1,000", "1_000", "0x10", "1e3"}, "a typographic dash (U+2212)": {"\u22121"}})
+	forms(t, input.Whole, map[int64][]string{10: {"10", "010", " +10 ", "1_0", "01_0", "0xa", "1e1"}, -1: {"-1"}},
+		map[string][]string{"5 or 1000": {"", "1.000", "1,000", "1e-1", "1e30", "_"}, "a typographic dash (U+2212)": {"\u22121"}})
 	forms(t, input.Percent, map[float64][]string{80: {"80", "80%", "80 %", "080"}, 0.25: {"0.25%"}},
 		map[string][]string{"80 or 80%": {"", "%", "101%", "-1", "80%%", "NaN"}})
 	forms(t, input.Bool, map[bool][]string{true: {"true", "YES", "On", "1"}, false: {"False", "no", " off", "0"}},

@@ -18,9 +18,17 @@ const maxValue = 100
 
 const digits = "0123456789"
 
-// Whole reads a decimal whole number. A leading zero does not make it octal.
+// Whole reads a whole number. A leading zero does not make it octal. It accepts 1_000, 0x10 and 1e3, as the
+// configuration files of the first release do.
 func Whole(s string) (int64, error) {
-	n, err := strconv.ParseInt(trim(s), 10, 64)
+	text := trim(s)
+	n, err := strconv.ParseInt(strings.ReplaceAll(text, "_", ""), 10, 64)
+	if err != nil {
+		n, err = strconv.ParseInt(text, 0, 64)
+	}
+	if f, notNumber := Number(text); err != nil && notNumber == nil && !strings.Contains(text, ".") && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
+		n, err = int64(f), nil
+	}
 	if err != nil {
 		return 0, refuse(s, "a whole number such as 5 or 1000")
 	}
