@@ -67,13 +67,16 @@ func plainMessage(msg string) string {
 }
 
 // lowerNames puts the texts that are compared with name into lower case, since names have no case.
-// Groups keep their spelling: overlords exchange their members under it.
+// A whole name loses its final dot. Groups keep their spelling: overlords exchange their members under it.
 func lowerNames(tree *cel.Ast) {
-	lower := func(e ast.Expr) {
+	lower := func(e ast.Expr, whole bool) {
 		if e.Kind() != ast.LiteralKind {
 			return
 		}
 		if s, ok := e.AsLiteral().Value().(string); ok {
+			if whole {
+				s = strings.TrimSuffix(s, ".")
+			}
 			e.SetKindCase(ast.NewExprFactory().NewLiteral(e.ID(), types.String(strings.ToLower(s))))
 		}
 	}
@@ -92,10 +95,10 @@ func lowerNames(tree *cel.Ast) {
 		}
 		if args := c.Args(); isName(args[0]) || isName(args[len(args)-1]) || c.IsMemberFunction() && isName(c.Target()) {
 			for _, arg := range args {
-				lower(arg)
+				lower(arg, !c.IsMemberFunction())
 				if arg.Kind() == ast.ListKind {
 					for _, entry := range arg.AsList().Elements() {
-						lower(entry)
+						lower(entry, true)
 					}
 				}
 			}

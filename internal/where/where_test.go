@@ -56,6 +56,8 @@ func TestJudge(t *testing.T) {
 		{`!("web" in groups)`, "no", "yes", "yes"},
 		{`groups.exists(g, g.startsWith("d"))`, "no", "yes", "no"},
 		{`name.matches("^web[0-9]+$")`, "yes", "no", "yes"},
+		{`name != "Web1."`, "no", "yes", "yes"},
+		{`name.startsWith("web1.")`, "no", "no", "no"},
 		{`name in ["WEB2", "Db1"]`, "no", "yes", "yes"},
 		{`"WEB1" == name || name.startsWith("D")`, "yes", "yes", "no"},
 		{`name in ["web2", "db1"]`, "no", "yes", "yes"},
