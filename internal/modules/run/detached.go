@@ -17,7 +17,6 @@ import (
 
 	"dominion/call"
 	"dominion/internal/await"
-	"dominion/internal/modules/bus"
 )
 
 // ErrStillRunning means that the call has ended and its program goes on.
@@ -117,12 +116,6 @@ func startDetached(ctx context.Context, cmd *exec.Cmd, name string, job call.Job
 	return nil
 }
 
-// unitProperty is a setting of a transient unit (org.freedesktop.systemd1(5)).
-type unitProperty struct {
-	Name  string
-	Value dbus.Variant
-}
-
 // leaveService moves a process from the agent's service into a scope. The process stays where it is if
 // the agent is no service, or if systemd refuses.
 func leaveService(ctx context.Context, pid int, name string, job call.JobID) {
@@ -132,11 +125,9 @@ func leaveService(ctx context.Context, pid int, name string, job call.JobID) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, scopeTime)
 	defer cancel()
-	conn, err := bus.Dial(ctx, bus.Socket)
+	conn, err := dialSystemd(ctx)
 	if err != nil {
-		if conn, err = bus.Direct(ctx, bus.Systemd); err != nil {
-			return
-		}
+		return
 	}
 	defer conn.Close()
 	manager := conn.Object(systemd, "/org/freedesktop/systemd1")
@@ -168,16 +159,6 @@ func leaveService(ctx context.Context, pid int, name string, job call.JobID) {
 		}
 		time.Sleep(emptyTick)
 	}
-}
-
-// startTransient queues the start of a unit that systemd forgets when it has ended.
-func startTransient(ctx context.Context, manager dbus.BusObject, unit string, settings ...unitProperty) error {
-	type auxiliary struct {
-		Name       string
-		Properties []unitProperty
-	}
-	settings = append(settings, unitProperty{"CollectMode", dbus.MakeVariant("inactive-or-failed")})
-	return manager.CallWithContext(ctx, systemd+".Manager.StartTransientUnit", 0, unit, "fail", settings, []auxiliary{}).Err
 }
 
 // ownService returns the systemd service that this process runs in, or "". It reads both versions of cgroups.

@@ -35,11 +35,9 @@ func (g *group) handOver(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), scopeTime)
 	defer cancel()
-	conn, err := bus.Dial(ctx, bus.Socket)
+	conn, err := dialSystemd(ctx)
 	if err != nil {
-		if conn, err = bus.Direct(ctx, bus.Systemd); err != nil {
-			return
-		}
+		return
 	}
 	defer conn.Close()
 	manager := conn.Object(systemd, "/org/freedesktop/systemd1")
@@ -51,7 +49,10 @@ func (g *group) handOver(ctx context.Context) {
 		if len(pids) == 0 {
 			return
 		}
-		if startScope(ctx, manager, fmt.Sprintf("%s-%d.scope", filepath.Base(g.dir), try), pids) == nil {
+		if startTransient(ctx, manager, fmt.Sprintf("%s-%d.scope", filepath.Base(g.dir), try),
+			unitProperty{"Description", dbus.MakeVariant("Background processes of a Dominion job")},
+			unitProperty{"PIDs", dbus.MakeVariant(pids)},
+		) == nil {
 			g.awaitMoved(ctx, pids)
 		}
 	}
@@ -65,26 +66,34 @@ func runsUs(ctx context.Context, manager dbus.BusObject, service string) bool {
 		manager.CallWithContext(ctx, systemd+".Manager.GetUnitByPID", 0, uint32(os.Getpid())).Store(&byPID) == nil && byName == byPID
 }
 
-// startScope queues the start of a scope (org.freedesktop.systemd1(5)).
-func startScope(ctx context.Context, manager dbus.BusObject, name string, pids []uint32) error {
-	type property struct {
-		Name  string
-		Value dbus.Variant
-	}
-	type auxiliary struct {
-		Name       string
-		Properties []property
-	}
-	return manager.CallWithContext(ctx, systemd+".Manager.StartTransientUnit", 0, name, "fail", []property{
-		{"Description", dbus.MakeVariant("Background processes of a Dominion job")},
-		{"CollectMode", dbus.MakeVariant("inactive-or-failed")},
-		{"PIDs", dbus.MakeVariant(pids)},
-	}, []auxiliary{}).Err
-}
-
 // awaitMoved returns when the processes have left the group, or ctx ends.
 func (g *group) awaitMoved(ctx context.Context, pids []uint32) {
 	for ctx.Err() == nil && slices.ContainsFunc(g.processes(), func(pid uint32) bool { return slices.Contains(pids, pid) }) {
 		time.Sleep(emptyTick)
 	}
+}
+
+// unitProperty is a setting of a transient unit (org.freedesktop.systemd1(5)).
+type unitProperty struct {
+	Name  string
+	Value dbus.Variant
+}
+
+// startTransient queues the start of a unit that systemd forgets when it has ended.
+func startTransient(ctx context.Context, manager dbus.BusObject, unit string, settings ...unitProperty) error {
+	type auxiliary struct {
+		Name       string
+		Properties []unitProperty
+	}
+	settings = append(settings, unitProperty{"CollectMode", dbus.MakeVariant("inactive-or-failed")})
+	return manager.CallWithContext(ctx, systemd+".Manager.StartTransientUnit", 0, unit, "fail", settings, []auxiliary{}).Err
+}
+
+// dialSystemd connects through the system bus, or directly on a machine that has none.
+func dialSystemd(ctx context.Context) (*dbus.Conn, error) {
+	conn, err := bus.Dial(ctx, bus.Socket)
+	if err != nil {
+		return bus.Direct(ctx, bus.Systemd)
+	}
+	return conn, nil
 }
