@@ -107,9 +107,7 @@ func TestPostgresPoolerSession(t *testing.T) {
 // A pool without room is named. The test waits for a timeout, so it runs at night size only.
 func TestPostgresPoolerTooSmall(t *testing.T) {
 	t.Parallel()
-	if !night.On() {
-		return
-	}
+	night.Only(t)
 	server := pgtest.New(t)
 	refused(t, server.Pooler("default_pool_size = 1").URL(server.Database()), "pool_size")
 }

@@ -99,9 +99,7 @@ func TestPostgresLongWay(t *testing.T) {
 
 // At night size, this package's PostgreSQL tests run again with the newest version of conda-forge.
 func TestNewestServer(t *testing.T) {
-	if !night.On() {
-		return
-	}
+	night.Only(t)
 	if _, err := osexec.LookPath("micromamba"); err != nil {
 		t.Skip("SKIPPED TestNewestServer: micromamba is not installed")
 	}

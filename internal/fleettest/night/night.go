@@ -12,6 +12,14 @@ import (
 // On reports whether `make night` runs the tests.
 func On() bool { return os.Getenv("DOMINION_NIGHT") != "" }
 
+// Only skips a test outside `make night`, so that the last lines of the run name it.
+func Only(t testing.TB) {
+	t.Helper()
+	if !On() {
+		t.Skip("it runs in make night")
+	}
+}
+
 // Or returns the first value in `make test`, and the second in `make night`.
 func Or[T any](day, night T) T {
 	if On() {

@@ -22,8 +22,8 @@ func appendTo(t *testing.T, file, text string) {
 
 func TestFleetUnreachableMirror(t *testing.T) {
 	eachManager(t, func(t *testing.T, name string, r repo) {
-		if name == "dnf" && !night.On() {
-			return // each start of dnf takes half a second
+		if name == "dnf" {
+			night.Only(t) // each start of dnf takes half a second
 		}
 		r.add(t, pkg{"one", "1", ""})
 		mirror := freeport.Address(t, "tcp")
@@ -65,9 +65,7 @@ func TestFleetKeptBack(t *testing.T) {
 // The dry run promises what the real run does.
 func TestFleetDnfSkips(t *testing.T) {
 	t.Parallel()
-	if !night.On() {
-		return // dnf starts a dozen times
-	}
+	night.Only(t) // dnf starts a dozen times
 	r := dnfRepo(t)
 	for _, name := range []string{"broken", "excluded", "python3.12", "old.tool"} {
 		r.add(t, pkg{name, "1", ""})
@@ -88,9 +86,7 @@ func TestFleetDnfSkips(t *testing.T) {
 
 // At night, the tests of apt run with apt 3 too.
 func TestFleetDebian13(t *testing.T) {
-	if !night.On() {
-		return
-	}
+	night.Only(t)
 	b := box.NewNetwork(t, "trixie").Add("trixie")
 	for _, name := range []string{"Packages", "Unfinished", "Held", "EndsEarly", "EndsInDownload", "AfterCrash", "UnreachableMirror", "OldLists", "KeptBack", "Security"} {
 		b.DoTest("TestFleet" + name)
@@ -99,8 +95,8 @@ func TestFleetDebian13(t *testing.T) {
 
 func TestFleetSecurity(t *testing.T) {
 	eachManager(t, func(t *testing.T, name string, r repo) {
-		if name == "dnf" && !night.On() {
-			return // each start of dnf takes half a second
+		if name == "dnf" {
+			night.Only(t) // each start of dnf takes half a second
 		}
 		r.add(t, pkg{"ssl", "1", ""})
 		r.add(t, pkg{"web", "1", "ssl"})
