@@ -66,7 +66,11 @@ func NewApp(p *Program, in, out, errs *os.File, getenv func(string) string) *App
 
 // main runs one command line and returns the exit status.
 func (a *App) main(ctx context.Context, args []string) int {
-	root := a.Root() //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
+	first := ""
+	if len(args) > 0 {
+		first = args[0]
+	}
+	root := a.rootFor(first) //nolint:contextcheck // cobra gives its commands the context of ExecuteContextC
 	if n := a.Program.named(a.name); n.Root != nil {
 		if root = n.Root(a); n.Words != nil {
 			args = n.Words(root, args)

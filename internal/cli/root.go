@@ -23,7 +23,11 @@ func InGroup(group string, cmds ...*cobra.Command) []*cobra.Command {
 }
 
 // Root builds the command tree. It keeps no global state.
-func (a *App) Root() *cobra.Command {
+func (a *App) Root() *cobra.Command { return a.rootFor("") }
+
+// rootFor builds as much of the command tree as a command line with this first word needs. Scripts give orders in loops,
+// and building all other commands would take a tenth of an order's time.
+func (a *App) rootFor(word string) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "dominion",
 		Short: "Run a fleet of Linux machines",
@@ -61,6 +65,10 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 		&cobra.Group{ID: GroupTrust, Title: "Trust:"},
 		&cobra.Group{ID: GroupDaemons, Title: "Daemons:"},
 	)
+	if order := map[string]func() *cobra.Command{"call": a.callCmd, "run": a.runCmd, "ping": a.pingCmd}[word]; order != nil {
+		root.AddCommand(order())
+		return root
+	}
 	root.AddCommand(InGroup(groupOrders, a.callCmd(), a.runCmd(), a.scriptCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.checkCmd(), a.jobCmd())...)
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
