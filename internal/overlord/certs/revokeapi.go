@@ -112,7 +112,7 @@ func (cm *Manager) affectedBy(id pki.Identity, v enrol.Revocation) *apipb.Revoke
 // groupsToLeave returns a machine's fixed groups. A node keeps its primary group, for its scripts.
 func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string) {
 	node, _ := cm.Storage.DB.Node(ctx, name) // most machines are not nodes
-	for group, members := range *cm.Storage.Groups.Load() {
+	for group, members := range cm.Storage.Groups.Fixed() {
 		if group != node.Group && slices.Contains(members, name) {
 			out = append(out, group)
 		}

@@ -16,7 +16,7 @@ import (
 // verdict caches the machines that a job is denied under one policy and one version of the groups.
 type verdict struct {
 	policy *policy.Policy
-	groups *map[string][]string
+	groups uint64   // their version
 	denied []string // sorted
 }
 
@@ -28,7 +28,7 @@ func (r *Running) forbidden() ([]string, *call.Error) {
 			return p.Machines(), access.ErrRevoked(p.Operator, reason)
 		}
 	}
-	now, groups := r.jm.access.Policy(), r.jm.Storage.Groups.Load()
+	now, groups := r.jm.access.Policy(), r.jm.Storage.Groups.Version()
 	if now == nil || p.Operator == caller.Root && !p.Part {
 		return nil, nil
 	}

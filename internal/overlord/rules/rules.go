@@ -51,7 +51,7 @@ type Keeper struct {
 	inherited []rules.Opened        // nil: the parent has never sent rules
 
 	// Owned by Distribute.
-	groups *map[string][]string
+	groups uint64 // their version
 	sent   map[*session.Session][sha256.Size]byte
 }
 

@@ -57,7 +57,7 @@ func (k *Keeper) inForce() (docs []rules.Opened, ever bool) {
 
 // Distribute sends rules to each machine whose rules have changed, or whose session is new.
 func (k *Keeper) Distribute(ctx context.Context) (err error) {
-	groups := k.Storage.Groups.Load()
+	groups := k.Storage.Groups.Version()
 	if !k.changed.Swap(false) && groups == k.groups {
 		return nil
 	}

@@ -15,27 +15,24 @@ type GroupCache struct {
 	reading sync.Mutex // serializes LoadGroups, so that the last one stores the newest groups
 	whole   bool       // the cache lacks only the store's ChangedGroups; guarded by reading
 
-	mu       sync.RWMutex
-	fixed    map[string][]string
-	live     map[string]*LiveGroup
-	snapshot *map[string][]string // the result of Load; nil after a change
+	mu      sync.RWMutex
+	fixed   map[string][]string
+	live    map[string]*LiveGroup
+	version uint64
 }
 
-// Load returns all fixed groups. The caller must not change the map. The pointer stays the same until a
-// fixed or live group changes, and the first call after that copies the map.
-func (c *GroupCache) Load() *map[string][]string {
+// Version returns a number that grows with each change of a fixed or live group.
+func (c *GroupCache) Version() uint64 {
 	c.mu.RLock()
-	all := c.snapshot
-	c.mu.RUnlock()
-	if all != nil {
-		return all
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.snapshot == nil {
-		c.snapshot = new(maps.Clone(c.fixed))
-	}
-	return c.snapshot
+	defer c.mu.RUnlock()
+	return c.version
+}
+
+// Fixed returns all fixed groups. The caller must not change their lists of members.
+func (c *GroupCache) Fixed() map[string][]string {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return maps.Clone(c.fixed)
 }
 
 // Group returns a fixed group's members from the cache. Targets and the policy call it for every order.
@@ -82,7 +79,8 @@ func (k *Storage) LoadGroups(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.whole, c.snapshot = true, nil
+	c.whole = true
+	c.version++
 	if all {
 		c.fixed, c.live = fixed, live
 		return nil

@@ -103,22 +103,22 @@ func TestGroupCache(t *testing.T) {
 	coretest.SetGroup(t, o, "db", "db1")
 	coretest.SetGroup(t, o, "web", "web1")
 	db, _ := k.Group("db")
-	before := k.Groups.Load()
-	if k.Groups.Load() != before {
-		t.Error("Load returns another map without a change")
+	version, before := k.Groups.Version(), k.Groups.Fixed()
+	if err := k.LoadGroups(ctx); err != nil || k.Groups.Version() != version {
+		t.Errorf("LoadGroups = %v, and version %d becomes %d without a change", err, version, k.Groups.Version())
 	}
 
 	write(func(tx *store.Tx) error { return tx.PutGroup(ctx, store.Group{Name: "web", Live: "web*"}) })
-	if _, fixed := k.Group("web"); fixed || k.LiveGroup("web") == nil || k.Groups.Load() == before || len(*before) != 2 {
-		t.Errorf("after web became live: fixed %v, live %v, the earlier map %v", *k.Groups.Load(), k.LiveGroups(), *before)
+	if _, fixed := k.Group("web"); fixed || k.LiveGroup("web") == nil || k.Groups.Version() == version || len(before) != 2 {
+		t.Errorf("after web became live: fixed %v, live %v, the earlier map %v", k.Groups.Fixed(), k.LiveGroups(), before)
 	}
 	coretest.SetGroup(t, o, "web", "web2")
 	if members, _ := k.Group("web"); !slices.Equal(members, []string{"web2"}) || k.LiveGroup("web") != nil {
 		t.Errorf("after web became fixed: members %q, live %v", members, k.LiveGroups())
 	}
 	write(func(tx *store.Tx) error { return tx.DeleteGroup(ctx, "web") })
-	if again, _ := k.Group("db"); len(*k.Groups.Load()) != 1 || &again[0] != &db[0] {
-		t.Errorf("after web was deleted: %v; want db alone, not read again", *k.Groups.Load())
+	if again, _ := k.Group("db"); len(k.Groups.Fixed()) != 1 || &again[0] != &db[0] {
+		t.Errorf("after web was deleted: %v; want db alone, not read again", k.Groups.Fixed())
 	}
 
 	// A change is not lost when reading it fails.

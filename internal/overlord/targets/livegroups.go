@@ -3,7 +3,6 @@ package targets
 import (
 	"context"
 	"errors"
-	"maps"
 	"strings"
 
 	"dominion/api/auditpb"
@@ -37,7 +36,7 @@ func (tr *Resolver) LiveMembers(ctx context.Context, g *storage.LiveGroup, among
 
 // AllGroups returns the members of every group. Live groups are evaluated over among, which is sorted.
 func (tr *Resolver) AllGroups(ctx context.Context, among []string) (all map[string][]string, err error) {
-	all = maps.Clone(*tr.Storage.Groups.Load())
+	all = tr.Storage.Groups.Fixed()
 	for name, g := range tr.Storage.LiveGroups() {
 		if all[name], err = tr.LiveMembers(ctx, g, among); err != nil {
 			return nil, err
