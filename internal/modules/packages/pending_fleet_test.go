@@ -3,6 +3,9 @@
 package packages
 
 import (
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -35,6 +38,41 @@ func TestFleetUnreachableMirror(t *testing.T) {
 		r.says(t, "upgrade", args{"refresh": name == "apt"}, failure...)
 		r.says(t, "install", names("one").and("refresh").and("skip_unavailable"), `"changed":true`, `"warning":"some lists were not fetched`, mirror, succeeds)
 	})
+}
+
+// A mirror that answers, but not with a list that apt may use, is an error too.
+func TestFleetUnusableMirror(t *testing.T) {
+	t.Parallel()
+	needs(t, "gpg", "gpgconf")
+	keys := t.TempDir()
+	t.Cleanup(func() { do(t, "gpgconf", "--homedir", keys, "--kill", "gpg-agent") })
+	gpg := func(args ...string) {
+		do(t, append([]string{"gpg", "--homedir", keys, "--batch", "--passphrase", "", "--faked-system-time", "20200101T000000!"}, args...)...)
+	}
+	write(t, keys+"/Release", "Date: Wed, 01 Jan 2020 00:00:00 UTC\n")
+	gpg("--quick-generate-key", "mirror@example.org", "ed25519", "sign", "1d")
+	gpg("--output", keys+"/expired.gpg", "--export")
+	gpg("--output", keys+"/InRelease", "--clearsign", keys+"/Release")
+	for name, answer := range map[string]http.HandlerFunc{
+		"expired key":    http.FileServer(http.Dir(keys)).ServeHTTP,
+		"proxy refuses":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusProxyAuthRequired) },
+		"proxy is down":  func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) },
+		"proxy's log-in": func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "<html>Log in</html>") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := httptest.NewServer(answer)
+			defer server.Close()
+			r, mirror := aptRepo(t), server.URL
+			r.add(t, pkg{"one", "1", ""})
+			appendTo(t, r.dir+"/apt.conf", `Acquire::Retries "0";`)
+			if strings.HasPrefix(name, "proxy") {
+				mirror = "http://" + freeport.Address(t, "tcp")
+				appendTo(t, r.dir+"/apt.conf", `Acquire::http::Proxy "`+server.URL+`";`)
+			}
+			appendTo(t, r.root+"/etc/apt/sources.list", "deb [signed-by="+keys+"/expired.gpg] "+mirror+"/ ./\n")
+			r.says(t, "pending", args{"refresh": true}, "failed: ", mirror)
+		})
+	}
 }
 
 func TestFleetOldLists(t *testing.T) {
