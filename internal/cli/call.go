@@ -87,9 +87,12 @@ func (a *App) callCmd() *cobra.Command {
 			v.aside, v.seen, opt.Stream = newLiveWriter(a.Stderr, a.Stderr, false), liveBytes{}, true
 		}
 		return v.follow(ctx, func(ctx context.Context) (*client.Job, error) {
-			return v.order(ctx, opt, func(module.Schema) ([]byte, error) {
+			return v.order(ctx, opt, func(schema module.Schema) ([]byte, error) {
 				if raw != "" {
 					return a.readArgs(raw)
+				}
+				if err := refuseFalseDryRun(schema, words, cmd.ArgsLenAtDash()); err != nil {
+					return nil, err
 				}
 				return v.parseWords(ctx, words[2:])
 			})

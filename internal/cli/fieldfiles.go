@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"dominion/call"
+	"dominion/internal/input"
 	"dominion/module"
 )
 
@@ -93,4 +94,20 @@ func readField(stdin io.Reader, field module.Field, file string) (string, error)
 		text = strings.TrimSuffix(text, "\r")
 	}
 	return text, nil
+}
+
+// refuseFalseDryRun refuses dry_run=true before the -- of a method that has no dry run. The word would become the value
+// of another field, and the method would run.
+func refuseFalseDryRun(schema module.Schema, words []string, dash int) error {
+	if dash >= 0 {
+		words = words[:dash]
+	}
+	for _, word := range words {
+		name, value, _ := strings.Cut(word, "=")
+		name = strings.NewReplacer("_", "", "-", "").Replace(strings.ToLower(name))
+		if yes, err := input.Bool(value); name == "dryrun" && yes && err == nil && !hasDryRun(schema) {
+			return Usagef("%s has no dry run; --dry-run lists its machines. If %s is meant as a value, put -- before it", schema.Name, word)
+		}
+	}
+	return nil
 }

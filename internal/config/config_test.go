@@ -73,6 +73,7 @@ func TestParseRefuses(t *testing.T) {
 		{"open bracket", "name: [\n", "a bracket or a comma is missing"},
 		{"open quote", "name: 'a\n", "a quote is not closed"},
 		{"glob", "name: *\n", "in quotes"},
+		{"code fence", "```yaml\nbelow: {}\n```\n", "d.yaml:1: remove the lines with ```"},
 		{"tab", "below:\n\tglob: x\n", "d.yaml:2: character 1 is a tab"},
 		{"no-break space after a colon", "name:\u00a0a\ncount: 1\n", "d.yaml:1: character 6 is a no-break space"},
 		{"no-break space in the only line", "name:\u00a0a\n", "a no-break space"},

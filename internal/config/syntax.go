@@ -48,6 +48,9 @@ func syntaxError(text string, err error) *Error {
 		if indent := len(line) - len(strings.TrimLeft(line, " ")); strings.HasPrefix(line[indent:], "\t") {
 			return &Error{Line: number, Err: fmt.Errorf("character %d is a tab; indent with spaces", indent+1)}
 		}
+		if strings.HasPrefix(line, "```") {
+			return &Error{Line: number, Err: errors.New("remove the lines with ```")}
+		}
 		for at, r := range []rune(key) {
 			if what := input.Pasted(string(r)); what != "" {
 				return &Error{Line: number, Err: fmt.Errorf("character %d is %s; type it anew", at+1, what)}

@@ -42,10 +42,11 @@ type LogFormat string
 
 // UnmarshalYAML implements yaml.Unmarshaler.
 func (f *LogFormat) UnmarshalYAML(n *yaml.Node) error {
-	if n.Value != "text" && n.Value != "json" {
+	format := input.Lower(n.Value)
+	if format != "text" && format != "json" {
 		return Wrong(n, errors.New("wants text or json"))
 	}
-	*f = LogFormat(n.Value)
+	*f = LogFormat(format)
 	return nil
 }
 

@@ -127,6 +127,8 @@ func TestCheckJSON(t *testing.T) {
 		"line 1, character 9: remove the comma": {`{"a": 1,}`},
 		"line 2, character 1: JSON has only":    {"{\n'a': 1}"},
 		"a curly quote (U+201C)":                {"{“a”: 1}"},
+		"remove the lines with ```":             {"```json\n{}\n```", "{}\n```"},
+		"JSON has no comments":                  {"// a\n{}", "{} # a"},
 		"need double quotes":                    {"{a: 1}", `{"a": True}`},
 		"for a backslash":                       {`{"a": "\d"}`},
 		"ends too early":                        {"", `{"a": 1`},

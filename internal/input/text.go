@@ -88,6 +88,10 @@ func CheckJSON(b []byte) error {
 	switch {
 	case Pasted(string(r)) != "":
 		why = "there is " + Pasted(string(r))
+	case bytes.HasPrefix(b[at:], []byte("```")):
+		why = "remove the lines with ```"
+	case r == '#' || r == '/':
+		why = "JSON has no comments"
 	case r == '\'':
 		why = "JSON has only double quotes"
 	case (r == '}' || r == ']') && bytes.HasSuffix(bytes.TrimRight(b[:at], blanks), []byte(",")):

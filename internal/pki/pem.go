@@ -14,6 +14,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+
+	"dominion/internal/input"
 )
 
 // Limits on input from files and peers.
@@ -180,6 +182,9 @@ func Pin(root *x509.Certificate) string { return FingerprintOf(root) }
 
 // CheckPin checks that pin has the format of Pin's result. The error wraps ErrPin.
 func CheckPin(pin string) error {
+	if what := input.Pasted(pin); what != "" {
+		return fmt.Errorf("%w: %.100q has %s; type sha256: and the 64 hex digits without it", ErrPin, pin, what)
+	}
 	digits, ok := strings.CutPrefix(pin, pinPrefix)
 	if b, err := hex.DecodeString(digits); !ok || err != nil || len(b) != sha256.Size || strings.ToLower(digits) != digits {
 		return fmt.Errorf("%w: %.100q; `dominion pin` on the overlord prints it: sha256: and 64 hex digits", ErrPin, pin)

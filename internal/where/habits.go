@@ -7,6 +7,7 @@ import (
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
 	"cel.dev/cel-go/common/operators"
+	"cel.dev/cel-go/common/overloads"
 	"cel.dev/cel-go/common/types"
 
 	"dominion/internal/input"
@@ -14,6 +15,9 @@ import (
 )
 
 var quotedText = lazyregexp.New(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'`)
+
+// regexpEscape finds an escape that regular expressions have and CEL's strings lack, outside a raw string.
+var regexpEscape = lazyregexp.New(`matches\((?:\w+\s*,)?\s*["'](?:\\\\|[^"'\\])*(\\[dDsSwW.+*()\[\]{}|^$-])`)
 
 // habit returns the advice for the first form from SQL, shell or Python in an expression that does not
 // compile, or "".
@@ -23,6 +27,9 @@ func habit(text string) string {
 		return "there is " + what + "; write straight quotes"
 	} else if what != "" {
 		return "there is " + what + "; type it anew"
+	}
+	if m := regexpEscape().FindStringSubmatch(text); m != nil {
+		return `in a text, write \` + m[1] + ` for ` + m[1]
 	}
 	for _, h := range [][2]string{
 		{`["']`, "a quote is not closed"},
@@ -90,6 +97,11 @@ func lowerNames(tree *cel.Ast) {
 		c := e.AsCall()
 		switch c.FunctionName() {
 		case operators.Equals, operators.NotEquals, operators.In, "startsWith", "endsWith", "contains":
+		case overloads.Matches:
+			if args := c.Args(); isName(args[0]) || c.IsMemberFunction() && isName(c.Target()) {
+				ignoreCase(args[len(args)-1])
+			}
+			return
 		default:
 			return
 		}
@@ -104,4 +116,14 @@ func lowerNames(tree *cel.Ast) {
 			}
 		}
 	}))
+}
+
+// ignoreCase makes a literal regular expression match letters in any case.
+func ignoreCase(pattern ast.Expr) {
+	if pattern.Kind() != ast.LiteralKind {
+		return
+	}
+	if s, ok := pattern.AsLiteral().Value().(string); ok {
+		pattern.SetKindCase(ast.NewExprFactory().NewLiteral(pattern.ID(), types.String("(?i)"+s)))
+	}
 }

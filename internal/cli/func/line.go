@@ -228,7 +228,9 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 	return o, err
 }
 
-func (l *funcLine) tell(format string, words ...any) { l.a.Note(funcName+": "+format, words...) }
+func (l *funcLine) tell(format string, words ...any) {
+	l.a.Note("%s: %s", funcName, cli.EscapeLine(fmt.Sprintf(format, words...))) // a machine's text must not begin a line
+}
 
 func (l *funcLine) print(f funccall.Format, v any) error {
 	text, err := f.Text(v)
