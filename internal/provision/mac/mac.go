@@ -21,7 +21,7 @@ const maxText = 64
 //	52:54:0:a:34:56        without leading zeros, as BSD's arp and ISC dhcpd print it
 //	5254.000a.3456         Cisco; Huawei has dashes
 //	525400-0a3456          HP
-//	5254000A3456           labels
+//	5254000A3456           labels; IPMI and SNMP tools put 0x in front
 //	01-52-54-00-0a-34-56   with the hardware type in front, as in PXE's file names and DHCP's client ids
 //	0152.5400.0a34.56      the same, by Cisco
 //
@@ -29,12 +29,14 @@ const maxText = 64
 func Parse(s string) (net.HardwareAddr, error) {
 	var hw []byte
 	if len(s) <= maxText {
-		hw = octets(strings.TrimSpace(s))
+		hw = octets(s)
 	}
 	if len(hw) == 7 && hw[0] == 1 {
 		hw = hw[1:]
 	}
 	switch {
+	case len(hw) != 6 && guid(s) != nil:
+		return nil, fmt.Errorf("%w: %.64q is an InfiniBand address, and %w", ErrAddress, s, ErrInfiniBand)
 	case len(hw) != 6:
 		return nil, fmt.Errorf("%w: %+.40q; write six octets, such as 52:54:00:12:34:56 or 5254.0012.3456", ErrAddress, s)
 	case hw[0]&1 != 0:
@@ -47,6 +49,10 @@ func Parse(s string) (net.HardwareAddr, error) {
 
 // octets decodes groups of hex digits with one kind of separator. It returns nil for any other text.
 func octets(s string) []byte {
+	s = strings.TrimSpace(s)
+	if !strings.ContainsAny(s, ":-. ") {
+		s = strings.TrimPrefix(strings.ToLower(s), "0x")
+	}
 	separator := ":"
 	if i := strings.IndexAny(s, ":-. "); i >= 0 {
 		separator = s[i : i+1]
