@@ -1,0 +1,204 @@
+package nodefile
+
+import (
+	"encoding/csv"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+
+	"dominion/internal/input"
+	"dominion/internal/lazyregexp"
+	"dominion/internal/provision/mac"
+)
+
+// The columns that are not settings.
+const (
+	nameColumn Field = "name"
+	macColumn  Field = "mac"
+	addrColumn Field = "ip"
+)
+
+// headerSpellings has the headers of each column, in lower case and without blanks or punctuation.
+const headerSpellings = `name: name hostname host node nodename machine machinename server servername system computername fqdn
+ip: ip ipaddr ipaddress ipv4 ipv4address fixedaddress
+group: group groupname
+vnfs: vnfs vnfsname capsule image imagename
+enabled: enabled
+debug: debug
+boot: boot
+description: description desc comment comments note notes
+bmc: bmc bmcip bmcaddress bmcipaddress bmcurl ipmi ipmiip ipmiaddress
+bmc_user: bmcuser bmcusername ipmiuser ipmiusername
+bmc_password: bmcpassword ipmipassword`
+
+var (
+	macHeader = lazyregexp.New(`(mac|macaddr|macaddress|hwaddr|hwaddress|hardwareaddress|physicaladdress|ethernetaddress|nodeid|guid)(e?s)?[0-9]*$|^mac(address)?(eth|en|nic|lan|ib)`)
+	// The MAC address of a BMC must not become one that boots.
+	bmcHeader = lazyregexp.New(`bmc|ipmi|ilo|drac|imm|xcc|oob|mgmt|management|wifi|wlan`)
+)
+
+// columnOf returns the meaning of a header, or "".
+func columnOf(header string) Field {
+	key := strings.Map(func(c rune) rune {
+		if unicode.IsLetter(c) || unicode.IsDigit(c) {
+			return unicode.ToLower(c)
+		}
+		return -1
+	}, header)
+	for line := range strings.Lines(headerSpellings) {
+		if field, spellings, _ := strings.Cut(line, ":"); slices.Contains(strings.Fields(spellings), key) {
+			return Field(field)
+		}
+	}
+	if len(key) < 30 && macHeader().MatchString(key) && !bmcHeader().MatchString(key) {
+		return macColumn
+	}
+	return ""
+}
+
+func newCSV(text string, comma rune) *csv.Reader {
+	c := csv.NewReader(strings.NewReader(text))
+	c.Comma, c.FieldsPerRecord, c.TrimLeadingSpace = comma, -1, comma != '\t'
+	return c
+}
+
+// findHeader looks for the header of a table, which may follow a title. line is 0 if there is none. rest
+// begins with the header.
+func findHeader(text string) (line int, comma rune, rest string) {
+	const mostLines, longest = 30, 4096
+	rest = text
+	for l := range strings.Lines(text) {
+		if line++; line > mostLines {
+			break
+		}
+		for _, comma := range ",;\t|" {
+			if len(l) > longest || strings.HasPrefix(strings.TrimSpace(l), "#") {
+				break
+			}
+			if cells, err := newCSV(l, comma).Read(); err == nil && isHeader(cells) {
+				return line, comma, rest
+			}
+		}
+		rest = rest[len(l):]
+	}
+	return 0, 0, ""
+}
+
+func isHeader(cells []string) bool {
+	known, identifies := 0, false
+	for _, cell := range cells {
+		if _, err := mac.ParseCard(cell); err == nil || strings.ContainsAny(cell, "={") {
+			return false
+		}
+		if c := columnOf(cell); c != "" {
+			known, identifies = known+1, identifies || c == nameColumn || c == macColumn
+		}
+	}
+	return identifies && known >= 2
+}
+
+func (r *reader) csv(text string) {
+	first, comma, rest := findHeader(text)
+	if first == 0 {
+		r.fail(0, "it has no header; the first line must name the columns, such as name,mac,group")
+		return
+	}
+	var header []string
+	var columns []Field
+	r.rows(rest, comma, first, func(line int, cells []string) {
+		switch {
+		case header == nil:
+			header, columns = cells, r.columns(line, cells)
+		case columns == nil, slices.Equal(cells, header), strings.HasPrefix(cells[0], "#"):
+		case len(cells) > len(columns) && strings.Join(cells[len(columns):], "") != "":
+			r.fail(line, "the row has %d cells, and the header has %d; put a cell that contains %q in double quotes", len(cells), len(columns), comma)
+		default:
+			r.add(rowEntry(line, columns, cells))
+		}
+	})
+}
+
+// rows calls take for each row that is not empty, with trimmed cells. first is the number of text's first line.
+func (r *reader) rows(text string, comma rune, first int, take func(line int, cells []string)) {
+	for c := newCSV(text, comma); ; {
+		cells, err := c.Read()
+		if errors.Is(err, io.EOF) {
+			return
+		}
+		if bad, ok := errors.AsType[*csv.ParseError](err); ok {
+			r.fail(first+bad.StartLine-1, `a double quote is missing or stray; inside a quoted cell write ""`)
+			return
+		}
+		for i := range cells {
+			cells[i] = strings.TrimSpace(cells[i])
+		}
+		if line, _ := c.FieldPos(0); strings.Join(cells, "") != "" {
+			take(first+line-1, cells)
+		}
+	}
+}
+
+// columns returns the meaning of each header, or nil if two have the same meaning.
+func (r *reader) columns(line int, header []string) []Field {
+	known := []string{"name", "mac", "ip", "group", "vnfs", "enabled", "debug", "boot", "description", "bmc"}
+	columns := make([]Field, len(header))
+	var ignored []string
+	for i, h := range header {
+		c := columnOf(h)
+		if j := slices.Index(columns, c); c != "" && c != macColumn && j >= 0 {
+			r.fail(line, "the columns %.40q and %.40q both hold the %s; remove or rename one", header[j], h, c)
+			return nil
+		}
+		if columns[i] = c; c != "" || h == "" {
+			continue
+		}
+		text := fmt.Sprintf("%.40q", h)
+		if near := input.Nearest(h, known); len(near) > 0 && !slices.ContainsFunc(header, func(o string) bool { return columnOf(o) == Field(near[0]) }) {
+			text += " (did you mean " + near[0] + "?)"
+		}
+		ignored = append(ignored, text)
+	}
+	if len(ignored) > 0 {
+		r.note(line, "ignored columns: %s", strings.Join(ignored, ", "))
+	}
+	return columns
+}
+
+// rowEntry reads a row. An empty cell changes nothing, and a dash removes a setting.
+func rowEntry(line int, columns []Field, cells []string) entry {
+	e := entry{line: line, fields: make(map[Field]string)}
+	for i, cell := range cells[:min(len(cells), len(columns))] {
+		switch c := columns[i]; {
+		case c == "" || cell == "":
+		case cell == "-" && (c == Group || c == VNFS || c == Description || c == BMC):
+			e.fields[c] = ""
+		case cell == "-":
+		case c == nameColumn:
+			e.name = cell
+		case c == addrColumn:
+			e.addr = cell
+		case c == macColumn:
+			for _, word := range splitMACs(cell) {
+				e.cards = append(e.cards, rawCard{mac: word})
+			}
+		default:
+			e.fields[c] = cell
+		}
+	}
+	return e
+}
+
+// splitMACs splits a cell into addresses. Blanks may also stand between the octets of one address.
+func splitMACs(cell string) (all []string) {
+	for _, part := range strings.FieldsFunc(cell, func(c rune) bool { return strings.ContainsRune(",;|/\n[]\"'=", c) }) {
+		if words := strings.Fields(part); len(words) > 0 && len(words[0]) == 2 {
+			all = append(all, part)
+		} else {
+			all = append(all, words...)
+		}
+	}
+	return all
+}
