@@ -81,7 +81,8 @@ func (r *reader) cobblerReport(text string) {
 	for l := range strings.Lines(text) {
 		line++
 		label, value, _ := strings.Cut(l, ":")
-		switch label, value = strings.TrimSpace(label), strings.TrimSpace(value); label {
+		label = strings.Join(strings.Fields(label), " ") // it may have no-break spaces
+		switch value = strings.TrimSpace(value); label {
 		case "Name":
 			end()
 			s, netboot, card, start = cobblerSystem{Name: value}, "", new(cobblerInterface), line
@@ -129,7 +130,11 @@ func (r *reader) cobblerNode(line int, s cobblerSystem) {
 		r.setImage(&e, s.Profile)
 	}
 	e.set(Description, s.Comment)
-	if netboot, err := input.Bool(fmt.Sprint(s.Netboot)); err == nil && !netboot { // it is installed
+	switch netboot, err := input.Bool(fmt.Sprint(s.Netboot)); {
+	case s.Netboot == nil || s.Netboot == "":
+	case err != nil: // a guess could have an installed disk overwritten
+		r.fail(line, "netboot of %.80q: %v", s.Name, err)
+	case !netboot:
 		e.set(Boot, "local")
 	}
 	switch {

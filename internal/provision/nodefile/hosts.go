@@ -127,6 +127,8 @@ func (r *reader) dnsmasq(text string) {
 		l, _, _ = strings.Cut(l, "#")
 		key, value, isOption := strings.Cut(l, "=")
 		switch key, value = strings.TrimSpace(key), strings.TrimSpace(value); {
+		case input.Pasted(l) != "" && (bare || strings.Contains(key, "host")):
+			r.fail(line, "the line has %s", input.Pasted(l))
 		case key == "dhcp-host":
 			r.dnsmasqHost(line, value, tagged)
 		case !isOption && key != "" && bare:
@@ -161,6 +163,9 @@ func (r *reader) dnsmasqHost(line int, value string, tagged map[string]string) {
 			e.cards = append(e.cards, rawCard{mac: strings.TrimPrefix(word, "01-")}) // the hardware type
 		case strings.Trim(word, "0123456789.") == "":
 			e.addr = word
+		case e.name != "" && e.name != word:
+			r.fail(line, "the line has two names, %.80q and %.80q", e.name, word)
+			return
 		default:
 			e.name = word
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/input"
 )
 
 // warewulfNode is a node or a profile of Warewulf 4. The key of the image differs between its versions.
@@ -103,7 +105,13 @@ func (n *warewulfNode) inherit(names []string, profiles map[string]warewulfNode,
 func (r *reader) parseYAML(text string) *yaml.Node {
 	var doc yaml.Node
 	if err := yaml.Unmarshal([]byte(text), &doc); err != nil {
-		r.fail(0, "%s", strings.TrimPrefix(err.Error(), "yaml: "))
+		hint := ""
+		if what := input.Pasted(text); what != "" {
+			hint = "; the file has " + what
+		} else if strings.Contains(text, "\n\t") {
+			hint = "; YAML must be indented with blanks, not tabs"
+		}
+		r.fail(0, "it is not valid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "), hint)
 		return nil
 	}
 	if len(doc.Content) == 0 {
