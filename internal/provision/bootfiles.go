@@ -14,6 +14,8 @@ import (
 func (s *Service) BootHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /boot/ipxe", s.handle("node.boot", s.boot))
+	mux.HandleFunc("GET /boot/ipxe.efi", s.handle("node.boot", s.bootLoader))
+	mux.HandleFunc("GET /boot/ipxe-arm64.efi", s.handle("node.boot", s.bootLoader))
 	for _, what := range []string{"kernel", "initramfs"} {
 		h := s.handle("node.boot", func(w http.ResponseWriter, r *http.Request) error { return s.bootFile(w, r, what) })
 		mux.HandleFunc("GET /boot/"+what, h)

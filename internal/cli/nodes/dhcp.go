@@ -1,11 +1,12 @@
 package nodes
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -15,12 +16,14 @@ import (
 	"dominion/internal/cli"
 	"dominion/internal/input"
 	"dominion/internal/provision/boot"
+	"dominion/internal/provision/mac"
 )
 
 // dhcpFlags are the flags of boot dhcp-config.
 type dhcpFlags struct {
-	server, network, pool, files, iface, router, domain, tftpRoot, tftp, hosts string
-	dns                                                                        []string
+	server, domain, tftpRoot                                       string
+	networks, ranges, files, interfaces, routers, tftp, dns, hosts []string
+	serveDNS                                                       bool
 }
 
 func (a *app) bootDHCPCmd() *cobra.Command {
@@ -28,92 +31,132 @@ func (a *app) bootDHCPCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "dhcp-config --network NET --range FIRST-LAST",
 		Short: "Print the configuration of a DHCP server",
-		Long: `Dhcp-config prints what dnsmasq, ISC dhcpd or Kea needs so that machines boot
-from an overlord: by iPXE if they have it, and with --tftp-root by loading iPXE
-first. The overlord's approved nodes get their names. Instead of them --hosts
-gives machines that are to have fixed names and perhaps addresses, one on a line:
-MAC-ADDRESS NAME [ADDRESS]; the overlord is not asked then.`,
-		Example: `  dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --files 192.0.2.1:51237
-  dominion boot dhcp-config --for kea --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --files dc1:51237 --hosts machines`,
+		Long: `Dhcp-config prints a configuration for dnsmasq, ISC dhcpd or Kea that makes
+machines boot from an overlord. Approved nodes get their names and fixed addresses.
+
+iPXE gets the overlord's script. Other firmware first loads iPXE: by TFTP from
+--tftp-root (undionly.kpxe for BIOS, ipxe.efi for UEFI x64, ipxe-arm64.efi for UEFI
+ARM64), or by UEFI HTTP boot from the overlord's STATEDIR/boot. Unknown firmware gets
+no file. Network boot works over IPv4 only.
+
+For several subnets, repeat --network, --range and --router. Each value belongs to the
+network that contains it, as do repeated values of --files and --tftp.
+
+--hosts replaces the overlord's nodes. Its file has lines of MAC[,MAC] NAME [ADDRESS],
+or any format of dominion node import.`,
+		Example: `  # dnsmasq, for BIOS and UEFI machines
+  dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --tftp-root /srv/tftp
+
+  # Kea, with a second subnet behind a relay
+  dominion boot dhcp-config --server kea --files 10.1.0.1:51237 \
+    --network 10.1.0.0/24 --range 10.1.0.100-10.1.0.199 \
+    --network 10.2.0.0/24 --range 10.2.0.100-10.2.0.199 --router 10.2.0.1`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
-	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
-		d, err := f.read(ctx, a)
-		if err != nil {
-			return err
-		}
-		text, err := d.Config(f.server)
-		if errors.Is(err, boot.ErrText) {
-			return cli.Usagef("%v", err)
-		}
-		if err != nil {
-			return err
-		}
-		if a.Output != cli.OutText {
-			return a.Document(map[string]string{"for": f.server, "config": string(text)})
-		}
-		return a.Write(text)
-	})
-	fl := cmd.Flags()
-	fl.StringVar(&f.server, "for", boot.Dnsmasq, "the `SERVER`: dnsmasq, isc, kea")
-	fl.StringVar(&f.network, "network", "", "the `NET`work, such as 192.0.2.0/24")
-	fl.StringVar(&f.pool, "range", "", "the addresses to give, `FIRST-LAST`")
-	fl.StringVar(&f.files, "files", "", "`HOST:PORT` of the overlord's boot files (default: what provision.listen names, if that is an address)")
-	fl.StringVar(&f.iface, "interface", "", "`NAME` of the network interface to listen on")
-	fl.StringVar(&f.router, "router", "", "`ADDR` of the router")
-	fl.StringSliceVar(&f.dns, "dns", nil, "`ADDR` of a name server; may be repeated")
-	fl.StringVar(&f.domain, "domain", "", "the `DOMAIN` of the machines")
-	fl.StringVar(&f.tftpRoot, "tftp-root", "", "`DIR` with undionly.kpxe and ipxe.efi, for machines without iPXE")
-	fl.StringVar(&f.tftp, "tftp", "", "`ADDR` of the TFTP server, for isc (default: its own host) and kea")
-	fl.StringVar(&f.hosts, "hosts", "", "`FILE` with machines, or - for standard input (default: the overlord's nodes)")
-	if err := cmd.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{boot.Dnsmasq, boot.ISC, boot.Kea}, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // a bug: the flag does not exist
-	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, _ []string) error { return a.printDHCP(ctx, cmd, &f) })
+	f.on(cmd)
 	return cmd
 }
 
-func (f *dhcpFlags) read(ctx context.Context, a *app) (boot.DHCP, error) {
-	d := boot.DHCP{Files: f.files, Interface: f.iface, Domain: f.domain, TFTPRoot: f.tftpRoot}
-	var bad error
-	addr := func(flag, text string) netip.Addr {
-		x, err := netip.ParseAddr(strings.TrimSpace(text))
-		if err != nil && bad == nil {
-			bad = cli.Usagef("--%s %q is not an IP address such as 192.0.2.1", flag, text)
-		}
-		return x
+func (f *dhcpFlags) on(cmd *cobra.Command) {
+	fl := cmd.Flags()
+	fl.StringVar(&f.server, "server", boot.Dnsmasq, "the DHCP `SERVER`: dnsmasq, isc or kea")
+	fl.StringVar(&f.server, "for", boot.Dnsmasq, "the same as --server")
+	fl.StringArrayVar(&f.networks, "network", nil, "a `NET`work, such as 192.0.2.0/24; may be repeated")
+	fl.StringArrayVar(&f.ranges, "range", nil, "addresses to hand out, `FIRST-LAST`; may be repeated")
+	fl.StringArrayVar(&f.files, "files", nil, "`HOST:PORT` of the overlord's boot files (default: provision.listen, if that has an address)")
+	fl.StringArrayVar(&f.interfaces, "interface", nil, "`NAME` of a network interface to listen on; may be repeated")
+	fl.StringArrayVar(&f.routers, "router", nil, "`ADDR` of a network's router; may be repeated")
+	fl.StringSliceVar(&f.dns, "dns", nil, "`ADDR` of a name server; may be repeated")
+	fl.BoolVar(&f.serveDNS, "serve-dns", false, "let dnsmasq answer DNS too (default: if it does so on this host now, or --files needs it)")
+	fl.StringVar(&f.domain, "domain", "", "the `DOMAIN` of the machines")
+	fl.StringVar(&f.tftpRoot, "tftp-root", "", "`DIR` with builds of iPXE, for PXE firmware")
+	fl.StringArrayVar(&f.tftp, "tftp", nil, "`ADDR` of the TFTP server (default: the DHCP server; for kea the host of --files)")
+	fl.StringArrayVar(&f.hosts, "hosts", nil, "`FILE` with machines, or - for standard input (default: the overlord's nodes)")
+	servers := cobra.FixedCompletions([]string{boot.Dnsmasq, boot.ISC, boot.Kea}, cobra.ShellCompDirectiveNoFileComp)
+	if err := errors.Join(fl.MarkHidden("for"), cmd.RegisterFlagCompletionFunc("server", servers), cmd.RegisterFlagCompletionFunc("for", servers)); err != nil {
+		panic(err) // a bug: the flag does not exist
 	}
-	network, err := boot.ParseNetwork(f.network)
-	if err != nil {
-		return d, cli.Usagef("--network %v", err)
-	}
-	ends := input.List(strings.ReplaceAll(f.pool, "-", " "))
-	if len(ends) != 2 {
-		return d, cli.Usagef("--range %+q: write the first and the last address, such as 192.0.2.100-192.0.2.199", f.pool)
-	}
-	d.Network, d.First, d.Last = network, addr("range", ends[0]), addr("range", ends[1])
-	if f.router != "" {
-		d.Router = addr("router", f.router)
-	}
-	if f.tftp != "" {
-		d.TFTP = addr("tftp", f.tftp)
-	}
-	for _, s := range input.List(strings.Join(f.dns, ",")) {
-		d.DNS = append(d.DNS, addr("dns", s))
-	}
-	if bad != nil {
-		return d, bad
-	}
-	if f.hosts == "" {
-		return d, f.nodes(ctx, a, &d)
-	}
-	if d.Hosts, err = f.machines(a); errors.Is(err, boot.ErrText) {
-		return d, cli.Usagef("--hosts: %v", err)
-	}
-	return d, err
 }
 
-// nodes fills d with the overlord's approved nodes and the address of its boot files.
-func (f *dhcpFlags) nodes(ctx context.Context, a *app, d *boot.DHCP) error {
+func (a *app) printDHCP(ctx context.Context, cmd *cobra.Command, f *dhcpFlags) error {
+	d, err := f.read()
+	if err != nil {
+		return err
+	}
+	if files := slices.DeleteFunc(f.hosts, func(name string) bool { return name == "" }); len(files) > 0 {
+		err = a.hostsOfFiles(files, &d)
+	} else {
+		err = a.hostsOfOverlord(ctx, &d)
+	}
+	if err != nil {
+		return err
+	}
+	server, chosen := input.Lower(f.server), cmd.Flags().Changed("serve-dns")
+	d.ServeDNS = f.serveDNS || !chosen && server == boot.Dnsmasq && (d.NeedsDNS() || boot.DnsmasqServesDNS())
+	if f.serveDNS && server != boot.Dnsmasq {
+		return cli.Usagef("--serve-dns is for dnsmasq; name the DNS servers with --dns")
+	}
+	text, warnings, err := d.Config(server)
+	if errors.Is(err, boot.ErrText) {
+		return cli.Usagef("%v", err)
+	}
+	if err != nil {
+		return err
+	}
+	for _, w := range warnings {
+		a.Note("warning: %s", w)
+	}
+	if server == boot.Dnsmasq && !d.ServeDNS && !chosen {
+		a.Note("with this configuration dnsmasq answers no DNS; --serve-dns turns that on")
+	}
+	if a.Output != cli.OutText {
+		return a.Document(map[string]string{"for": server, "config": string(text)})
+	}
+	return a.Write(text)
+}
+
+func (f *dhcpFlags) read() (boot.DHCP, error) {
+	list := func(values []string) []string { return input.List(strings.Join(values, ",")) }
+	d := boot.DHCP{Files: list(f.files), Interfaces: list(f.interfaces), Domain: f.domain, TFTPRoot: f.tftpRoot}
+	var bad error
+	addrs := func(flag string, words []string) (all []netip.Addr) {
+		for _, w := range words {
+			x, err := netip.ParseAddr(w)
+			if all = append(all, x); err != nil && bad == nil {
+				bad = cli.Usagef("--%s %+q is not an IP address such as 192.0.2.1", flag, w)
+			}
+		}
+		return all
+	}
+	if len(list(f.networks)) == 0 {
+		return d, cli.Usagef("give the network, such as --network 192.0.2.0/24")
+	}
+	for _, text := range list(f.networks) {
+		network, err := boot.ParseNetwork(text)
+		if err != nil {
+			return d, cli.Usagef("--network %v", err)
+		}
+		d.Networks = append(d.Networks, network)
+	}
+	if len(f.ranges) == 0 {
+		return d, cli.Usagef("give the addresses to hand out, such as --range 192.0.2.100-192.0.2.199")
+	}
+	for _, text := range f.ranges {
+		ends := input.List(strings.ReplaceAll(text, "-", " "))
+		if len(ends) == 0 || len(ends)%2 != 0 {
+			return d, cli.Usagef("--range %+q: write the first and the last address, such as 192.0.2.100-192.0.2.199", text)
+		}
+		for pair := range slices.Chunk(addrs("range", ends), 2) {
+			d.Ranges = append(d.Ranges, boot.Range{First: pair[0], Last: pair[1]})
+		}
+	}
+	d.Routers, d.TFTP, d.DNS = addrs("router", list(f.routers)), addrs("tftp", list(f.tftp)), addrs("dns", list(f.dns))
+	return d, bad
+}
+
+// hostsOfOverlord fills d with the overlord's approved nodes and the address of its boot files.
+func (a *app) hostsOfOverlord(ctx context.Context, d *boot.DHCP) error {
 	conn, err := a.Dial(ctx)
 	if err != nil {
 		return err
@@ -124,25 +167,64 @@ func (f *dhcpFlags) nodes(ctx context.Context, a *app, d *boot.DHCP) error {
 		a.Note("without an overlord --hosts FILE names the machines")
 		return err
 	}
+	var elsewhere []string
 	for _, n := range resp.Msg.GetNodes() {
-		if n.GetApprovedMs() != 0 {
-			d.Hosts = append(d.Hosts, boot.Host{HWAddr: n.GetHwaddr(), Name: n.GetName()})
+		if n.GetApprovedMs() == 0 {
+			continue
+		}
+		addr, _ := netip.ParseAddr(n.GetIp())  // zero if the node has none
+		if addr.IsValid() && !d.Serves(addr) { // another DHCP server may have its network
+			addr, elsewhere = netip.Addr{}, append(elsewhere, n.GetName())
+		}
+		for _, text := range append([]string{n.GetHwaddr()}, n.GetOtherMacs()...) {
+			hw, err := mac.ParseCard(text)
+			if err != nil {
+				return err
+			}
+			h := boot.Host{MAC: hw, Name: n.GetName()}
+			if !mac.IsInfiniBand(hw) {
+				h.Addr = addr
+			}
+			d.Hosts = append(d.Hosts, h)
 		}
 	}
-	if d.Files == "" {
-		d.Files = resp.Msg.GetProvision().GetBootAddress()
-		host, _, _ := net.SplitHostPort(d.Files) // on an error host is empty, which fails below
-		if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
-			return cli.Usagef("give --files: the overlord serves at %q, and machines need an address", d.Files)
-		}
+	if len(elsewhere) > 0 {
+		a.Note("warning: the fixed address of %s is in none of the networks, and is left out", cli.FoldedNames(elsewhere))
 	}
+	if len(d.Files) > 0 {
+		return nil
+	}
+	listen := resp.Msg.GetProvision().GetBootAddress()
+	host, _, _ := net.SplitHostPort(listen) // on an error host is empty, which fails below
+	if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
+		return cli.Usagef("give --files HOST:PORT: the overlord listens on %q, and machines need an address", listen)
+	}
+	d.Files = []string{listen}
 	return nil
 }
 
-func (f *dhcpFlags) machines(a *app) ([]boot.Host, error) {
-	text, err := cli.ReadText(a.Stdin, f.hosts, boot.MaxHosts)
-	if err != nil {
-		return nil, fmt.Errorf("read the machines: %w", err)
+// hostsOfFiles fills d with the machines of --hosts.
+func (a *app) hostsOfFiles(files []string, d *boot.DHCP) error {
+	if len(d.Files) == 0 {
+		return cli.Usagef("with --hosts, give the overlord's address too, such as --files 192.0.2.1:51237")
 	}
-	return boot.ParseHosts(text)
+	list, err := a.readNodeFiles(files, "")
+	if err != nil {
+		return err
+	}
+	for _, n := range list.Nodes {
+		if len(n.Cards) == 0 {
+			return cli.Usagef("%s: %s has no MAC address", n.Origin, n.Name)
+		}
+		for _, c := range n.Cards {
+			if c.Addr.IsValid() && !d.Serves(c.Addr) && c.Addr != n.Addr { // such as a storage network
+				a.Note("warning: %s: the second address of %s, %s, is in none of the networks, and is left out", n.Origin, cmp.Or(n.Name, c.MAC.String()), c.Addr)
+				c.Addr = netip.Addr{}
+			}
+			if n.Name != "" || c.Addr.IsValid() {
+				d.Hosts = append(d.Hosts, boot.Host{MAC: c.MAC, Name: n.Name, Addr: c.Addr})
+			}
+		}
+	}
+	return nil
 }
