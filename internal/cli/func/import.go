@@ -22,6 +22,7 @@ import (
 	"dominion/client"
 	"dominion/delegation"
 	"dominion/internal/cli"
+	"dominion/internal/cli/perceus"
 	"dominion/internal/enrol"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/pki"
@@ -31,7 +32,7 @@ import (
 func (a *app) importCmd() *cobra.Command {
 	return cli.ParentCommand("import", "Take over what an older program knows",
 		"Import reads the files of an older program, and takes over what can be.",
-		"  dominion import func /mnt/old --dry-run", a.importFuncCmd())
+		"  dominion import func /mnt/old --dry-run\n  dominion import perceus /mnt/old nodes.txt --dry-run", a.importFuncCmd(), perceus.ImportCommand(a.App))
 }
 
 // funcImport is one run of dominion import func.

@@ -82,12 +82,13 @@ func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*a
 		}
 	}
 	for _, w := range words {
-		switch w = nodeIDOf(w); {
-		case !p.nodeID:
-		case slices.Contains(names, w):
-			found = append(found, w)
-		default:
-			missing = append(missing, w)
+		if !p.nodeID {
+			break
+		}
+		if n := nodeWithID(nodes, w); n != nil {
+			found = append(found, n.GetHwaddr())
+		} else {
+			missing = append(missing, nodeIDOf(w))
 		}
 	}
 	for _, m := range missing {
@@ -112,6 +113,17 @@ func nodeIDOf(word string) string {
 		word = hw.String()
 	}
 	return strings.ToUpper(word)
+}
+
+// nodeWithID returns the node that has a MAC address on any of its cards, or nil.
+func nodeWithID(nodes []*apipb.Node, word string) *apipb.Node {
+	id := nodeIDOf(word)
+	for _, n := range nodes {
+		if n.GetHwaddr() == id || slices.Contains(n.GetOtherMacs(), id) {
+			return n
+		}
+	}
+	return nil
 }
 
 // pickGroups chooses by the exact name of the primary group.
@@ -300,11 +312,9 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 	if len(words) == 2 {
 		req.Name = words[1]
 	}
-	for _, n := range all.GetNodes() {
-		if n.GetHwaddr() == req.Hwaddr {
-			p.fail("NodeID '%s' already exists as node '%s'", n.GetHwaddr(), n.GetName())
-			return failedf("Node not added to database")
-		}
+	if n := nodeWithID(all.GetNodes(), words[0]); n != nil {
+		p.fail("NodeID '%s' already exists as node '%s'", req.GetHwaddr(), n.GetName())
+		return failedf("Node not added to database")
 	}
 	resp, err := p.conn.Nodes.AddNode(ctx, connect.NewRequest(req))
 	if err != nil {
@@ -365,8 +375,9 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 		return err
 	}
 	find := func(word, what string) *apipb.Node {
+		byID := nodeWithID(all.GetNodes(), word)
 		for _, n := range all.GetNodes() {
-			if p.nodeID && n.GetHwaddr() == nodeIDOf(word) || !p.nodeID && strings.EqualFold(n.GetName(), word) {
+			if p.nodeID && n == byID || !p.nodeID && strings.EqualFold(n.GetName(), word) {
 				return n
 			}
 		}

@@ -55,9 +55,9 @@ func (a *app) perceusCmd() *cobra.Command {
 	p := &perceus{a: a}
 	cmd := &cobra.Command{
 		Use: perceusName, Short: "The commands of Perceus", Hidden: true,
-		Long: `Perceus does what the commands node, group, vnfs and info of Perceus did, with their
-words, options and columns, for an overlord and its nodes. Its exit codes are those
-of dominion. Called as perceus (see dominion links) this program is this command.`,
+		Long: `Perceus has the commands node, group, vnfs and info of Perceus, with their options
+and columns. They act on an overlord's nodes, and have the exit statuses of dominion.
+After dominion links, the program also answers to the name perceus.`,
 		Example: "  perceus node status\n  perceus -y node set vnfs debian13 'n[0000-0015]'",
 		Args:    cobra.ArbitraryArgs,
 	}
