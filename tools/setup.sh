@@ -48,6 +48,7 @@ command -v ssh-keygen >/dev/null 2>&1 || need="$need openssh-client"
 command -v dnf >/dev/null 2>&1 || need="$need dnf"
 command -v rpmbuild >/dev/null 2>&1 || need="$need rpm"
 command -v createrepo_c >/dev/null 2>&1 || need="$need createrepo-c"
+command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || need="$need ipmitool openipmi" # a simulated BMC
 # What the modules in examples/ are tried with.
 command -v nft >/dev/null 2>&1 || need="$need nftables"
 command -v snmpget >/dev/null 2>&1 || need="$need snmp"

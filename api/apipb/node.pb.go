@@ -24,35 +24,45 @@ const (
 )
 
 type Node struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Hwaddr        string                 `protobuf:"bytes,2,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // AA:BB:CC:DD:EE:FF
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // its primary group; empty: none
-	Vnfs          string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`     // empty: none
-	Enabled       bool                   `protobuf:"varint,5,opt,name=enabled,proto3" json:"enabled,omitempty"`
-	Debug         uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"` // 0 to 9
-	Boot          string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // provision, local, hold
-	Description   string                 `protobuf:"bytes,8,opt,name=description,proto3" json:"description,omitempty"`
-	CreatedMs     int64                  `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Source        string                 `protobuf:"bytes,10,opt,name=source,proto3" json:"source,omitempty"`                            // address of its first contact; empty: it was added by an operator
-	ApprovedMs    int64                  `protobuf:"varint,11,opt,name=approved_ms,json=approvedMs,proto3" json:"approved_ms,omitempty"` // 0: it is held
-	ApprovedBy    string                 `protobuf:"bytes,12,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
-	Address       string                 `protobuf:"bytes,13,opt,name=address,proto3" json:"address,omitempty"`                               // of its last contact
-	State         string                 `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                                   // that it asked for last
-	ContactMs     int64                  `protobuf:"varint,15,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"`         // 0: never
-	ScriptSha256  []byte                 `protobuf:"bytes,16,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"` // of the last script that it was given
-	Failure       string                 `protobuf:"bytes,17,opt,name=failure,proto3" json:"failure,omitempty"`                               // why that script could not be assembled; it was given a report of that
-	Claim         string                 `protobuf:"bytes,18,opt,name=claim,proto3" json:"claim,omitempty"`                                   // address that wanted to boot as this node while it booted; empty: none did
-	ClaimMs       int64                  `protobuf:"varint,19,opt,name=claim_ms,json=claimMs,proto3" json:"claim_ms,omitempty"`
-	EndedState    string                 `protobuf:"bytes,20,opt,name=ended_state,json=endedState,proto3" json:"ended_state,omitempty"` // of the last run that was reported
-	EndedMs       int64                  `protobuf:"varint,21,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`         // 0: none was
-	EndedExit     uint32                 `protobuf:"varint,22,opt,name=ended_exit,json=endedExit,proto3" json:"ended_exit,omitempty"`
-	EndedTookMs   uint64                 `protobuf:"varint,23,opt,name=ended_took_ms,json=endedTookMs,proto3" json:"ended_took_ms,omitempty"`
-	EndedDetail   string                 `protobuf:"bytes,24,opt,name=ended_detail,json=endedDetail,proto3" json:"ended_detail,omitempty"`
-	BootUntilMs   int64                  `protobuf:"varint,25,opt,name=boot_until_ms,json=bootUntilMs,proto3" json:"boot_until_ms,omitempty"` // while a boot is under way: when its nonce ends
-	BootSource    string                 `protobuf:"bytes,26,opt,name=boot_source,json=bootSource,proto3" json:"boot_source,omitempty"`       // address that it was given to
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Hwaddr         string                 `protobuf:"bytes,2,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // its first MAC address, as AA:BB:CC:DD:EE:FF
+	Group          string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // its primary group; empty: none
+	Vnfs           string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`     // empty: none
+	Enabled        bool                   `protobuf:"varint,5,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	Debug          uint32                 `protobuf:"varint,6,opt,name=debug,proto3" json:"debug,omitempty"` // 0 to 9
+	Boot           string                 `protobuf:"bytes,7,opt,name=boot,proto3" json:"boot,omitempty"`    // provision, local, hold
+	Description    string                 `protobuf:"bytes,8,opt,name=description,proto3" json:"description,omitempty"`
+	CreatedMs      int64                  `protobuf:"varint,9,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Source         string                 `protobuf:"bytes,10,opt,name=source,proto3" json:"source,omitempty"`                            // address of its first contact; empty: it was added by an operator
+	ApprovedMs     int64                  `protobuf:"varint,11,opt,name=approved_ms,json=approvedMs,proto3" json:"approved_ms,omitempty"` // 0: it is held
+	ApprovedBy     string                 `protobuf:"bytes,12,opt,name=approved_by,json=approvedBy,proto3" json:"approved_by,omitempty"`
+	Address        string                 `protobuf:"bytes,13,opt,name=address,proto3" json:"address,omitempty"`                               // of its last contact
+	State          string                 `protobuf:"bytes,14,opt,name=state,proto3" json:"state,omitempty"`                                   // that it asked for last
+	ContactMs      int64                  `protobuf:"varint,15,opt,name=contact_ms,json=contactMs,proto3" json:"contact_ms,omitempty"`         // 0: never
+	ScriptSha256   []byte                 `protobuf:"bytes,16,opt,name=script_sha256,json=scriptSha256,proto3" json:"script_sha256,omitempty"` // of the last script that it was given
+	Failure        string                 `protobuf:"bytes,17,opt,name=failure,proto3" json:"failure,omitempty"`                               // why that script could not be assembled; it was given a report of that
+	Claim          string                 `protobuf:"bytes,18,opt,name=claim,proto3" json:"claim,omitempty"`                                   // address that wanted to boot as this node while it booted; empty: none did
+	ClaimMs        int64                  `protobuf:"varint,19,opt,name=claim_ms,json=claimMs,proto3" json:"claim_ms,omitempty"`
+	EndedState     string                 `protobuf:"bytes,20,opt,name=ended_state,json=endedState,proto3" json:"ended_state,omitempty"` // of the last run that was reported
+	EndedMs        int64                  `protobuf:"varint,21,opt,name=ended_ms,json=endedMs,proto3" json:"ended_ms,omitempty"`         // 0: none was
+	EndedExit      uint32                 `protobuf:"varint,22,opt,name=ended_exit,json=endedExit,proto3" json:"ended_exit,omitempty"`
+	EndedTookMs    uint64                 `protobuf:"varint,23,opt,name=ended_took_ms,json=endedTookMs,proto3" json:"ended_took_ms,omitempty"`
+	EndedDetail    string                 `protobuf:"bytes,24,opt,name=ended_detail,json=endedDetail,proto3" json:"ended_detail,omitempty"`
+	BootUntilMs    int64                  `protobuf:"varint,25,opt,name=boot_until_ms,json=bootUntilMs,proto3" json:"boot_until_ms,omitempty"` // while a boot is under way: when its nonce ends
+	BootSource     string                 `protobuf:"bytes,26,opt,name=boot_source,json=bootSource,proto3" json:"boot_source,omitempty"`       // address that it was given to
+	OtherMacs      []string               `protobuf:"bytes,27,rep,name=other_macs,json=otherMacs,proto3" json:"other_macs,omitempty"`          // of its other network cards; any of them may boot
+	FailedBoots    uint32                 `protobuf:"varint,28,opt,name=failed_boots,json=failedBoots,proto3" json:"failed_boots,omitempty"`   // in a row
+	FailedReason   string                 `protobuf:"bytes,29,opt,name=failed_reason,json=failedReason,proto3" json:"failed_reason,omitempty"` // of the last one
+	Stopped        bool                   `protobuf:"varint,30,opt,name=stopped,proto3" json:"stopped,omitempty"`                              // it failed too often, and waits until boot is set again
+	InstalledMs    int64                  `protobuf:"varint,31,opt,name=installed_ms,json=installedMs,proto3" json:"installed_ms,omitempty"`   // when its script reported an installation to disk; 0: none did
+	Bmc            string                 `protobuf:"bytes,32,opt,name=bmc,proto3" json:"bmc,omitempty"`                                       // ipmi://HOST or redfish://HOST; empty: none
+	BmcUser        string                 `protobuf:"bytes,33,opt,name=bmc_user,json=bmcUser,proto3" json:"bmc_user,omitempty"`
+	BmcPin         string                 `protobuf:"bytes,34,opt,name=bmc_pin,json=bmcPin,proto3" json:"bmc_pin,omitempty"`                            // SHA-256 of the BMC's certificate; empty: the system's CAs must vouch for it
+	BmcHasPassword bool                   `protobuf:"varint,35,opt,name=bmc_has_password,json=bmcHasPassword,proto3" json:"bmc_has_password,omitempty"` // no answer contains the password
+	Ip             string                 `protobuf:"bytes,36,opt,name=ip,proto3" json:"ip,omitempty"`                                                  // its fixed address, for the DHCP server; empty: none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Node) Reset() {
@@ -263,6 +273,76 @@ func (x *Node) GetBootUntilMs() int64 {
 func (x *Node) GetBootSource() string {
 	if x != nil {
 		return x.BootSource
+	}
+	return ""
+}
+
+func (x *Node) GetOtherMacs() []string {
+	if x != nil {
+		return x.OtherMacs
+	}
+	return nil
+}
+
+func (x *Node) GetFailedBoots() uint32 {
+	if x != nil {
+		return x.FailedBoots
+	}
+	return 0
+}
+
+func (x *Node) GetFailedReason() string {
+	if x != nil {
+		return x.FailedReason
+	}
+	return ""
+}
+
+func (x *Node) GetStopped() bool {
+	if x != nil {
+		return x.Stopped
+	}
+	return false
+}
+
+func (x *Node) GetInstalledMs() int64 {
+	if x != nil {
+		return x.InstalledMs
+	}
+	return 0
+}
+
+func (x *Node) GetBmc() string {
+	if x != nil {
+		return x.Bmc
+	}
+	return ""
+}
+
+func (x *Node) GetBmcUser() string {
+	if x != nil {
+		return x.BmcUser
+	}
+	return ""
+}
+
+func (x *Node) GetBmcPin() string {
+	if x != nil {
+		return x.BmcPin
+	}
+	return ""
+}
+
+func (x *Node) GetBmcHasPassword() bool {
+	if x != nil {
+		return x.BmcHasPassword
+	}
+	return false
+}
+
+func (x *Node) GetIp() string {
+	if x != nil {
+		return x.Ip
 	}
 	return ""
 }
@@ -567,8 +647,8 @@ func (x *NodeCounts) GetClaimed() uint64 {
 
 type AddNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hwaddr        string                 `protobuf:"bytes,1,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // empty: the next free one
+	Hwaddr        string                 `protobuf:"bytes,1,opt,name=hwaddr,proto3" json:"hwaddr,omitempty"` // one MAC address, or several with commas between them
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`     // empty: the next free one
 	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	Vnfs          string                 `protobuf:"bytes,4,opt,name=vnfs,proto3" json:"vnfs,omitempty"`
 	Enabled       *bool                  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"` // left out: yes
@@ -710,6 +790,9 @@ type SetNodesRequest struct {
 	Debug         *uint32                `protobuf:"varint,5,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
 	Boot          *string                `protobuf:"bytes,6,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
 	Description   *string                `protobuf:"bytes,7,opt,name=description,proto3,oneof" json:"description,omitempty"`
+	Macs          *string                `protobuf:"bytes,8,opt,name=macs,proto3,oneof" json:"macs,omitempty"` // all MAC addresses of one node, with commas between them
+	Bmc           *BMCChange             `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
+	Ip            *string                `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"` // empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -793,6 +876,96 @@ func (x *SetNodesRequest) GetDescription() string {
 	return ""
 }
 
+func (x *SetNodesRequest) GetMacs() string {
+	if x != nil && x.Macs != nil {
+		return *x.Macs
+	}
+	return ""
+}
+
+func (x *SetNodesRequest) GetBmc() *BMCChange {
+	if x != nil {
+		return x.Bmc
+	}
+	return nil
+}
+
+func (x *SetNodesRequest) GetIp() string {
+	if x != nil && x.Ip != nil {
+		return *x.Ip
+	}
+	return ""
+}
+
+// BMCChange edits how the overlord reaches a node's BMC. A field that is left out stays; an empty one is removed.
+type BMCChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Url           *string                `protobuf:"bytes,1,opt,name=url,proto3,oneof" json:"url,omitempty"` // {name} stands for the node's name. A new URL removes password and pin
+	User          *string                `protobuf:"bytes,2,opt,name=user,proto3,oneof" json:"user,omitempty"`
+	Password      *string                `protobuf:"bytes,3,opt,name=password,proto3,oneof" json:"password,omitempty"`
+	Pin           *string                `protobuf:"bytes,4,opt,name=pin,proto3,oneof" json:"pin,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BMCChange) Reset() {
+	*x = BMCChange{}
+	mi := &file_apipb_node_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BMCChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BMCChange) ProtoMessage() {}
+
+func (x *BMCChange) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BMCChange.ProtoReflect.Descriptor instead.
+func (*BMCChange) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *BMCChange) GetUrl() string {
+	if x != nil && x.Url != nil {
+		return *x.Url
+	}
+	return ""
+}
+
+func (x *BMCChange) GetUser() string {
+	if x != nil && x.User != nil {
+		return *x.User
+	}
+	return ""
+}
+
+func (x *BMCChange) GetPassword() string {
+	if x != nil && x.Password != nil {
+		return *x.Password
+	}
+	return ""
+}
+
+func (x *BMCChange) GetPin() string {
+	if x != nil && x.Pin != nil {
+		return *x.Pin
+	}
+	return ""
+}
+
 type SetNodesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nodes         []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
@@ -804,7 +977,7 @@ type SetNodesResponse struct {
 
 func (x *SetNodesResponse) Reset() {
 	*x = SetNodesResponse{}
-	mi := &file_apipb_node_proto_msgTypes[8]
+	mi := &file_apipb_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +989,7 @@ func (x *SetNodesResponse) String() string {
 func (*SetNodesResponse) ProtoMessage() {}
 
 func (x *SetNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[8]
+	mi := &file_apipb_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +1002,7 @@ func (x *SetNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetNodesResponse.ProtoReflect.Descriptor instead.
 func (*SetNodesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{8}
+	return file_apipb_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SetNodesResponse) GetNodes() []*Node {
@@ -862,7 +1035,7 @@ type ApproveNodesRequest struct {
 
 func (x *ApproveNodesRequest) Reset() {
 	*x = ApproveNodesRequest{}
-	mi := &file_apipb_node_proto_msgTypes[9]
+	mi := &file_apipb_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -874,7 +1047,7 @@ func (x *ApproveNodesRequest) String() string {
 func (*ApproveNodesRequest) ProtoMessage() {}
 
 func (x *ApproveNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[9]
+	mi := &file_apipb_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -887,7 +1060,7 @@ func (x *ApproveNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveNodesRequest.ProtoReflect.Descriptor instead.
 func (*ApproveNodesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{9}
+	return file_apipb_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ApproveNodesRequest) GetTarget() string {
@@ -907,7 +1080,7 @@ type ApproveNodesResponse struct {
 
 func (x *ApproveNodesResponse) Reset() {
 	*x = ApproveNodesResponse{}
-	mi := &file_apipb_node_proto_msgTypes[10]
+	mi := &file_apipb_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -919,7 +1092,7 @@ func (x *ApproveNodesResponse) String() string {
 func (*ApproveNodesResponse) ProtoMessage() {}
 
 func (x *ApproveNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[10]
+	mi := &file_apipb_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -932,7 +1105,7 @@ func (x *ApproveNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApproveNodesResponse.ProtoReflect.Descriptor instead.
 func (*ApproveNodesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{10}
+	return file_apipb_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ApproveNodesResponse) GetNodes() []*Node {
@@ -958,7 +1131,7 @@ type DeleteNodesRequest struct {
 
 func (x *DeleteNodesRequest) Reset() {
 	*x = DeleteNodesRequest{}
-	mi := &file_apipb_node_proto_msgTypes[11]
+	mi := &file_apipb_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1143,7 @@ func (x *DeleteNodesRequest) String() string {
 func (*DeleteNodesRequest) ProtoMessage() {}
 
 func (x *DeleteNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[11]
+	mi := &file_apipb_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1156,7 @@ func (x *DeleteNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteNodesRequest.ProtoReflect.Descriptor instead.
 func (*DeleteNodesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{11}
+	return file_apipb_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteNodesRequest) GetTarget() string {
@@ -1004,7 +1177,7 @@ type DeleteNodesResponse struct {
 
 func (x *DeleteNodesResponse) Reset() {
 	*x = DeleteNodesResponse{}
-	mi := &file_apipb_node_proto_msgTypes[12]
+	mi := &file_apipb_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1189,7 @@ func (x *DeleteNodesResponse) String() string {
 func (*DeleteNodesResponse) ProtoMessage() {}
 
 func (x *DeleteNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[12]
+	mi := &file_apipb_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1202,7 @@ func (x *DeleteNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteNodesResponse.ProtoReflect.Descriptor instead.
 func (*DeleteNodesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{12}
+	return file_apipb_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteNodesResponse) GetDeleted() string {
@@ -1055,15 +1228,15 @@ func (x *DeleteNodesResponse) GetUnknown() string {
 
 type ReplaceNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // that goes on
-	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`     // the node whose hardware it gets, or a hardware address that no node has
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // the node that stays, or one of its MAC addresses
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`     // the node whose hardware it gets, or MAC addresses that no other node has
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplaceNodeRequest) Reset() {
 	*x = ReplaceNodeRequest{}
-	mi := &file_apipb_node_proto_msgTypes[13]
+	mi := &file_apipb_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1075,7 +1248,7 @@ func (x *ReplaceNodeRequest) String() string {
 func (*ReplaceNodeRequest) ProtoMessage() {}
 
 func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[13]
+	mi := &file_apipb_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1088,7 +1261,7 @@ func (x *ReplaceNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{13}
+	return file_apipb_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReplaceNodeRequest) GetName() string {
@@ -1114,7 +1287,7 @@ type ReplaceNodeResponse struct {
 
 func (x *ReplaceNodeResponse) Reset() {
 	*x = ReplaceNodeResponse{}
-	mi := &file_apipb_node_proto_msgTypes[14]
+	mi := &file_apipb_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1299,7 @@ func (x *ReplaceNodeResponse) String() string {
 func (*ReplaceNodeResponse) ProtoMessage() {}
 
 func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_node_proto_msgTypes[14]
+	mi := &file_apipb_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1312,7 @@ func (x *ReplaceNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceNodeResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceNodeResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_node_proto_rawDescGZIP(), []int{14}
+	return file_apipb_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReplaceNodeResponse) GetNode() *Node {
@@ -1149,11 +1322,716 @@ func (x *ReplaceNodeResponse) GetNode() *Node {
 	return nil
 }
 
+// NodeImport describes one node. A field that is left out stays as it is, or gets the default of AddNode.
+type NodeImport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // empty: the node that has one of the MAC addresses, or the next free name
+	Macs          []string               `protobuf:"bytes,2,rep,name=macs,proto3" json:"macs,omitempty"` // required for a new node. They replace those of a named node
+	Group         *string                `protobuf:"bytes,3,opt,name=group,proto3,oneof" json:"group,omitempty"`
+	Vnfs          *string                `protobuf:"bytes,4,opt,name=vnfs,proto3,oneof" json:"vnfs,omitempty"`
+	Enabled       *bool                  `protobuf:"varint,5,opt,name=enabled,proto3,oneof" json:"enabled,omitempty"`
+	Debug         *uint32                `protobuf:"varint,6,opt,name=debug,proto3,oneof" json:"debug,omitempty"`
+	Boot          *string                `protobuf:"bytes,7,opt,name=boot,proto3,oneof" json:"boot,omitempty"`
+	Description   *string                `protobuf:"bytes,8,opt,name=description,proto3,oneof" json:"description,omitempty"`
+	Bmc           *BMCChange             `protobuf:"bytes,9,opt,name=bmc,proto3" json:"bmc,omitempty"`
+	Ip            *string                `protobuf:"bytes,10,opt,name=ip,proto3,oneof" json:"ip,omitempty"`
+	Origin        string                 `protobuf:"bytes,11,opt,name=origin,proto3" json:"origin,omitempty"` // such as "nodes.csv:12", for errors
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeImport) Reset() {
+	*x = NodeImport{}
+	mi := &file_apipb_node_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeImport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeImport) ProtoMessage() {}
+
+func (x *NodeImport) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeImport.ProtoReflect.Descriptor instead.
+func (*NodeImport) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *NodeImport) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NodeImport) GetMacs() []string {
+	if x != nil {
+		return x.Macs
+	}
+	return nil
+}
+
+func (x *NodeImport) GetGroup() string {
+	if x != nil && x.Group != nil {
+		return *x.Group
+	}
+	return ""
+}
+
+func (x *NodeImport) GetVnfs() string {
+	if x != nil && x.Vnfs != nil {
+		return *x.Vnfs
+	}
+	return ""
+}
+
+func (x *NodeImport) GetEnabled() bool {
+	if x != nil && x.Enabled != nil {
+		return *x.Enabled
+	}
+	return false
+}
+
+func (x *NodeImport) GetDebug() uint32 {
+	if x != nil && x.Debug != nil {
+		return *x.Debug
+	}
+	return 0
+}
+
+func (x *NodeImport) GetBoot() string {
+	if x != nil && x.Boot != nil {
+		return *x.Boot
+	}
+	return ""
+}
+
+func (x *NodeImport) GetDescription() string {
+	if x != nil && x.Description != nil {
+		return *x.Description
+	}
+	return ""
+}
+
+func (x *NodeImport) GetBmc() *BMCChange {
+	if x != nil {
+		return x.Bmc
+	}
+	return nil
+}
+
+func (x *NodeImport) GetIp() string {
+	if x != nil && x.Ip != nil {
+		return *x.Ip
+	}
+	return ""
+}
+
+func (x *NodeImport) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
+}
+
+type ImportNodesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*NodeImport          `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`                  // at most 20,000
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // check and report, but change nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportNodesRequest) Reset() {
+	*x = ImportNodesRequest{}
+	mi := &file_apipb_node_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportNodesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportNodesRequest) ProtoMessage() {}
+
+func (x *ImportNodesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportNodesRequest.ProtoReflect.Descriptor instead.
+func (*ImportNodesRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ImportNodesRequest) GetNodes() []*NodeImport {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ImportNodesRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type ImportedNode struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          *Node                  `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`       // as it is after the import
+	Outcome       string                 `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"` // added, changed or unchanged
+	Changes       []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"` // of a changed node: KEY=VALUE, with the keys of "dominion node set"
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportedNode) Reset() {
+	*x = ImportedNode{}
+	mi := &file_apipb_node_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportedNode) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportedNode) ProtoMessage() {}
+
+func (x *ImportedNode) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportedNode.ProtoReflect.Descriptor instead.
+func (*ImportedNode) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ImportedNode) GetNode() *Node {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *ImportedNode) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *ImportedNode) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+type ImportNodesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*ImportedNode        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`                                // in the order of the request
+	MissingVnfs   []string               `protobuf:"bytes,2,rep,name=missing_vnfs,json=missingVnfs,proto3" json:"missing_vnfs,omitempty"` // capsules that were named and do not exist yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportNodesResponse) Reset() {
+	*x = ImportNodesResponse{}
+	mi := &file_apipb_node_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportNodesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportNodesResponse) ProtoMessage() {}
+
+func (x *ImportNodesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportNodesResponse.ProtoReflect.Descriptor instead.
+func (*ImportNodesResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ImportNodesResponse) GetNodes() []*ImportedNode {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *ImportNodesResponse) GetMissingVnfs() []string {
+	if x != nil {
+		return x.MissingVnfs
+	}
+	return nil
+}
+
+type PowerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
+	Action        string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`                // status, on, off or cycle
+	Confirmed     uint32                 `protobuf:"varint,4,opt,name=confirmed,proto3" json:"confirmed,omitempty"`         // the number of nodes; required if the action is guarded
+	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only name the nodes; no BMC is contacted
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerRequest) Reset() {
+	*x = PowerRequest{}
+	mi := &file_apipb_node_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerRequest) ProtoMessage() {}
+
+func (x *PowerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerRequest.ProtoReflect.Descriptor instead.
+func (*PowerRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *PowerRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *PowerRequest) GetExclude() string {
+	if x != nil {
+		return x.Exclude
+	}
+	return ""
+}
+
+func (x *PowerRequest) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
+func (x *PowerRequest) GetConfirmed() uint32 {
+	if x != nil {
+		return x.Confirmed
+	}
+	return 0
+}
+
+func (x *PowerRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type PowerResult struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Power         string                 `protobuf:"bytes,2,opt,name=power,proto3" json:"power,omitempty"` // on or off; empty after an error and in a dry run
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerResult) Reset() {
+	*x = PowerResult{}
+	mi := &file_apipb_node_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerResult) ProtoMessage() {}
+
+func (x *PowerResult) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerResult.ProtoReflect.Descriptor instead.
+func (*PowerResult) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *PowerResult) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PowerResult) GetPower() string {
+	if x != nil {
+		return x.Power
+	}
+	return ""
+}
+
+func (x *PowerResult) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type PowerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         []*PowerResult         `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"` // sorted by name
+	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`
+	Guarded       bool                   `protobuf:"varint,3,opt,name=guarded,proto3" json:"guarded,omitempty"` // the number of nodes must be confirmed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerResponse) Reset() {
+	*x = PowerResponse{}
+	mi := &file_apipb_node_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerResponse) ProtoMessage() {}
+
+func (x *PowerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerResponse.ProtoReflect.Descriptor instead.
+func (*PowerResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *PowerResponse) GetNodes() []*PowerResult {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *PowerResponse) GetUnknown() string {
+	if x != nil {
+		return x.Unknown
+	}
+	return ""
+}
+
+func (x *PowerResponse) GetGuarded() bool {
+	if x != nil {
+		return x.Guarded
+	}
+	return false
+}
+
+type BootsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty: all
+	Exclude       string                 `protobuf:"bytes,2,opt,name=exclude,proto3" json:"exclude,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BootsRequest) Reset() {
+	*x = BootsRequest{}
+	mi := &file_apipb_node_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootsRequest) ProtoMessage() {}
+
+func (x *BootsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootsRequest.ProtoReflect.Descriptor instead.
+func (*BootsRequest) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *BootsRequest) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
+func (x *BootsRequest) GetExclude() string {
+	if x != nil {
+		return x.Exclude
+	}
+	return ""
+}
+
+type BootProgress struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Address        string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Stage          string                 `protobuf:"bytes,3,opt,name=stage,proto3" json:"stage,omitempty"`   // see "dominion node watch --help"
+	Detail         string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"` // the reason of a failure
+	BeganMs        int64                  `protobuf:"varint,5,opt,name=began_ms,json=beganMs,proto3" json:"began_ms,omitempty"`
+	ElapsedMs      uint64                 `protobuf:"varint,6,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"` // until now, or until the boot ended
+	File           string                 `protobuf:"bytes,7,opt,name=file,proto3" json:"file,omitempty"`                             // the current or last download
+	FileBytes      uint64                 `protobuf:"varint,8,opt,name=file_bytes,json=fileBytes,proto3" json:"file_bytes,omitempty"` // how much of it the node has
+	FileSize       uint64                 `protobuf:"varint,9,opt,name=file_size,json=fileSize,proto3" json:"file_size,omitempty"`
+	BytesPerSecond uint64                 `protobuf:"varint,10,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of the last second; after the download, its average
+	TotalBytes     uint64                 `protobuf:"varint,11,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`               // sent during this boot
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *BootProgress) Reset() {
+	*x = BootProgress{}
+	mi := &file_apipb_node_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootProgress) ProtoMessage() {}
+
+func (x *BootProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootProgress.ProtoReflect.Descriptor instead.
+func (*BootProgress) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *BootProgress) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BootProgress) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *BootProgress) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *BootProgress) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *BootProgress) GetBeganMs() int64 {
+	if x != nil {
+		return x.BeganMs
+	}
+	return 0
+}
+
+func (x *BootProgress) GetElapsedMs() uint64 {
+	if x != nil {
+		return x.ElapsedMs
+	}
+	return 0
+}
+
+func (x *BootProgress) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *BootProgress) GetFileBytes() uint64 {
+	if x != nil {
+		return x.FileBytes
+	}
+	return 0
+}
+
+func (x *BootProgress) GetFileSize() uint64 {
+	if x != nil {
+		return x.FileSize
+	}
+	return 0
+}
+
+func (x *BootProgress) GetBytesPerSecond() uint64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *BootProgress) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+type BootsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Boots         []*BootProgress        `protobuf:"bytes,1,rep,name=boots,proto3" json:"boots,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BootsResponse) Reset() {
+	*x = BootsResponse{}
+	mi := &file_apipb_node_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BootsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BootsResponse) ProtoMessage() {}
+
+func (x *BootsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_node_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BootsResponse.ProtoReflect.Descriptor instead.
+func (*BootsResponse) Descriptor() ([]byte, []int) {
+	return file_apipb_node_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *BootsResponse) GetBoots() []*BootProgress {
+	if x != nil {
+		return x.Boots
+	}
+	return nil
+}
+
 var File_apipb_node_proto protoreflect.FileDescriptor
 
 const file_apipb_node_proto_rawDesc = "" +
 	"\n" +
-	"\x10apipb/node.proto\x12\vdominion.v1\"\xe1\x05\n" +
+	"\x10apipb/node.proto\x12\vdominion.v1\"\x85\b\n" +
 	"\x04Node\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06hwaddr\x18\x02 \x01(\tR\x06hwaddr\x12\x14\n" +
@@ -1188,7 +2066,18 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\fended_detail\x18\x18 \x01(\tR\vendedDetail\x12\"\n" +
 	"\rboot_until_ms\x18\x19 \x01(\x03R\vbootUntilMs\x12\x1f\n" +
 	"\vboot_source\x18\x1a \x01(\tR\n" +
-	"bootSource\"@\n" +
+	"bootSource\x12\x1d\n" +
+	"\n" +
+	"other_macs\x18\x1b \x03(\tR\totherMacs\x12!\n" +
+	"\ffailed_boots\x18\x1c \x01(\rR\vfailedBoots\x12#\n" +
+	"\rfailed_reason\x18\x1d \x01(\tR\ffailedReason\x12\x18\n" +
+	"\astopped\x18\x1e \x01(\bR\astopped\x12!\n" +
+	"\finstalled_ms\x18\x1f \x01(\x03R\vinstalledMs\x12\x10\n" +
+	"\x03bmc\x18  \x01(\tR\x03bmc\x12\x19\n" +
+	"\bbmc_user\x18! \x01(\tR\abmcUser\x12\x17\n" +
+	"\abmc_pin\x18\" \x01(\tR\x06bmcPin\x12(\n" +
+	"\x10bmc_has_password\x18# \x01(\bR\x0ebmcHasPassword\x12\x0e\n" +
+	"\x02ip\x18$ \x01(\tR\x02ip\"@\n" +
 	"\fNodesRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\"\x8c\x01\n" +
@@ -1225,7 +2114,7 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\b_enabled\"[\n" +
 	"\x0fAddNodeResponse\x12%\n" +
 	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\x12!\n" +
-	"\fmissing_vnfs\x18\x02 \x01(\tR\vmissingVnfs\"\x99\x02\n" +
+	"\fmissing_vnfs\x18\x02 \x01(\tR\vmissingVnfs\"\x81\x03\n" +
 	"\x0fSetNodesRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x19\n" +
 	"\x05group\x18\x02 \x01(\tH\x00R\x05group\x88\x01\x01\x12\x17\n" +
@@ -1233,14 +2122,29 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\aenabled\x18\x04 \x01(\bH\x02R\aenabled\x88\x01\x01\x12\x19\n" +
 	"\x05debug\x18\x05 \x01(\rH\x03R\x05debug\x88\x01\x01\x12\x17\n" +
 	"\x04boot\x18\x06 \x01(\tH\x04R\x04boot\x88\x01\x01\x12%\n" +
-	"\vdescription\x18\a \x01(\tH\x05R\vdescription\x88\x01\x01B\b\n" +
+	"\vdescription\x18\a \x01(\tH\x05R\vdescription\x88\x01\x01\x12\x17\n" +
+	"\x04macs\x18\b \x01(\tH\x06R\x04macs\x88\x01\x01\x12(\n" +
+	"\x03bmc\x18\t \x01(\v2\x16.dominion.v1.BMCChangeR\x03bmc\x12\x13\n" +
+	"\x02ip\x18\n" +
+	" \x01(\tH\aR\x02ip\x88\x01\x01B\b\n" +
 	"\x06_groupB\a\n" +
 	"\x05_vnfsB\n" +
 	"\n" +
 	"\b_enabledB\b\n" +
 	"\x06_debugB\a\n" +
 	"\x05_bootB\x0e\n" +
-	"\f_description\"x\n" +
+	"\f_descriptionB\a\n" +
+	"\x05_macsB\x05\n" +
+	"\x03_ip\"\x99\x01\n" +
+	"\tBMCChange\x12\x15\n" +
+	"\x03url\x18\x01 \x01(\tH\x00R\x03url\x88\x01\x01\x12\x17\n" +
+	"\x04user\x18\x02 \x01(\tH\x01R\x04user\x88\x01\x01\x12\x1f\n" +
+	"\bpassword\x18\x03 \x01(\tH\x02R\bpassword\x88\x01\x01\x12\x15\n" +
+	"\x03pin\x18\x04 \x01(\tH\x03R\x03pin\x88\x01\x01B\x06\n" +
+	"\x04_urlB\a\n" +
+	"\x05_userB\v\n" +
+	"\t_passwordB\x06\n" +
+	"\x04_pin\"x\n" +
 	"\x10SetNodesResponse\x12'\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x11.dominion.v1.NodeR\x05nodes\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12!\n" +
@@ -1260,14 +2164,84 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\"<\n" +
 	"\x13ReplaceNodeResponse\x12%\n" +
-	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node2\xda\x03\n" +
+	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\"\x82\x03\n" +
+	"\n" +
+	"NodeImport\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
+	"\x04macs\x18\x02 \x03(\tR\x04macs\x12\x19\n" +
+	"\x05group\x18\x03 \x01(\tH\x00R\x05group\x88\x01\x01\x12\x17\n" +
+	"\x04vnfs\x18\x04 \x01(\tH\x01R\x04vnfs\x88\x01\x01\x12\x1d\n" +
+	"\aenabled\x18\x05 \x01(\bH\x02R\aenabled\x88\x01\x01\x12\x19\n" +
+	"\x05debug\x18\x06 \x01(\rH\x03R\x05debug\x88\x01\x01\x12\x17\n" +
+	"\x04boot\x18\a \x01(\tH\x04R\x04boot\x88\x01\x01\x12%\n" +
+	"\vdescription\x18\b \x01(\tH\x05R\vdescription\x88\x01\x01\x12(\n" +
+	"\x03bmc\x18\t \x01(\v2\x16.dominion.v1.BMCChangeR\x03bmc\x12\x13\n" +
+	"\x02ip\x18\n" +
+	" \x01(\tH\x06R\x02ip\x88\x01\x01\x12\x16\n" +
+	"\x06origin\x18\v \x01(\tR\x06originB\b\n" +
+	"\x06_groupB\a\n" +
+	"\x05_vnfsB\n" +
+	"\n" +
+	"\b_enabledB\b\n" +
+	"\x06_debugB\a\n" +
+	"\x05_bootB\x0e\n" +
+	"\f_descriptionB\x05\n" +
+	"\x03_ip\"\\\n" +
+	"\x12ImportNodesRequest\x12-\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x17.dominion.v1.NodeImportR\x05nodes\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"i\n" +
+	"\fImportedNode\x12%\n" +
+	"\x04node\x18\x01 \x01(\v2\x11.dominion.v1.NodeR\x04node\x12\x18\n" +
+	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x18\n" +
+	"\achanges\x18\x03 \x03(\tR\achanges\"i\n" +
+	"\x13ImportNodesResponse\x12/\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x19.dominion.v1.ImportedNodeR\x05nodes\x12!\n" +
+	"\fmissing_vnfs\x18\x02 \x03(\tR\vmissingVnfs\"\x8f\x01\n" +
+	"\fPowerRequest\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
+	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\x12\x1c\n" +
+	"\tconfirmed\x18\x04 \x01(\rR\tconfirmed\x12\x17\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"M\n" +
+	"\vPowerResult\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05power\x18\x02 \x01(\tR\x05power\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"s\n" +
+	"\rPowerResponse\x12.\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.dominion.v1.PowerResultR\x05nodes\x12\x18\n" +
+	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x18\n" +
+	"\aguarded\x18\x03 \x01(\bR\aguarded\"@\n" +
+	"\fBootsRequest\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
+	"\aexclude\x18\x02 \x01(\tR\aexclude\"\xbf\x02\n" +
+	"\fBootProgress\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
+	"\x05stage\x18\x03 \x01(\tR\x05stage\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x12\x19\n" +
+	"\bbegan_ms\x18\x05 \x01(\x03R\abeganMs\x12\x1d\n" +
+	"\n" +
+	"elapsed_ms\x18\x06 \x01(\x04R\telapsedMs\x12\x12\n" +
+	"\x04file\x18\a \x01(\tR\x04file\x12\x1d\n" +
+	"\n" +
+	"file_bytes\x18\b \x01(\x04R\tfileBytes\x12\x1b\n" +
+	"\tfile_size\x18\t \x01(\x04R\bfileSize\x12(\n" +
+	"\x10bytes_per_second\x18\n" +
+	" \x01(\x04R\x0ebytesPerSecond\x12\x1f\n" +
+	"\vtotal_bytes\x18\v \x01(\x04R\n" +
+	"totalBytes\"@\n" +
+	"\rBootsResponse\x12/\n" +
+	"\x05boots\x18\x01 \x03(\v2\x19.dominion.v1.BootProgressR\x05boots2\xb1\x05\n" +
 	"\vNodeService\x12C\n" +
 	"\x05Nodes\x12\x19.dominion.v1.NodesRequest\x1a\x1a.dominion.v1.NodesResponse\"\x03\x90\x02\x01\x12D\n" +
 	"\aAddNode\x12\x1b.dominion.v1.AddNodeRequest\x1a\x1c.dominion.v1.AddNodeResponse\x12G\n" +
 	"\bSetNodes\x12\x1c.dominion.v1.SetNodesRequest\x1a\x1d.dominion.v1.SetNodesResponse\x12S\n" +
 	"\fApproveNodes\x12 .dominion.v1.ApproveNodesRequest\x1a!.dominion.v1.ApproveNodesResponse\x12P\n" +
 	"\vDeleteNodes\x12\x1f.dominion.v1.DeleteNodesRequest\x1a .dominion.v1.DeleteNodesResponse\x12P\n" +
-	"\vReplaceNode\x12\x1f.dominion.v1.ReplaceNodeRequest\x1a .dominion.v1.ReplaceNodeResponseB\x14Z\x12dominion/api/apipbb\x06proto3"
+	"\vReplaceNode\x12\x1f.dominion.v1.ReplaceNodeRequest\x1a .dominion.v1.ReplaceNodeResponse\x12P\n" +
+	"\vImportNodes\x12\x1f.dominion.v1.ImportNodesRequest\x1a .dominion.v1.ImportNodesResponse\x12>\n" +
+	"\x05Power\x12\x19.dominion.v1.PowerRequest\x1a\x1a.dominion.v1.PowerResponse\x12C\n" +
+	"\x05Boots\x12\x19.dominion.v1.BootsRequest\x1a\x1a.dominion.v1.BootsResponse\"\x03\x90\x02\x01B\x14Z\x12dominion/api/apipbb\x06proto3"
 
 var (
 	file_apipb_node_proto_rawDescOnce sync.Once
@@ -1281,7 +2255,7 @@ func file_apipb_node_proto_rawDescGZIP() []byte {
 	return file_apipb_node_proto_rawDescData
 }
 
-var file_apipb_node_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_apipb_node_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_apipb_node_proto_goTypes = []any{
 	(*Node)(nil),                 // 0: dominion.v1.Node
 	(*NodesRequest)(nil),         // 1: dominion.v1.NodesRequest
@@ -1291,38 +2265,62 @@ var file_apipb_node_proto_goTypes = []any{
 	(*AddNodeRequest)(nil),       // 5: dominion.v1.AddNodeRequest
 	(*AddNodeResponse)(nil),      // 6: dominion.v1.AddNodeResponse
 	(*SetNodesRequest)(nil),      // 7: dominion.v1.SetNodesRequest
-	(*SetNodesResponse)(nil),     // 8: dominion.v1.SetNodesResponse
-	(*ApproveNodesRequest)(nil),  // 9: dominion.v1.ApproveNodesRequest
-	(*ApproveNodesResponse)(nil), // 10: dominion.v1.ApproveNodesResponse
-	(*DeleteNodesRequest)(nil),   // 11: dominion.v1.DeleteNodesRequest
-	(*DeleteNodesResponse)(nil),  // 12: dominion.v1.DeleteNodesResponse
-	(*ReplaceNodeRequest)(nil),   // 13: dominion.v1.ReplaceNodeRequest
-	(*ReplaceNodeResponse)(nil),  // 14: dominion.v1.ReplaceNodeResponse
+	(*BMCChange)(nil),            // 8: dominion.v1.BMCChange
+	(*SetNodesResponse)(nil),     // 9: dominion.v1.SetNodesResponse
+	(*ApproveNodesRequest)(nil),  // 10: dominion.v1.ApproveNodesRequest
+	(*ApproveNodesResponse)(nil), // 11: dominion.v1.ApproveNodesResponse
+	(*DeleteNodesRequest)(nil),   // 12: dominion.v1.DeleteNodesRequest
+	(*DeleteNodesResponse)(nil),  // 13: dominion.v1.DeleteNodesResponse
+	(*ReplaceNodeRequest)(nil),   // 14: dominion.v1.ReplaceNodeRequest
+	(*ReplaceNodeResponse)(nil),  // 15: dominion.v1.ReplaceNodeResponse
+	(*NodeImport)(nil),           // 16: dominion.v1.NodeImport
+	(*ImportNodesRequest)(nil),   // 17: dominion.v1.ImportNodesRequest
+	(*ImportedNode)(nil),         // 18: dominion.v1.ImportedNode
+	(*ImportNodesResponse)(nil),  // 19: dominion.v1.ImportNodesResponse
+	(*PowerRequest)(nil),         // 20: dominion.v1.PowerRequest
+	(*PowerResult)(nil),          // 21: dominion.v1.PowerResult
+	(*PowerResponse)(nil),        // 22: dominion.v1.PowerResponse
+	(*BootsRequest)(nil),         // 23: dominion.v1.BootsRequest
+	(*BootProgress)(nil),         // 24: dominion.v1.BootProgress
+	(*BootsResponse)(nil),        // 25: dominion.v1.BootsResponse
 }
 var file_apipb_node_proto_depIdxs = []int32{
 	0,  // 0: dominion.v1.NodesResponse.nodes:type_name -> dominion.v1.Node
 	3,  // 1: dominion.v1.NodesResponse.provision:type_name -> dominion.v1.ProvisionInfo
 	0,  // 2: dominion.v1.AddNodeResponse.node:type_name -> dominion.v1.Node
-	0,  // 3: dominion.v1.SetNodesResponse.nodes:type_name -> dominion.v1.Node
-	0,  // 4: dominion.v1.ApproveNodesResponse.nodes:type_name -> dominion.v1.Node
-	0,  // 5: dominion.v1.ReplaceNodeResponse.node:type_name -> dominion.v1.Node
-	1,  // 6: dominion.v1.NodeService.Nodes:input_type -> dominion.v1.NodesRequest
-	5,  // 7: dominion.v1.NodeService.AddNode:input_type -> dominion.v1.AddNodeRequest
-	7,  // 8: dominion.v1.NodeService.SetNodes:input_type -> dominion.v1.SetNodesRequest
-	9,  // 9: dominion.v1.NodeService.ApproveNodes:input_type -> dominion.v1.ApproveNodesRequest
-	11, // 10: dominion.v1.NodeService.DeleteNodes:input_type -> dominion.v1.DeleteNodesRequest
-	13, // 11: dominion.v1.NodeService.ReplaceNode:input_type -> dominion.v1.ReplaceNodeRequest
-	2,  // 12: dominion.v1.NodeService.Nodes:output_type -> dominion.v1.NodesResponse
-	6,  // 13: dominion.v1.NodeService.AddNode:output_type -> dominion.v1.AddNodeResponse
-	8,  // 14: dominion.v1.NodeService.SetNodes:output_type -> dominion.v1.SetNodesResponse
-	10, // 15: dominion.v1.NodeService.ApproveNodes:output_type -> dominion.v1.ApproveNodesResponse
-	12, // 16: dominion.v1.NodeService.DeleteNodes:output_type -> dominion.v1.DeleteNodesResponse
-	14, // 17: dominion.v1.NodeService.ReplaceNode:output_type -> dominion.v1.ReplaceNodeResponse
-	12, // [12:18] is the sub-list for method output_type
-	6,  // [6:12] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	8,  // 3: dominion.v1.SetNodesRequest.bmc:type_name -> dominion.v1.BMCChange
+	0,  // 4: dominion.v1.SetNodesResponse.nodes:type_name -> dominion.v1.Node
+	0,  // 5: dominion.v1.ApproveNodesResponse.nodes:type_name -> dominion.v1.Node
+	0,  // 6: dominion.v1.ReplaceNodeResponse.node:type_name -> dominion.v1.Node
+	8,  // 7: dominion.v1.NodeImport.bmc:type_name -> dominion.v1.BMCChange
+	16, // 8: dominion.v1.ImportNodesRequest.nodes:type_name -> dominion.v1.NodeImport
+	0,  // 9: dominion.v1.ImportedNode.node:type_name -> dominion.v1.Node
+	18, // 10: dominion.v1.ImportNodesResponse.nodes:type_name -> dominion.v1.ImportedNode
+	21, // 11: dominion.v1.PowerResponse.nodes:type_name -> dominion.v1.PowerResult
+	24, // 12: dominion.v1.BootsResponse.boots:type_name -> dominion.v1.BootProgress
+	1,  // 13: dominion.v1.NodeService.Nodes:input_type -> dominion.v1.NodesRequest
+	5,  // 14: dominion.v1.NodeService.AddNode:input_type -> dominion.v1.AddNodeRequest
+	7,  // 15: dominion.v1.NodeService.SetNodes:input_type -> dominion.v1.SetNodesRequest
+	10, // 16: dominion.v1.NodeService.ApproveNodes:input_type -> dominion.v1.ApproveNodesRequest
+	12, // 17: dominion.v1.NodeService.DeleteNodes:input_type -> dominion.v1.DeleteNodesRequest
+	14, // 18: dominion.v1.NodeService.ReplaceNode:input_type -> dominion.v1.ReplaceNodeRequest
+	17, // 19: dominion.v1.NodeService.ImportNodes:input_type -> dominion.v1.ImportNodesRequest
+	20, // 20: dominion.v1.NodeService.Power:input_type -> dominion.v1.PowerRequest
+	23, // 21: dominion.v1.NodeService.Boots:input_type -> dominion.v1.BootsRequest
+	2,  // 22: dominion.v1.NodeService.Nodes:output_type -> dominion.v1.NodesResponse
+	6,  // 23: dominion.v1.NodeService.AddNode:output_type -> dominion.v1.AddNodeResponse
+	9,  // 24: dominion.v1.NodeService.SetNodes:output_type -> dominion.v1.SetNodesResponse
+	11, // 25: dominion.v1.NodeService.ApproveNodes:output_type -> dominion.v1.ApproveNodesResponse
+	13, // 26: dominion.v1.NodeService.DeleteNodes:output_type -> dominion.v1.DeleteNodesResponse
+	15, // 27: dominion.v1.NodeService.ReplaceNode:output_type -> dominion.v1.ReplaceNodeResponse
+	19, // 28: dominion.v1.NodeService.ImportNodes:output_type -> dominion.v1.ImportNodesResponse
+	22, // 29: dominion.v1.NodeService.Power:output_type -> dominion.v1.PowerResponse
+	25, // 30: dominion.v1.NodeService.Boots:output_type -> dominion.v1.BootsResponse
+	22, // [22:31] is the sub-list for method output_type
+	13, // [13:22] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_apipb_node_proto_init() }
@@ -1332,13 +2330,15 @@ func file_apipb_node_proto_init() {
 	}
 	file_apipb_node_proto_msgTypes[5].OneofWrappers = []any{}
 	file_apipb_node_proto_msgTypes[7].OneofWrappers = []any{}
+	file_apipb_node_proto_msgTypes[8].OneofWrappers = []any{}
+	file_apipb_node_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_node_proto_rawDesc), len(file_apipb_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   15,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

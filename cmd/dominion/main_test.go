@@ -88,6 +88,8 @@ func TestScripts(t *testing.T) {
 			"site":     cmdSite,
 			"watched":  cmdWatched,
 			"boots":    cmdBoots,
+			"bmc":      cmdBMC,
+			"reports":  cmdReports,
 			"enrol":    cmdEnrol,
 			"leave":    cmdLeave,
 			"await":    cmdAwait,

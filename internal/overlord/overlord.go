@@ -70,7 +70,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
-	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs)
+	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs, o.events)
 	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
 	o.certs = certs.New(co, certs.Parts{Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
 	o.tree = tree.New(co, tree.Parts{Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})

@@ -99,7 +99,7 @@ func TestProvisionRefusesEverybodyElse(t *testing.T) {
 
 	other := s.metal(mac1, "127.0.0.3", nil)
 	other.nonce = two.nonce
-	ask("with another node's nonce", "n0001 node.script: the nonce is that of another hardware address", other)
+	ask("with another node's nonce", "n0001 node.script: the nonce belongs to another MAC address", other)
 
 	old := one.nonce
 	s.Until("a newer nonce is given", func() bool { one.boot(); return one.nonce != old })

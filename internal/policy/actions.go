@@ -43,6 +43,10 @@ var (
 	NodeSet             = Action{"node.set", "", nil, "keeps a node from booting, or chooses its capsule and the input of its scripts"}
 	NodeSetProvision    = Action{"node.set", "with `boot=provision`", []string{"token.create"}, "gives its name to any machine with its MAC address"}
 	NodeSetGroup        = Action{"node.set", "with `group=`", []string{"groups.set"}, "changes the members of groups"}
+	NodeSetMAC          = Action{"node.set", "with `mac=`", []string{"node.replace", "token.create"}, "the same as `node.replace`"}
+	NodeSetBMC          = Action{"node.set", "with `bmc=` or its keys", []string{"node.power"}, "makes the overlord connect to any address"}
+	NodeImport          = Action{"node.import", "", []string{"node.add", "node.set", "node.replace", "token.create"}, "these, for many nodes"}
+	NodePower           = Action{"node.power", "", nil, "cuts the power of any node that has a BMC"}
 	NodeDelete          = Action{"node.delete", "", nil, "keeps a node from booting under its name"}
 )
 
@@ -53,5 +57,6 @@ func Actions() []Action {
 		MinionSet, GroupsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
+		NodeSetMAC, NodeSetBMC, NodeImport, NodePower,
 	}
 }

@@ -16,7 +16,7 @@ import (
 
 // Spec describes a node that an operator adds. Such a node is approved at once.
 type Spec struct {
-	HWAddr  string
+	HWAddr  string // a list for ParseMACs
 	Name    string // empty: the next free one
 	Group   string // empty: none
 	VNFS    string // empty: none
@@ -24,69 +24,8 @@ type Spec struct {
 	Debug   int
 }
 
-// Change is an operator's edit of nodes. A nil field stays unchanged.
-type Change struct {
-	Group       *string // empty: none
-	VNFS        *string // empty: none
-	Enabled     *bool
-	Debug       *int
-	Boot        *Boot
-	Description *string
-}
-
-// maxDescription is how long a description may be, in bytes.
-const maxDescription = 1000
-
-// check validates and normalises the fields.
-func (c *Change) check() error {
-	if c.Group != nil && *c.Group != "" {
-		g, err := target.GroupName(*c.Group)
-		if err != nil {
-			return call.Errorf(call.Invalid, "%v", err)
-		}
-		c.Group = &g
-	}
-	if c.VNFS != nil {
-		if _, err := ParseVNFS(*c.VNFS); err != nil {
-			return call.Errorf(call.Invalid, "%v", err)
-		}
-	}
-	if c.Debug != nil && (*c.Debug < 0 || *c.Debug > 9) {
-		return call.Errorf(call.Invalid, "debug level %d is not 0 to 9", *c.Debug)
-	}
-	if c.Boot != nil && !c.Boot.Valid() {
-		return call.Errorf(call.Invalid, "boot %.40q is not provision, local or hold", string(*c.Boot))
-	}
-	if c.Description != nil && len(*c.Description) > maxDescription {
-		return call.Errorf(call.Invalid, "a description of %d bytes is longer than %d", len(*c.Description), maxDescription)
-	}
-	return nil
-}
-
-// String lists the changes as key=value.
-func (c *Change) String() string {
-	var b []string
-	add := func(key, value string) { b = append(b, key+"="+value) }
-	if c.Group != nil {
-		add("group", *c.Group)
-	}
-	if c.VNFS != nil {
-		add("vnfs", *c.VNFS)
-	}
-	if c.Enabled != nil {
-		add("enabled", fmt.Sprint(*c.Enabled))
-	}
-	if c.Debug != nil {
-		add("debug", fmt.Sprint(*c.Debug))
-	}
-	if c.Boot != nil {
-		add("boot", string(*c.Boot))
-	}
-	if c.Description != nil {
-		add("description", *c.Description)
-	}
-	return strings.Join(b, " ")
-}
+// maxAuditDetail limits the detail of an operator's audit record, in bytes.
+const maxAuditDetail = 3000
 
 // Nodes returns all nodes, sorted by name, and the boots in progress.
 func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Nonce, err error) {
@@ -107,34 +46,31 @@ func (s *Service) Nodes(ctx context.Context) (nodes []Node, boots map[string]Non
 }
 
 // Add creates an approved node. Codes: Invalid, Conflict, Busy.
-func (s *Service) Add(ctx context.Context, actor string, spec Spec) (Node, error) {
-	hw, err := ParseHWAddr(spec.HWAddr)
-	if err != nil {
-		return Node{}, call.Errorf(call.Invalid, "%v", err)
+func (s *Service) Add(ctx context.Context, actor string, spec Spec) (n Node, err error) {
+	c := Change{MACs: []string{spec.HWAddr}, Group: &spec.Group, VNFS: &spec.VNFS, Debug: &spec.Debug}
+	if err := c.check(); err != nil {
+		return Node{}, err
 	}
 	if spec.Name != "" {
 		if spec.Name, err = input.Name(spec.Name); err != nil {
 			return Node{}, call.Errorf(call.Invalid, "%v", err)
 		}
 	}
-	c := Change{Group: &spec.Group, VNFS: &spec.VNFS, Debug: &spec.Debug}
-	if err := c.check(); err != nil {
-		return Node{}, err
-	}
-	now := s.cfg.Now()
-	n := Node{
-		Name: spec.Name, HWAddr: hw, Group: *c.Group, VNFS: spec.VNFS, Enabled: spec.Enabled, Debug: spec.Debug, Boot: BootProvision,
-		Created: now, Approved: now, ApprovedBy: actor,
-	}
+	n = s.newNode(actor, spec.Name)
+	n.setMACs(c.MACs)
+	n.Group, n.VNFS, n.Enabled, n.Debug = *c.Group, spec.VNFS, spec.Enabled, spec.Debug
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error { return s.add(tx, actor, &n) })
 	return n, err
 }
 
+// newNode returns a node that an operator adds, without its MAC addresses.
+func (s *Service) newNode(actor, name string) Node {
+	now := s.cfg.Now()
+	return Node{Name: name, Enabled: true, Boot: BootProvision, Created: now, Approved: now, ApprovedBy: actor}
+}
+
 func (s *Service) add(tx Tx, actor string, n *Node) error {
-	other, ok, err := tx.NodeOf(n.HWAddr)
-	if err == nil && ok {
-		err = call.Errorf(call.Conflict, "node %q has the hardware address %s already", other.Name, n.HWAddr)
-	}
+	err := checkMACsFree(tx, "", n.MACs())
 	if err != nil {
 		return err
 	}
@@ -143,8 +79,9 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 			return err
 		}
 	}
-	if _, ok, err = tx.Node(n.Name); err == nil && ok {
-		err = call.Errorf(call.Conflict, "there is a node %q already; put it on other hardware with: dominion node replace", n.Name)
+	_, ok, err := tx.Node(n.Name)
+	if err == nil && ok {
+		err = call.Errorf(call.Conflict, "node %q already exists; add a network card with \"dominion node set %[1]s mac=A,B\", or move it to other hardware with \"dominion node replace\"", n.Name)
 	}
 	if err != nil {
 		return err
@@ -162,7 +99,7 @@ func (s *Service) add(tx Tx, actor string, n *Node) error {
 	}
 	return tx.Audit(&auditpb.Record{
 		TimeMs: n.Created.UnixMilli(), Actor: actor, Action: "node.add", Subject: n.Name,
-		Detail: fmt.Sprintf("%s group=%s vnfs=%s enabled=%t debug=%d", n.HWAddr, n.Group, n.VNFS, n.Enabled, n.Debug),
+		Detail: fmt.Sprintf("%s group=%s vnfs=%s enabled=%t debug=%d", strings.Join(n.MACs(), ","), n.Group, n.VNFS, n.Enabled, n.Debug),
 	})
 }
 
@@ -176,7 +113,7 @@ func (s *Service) changeNodes(ctx context.Context, actor, action, detail string,
 		for _, name := range names {
 			n, ok, err := tx.Node(name)
 			if err == nil && !ok {
-				err = call.Errorf(call.NotFound, "no node %q; dominion node list shows them", name)
+				err = errNoNode(name)
 			}
 			if err != nil {
 				return err
@@ -193,39 +130,47 @@ func (s *Service) changeNodes(ctx context.Context, actor, action, detail string,
 			return err
 		}
 		return tx.Audit(&auditpb.Record{
-			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: action, Subject: truncate.Bytes(target.Fold(changed), 1000), Detail: truncate.Bytes(detail, 3000),
+			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: action, Subject: truncate.Bytes(target.Fold(changed), 1000), Detail: truncate.Bytes(detail, maxAuditDetail),
 		})
 	})
 	return out, err
 }
 
-// Set changes nodes. A node that is not set to provision loses its nonce. Codes: Invalid, NotFound.
+func errNoNode(name string) error {
+	return call.Errorf(call.NotFound, "no node %q; dominion node list shows them", name)
+}
+
+// Set changes nodes. A new boot mode, or the loss of a MAC address, ends a node's boot. Codes: Invalid, NotFound,
+// Conflict.
 func (s *Service) Set(ctx context.Context, actor string, names []string, c Change) ([]Node, error) {
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	return s.changeNodes(ctx, actor, "node.set", c.String(), names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
-		if c.Group != nil && *c.Group != n.Group {
-			g.move(n, *c.Group)
-		}
-		set(&n.VNFS, c.VNFS)
-		set(&n.Enabled, c.Enabled)
-		set(&n.Debug, c.Debug)
-		set(&n.Boot, c.Boot)
-		set(&n.Description, c.Description)
-		if n.Boot != BootProvision {
-			if err := tx.DeleteNonce(n.Name); err != nil {
-				return false, err
-			}
-		}
-		return true, tx.PutNode(*n)
-	})
-}
-
-func set[T any](to *T, v *T) {
-	if v != nil {
-		*to = *v
+	if err := c.checkShared(len(names)); err != nil {
+		return nil, err
 	}
+	var ended []string
+	out, err := s.changeNodes(ctx, actor, "node.set", c.String(), names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
+		before := *n
+		err := s.apply(n, c, g)
+		if err == nil {
+			err = checkMACsFree(tx, n.Name, c.MACs)
+		}
+		if err == nil && n.IP != before.IP && n.IP.IsValid() {
+			err = checkIPFree(tx, n.Name, n.IP)
+		}
+		if err != nil {
+			return false, err
+		}
+		if endsBoot(&before, n) {
+			ended = append(ended, n.Name)
+		}
+		return true, save(tx, &before, n)
+	})
+	if err == nil {
+		s.progress.forget(ended...)
+	}
+	return out, err
 }
 
 // regrouping collects changes of group membership. A group is read and written as a whole, so the changes
@@ -297,74 +242,29 @@ func (s *Service) Approve(ctx context.Context, actor string, names []string) ([]
 // Delete removes nodes, also from their groups. Machines that enrolled under their names are not affected,
 // and stay in their groups. Code: NotFound.
 func (s *Service) Delete(ctx context.Context, actor string, names []string) ([]Node, error) {
-	return s.changeNodes(ctx, actor, "node.delete", "", names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
-		if err := g.forget(tx, n.Name); err != nil {
-			return false, err
-		}
-		return true, tx.DeleteNode(n.Name)
+	out, err := s.changeNodes(ctx, actor, "node.delete", "", names, func(tx Tx, n *Node, g *regrouping) (bool, error) {
+		return true, removeNode(tx, n, g)
 	})
+	if err == nil {
+		s.progress.forget(names...)
+	}
+	return out, err
 }
 
-// Replace moves a node to other hardware. by is another node, which is then deleted, or an unused MAC
-// address. Codes: Invalid, NotFound, Conflict.
-func (s *Service) Replace(ctx context.Context, actor, name, by string) (n Node, err error) {
-	hw, hwErr := ParseHWAddr(by)
-	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
-		var ok bool
-		if n, ok, err = tx.Node(name); err == nil && !ok {
-			err = call.Errorf(call.NotFound, "no node %q; dominion node list shows them", name)
-		}
-		if err != nil {
-			return err
-		}
-		if _, ok, err = tx.Node(strings.ToLower(by)); err != nil {
-			return err
-		}
-		if ok || hwErr != nil { // a node's name may look like an address
-			hw, err = takeHardwareOf(tx, name, by)
-		} else if other, ok, oerr := tx.NodeOf(hw); oerr == nil && ok {
-			err = call.Errorf(call.Conflict, "%s is the hardware of node %q; name that", hw, other.Name)
-		} else {
-			err = oerr
-		}
-		if err != nil {
-			return err
-		}
-		if err := tx.DeleteNonce(name); err != nil {
-			return err
-		}
-		old := n.HWAddr
-		n.HWAddr, n.Claim, n.ClaimAt = hw, netip.Addr{}, time.Time{}
-		if n.held() {
-			n.Approved, n.ApprovedBy = s.cfg.Now(), actor
-		}
-		if err := tx.PutNode(n); err != nil {
-			return err
-		}
-		return tx.Audit(&auditpb.Record{
-			TimeMs: s.cfg.Now().UnixMilli(), Actor: actor, Action: "node.replace", Subject: name, Detail: fmt.Sprintf("%s by %s (%s)", old, hw, truncate.Bytes(by, 260)),
-		})
-	})
-	return n, err
+// removeNode deletes a node, and notes in g that it leaves its groups.
+func removeNode(tx Tx, n *Node, g *regrouping) error {
+	if err := g.forget(tx, n.Name); err != nil {
+		return err
+	}
+	return deleteNode(tx, n)
 }
 
-// takeHardwareOf deletes the node by and returns its MAC address.
-func takeHardwareOf(tx Tx, name, by string) (string, error) {
-	other, ok, err := tx.Node(strings.ToLower(by))
-	switch {
-	case err != nil:
-		return "", err
-	case !ok:
-		return "", call.Errorf(call.NotFound, "%.80q is neither a node nor a MAC address", by)
-	case other.Name == name:
-		return "", call.Errorf(call.Invalid, "node %q cannot replace itself", name)
+// deleteNode deletes a node, and closes its event.
+func deleteNode(tx Tx, n *Node) error {
+	if n.Stopped() {
+		if err := tx.Alarm(n.Name, false, "the node was removed"); err != nil {
+			return err
+		}
 	}
-	var g regrouping
-	if err := g.forget(tx, other.Name); err != nil {
-		return "", err
-	}
-	if err := g.do(tx); err != nil {
-		return "", err
-	}
-	return other.HWAddr, tx.DeleteNode(other.Name)
+	return tx.DeleteNode(n.Name)
 }

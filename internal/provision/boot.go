@@ -27,8 +27,14 @@ type BootScript struct {
 	Files  string // host:port of /boot/
 }
 
-// holdAll is the one reason that every refused machine is shown.
-const holdAll = "waiting for approval"
+// The reasons that a held machine displays. Its MAC address follows the commands, since a stranger must not
+// learn the name of a node.
+const (
+	holdNoRoom   = "the overlord takes no more new nodes now"
+	holdApproval = "waiting for approval. Run: dominion node approve "
+	holdClaimed  = "this node is booting from another IP address, or did before. If this is the right machine, run: dominion node approve "
+	holdTooSoon  = "it began another boot a moment ago, and continues by itself"
+)
 
 // boot is GET /boot/ipxe?mac=….
 func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
@@ -60,14 +66,20 @@ func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
 }
 
 // begin gives a node a new nonce, replacing the old one.
-func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
+func (s *Service) begin(tx Tx, n Node, hwaddr string, from netip.Addr) (string, error) {
+	cards := []string{hwaddr}
+	if old, had, err := tx.NonceOf(n.Name); err != nil {
+		return "", err
+	} else if had && s.justBegan(&old) {
+		cards = append(cards, old.Cards...)
+	}
 	if err := tx.DeleteNonce(n.Name); err != nil {
 		return "", err
 	}
 	var b [nonceLen / 2]byte
 	rand.Read(b[:]) // never fails (crypto/rand since Go 1.24)
 	text, now := hex.EncodeToString(b[:]), s.cfg.Now()
-	nonce := Nonce{Node: n.Name, Hash: sha256.Sum256([]byte(text)), Source: from, Created: now, Expires: now.Add(NonceLife)}
+	nonce := Nonce{Node: n.Name, Hash: sha256.Sum256([]byte(text)), Source: from, Created: now, Expires: now.Add(NonceLife), Cards: cards, Failures: n.Failures}
 	if err := tx.PutNonce(nonce); err != nil {
 		return "", err
 	}
@@ -77,7 +89,7 @@ func (s *Service) begin(tx Tx, n Node, from netip.Addr) (string, error) {
 	}
 	return text, tx.Audit(&auditpb.Record{
 		TimeMs: now.UnixMilli(), Actor: "address/" + from.String(), Action: "node.boot", Subject: n.Name,
-		Detail: fmt.Sprintf("%s boots from %s; its nonce is good until %s", n.HWAddr, from, nonce.Expires.UTC().Format(time.RFC3339)),
+		Detail: fmt.Sprintf("%s boots from %s; its nonce is good until %s", hwaddr, from, nonce.Expires.UTC().Format(time.RFC3339)),
 	})
 }
 

@@ -16,7 +16,7 @@ const macA, macB = "52:54:00:00:00:0A", "52:54:00:00:00:0B"
 func TestClaimOfAnUnknownMachineIsHeld(t *testing.T) {
 	b := newBench(t, nil)
 	for range 3 {
-		if got := b.claim(macA, "192.0.2.1"); got.Boot != BootHold || got.Nonce != "" || got.Node != "" || got.Why != holdAll {
+		if got := b.claim(macA, "192.0.2.1"); got.Boot != BootHold || got.Nonce != "" || got.Node != "" || got.Why != holdApproval+macA {
 			t.Fatalf("it boots as %+v", got)
 		}
 	}
@@ -56,7 +56,7 @@ func TestSecondClaimIsHeld(t *testing.T) {
 		t.Fatalf("first: %+v", first)
 	}
 	b.pass(time.Minute)
-	if got := b.claim(macA, "192.0.2.66"); got.Boot != BootHold || got.Nonce != "" || got.Node != "" || got.Why != holdAll {
+	if got := b.claim(macA, "192.0.2.66"); got.Boot != BootHold || got.Nonce != "" || got.Node != "" || got.Why != holdClaimed+macA {
 		t.Fatalf("second: %+v", got)
 	}
 	if n := b.node("n0000"); n.Claim.String() != "192.0.2.66" || !n.ClaimAt.Equal(b.now) || n.Addr.String() != "192.0.2.1" {

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/provision/wire"
 )
 
 // step is the change that a claim on a node requires.
@@ -17,20 +19,25 @@ const (
 	stepMeet        // register an unknown machine
 	stepHeard       // record the contact of a refused node
 	stepSecond      // another machine boots as this node, or did when it was claimed
-	stepBegin       // issue a nonce
+	stepBegin       // issue a nonce, unless the node's last boot stops it
 )
 
 // decideBoot decides the answer for a machine that boots from an address, and the step that it requires. It
 // writes nothing.
 func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, out BootScript, what step, err error) {
-	out, now := BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdAll}, s.cfg.Now()
+	out, now := BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdNoRoom}, s.cfg.Now()
 	n, ok, err := v.NodeOf(hwaddr)
 	if err != nil || !ok {
 		return n, out, stepMeet, err
 	}
-	if n.held() || n.Boot != BootProvision {
-		if !n.held() {
-			out.Boot, out.Node, out.Why = n.Boot, n.Name, "set to hold"
+	if n.held() || n.Boot != BootProvision || n.Stopped() {
+		switch {
+		case n.held():
+			out.Why = holdApproval + hwaddr
+		case n.Stopped():
+			out.Node, out.Why = n.Name, n.whyStopped()
+		default:
+			out.Boot, out.Node, out.Why = n.Boot, n.Name, "set to hold. To provision it, run: dominion node set "+n.Name+" boot=provision"
 		}
 		if n.Addr != from || now.Sub(n.Contact).Abs() >= contactEvery {
 			what = stepHeard
@@ -41,10 +48,12 @@ func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, ou
 	switch {
 	case err != nil:
 	case second:
+		out.Why = holdClaimed + hwaddr
 		if n.Claim != from || now.Sub(n.ClaimAt).Abs() >= contactEvery {
 			what = stepSecond
 		}
-	case had && now.Sub(old.Created).Abs() < nonceEvery:
+	case had && s.justBegan(&old) && (len(old.Cards) == 0 || slices.Contains(old.Cards, hwaddr)):
+		out.Why = holdTooSoon
 	default:
 		out.Boot, out.Node, out.VNFS, out.Why = BootProvision, n.Name, n.VNFS, ""
 		what = stepBegin
@@ -52,11 +61,17 @@ func (s *Service) decideBoot(v View, hwaddr string, from netip.Addr) (n Node, ou
 	return n, out, what, err
 }
 
+// justBegan reports whether a boot is too young for another one by the same network card.
+func (s *Service) justBegan(boot *Nonce) bool {
+	return s.cfg.Now().Sub(boot.Created).Abs() < nonceEvery
+}
+
 // isSecondClaim reports whether another address than from boots as the node, or did when it was claimed. It also
 // returns the node's nonce.
 func (s *Service) isSecondClaim(v View, n Node, from netip.Addr) (second bool, old Nonce, had bool, err error) {
 	old, had, err = v.NonceOf(n.Name)
-	second = from == n.Claim || had && old.Source != from && (old.open(s.cfg.Now()) || n.Claim.IsValid())
+	running := old.open(s.cfg.Now()) && old.Outcome != wire.Failed // after a failure, another card may try
+	second = from == n.Claim || had && old.Source != from && (running || n.Claim.IsValid())
 	return second && err == nil, old, had, err
 }
 
@@ -76,8 +91,8 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 		s.cfg.Log.Warn("too many new nodes at once; it is told to ask again", "hwaddr", hwaddr, "from", from.String())
 		return out, nil
 	}
+	var n Node
 	err = s.cfg.Store.Update(ctx, func(tx Tx) error {
-		var n Node
 		if n, out, what, err = s.decideBoot(tx, hwaddr, from); err == nil && what == stepMeet {
 			if err = s.registerNode(tx, hwaddr, from, ""); err == nil {
 				n, out, what, err = s.decideBoot(tx, hwaddr, from)
@@ -93,21 +108,38 @@ func (s *Service) Claim(ctx context.Context, hwaddr string, from netip.Addr) (ou
 			n.Claim, n.ClaimAt = from, s.cfg.Now()
 			return tx.PutNode(n)
 		case stepBegin:
-			out.Nonce, err = s.begin(tx, n, from)
-			return err
+			return s.beginOrStop(tx, &n, &out, from)
 		}
 		return nil
 	})
 	switch {
+	case err == nil && what == stepBegin && n.Stopped():
+		s.progress.end(&n, wire.Failed)
+	case err == nil && what == stepBegin:
+		s.progress.begin(n.Name, from, StageFirmware)
 	case err == nil && what == stepSecond:
 		s.cfg.Log.Warn("second claim on a node", "hwaddr", hwaddr, "from", from.String())
 		s.claimed(ctx, hwaddr, from)
 	case call.CodeOf(err) == call.Busy:
 		s.cfg.Log.Warn("no room for a new node", "hwaddr", hwaddr, "from", from.String(), "error", err)
 		s.record(ctx, s.meter, &auditpb.Record{Actor: "address/" + from.String(), Action: "denied", Subject: hwaddr, Detail: "node.create: " + call.DetailOf(err)})
-		return BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdAll}, nil
+		return BootScript{Boot: BootHold, HWAddr: hwaddr, Why: holdNoRoom}, nil
 	}
 	return out, err
+}
+
+// beginOrStop settles a node's last boot. It then adds a nonce to out, or turns out into the answer for a stopped
+// node.
+func (s *Service) beginOrStop(tx Tx, n *Node, out *BootScript, from netip.Addr) (err error) {
+	if err := s.settleLast(tx, n); err != nil {
+		return err
+	}
+	if n.Stopped() {
+		out.Boot, out.VNFS, out.Why = BootHold, "", n.whyStopped()
+		return nil
+	}
+	out.Nonce, err = s.begin(tx, *n, out.HWAddr, from)
+	return err
 }
 
 // claimed records a second claim in the audit log.

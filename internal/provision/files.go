@@ -75,6 +75,8 @@ func (s *Service) serveFile(w http.ResponseWriter, r *http.Request, n Node, a fi
 	h.Set("Digest", digestHeader(info.Sum[:]))
 	h.Set(wire.HeaderNode, n.Name)
 	h.Set("Cache-Control", "no-store")
+	w, done := s.countFile(w, r, n.Name, a)
+	defer done()
 	s.serve(w, r, f)
 	return nil
 }

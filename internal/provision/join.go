@@ -1,11 +1,13 @@
 package provision
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"time"
 
@@ -92,8 +94,7 @@ func (s *Service) unclaim(ctx context.Context, p proof) error {
 	})
 }
 
-// result is POST result. In init it accepts a used nonce too, because the new system may enrol before the
-// script ends.
+// result is POST result. In init it also settles the boot.
 func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 	req, err := body(w, r)
 	if err != nil {
@@ -106,24 +107,24 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 	if req.State == "" {
 		return invalid(fmt.Errorf("%w: it takes a state", ErrRequest))
 	}
-	err = s.cfg.Store.Update(r.Context(), func(tx Tx) error {
-		n, err := s.ran(tx, r, req, proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from})
-		if err != nil {
-			return err
+	err = s.updateBoot(r.Context(), func(tx Tx) (n Node, nonce Nonce, err error) {
+		p := proof{hwaddrs: req.HWAddr, nonce: req.Nonce, source: from}
+		if req.State == StateInit {
+			n, nonce, err = s.reporting(tx, p)
+		} else {
+			n, err = s.authenticate(tx, r, req, p)
 		}
-		if err := s.mayRecord(n.Name); err != nil {
-			return err
+		if err == nil {
+			err = s.recordResult(tx, &n, req, from)
 		}
-		now := s.cfg.Now()
-		n.Addr, n.Contact = from, now
-		n.Ended = Run{State: req.State, At: now, Exit: req.Exit, Took: time.Duration(req.TookMS) * time.Millisecond, Detail: truncate.Bytes(req.Detail, 1000)}
-		if err := tx.PutNode(n); err != nil {
-			return err
+		switch {
+		case err != nil || req.State != StateInit:
+		case req.Exit == 0:
+			err = s.settle(tx, &n, &nonce, wire.Finished, "")
+		default:
+			err = s.settle(tx, &n, &nonce, wire.Failed, cmp.Or(n.Failure, req.Detail, fmt.Sprintf("the script ended with status %d", req.Exit)))
 		}
-		return tx.Audit(&auditpb.Record{
-			TimeMs: now.UnixMilli(), Actor: "node/" + n.Name, Action: "node.result", Subject: n.Name,
-			Detail: fmt.Sprintf("%s from %s: exit %d after %d ms, script %s; %s", req.State, from, req.Exit, req.TookMS, truncate.Bytes(req.Digest, maxDigest), truncate.Bytes(req.Detail, 1000)),
-		})
+		return n, nonce, err
 	})
 	if err != nil {
 		return err
@@ -132,14 +133,19 @@ func (s *Service) result(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// ran returns the node that reports a result.
-func (s *Service) ran(v View, r *http.Request, req wire.Request, p proof) (Node, error) {
-	if req.State != StateInit {
-		return s.authenticate(v, r, req, p)
+// recordResult stores how a node's script ended.
+func (s *Service) recordResult(tx Tx, n *Node, req wire.Request, from netip.Addr) error {
+	if err := s.mayRecord(n.Name); err != nil {
+		return err
 	}
-	n, nonce, err := s.booting(v, p)
-	if err == nil && !s.cfg.Now().Before(nonce.Expires) {
-		err = denied(n.Name, "the nonce expired")
+	now := s.cfg.Now()
+	n.Addr, n.Contact = from, now
+	n.Ended = Run{State: req.State, At: now, Exit: req.Exit, Took: time.Duration(req.TookMS) * time.Millisecond, Detail: truncate.Bytes(req.Detail, 1000)}
+	if err := tx.PutNode(*n); err != nil {
+		return err
 	}
-	return n, err
+	return tx.Audit(&auditpb.Record{
+		TimeMs: now.UnixMilli(), Actor: "node/" + n.Name, Action: "node.result", Subject: n.Name,
+		Detail: fmt.Sprintf("%s from %s: exit %d after %d ms, script %s; %s", req.State, from, req.Exit, req.TookMS, truncate.Bytes(req.Digest, maxDigest), truncate.Bytes(req.Detail, 1000)),
+	})
 }

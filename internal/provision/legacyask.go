@@ -50,7 +50,7 @@ func (s *Service) legacyAsker(v View, req LegacyRequest, from netip.Addr) (a leg
 		return a, nil
 	}
 	if a.hwaddr, err = s.legacyID(v, id, req.State == StateInit); err != nil && req.State == StateInit {
-		return a, &Refusal{Refusal: refusalOf(http.StatusBadRequest, "not the hardware address of a node"), why: err.Error(), notAdded: true}
+		return a, &Refusal{Refusal: refusalOf(http.StatusBadRequest, "not the MAC address of a node"), why: err.Error(), notAdded: true}
 	}
 	if arp != "" && arp != a.hwaddr {
 		a.note = ", ARP says " + arp
@@ -88,7 +88,7 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 		if a.State == StateInit {
 			what = stepMeet
 		}
-		return n, what, denied(a.hwaddr, "no node has this hardware address")
+		return n, what, denied(a.hwaddr, "no node has this MAC address")
 	case n.held():
 		if a.State == StateInit && (n.Addr != a.from || s.cfg.Now().Sub(n.Contact).Abs() >= contactEvery) {
 			what = stepHeard
@@ -102,6 +102,8 @@ func (s *Service) legacyNode(v View, a legacyAsk) (n Node, what step, err error)
 		return n, stepNone, nil
 	case n.Boot != BootProvision:
 		return n, stepNone, denied(n.Name, "the node is not set to provision")
+	case n.Stopped():
+		return n, stepNone, denied(n.Name, "the node is stopped after failed boots")
 	}
 	second, _, _, err := s.isSecondClaim(v, n, a.from)
 	if err == nil && second {
@@ -187,11 +189,14 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 		}
 		return tx.Audit(&auditpb.Record{
 			TimeMs: now.UnixMilli(), Actor: "address/" + a.from.String(), Action: "node.script", Subject: n.Name,
-			Detail: scriptDetail(a.State, a.from.String()+" over the old protocol as "+n.HWAddr+a.note, made), Digest: made.SHA256[:],
+			Detail: scriptDetail(a.State, a.from.String()+" over the old protocol as "+a.hwaddr+a.note, made), Digest: made.SHA256[:],
 		})
 	})
 	if err == nil {
 		s.at.put(a.from, n.Name)
+	}
+	if err == nil && a.State == StateInit {
+		s.progress.begin(n.Name, a.from, StageRunning)
 	}
 	return err
 }
@@ -200,7 +205,7 @@ func (s *Service) legacyHand(ctx context.Context, a legacyAsk, made *nodescript.
 func (s *Service) legacyBoot(tx Tx, n Node, from netip.Addr) error {
 	now := s.cfg.Now()
 	old, had, err := tx.NonceOf(n.Name)
-	if err != nil || had && old.open(now) {
+	if err != nil || had && old.open(now) && old.Source == from {
 		return err
 	}
 	if err := tx.DeleteNonce(n.Name); err != nil {

@@ -202,7 +202,7 @@ func TestLegacyNotHandedOut(t *testing.T) {
 	})
 	s.want("127.0.0.2", "init nodeid="+macA, oldStart, 1, "denied n0000 node.script over the old protocol: the node is not set to provision")
 	meanwhile(func() error { _, err := s.Delete(t.Context(), "operator/alice", []string{"n0000"}); return err })
-	s.want("127.0.0.2", ready, oldStart, 1, "denied "+macA+" node.script over the old protocol: no node has this hardware address")
+	s.want("127.0.0.2", ready, oldStart, 1, "denied "+macA+" node.script over the old protocol: no node has this MAC address")
 	if s.logged(" to 127.0.0.2") != 0 {
 		t.Errorf("log: %q", s.m.records())
 	}

@@ -32,7 +32,7 @@ const (
 // legacyFile is GET and HEAD /legacy/PATH.
 func (s *Service) legacyFile(w http.ResponseWriter, r *http.Request) error {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
-		return &Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "not with this method"), quiet: true}
+		return &Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "this HTTP method is not allowed here"), quiet: true}
 	}
 	from, err := source(r)
 	if err != nil {

@@ -75,7 +75,7 @@ func (s *Service) forget(tx Tx, stale []string) error {
 			return err
 		}
 		g.move(&n, "")
-		if err := tx.DeleteNode(name); err != nil {
+		if err := deleteNode(tx, &n); err != nil {
 			return err
 		}
 	}
@@ -96,7 +96,7 @@ func (s *Service) ensureRoom(tx Tx, n Node) error {
 		return err
 	}
 	if count >= MaxNodes {
-		return call.Errorf(call.Busy, "an overlord takes at most %d nodes; delete some (dominion node list), or give them to a sub-overlord", MaxNodes)
+		return errTooManyNodes()
 	}
 	if !n.held() {
 		return nil
@@ -124,4 +124,8 @@ func (s *Service) ensureRoom(tx Tx, n Node) error {
 		return call.Errorf(call.Busy, "%d nodes from %s wait for approval already", ofSource, n.Source)
 	}
 	return nil
+}
+
+func errTooManyNodes() error {
+	return call.Errorf(call.Busy, "an overlord takes at most %d nodes; remove some, or give them to a sub-overlord", MaxNodes)
 }

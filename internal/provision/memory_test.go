@@ -14,6 +14,7 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/seal"
 )
 
 // memory is a Store that keeps everything in maps.
@@ -24,11 +25,12 @@ type memory struct {
 	groups map[string][]string
 	taken  map[string]bool
 	log    []*auditpb.Record
-	fail   error // of every Update
+	alarms map[string]string // the open ones, by node
+	fail   error             // of every Update
 }
 
 func newMemory() *memory {
-	return &memory{nodes: map[string]Node{}, nonces: map[string]Nonce{}, groups: map[string][]string{}, taken: map[string]bool{}}
+	return &memory{nodes: map[string]Node{}, nonces: map[string]Nonce{}, groups: map[string][]string{}, taken: map[string]bool{}, alarms: map[string]string{}}
 }
 
 func (m *memory) Update(_ context.Context, fn func(Tx) error) error {
@@ -69,7 +71,7 @@ func (t memoryTx) Node(name string) (Node, bool, error) { n, ok := t.m.nodes[nam
 
 func (t memoryTx) NodeOf(hwaddr string) (Node, bool, error) {
 	for _, n := range t.m.nodes {
-		if n.HWAddr == hwaddr {
+		if n.HasMAC(hwaddr) {
 			return n, true, nil
 		}
 	}
@@ -194,10 +196,13 @@ func newBench(t testing.TB, change func(*Config)) *bench {
 		At:    func(netip.Addr) (string, string) { return "server", "boot" },
 		Now:   func() time.Time { return b.now },
 	}
+	var err error
+	if cfg.Sealer, err = seal.NewKey([]byte("test")); err != nil {
+		t.Fatal(err)
+	}
 	if change != nil {
 		change(&cfg)
 	}
-	var err error
 	if b.Service, err = New(cfg); err != nil {
 		t.Fatal(err)
 	}
@@ -238,3 +243,10 @@ func (b *bench) logged(text string) int {
 }
 
 func (t memoryTx) Revoked(string) (bool, error) { return false, nil }
+
+func (t memoryTx) Alarm(node string, open bool, text string) error {
+	if t.m.alarms[node] = text; !open {
+		delete(t.m.alarms, node)
+	}
+	return nil
+}

@@ -51,23 +51,32 @@ func (p Pattern) next(tx RoomTx) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return p.free(tx, names)()
+}
+
+// free returns a function that yields the free names in ascending order. names are those of the nodes.
+func (p Pattern) free(tx RoomTx, names []string) func() (string, error) {
 	have := make(map[string]struct{}, len(names))
 	for _, n := range names {
 		have[n] = struct{}{}
 	}
-	// One of this many numbers is free, unless machines have taken many of the names.
-	for number := p.First; number <= p.First+2*MaxNodes; number++ {
-		name := p.name(number)
-		if _, is := have[name]; is {
-			continue
+	number := p.First
+	return func() (string, error) {
+		// One of this many numbers is free, unless machines have taken many of the names.
+		for number <= p.First+2*MaxNodes {
+			name := p.name(number)
+			number++
+			if _, is := have[name]; is {
+				continue
+			}
+			taken, err := tx.Taken(name)
+			if err != nil {
+				return "", err
+			}
+			if !taken {
+				return name, nil
+			}
 		}
-		taken, err := tx.Taken(name)
-		if err != nil {
-			return "", err
-		}
-		if !taken {
-			return name, nil
-		}
+		return "", call.Errorf(call.Busy, "no name of the pattern %s is free", p.Text)
 	}
-	return "", call.Errorf(call.Busy, "no name of the pattern %s is free", p.Text)
 }

@@ -1,8 +1,10 @@
 package provision
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,9 +32,11 @@ const StateInit = "init"
 // Node is a machine known to provisioning.
 type Node struct {
 	Name        string
-	HWAddr      string // as ParseHWAddr returns it
-	Group       string // its primary group; empty: none
-	VNFS        string // its capsule; empty: none
+	HWAddr      string     // its first MAC address, as ParseHWAddr returns it
+	OtherMACs   []string   // of its other network cards; any card may boot
+	IP          netip.Addr // its fixed address, for the DHCP server; invalid: none
+	Group       string     // its primary group; empty: none
+	VNFS        string     // its capsule; empty: none
 	Enabled     bool
 	Debug       int // 0 to 9
 	Boot        Boot
@@ -49,6 +53,21 @@ type Node struct {
 	Claim       netip.Addr // a second machine that tried to boot as this node during its boot; invalid: none
 	ClaimAt     time.Time
 	Ended       Run
+
+	Failures      int       // failed boots in a row; see Stopped
+	FailureReason string    // of the last one
+	Installed     time.Time // when its script reported an installation to disk; zero: none did
+	BMC           BMC
+}
+
+// MACs returns all MAC addresses of the node in a new slice, HWAddr first.
+func (n *Node) MACs() []string { return append([]string{n.HWAddr}, n.OtherMACs...) }
+
+// HasMAC reports whether the node has a MAC address, as ParseHWAddr returns it.
+func (n *Node) HasMAC(hw string) bool { return hw == n.HWAddr || slices.Contains(n.OtherMACs, hw) }
+
+func (n *Node) setMACs(macs []string) {
+	n.HWAddr, n.OtherMACs = macs[0], append([]string(nil), macs[1:]...)
 }
 
 // Run is the result that a node reported for its last script.
@@ -65,12 +84,8 @@ func (n *Node) held() bool { return n.Approved.IsZero() }
 
 // forScripts returns the node as node scripts see it.
 func (n *Node) forScripts(master string) nodescript.Node {
-	addr := ""
-	if n.Addr.IsValid() {
-		addr = n.Addr.String()
-	}
 	return nodescript.Node{
-		Name: n.Name, ID: n.HWAddr, Group: n.Group, VNFS: n.VNFS, Enabled: n.Enabled, Debug: n.Debug, Addr: addr, Master: master,
+		Name: n.Name, ID: n.HWAddr, Group: n.Group, VNFS: n.VNFS, Enabled: n.Enabled, Debug: n.Debug, Addr: addressText(n.Addr), Master: master,
 	}
 }
 
@@ -84,6 +99,10 @@ type Nonce struct {
 	Claimed time.Time // when its join token was requested; zero: not yet
 	Token   string    // the id of that token
 	Used    time.Time // when that token was used, which ends the nonce; zero: not yet
+
+	Cards    []string // the MAC addresses that began this boot and those just before it; empty: unknown
+	Failures int      // the node's failed boots before this one
+	Outcome  string   // one of package wire; empty: none was reported
 }
 
 // open reports whether the nonce is unused and unexpired.
@@ -94,6 +113,35 @@ func ParseHWAddr(s string) (string, error) {
 	hw, err := mac.Parse(s)
 	return strings.ToUpper(hw.String()), err
 }
+
+// ParseMACs reads the MAC addresses of one node, separated by commas or blanks, and drops repeated ones.
+func ParseMACs(list string) (macs []string, err error) {
+	for part := range strings.SplitSeq(list, ",") {
+		words := []string{part}
+		if _, err := ParseHWAddr(part); err != nil && !octetsWithBlanks(part) {
+			words = strings.Fields(part)
+		}
+		for _, word := range words {
+			hw, err := ParseHWAddr(word)
+			if err != nil {
+				return nil, err
+			}
+			if slices.Contains(macs, hw) {
+				continue
+			}
+			if macs = append(macs, hw); len(macs) > MaxAddrs {
+				return nil, fmt.Errorf("a node has at most %d MAC addresses", MaxAddrs)
+			}
+		}
+	}
+	if len(macs) == 0 {
+		return nil, errors.New("a node needs a MAC address, such as 52:54:00:12:34:56")
+	}
+	return macs, nil
+}
+
+// octetsWithBlanks reports whether s begins like "52 54 00", where the blanks separate no addresses.
+func octetsWithBlanks(s string) bool { return strings.IndexByte(strings.TrimSpace(s), ' ') == 2 }
 
 // maxVNFS limits the name of a capsule, in bytes.
 const maxVNFS = 128

@@ -53,7 +53,7 @@ func ParseRequest(body []byte) (wire.Request, error) {
 
 func checkRequest(r *wire.Request) error {
 	if len(r.HWAddr) > MaxAddrs || len(r.Args) > MaxArgs {
-		return fmt.Errorf("%w: more than %d hardware addresses, or %d words", ErrRequest, MaxAddrs, MaxArgs)
+		return fmt.Errorf("%w: more than %d MAC addresses, or %d words", ErrRequest, MaxAddrs, MaxArgs)
 	}
 	for i, a := range r.HWAddr {
 		hw, err := ParseHWAddr(a)
@@ -73,7 +73,7 @@ func checkRequest(r *wire.Request) error {
 		}
 	}
 	if r.Nonce != "" && !isNonce(r.Nonce) {
-		return fmt.Errorf("%w: the nonce is not %d small hex digits", ErrRequest, nonceLen)
+		return fmt.Errorf("%w: the nonce is not %d lower-case hex digits", ErrRequest, nonceLen)
 	}
 	if r.Exit < 0 || r.Exit > 255 || r.TookMS < 0 || len(r.Digest) > maxDigest || len(r.Detail) > MaxDetail {
 		return fmt.Errorf("%w: the result is out of bounds", ErrRequest)
@@ -101,7 +101,7 @@ func parseAuthorization(s string) (credential, error) {
 	}
 	hwaddr, nonce, ok := strings.Cut(string(b), "\x00")
 	if !ok || !isNonce(nonce) {
-		return credential{}, fmt.Errorf("%w: not a hardware address and a nonce", ErrRequest)
+		return credential{}, fmt.Errorf("%w: not a MAC address and a nonce", ErrRequest)
 	}
 	hw, err := ParseHWAddr(hwaddr)
 	if err != nil {

@@ -92,16 +92,18 @@ func (s *Service) script(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer leave()
 	n.Addr = from
-	master := ""
-	if a := reached(r); a.IsValid() {
-		master = a.String()
+	if req.State == StateInit {
+		s.progress.reach(n.Name, from, StageScript)
 	}
-	made, err := s.cfg.Scripts.Assemble(r.Context(), n.forScripts(master), req.State)
+	made, err := s.cfg.Scripts.Assemble(r.Context(), n.forScripts(addressText(reached(r))), req.State)
 	if err != nil {
 		return fmt.Errorf("assemble the script of %s in state %s: %w", n.Name, req.State, err)
 	}
 	if err := s.recordScript(r.Context(), r, req, p, made); err != nil {
 		return err
+	}
+	if req.State == StateInit {
+		s.progress.reach(n.Name, from, StageRunning)
 	}
 	h := w.Header()
 	h.Set("Content-Type", "text/x-shellscript")

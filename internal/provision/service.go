@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
 	"dominion/audit"
@@ -64,6 +65,8 @@ type Config struct {
 	// given address.
 	At  func(reached netip.Addr) (server, boot string)
 	Pin string // of the fleet's root
+	// Sealer encrypts the passwords of BMCs.
+	Sealer Sealer
 	// Legacy configures the old protocol; nil: it is not served.
 	Legacy *Legacy
 
@@ -113,6 +116,10 @@ type Service struct {
 	looks    *rate.Limiter       // limits lookups of nodes by address
 	messages *audit.Meter        // limits the log requests of nodes
 	requests limit.Slots[string] // by node
+
+	progress  *tracker
+	bmcs      *semaphore.Weighted // limits the BMCs that are in use
+	switching limit.Slots[string] // by BMC
 }
 
 // New checks the configuration and opens the state directory. The caller closes the Service.
@@ -144,7 +151,7 @@ func New(cfg Config) (*Service, error) {
 	s := &Service{
 		cfg: cfg, root: root, meets: rate.NewLimiter(rate.Every(meetEvery), meetBurst), looks: rate.NewLimiter(rate.Every(lookEvery), lookBurst),
 		lacks: rate.NewLimiter(rate.Every(time.Minute), 4), meter: audit.NewMeter(cfg.Now), asked: audit.NewMeter(cfg.Now),
-		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(),
+		messages: audit.NewMeter(cfg.Now), times: defaultLegacyTimes(), progress: newTracker(cfg.Now), bmcs: semaphore.NewWeighted(maxBMCs),
 	}
 	s.approve.Store(&approval{cfg.Approve})
 	return s, nil
@@ -183,7 +190,7 @@ func (s *Service) Close() error { return s.root.Close() }
 // http.ServeMux in front of it would redirect those with "..", and the attempt would go unrecorded.
 func (s *Service) Handler() http.Handler {
 	script, join, result := s.handle("node.script", s.script), s.handle("node.join", s.join), s.handle("node.result", s.result)
-	file := s.handle("node.file", s.file)
+	file, report := s.handle("node.file", s.file), s.handle("node.report", s.report)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		what := strings.TrimPrefix(r.URL.Path, wire.Path)
 		get := r.Method == http.MethodGet || r.Method == http.MethodHead
@@ -197,10 +204,12 @@ func (s *Service) Handler() http.Handler {
 			join(w, r)
 		case what == "result" && post:
 			result(w, r)
-		case isFile, what == "script", what == "join", what == "result":
-			(&Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "not with this method")}).write(w)
+		case what == "report" && post:
+			report(w, r)
+		case isFile, what == "script", what == "join", what == "result", what == "report":
+			(&Refusal{Refusal: refusalOf(http.StatusMethodNotAllowed, "this HTTP method is not allowed here")}).write(w)
 		default:
-			(&Refusal{Refusal: refusalOf(http.StatusNotFound, "there is nothing of that name in provision/1")}).write(w)
+			(&Refusal{Refusal: refusalOf(http.StatusNotFound, "provision/1 has no such path")}).write(w)
 		}
 	})
 }
@@ -287,11 +296,11 @@ func (s *Service) booting(v View, p proof) (Node, Nonce, error) {
 		return Node{}, Nonce{}, denied(nonce.Node, "the node is not known any more")
 	case nonce.Source != p.source:
 		return Node{}, Nonce{}, denied(node.Name, fmt.Sprintf("the nonce was given to %s", nonce.Source))
-	case !slices.Contains(p.hwaddrs, node.HWAddr):
-		return Node{}, Nonce{}, denied(node.Name, "the nonce is that of another hardware address")
+	case !slices.ContainsFunc(p.hwaddrs, node.HasMAC):
+		return Node{}, Nonce{}, denied(node.Name, "the nonce belongs to another MAC address")
 	case node.held():
 		return Node{}, Nonce{}, denied(node.Name, "the node is not approved")
-	case node.Boot != BootProvision:
+	case node.Boot != BootProvision && nonce.Outcome != wire.Installed:
 		return Node{}, Nonce{}, denied(node.Name, "the node is not set to provision")
 	}
 	return node, nonce, nil
@@ -304,6 +313,8 @@ func (s *Service) bootingNow(v View, p proof) (Node, Nonce, error) {
 		return Node{}, Nonce{}, err
 	}
 	switch now := s.cfg.Now(); {
+	case node.Boot != BootProvision:
+		return Node{}, Nonce{}, denied(node.Name, "the node has reported its installation")
 	case !nonce.Used.IsZero():
 		return Node{}, Nonce{}, denied(node.Name, "the nonce was used: its machine has enrolled")
 	case !nonce.open(now):

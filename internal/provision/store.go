@@ -26,6 +26,7 @@ type View interface {
 // NodeView reads nodes. ok is false if there is none.
 type NodeView interface {
 	Node(name string) (n Node, ok bool, err error)
+	// NodeOf finds a node by any of its MAC addresses.
 	NodeOf(hwaddr string) (n Node, ok bool, err error)
 	// NodeAt returns the most recently seen approved node whose last contact came from addr.
 	NodeAt(addr netip.Addr) (n Node, ok bool, err error)
@@ -47,6 +48,8 @@ type Tx interface {
 	RoomTx
 	// Audit appends to the audit log.
 	Audit(r *auditpb.Record) error
+	// Alarm opens or closes the event that says that a node is stopped.
+	Alarm(node string, open bool, text string) error
 }
 
 // NodeTx changes nodes.

@@ -2,6 +2,7 @@ package provision
 
 import (
 	"net"
+	"net/netip"
 )
 
 // host returns the address of host:port.
@@ -11,4 +12,12 @@ func host(addr string) string {
 		return "unknown"
 	}
 	return h
+}
+
+// addressText returns an IP address as text, and "" for an invalid one.
+func addressText(a netip.Addr) string {
+	if !a.IsValid() {
+		return ""
+	}
+	return a.String()
 }

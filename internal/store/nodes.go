@@ -2,9 +2,13 @@ package store
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"dominion/internal/provision"
+	"dominion/internal/seal"
 )
 
 var nodeColumns = columnsOf[provision.Node](func(n *provision.Node) []column {
@@ -33,17 +37,58 @@ var nodeColumns = columnsOf[provision.Node](func(n *provision.Node) []column {
 		{"ended_exit", &n.Ended.Exit},
 		{"ended_took", durationField{&n.Ended.Took}},
 		{"ended_detail", &n.Ended.Detail},
+		{"other_macs", wordsField{&n.OtherMACs}},
+		{"ip", addressField{&n.IP}},
+		{"failures", &n.Failures},
+		{"failure_reason", &n.FailureReason},
+		{"installed_ms", at{&n.Installed}},
+		{"bmc", &n.BMC.URL},
+		{"bmc_user", &n.BMC.User},
+		{"bmc_pin", &n.BMC.Pin},
+		{"bmc_password", &n.BMC.Password},
 	}
 })
 
-// SaveNode creates or replaces a node by name. It fails if another node has the same MAC address.
+// wordsField stores words as text, separated by spaces.
+type wordsField struct{ words *[]string }
+
+func (w wordsField) stored() any { return strings.Join(*w.words, " ") }
+
+// Scan implements sql.Scanner.
+func (w wordsField) Scan(src any) error {
+	*w.words = slices.Collect(strings.FieldsSeq(fmt.Sprintf("%s", src)))
+	return nil
+}
+
+// SealKey returns the key for the passwords of BMCs. All hosts of the overlord have it, and the database lacks it.
+func (db *DB) SealKey() seal.Key { return db.sealKey }
+
+// SaveNode creates or replaces a node by name. It fails if another node has one of its MAC addresses.
 func (tx *Tx) SaveNode(ctx context.Context, n provision.Node) error {
-	return tx.upsert(ctx, "provision_nodes", "name", nodeColumns(&n))
+	if err := tx.upsert(ctx, "provision_nodes", "name", nodeColumns(&n)); err != nil {
+		return err
+	}
+	if err := tx.deleteMACs(ctx, n.Name); err != nil {
+		return err
+	}
+	for _, hw := range n.MACs() {
+		if err := tx.exec(ctx, "INSERT INTO provision_macs (mac, node) VALUES ($1, $2)", hw, n.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (tx *Tx) deleteMACs(ctx context.Context, node string) error {
+	return tx.exec(ctx, "DELETE FROM provision_macs WHERE node = $1", node)
 }
 
 // DeleteNode removes a node and its nonce. A missing node is no error.
 func (tx *Tx) DeleteNode(ctx context.Context, name string) error {
 	if err := tx.DeleteNonce(ctx, name); err != nil {
+		return err
+	}
+	if err := tx.deleteMACs(ctx, name); err != nil {
 		return err
 	}
 	return tx.exec(ctx, "DELETE FROM provision_nodes WHERE name = $1", name)
@@ -54,9 +99,10 @@ func (r *reader) Node(ctx context.Context, name string) (provision.Node, error) 
 	return one(ctx, r.q, nodeColumns.scan, "node "+name, nodeColumns.selection()+" FROM provision_nodes WHERE name = $1", name)
 }
 
-// NodeOf returns the node with a MAC address.
+// NodeOf returns the node that has a MAC address, on any of its cards.
 func (r *reader) NodeOf(ctx context.Context, hwaddr string) (provision.Node, error) {
-	return one(ctx, r.q, nodeColumns.scan, "node of "+hwaddr, nodeColumns.selection()+" FROM provision_nodes WHERE hwaddr = $1", hwaddr)
+	return one(ctx, r.q, nodeColumns.scan, "node of "+hwaddr,
+		nodeColumns.selection()+" FROM provision_nodes WHERE name = (SELECT node FROM provision_macs WHERE mac = $1)", hwaddr)
 }
 
 // NodeAt returns the most recently seen approved node whose last contact came from address.
@@ -142,6 +188,9 @@ var nonceColumns = columnsOf[provision.Nonce](func(n *provision.Nonce) []column 
 		{"claimed_ms", at{&n.Claimed}},
 		{"token", &n.Token},
 		{"used_ms", at{&n.Used}},
+		{"cards", wordsField{&n.Cards}},
+		{"failures", &n.Failures},
+		{"outcome", &n.Outcome},
 	}
 })
 

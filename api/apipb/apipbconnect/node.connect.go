@@ -48,6 +48,12 @@ const (
 	NodeServiceDeleteNodesProcedure = "/dominion.v1.NodeService/DeleteNodes"
 	// NodeServiceReplaceNodeProcedure is the fully-qualified name of the NodeService's ReplaceNode RPC.
 	NodeServiceReplaceNodeProcedure = "/dominion.v1.NodeService/ReplaceNode"
+	// NodeServiceImportNodesProcedure is the fully-qualified name of the NodeService's ImportNodes RPC.
+	NodeServiceImportNodesProcedure = "/dominion.v1.NodeService/ImportNodes"
+	// NodeServicePowerProcedure is the fully-qualified name of the NodeService's Power RPC.
+	NodeServicePowerProcedure = "/dominion.v1.NodeService/Power"
+	// NodeServiceBootsProcedure is the fully-qualified name of the NodeService's Boots RPC.
+	NodeServiceBootsProcedure = "/dominion.v1.NodeService/Boots"
 )
 
 // NodeServiceClient is a client for the dominion.v1.NodeService service.
@@ -59,6 +65,13 @@ type NodeServiceClient interface {
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
 	// ReplaceNode puts a node on other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
+	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
+	// error lists the first ten problems.
+	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	// Power asks the BMCs of nodes for their power state, or changes it.
+	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	// Boots returns the progress of the boots that run or have just ended.
+	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
 // NewNodeServiceClient constructs a client for the dominion.v1.NodeService service. By default, it
@@ -109,6 +122,25 @@ func NewNodeServiceClient(httpClient connect.HTTPClient, baseURL string, opts ..
 			connect.WithSchema(nodeServiceMethods.ByName("ReplaceNode")),
 			connect.WithClientOptions(opts...),
 		),
+		importNodes: connect.NewClient[apipb.ImportNodesRequest, apipb.ImportNodesResponse](
+			httpClient,
+			baseURL+NodeServiceImportNodesProcedure,
+			connect.WithSchema(nodeServiceMethods.ByName("ImportNodes")),
+			connect.WithClientOptions(opts...),
+		),
+		power: connect.NewClient[apipb.PowerRequest, apipb.PowerResponse](
+			httpClient,
+			baseURL+NodeServicePowerProcedure,
+			connect.WithSchema(nodeServiceMethods.ByName("Power")),
+			connect.WithClientOptions(opts...),
+		),
+		boots: connect.NewClient[apipb.BootsRequest, apipb.BootsResponse](
+			httpClient,
+			baseURL+NodeServiceBootsProcedure,
+			connect.WithSchema(nodeServiceMethods.ByName("Boots")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 	}
 }
 
@@ -120,6 +152,9 @@ type nodeServiceClient struct {
 	approveNodes *connect.Client[apipb.ApproveNodesRequest, apipb.ApproveNodesResponse]
 	deleteNodes  *connect.Client[apipb.DeleteNodesRequest, apipb.DeleteNodesResponse]
 	replaceNode  *connect.Client[apipb.ReplaceNodeRequest, apipb.ReplaceNodeResponse]
+	importNodes  *connect.Client[apipb.ImportNodesRequest, apipb.ImportNodesResponse]
+	power        *connect.Client[apipb.PowerRequest, apipb.PowerResponse]
+	boots        *connect.Client[apipb.BootsRequest, apipb.BootsResponse]
 }
 
 // Nodes calls dominion.v1.NodeService.Nodes.
@@ -152,6 +187,21 @@ func (c *nodeServiceClient) ReplaceNode(ctx context.Context, req *connect.Reques
 	return c.replaceNode.CallUnary(ctx, req)
 }
 
+// ImportNodes calls dominion.v1.NodeService.ImportNodes.
+func (c *nodeServiceClient) ImportNodes(ctx context.Context, req *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+	return c.importNodes.CallUnary(ctx, req)
+}
+
+// Power calls dominion.v1.NodeService.Power.
+func (c *nodeServiceClient) Power(ctx context.Context, req *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
+	return c.power.CallUnary(ctx, req)
+}
+
+// Boots calls dominion.v1.NodeService.Boots.
+func (c *nodeServiceClient) Boots(ctx context.Context, req *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+	return c.boots.CallUnary(ctx, req)
+}
+
 // NodeServiceHandler is an implementation of the dominion.v1.NodeService service.
 type NodeServiceHandler interface {
 	Nodes(context.Context, *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error)
@@ -161,6 +211,13 @@ type NodeServiceHandler interface {
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
 	// ReplaceNode puts a node on other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
+	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
+	// error lists the first ten problems.
+	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	// Power asks the BMCs of nodes for their power state, or changes it.
+	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	// Boots returns the progress of the boots that run or have just ended.
+	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
 // NewNodeServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -207,6 +264,25 @@ func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption
 		connect.WithSchema(nodeServiceMethods.ByName("ReplaceNode")),
 		connect.WithHandlerOptions(opts...),
 	)
+	nodeServiceImportNodesHandler := connect.NewUnaryHandler(
+		NodeServiceImportNodesProcedure,
+		svc.ImportNodes,
+		connect.WithSchema(nodeServiceMethods.ByName("ImportNodes")),
+		connect.WithHandlerOptions(opts...),
+	)
+	nodeServicePowerHandler := connect.NewUnaryHandler(
+		NodeServicePowerProcedure,
+		svc.Power,
+		connect.WithSchema(nodeServiceMethods.ByName("Power")),
+		connect.WithHandlerOptions(opts...),
+	)
+	nodeServiceBootsHandler := connect.NewUnaryHandler(
+		NodeServiceBootsProcedure,
+		svc.Boots,
+		connect.WithSchema(nodeServiceMethods.ByName("Boots")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	return "/dominion.v1.NodeService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case NodeServiceNodesProcedure:
@@ -221,6 +297,12 @@ func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption
 			nodeServiceDeleteNodesHandler.ServeHTTP(w, r)
 		case NodeServiceReplaceNodeProcedure:
 			nodeServiceReplaceNodeHandler.ServeHTTP(w, r)
+		case NodeServiceImportNodesProcedure:
+			nodeServiceImportNodesHandler.ServeHTTP(w, r)
+		case NodeServicePowerProcedure:
+			nodeServicePowerHandler.ServeHTTP(w, r)
+		case NodeServiceBootsProcedure:
+			nodeServiceBootsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -252,4 +334,16 @@ func (UnimplementedNodeServiceHandler) DeleteNodes(context.Context, *connect.Req
 
 func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ReplaceNode is not implemented"))
+}
+
+func (UnimplementedNodeServiceHandler) ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ImportNodes is not implemented"))
+}
+
+func (UnimplementedNodeServiceHandler) Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.Power is not implemented"))
+}
+
+func (UnimplementedNodeServiceHandler) Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.Boots is not implemented"))
 }

@@ -2,7 +2,7 @@ package nodes
 
 import (
 	"context"
-	"strconv"
+	"fmt"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -11,21 +11,25 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/input"
+	"dominion/target"
 )
 
 func (a *app) nodeCmd() *cobra.Command {
-	return cli.ParentCommand("node", "Machines that are provisioned: what they are, and what they get",
-		`A node is a machine that the overlord provisions, known by its hardware address.
-It becomes known when it boots for the first time, and gets nothing until it is
-approved. TARGET is an expression as for minions: names, globs, ranges, groups.`,
+	oldRemove := a.nodeRemoveCmd("delete")
+	oldRemove.Hidden = true
+	return cli.ParentCommand("node", "Manage machines that boot by network",
+		`A node is a machine that the overlord provisions. The overlord knows it by its MAC
+addresses. A new machine becomes a node at its first boot, and waits for approval.
+
+TARGET takes names, globs, ranges and groups, as for minions, or one MAC address.`,
 		`  dominion node list
   dominion node approve 'n[0000-0015]'
   dominion node set 'n*' vnfs=debian13 group=web
-  dominion node set n0003 boot local
-  dominion node status`,
-		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeDeleteCmd(), a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
-		a.nodeStatusCmd(), a.nodeSummaryCmd())
+  dominion node power cycle n0003         # restart it through its BMC
+  dominion node watch                     # follow the boots`,
+		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeRemoveCmd("remove"), oldRemove, a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
+		a.nodeStatusCmd(), a.nodeSummaryCmd(),
+		a.nodePowerCmd(), a.nodeRetryCmd(), a.nodeWatchCmd())
 }
 
 // unknownNodes returns the error for names that match no node, after the others have been handled.
@@ -50,14 +54,16 @@ func (a *app) nodeAddCmd() *cobra.Command {
 		debug       uint32
 	)
 	cmd := &cobra.Command{
-		Use: "add HWADDR [NAME]", Short: "Make a node known before it boots, and approve it",
-		Long: `Add makes a node of a MAC address, and approves it. Without NAME it gets the next
-free name of the overlord's pattern.
+		Use: "add MAC[,MAC...] [NAME]", Short: "Add and approve a node before its first boot",
+		Long: `Add creates an approved node. Without NAME, the node gets the next free name.
+List the MAC addresses of all network cards that may boot.
 
-The address may have colons or dashes, Cisco's dots, no separators, or PXE's 01- in
+A MAC address may have colons, dashes, Cisco's dots, no separators, or PXE's 01- in
 front.`,
-		Example: "  dominion node add 52:54:00:12:34:56\n  dominion node add 52:54:00:12:34:56 web1 --group web --vnfs debian13",
-		Args:    cli.Args(1, 2, "a hardware address and, perhaps, a name"),
+		Example: `  dominion node add 52:54:00:12:34:56
+  dominion node add 52:54:00:12:34:56 web1 --group web --vnfs debian13
+  dominion node add 52:54:00:12:34:56,52:54:00:12:34:57 db1   # two cards`,
+		Args: cli.Args(1, 2, "a MAC address and an optional name"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		req := &apipb.AddNodeRequest{Hwaddr: words[0], Group: cli.GroupName(group), Vnfs: vnfs, Enabled: &enabled, Debug: debug}
@@ -75,10 +81,10 @@ front.`,
 		return a.Text("added %s\n", resp.Msg.GetNode().GetName())
 	})
 	fl := cmd.Flags()
-	fl.StringVar(&group, "group", "", "its primary `GROUP`; it becomes a member of it")
-	fl.StringVar(&vnfs, "vnfs", "", "its `VNFS` capsule")
-	fl.BoolVar(&enabled, "enabled", true, "whether it is enabled; our 00-init stops one that is not")
-	fl.Uint32Var(&debug, "debug", 0, "its debug `LEVEL`, 0 to 9")
+	fl.StringVar(&group, "group", "", "the node's primary `GROUP`, which it joins")
+	fl.StringVar(&vnfs, "vnfs", "", "the node's capsule (`VNFS` image)")
+	fl.BoolVar(&enabled, "enabled", true, "with false, the standard node scripts refuse to provision the node")
+	fl.Uint32Var(&debug, "debug", 0, "the debug `LEVEL` of the node's scripts, 0 to 9")
 	a.CompleteFlag(cmd, "group", func(ctx context.Context, conn *client.Conn) ([]string, error) { return cli.GroupNames(ctx, conn, "") })
 	a.CompleteFlag(cmd, "vnfs", func(ctx context.Context, conn *client.Conn) ([]string, error) { return remoteCapsules(ctx, conn, "") })
 	return cmd
@@ -86,13 +92,13 @@ front.`,
 
 func (a *app) nodeApproveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "approve TARGET", Short: "Let nodes in that are held",
-		Long: `Approve lets nodes in that became known by themselves: from then on they get what
-is meant for them when they boot, secrets included, and may enrol as minions.
+		Use: "approve TARGET", Short: "Approve nodes that wait",
+		Long: `Approve admits new nodes. They then get their scripts and files, secrets included,
+and may enrol as minions.
 
-It also settles a second claim: when somebody else wanted to boot as a node while
-that was booting, the boot is ended, and the next who asks gets the node. Look at
-"dominion node status" first.`,
+Approve also releases a node that is held because a second IP address asked for its
+boot. The running boot ends, and the next machine that asks gets the node. Check both
+addresses with "dominion node status" first.`,
 		Example: "  dominion node approve n0007\n  dominion node approve 'n[0000-0015]'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -108,12 +114,14 @@ that was booting, the boot is ended, and the next who asks gets the node. Look a
 	}
 }
 
-func (a *app) nodeDeleteCmd() *cobra.Command {
+// nodeRemoveCmd returns the command under one of its names, remove or delete.
+func (a *app) nodeRemoveCmd(name string) *cobra.Command {
 	return &cobra.Command{
-		Use: "delete TARGET", Short: "Forget nodes",
-		Long: `Delete forgets nodes and ends their boots. A machine that boots again becomes known
-again, and is held. Minions that are on them stay: see dominion cert revoke.`,
-		Example: "  dominion node delete n0007",
+		Use: name + " TARGET", Short: "Remove nodes",
+		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
+again becomes a new node. Its minion stays in the fleet; to remove both, run
+"dominion minions remove".`,
+		Example: "  dominion node " + name + " n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: words[0]}))
@@ -125,7 +133,7 @@ again, and is held. Minions that are on them stay: see dominion cert revoke.`,
 					return err
 				}
 			} else if resp.Msg.GetCount() > 0 {
-				if err := a.Text("deleted %s\n", resp.Msg.GetDeleted()); err != nil {
+				if err := a.Text("%sd %s\n", name, resp.Msg.GetDeleted()); err != nil {
 					return err
 				}
 			}
@@ -136,106 +144,79 @@ again, and is held. Minions that are on them stay: see dominion cert revoke.`,
 
 func (a *app) nodeReplaceCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "replace NODE BY", Short: "Put a node on other hardware",
-		Long: `Replace gives NODE the hardware of BY: of another node, which is forgotten, or of a
-hardware address. NODE keeps its name and everything that was set for it.`,
-		Example: "  dominion node replace n0003 n0017\n  dominion node replace n0003 52:54:00:12:34:56",
-		Args:    cli.Args(2, 2, "a node, and a node or a hardware address"), ValidArgsFunction: a.completeNode,
+		Use: "replace NODE NEW", Short: "Move a node to other hardware",
+		Long: `Replace moves NODE to a new machine. NODE keeps its name and settings. NEW is either
+a list of MAC addresses, or another node. In that case NODE takes over the MAC
+addresses and the BMC of that node, which is removed.
+
+A node whose scripts installed it to disk is installed again at its next boot. After
+changing only a network card, use "dominion node set NODE mac=..." instead.`,
+		Example: `  dominion node replace n0003 n0017      # the new machine has booted as n0017
+  dominion node replace n0003 52:54:00:12:34:56,52:54:00:12:34:57`,
+		Args: cli.Args(2, 2, "a node, and another node or MAC addresses"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.ReplaceNode(ctx, connect.NewRequest(&apipb.ReplaceNodeRequest{Name: words[0], By: words[1]}))
 			if err != nil {
 				return err
 			}
+			d := nodeInfoOf(resp.Msg.GetNode())
 			if a.Output != cli.OutText {
-				return a.Document(nodeInfoOf(resp.Msg.GetNode()))
+				return a.Document(d)
 			}
-			return a.Text("%s is %s now\n", resp.Msg.GetNode().GetName(), resp.Msg.GetNode().GetHwaddr())
+			return a.Text("%s is %s now\n", d.Name, d.macs())
 		}),
 	}
 }
 
-func (a *app) nodeSetCmd() *cobra.Command {
+func (a *app) nodeRetryCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "set TARGET KEY=VALUE...", Short: "Change nodes",
-		Long: `Set changes nodes. The keys:
-
-  group=NAME         the primary group; the node becomes a member of it and leaves
-                     the one before. Empty: none
-  vnfs=NAME          the capsule. Empty: none
-  enabled=true|false whether it is to run; our 00-init stops a node that is not
-  debug=0..9         how much its scripts say
-  boot=WHAT          what it does when it boots by network: provision, local (its
-                     own disk), hold (wait). A boot that is under way ends when it
-                     is not provision
-  desc=TEXT          for people
-
-One key and its value may also be two words.`,
-		Example: "  dominion node set n0003 boot local\n  dominion node set '@web' vnfs=debian13 debug=1",
-		Args:    cli.Args(2, -1, "a target and KEY=VALUE"), ValidArgsFunction: a.completeNodeSet,
+		Use: "retry TARGET", Short: "Let stopped nodes boot again",
+		Long: `A node stops after three failed boots in a row; "dominion node status" shows why.
+Retry lets the stopped nodes of TARGET boot again, and leaves all others alone.
+A node that waits in iPXE continues within 15 seconds.`,
+		Example: "  dominion node retry n0007\n  dominion node retry '*'      # after you have fixed a script",
+		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
-			req, err := nodeChange(words)
+			found, err := findNodes(ctx, conn, words[0], "")
 			if err != nil {
 				return err
 			}
-			resp, err := conn.Nodes.SetNodes(ctx, connect.NewRequest(req))
-			if err != nil {
-				return cli.NoNode(err)
+			var names []string
+			for _, n := range found.GetNodes() {
+				if n.GetStopped() {
+					names = append(names, n.GetName())
+				}
 			}
-			a.missingVNFS(resp.Msg.GetMissingVnfs())
-			if err := a.changedNodes("set", resp.Msg.GetNodes()); err != nil {
+			var changed []*apipb.Node
+			if len(names) > 0 {
+				resp, err := conn.Nodes.SetNodes(ctx, connect.NewRequest(&apipb.SetNodesRequest{Target: target.Fold(names), Boot: new("provision")}))
+				if err != nil {
+					return err
+				}
+				changed = resp.Msg.GetNodes()
+			}
+			if err := a.changedNodes("retrying", changed); err != nil {
 				return err
 			}
-			return a.unknownNodes(resp.Msg.GetUnknown())
+			return a.unknownNodes(found.GetUnknown())
 		}),
 	}
 }
 
-// ParseEnabled reads the value of a node's field enabled: yes or no in any form, or t or f.
-func ParseEnabled(value string) (bool, error) {
-	if yes, err := strconv.ParseBool(value); err == nil {
-		return yes, nil
+// findNodes returns the nodes of a target. It fails if the target is a pattern that matches none.
+func findNodes(ctx context.Context, conn *client.Conn, expr, exclude string) (*apipb.NodesResponse, error) {
+	resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(&apipb.NodesRequest{Target: expr, Exclude: exclude}))
+	switch {
+	case err != nil:
+		return nil, cli.NoNode(err)
+	case expr == "" || len(resp.Msg.GetNodes()) == 0 && resp.Msg.GetUnknown() == "":
+		return nil, noNodeMatches(expr)
 	}
-	return input.Bool(value)
+	return resp.Msg, nil
 }
 
-// nodeChange parses the arguments of node set.
-func nodeChange(words []string) (*apipb.SetNodesRequest, error) {
-	req := &apipb.SetNodesRequest{Target: words[0]}
-	pairs := words[1:]
-	if len(pairs) == 2 && !strings.Contains(pairs[0], "=") {
-		pairs = []string{pairs[0] + "=" + pairs[1]}
-	}
-	for _, p := range pairs {
-		key, value, ok := strings.Cut(p, "=")
-		if !ok {
-			return nil, cli.Usagef("%q is not KEY=VALUE", p)
-		}
-		switch key {
-		case "group":
-			req.Group = new(cli.GroupName(value))
-		case "vnfs":
-			req.Vnfs = &value
-		case "boot":
-			req.Boot = &value
-		case "desc", "description":
-			req.Description = &value
-		case "enabled":
-			yes, err := ParseEnabled(value)
-			if err != nil {
-				return nil, cli.Usagef("enabled=%q: use true or false, yes or no", value)
-			}
-			req.Enabled = &yes
-		case "debug":
-			n, err := strconv.ParseUint(value, 10, 8)
-			if err != nil {
-				return nil, cli.Usagef("debug=%q: use 0 to 9", value)
-			}
-			req.Debug = new(uint32(n))
-		default:
-			return nil, cli.Usagef("there is no key %q; the keys are group, vnfs, enabled, debug, boot, desc", key)
-		}
-	}
-	return req, nil
+func noNodeMatches(expr string) error {
+	return cli.ExitWith(cli.ExitNoMatch, fmt.Sprintf("no node matches %q; dominion node list shows them", expr))
 }
 
 func (a *app) completeNode(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
@@ -259,25 +240,6 @@ func (a *app) completeNode(cmd *cobra.Command, words []string, word string) ([]s
 		}
 		return out, nil
 	})
-}
-
-func (a *app) completeNodeSet(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
-	if len(words) == 0 {
-		return a.completeNode(cmd, words, word)
-	}
-	key, _, isPair := strings.Cut(word, "=")
-	switch {
-	case isPair && key == "group":
-		return a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) {
-			return cli.GroupNames(ctx, conn, "group=")
-		})
-	case isPair && key == "vnfs":
-		return a.Ask(cmd, func(ctx context.Context, conn *client.Conn) ([]string, error) {
-			return remoteCapsules(ctx, conn, "vnfs=")
-		})
-	}
-	return []string{"group=", "vnfs=", "enabled=true", "enabled=false", "debug=", "boot=provision", "boot=local", "boot=hold", "desc="},
-		cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 // remoteCapsules returns the names of the overlord's capsules.

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/api/apipb"
-	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/target"
@@ -40,6 +39,27 @@ type nodeInfo struct {
 	Claim       *claimDoc  `json:"claim,omitempty"`
 	Booting     *bootDoc   `json:"booting,omitempty"`
 	Result      *runDoc    `json:"result,omitempty"`
+
+	OtherMACs []string   `json:"other_macs,omitempty"`
+	IP        string     `json:"ip,omitempty"`        // its fixed address
+	Installed *time.Time `json:"installed,omitempty"` // when its script reported an installation to disk
+	Failed    *failedDoc `json:"failed,omitempty"`
+	BMC       *bmcDoc    `json:"bmc,omitempty"`
+}
+
+// failedDoc counts the failed boots in a row.
+type failedDoc struct {
+	Boots   uint32 `json:"boots"`
+	Reason  string `json:"reason"` // of the last one
+	Stopped bool   `json:"stopped"`
+}
+
+// bmcDoc says how the overlord reaches a node's BMC.
+type bmcDoc struct {
+	URL         string `json:"url"`
+	User        string `json:"user"`
+	Pin         string `json:"pin,omitempty"`
+	HasPassword bool   `json:"has_password"`
 }
 
 // claimDoc records another machine that tried to boot as a node during that node's boot.
@@ -69,6 +89,13 @@ func nodeInfoOf(n *apipb.Node) nodeInfo {
 		Description: n.GetDescription(), Created: cli.JSONTime(n.GetCreatedMs()), Source: n.GetSource(), Approved: cli.JSONTime(n.GetApprovedMs()),
 		ApprovedBy: n.GetApprovedBy(), Address: n.GetAddress(), State: n.GetState(), Contact: cli.JSONTime(n.GetContactMs()),
 		Script: hex.EncodeToString(n.GetScriptSha256()), Failure: n.GetFailure(),
+		OtherMACs: n.GetOtherMacs(), IP: n.GetIp(), Installed: cli.JSONTime(n.GetInstalledMs()),
+	}
+	if n.GetFailedBoots() > 0 {
+		d.Failed = &failedDoc{n.GetFailedBoots(), n.GetFailedReason(), n.GetStopped()}
+	}
+	if n.GetBmc() != "" {
+		d.BMC = &bmcDoc{n.GetBmc(), n.GetBmcUser(), n.GetBmcPin(), n.GetBmcHasPassword()}
 	}
 	if n.GetClaim() != "" {
 		d.Claim = &claimDoc{n.GetClaim(), cli.JSONTime(n.GetClaimMs())}
@@ -85,6 +112,11 @@ func nodeInfoOf(n *apipb.Node) nodeInfo {
 // held reports whether the node still awaits approval.
 func (d *nodeInfo) held() bool { return d.Approved == nil }
 
+// macs returns all MAC addresses of the node, with commas between them.
+func (d *nodeInfo) macs() string {
+	return strings.Join(append([]string{d.HWAddr}, d.OtherMACs...), ",")
+}
+
 // note lists the problems that need an operator's attention.
 func (d *nodeInfo) note() string {
 	var notes []string
@@ -92,9 +124,14 @@ func (d *nodeInfo) note() string {
 		notes = append(notes, "held: dominion node approve "+d.Name)
 	}
 	if d.Claim != nil {
-		notes = append(notes, "claimed by "+d.Claim.Address+" while it booted")
+		notes = append(notes, "claimed by "+d.Claim.Address+" while it booted; if that is the same machine, run: dominion node approve "+d.Name)
 	}
-	if d.Failure != "" {
+	switch {
+	case d.Failed != nil && d.Failed.Stopped:
+		notes = append(notes, fmt.Sprintf("stopped after %d failed boots: %s; to try again, run: dominion node retry %s", d.Failed.Boots, d.Failed.Reason, d.Name))
+	case d.Failed != nil:
+		notes = append(notes, cli.Plural(int(d.Failed.Boots), "failed boot")+": "+d.Failed.Reason)
+	case d.Failure != "":
 		notes = append(notes, d.Failure)
 	}
 	if !d.Enabled {
@@ -103,11 +140,15 @@ func (d *nodeInfo) note() string {
 	return strings.Join(notes, "; ")
 }
 
-// status returns the node's state, or "held", "booting" or "-".
+// status returns the node's state, or "held", "stopped", "installed", "booting" or "-".
 func (d *nodeInfo) status() string {
 	switch {
 	case d.held():
 		return "held"
+	case d.Failed != nil && d.Failed.Stopped:
+		return "stopped"
+	case d.Installed != nil && d.State == "init":
+		return "installed"
 	case d.Booting != nil && d.State == "":
 		return "booting"
 	case d.State == "":
@@ -139,7 +180,7 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 		}
 		resp, err := conn.Nodes.Nodes(ctx, connect.NewRequest(req))
 		if err != nil {
-			return err
+			return cli.NoNode(err)
 		}
 		var docs []nodeInfo
 		for _, n := range resp.Msg.GetNodes() {
@@ -149,7 +190,7 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 			return err
 		}
 		if len(docs) == 0 && req.Target != "" && resp.Msg.GetUnknown() == "" {
-			return cli.NoNode(call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", req.Target))
+			return noNodeMatches(req.Target)
 		}
 		return a.unknownNodes(resp.Msg.GetUnknown())
 	})
@@ -158,20 +199,19 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 }
 
 func (a *app) nodeListCmd() *cobra.Command {
-	return a.nodeViewCmd("list", "List nodes with their hardware",
-		"List shows each node, its hardware address, what it does when it boots, and what needs attention.",
+	return a.nodeViewCmd("list", "List nodes with their MAC addresses",
+		"List shows each node's MAC addresses, its boot mode, and any problem.",
 		func(docs []nodeInfo) error {
 			return cli.List(a.App, "nodes", docs, []string{"NAME", "HWADDR", "BOOT", "NOTE"}, func(d nodeInfo) []string {
-				return []string{d.Name, d.HWAddr, d.Boot, d.note()}
+				return []string{d.Name, d.macs(), d.Boot, d.note()}
 			})
 		})
 }
 
 func (a *app) nodeStatusCmd() *cobra.Command {
-	return a.nodeViewCmd("status", "Show where nodes are, and how their last script ended",
-		`Status shows the state that each node asked for last, from where and when, how its
-last script ended, and what needs attention: nodes that are held, and those that
-somebody else wanted to boot as.`,
+	return a.nodeViewCmd("status", "Show each node's last contact, result and problems",
+		`Status shows the state that each node asked for last, its address, and the result of
+its last script. NOTE explains why a node is held or stopped, and what to run.`,
 		func(docs []nodeInfo) error {
 			return cli.List(a.App, "nodes", docs, []string{"NAME", "STATUS", "ADDRESS", "LAST CONTACT", "RESULT", "NOTE"}, func(d nodeInfo) []string {
 				contact := "never"
@@ -184,8 +224,8 @@ somebody else wanted to boot as.`,
 }
 
 func (a *app) nodeSummaryCmd() *cobra.Command {
-	return a.nodeViewCmd("summary", "Show what nodes are meant to be",
-		"Summary shows the primary group and the VNFS of each node, and whether it is enabled.",
+	return a.nodeViewCmd("summary", "Show each node's group and capsule",
+		"Summary shows the primary group and the capsule (VNFS) of each node, and whether it is enabled.",
 		func(docs []nodeInfo) error {
 			return cli.List(a.App, "nodes", docs, []string{"NAME", "GROUP", "ENABLED", "VNFS"}, func(d nodeInfo) []string {
 				enabled := "no"
@@ -198,7 +238,7 @@ func (a *app) nodeSummaryCmd() *cobra.Command {
 }
 
 func (a *app) nodeShowCmd() *cobra.Command {
-	return a.nodeViewCmd("show", "Show everything that is known of nodes",
+	return a.nodeViewCmd("show", "Show all fields of nodes",
 		"Show prints every field of each node as NAME: KEY=VALUE.",
 		func(docs []nodeInfo) error {
 			if a.Output != cli.OutText {
@@ -238,6 +278,13 @@ func (a *app) showNode(d *nodeInfo) error {
 		{"approved_by", d.ApprovedBy},
 		{"script_sha256", d.Script},
 		{"failure", d.Failure},
+	}
+	fields = append(fields, [][2]string{{"other_macs", strings.Join(d.OtherMACs, ",")}, {"ip", d.IP}, {"installed", at(d.Installed)}}...)
+	if d.Failed != nil {
+		fields = append(fields, [][2]string{{"failed_boots", fmt.Sprint(d.Failed.Boots)}, {"failed_reason", d.Failed.Reason}}...)
+	}
+	if b := d.BMC; b != nil {
+		fields = append(fields, [][2]string{{"bmc", b.URL}, {"bmc_user", b.User}, {"bmc_pin", b.Pin}, {"bmc_has_password", fmt.Sprint(b.HasPassword)}}...)
 	}
 	if d.Result != nil {
 		fields = append(fields, [2]string{"result", d.result()}, [2]string{"result_at", at(d.Result.At)}, [2]string{"result_detail", d.Result.Detail})

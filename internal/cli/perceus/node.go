@@ -61,6 +61,19 @@ func (p *perceus) groupVerbs() []perceusVerb {
 // may select every node when there are no words.
 type picker func(nodes []*apipb.Node, words []string, all bool) (picked []*apipb.Node, missing int, err error)
 
+func hasMAC(n *apipb.Node, id string) bool {
+	return n.GetHwaddr() == id || slices.Contains(n.GetOtherMacs(), id)
+}
+
+// firstMAC reads a node ID. For another card of a node, it returns the node's first MAC address.
+func firstMAC(nodes []*apipb.Node, word string) string {
+	id := nodeIDOf(word)
+	if i := slices.IndexFunc(nodes, func(n *apipb.Node) bool { return hasMAC(n, id) }); i >= 0 {
+		return nodes[i].GetHwaddr()
+	}
+	return id
+}
+
 // pickNodes selects by name or, with -i, by MAC address.
 func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*apipb.Node, int, error) {
 	if all && len(words) == 0 {
@@ -82,7 +95,7 @@ func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*a
 		}
 	}
 	for _, w := range words {
-		switch w = nodeIDOf(w); {
+		switch w = firstMAC(nodes, w); {
 		case !p.nodeID:
 		case slices.Contains(names, w):
 			found = append(found, w)
@@ -296,7 +309,7 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 	if err != nil {
 		return err
 	}
-	req := &apipb.AddNodeRequest{Hwaddr: nodeIDOf(words[0])}
+	req := &apipb.AddNodeRequest{Hwaddr: firstMAC(all.GetNodes(), words[0])}
 	if len(words) == 2 {
 		req.Name = words[1]
 	}
@@ -366,7 +379,7 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 	}
 	find := func(word, what string) *apipb.Node {
 		for _, n := range all.GetNodes() {
-			if p.nodeID && n.GetHwaddr() == nodeIDOf(word) || !p.nodeID && strings.EqualFold(n.GetName(), word) {
+			if p.nodeID && hasMAC(n, nodeIDOf(word)) || !p.nodeID && strings.EqualFold(n.GetName(), word) {
 				return n
 			}
 		}

@@ -284,6 +284,9 @@ func (ek *Keeper) Raise(ctx context.Context, events []store.Event) error {
 	return err
 }
 
+// Stored announces the events up to id, which the caller has committed in a transaction of its own.
+func (ek *Keeper) Stored(id int64) { ek.notify(id) }
+
 // parentFeed is the feed of all local events, which a sub-overlord's embedded agent sends to the parent.
 type parentFeed struct{ e *Keeper }
 

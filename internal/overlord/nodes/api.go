@@ -4,6 +4,7 @@ package nodes
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -14,6 +15,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/core"
+	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/files"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/targets"
@@ -30,46 +32,72 @@ type Service struct {
 	targets *targets.Resolver
 	files   *files.Service
 	jobs    *jobs.Manager
+	events  *events.Keeper
 
 	prov        *provisioning       // nil: provisioning is off
 	fileLookups limit.Slots[string] // of sub-overlords
 }
 
 // New returns a Service. Open prepares it.
-func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager) *Service {
-	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm}
+func New(co *core.Core, ac *access.Control, tr *targets.Resolver, f *files.Service, jm *jobs.Manager, ek *events.Keeper) *Service {
+	ns := &Service{Core: co, access: ac, targets: tr, files: f, jobs: jm, events: ek}
 	co.Metrics.MustRegister(collector{ns})
 	return ns
 }
 
-// resolve returns the nodes that an expression matches, all boot nonces, and the unknown names.
+// resolve returns the nodes that an expression matches, all boot nonces, and the unknown names. The expression
+// may also be a MAC address.
 func (ns *Service) resolve(ctx context.Context, s *provision.Service, expr, exclude string) (nodes []provision.Node, boots map[string]provision.Nonce, unknown []string, err error) {
-	e, err := targets.ParseTarget(expr, exclude)
-	if err != nil {
-		return nil, nil, nil, err
-	}
 	all, boots, err := s.Nodes(ctx)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	names, at := make([]string, len(all)), make(map[string]int, len(all))
+	names := make([]string, len(all))
 	for i, n := range all {
-		names[i], at[n.Name] = n.Name, i
+		names[i] = n.Name
+	}
+	if hw, err := provision.ParseHWAddr(expr); err == nil && !slices.Contains(names, input.Lower(expr)) {
+		if i := slices.IndexFunc(all, func(n provision.Node) bool { return n.HasMAC(hw) }); i >= 0 {
+			expr = names[i]
+		} else if _, err := input.Name(expr); err != nil {
+			return nil, nil, nil, errNoMatch(expr)
+		}
+	}
+	matches, unknown, err := ns.match(ctx, names, expr, exclude)
+	for _, i := range matches {
+		nodes = append(nodes, all[i])
+	}
+	return nodes, boots, unknown, err
+}
+
+// match returns the indexes of the names that an expression matches, and its unknown names.
+func (ns *Service) match(ctx context.Context, names []string, expr, exclude string) (matches []int, unknown []string, err error) {
+	e, err := targets.ParseTarget(expr, exclude)
+	if err != nil {
+		return nil, nil, err
 	}
 	groups, err := ns.targets.Lookup(ctx, e.Groups())
 	if err != nil {
-		return nil, nil, nil, err
+		return nil, nil, err
 	}
 	res, err := e.Resolve(target.Env{Known: names, Group: groups.Get})
 	if err != nil {
-		return nil, nil, nil, call.Errorf(call.Invalid, "%v", err)
+		return nil, nil, call.Errorf(call.Invalid, "%v", err)
 	}
-	for _, n := range res.Names {
-		if i, ok := at[n]; ok {
-			nodes = append(nodes, all[i])
+	at := make(map[string]int, len(names))
+	for i, name := range names {
+		at[name] = i
+	}
+	for _, name := range res.Names {
+		if i, ok := at[name]; ok {
+			matches = append(matches, i)
 		}
 	}
-	return nodes, boots, res.Unknown, nil
+	return matches, res.Unknown, nil
+}
+
+func errNoMatch(expr string) error {
+	return call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", expr)
 }
 
 // names resolves the target of a change. It returns the nodes' names and, folded, the literal names that
@@ -83,7 +111,7 @@ func (ns *Service) names(ctx context.Context, s *provision.Service, expr string)
 		names = append(names, n.Name)
 	}
 	if len(names) == 0 && len(missing) == 0 {
-		return nil, "", call.Errorf(call.NoMatch, "no node matches %q; dominion node list shows them", expr)
+		return nil, "", errNoMatch(expr)
 	}
 	return names, target.Fold(missing), nil
 }
@@ -95,6 +123,8 @@ func nodePB(n provision.Node, boot provision.Nonce) *apipb.Node {
 		Address: apipb.Address(n.Addr), State: n.State, ContactMs: apipb.Millis(n.Contact), ScriptSha256: n.Script, Failure: n.Failure,
 		Claim: apipb.Address(n.Claim), ClaimMs: apipb.Millis(n.ClaimAt), EndedState: n.Ended.State, EndedMs: apipb.Millis(n.Ended.At), EndedExit: uint32(n.Ended.Exit),
 		EndedTookMs: uint64(n.Ended.Took.Milliseconds()), EndedDetail: n.Ended.Detail, BootUntilMs: apipb.Millis(boot.Expires), BootSource: apipb.Address(boot.Source),
+		OtherMacs: n.OtherMACs, Ip: apipb.Address(n.IP), FailedBoots: uint32(n.Failures), FailedReason: n.FailureReason, Stopped: n.Stopped(), InstalledMs: apipb.Millis(n.Installed),
+		Bmc: n.BMC.URL, BmcUser: n.BMC.User, BmcPin: n.BMC.Pin, BmcHasPassword: len(n.BMC.Password) > 0,
 	}
 }
 
@@ -159,27 +189,31 @@ func (ns *Service) admit(ctx context.Context, action policy.Action, subject stri
 
 // SetNodes implements NodeServiceHandler.
 func (ns *Service) SetNodes(ctx context.Context, r *connect.Request[apipb.SetNodesRequest]) (*connect.Response[apipb.SetNodesResponse], error) {
-	action := policy.NodeSet
-	if provision.Boot(r.Msg.GetBoot()) == provision.BootProvision {
-		action = policy.NodeSetProvision
+	m := r.Msg
+	change := settingsPB{m.Group, m.Vnfs, m.Boot, m.Description, m.Ip, m.Enabled, m.Debug, m.Bmc}.change()
+	if m.Macs != nil {
+		change.MACs = []string{*m.Macs}
 	}
-	s, c, err := ns.admit(ctx, action, r.Msg.Target)
-	if err == nil && r.Msg.Group != nil {
-		_, err = ns.access.Admit(ctx, policy.NodeSetGroup, r.Msg.Target)
+	s, c, err := ns.admit(ctx, policy.NodeSet, m.Target)
+	for _, more := range []struct {
+		needed bool
+		action policy.Action
+	}{
+		{provision.Boot(m.GetBoot()) == provision.BootProvision, policy.NodeSetProvision},
+		{m.Group != nil, policy.NodeSetGroup},
+		{m.Macs != nil, policy.NodeSetMAC},
+		{change.BMC != provision.BMCChange{}, policy.NodeSetBMC},
+	} {
+		if err == nil && more.needed {
+			_, err = ns.access.Admit(ctx, more.action, m.Target)
+		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	names, unknown, err := ns.names(ctx, s, r.Msg.Target)
+	names, unknown, err := ns.names(ctx, s, m.Target)
 	if err != nil {
 		return nil, err
-	}
-	change := provision.Change{Group: r.Msg.Group, VNFS: r.Msg.Vnfs, Enabled: r.Msg.Enabled, Description: r.Msg.Description}
-	if r.Msg.Debug != nil {
-		change.Debug = new(int(*r.Msg.Debug))
-	}
-	if r.Msg.Boot != nil {
-		change.Boot = new(provision.Boot(*r.Msg.Boot))
 	}
 	nodes, err := s.Set(ctx, c.Actor(), names, change)
 	if err != nil {
@@ -228,15 +262,11 @@ func (ns *Service) DeleteNodes(ctx context.Context, r *connect.Request[apipb.Del
 
 // ReplaceNode implements NodeServiceHandler.
 func (ns *Service) ReplaceNode(ctx context.Context, r *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error) {
-	name, err := input.Name(r.Msg.Name)
-	if err != nil {
-		return nil, call.Errorf(call.Invalid, "%v", err)
-	}
-	s, c, err := ns.admit(ctx, policy.NodeReplace, name)
+	s, c, err := ns.admit(ctx, policy.NodeReplace, r.Msg.Name)
 	if err != nil {
 		return nil, err
 	}
-	n, err := s.Replace(ctx, c.Actor(), name, r.Msg.By)
+	n, err := s.Replace(ctx, c.Actor(), r.Msg.Name, r.Msg.By)
 	if err != nil {
 		return nil, err
 	}

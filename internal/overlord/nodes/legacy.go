@@ -20,7 +20,7 @@ const fileLegacyAddress = "legacy_address"
 
 const arpTable = "/proc/net/arp"
 
-// neighbour looks up hardware addresses in a table such as /proc/net/arp:
+// neighbour looks up MAC addresses in a table such as /proc/net/arp:
 //
 //	IP address       HW type     Flags       HW address            Mask     Device
 //	10.1.0.7         0x1         0x2         52:54:00:00:00:07     *        eth0
@@ -67,6 +67,6 @@ func (ns *Service) ListenLegacy() (net.Listener, error) {
 
 // ServeLegacy serves the old protocol until ctx ends.
 func (ns *Service) ServeLegacy(ctx context.Context, ln net.Listener) error {
-	ns.Log.Warn("the old protocol is spoken: it proves nobody, and hides nothing", "address", ln.Addr().String(), "rules", cmp.Or(ns.prov.cfg.Rules, "documented"))
+	ns.Log.Warn("the old protocol is on: it has no authentication and no encryption", "address", ln.Addr().String(), "rules", cmp.Or(ns.prov.cfg.Rules, "documented"))
 	return serving.IgnoreClosed(ns.prov.service.ServeLegacy(ctx, ln, time.Duration(ns.Config.Grace)))
 }

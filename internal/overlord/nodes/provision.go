@@ -88,6 +88,7 @@ func (ns *Service) Open() error {
 		Above: above,
 		Store: provStore{ns}, Scripts: scripts, Statedir: c.Statedir, States: c.States, Approve: approve, Names: c.Pattern(),
 		Peer: ns.nodePeer, Proven: p.proven, Token: ns.nodeToken, IPXE: ipxe(c.KernelArgs), At: p.at, Pin: ns.Keys.Pin(), Legacy: legacy, Log: ns.Log,
+		Sealer: ns.Storage.DB.SealKey(),
 	})
 	if err != nil {
 		return err
@@ -159,8 +160,9 @@ func (ns *Service) ListenBoot(main net.Listener) (net.Listener, error) {
 
 // ServeBoot answers firmware until ctx ends. Running requests then get the grace period.
 func (ns *Service) ServeBoot(ctx context.Context, ln net.Listener) error {
+	p := ns.prov.service
 	s := &http.Server{
-		Handler: ns.prov.service.BootHandler(), ReadHeaderTimeout: serving.HeaderTimeout, ReadTimeout: serving.HeaderTimeout, WriteTimeout: bootWrite, IdleTimeout: serving.IdleTimeout,
+		Handler: p.CountBootFiles(p.BootHandler()), ReadHeaderTimeout: serving.HeaderTimeout, ReadTimeout: serving.HeaderTimeout, WriteTimeout: bootWrite, IdleTimeout: serving.IdleTimeout,
 		MaxHeaderBytes: bootHeaders, ErrorLog: serving.QuietLog(ns.Log),
 	}
 	ns.Log.Info("nodes boot here", "address", ln.Addr().String(), "statedir", ns.prov.cfg.Statedir, "rules", ns.prov.cfg.Rules)

@@ -8,11 +8,14 @@ import (
 
 	"dominion/api/auditpb"
 	"dominion/internal/enrol"
+	"dominion/internal/event"
+	"dominion/internal/overlord/events"
 	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/provision"
 	"dominion/internal/store"
+	"dominion/internal/truncate"
 )
 
 // Revoked implements provision.RoomTx.
@@ -29,16 +32,19 @@ type provStore struct{ ns *Service }
 
 // Update implements provision.Store. It reloads the groups if fn changed one.
 func (s provStore) Update(ctx context.Context, fn func(provision.Tx) error) error {
-	regrouped := false
+	regrouped, lastEvent := false, int64(0)
 	err := s.ns.Storage.DB.Update(ctx, func(tx *store.Tx) error {
-		regrouped = false
+		regrouped, lastEvent = false, 0
 		if err := storage.CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(provTx{provView{ctx, tx}, tx, s.ns, &regrouped})
+		return fn(provTx{provView{ctx, tx}, tx, s.ns, &regrouped, &lastEvent})
 	})
 	if e, ok := errors.AsType[regroupDenied](err); ok {
 		return s.ns.access.Deny(ctx, policy.GroupsSet.Name, e.group)
+	}
+	if err == nil && lastEvent > 0 {
+		s.ns.events.Stored(lastEvent)
 	}
 	if err == nil && regrouped {
 		err = s.ns.Storage.LoadGroups(context.WithoutCancel(ctx)) // the change is committed, so reload even if the caller has left
@@ -110,6 +116,7 @@ type provTx struct {
 	tx        *store.Tx
 	ns        *Service
 	regrouped *bool
+	lastEvent *int64 // the id of the newest event that it added
 }
 
 // PutNode implements provision.NodeTx.
@@ -171,10 +178,24 @@ func (t provTx) Audit(r *auditpb.Record) error {
 	return err
 }
 
+// stoppedEvent is the name of the event that is open while a node is stopped.
+const stoppedEvent = "boot-failed"
+
+// Alarm implements provision.Tx.
+func (t provTx) Alarm(node string, open bool, text string) error {
+	now := time.Now()
+	e := store.Event{Source: events.OwnSource, Machine: node, Name: stoppedEvent, Text: truncate.Line(text, event.MaxText), Time: now, Since: now, Received: now}
+	if open {
+		e.Level = int(event.Critical)
+	}
+	id, err := t.tx.AddEvent(t.ctx, e)
+	*t.lastEvent = max(*t.lastEvent, id)
+	return err
+}
+
 // CertLife returns the lifetime of a machine's certificate; zero means the default. A node that is
 // provisioned at each boot gets a new key and certificate each time. The old one stays on the revocation
-// list until it expires, so its life is short. CertLife goes by the node's next boot mode: it cannot know
-// whether a script installs to disk.
+// list until it expires, so its life is short. CertLife goes by the node's next boot mode.
 func (ns *Service) CertLife(tx enrol.Tx, machine string) (time.Duration, error) {
 	t, ok := tx.(storage.EnrolTx)
 	if !ok || !ns.Config.Provision.Enabled {

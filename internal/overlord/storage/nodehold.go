@@ -37,8 +37,10 @@ func (t EnrolTx) HoldNode(name string) error {
 	if err := t.Tx.SaveNode(t.Ctx, n); err != nil {
 		return err
 	}
-	if err := t.Tx.SetMeta(t.Ctx, MetaHeld+n.HWAddr, name); err != nil {
-		return err
+	for _, hw := range n.MACs() {
+		if err := t.Tx.SetMeta(t.Ctx, MetaHeld+hw, name); err != nil {
+			return err
+		}
 	}
 	return EndBoot(t.Ctx, t.Tx, name)
 }

@@ -73,6 +73,9 @@ type program struct {
 }
 
 func (p *program) main(ctx context.Context) int {
+	if len(p.Args) > 0 && p.Args[0] == reportOption {
+		return p.report(ctx, p.Args[1:])
+	}
 	o, err := parseOptions(p.Args)
 	if err != nil {
 		fmt.Fprintf(p.Stderr, "provisiond: %v\n%s", err, usage)

@@ -17,6 +17,7 @@ const (
 )
 
 const usage = `usage: provisiond [options] SERVER[,SERVER...] STATE [ARG...]
+       provisiond --report finished|installed|failed [TEXT]
 
 Asks an overlord for the script of this node in STATE, and runs it.
 SERVER is HOST or HOST:PORT; "-" means dominion.server= of the kernel's command line.

@@ -56,6 +56,9 @@ func (r *scriptDir) fill(self string, s *script, sess session, environ []string)
 	if err := os.Symlink(self, filepath.Join(bin, Getfile)); err != nil {
 		return err
 	}
+	if err := os.Symlink(self, filepath.Join(bin, Name)); err != nil { // for --report
+		return err
+	}
 	b, err := json.Marshal(sess)
 	if err != nil {
 		return err

@@ -30,6 +30,9 @@ func TestMain(m *testing.M) {
 		p := &program{Invocation: Invocation{Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr}, pause: time.Millisecond}
 		os.Exit(p.getfile(context.Background()))
 	}
+	if filepath.Base(os.Args[0]) == Name {
+		os.Exit(Main(context.Background(), Invocation{Name: Name, Args: os.Args[1:], Environ: os.Environ(), Stdout: os.Stdout, Stderr: os.Stderr}))
+	}
 	os.Exit(m.Run())
 }
 

@@ -21,7 +21,19 @@ type Request struct {
 	Exit   int    `json:"exit,omitempty"`    // 0 to 255
 	TookMS int64  `json:"took_ms,omitempty"` // how long it ran
 	Detail string `json:"detail,omitempty"`  // text for people
+
+	Outcome string `json:"outcome,omitempty"` // of POST report
 }
+
+// The outcomes of a boot.
+const (
+	Finished  = "finished"  // the script has done its work
+	Installed = "installed" // it has also put a system on the disk, from which the node boots from now on
+	Failed    = "failed"
+)
+
+// IsOutcome reports whether s is an outcome.
+func IsOutcome(s string) bool { return s == Finished || s == Installed || s == Failed }
 
 // Joining is the answer to POST join.
 type Joining struct {

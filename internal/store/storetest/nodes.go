@@ -26,6 +26,7 @@ func testNodesAt(t *testing.T, db *store.DB, full, bare provision.Node) {
 	if got, err := db.NodeCounts(ctx); err != nil || got != (store.NodeCounts{All: 2, Held: 1, Claimed: 1}) {
 		t.Errorf("NodeCounts() = %+v, %v", got, err)
 	}
+	full.OtherMACs = nil
 	later, older := full, full
 	later.Name, later.HWAddr, later.Contact = "n8", "52:54:00:00:00:08", full.Contact.Add(time.Second)
 	older.Name, older.HWAddr, older.Contact = "n9", "52:54:00:00:00:09", full.Contact.Add(-time.Second)
@@ -45,6 +46,31 @@ func testNodesAt(t *testing.T, db *store.DB, full, bare provision.Node) {
 	})
 }
 
+// testNodeMACs covers finding a node by each of its MAC addresses, which no other node can have.
+func testNodeMACs(t *testing.T, db *store.DB, full provision.Node) {
+	t.Helper()
+	ctx := t.Context()
+	const unused = "52:54:00:00:00:03"
+	for _, hw := range full.MACs() {
+		if got, err := db.NodeOf(ctx, hw); err != nil || got.Name != full.Name {
+			t.Errorf("NodeOf(%s) = %s, %v", hw, got.Name, err)
+		}
+		for _, other := range []provision.Node{{Name: "n3", HWAddr: hw}, {Name: "n3", HWAddr: unused, OtherMACs: []string{hw}}} {
+			if db.Update(ctx, func(tx *store.Tx) error { return tx.SaveNode(ctx, other) }) == nil {
+				t.Errorf("two nodes have the MAC address %s", hw)
+			}
+		}
+	}
+	lost := full.OtherMACs[0]
+	full.OtherMACs = full.OtherMACs[1:]
+	Update(t, db, func(tx *store.Tx) error {
+		return errors.Join(tx.SaveNode(ctx, full), tx.SaveNode(ctx, provision.Node{Name: "n3", HWAddr: unused, OtherMACs: []string{lost}}), tx.DeleteNode(ctx, "n3"))
+	})
+	if _, err := db.NodeOf(ctx, lost); !errors.Is(err, store.ErrNotFound) {
+		t.Errorf("NodeOf() of a deleted node's address: %v", err)
+	}
+}
+
 // testNodes covers nodes and the nonces of their boots.
 func testNodes(t *testing.T, p Place) {
 	db := open(t, p, Options(t, new(Keeper)))
@@ -54,15 +80,15 @@ func testNodes(t *testing.T, p Place) {
 		Created: at, Source: netip.MustParseAddr("192.0.2.1"), Approved: at.Add(1e9), ApprovedBy: "operator/alice", Addr: netip.MustParseAddr("192.0.2.2"), State: "ready", Contact: at.Add(2e9),
 		Script: []byte{1, 2}, Failure: "why", Claim: netip.MustParseAddr("192.0.2.3"), ClaimAt: at.Add(3e9),
 		Ended: provision.Run{State: "init", At: at.Add(4e9), Exit: 7, Took: 1500 * time.Millisecond, Detail: "so"},
+
+		OtherMACs: []string{"52:54:00:00:01:01", "52:54:00:00:02:01"}, IP: netip.MustParseAddr("192.0.2.4"), Failures: 2, FailureReason: "no disk", Installed: at.Add(5e9),
+		BMC: provision.BMC{URL: "redfish://b", User: "u", Pin: "sha256:00", Password: []byte{0, 1}},
 	}
 	bare := provision.Node{Name: "n2", HWAddr: "52:54:00:00:00:02", Boot: "hold", Group: "web", Source: netip.MustParseAddr("192.0.2.1"), Contact: at}
 	Update(t, db, func(tx *store.Tx) error { return errors.Join(tx.SaveNode(ctx, full), tx.SaveNode(ctx, bare)) })
 	for _, want := range []provision.Node{full, bare} {
 		if got, err := db.Node(ctx, want.Name); err != nil || !cmp.Equal(got, want, addresses) {
 			t.Errorf("Node(%s): %v\n%s", want.Name, err, cmp.Diff(want, got, addresses))
-		}
-		if got, err := db.NodeOf(ctx, want.HWAddr); err != nil || got.Name != want.Name {
-			t.Errorf("NodeOf(%s) = %s, %v", want.HWAddr, got.Name, err)
 		}
 	}
 	if got, err := db.Nodes(ctx); err != nil || len(got) != 2 || got[0].Name != "n1" {
@@ -74,11 +100,7 @@ func testNodes(t *testing.T, p Place) {
 	if got, err := db.NodeNames(ctx); err != nil || !slices.Equal(got, []string{"n1", "n2"}) {
 		t.Errorf("NodeNames() = %q, %v", got, err)
 	}
-	if err := db.Update(ctx, func(tx *store.Tx) error {
-		return tx.SaveNode(ctx, provision.Node{Name: "n3", HWAddr: full.HWAddr})
-	}); err == nil {
-		t.Error("two nodes have one hardware address")
-	}
+	testNodeMACs(t, db, full)
 	testNodesAt(t, db, full, bare)
 	for source, want := range map[string]int{"": 1, "192.0.2.1": 1, "192.0.2.9": 0} {
 		if got, err := db.HeldNodes(ctx, source); err != nil || got != want {
@@ -107,6 +129,7 @@ func testNonces(t *testing.T, db *store.DB) {
 	first := provision.Nonce{Node: "n1", Hash: [32]byte{1}, Source: netip.MustParseAddr("192.0.2.1"), Created: at, Expires: at.Add(time.Hour)}
 	second := first
 	second.Hash, second.Claimed, second.Token = [32]byte{2}, at.Add(1e9), "0123abcd"
+	second.Cards, second.Failures, second.Outcome = []string{"52:54:00:00:00:01"}, 2, "failed"
 	Update(t, db, func(tx *store.Tx) error { return errors.Join(tx.PutNonce(ctx, first), tx.PutNonce(ctx, second)) })
 	if _, err := db.Nonce(ctx, first.Hash[:]); !errors.Is(err, store.ErrNotFound) {
 		t.Errorf("a newer nonce leaves the older: %v", err)

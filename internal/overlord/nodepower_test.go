@@ -1,0 +1,54 @@
+package overlord_test
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/provision/bmc/bmctest"
+)
+
+// The password survives a restart, goes only to the address that it was given for, and is nowhere in the clear.
+func TestBMCPassword(t *testing.T) {
+	t.Parallel()
+	s, b, other := newSite(t, nil), bmctest.Redfish(t, nil), bmctest.Redfish(t, nil)
+	s.add(&apipb.AddNodeRequest{Name: "n1", Hwaddr: mac1})
+	set := do(t, s.Conn.Nodes.SetNodes, &apipb.SetNodesRequest{Target: "n1", Bmc: &apipb.BMCChange{Url: &b.URL, Pin: &b.Pin, User: new(bmctest.User), Password: new(bmctest.Password)}})
+	s.Down()
+	s.Up()
+	off := &apipb.PowerRequest{Target: "n1", Action: "off"}
+	if err := try(t, s.Conn.Nodes.Power, off); call.CodeOf(err) != call.Unconfirmed || b.Changes() != "" {
+		t.Errorf("without a confirmation: %v, after the changes %q", err, b.Changes())
+	}
+	off.Confirmed = 1
+	if r := do(t, s.Conn.Nodes.Power, off).Nodes[0]; r.Power != "off" || b.Changes() != "off" {
+		t.Errorf("the result is %v, after the changes %q", r, b.Changes())
+	}
+	s.wantAudited("node.power", "n1 off: "+b.URL)
+	s.wantAudited("node.power.result", "n1 off: the power is off")
+	if text := fmt.Sprint(set, s.node("n1"), s.audited("node.set")); strings.Contains(text, "s3cret") {
+		t.Errorf("the password is in %s", text)
+	}
+	do(t, s.Conn.Nodes.SetNodes, &apipb.SetNodesRequest{Target: "n1", Bmc: &apipb.BMCChange{Url: &other.URL, Pin: &other.Pin}})
+	if r := do(t, s.Conn.Nodes.Power, off).Nodes[0]; !strings.Contains(r.Error, "no password") || other.Changes() != "" {
+		t.Errorf("at a new address, the result is %v", r)
+	}
+	s.Down() // closing a file of SQLite would release the overlord's locks
+	err := filepath.WalkDir(s.State, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			if text, _ := os.ReadFile(path); bytes.Contains(text, []byte("s3cret")) {
+				t.Errorf("the password is in %s", path)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Error(err)
+	}
+}

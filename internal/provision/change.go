@@ -1,0 +1,248 @@
+package provision
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"dominion/call"
+	"dominion/target"
+)
+
+// Change is an operator's edit of nodes. A nil field stays unchanged.
+type Change struct {
+	MACs        []string // all of the node's; each element may be a list for ParseMACs
+	IP          *string  // empty: none
+	Group       *string  // empty: none
+	VNFS        *string  // empty: none
+	Enabled     *bool
+	Debug       *int
+	Boot        *Boot
+	Description *string
+	BMC         BMCChange
+}
+
+// maxDescription is how long a description may be, in bytes.
+const maxDescription = 1000
+
+// check validates and normalises the fields. Code: Invalid.
+func (c *Change) check() error {
+	if err := c.normalise(); err != nil {
+		return call.Errorf(call.Invalid, "%v", err)
+	}
+	return nil
+}
+
+func (c *Change) normalise() (err error) {
+	if c.MACs != nil {
+		if c.MACs, err = ParseMACs(strings.Join(c.MACs, ",")); err != nil {
+			return err
+		}
+	}
+	if c.IP != nil && *c.IP != "" {
+		ip, err := netip.ParseAddr(strings.TrimSpace(*c.IP))
+		if err != nil || !ip.Is4() || ip.IsUnspecified() || ip.IsMulticast() {
+			return fmt.Errorf("ip %.60q is not the IPv4 address of a machine, such as 10.1.0.7", *c.IP)
+		}
+		c.IP = new(ip.String())
+	}
+	if c.Group != nil && *c.Group != "" {
+		g, err := target.GroupName(*c.Group)
+		if err != nil {
+			return err
+		}
+		c.Group = &g
+	}
+	if c.VNFS != nil {
+		if _, err := ParseVNFS(*c.VNFS); err != nil {
+			return err
+		}
+	}
+	switch {
+	case c.Debug != nil && (*c.Debug < 0 || *c.Debug > 9):
+		return fmt.Errorf("debug level %d is not 0 to 9", *c.Debug)
+	case c.Boot != nil && !c.Boot.Valid():
+		return fmt.Errorf("boot %.40q is not provision, local or hold", string(*c.Boot))
+	case c.Description != nil && len(*c.Description) > maxDescription:
+		return fmt.Errorf("a description of %d bytes is longer than %d", len(*c.Description), maxDescription)
+	}
+	return nil
+}
+
+// checkShared refuses to give several nodes a value that only one can have. Code: Invalid.
+func (c *Change) checkShared(nodes int) error {
+	switch {
+	case nodes < 2:
+	case c.MACs != nil || c.IP != nil && *c.IP != "":
+		return call.Errorf(call.Invalid, "mac and ip are for one node, and the target has %d", nodes)
+	case c.BMC.URL != nil && *c.BMC.URL != "" && !strings.Contains(*c.BMC.URL, NamePlaceholder):
+		return call.Errorf(call.Invalid, "%d nodes cannot share a BMC; put %s into its address, as in bmc=ipmi://%[2]s-bmc", nodes, NamePlaceholder)
+	}
+	return nil
+}
+
+// String lists the changes as key=value, without the password.
+func (c *Change) String() string {
+	var b []string
+	if c.MACs != nil {
+		b = append(b, "mac="+strings.Join(c.MACs, ","))
+	}
+	b = appendPair(b, "ip", c.IP)
+	b = appendPair(b, "group", c.Group)
+	b = appendPair(b, "vnfs", c.VNFS)
+	b = appendPair(b, "enabled", c.Enabled)
+	b = appendPair(b, "debug", c.Debug)
+	b = appendPair(b, "boot", c.Boot)
+	b = appendPair(b, "description", c.Description)
+	b = appendPair(b, "bmc", c.BMC.URL)
+	b = appendPair(b, "bmc_user", c.BMC.User)
+	b = appendPair(b, "bmc_pin", c.BMC.Pin)
+	if c.BMC.Password != nil {
+		b = append(b, "bmc_password="+masked)
+	}
+	return strings.Join(b, " ")
+}
+
+// masked stands for a password.
+const masked = "***"
+
+func appendPair[T any](pairs []string, key string, value *T) []string {
+	if value == nil {
+		return pairs
+	}
+	return append(pairs, fmt.Sprintf("%s=%v", key, *value))
+}
+
+// differences lists the settings of n that differ from those of before, as key=value.
+func differences(before, n *Node) (pairs []string) {
+	add := func(key, was, is string) {
+		if was != is {
+			pairs = append(pairs, key+"="+is)
+		}
+	}
+	add("mac", strings.Join(before.MACs(), ","), strings.Join(n.MACs(), ","))
+	add("ip", addressText(before.IP), addressText(n.IP))
+	add("group", before.Group, n.Group)
+	add("vnfs", before.VNFS, n.VNFS)
+	add("enabled", strconv.FormatBool(before.Enabled), strconv.FormatBool(n.Enabled))
+	add("debug", strconv.Itoa(before.Debug), strconv.Itoa(n.Debug))
+	add("boot", string(before.Boot), string(n.Boot))
+	add("desc", before.Description, n.Description)
+	add("bmc", before.BMC.URL, n.BMC.URL)
+	add("bmc_user", before.BMC.User, n.BMC.User)
+	add("bmc_pin", before.BMC.Pin, n.BMC.Pin)
+	switch {
+	case slices.Equal(before.BMC.Password, n.BMC.Password):
+	case len(n.BMC.Password) == 0:
+		pairs = append(pairs, "bmc_password=")
+	default:
+		pairs = append(pairs, "bmc_password="+masked)
+	}
+	return pairs
+}
+
+// apply makes a checked change to n, and collects the change of its group in g. It stores nothing. Code:
+// Invalid.
+func (s *Service) apply(n *Node, c Change, g *regrouping) error {
+	if c.MACs != nil {
+		n.setMACs(c.MACs)
+	}
+	if c.IP != nil {
+		n.IP, _ = netip.ParseAddr(*c.IP) // the empty text gives no address
+	}
+	if c.Group != nil && *c.Group != n.Group {
+		g.move(n, *c.Group)
+	}
+	set(&n.VNFS, c.VNFS)
+	set(&n.Enabled, c.Enabled)
+	set(&n.Debug, c.Debug)
+	set(&n.Description, c.Description)
+	if c.Boot != nil {
+		n.Boot, n.Failures, n.FailureReason = *c.Boot, 0, ""
+		if n.Boot == BootProvision {
+			n.Installed = time.Time{}
+		}
+	}
+	if err := s.changeBMC(n, c.BMC); err != nil {
+		return call.Errorf(call.Invalid, "%v", err)
+	}
+	return nil
+}
+
+func set[T any](to *T, v *T) {
+	if v != nil {
+		*to = *v
+	}
+}
+
+// save stores a node that an operator has changed.
+func save(tx Tx, before, n *Node) error {
+	var err error
+	switch {
+	case endsBoot(before, n):
+		err = tx.DeleteNonce(n.Name)
+	case before.Failures != n.Failures:
+		err = forgetFailures(tx, n.Name)
+	}
+	if err == nil && before.Stopped() && !n.Stopped() {
+		err = tx.Alarm(n.Name, false, "an operator lets it boot again")
+	}
+	if err != nil {
+		return err
+	}
+	return tx.PutNode(*n)
+}
+
+// endsBoot reports whether an operator's change outdates the node's boot.
+func endsBoot(before, n *Node) bool {
+	return before.Boot != n.Boot || before.Stopped() != n.Stopped() || lostMAC(before, n)
+}
+
+// forgetFailures makes the running boot of a node its first attempt.
+func forgetFailures(tx Tx, name string) error {
+	nonce, ok, err := tx.NonceOf(name)
+	if err != nil || !ok {
+		return err
+	}
+	nonce.Failures = 0
+	return tx.PutNonce(nonce)
+}
+
+// lostMAC reports whether n lacks a MAC address that it had before.
+func lostMAC(before, n *Node) bool {
+	return slices.ContainsFunc(before.MACs(), func(hw string) bool { return !n.HasMAC(hw) })
+}
+
+// checkMACsFree refuses MAC addresses of other nodes than the named one. Code: Conflict.
+func checkMACsFree(v View, name string, macs []string) error {
+	for _, hw := range macs {
+		other, ok, err := v.NodeOf(hw)
+		if err != nil {
+			return err
+		}
+		if ok && other.Name != name {
+			return call.Errorf(call.Conflict, "%s", macInUse(&other, hw))
+		}
+	}
+	return nil
+}
+
+func macInUse(owner *Node, hw string) string {
+	text := fmt.Sprintf("node %q already has the MAC address %s", owner.Name, hw)
+	if owner.held() {
+		text += "; it waits for approval, so you may run: dominion node remove " + owner.Name
+	}
+	return text
+}
+
+// checkIPFree refuses the fixed address of another node than the named one. Code: Conflict.
+func checkIPFree(v View, name string, ip netip.Addr) error {
+	all, err := v.Nodes()
+	if i := slices.IndexFunc(all, func(n Node) bool { return n.IP == ip && n.Name != name }); i >= 0 {
+		return call.Errorf(call.Conflict, "node %q already has the address %s", all[i].Name, ip)
+	}
+	return err
+}

@@ -1,0 +1,57 @@
+package store
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+
+	"dominion/internal/store/pgtest"
+)
+
+// Nodes and their boots survive the migration from format 1 (schema 7) and format 2 (schema 8).
+func TestMigrateNodes(t *testing.T) {
+	t.Parallel()
+	for _, schema := range []int{7, 8} {
+		t.Run(fmt.Sprint("sqlite/", schema), func(t *testing.T) { migrateNodes(t, filepath.Join(t.TempDir(), "store.db"), schema) })
+	}
+	t.Run("postgres", func(t *testing.T) {
+		server := pgtest.New(t)
+		migrateNodes(t, server.Database(), 7)
+		migrateNodes(t, server.Database(), 8)
+	})
+}
+
+func migrateNodes(t *testing.T, place string, schema int) {
+	ctx := t.Context()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatalf("from schema %d: %v", schema, err)
+		}
+	}
+	s, err := openSide(ctx, place, false)
+	check(err)
+	defer s.close()
+	steps, err := migrationSteps(0)
+	check(err)
+	for i, text := range steps[:schema] {
+		check(step(ctx, s.conn, s.engine.ddl(text), i+1))
+	}
+	_, err = s.conn.ExecContext(ctx, `INSERT INTO provision_nodes VALUES ('n1', '52:54:00:00:00:01', 'web', 'v', 1, 0, 'provision', '', 1, '', 1, 'rule',
+		'', '', 0, $1, '', '', 0, '', 0, 0, 0, '')`, []byte{1})
+	check(err)
+	_, err = s.conn.ExecContext(ctx, "INSERT INTO provision_nonces VALUES ('n1', $1, '192.0.2.1', 1, 2, 0, '', 0)", make([]byte, 32))
+	check(err)
+	check(migrate(ctx, s.engine, s.conn))
+	r := reader{s}
+	n, err := r.NodeOf(ctx, "52:54:00:00:00:01")
+	check(err)
+	if n.Name != "n1" || n.Group != "web" || n.OtherMACs != nil || n.Stopped() || n.BMC.URL != "" || n.BMC.Password != nil || !n.Installed.IsZero() {
+		t.Errorf("from schema %d, the node is %+v", schema, n)
+	}
+	nonce, err := r.NonceOf(ctx, "n1")
+	check(err)
+	if nonce.Source.String() != "192.0.2.1" || nonce.Outcome != "" || nonce.Cards != nil {
+		t.Errorf("from schema %d, the nonce is %+v", schema, nonce)
+	}
+}
