@@ -61,6 +61,19 @@ func (p *perceus) groupVerbs() []perceusVerb {
 // may select every node when there are no words.
 type picker func(nodes []*apipb.Node, words []string, all bool) (picked []*apipb.Node, missing int, err error)
 
+func hasMAC(n *apipb.Node, id string) bool {
+	return n.GetHwaddr() == id || slices.Contains(n.GetOtherMacs(), id)
+}
+
+// firstMAC reads a node ID. For another card of a node, it returns the node's first MAC address.
+func firstMAC(nodes []*apipb.Node, word string) string {
+	id := nodeIDOf(word)
+	if i := slices.IndexFunc(nodes, func(n *apipb.Node) bool { return hasMAC(n, id) }); i >= 0 {
+		return nodes[i].GetHwaddr()
+	}
+	return id
+}
+
 // pickNodes selects by name or, with -i, by MAC address.
 func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*apipb.Node, int, error) {
 	if all && len(words) == 0 {
@@ -82,13 +95,12 @@ func (p *perceus) pickNodes(nodes []*apipb.Node, words []string, all bool) ([]*a
 		}
 	}
 	for _, w := range words {
-		if !p.nodeID {
-			break
-		}
-		if n := nodeWithID(nodes, w); n != nil {
-			found = append(found, n.GetHwaddr())
-		} else {
-			missing = append(missing, nodeIDOf(w))
+		switch w = firstMAC(nodes, w); {
+		case !p.nodeID:
+		case slices.Contains(names, w):
+			found = append(found, w)
+		default:
+			missing = append(missing, w)
 		}
 	}
 	for _, m := range missing {
@@ -113,17 +125,6 @@ func nodeIDOf(word string) string {
 		word = hw.String()
 	}
 	return strings.ToUpper(word)
-}
-
-// nodeWithID returns the node that has a MAC address on any of its cards, or nil.
-func nodeWithID(nodes []*apipb.Node, word string) *apipb.Node {
-	id := nodeIDOf(word)
-	for _, n := range nodes {
-		if n.GetHwaddr() == id || slices.Contains(n.GetOtherMacs(), id) {
-			return n
-		}
-	}
-	return nil
 }
 
 // pickGroups chooses by the exact name of the primary group.
@@ -308,13 +309,15 @@ func (p *perceus) nodeAdd(ctx context.Context, words []string) error {
 	if err != nil {
 		return err
 	}
-	req := &apipb.AddNodeRequest{Hwaddr: nodeIDOf(words[0])}
+	req := &apipb.AddNodeRequest{Hwaddr: firstMAC(all.GetNodes(), words[0])}
 	if len(words) == 2 {
 		req.Name = words[1]
 	}
-	if n := nodeWithID(all.GetNodes(), words[0]); n != nil {
-		p.fail("NodeID '%s' already exists as node '%s'", req.GetHwaddr(), n.GetName())
-		return failedf("Node not added to database")
+	for _, n := range all.GetNodes() {
+		if n.GetHwaddr() == req.Hwaddr {
+			p.fail("NodeID '%s' already exists as node '%s'", n.GetHwaddr(), n.GetName())
+			return failedf("Node not added to database")
+		}
 	}
 	resp, err := p.conn.Nodes.AddNode(ctx, connect.NewRequest(req))
 	if err != nil {
@@ -375,9 +378,8 @@ func (p *perceus) nodeReplace(ctx context.Context, words []string) error {
 		return err
 	}
 	find := func(word, what string) *apipb.Node {
-		byID := nodeWithID(all.GetNodes(), word)
 		for _, n := range all.GetNodes() {
-			if p.nodeID && n == byID || !p.nodeID && strings.EqualFold(n.GetName(), word) {
+			if p.nodeID && hasMAC(n, nodeIDOf(word)) || !p.nodeID && strings.EqualFold(n.GetName(), word) {
 				return n
 			}
 		}
