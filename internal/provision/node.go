@@ -115,17 +115,19 @@ func ParseHWAddr(s string) (string, error) {
 }
 
 // ParseMACs reads the MAC addresses of one node, separated by commas or blanks, and drops repeated ones.
+// InfiniBand ports cannot boot, so they come after the Ethernet cards, of which there must be one.
 func ParseMACs(list string) (macs []string, err error) {
 	for part := range strings.SplitSeq(list, ",") {
 		words := []string{part}
-		if _, err := ParseHWAddr(part); err != nil && !octetsWithBlanks(part) {
+		if _, err := mac.ParseCard(part); err != nil && !octetsWithBlanks(part) {
 			words = strings.Fields(part)
 		}
 		for _, word := range words {
-			hw, err := ParseHWAddr(word)
+			card, err := mac.ParseCard(word)
 			if err != nil {
 				return nil, err
 			}
+			hw := strings.ToUpper(card.String())
 			if slices.Contains(macs, hw) {
 				continue
 			}
@@ -136,6 +138,10 @@ func ParseMACs(list string) (macs []string, err error) {
 	}
 	if len(macs) == 0 {
 		return nil, errors.New("a node needs a MAC address, such as 52:54:00:12:34:56")
+	}
+	slices.SortStableFunc(macs, func(a, b string) int { return len(a) - len(b) })
+	if _, err := ParseHWAddr(macs[0]); err != nil {
+		return nil, err
 	}
 	return macs, nil
 }

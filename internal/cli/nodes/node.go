@@ -28,7 +28,7 @@ TARGET takes names, globs, ranges and groups, as for minions, or one MAC address
   dominion node power cycle n0003         # restart it through its BMC
   dominion node watch                     # follow the boots`,
 		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeRemoveCmd("remove"), oldRemove, a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
-		a.nodeStatusCmd(), a.nodeSummaryCmd(),
+		a.nodeStatusCmd(), a.nodeSummaryCmd(), a.nodeImportCmd(),
 		a.nodePowerCmd(), a.nodeRetryCmd(), a.nodeWatchCmd())
 }
 
