@@ -26,7 +26,7 @@ import (
 // The credentials of every simulated BMC.
 const (
 	User     = "operator1"
-	Password = "s3cret $of' BMC"
+	Password = "s3cret$of'BMC"
 )
 
 // BMC is the controller of a machine that is on at first.
