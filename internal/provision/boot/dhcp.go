@@ -26,7 +26,7 @@ type DHCP struct {
 	ServeDNS bool
 	// TFTPRoot is a folder with builds of iPXE, for PXE firmware. Empty: such firmware gets no file.
 	TFTPRoot string
-	TFTP     []netip.Addr // empty: the DHCP server's host for dnsmasq and ISC, the host of Files for Kea
+	TFTP     []netip.Addr // empty: the DHCP server itself; for Kea the host of Files
 	Hosts    []Host
 }
 

@@ -184,6 +184,8 @@ func rowEntry(line int, columns []Field, cells []string) entry {
 			for _, word := range splitMACs(cell) {
 				e.cards = append(e.cards, rawCard{mac: word})
 			}
+		case c == Description && len(cell) > 1 && cell[0] == '\'' && strings.Contains("=+-@", cell[1:2]):
+			e.fields[c] = cell[1:] // -o csv put the apostrophe there, so that no spreadsheet runs the text
 		default:
 			e.fields[c] = cell
 		}

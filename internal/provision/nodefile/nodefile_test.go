@@ -88,6 +88,7 @@ func TestSpellings(t *testing.T) {
 		"name,mac,desc\nn1," + a + ",Z\xfcrich":                                                         "n1 0a:00:01 description=Zürich",
 		"MAC address\n" + a + "\n" + b + "\n" + a:                                                       " 0a:00:01\n 0a:00:02",
 		"\"n1\";\"" + a + "\"":     "n1 0a:00:01",
+		"name,desc\nn1,'=spare":    "n1 description==spare",
 		a + " 52540000000e":        "52540000000e 0a:00:01",
 		a + " 10.0.0.7 10.0.0.1":   "10.0.0.7 0a:00:01=10.0.0.1",
 		a + " host\n" + b + " mac": "host 0a:00:01\nmac 0a:00:02",
