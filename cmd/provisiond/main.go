@@ -1,5 +1,6 @@
 // Provisiond asks an overlord for this node's script for a state, and runs it. It is a small build of
 // "dominion provisiond" for an initramfs. Called as getfile, it fetches files for such a script.
+// Called as vnfs-unpack, it unpacks and verifies a capsule.
 package main
 
 import (

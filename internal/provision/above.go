@@ -104,7 +104,7 @@ func (s *Service) own(ctx context.Context, node string, a fileAsk) (FileInfo, *o
 
 // above asks the parent for a file if reason, the local error, is "not found".
 func (s *Service) above(ctx context.Context, reason error, node, name string, hops int, stranger bool) (*Remote, error) {
-	if f, ok := errors.AsType[*Refusal](reason); s.cfg.Above == nil || !ok || f.Status != http.StatusNotFound {
+	if f, ok := errors.AsType[*Refusal](reason); s.cfg.Above == nil || !ok || f.Status != http.StatusNotFound || s.describesOwnImage(name) {
 		return nil, reason
 	}
 	r, err := s.cfg.Above(ctx, name, hops, stranger)

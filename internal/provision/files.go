@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/provision/vnfs/rootfs"
 	"dominion/internal/provision/wire"
 	"dominion/internal/truncate"
 )
@@ -131,6 +132,16 @@ func (s *Service) openFile(node string, a fileAsk) (*os.File, fs.FileInfo, error
 		return nil, nil, fmt.Errorf("open %s: %w", name, err)
 	}
 	return f, st, nil
+}
+
+// describesOwnImage reports whether a file is the manifest of an image that is here. The parent's manifest
+// would describe another image.
+func (s *Service) describesOwnImage(name string) bool {
+	if path.Base(name) != rootfs.ManifestName {
+		return false
+	}
+	_, err := s.root.Stat(path.Join(path.Dir(name), rootfs.ImageName))
+	return err == nil
 }
 
 func noFile(node, name string) *Refusal {

@@ -26,6 +26,7 @@ func Names() []cli.Name {
 	return []cli.Name{
 		{Name: provisiond.Name, Main: runProvisiond},
 		{Name: provisiond.Getfile, Main: runProvisiond, Inner: true},
+		{Name: provisiond.Unpack, Main: runProvisiond, Inner: true},
 	}
 }
 

@@ -18,14 +18,14 @@ import (
 )
 
 func (a *app) vnfsCmd() *cobra.Command {
-	return cli.ParentCommand("vnfs", "Keep what nodes boot and run",
-		`A VNFS capsule is a kernel, an initramfs and a root file system, below
-STATEDIR/vnfs/NAME; node scripts fetch its files with getfile vnfs/NAME/FILE. These
-commands change that directory on the overlord's host, and need no overlord that runs.`,
+	return cli.ParentCommand("vnfs", "Manage capsules, the images that nodes boot",
+		`A VNFS capsule is an image for nodes: a root file system, and optionally a kernel, an
+initramfs and node scripts. Each capsule is the directory STATEDIR/vnfs/NAME. Run these
+commands on the overlord's host; the overlord need not be running.`,
 		`  dominion vnfs import /srv/chroots/debian13
   dominion vnfs list
   dominion vnfs clone debian13 debian13-test`,
-		a.vnfsImportCmd(), a.vnfsExportCmd(), a.vnfsListCmd(), a.vnfsCloneCmd(), a.vnfsDeleteCmd())
+		a.vnfsImportCmd(), a.vnfsExportCmd(), a.vnfsListCmd(), a.vnfsCloneCmd(), a.vnfsUnpackCmd(), a.vnfsRemoveCmd())
 }
 
 // vnfsDo wraps do as a command's RunE and passes it the open store of capsules.
@@ -85,13 +85,14 @@ type capsuleDoc struct {
 	Kernel    string    `json:"kernel,omitempty"` // paths as getfile takes them
 	Initramfs string    `json:"initramfs,omitempty"`
 	Image     string    `json:"image,omitempty"`
+	Manifest  string    `json:"manifest,omitempty"`
 	Scripts   []string  `json:"nodescripts,omitempty"`
 	Size      int64     `json:"size"` // bytes
 	Made      time.Time `json:"made"`
 }
 
 func capsuleDocOf(c vnfs.Capsule) capsuleDoc {
-	return capsuleDoc{c.Name, c.Kernel, c.Initramfs, c.Image, c.Scripts, c.Size, c.Made.UTC().Truncate(time.Second)}
+	return capsuleDoc{c.Name, c.Kernel, c.Initramfs, c.Image, c.Manifest, c.Scripts, c.Size, c.Made.UTC().Truncate(time.Second)}
 }
 
 // capsuleMade prints a new capsule, with notes on the kernel and initramfs that its nodes will boot.
@@ -124,30 +125,39 @@ func (a *app) vnfsImportCmd() *cobra.Command {
 	var f StatedirFlag
 	var in vnfs.Import
 	cmd := &cobra.Command{
-		Use: "import SOURCE [NAME]", Short: "Make a capsule of a directory or a tar",
-		Long: `Import makes a capsule of SOURCE: a directory, or a tar that may be compressed with
-gzip, bzip2 or zstd.
+		Use: "import SOURCE [NAME]", Short: "Make a capsule from a directory, a tar or a container image",
+		Long: `Import makes a capsule from SOURCE: a directory, a tar, or "-" for a tar on standard
+input. A tar may be compressed. NAME defaults to the name of SOURCE without its ending.
 
-A root file system (etc/ and usr/ or bin/ at its top) is packed as it is, without what
-is mounted below it, into rootfs.tar.gz. A capsule (kernel, initramfs, an image or
-nodescripts/ at its top), what export wrote and Perceus' .vnfs files too, is taken
-over file by file.
+SOURCE holds one of these, at its top or in its only folder:
 
---kernel and --initramfs are what its nodes boot to be provisioned, as made by
-dominion boot build-initramfs; without them it is what all nodes boot.
+  a root file system   etc/, and usr/ or bin/. Import keeps owners, hard links, devices,
+                       holes, capabilities, ACLs and extended attributes. It leaves out
+                       file systems that are mounted below a directory.
+  a container image    from podman save or docker save. Import merges its layers.
+  a capsule            from vnfs export, or a .vnfs file of Perceus. Import copies it
+                       and links its scripts in nodescripts/STATE/ for its nodes.
 
-Scripts in nodescripts/STATE/ are linked to where nodes of the capsule get them.
-NAME is that of SOURCE without its ending when it is left out.`,
-		Example: "  dominion vnfs import /srv/chroots/debian13\n  dominion vnfs import debian13.tar.zst debian13-test --kernel kernel --initramfs initramfs",
-		Args:    cli.Args(1, 2, "a source and a name"),
+Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its own.`,
+		Example: `  # A chroot from debootstrap or mkosi
+  dominion vnfs import /srv/chroots/debian13
+
+  # A container image
+  podman save rocky9 | dominion vnfs import - rocky9
+
+  # With its own boot files, from dominion boot build-initramfs
+  dominion vnfs import debian13.tar.zst test --kernel kernel --initramfs initramfs`,
+		Args: cli.Args(1, 2, "a source and a name"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
 		in.Source = words[0]
 		name := capsuleName(in.Source)
 		if len(words) == 2 {
 			name = words[1]
+		} else if in.Source == "-" {
+			return cli.Usagef("a capsule from standard input needs a name: dominion vnfs import - NAME")
 		}
-		in.Progress = Packing(a.App)
+		in.Stdin, in.Progress, in.Note = a.Stdin, Packing(a.App), a.Note
 		c, err := s.Import(ctx, name, in)
 		if err != nil {
 			return err
@@ -155,6 +165,7 @@ NAME is that of SOURCE without its ending when it is left out.`,
 		return a.capsuleMade(c, s.Dir())
 	})
 	f.on(cmd)
+	cmd.Flags().StringVar(&in.Image, "image", "", "tag, platform or ID (`NAME`) of the container image, if SOURCE holds several")
 	cmd.Flags().StringVar(&in.Kernel, "kernel", "", "`FILE` with the kernel that provisions its nodes")
 	cmd.Flags().StringVar(&in.Initramfs, "initramfs", "", "`FILE` with the initramfs that belongs to it")
 	return cmd
@@ -169,7 +180,7 @@ func Packing(a *cli.App) func(int64) {
 	return func(n int64) {
 		if now := time.Now(); now.Sub(last) >= time.Second {
 			if !last.IsZero() {
-				a.Note("%s packed", cli.BytesText(n))
+				a.Note("%s processed", cli.BytesText(n))
 			}
 			last = now
 		}
@@ -182,7 +193,7 @@ func capsuleName(source string) string {
 		source = abs
 	}
 	name := filepath.Base(source)
-	for _, end := range []string{".zst", ".gz", ".bz2", ".tar", ".tgz", ".tbz", ".vnfs"} {
+	for _, end := range []string{".zst", ".gz", ".bz2", ".xz", ".lzma", ".lz4", ".lz", ".lzo", ".Z", ".tar", ".tgz", ".tbz", ".tbz2", ".txz", ".tzst", ".vnfs"} {
 		name = strings.TrimSuffix(name, end)
 	}
 	return name
@@ -195,7 +206,7 @@ func (a *app) vnfsExportCmd() *cobra.Command {
 		Long: `Export writes a capsule to FILE, NAME.tar.zst when it is left out, "-" for standard
 output. It is compressed as its ending says: .tar, .tar.gz or .tgz, else zstd. A
 FILE that is there is not written over.`,
-		Example: "  dominion vnfs export debian13\n  dominion vnfs export debian13 - | ssh other dominion vnfs import /dev/stdin debian13",
+		Example: "  dominion vnfs export debian13\n  dominion vnfs export debian13 - | ssh other dominion vnfs import - debian13",
 		Args:    cli.Args(1, 2, "a capsule and a file"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
@@ -295,8 +306,8 @@ func (a *app) vnfsCloneCmd() *cobra.Command {
 		Example: "  dominion vnfs clone debian13 debian13-test",
 		Args:    cli.Args(2, 2, "a capsule and a new name"),
 	}
-	cmd.RunE = a.vnfsDo(&f, func(_ context.Context, s *vnfs.Store, words []string) error {
-		c, err := s.Clone(words[0], words[1])
+	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
+		c, err := s.Clone(ctx, words[0], words[1])
 		if err != nil {
 			return err
 		}

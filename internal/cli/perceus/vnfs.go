@@ -96,7 +96,7 @@ func (p *perceus) vnfsList(_ context.Context, s *vnfs.Store, words []string) err
 	return nil
 }
 
-func (p *perceus) vnfsClone(_ context.Context, s *vnfs.Store, words []string) error {
+func (p *perceus) vnfsClone(ctx context.Context, s *vnfs.Store, words []string) error {
 	if len(words) != 2 {
 		return cli.Usagef("USAGE: perceus vnfs clone [source name] [copy name]")
 	}
@@ -112,7 +112,7 @@ func (p *perceus) vnfsClone(_ context.Context, s *vnfs.Store, words []string) er
 	if err := p.info("Creating a working VNFS copy '%s' to '%s'...", words[0], words[1]); err != nil {
 		return err
 	}
-	_, err := s.Clone(words[0], words[1])
+	_, err := s.Clone(ctx, words[0], words[1])
 	return err
 }
 
@@ -125,7 +125,7 @@ func (p *perceus) vnfsDelete(ctx context.Context, s *vnfs.Store, words []string)
 		return err
 	}
 	if err := nodes.CheckUnused(ctx, p.a.App, s, words); err != nil {
-		return fmt.Errorf("%w; dominion vnfs delete --force %s removes it all the same", err, name)
+		return fmt.Errorf("%w; dominion vnfs remove --force %s removes it all the same", err, name)
 	}
 	yes, err := p.confirm(ctx, "Are you sure you wish to delete VNFS '"+name+"'?", words)
 	if err != nil || !yes {

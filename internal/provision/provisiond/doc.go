@@ -26,7 +26,7 @@
 // A shell reads the script from its standard input. It has provisiond's working directory and environment,
 // plus:
 //
-//	PATH              begins with a directory that holds getfile
+//	PATH              begins with a directory that holds getfile and vnfs-unpack
 //	DOMINION_SESSION  what getfile needs to know, a file of mode 0600
 //	DOMINION_JOIN     in init: a file of mode 0600 for the minion that enrols
 //

@@ -109,15 +109,20 @@ type remote struct {
 	etag   string
 }
 
-// get downloads the file. It gives up after fileTries attempts without progress.
+// get downloads the file.
 func (f *fetcher) get(ctx context.Context) error {
 	name := path.Base(f.path)
 	if name == "." || name == ".." || name == "/" {
 		return errors.New("it is no name of a file")
 	}
+	return f.retry(ctx, func() (bool, error) { return f.once(ctx, name) })
+}
+
+// retry tries the servers in turn. It gives up after fileTries attempts without progress.
+func (f *fetcher) retry(ctx context.Context, attempt func() (grew bool, err error)) error {
 	wait, failures := f.pause, 0
 	for {
-		grew, err := f.once(ctx, name)
+		grew, err := attempt()
 		if err == nil || ctx.Err() != nil {
 			return cause(ctx, err)
 		}
@@ -139,14 +144,19 @@ func (f *fetcher) get(ctx context.Context) error {
 	}
 }
 
-// once makes one attempt. grew reports whether it made progress.
-func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) {
+// describe asks for the size and the digest of the file.
+func (f *fetcher) describe(ctx context.Context) (remote, error) {
 	resp, err := f.request(ctx, http.MethodHead, nil)
 	if err != nil {
-		return false, err
+		return remote{}, err
 	}
 	_ = resp.Body.Close()
-	r, err := remoteOf(resp)
+	return remoteOf(resp)
+}
+
+// once makes one attempt. grew reports whether it made progress.
+func (f *fetcher) once(ctx context.Context, name string) (grew bool, err error) {
+	r, err := f.describe(ctx)
 	if err != nil {
 		return false, err
 	}

@@ -43,7 +43,7 @@ const (
 
 // Invocation is one call of the program.
 type Invocation struct {
-	Name    string   // "getfile", or any other for provisiond
+	Name    string   // Getfile, Unpack, or any other for provisiond
 	Args    []string // without the name
 	Environ []string
 	Stdout  *os.File
@@ -56,8 +56,11 @@ func Main(ctx context.Context, inv Invocation) int {
 		Invocation: inv, pause: pause, cmdline: "/proc/cmdline", pinFile: "/etc/dominion/pin",
 		hwaddrs: hardwareAddresses, executable: os.Executable,
 	}
-	if inv.Name == Getfile {
+	switch inv.Name {
+	case Getfile:
 		return p.getfile(ctx)
+	case Unpack:
+		return p.unpack(ctx)
 	}
 	return p.main(ctx)
 }

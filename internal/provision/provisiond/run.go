@@ -53,6 +53,9 @@ func (r *scriptDir) fill(self string, s *script, sess session, environ []string)
 	if err := os.Mkdir(bin, 0o700); err != nil {
 		return err
 	}
+	if err := os.Symlink(self, filepath.Join(bin, Unpack)); err != nil {
+		return err
+	}
 	if err := os.Symlink(self, filepath.Join(bin, Getfile)); err != nil {
 		return err
 	}

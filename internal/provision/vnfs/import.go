@@ -1,7 +1,6 @@
 package vnfs
 
 import (
-	"archive/tar"
 	"context"
 	"errors"
 	"fmt"
@@ -13,25 +12,24 @@ import (
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/gzip"
-)
-
-// Limits of what is imported.
-const (
-	maxEntries = 5_000_000
-	maxPath    = 4096     // bytes of one entry's name
-	maxTail    = 16 << 20 // bytes after the last entry: padding to a tape block
+	"dominion/internal/provision/vnfs/rootfs"
 )
 
 // Import holds the inputs of Store.Import.
 type Import struct {
-	// Source is a directory, or a tar, which may be compressed with gzip, bzip2 or
-	// zstd: a capsule, or a root file system. Required.
+	// Source is a directory, or a tar that may be compressed. It holds a root file system, a saved container
+	// image or a capsule. Required.
 	Source string
+	// Stdin, if not nil, is read when Source is "-".
+	Stdin io.Reader
+	// Image chooses among several container images in Source, by tag, platform or ID.
+	Image string
 	// Kernel and Initramfs, if set, name files that replace the source's own for the provisioning boot.
 	Kernel, Initramfs string
-	// Progress, if not nil, is called periodically with the bytes packed so far.
+	// Progress, if not nil, is called often with the bytes processed so far.
 	Progress func(bytes int64)
+	// Note, if not nil, is told what the user should know about the result.
+	Note func(format string, args ...any)
 }
 
 // Import creates a capsule, which stays invisible until it is complete. Errors wrap ErrName, ErrExists or
@@ -47,23 +45,33 @@ func (s *Store) Import(ctx context.Context, name string, in Import) (Capsule, er
 	return s.finish(name, end)
 }
 
+// An importer fills one directory with a capsule.
+type importer struct {
+	Import
+	s         *Store
+	at        string
+	spool     *os.File // holds the contents of a tar until all its entries are known
+	spooled   int64
+	processed int64
+	accounts  map[account]uint32
+}
+
 // build fills a directory with a capsule.
-func (s *Store) build(ctx context.Context, at string, in Import) error {
-	p := &packer{s: s, at: at, ctx: ctx, progress: in.Progress}
-	if err := p.pack(in.Source); err != nil {
+func (s *Store) build(ctx context.Context, at string, in Import) (err error) {
+	im := &importer{Import: in, s: s, at: at, accounts: make(map[account]uint32)}
+	if im.Note == nil {
+		im.Note = func(string, ...any) {}
+	}
+	spool := path.Join(at, temp+"spool")
+	if im.spool, err = s.root.OpenFile(spool, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return err
 	}
-	switch {
-	case p.looksLikeCapsule():
-		if err := p.unpack(); err != nil {
-			return err
-		}
-	case p.looksLikeRoot():
-		if err := s.root.Rename(p.file(), path.Join(at, imageNames[0])); err != nil {
-			return err
-		}
-	default:
-		return fmt.Errorf("%w: at its top are %s", ErrSource, p.shown())
+	defer im.spool.Close()
+	if err := s.root.Remove(spool); err != nil { // its space is freed even if the import is killed
+		return err
+	}
+	if err := im.importSource(ctx); err != nil {
+		return err
 	}
 	for _, given := range []struct{ from, name string }{{in.Kernel, kernelName}, {in.Initramfs, initramfsName}} {
 		if given.from == "" {
@@ -89,164 +97,98 @@ func (s *Store) takeFile(from, to string) error {
 	return s.writeFile(to, f, 0o644, time.Time{})
 }
 
-// packer repacks a source as a normalised tar, and records its top-level names.
-type packer struct {
-	s        *Store
-	at       string
-	ctx      context.Context //nolint:containedctx // of one call of Import
-	progress func(int64)
-	skip     func(name string) bool // files of a directory that are left out; nil: none
-
-	top     map[string]bool // names at the top
-	entries int
-	bytes   int64
-}
-
-func (p *packer) file() string { return path.Join(p.at, temp+"tar.gz") }
-
-// pack writes the source's entries, with cleaned names, to p.file().
-func (p *packer) pack(source string) (err error) {
-	info, err := os.Stat(source)
-	if err != nil {
-		return err
-	}
-	out, err := p.s.root.OpenFile(p.file(), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600) // a root file system holds secrets
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, out.Close()) }()
-	z := gzip.NewWriter(out) // busybox in an initramfs can unpack gzip
-	w := tar.NewWriter(z)
-	p.top = make(map[string]bool)
-	if info.IsDir() {
-		var root *os.Root
-		if root, err = os.OpenRoot(source); err == nil {
-			err = errors.Join(p.fromDir(w, root), root.Close())
-		}
-	} else {
-		err = p.fromTar(w, source)
-	}
-	for _, done := range []func() error{w.Close, z.Close, out.Sync} {
-		if err == nil {
-			err = done()
-		}
-	}
-	return err
-}
-
-// fromTar copies the entries of a tar.
-func (p *packer) fromTar(w *tar.Writer, source string) error {
-	f, err := os.Open(source)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return entries(f, func(h *tar.Header, content io.Reader) error { return p.entry(w, h, content) })
-}
-
-// entries calls take for each entry of a tar, compressed or not, and reads the file to its end.
-func entries(f *os.File, take func(h *tar.Header, content io.Reader) error) error {
-	in, end, err := decompress(f)
-	if err != nil {
-		return err
-	}
-	defer end()
-	for r := tar.NewReader(in); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return ended(in)
-		}
+func (im *importer) importSource(ctx context.Context) error {
+	in := im.Stdin
+	if im.Source != "-" || in == nil {
+		f, err := os.Open(im.Source)
 		if err != nil {
-			return fmt.Errorf("read the tar: %w", err)
-		}
-		if err := take(h, r); err != nil {
 			return err
 		}
+		defer f.Close()
+		if info, err := f.Stat(); err == nil && info.IsDir() {
+			return im.importDir(ctx)
+		}
+		in = f
 	}
-}
-
-// ended reads past the last entry, which verifies that a compressed tar is complete.
-func ended(in io.Reader) error {
-	n, err := io.Copy(io.Discard, io.LimitReader(in, maxTail+1))
-	if err != nil {
-		return fmt.Errorf("read the end of the tar: %w", err)
-	}
-	if n > maxTail {
-		return fmt.Errorf("more than %d bytes are behind the end of the tar", maxTail)
-	}
-	return nil
-}
-
-// entry writes one entry, whose name is made relative first.
-func (p *packer) entry(w *tar.Writer, h *tar.Header, content io.Reader) error {
-	if err := p.ctx.Err(); err != nil {
-		return context.Cause(p.ctx)
-	}
-	name, err := within(h.Name)
+	t, err := im.readTar(ctx, in)
 	if err != nil {
 		return err
 	}
-	if p.entries++; p.entries > maxEntries {
-		return fmt.Errorf("more than %d entries", maxEntries)
+	return im.importTree(ctx, t)
+}
+
+func (im *importer) importDir(ctx context.Context) error {
+	root, err := os.OpenRoot(im.Source)
+	if err != nil {
+		return err
 	}
-	if h.Typeflag == tar.TypeLink {
-		if h.Linkname, err = within(h.Linkname); err != nil {
-			return fmt.Errorf("hard link %s: %w", name, err)
+	defer root.Close()
+	found, err := scan(ctx, root)
+	if err != nil {
+		return err
+	}
+	slices.Sort(found.mounts)
+	for _, name := range found.mounts {
+		if !slices.Contains([]string{"dev", "proc", "run", "sys"}, name) {
+			im.Note("%q is another file system; its files are left out", name)
 		}
 	}
-	if name == "." {
-		name = ""
-	} else {
-		first, _, _ := strings.Cut(name, "/")
-		p.top[first] = true
-	}
-	h.Name = "./" + name
-	if h.Typeflag == tar.TypeDir && name != "" {
-		h.Name += "/"
-	}
-	h.Format = tar.FormatPAX // names and times of any length
-	if err := w.WriteHeader(h); err != nil {
-		return fmt.Errorf("pack %s: %w", name, err)
-	}
-	n, err := io.Copy(w, content)
-	if err != nil {
-		return fmt.Errorf("pack %s: %w", name, err)
-	}
-	if p.bytes += n; p.progress != nil {
-		p.progress(p.bytes)
-	}
-	return nil
+	return im.importTree(ctx, found.tree)
 }
 
-// within makes a name relative to the top of a tar, and refuses one that leads outside.
-func within(name string) (string, error) {
-	if len(name) > maxPath || strings.IndexByte(name, 0) >= 0 {
-		return "", fmt.Errorf("an entry's name of %d bytes: %.80q", len(name), name)
+func (im *importer) importTree(ctx context.Context, t *tree) (err error) {
+	top := im.unwrap(t.top)
+	if isContainer(top) {
+		if t, err = im.flatten(ctx, top); err != nil {
+			return err
+		}
+		top = t.top
+	} else if im.Image != "" {
+		return errors.New("--image chooses among saved container images, and the source holds none")
 	}
-	clean := path.Clean(strings.TrimLeft(name, "/"))
-	if clean == ".." || strings.HasPrefix(clean, "../") {
-		return "", fmt.Errorf("the entry %.200q leads out of the tar", name)
+	switch {
+	case isRoot(top):
+		return im.packImage(ctx, top)
+	case !isCapsule(top):
+		return fmt.Errorf("%w: at its top are %s; a root file system has etc, and usr or bin", ErrSource, shown(top.names()))
+	case t.twice != "":
+		return fmt.Errorf("the capsule has the file %.200q twice", t.twice)
 	}
-	return clean, nil
+	return im.importCapsule(ctx, top)
 }
 
-// looksLikeRoot reports whether the top is that of a root file system.
-func (p *packer) looksLikeRoot() bool { return p.top["etc"] && (p.top["usr"] || p.top["bin"]) }
-
-func (p *packer) looksLikeCapsule() bool {
-	if p.looksLikeRoot() {
-		return false
+// unwrap returns the folder that holds the source's content: the top, its only folder, or rootfs as in an image of LXC.
+func (im *importer) unwrap(top *node) *node {
+	for n, name := top, ""; n != nil; {
+		if isRoot(n) || isCapsule(n) || isContainer(n) {
+			if n != top {
+				im.Note("importing the folder %q of the source", name)
+			}
+			return n
+		}
+		next := rootFolder
+		if len(n.children) == 1 {
+			next = n.names()[0]
+		}
+		n, name = n.children[next], path.Join(name, next)
 	}
-	return slices.ContainsFunc(slices.Concat([]string{kernelName, initramfsName, scripts, perceusKernel}, imageNames), func(n string) bool { return p.top[n] })
+	return top
 }
 
-// shown lists the top-level names for a message.
-func (p *packer) shown() string {
-	names := make([]string, 0, len(p.top))
-	for n := range p.top {
-		names = append(names, n)
-	}
-	slices.Sort(names)
+func isRoot(top *node) bool {
+	return top.children["etc"] != nil && (top.children["usr"] != nil || top.children["bin"] != nil)
+}
+
+func isCapsule(top *node) bool {
+	return !isRoot(top) && (hasAny(top, kernelName, initramfsName, scripts, perceusKernel) || hasAny(top, imageNames...))
+}
+
+func hasAny(dir *node, names ...string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return dir.children[name] != nil })
+}
+
+// shown lists names for a message.
+func shown(names []string) string {
 	const most = 8
 	if len(names) == 0 {
 		return "no files"
@@ -257,43 +199,56 @@ func (p *packer) shown() string {
 	return fmt.Sprintf("%q", names)
 }
 
-// read calls take for each packed entry.
-func (p *packer) read(take func(h *tar.Header, content io.Reader) error) error {
-	f, err := p.s.root.Open(p.file())
-	if err != nil {
-		return err
+// counted reports the bytes of a reader as progress.
+func (im *importer) counted(r io.Reader) io.Reader {
+	if im.Progress == nil {
+		return r
 	}
-	defer f.Close()
-	return entries(f, take)
+	return io.TeeReader(r, writerFunc(func(p []byte) (int, error) {
+		im.processed += int64(len(p))
+		im.Progress(im.processed)
+		return len(p), nil
+	}))
 }
 
-// unpack extracts the packed capsule: directories, files, and links that stay inside. It ignores owners,
-// since nodes fetch only contents.
-func (p *packer) unpack() error {
-	err := p.read(func(h *tar.Header, content io.Reader) error {
-		name := strings.Trim(strings.TrimPrefix(h.Name, "./"), "/")
-		if name == "" || strings.HasPrefix(name, temp) {
-			return nil
+type writerFunc func([]byte) (int, error)
+
+func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+
+// cancelable returns a writer that fails once ctx has ended.
+func cancelable(ctx context.Context, w io.Writer) io.Writer {
+	return writerFunc(func(p []byte) (int, error) {
+		if ctx.Err() != nil {
+			return 0, context.Cause(ctx)
 		}
-		at := path.Join(p.at, name)
-		if err := p.s.root.MkdirAll(path.Dir(at), 0o755); err != nil {
-			return err
-		}
-		mode := fs.FileMode(h.Mode).Perm() &^ 0o022
-		switch h.Typeflag {
-		case tar.TypeDir:
-			return p.s.root.MkdirAll(at, mode|0o700)
-		case tar.TypeReg:
-			return p.s.writeFile(at, content, mode|0o400, h.ModTime)
-		case tar.TypeSymlink:
-			return p.s.root.Symlink(h.Linkname, at)
-		case tar.TypeLink:
-			return p.s.root.Link(path.Join(p.at, h.Linkname), at) //nolint:gosec // it is within the tar (entry), and os.Root follows no link out
-		}
-		return nil // as copyTree
+		return w.Write(p)
 	})
-	if err != nil {
-		return fmt.Errorf("unpack: %w", err)
+}
+
+// importCapsule copies a capsule, and makes sure that nodes can unpack its root file system.
+func (im *importer) importCapsule(ctx context.Context, top *node) error {
+	for name := range top.children {
+		if strings.HasPrefix(name, temp) {
+			delete(top.children, name)
+		}
 	}
-	return p.s.root.Remove(p.file())
+	root := top.children[rootFolder]
+	pack := root != nil && isRoot(root) && !hasAny(top, imageNames...)
+	if pack {
+		delete(top.children, rootfs.ManifestName)
+	}
+	err := im.s.writeTree(top, im.at, func(e *rootfs.Entry, content io.Reader) io.Reader {
+		e.Mode = e.Mode&0o755 | 0o400
+		return rootfs.Cancelable(ctx, im.counted(content))
+	})
+	switch {
+	case err != nil:
+		return err
+	case pack: // the copy has lost owners, devices and attributes
+		im.Note("packing the folder %q of the capsule into %s", rootFolder, rootfs.ImageName)
+		return im.packImage(ctx, root)
+	case top.children[rootfs.ImageName] != nil:
+		return im.checkImage(ctx)
+	}
+	return nil
 }

@@ -3,20 +3,21 @@
 //
 // A capsule has these optional files, and any others that its author added:
 //
-//	rootfs.tar.gz  or another rootfs.tar*, rootfs.squashfs, vnfs.img: the root file system
-//	kernel         what its nodes boot to be provisioned
-//	initramfs      likewise: it holds provisiond and the modules of that kernel
-//	nodescripts/   STATE/FILE: node scripts that apply to nodes with this capsule
+//	rootfs.tar.gz    or another rootfs.tar*, rootfs.squashfs, vnfs.img: the root file system
+//	rootfs.manifest  what a node must find after it has unpacked rootfs.tar.gz
+//	kernel           what its nodes boot to be provisioned
+//	initramfs        likewise: it holds provisiond and the modules of that kernel
+//	nodescripts/     STATE/FILE: node scripts that apply to nodes with this capsule
 //
-// Import packs a root file system into rootfs.tar.gz, with owners, modes, times, hard links, devices and
-// extended attributes. It copies an existing capsule file by file, from a directory or from an archive by
-// Export or Perceus.
+// Import first reads a directory, a tar or the layers of a container image into a tree in memory. It packs a root
+// file system in the format of package rootfs, and copies a capsule file by file.
 //
 // Perceus's capsules (.vnfs, a bzip2 tar) hold programs (mount, configure, install …). These are kept but
 // never run.
 package vnfs
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -26,6 +27,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"dominion/internal/provision/vnfs/rootfs"
 )
 
 // Names within STATEDIR.
@@ -64,6 +67,7 @@ type Capsule struct {
 	Kernel    string
 	Initramfs string
 	Image     string
+	Manifest  string
 	Scripts   []string // STATE/FILE of its node scripts, sorted
 	Size      int64    // bytes of its files
 	Made      time.Time
@@ -157,14 +161,7 @@ func (s *Store) Get(name string) (Capsule, error) {
 		return Capsule{}, fmt.Errorf("read capsule %q: %w", name, err)
 	}
 	c := Capsule{Name: name, Made: info.ModTime()}
-	err = fs.WalkDir(s.root.FS(), at, func(p string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() {
-			return err
-		}
-		info, err := e.Info()
-		if err != nil {
-			return err
-		}
+	err = s.walk(at, func(p string, info fs.FileInfo) error {
 		if info.Mode().IsRegular() {
 			c.Size += info.Size()
 		}
@@ -184,9 +181,10 @@ const (
 	initramfsName = "initramfs"
 	perceusKernel = "vmlinuz" // in a Perceus capsule, for kexec; it cannot provision a node
 	perceusImage  = "vnfs.img"
+	rootFolder    = "rootfs" // in a Perceus capsule, the tree that vnfs.img is built from
 )
 
-var imageNames = []string{"rootfs.tar.gz", "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
+var imageNames = []string{rootfs.ImageName, "rootfs.tar.zst", "rootfs.tar.xz", "rootfs.tar", "rootfs.squashfs", perceusImage}
 
 // take records a file of the capsule.
 func (c *Capsule) take(file string) {
@@ -196,6 +194,8 @@ func (c *Capsule) take(file string) {
 		c.Kernel = at
 	case file == initramfsName:
 		c.Initramfs = at
+	case file == rootfs.ManifestName:
+		c.Manifest = at
 	case rank >= 0 && (had < 0 || rank < had):
 		c.Image = at
 	}
@@ -317,7 +317,7 @@ func (s *Store) claim(name string) (at string, end func(keep bool) error, err er
 }
 
 // Clone copies a capsule.
-func (s *Store) Clone(name, to string) (Capsule, error) {
+func (s *Store) Clone(ctx context.Context, name, to string) (Capsule, error) {
 	if _, err := s.Get(name); err != nil {
 		return Capsule{}, err
 	}
@@ -325,7 +325,7 @@ func (s *Store) Clone(name, to string) (Capsule, error) {
 	if err != nil {
 		return Capsule{}, err
 	}
-	if err := s.copyTree(path.Join(folder, name), at); err != nil {
+	if err := s.copyTree(ctx, path.Join(folder, name), at); err != nil {
 		return Capsule{}, errors.Join(fmt.Errorf("clone capsule %q: %w", name, err), end(false))
 	}
 	return s.finish(to, end)

@@ -157,7 +157,7 @@ func TestCapsule(t *testing.T) {
 	if got := script("sles"); !strings.Contains(got, "getfile vnfs/sles/vnfs.img") {
 		t.Errorf("a node of the capsule runs %q", got)
 	}
-	if c, err = s.Clone("sles", "sles2"); err != nil || c.Kernel != "vnfs/sles2/kernel" {
+	if c, err = s.Clone(t.Context(), "sles", "sles2"); err != nil || c.Kernel != "vnfs/sles2/kernel" {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	if got := script("sles2"); !strings.Contains(got, "getfile vnfs/sles2/vnfs.img") {

@@ -12,20 +12,22 @@ import (
 	"dominion/target"
 )
 
-func (a *app) vnfsDeleteCmd() *cobra.Command {
+func (a *app) vnfsRemoveCmd() *cobra.Command {
 	var f StatedirFlag
 	var force bool
 	cmd := &cobra.Command{
-		Use: "delete NAME…", Short: "Remove capsules",
-		Long: `Delete removes capsules and the links to their node scripts. Scripts of a site's own
-in nodescripts/STATE/vnfs/NAME/ stay, and are named.
+		Use: "remove NAME…", Aliases: []string{"delete"}, Short: "Remove capsules",
+		Long: `Remove deletes capsules and the links to their node scripts. It keeps and lists your
+own scripts in nodescripts/STATE/vnfs/NAME/.
 
-A capsule that nodes are set to is not removed, unless --force is given: without it
-they would not boot any more. The overlord of this host says which nodes these are;
-while it does not run nobody does, and nodes of overlords below it, which get their
-files from here as well, it does not know.`,
-		Example: "  dominion vnfs delete debian12 debian12-test\n  dominion vnfs delete debian12 -o json --force",
-		Args:    cli.Args(1, 1000, "capsules"),
+It refuses a capsule that nodes are set to, because they could no longer boot. Only
+the running overlord of this host is asked, so nodes of sub-overlords do not count.`,
+		Example: `  # Remove two capsules
+  dominion vnfs remove debian12 debian12-test
+
+  # Remove one that nodes are still set to
+  dominion vnfs remove debian12 --force`,
+		Args: cli.Args(1, 1000, "capsules"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
 		for _, name := range words { // remove nothing unless all exist
@@ -53,7 +55,7 @@ files from here as well, it does not know.`,
 		return nil
 	})
 	f.on(cmd)
-	cmd.Flags().BoolVar(&force, "force", false, "remove what nodes are set to as well")
+	cmd.Flags().BoolVar(&force, "force", false, "remove a capsule even if nodes are set to it")
 	cmd.ValidArgsFunction = a.completeCapsules(&f, 0)
 	return cmd
 }
