@@ -49,7 +49,7 @@ chmod 1777 var/log; chmod 2770 srv/shared; mkdir -m 500 srv/closed
 
 // gnuFiles need GNU's format or PAX.
 const gnuFiles = `
-mknod dev/null c 1 3; mknod -m 640 dev/nvme b 259 70000; mkfifo dev/pipe; ln dev/pipe dev/pipe2; ln -P bin bin2
+mknod dev/null c 1 3; mknod -m 640 dev/nvme b 259 70000; mkfifo dev/pipe; ln -P bin bin2
 long=srv/$(printf '%0200d' 1)/$(printf '%0255d' 2); mkdir "${long%/*}"; echo x >"$long"; ln "$long" var/long; ln -s "/$long" etc/long
 chown 3000000000:3000000001 etc/empty; touch -d 1960-01-01 etc/empty
 truncate -s 3M var/log/lastlog; echo root | dd of=var/log/lastlog bs=1 seek=292000 conv=notrunc status=none
@@ -111,7 +111,7 @@ func chroot(t *testing.T, script string) string {
 
 func TestDirectoryArrivesWhole(t *testing.T) {
 	needs(t, "busybox")
-	source := chroot(t, plainFiles+gnuFiles+paxFiles+"head -c 2M /dev/zero >var/log/dense")
+	source := chroot(t, plainFiles+gnuFiles+paxFiles+"ln dev/pipe dev/pipe2; head -c 2M /dev/zero >var/log/dense")
 	capsule, node := arrives(t, vnfs.Import{Source: source})
 	sameTree(t, source, node)
 	const exact = `stat -c %y etc/hostname usr/bin`
