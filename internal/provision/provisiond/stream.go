@@ -60,7 +60,7 @@ func (f *fetcher) stream(ctx context.Context, progress io.Writer) (io.ReadCloser
 		if err != nil {
 			err = fmt.Errorf("fetch %s: %v", path.Base(f.path), err) // a wrapped io.EOF would look like the end
 		}
-		d.out.CloseWithError(err)
+		_ = d.out.CloseWithError(err) // it never fails
 	}()
 	return d, nil
 }

@@ -27,6 +27,8 @@ umoci raw add-layer --image oci:two top.tar; umoci unpack --image oci:two want
 func TestContainerImages(t *testing.T) {
 	needs(t, "umoci", "skopeo")
 	dir := chroot(t, layered)
+	t.Setenv("_CONTAINERS_ROOTLESS_UID", "1") // keeps skopeo's cache out of /var/lib
+	t.Setenv("XDG_DATA_HOME", dir)
 	const save = "skopeo --insecure-policy --tmpdir . copy -q oci:oci:two "
 	for name, x := range map[string]struct{ command, image string }{
 		"docker-archive": {save + `docker-archive:$1:example.test/two:1`, "example.test/two:1"},

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -172,6 +173,9 @@ func TestTarsArriveWhole(t *testing.T) {
 		"packed by hand":  {pax, `mkdir "$1"; tar --format=posix --xattrs -czSf "$1/rootfs.tar.gz" .`},
 		"absolute folder": {plain, `tar -P -cf "$1" "$PWD"`},
 	} {
+		if !night.On() && slices.Contains([]string{"ustar", "oldgnu", "sparse 0.1", "LXC", "absolute folder", "incremental"}, name) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			file := filepath.Join(t.TempDir(), "source")
@@ -184,7 +188,8 @@ func TestTarsArriveWhole(t *testing.T) {
 
 func TestCompressions(t *testing.T) {
 	source := chroot(t, `mkdir -p BZh etc usr; seq 50000 >etc/numbers`)
-	for _, command := range []string{"cat", "gzip", "bzip2", "zstd", "zstd --long=28", "pzstd", "xz -0", "lzma -0", "lz4", "lz4 -l", "lzip -0", "lzop", "compress"} {
+	rare := night.Or(nil, []string{"zstd --long=28", "pzstd", "lzma -0", "lz4", "lz4 -l", "lzip -0", "lzop", "compress"})
+	for _, command := range append(rare, "cat", "gzip", "bzip2", "zstd", "xz -0") {
 		t.Run(command, func(t *testing.T) {
 			needs(t, strings.Fields(command)[0])
 			file := filepath.Join(t.TempDir(), "source")
