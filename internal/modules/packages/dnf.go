@@ -98,13 +98,20 @@ func (d *dnfManager) refresh(ctx context.Context) error {
 	return err
 }
 
-// holder looks at rpm's own lock, which every version of dnf holds during a transaction.
+// Since version 5.4, dnf5 holds one of these locks during a command that changes packages. Another dnf5 waits for
+// it without a limit.
+const (
+	dnf5Lock      = "/var/lib/dnf/system-repo.lock"
+	earlyDnf5Lock = "/usr/lib/sysimage/libdnf5/system-repo.lock"
+)
+
+// holder looks at dnf5's lock, and at rpm's own, which every version of dnf holds during a transaction.
 func (d *dnfManager) holder(ctx context.Context) holder {
-	file, err := d.output(ctx, d.rpm, "--eval", "%{_rpmlock_path}")
-	if err != nil {
-		return holder{}
+	files := []string{d.m.root + dnf5Lock, d.m.root + earlyDnf5Lock}
+	if file, err := d.output(ctx, d.rpm, "--eval", "%{_rpmlock_path}"); err == nil {
+		files = append(files, d.m.root+strings.TrimSpace(file))
 	}
-	return lockHolder(d.m.root + strings.TrimSpace(file))
+	return lockHolder(files...)
 }
 
 func (d *dnfManager) locked(err error) bool {
@@ -144,9 +151,16 @@ func (d *dnfManager) installable(ctx context.Context, have inventory, o offer) (
 	return updates, held, nil
 }
 
-// narrow leaves the choice to dnf's --security.
-func (d *dnfManager) narrow(_ context.Context, t task, _ []Update) (task, bool, error) {
-	return t, true, nil
+// narrow leaves the choice to dnf's --security. It keeps only the names that have a security update, because
+// dnf5 fails on any other.
+func (d *dnfManager) narrow(_ context.Context, t task, updates []Update) (task, bool, error) {
+	if len(t.names) == 0 {
+		return t, true, nil
+	}
+	t.names = slices.DeleteFunc(slices.Clone(t.names), func(name string) bool {
+		return !slices.ContainsFunc(updates, func(u Update) bool { return means(name, u.Name, u.Arch) })
+	})
+	return t, len(t.names) > 0, nil
 }
 
 // updates asks check-update. repoquery ignores the priorities of repositories, and misses a security fix

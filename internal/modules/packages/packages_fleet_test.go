@@ -136,17 +136,17 @@ Dir::Etc::parts "%[1]s/etc/apt/apt.conf.d"; Dir::Etc::main "apt.conf"; Dir::Log 
 				write(t, pool+"/Release", fmt.Sprintf("Label: Debian-Security\nDate: Thu, 01 Jan 2026 00:00:00 UTC\nSHA256:\n %x %d Packages\n", sha256.Sum256(index), len(index)))
 			}
 		},
-		lock: func(t *testing.T) func() {
-			f, err := os.OpenFile(root+"/var/lib/dpkg/lock-frontend", os.O_RDWR|os.O_CREATE, 0o640)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}); err != nil {
-				t.Fatal(err)
-			}
-			return func() { f.Close() }
-		},
+		lock: func(t *testing.T) func() { return lockFile(t, root+"/var/lib/dpkg/lock-frontend") },
 	}
+}
+
+// lockFile takes the lock that a package manager has created.
+func lockFile(t *testing.T, file string) (unlock func()) {
+	t.Helper()
+	f, err := os.OpenFile(file, os.O_RDWR, 0)
+	must(t, err)
+	must(t, unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK}))
+	return func() { f.Close() }
 }
 
 // dnfRepo is made with createrepo_c.
@@ -154,7 +154,7 @@ func dnfRepo(t *testing.T) repo {
 	needs(t, "dnf", "rpm", "rpmbuild", "createrepo_c")
 	dir := t.TempDir()
 	pool, advisories := dir+"/repo", ""
-	write(t, dir+"/dnf.conf", fmt.Sprintf("[main]\nreposdir=%[1]s/none\ncachedir=%[1]s/cache\nlogdir=%[1]s/log\npersistdir=%[1]s/persist\nplugins=0\ngpgcheck=0\nbest=0\nmodule_platform_id=platform:el9\n[test]\nname=test\nbaseurl=file://%[1]s/repo\nmetadata_expire=1\nskip_if_unavailable=1\n", dir))
+	write(t, dir+"/dnf.conf", fmt.Sprintf("[main]\nreposdir=%[1]s/none\ncachedir=%[1]s/cache\nlogdir=%[1]s/log\nplugins=0\ngpgcheck=0\nbest=0\nmodule_platform_id=platform:el9\n[test]\nname=test\nbaseurl=file://%[1]s/repo\nmetadata_expire=1\nskip_if_unavailable=1\n", dir))
 	return repo{
 		rel:     "-1",
 		dir:     dir,
@@ -178,11 +178,14 @@ func dnfRepo(t *testing.T) repo {
 			}
 		},
 		lock: func(t *testing.T) func() {
+			if _, err := exec.LookPath("dnf5"); err == nil {
+				return lockFile(t, dir+"/root"+dnf5Lock)
+			}
 			other := exec.Command("sleep", "100")
 			if err := other.Start(); err != nil {
 				t.Fatal(err)
 			}
-			file := dir + "/root" + dir + "/persist/rpmdb_lock.pid"
+			file := dir + "/root/var/lib/dnf/rpmdb_lock.pid"
 			write(t, file, fmt.Sprint(other.Process.Pid))
 			return func() {
 				_ = other.Process.Signal(syscall.SIGKILL)

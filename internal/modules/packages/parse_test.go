@@ -102,7 +102,7 @@ new.noarch        1-1         main
 	}
 }
 
-// The table is written after the source of dnf5 5.2 and its users' reports; no test runs dnf5.
+// The table is written after the source of dnf5 5.2 and its users' reports. TestFleetDnf5 runs a newer one.
 func TestDnf5Table(t *testing.T) {
 	have := parseRPM("python3.12\t3.12.7-1\tx86_64\nkernel\t6.11.2-300\tx86_64\nkernel\t6.11.3-300\tx86_64\nold.tool\t1-1\tnoarch\ndoc\t1-1\tx86_64\nstuck\t1-1\tnoarch\n")
 	rows := parseTable(`Package                  Arch   Version          Repository      Size

@@ -131,6 +131,16 @@ func TestFleetDebian13(t *testing.T) {
 	}
 }
 
+// At night, the tests of dnf run with dnf5 too. No stable release of Debian has it.
+func TestFleetDnf5(t *testing.T) {
+	night.Only(t)
+	b := box.NewNetwork(t, "testing", "dnf5", "rpm", "createrepo-c").Add("testing")
+	b.Do("ln", "-sf", "dnf5", "/usr/bin/dnf") // as on Fedora
+	for _, name := range []string{"Packages/dnf", "EndsEarly/dnf", "UnreachableMirror/dnf", "Security/dnf", "DnfSkips"} {
+		b.DoTest("TestFleet" + name)
+	}
+}
+
 func TestFleetSecurity(t *testing.T) {
 	eachManager(t, func(t *testing.T, name string, r repo) {
 		if name == "dnf" {
