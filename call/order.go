@@ -16,7 +16,7 @@ import (
 	"dominion/api/fleetpb"
 )
 
-// Limits of an order. Source: the protocol document, docs/protocol/session.md.
+// Limits of an order. Source: the protocol document, docs/protocol/jobs.md.
 const (
 	OrderPrefix = "dominion-order-v1" // precedes the order in the signed bytes
 	MaxOrder    = 1024                // bytes of an encoded order
