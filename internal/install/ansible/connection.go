@@ -1,0 +1,67 @@
+package ansible
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"dominion/internal/input"
+)
+
+// Connection says how Ansible would reach a host. Empty fields are left to ssh.
+type Connection struct {
+	Address      string
+	User         string
+	Port         string
+	Args         []string // further arguments of ssh
+	SudoPassword string
+}
+
+// unresolved reports whether only Ansible can tell a value: it is a template, or it is encrypted.
+func unresolved(value string) bool {
+	return strings.Contains(value, "{{") || strings.Contains(value, "{%") || strings.HasPrefix(value, vaultHeader)
+}
+
+// Connection reads the host's variables. It fails if the host is not reached by ssh, or if a value that
+// ssh needs is unresolved. An unresolved password counts as none.
+func (h Host) Connection() (c Connection, err error) {
+	first := func(keys ...string) string {
+		for _, key := range keys {
+			value := h.Vars[key]
+			if what := input.Pasted(value); what != "" {
+				err = fmt.Errorf("its %s has %s", key, what)
+			}
+			if unresolved(value) {
+				err = fmt.Errorf("its %s is a template or encrypted; give it a plain value", key)
+			}
+			if value != "" {
+				return value
+			}
+		}
+		return ""
+	}
+	kind := first("ansible_connection")
+	c.Address = cmp.Or(first("ansible_ssh_host", "ansible_host"), h.Name)
+	c.User = first("ansible_ssh_user", "ansible_user")
+	c.Port = first("ansible_ssh_port", "ansible_port")
+	if key := first("ansible_ssh_private_key_file", "ansible_private_key_file"); key != "" {
+		c.Args = []string{"-i", key}
+	}
+	for _, key := range []string{"ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_extra_args"} {
+		words, bad := splitWords(first(key), false)
+		if bad != nil {
+			return c, fmt.Errorf("its %s: %w", key, bad)
+		}
+		c.Args = append(c.Args, words...)
+	}
+	password := cmp.Or(h.Vars["ansible_sudo_pass"], h.Vars["ansible_become_pass"], h.Vars["ansible_become_password"])
+	if !unresolved(password) {
+		c.SudoPassword = password
+	}
+	plugin := kind[strings.LastIndexByte(kind, '.')+1:] // ansible.builtin.ssh
+	if err == nil && !slices.Contains([]string{"", "ssh", "smart", "paramiko", "paramiko_ssh"}, plugin) {
+		err = fmt.Errorf("its ansible_connection is %.40q, not ssh", kind)
+	}
+	return c, err
+}

@@ -1,0 +1,192 @@
+package ansible_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"dominion/internal/install/ansible"
+)
+
+var samples = []string{"testdata/site/hosts.ini", "testdata/plain/hosts.yml"}
+
+func read(t *testing.T, path string) *ansible.Inventory {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	inv, err := ansible.Parse(path, text, filepath.Dir(path))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return inv
+}
+
+// ansibleReads returns the hosts as ansible-inventory lists them.
+func ansibleReads(t *testing.T, path string) []ansible.Host {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "ansible-inventory", "-i", path, "--list")
+	cmd.Env, cmd.Stderr = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), "ANSIBLE_HOME=" + t.TempDir(), "LC_ALL=C.UTF-8"}, t.Output()
+	out, err := cmd.Output()
+	var groups map[string]struct {
+		Hosts, Children []string
+		Hostvars        map[string]map[string]any
+	}
+	if err != nil || json.Unmarshal(out, &groups) != nil {
+		t.Fatalf("ansible-inventory: %v\n%s", err, out)
+	}
+	in := map[string][]string{}
+	var walk func(above []string, group string)
+	walk = func(above []string, group string) {
+		if group != ansible.All && group != ansible.Ungrouped {
+			above = append(slices.Clone(above), group)
+		}
+		for _, h := range groups[group].Hosts {
+			in[h] = append(in[h], above...)
+		}
+		for _, child := range groups[group].Children {
+			walk(above, child)
+		}
+	}
+	walk(nil, ansible.All)
+	var hosts []ansible.Host
+	for name, of := range in {
+		h := ansible.Host{Name: name, Groups: slices.Compact(slices.Sorted(slices.Values(of))), Vars: map[string]string{}}
+		for key, value := range groups["_meta"].Hostvars[name] {
+			if strings.HasPrefix(key, "ansible_") {
+				h.Vars[key] = fmt.Sprint(value)
+			}
+		}
+		hosts = append(hosts, h)
+	}
+	slices.SortFunc(hosts, func(a, b ansible.Host) int { return strings.Compare(a.Name, b.Name) })
+	return hosts
+}
+
+func TestReadsAsAnsibleDoes(t *testing.T) {
+	if _, err := exec.LookPath("ansible-inventory"); err != nil {
+		t.Skip("SKIPPED: ansible-inventory is missing (Debian: ansible-core)")
+	}
+	priority := cmpopts.IgnoreMapEntries(func(key, _ string) bool { return key == "ansible_group_priority" })
+	for _, path := range samples {
+		if diff := cmp.Diff(ansibleReads(t, path), read(t, path).Hosts, cmpopts.EquateEmpty(), priority); diff != "" {
+			t.Errorf("%s (-Ansible +ours):\n%s", path, diff)
+		}
+	}
+}
+
+func TestMistakesNameTheirLine(t *testing.T) {
+	bomb := "a0: &a0 {hosts: x}\n"
+	for i := 1; i < 30; i++ {
+		bomb += fmt.Sprintf("a%d: &a%[1]d {children: {b%[1]d: *a%d, c%[1]d: *a%[2]d}}\n", i, i-1)
+	}
+	for text, want := range map[string]string{
+		"[web]\nweb[01-20]":                   `hosts:2: "web[01-20]" is not a host; write web1, web1:2222 or web[01:20]`,
+		"web[01:100]":                         "same width",
+		"web[9:1]":                            "upwards",
+		"web[1:9:0]":                          "upwards",
+		"web[1:c]":                            "two numbers or two letters",
+		"web[0:999]n[0:999]":                  "too large",
+		"web1 web2":                           "hosts:1: word 2 is not KEY=VALUE",
+		"web1 ansible_become_pass=two secret": "word 3 is not KEY=VALUE",
+		"web1 ansible_become_pass='secret":    "a quote is not closed",
+		"ansible_become_pass=secret":          `"ansible_become_pass=" is not a host`,
+		"web\u20131":                          "a typographic dash",
+		"[web servers]":                       "without blanks",
+		"[web:var]":                           "no kind of section",
+		"[web]\n[wbe:vars]":                   "hosts:2: there is no section [wbe]",
+		"[eu:children]\nweb":                  "hosts:2: there is no section [web]",
+		"[web]\n[web:vars]\nsecret":           "hosts:3: [web:vars] takes KEY=VALUE",
+		"[a:children]\nb\n[b:children]\na":    "among its own children",
+		"[a:children]\nall":                   "among its own children",
+		"#!/bin/sh":                           "ansible-inventory -i",
+		"$ANSIBLE_VAULT;1.1":                  "ansible-inventory -i",
+		"plugin: aws_ec2":                     "ansible-inventory -i",
+		`{"_meta": {}}`:                       "ansible-inventory -i",
+		"web:\n  hosts:\n    - web1":          "hosts:3: this is a list",
+		"web:\n  hosts:\n    web1\n    web2":  "hosts:3: this is a text",
+		"web:\n  host:\n    web1:":            `hosts:2: the group "web" has the unknown key "host"`,
+		"web:\n\thosts:":                      "line 2",
+		"web:\n---\ndb:":                      "second YAML document",
+		"web: &w\n  children:\n    inner: *w": "too large",
+		"web:\n  vars: &v\n    <<: *v":        "too large",
+		bomb:                                  "too large",
+	} {
+		_, err := ansible.Parse("hosts", []byte(text), "")
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("Parse(%.60q) = %v; want %q, and no secret", text, err, want)
+		}
+	}
+}
+
+func TestConnection(t *testing.T) {
+	for line, want := range map[string]string{
+		"a":                                   "{a   [] }",
+		"a:2 ansible_host=b ansible_user=u":   "{b u 2 [] }",
+		"a ansible_host=b ansible_ssh_host=c": "{c   [] }",
+		"a ansible_private_key_file=k ansible_ssh_common_args='-J g' ansible_become_pass=p": "{a   [-i k -J g] p}",
+		"a ansible_become_pass='{{ vault }}' ansible_connection=ansible.builtin.ssh":        "{a   [] }",
+		"a ansible_user='{{ who }}'":      "its ansible_user is a template or encrypted; give it a plain value",
+		"a ansible_user=\u201cu\u201d":    "its ansible_user has a curly quote (U+201C)",
+		"a ansible_connection=winrm":      `its ansible_connection is "winrm", not ssh`,
+		`a ansible_ssh_extra_args="-o '"`: "its ansible_ssh_extra_args: a quote is not closed",
+	} {
+		inv, err := ansible.Parse("hosts", []byte(line), "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := inv.Hosts[0].Connection()
+		got := fmt.Sprint(c)
+		if err != nil {
+			got = err.Error()
+		}
+		if got != want {
+			t.Errorf("the connection of %s = %s; want %s", line, got, want)
+		}
+	}
+}
+
+func TestFilesBesideTheInventory(t *testing.T) {
+	dir := t.TempDir()
+	all := filepath.Join(dir, "group_vars", "all.yml")
+	os.Mkdir(filepath.Dir(all), 0o700)
+	os.WriteFile(all, []byte("$ANSIBLE_VAULT;1.1;AES256\n3132"), 0o600)
+	if inv, err := ansible.Parse("hosts", []byte("a"), dir); err != nil || len(inv.Warnings) != 1 {
+		t.Errorf("with an encrypted file: %v, %v; want one warning", inv, err)
+	}
+	os.WriteFile(all, []byte("\ufeff# users\r\n- admin\r\n"), 0o600)
+	if _, err := ansible.Parse("hosts", []byte("a"), dir); err == nil || !strings.HasPrefix(err.Error(), all+":2: ") {
+		t.Errorf("with a list in %s: %v; want its line 2", all, err)
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	for _, path := range samples {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			f.Fatal(err)
+		}
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text []byte) {
+		inv, err := ansible.Parse("hosts", text, "")
+		if err != nil {
+			return
+		}
+		for _, h := range inv.Hosts {
+			_, _ = h.Connection()
+			if h.Name == "" || slices.ContainsFunc(h.Groups, func(g string) bool { return !slices.Contains(inv.Groups, g) }) {
+				t.Fatalf("%q gives the host %+v and the groups %q", text, h, inv.Groups)
+			}
+		}
+	})
+}

@@ -1,0 +1,3 @@
+ansible_ssh_extra_args: -4
+ansible_user: from-all
+ntp: [a, b]

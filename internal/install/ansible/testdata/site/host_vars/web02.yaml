@@ -1,0 +1,2 @@
+ansible_user: own
+ansible_host: 192.0.2.2

@@ -1,0 +1,144 @@
+package ansible
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"dominion/internal/input"
+)
+
+// vaultHeader begins a file or a value that ansible-vault has encrypted.
+const vaultHeader = "$ANSIBLE_VAULT"
+
+// document returns the top node of a YAML text, which is empty for an empty text.
+func document(text []byte) (*yaml.Node, error) {
+	var doc, second yaml.Node
+	dec := yaml.NewDecoder(bytes.NewReader(text))
+	err := dec.Decode(&doc)
+	if err == nil {
+		err = dec.Decode(&second)
+	}
+	switch {
+	case err != nil && !errors.Is(err, io.EOF):
+		return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+	case len(second.Content) > 0 && !isNull(second.Content[0]):
+		return nil, atLine(second.Line, errors.New("a second YAML document begins here; join the two"))
+	case len(doc.Content) == 0:
+		return &doc, nil
+	}
+	return doc.Content[0], nil
+}
+
+func isNull(n *yaml.Node) bool { return n.IsZero() || n.ShortTag() == "!!null" }
+
+func unalias(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}
+
+// entries calls f for each key of a mapping. Keys that << merges come first, so that the others win.
+func (b *builder) entries(n *yaml.Node, depth int, f func(key string, value *yaml.Node) error) error {
+	switch n = unalias(n); {
+	case depth > maxDepth || b.spend(1+len(n.Content)) != nil:
+		return errTooLarge
+	case isNull(n):
+		return nil
+	case n.Kind == yaml.SequenceNode:
+		return atLine(n.Line, errors.New("this is a list; write each name as a key, such as web1: without a dash"))
+	case n.Kind != yaml.MappingNode:
+		return atLine(n.Line, errors.New("this is a text; write each name as a key on its own line, such as web1:"))
+	}
+	for i := 0; i < len(n.Content); i += 2 {
+		if n.Content[i].ShortTag() != "!!merge" {
+			continue
+		}
+		sources := []*yaml.Node{n.Content[i+1]}
+		if list := unalias(sources[0]); list.Kind == yaml.SequenceNode {
+			sources = list.Content
+		}
+		for j := len(sources) - 1; j >= 0; j-- {
+			if err := b.entries(sources[j], depth+1, f); err != nil {
+				return err
+			}
+		}
+	}
+	for i := 0; i < len(n.Content); i += 2 {
+		key := unalias(n.Content[i])
+		if key.ShortTag() == "!!merge" {
+			continue
+		}
+		err := checkWord(key.Value)
+		if err == nil {
+			err = f(key.Value, unalias(n.Content[i+1]))
+		}
+		if err != nil {
+			return atLine(key.Line, err)
+		}
+	}
+	return nil
+}
+
+// names is entries for hosts and children, where a single name may stand without a colon.
+func (b *builder) names(n *yaml.Node, f func(name string, value *yaml.Node) error) error {
+	if n.Kind == yaml.ScalarNode && !isNull(n) && !strings.ContainsAny(n.Value, " \n") {
+		return f(n.Value, &yaml.Node{})
+	}
+	return b.entries(n, 0, f)
+}
+
+func (b *builder) readYAML(text []byte) error {
+	top, err := document(text)
+	if err != nil {
+		return err
+	}
+	for i := 0; top.Kind == yaml.MappingNode && i < len(top.Content); i += 2 {
+		if key := top.Content[i].Value; key == "_meta" || key == "plugin" && top.Content[i+1].Kind == yaml.ScalarNode {
+			return errors.New("it belongs to a dynamic inventory; " + ExportHint)
+		}
+	}
+	return b.entries(top, 0, func(name string, body *yaml.Node) error { return b.yamlGroup(b.group(name), body, 0) })
+}
+
+func (b *builder) yamlGroup(g *group, body *yaml.Node, depth int) error {
+	return b.entries(body, depth, func(key string, value *yaml.Node) error {
+		switch key {
+		case "vars":
+			return b.yamlVars(g.vars, value)
+		case "hosts":
+			return b.names(value, func(pattern string, own *yaml.Node) error {
+				v := vars{}
+				if err := b.yamlVars(v, own); err != nil {
+					return err
+				}
+				return b.addHosts(g, pattern, v)
+			})
+		case "children":
+			return b.names(value, func(name string, inner *yaml.Node) error {
+				child := b.group(name)
+				child.parents = append(child.parents, g)
+				return b.yamlGroup(child, inner, depth+1)
+			})
+		}
+		return fmt.Errorf("the group %.80q has the unknown key %.80q; %s", g.name, key, input.Hint(key, []string{"children", "hosts", "vars"}))
+	})
+}
+
+func (b *builder) yamlVars(v vars, n *yaml.Node) error {
+	return b.entries(n, 0, func(key string, value *yaml.Node) error {
+		switch {
+		case !keep(key):
+		case isNull(value):
+			v[key] = ""
+		case value.Kind == yaml.ScalarNode:
+			v[key] = value.Value
+		}
+		return nil
+	})
+}
