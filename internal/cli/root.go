@@ -65,6 +65,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd())...)
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.configCmd(), a.storeCmd())...)
+	root.AddCommand(InGroup(GroupFleet, a.installCmd())...)
 	root.AddCommand(a.versionCmd(), a.linksCmd(), a.manCmd(), a.completionCmd())
 	for _, part := range a.Program.Parts {
 		root.AddCommand(part(a)...)

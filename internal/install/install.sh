@@ -27,7 +27,7 @@
 			*) fail "$(head -c 500 "$1")" ;;
 			esac
 		done
-		fail "no active overlord answers at $hosts; see dominion status there, then paste the line again"
+		fail "no active overlord answers at $hosts; see dominion status there, then try again"
 	}
 
 	[ "$(uname -s)" = Linux ] || fail "the agent runs on Linux only"
@@ -43,11 +43,12 @@
 	[ -e $program ] || program=/usr/bin/dominion
 	if ! $program help setup 2>/dev/null | grep -q 'setup minion'; then
 		program=/usr/local/bin/dominion
+		command -v curl >/dev/null || fail "curl is not installed; install it, or the dominion package"
 		echo "downloading $program" >&2
 		mkdir -p /usr/local/bin
 		draft=$(mktemp /usr/local/bin/.dominion.XXXXXX)
 		trap 'rm -f "$draft"' EXIT
-		trap 'exit 130' HUP INT TERM
+		trap 'exit 130' HUP INT PIPE TERM
 		download "$draft"
 		chmod 755 "$draft"
 		"$draft" version >/dev/null || fail "the overlord's program does not run here; build it with make, which links it statically"

@@ -1,0 +1,271 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/internal/input"
+	"dominion/internal/install/ansible"
+	"dominion/internal/install/ssh"
+	"dominion/internal/lazyregexp"
+	"dominion/target"
+)
+
+// installHost is one machine of dominion install.
+type installHost struct {
+	ssh.Machine
+	groups  []string
+	started bool
+	result  ssh.Result // without a status until the machine is done, or is found unusable
+}
+
+// hostPool holds the machines among which targets choose.
+type hostPool struct {
+	hosts   map[string]*installHost // by machine name
+	groups  map[string][]string     // the members
+	invalid []*installHost          // their names cannot be machine names
+}
+
+var userInTarget = lazyregexp.New(`^([\w.-]+)@(.+)$`)
+
+// machineName returns the name under which a host enrols. Inventories and ssh allow underscores; host names do not.
+func machineName(host string) (string, error) { return input.Name(strings.ReplaceAll(host, "_", "-")) }
+
+// installHosts returns the machines that the command line names, sorted by name.
+func (a *App) installHosts(f *installFlags, words []string) ([]*installHost, error) {
+	pool := &hostPool{hosts: map[string]*installHost{}}
+	find, chosen := pool.add, map[string]*installHost{}
+	if f.inventory != "" {
+		warnings, err := pool.read(a.Stdin, f.inventory)
+		if err != nil {
+			return nil, Usagef("%v", err)
+		}
+		for _, w := range warnings {
+			a.Note("dominion install: %s", w)
+		}
+		if find = pool.resolve; len(words) == 0 {
+			words = []string{"*"}
+			for _, h := range pool.invalid {
+				chosen[h.Name] = h
+			}
+		}
+	}
+	for _, word := range words {
+		user := ""
+		if m := userInTarget().FindStringSubmatch(word); m != nil {
+			user, word = m[1], m[2]
+		}
+		names, err := find(word)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range names {
+			h := pool.hosts[name]
+			h.User, chosen[name] = cmp.Or(user, h.User), h
+		}
+	}
+	if f.exclude != "" {
+		left, err := pool.match(f.exclude)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range left.Names {
+			delete(chosen, name)
+		}
+	}
+	if len(chosen) == 0 {
+		return nil, ExitWith(ExitNoMatch, "no machine is left to install")
+	}
+	hosts := slices.SortedFunc(maps.Values(chosen), func(x, y *installHost) int { return strings.Compare(x.Name, y.Name) })
+	for _, h := range hosts {
+		h.applyFlags(f)
+	}
+	return hosts, nil
+}
+
+// applyFlags fills in what the inventory has left open, and checks the outcome.
+func (h *installHost) applyFlags(f *installFlags) {
+	if h.User = cmp.Or(h.User, f.user); h.Port == "" && f.port != 0 {
+		h.Port = strconv.Itoa(int(f.port))
+	}
+	if !f.groups {
+		h.groups = nil
+	}
+	if h.result.Status == 0 {
+		h.skipFor(h.Check())
+	}
+}
+
+// skipFor marks a machine that cannot be tried, unless err is nil.
+func (h *installHost) skipFor(err error) {
+	if err != nil {
+		h.result = ssh.Result{Status: call.Skipped, Reason: err.Error()}
+	}
+}
+
+// add puts the names and ranges of a word into the pool, and returns their machine names.
+func (p *hostPool) add(word string) (names []string, err error) {
+	addresses := input.List(word) // as typed, because case matters in ssh's configuration
+	switch {
+	case strings.ContainsAny(word, "*?@"):
+		return nil, Usagef("%q: a glob or group needs --inventory; without one, give names and ranges", word)
+	case strings.Contains(word, "/"), slices.Contains([]string{".ini", ".yml", ".yaml"}, filepath.Ext(word)):
+		return nil, Usagef("%q looks like a file; give it as: --inventory %[1]s", word)
+	case strings.Contains(word, ":"):
+		return nil, Usagef("%q is not a name or a range such as web[01-50]; a port goes into --port", word)
+	case strings.Contains(word, "["):
+		if addresses, err = target.ReadList(word); err != nil {
+			return nil, Usagef("%v", err)
+		}
+	}
+	for _, address := range addresses {
+		name, err := machineName(address)
+		if err != nil {
+			return nil, Usagef("%v", err)
+		}
+		p.hosts[name], names = &installHost{Machine: ssh.Machine{Name: name, Address: address}}, append(names, name)
+	}
+	return names, nil
+}
+
+// read fills the pool from an inventory.
+func (p *hostPool) read(stdin io.Reader, file string) (warnings []string, err error) {
+	text, err := ReadText(stdin, file, ansible.MaxSize)
+	if errors.Is(err, syscall.EISDIR) {
+		return nil, fmt.Errorf("--inventory %s is a folder; name the file in it, or %s", file, ansible.ExportHint)
+	} else if err != nil {
+		return nil, fmt.Errorf("--inventory %s: %w", file, err)
+	}
+	dir := filepath.Dir(file)
+	if file == "-" {
+		file, dir = "standard input", ""
+	}
+	inv, err := ansible.Parse(file, text, dir)
+	if err != nil {
+		return nil, err
+	}
+	p.groups, warnings = map[string][]string{}, inv.Warnings
+	groupNames := map[string]string{}
+	for _, g := range inv.Groups {
+		if name, err := target.GroupName(g); err != nil {
+			warnings = append(warnings, fmt.Sprintf("the group %.80q is left out: %v", g, err))
+		} else {
+			groupNames[g], p.groups[name] = name, nil
+		}
+	}
+	spelt := map[string]string{}
+	for _, from := range inv.Hosts {
+		h, valid := hostOf(from, groupNames)
+		if !valid {
+			p.invalid = append(p.invalid, h)
+			continue
+		}
+		if other, taken := spelt[h.Name]; taken {
+			return nil, fmt.Errorf("%s: %q and %q would both be the machine %s; rename one", file, other, from.Name, h.Name)
+		}
+		p.hosts[h.Name], spelt[h.Name] = h, from.Name
+		for _, g := range append([]string{ansible.All}, h.groups...) {
+			p.groups[g] = append(p.groups[g], h.Name)
+		}
+		if len(from.Groups) == 0 {
+			p.groups[ansible.Ungrouped] = append(p.groups[ansible.Ungrouped], h.Name)
+		}
+	}
+	return warnings, nil
+}
+
+// hostOf converts a host of an inventory. valid reports whether it has a machine name.
+func hostOf(from ansible.Host, groupNames map[string]string) (h *installHost, valid bool) {
+	c, err := from.Connection()
+	h = &installHost{Machine: ssh.Machine{Address: c.Address, User: c.User, Port: c.Port, Args: c.Args, SudoPassword: c.SudoPassword}}
+	h.skipFor(err)
+	for _, g := range from.Groups {
+		if name := groupNames[g]; name != "" && !slices.Contains(h.groups, name) {
+			h.groups = append(h.groups, name)
+		}
+	}
+	if h.Name, err = machineName(from.Name); err != nil {
+		h.Name = from.Name
+		h.skipFor(errors.New("this cannot be a machine's name; write it as NAME ansible_host=ADDRESS"))
+	}
+	return h, err == nil
+}
+
+// match applies a target to the pool. Names may be spelt as in the inventory.
+func (p *hostPool) match(word string) (target.Result, error) {
+	spelt := namesInTarget().ReplaceAllStringFunc(word, func(s string) string {
+		if s[0] == '@' {
+			return s
+		}
+		return strings.ReplaceAll(s, "_", "-")
+	})
+	e, err := target.Parse(spelt)
+	if err != nil {
+		return target.Result{}, Usagef("%v", err)
+	}
+	for _, g := range e.Groups() {
+		if _, ok := p.groups[g]; !ok {
+			return target.Result{}, ExitWith(ExitNoMatch, "the inventory has no group "+g+"; --dry-run lists its hosts and groups")
+		}
+	}
+	return e.Resolve(target.Env{Known: slices.Collect(maps.Keys(p.hosts)), Group: func(name string) ([]string, bool) { return p.groups[name], true }})
+}
+
+var namesInTarget = lazyregexp.New(`@?[\w.-]+`)
+
+// resolve returns the hosts of the inventory that a target names.
+func (p *hostPool) resolve(word string) ([]string, error) {
+	r, err := p.match(word)
+	if err != nil || len(r.Unknown) == 0 {
+		return r.Names, err
+	}
+	text := "the inventory has no host " + FoldedNames(r.Unknown)
+	if _, isGroup := p.groups[strings.ToLower(word)]; isGroup {
+		text += "; for the group write @" + word
+	}
+	return nil, ExitWith(ExitNoMatch, text)
+}
+
+// complete offers the hosts and groups of the inventory.
+func (f *installFlags) complete(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
+	p := &hostPool{hosts: map[string]*installHost{}}
+	if _, err := p.read(strings.NewReader(""), f.inventory); err != nil {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	words := slices.Sorted(maps.Keys(p.hosts))
+	for _, g := range slices.Sorted(maps.Keys(p.groups)) {
+		words = append(words, "@"+g)
+	}
+	return words, cobra.ShellCompDirectiveNoFileComp
+}
+
+// installHostDoc is the JSON form of a machine in a dry run.
+type installHostDoc struct {
+	Machine string   `json:"machine"`
+	Address string   `json:"address"`
+	User    string   `json:"user"` // empty: ssh decides, as for the port
+	Port    string   `json:"port"`
+	Groups  []string `json:"groups"`
+	Problem string   `json:"problem,omitempty"` // why it would be skipped
+}
+
+func (a *App) listInstallHosts(hosts []*installHost) error {
+	var docs []installHostDoc
+	for _, h := range hosts {
+		docs = append(docs, installHostDoc{h.Name, h.Address, h.User, h.Port, append([]string{}, h.groups...), h.result.Reason})
+	}
+	return List(a, "machines", docs, []string{"MACHINE", "ADDRESS", "USER", "PORT", "GROUPS", "PROBLEM"}, func(d installHostDoc) []string {
+		return []string{d.Machine, d.Address, d.User, d.Port, strings.Join(d.Groups, ","), d.Problem}
+	})
+}
