@@ -97,7 +97,7 @@ func TestFleetInstallMistakes(t *testing.T) {
 		".1: failed: the user may not run sh with sudo", ".2: failed: curl is not installed", ".3: failed: systemd does not run",
 		".4: failed: sudo fails: sudo: sorry, you must have a tty", ".5: unreachable: ssh ended: This account is currently not available")
 	s.run(3, install+"stranger@127.0.25.1", "ssh refuses the login")
-	s.run(3, install+"'127.0.25.[7-9]' --jump 127.0.25.1", "127.0.25.[7-9] (3): unreachable: the ssh connection is refused")
+	s.run(3, install+"'127.0.25.[7-9]' --jump 127.0.25.1", "127.0.25.[7,8,9] (3): unreachable: the ssh connection is refused")
 	s.run(3, install+"127.0.25.1,127.0.25.5 --address 127.0.25.9", "(2): failed: curl: (7)", "no active overlord answers")
 
 	// On a terminal: Ctrl-C at the prompt, then a wrong password and the right one for both machines.
