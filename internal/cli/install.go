@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"os/exec"
 	"slices"
 	"strings"
@@ -110,6 +111,9 @@ func (f *installFlags) check(words []string) error {
 	}
 	if err := (ssh.Machine{Address: "host", User: f.user}).Check(); err != nil {
 		return Usagef("--user: %v", err)
+	}
+	if _, err := os.Stat(f.identity); err != nil && f.identity != "" && f.identity[0] != '~' { // ssh would only warn
+		return Usagef("--identity: %v", err)
 	}
 	return nil
 }

@@ -84,7 +84,9 @@ func (a *App) installHosts(f *installFlags, words []string) ([]*installHost, err
 			delete(chosen, name)
 		}
 	}
-	if len(chosen) == 0 {
+	if len(pool.hosts)+len(pool.invalid) == 0 && f.inventory != "" {
+		return nil, ExitWith(ExitNoMatch, "--inventory "+f.inventory+": it names no host")
+	} else if len(chosen) == 0 {
 		return nil, ExitWith(ExitNoMatch, "no machine is left to install")
 	}
 	hosts := slices.SortedFunc(maps.Values(chosen), func(x, y *installHost) int { return strings.Compare(x.Name, y.Name) })

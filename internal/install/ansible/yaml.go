@@ -25,13 +25,31 @@ func document(text []byte) (*yaml.Node, error) {
 	}
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
-		return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+		return nil, syntaxError(string(text), err)
 	case len(second.Content) > 0 && !isNull(second.Content[0]):
 		return nil, atLine(second.Line, errors.New("a second YAML document begins here; join the two"))
 	case len(doc.Content) == 0:
 		return &doc, nil
 	}
 	return doc.Content[0], nil
+}
+
+// syntaxError names a cause that the eye misses, or else repeats the parser's words.
+func syntaxError(text string, err error) error {
+	n := 0
+	for line := range strings.Lines(text) {
+		n++
+		line, _, _ = strings.Cut(line, "#")
+		switch what := input.Pasted(line); {
+		case strings.HasPrefix(strings.TrimLeft(line, " "), "\t") && strings.TrimSpace(line) != "":
+			return atLine(n, errors.New("the line is indented with a tab; YAML needs spaces"))
+		case strings.HasPrefix(line, "```"):
+			return atLine(n, errors.New("this is a Markdown fence; delete it"))
+		case what != "":
+			return atLine(n, fmt.Errorf("the line has %s; the parser says: %v", what, err))
+		}
+	}
+	return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
 }
 
 func isNull(n *yaml.Node) bool { return n.IsZero() || n.ShortTag() == "!!null" }

@@ -40,7 +40,7 @@ type Machine struct {
 
 var (
 	addressForm = lazyregexp.New(`^[\w:][\w.:%@-]*$`)
-	userForm    = lazyregexp.New(`^(\w[\w.@\\ +-]*)?$`)
+	userForm    = lazyregexp.New(`^(\w[\w.@\\+-]*)?$`)
 	portForm    = lazyregexp.New(`^[0-9]{0,5}$`)
 )
 

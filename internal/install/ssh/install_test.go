@@ -95,10 +95,22 @@ func TestFleetInstallMistakes(t *testing.T) {
 	s.add(5, "")
 	s.run(3, install+"'admin@127.0.25.[2-4]' plain@127.0.25.1 nobody@127.0.25.5 --sudo-password-file password",
 		".1: failed: the user may not run sh with sudo", ".2: failed: curl is not installed", ".3: failed: systemd does not run",
-		".4: failed: sudo fails: sudo: sorry, you must have a tty", ".5: unreachable: ssh ended: This account is currently not available")
+		".4: failed: sudo fails: sudo: sorry, you must have a tty", ".5: unreachable: ssh ended: ", "account is currently not available")
 	s.run(3, install+"stranger@127.0.25.1", "ssh refuses the login")
 	s.run(3, install+"'127.0.25.[7-9]' --jump 127.0.25.1", "127.0.25.[7,8,9] (3): unreachable: the ssh connection is refused")
 	s.run(3, install+"127.0.25.1,127.0.25.5 --address 127.0.25.9", "(2): failed: curl: (7)", "no active overlord answers")
+
+	// Ctrl-C ends the installations that run, revokes their tokens, and starts no more.
+	s.add(7, "printf '#!/bin/sh\\nexec sleep 600\\n' >/usr/local/bin/curl; chmod 755 /usr/local/bin/curl")
+	s.run(130, install+`127.0.25.7,127.0.25.8 --parallel 1 &
+until dominion token list | grep -q 127.0.25.7; do sleep 0.1; done; kill -TERM $!; wait $!`, ".7: failed: cancelled", ".8: skipped: cancelled")
+	s.run(1, "dominion token list | grep 127.0.25.7 || pgrep -x ssh")
+	s.run(3, install+"127.0.25.7 --timeout 1s", "the installation does not end within 1s")
+
+	// An operator installs through a context, not the overlord's socket.
+	s.add(8, "")
+	s.run(0, `dominion operator add alice >alice; dominion login alice --overlord `+s.overlord+` --pin "$(dominion pin)" --token-file alice
+`+install+"--context alice 127.0.25.8", "127.0.25.8: installed")
 
 	// On a terminal: Ctrl-C at the prompt, then a wrong password and the right one for both machines.
 	prompted := func(status int, keys ...string) string {

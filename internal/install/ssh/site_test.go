@@ -40,11 +40,12 @@ printf '%s\n' "ListenAddress $1" 'HostKey /etc/key' 'AuthorizedKeysFile /etc/key
 // site is an administrator's machine with an overlord, and machines with sshd on loopback addresses. Each
 // is a box, so nothing changes on the host.
 type site struct {
-	t     *testing.T
-	admin *box.Box
-	port  string // of every sshd
-	key   string // the file of the key that serves users and hosts alike
-	hash  string // of password
+	t        *testing.T
+	admin    *box.Box
+	overlord string // HOST:PORT
+	port     string // of every sshd
+	key      string // the file of the key that serves users and hosts alike
+	hash     string // of password
 }
 
 func newSite(t *testing.T) *site {
@@ -54,7 +55,7 @@ func newSite(t *testing.T) *site {
 			t.Skipf("SKIPPED %s: %v (tools/setup.sh installs it)", t.Name(), err)
 		}
 	}
-	s := &site{t: t, admin: box.New(t, nil), key: filepath.Join(t.TempDir(), "key")}
+	s := &site{t: t, admin: box.New(t, nil), overlord: freeport.Address(t, "tcp"), key: filepath.Join(t.TempDir(), "key")}
 	_, s.port, _ = net.SplitHostPort(freeport.Address(t, "tcp"))
 	hash, err := exec.Command("sh", "-ec", `ssh-keygen -q -t ed25519 -N '' -f "$1"; openssl passwd -6 "$2"`, "sh", s.key, password).Output()
 	if err != nil {
@@ -67,7 +68,7 @@ func newSite(t *testing.T) *site {
 	s.write("password", password+"\r\n")
 	s.run(0, prepare+`mkdir /root/.ssh; install -m 600 key /root/.ssh/id_ed25519
 echo 'Port `+s.port+`' >/root/.ssh/config
-./dominion setup overlord --listen `+freeport.Address(t, "tcp"))
+./dominion setup overlord --listen `+s.overlord)
 	return s
 }
 
