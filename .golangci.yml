@@ -87,7 +87,7 @@ linters:
         nodescript:
           files: ["**/internal/provision/nodescript/*.go", "!$test"]
           list-mode: strict
-          allow: [$gostd]
+          allow: [$gostd, dominion/internal/linux]
         blob:
           files: ["**/blob/*.go", "!$test"]
           list-mode: strict

@@ -72,7 +72,7 @@ type version struct {
 func versionOf(info fs.FileInfo) version {
 	v := version{size: info.Size(), mtime: info.ModTime().UnixNano()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		v.dev, v.inode, v.ctime = uint64(st.Dev), st.Ino, st.Ctim.Nano()
+		v.dev, v.inode, v.ctime = uint64(st.Dev), st.Ino, ctimeOf(st)
 	}
 	return v
 }

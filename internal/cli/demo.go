@@ -19,6 +19,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/install"
+	"dominion/internal/linux"
 	"dominion/target"
 )
 
@@ -74,7 +75,7 @@ type child struct {
 }
 
 func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
-	// Pdeathsig kills the children when the thread that started them ends, so that they do not outlive a
+	// DieWithParent kills the children when the thread that started them ends, so that they do not outlive a
 	// killed demo. That thread must therefore stay alive.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
@@ -255,7 +256,8 @@ func (d *demo) spawn(name string, args ...string) error {
 	c.cmd = exec.Command(d.exe, args...) //nolint:gosec,noctx // this very program; stop ends it, in order
 	c.cmd.Env, c.cmd.Stderr, c.cmd.Dir = d.env, log, d.dir
 	// A separate process group keeps Ctrl-C from the children, so that stop can end them in order.
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	linux.DieWithParent(c.cmd.SysProcAttr)
 	if err := c.cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", name, err)
 	}

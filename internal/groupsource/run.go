@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"dominion/internal/linux"
 )
 
 const (
@@ -59,12 +59,7 @@ func (s *Sources) run(ctx context.Context, file string, args ...string) ([]byte,
 		return nil, fmt.Errorf("start %s: %w", file, err)
 	}
 	// Kill the process group before reaping the program: until then its pid cannot be reused.
-	for {
-		err := unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
-		if !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
+	linux.AwaitExit(cmd.Process.Pid)
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the group may be empty
 	err := cmd.Wait()
 	said := ""

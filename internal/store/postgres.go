@@ -19,7 +19,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/stdlib"
-	"golang.org/x/sys/unix"
+
+	"dominion/internal/linux"
 )
 
 // postgres is a PostgreSQL database. Its mutable fields belong to the writer, or to reconnectLoop while that
@@ -121,7 +122,7 @@ func limitSilence(network, _ string, c syscall.RawConn) error {
 	}
 	var err error
 	if cerr := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(silence.Milliseconds()))
+		err = linux.SetUserTimeout(int(fd), silence)
 	}); cerr != nil {
 		return cerr
 	}

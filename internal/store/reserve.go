@@ -10,9 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"dominion/internal/diskfree"
+	"dominion/internal/linux"
 )
 
 // A SQLite store reserves disk space in a file beside it. On a full disk an urgent write gets a piece.
@@ -58,7 +57,7 @@ func allocate(path string, size int64) error {
 		return err
 	}
 	have, err := f.Seek(0, io.SeekEnd)
-	if err == nil && have < size && unix.Fallocate(int(f.Fd()), 0, 0, size) != nil {
+	if err == nil && have < size && linux.Allocate(f, size) != nil {
 		_, err = io.CopyN(f, rand.Reader, size-have)
 	}
 	return errors.Join(err, f.Close())

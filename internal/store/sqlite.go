@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-
-	"modernc.org/sqlite"
 )
 
 // sqliteFile is the path of a SQLite file.
@@ -85,7 +83,7 @@ func sqlitePool(path string, conns int, pragmas ...string) (*sql.DB, error) {
 		"secure_delete(1)", // deleted data may be secret, such as the arguments of closed jobs
 	}, pragmas...)}
 	dsn := (&url.URL{Scheme: "file", Path: path, OmitHost: true, RawQuery: query.Encode()}).String()
-	connector, err := sqlite.NewConnector(dsn)
+	connector, err := sqliteConnector(dsn)
 	if err != nil {
 		return nil, err
 	}

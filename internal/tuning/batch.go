@@ -6,7 +6,7 @@ import (
 	"os"
 	"strconv"
 
-	"golang.org/x/sys/unix"
+	"dominion/internal/linux"
 )
 
 // UseBatchScheduling switches this process to SCHED_BATCH (see sched(7)), so that a waking thread does not preempt the
@@ -22,12 +22,7 @@ func UseBatchScheduling() error {
 		if err != nil {
 			continue
 		}
-		attr, err := unix.SchedGetAttr(tid, 0) // preserve the nice value
-		if err == nil {
-			attr.Policy = unix.SCHED_BATCH
-			err = unix.SchedSetAttr(tid, attr, 0)
-		}
-		if err != nil {
+		if err := linux.ScheduleInBatches(tid); err != nil {
 			return fmt.Errorf("schedule in batches: %w", err)
 		}
 	}

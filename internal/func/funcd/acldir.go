@@ -13,6 +13,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"dominion/internal/linux"
 )
 
 const (
@@ -179,7 +181,7 @@ func listACL(path string) ([]string, error) {
 func stampOf(info fs.FileInfo) stamp {
 	s := stamp{name: info.Name(), size: info.Size(), mtime: info.ModTime(), mode: info.Mode()}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok {
-		s.inode, s.uid, s.ctime = st.Ino, st.Uid, time.Unix(st.Ctim.Unix())
+		s.inode, s.uid, s.ctime = st.Ino, st.Uid, linux.ChangeTime(st)
 	}
 	return s
 }

@@ -41,7 +41,7 @@ func Direct(ctx context.Context, socket string) (*dbus.Conn, error) {
 	}
 	stop := context.AfterFunc(ctx, func() { nc.Close() }) // the library ignores ctx while it authenticates
 	defer stop()
-	conn, err := dbus.DialUnix(nc.(*net.UnixConn), dbus.WithContext(ctx), dbus.WithSignalHandler(dbus.NewSequentialSignalHandler()))
+	conn, err := overSocket(nc.(*net.UnixConn), dbus.WithContext(ctx), dbus.WithSignalHandler(dbus.NewSequentialSignalHandler()))
 	if err != nil {
 		nc.Close()
 		return nil, fmt.Errorf("D-Bus at %s: %w", socket, ended(ctx, err))

@@ -266,7 +266,7 @@ func (w *writer) resume(e *blob.Entry) error {
 	}
 	var st unix.Statfs_t
 	if err := unix.Fstatfs(int(w.file.Fd()), &st); err == nil && !w.sparse {
-		if free, need := int64(st.Bavail)*st.Bsize, e.Size-w.have; need > free { //nolint:unconvert // of another type on other machines
+		if free, need := int64(st.Bavail)*int64(st.Bsize), e.Size-w.have; need > free { //nolint:unconvert // of another type on other machines
 			return call.Errorf(call.Failed, "no space left on the disk: %d more bytes are needed and %d are free", need, free)
 		}
 	}

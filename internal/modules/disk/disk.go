@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/linux"
 	"dominion/internal/modules/mountinfo"
 	"dominion/internal/modules/place"
 	"dominion/internal/truncate"
@@ -213,11 +214,11 @@ func ask(ctx context.Context, point string, stat statter, patience time.Duration
 }
 
 func filesystem(m mountinfo.Mount, s unix.Statfs_t) Filesystem {
-	unit := uint64(max(s.Frsize, 0))
+	unit := linux.BlockSize(&s)
 	unit = cmp.Or(unit, uint64(max(s.Bsize, 0)))
 	used := s.Blocks - min(s.Bfree, s.Blocks)
 	f := Filesystem{
-		Mount: truncate.Bytes(m.Point, maxText), Device: truncate.Bytes(m.Source, maxText), Type: truncate.Bytes(m.Type, maxText), ReadOnly: s.Flags&unix.ST_RDONLY != 0,
+		Mount: truncate.Bytes(m.Point, maxText), Device: truncate.Bytes(m.Source, maxText), Type: truncate.Bytes(m.Type, maxText), ReadOnly: linux.ReadOnly(&s),
 		SizeBytes: s.Blocks * unit, UsedBytes: used * unit, AvailableBytes: s.Bavail * unit,
 		UsedPercent: percent(used, used+s.Bavail),
 		Inodes:      s.Files, UsedInodes: s.Files - min(s.Ffree, s.Files),

@@ -20,6 +20,7 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 	"golang.org/x/sys/unix"
 
+	"dominion/internal/linux"
 	"dominion/internal/truncate"
 )
 
@@ -223,7 +224,7 @@ func size(mount string) (uint64, error) {
 	if err := unix.Statfs(mount, &s); err != nil {
 		return 0, err
 	}
-	return s.Blocks * uint64(s.Frsize), nil
+	return s.Blocks * linux.BlockSize(&s), nil
 }
 
 var errLate = errors.New("no answer within its time")

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"syscall"
 	"time"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"dominion/call"
+	"dominion/internal/linux"
 )
 
 // DraftPrefix begins the names of drafts.
@@ -181,7 +181,7 @@ func (d *Draft) rename(fresh bool) error {
 // renameNew renames the draft, but fails if the destination exists.
 func (d *Draft) renameNew() error {
 	p := d.place
-	err := p.dirfd(func(dir int) error { return unix.Renameat2(dir, d.Name, dir, p.Base, unix.RENAME_NOREPLACE) })
+	err := p.dirfd(func(dir int) error { return linux.RenameNew(dir, d.Name, p.Base) })
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
@@ -237,7 +237,7 @@ func (d *Draft) setMetadata(as As) error {
 		return p.fault("set mode of", err)
 	}
 	if as.ModTime != nil {
-		if err := setTime(d.File, *as.ModTime); err != nil {
+		if err := linux.SetTimes(d.File, *as.ModTime); err != nil {
 			return p.fault("set time of", err)
 		}
 	}
@@ -256,20 +256,6 @@ func (d *Draft) own(as As, uid, gid int) error {
 	}
 	if err := d.File.Chown(uid, gid); err != nil {
 		return d.place.fault("set owner of", err)
-	}
-	return nil
-}
-
-// setTime implements futimens(3). No library function sets the times of an open file.
-func setTime(f *os.File, t time.Time) error {
-	ts, err := unix.TimeToTimespec(t)
-	if err != nil {
-		return err
-	}
-	times := [2]unix.Timespec{ts, ts}
-	_, _, no := unix.Syscall6(unix.SYS_UTIMENSAT, f.Fd(), 0, uintptr(unsafe.Pointer(&times)), 0, 0, 0) //nolint:gosec // the array outlives the call
-	if no != 0 {
-		return no
 	}
 	return nil
 }

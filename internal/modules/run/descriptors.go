@@ -1,17 +1,18 @@
 package run
 
 import (
-	"math"
 	"os"
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"dominion/internal/linux"
 )
 
 // HideDescriptors marks all descriptors above 2 close-on-exec. Go opens its own that way, but those that a
 // daemon inherited would leak into every program that it runs, under any user.
 func HideDescriptors() {
-	if unix.CloseRange(3, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC) == nil {
+	if linux.CloseOnExecFrom(3) == nil {
 		return
 	}
 	open, err := os.ReadDir("/proc/self/fd") // before Linux 5.11

@@ -17,6 +17,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/await"
+	"dominion/internal/linux"
 )
 
 // ErrStillRunning means that the call has ended and its program goes on.
@@ -82,7 +83,7 @@ func Detached(ctx context.Context, c Command) ([]byte, error) {
 
 // memoryFile returns a file for output that needs no room on a disk.
 func memoryFile(name string) (*os.File, error) {
-	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)
+	fd, err := linux.MemoryFile(name)
 	if err != nil {
 		return nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+
+	"dominion/internal/linux"
 )
 
 // discard starts a cat that reads a pipe until its last writer has closed it. Otherwise a background
@@ -17,7 +19,7 @@ func (p *process) discard(pipe *os.File) {
 		SysProcAttr: &syscall.SysProcAttr{Setpgid: true, Credential: p.cmd.SysProcAttr.Credential},
 	}
 	if p.group != nil {
-		cmd.SysProcAttr.UseCgroupFD, cmd.SysProcAttr.CgroupFD = true, int(p.group.file.Fd())
+		linux.StartInCgroup(cmd.SysProcAttr, p.group.file)
 	}
 	_ = cmd.Run() // the call has succeeded even on a machine without a shell
 }

@@ -15,6 +15,7 @@ import (
 
 	"dominion/call"
 	"dominion/internal/await"
+	"dominion/internal/linux"
 	"dominion/module"
 )
 
@@ -95,8 +96,7 @@ func (p *process) start(c *Command) error {
 		defer close(p.exited)
 		// Do not reap: while the pid is taken, a signal to its process group cannot hit an unrelated
 		// process.
-		for unix.Waitid(unix.P_PID, p.cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
-		}
+		linux.AwaitExit(p.cmd.Process.Pid)
 	}()
 	return nil
 }
@@ -117,7 +117,7 @@ func (p *process) try(job call.JobID) error {
 	if g, err := p.newGroup(job); err == nil {
 		in := *p.cmd
 		attr := *p.cmd.SysProcAttr
-		attr.UseCgroupFD, attr.CgroupFD = true, int(g.file.Fd())
+		linux.StartInCgroup(&attr, g.file)
 		in.SysProcAttr = &attr
 		if err := in.Start(); err == nil {
 			p.cmd, p.group = &in, g

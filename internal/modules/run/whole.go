@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
+	"dominion/internal/linux"
 )
 
 // newMark returns a unique environment variable that tags a program's processes.
@@ -24,7 +24,7 @@ func newMark() string {
 // against bugs, since root can lift the limit.
 func (p *process) limitMemory() {
 	if p.memory > 0 {
-		_ = unix.Prlimit(p.cmd.Process.Pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: p.memory, Max: p.memory}, nil) // it may have exited
+		_ = linux.LimitData(p.cmd.Process.Pid, p.memory) // it may have exited
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	"dominion/internal/fileop"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/linux"
 	"dominion/internal/modules/run"
 	"dominion/internal/truncate"
 	"dominion/module"
@@ -223,7 +224,7 @@ func (s *Set) identify(path string) (identity, error) {
 	}
 	st := info.Sys().(*syscall.Stat_t)
 	return identity{
-		path: real, device: st.Dev, inode: st.Ino, size: st.Size, modified: st.Mtim.Nano(), change: st.Ctim.Nano(),
+		path: real, device: uint64(st.Dev), inode: st.Ino, size: st.Size, modified: info.ModTime().UnixNano(), change: linux.ChangeTime(st).UnixNano(),
 		mode: info.Mode(), owner: st.Uid,
 	}, nil
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"golang.org/x/sys/unix"
 
 	"dominion/api/apierr"
+	"dominion/internal/linux"
 )
 
 // ConnKey is the context key of a socket request's LocalConn.
@@ -37,12 +37,12 @@ func ConnContext(ctx context.Context, c net.Conn) context.Context {
 	if err != nil {
 		return ctx
 	}
-	var cred *unix.Ucred
+	var uid uint32
 	var credErr error
-	if err := raw.Control(func(fd uintptr) { cred, credErr = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil || credErr != nil {
+	if err := raw.Control(func(fd uintptr) { uid, credErr = linux.PeerUID(int(fd)) }); err != nil || credErr != nil {
 		return ctx
 	}
-	return context.WithValue(ctx, ConnKey{}, LocalConn{UID: cred.Uid})
+	return context.WithValue(ctx, ConnKey{}, LocalConn{UID: uid})
 }
 
 // RefuseRequest answers with an error, in the protocol of the request.

@@ -15,6 +15,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"dominion/internal/linux"
 )
 
 // Limits of one script.
@@ -83,7 +85,7 @@ func parseHead(b []byte) head {
 type identity struct {
 	dev, ino        uint64
 	size            int64
-	modified, inode syscall.Timespec
+	modified, inode int64
 }
 
 func identityOf(info fs.FileInfo) identity {
@@ -91,7 +93,7 @@ func identityOf(info fs.FileInfo) identity {
 	if !ok {
 		return identity{}
 	}
-	return identity{uint64(st.Dev), st.Ino, st.Size, st.Mtim, st.Ctim} //nolint:unconvert // Dev is narrower on some machines
+	return identity{uint64(st.Dev), st.Ino, st.Size, info.ModTime().UnixNano(), linux.ChangeTime(st).UnixNano()} //nolint:unconvert // Dev is narrower on some machines
 }
 
 // look reads a script's head, digest and identity before it runs.

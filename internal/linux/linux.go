@@ -1,0 +1,92 @@
+//go:build linux
+
+package linux
+
+import (
+	"os"
+	"syscall"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// ChangeTime returns a file's ctime.
+func ChangeTime(st *syscall.Stat_t) time.Time { return time.Unix(st.Ctim.Unix()) }
+
+// BlockSize returns the unit of a file system's block counts.
+func BlockSize(s *unix.Statfs_t) uint64 { return uint64(max(s.Frsize, 0)) }
+
+// ReadOnly reports whether a file system is mounted read-only.
+func ReadOnly(s *unix.Statfs_t) bool { return s.Flags&unix.ST_RDONLY != 0 }
+
+// RenameNew renames a file within a directory, and fails if the new name exists.
+func RenameNew(dir int, from, to string) error {
+	return unix.Renameat2(dir, from, dir, to, unix.RENAME_NOREPLACE)
+}
+
+// SetTimes implements futimens(3). No library function sets the times of an open file.
+func SetTimes(f *os.File, t time.Time) error {
+	ts, err := unix.TimeToTimespec(t)
+	if err != nil {
+		return err
+	}
+	times := [2]unix.Timespec{ts, ts}
+	_, _, no := unix.Syscall6(unix.SYS_UTIMENSAT, f.Fd(), 0, uintptr(unsafe.Pointer(&times)), 0, 0, 0) //nolint:gosec // the array outlives the call
+	if no != 0 {
+		return no
+	}
+	return nil
+}
+
+// Allocate gives a file size bytes on the disk.
+func Allocate(f *os.File, size int64) error { return unix.Fallocate(int(f.Fd()), 0, 0, size) }
+
+// MemoryFile returns the descriptor of a new file that needs no disk.
+func MemoryFile(name string) (int, error) { return unix.MemfdCreate(name, unix.MFD_CLOEXEC) }
+
+// CloseOnExecFrom marks a descriptor and all higher ones close-on-exec. It needs Linux 5.11.
+func CloseOnExecFrom(fd uint) error { return unix.CloseRange(fd, 1<<32-1, unix.CLOSE_RANGE_CLOEXEC) }
+
+// AwaitExit waits until a child has exited, and does not reap it.
+func AwaitExit(pid int) {
+	for unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil) == unix.EINTR {
+	}
+}
+
+// LimitData limits the data segment of a process to some bytes.
+func LimitData(pid int, bytes uint64) error {
+	return unix.Prlimit(pid, unix.RLIMIT_DATA, &unix.Rlimit{Cur: bytes, Max: bytes}, nil)
+}
+
+// StartInCgroup makes a child start in the cgroup that dir has open.
+func StartInCgroup(attr *syscall.SysProcAttr, dir *os.File) {
+	attr.UseCgroupFD, attr.CgroupFD = true, int(dir.Fd())
+}
+
+// DieWithParent makes the kernel kill a child when the thread that started it ends.
+func DieWithParent(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+
+// ScheduleInBatches switches a thread to SCHED_BATCH, and keeps its nice value.
+func ScheduleInBatches(tid int) error {
+	attr, err := unix.SchedGetAttr(tid, 0)
+	if err != nil {
+		return err
+	}
+	attr.Policy = unix.SCHED_BATCH
+	return unix.SchedSetAttr(tid, attr, 0)
+}
+
+// PeerUID returns the user at the other end of a Unix socket.
+func PeerUID(fd int) (uint32, error) {
+	cred, err := unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED)
+	if err != nil {
+		return 0, err
+	}
+	return cred.Uid, nil
+}
+
+// SetUserTimeout makes the kernel drop a TCP connection whose data stays unacknowledged for d.
+func SetUserTimeout(fd int, d time.Duration) error {
+	return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
+}

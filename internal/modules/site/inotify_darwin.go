@@ -1,0 +1,8 @@
+package site
+
+import (
+	"context"
+	"errors"
+)
+
+func (*Set) listen(context.Context, chan<- struct{}) error { return errors.ErrUnsupported }

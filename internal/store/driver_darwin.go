@@ -1,0 +1,9 @@
+package store
+
+import (
+	"database/sql/driver"
+	"errors"
+)
+
+// sqliteConnector leaves SQLite out of the command line for macOS: it takes longest to compile.
+func sqliteConnector(string) (driver.Connector, error) { return nil, errors.ErrUnsupported }
