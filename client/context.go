@@ -55,12 +55,18 @@ type contextConfig struct {
 	Operator string `yaml:"operator"` // name in the operator's certificate
 }
 
-// ContextsDir returns the default directory of contexts: "dominion" in the user's configuration directory,
-// usually ~/.config. An Endpoint can override it.
+// ContextsDir returns the default directory of contexts: "dominion" in XDG_CONFIG_HOME, or else in ~/.config,
+// on macOS too. An Endpoint can override it.
 func ContextsDir() (string, error) {
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return "", fmt.Errorf("find the directory of operators' contexts: %w", err)
+	dir := os.Getenv("XDG_CONFIG_HOME")
+	if dir == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return "", fmt.Errorf("find the directory of operators' contexts: %w", err)
+		}
+		dir = filepath.Join(home, ".config")
+	} else if !filepath.IsAbs(dir) {
+		return "", errors.New("find the directory of operators' contexts: the path in $XDG_CONFIG_HOME is relative")
 	}
 	return filepath.Join(dir, "dominion"), nil
 }

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"runtime"
 	"syscall"
 	"time"
 
@@ -72,6 +73,7 @@ func (a *App) main(ctx context.Context, args []string) int {
 			args = n.Words(root, args)
 		}
 	}
+	AdaptTo(runtime.GOOS, root)
 	root.SetArgs(args)
 	found, _, _ := root.Find(args) // Execute reports the error
 	if root.TraverseChildren {
