@@ -51,14 +51,16 @@ $(BIN)/dominion-clock:
 $(BIN)/dominion-released:
 	tools/build-released.sh $(RELEASED) $(abspath $@)
 
-## packages: deb, rpm and tar.gz for each of ARCHS, and Python's wheel and deb, in dist/
+## packages: deb, rpm and tar.gz for each of ARCHS, the command line for macOS, and Python's wheel and deb, in dist/
 ARCHS = amd64 arm64
 DIST = dist
-.PHONY: packages $(ARCHS:%=bin/linux-%)
-packages: build $(ARCHS:%=bin/linux-%)
+.PHONY: packages $(ARCHS:%=bin/linux-%) $(ARCHS:%=bin/darwin-%)
+packages: build $(ARCHS:%=bin/linux-%) $(ARCHS:%=bin/darwin-%)
 	@packaging/packages.sh '$(DIST)' $(ARCHS)
 $(ARCHS:%=bin/linux-%): bin/linux-%:
 	GOOS=linux GOARCH=$* $(BUILD) -buildvcs=false -o $@/ ./cmd/...
+$(ARCHS:%=bin/darwin-%): bin/darwin-%:
+	GOOS=darwin GOARCH=$* $(BUILD) -buildvcs=false -o $@/ ./cmd/dominion
 
 ## install, uninstall: the program with units, man pages and completion, below DESTDIR and PREFIX
 PREFIX = /usr/local

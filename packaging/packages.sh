@@ -1,5 +1,5 @@
 #!/bin/sh
-# packages.sh DIST ARCH...: writes the packages of bin/linux-ARCH and of clients/python into DIST.
+# packages.sh DIST ARCH...: writes the packages of bin/linux-ARCH, bin/darwin-ARCH and clients/python into DIST.
 # One commit gives the same bytes with the same tools.
 set -eu
 umask 022
@@ -45,6 +45,11 @@ stage() {
 	done
 }
 
+# archive NAME
+archive() {
+	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$work/out/$1.tar.gz" "$1"
+}
+
 for ARCH; do
 	echo "packages: $PACKAGE_VERSION for $ARCH"
 	stage usr /usr "$@"
@@ -52,7 +57,11 @@ for ARCH; do
 	package nfpm.yaml rpm
 	name=dominion-$PACKAGE_VERSION-linux-$ARCH
 	stage "$name" /usr/local "$@"
-	tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" -czf "$work/out/$name.tar.gz" "$name"
+	archive "$name"
+	mac=dominion-$PACKAGE_VERSION-darwin-$ARCH
+	install -D -t "$work/$mac/bin" "bin/darwin-$ARCH/dominion"
+	mv "$work/$name/share" "$work/$mac/"
+	archive "$mac"
 done
 
 echo "packages: $PACKAGE_VERSION for Python"
