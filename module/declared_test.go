@@ -76,13 +76,13 @@ func TestBadDescriptions(t *testing.T) {
 		{"long", described + strings.Repeat(" ", MaxDescription), "more than 65536"},
 		{"unknown key", change(`"effect"`, `"efect"`), `unknown field "efect"`},
 		{"case", change(`"effect"`, `"Effect"`), `unknown key "Effect"`},
-		{"key twice", change(`"effect"`, `"effect": "read", "effect"`), `"effect" is there twice`},
+		{"key twice", change(`"effect"`, `"effect": "read", "effect"`), `"effect" appears twice`},
 		{"null", change(`"1.2"`, `null`), `"version" is null`},
 		{"name", change(`"disk"`, `"Disk"`), `name "Disk"`},
 		{"no doc", change(`"Disks."`, `""`), "doc: wants one line"},
 		{"doc of two lines", change(`Looks at`, `Looks\nat`), `method "check": doc`},
 		{"no methods", `{"name":"a","doc":"b","methods":[]}`, "0 methods"},
-		{"method twice", change(`"wipe"`, `"check"`), "is there twice"},
+		{"method twice", change(`"wipe"`, `"check"`), "appears twice"},
 		{"whole method name", change(`"wipe"`, `"disk.wipe"`), `method name "disk.wipe"`},
 		{"effect", change(`"read"`, `"none"`), `effect is "none"`},
 		{"time-out", change(`"0s"`, `"soon"`), `timeout is "soon"`},
@@ -156,7 +156,7 @@ func TestDeclaredRun(t *testing.T) {
 			return nil, call.Errorf(call.NotFound, "no disk")
 		}, "", call.NotFound, "no disk"},
 		{"false answer", func(context.Context, *Env, []byte) ([]byte, error) { return []byte(`{"x":1}`), nil }, "", call.Failed, `disk.check: the answer: field "x"`},
-		{"panic", func(context.Context, *Env, []byte) ([]byte, error) { panic("oh") }, "", call.Internal, "disk.check broke"},
+		{"panic", func(context.Context, *Env, []byte) ([]byte, error) { panic("oh") }, "", call.Internal, "disk.check crashed"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			m, _ := describedModule(t, func(string) RawFunc { return test.run }).Lookup("disk.check")

@@ -167,7 +167,7 @@ func checkOutput(fields []Field, depth int) error {
 		plain := Field{Name: f.Name, Type: f.Type, Doc: f.Doc, Fields: f.Fields}
 		switch {
 		case !nameShape().MatchString(f.Name) || seen[f.Name]:
-			return fmt.Errorf("output: field name %s is there twice or malformed", quote(f.Name))
+			return fmt.Errorf("output: field name %s is duplicate or malformed", quote(f.Name))
 		case !slices.Contains(outputTypes, base) || nested > maxNesting:
 			return fmt.Errorf("output: field %s: type %s; wants one of %s, or [] or map[string] of one", f.Name, quote(f.Type), strings.Join(outputTypes, ", "))
 		case !docText(f.Doc):

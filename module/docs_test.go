@@ -104,9 +104,9 @@ func page(mod module.Module, schemas []module.Schema) string {
 		if !strings.HasPrefix(s.Name, mod.Name+".") {
 			continue
 		}
-		limit := "no time-out"
+		limit := "no timeout"
 		if s.Timeout != "0s" {
-			limit = "time-out " + s.Timeout
+			limit = "timeout " + strings.Replace(s.Timeout, "m0s", "m", 1)
 		}
 		fmt.Fprintf(&b, "\n## %s\n\n%s Effect: %s; %s.\n", s.Name, s.Doc, s.Effect, limit)
 		table(&b, "Input", s.Fields, "")
@@ -144,8 +144,15 @@ func limits(f module.Field) string {
 	}
 	add("default `%s`", f.Default)
 	unit := map[string]string{"string": " bytes", "bytes": " bytes", "[]string": " entries", "map[string]string": " entries"}[f.Type]
-	add("at least %s"+unit, f.Min)
-	add("at most %s"+unit, f.Max)
+	bound := func(word, n string) {
+		if one, ok := map[string]string{" bytes": " byte", " entries": " entry"}[unit]; ok && n == "1" {
+			add(word+" %s"+one, n)
+			return
+		}
+		add(word+" %s"+unit, n)
+	}
+	bound("at least", f.Min)
+	bound("at most", f.Max)
 	add("one of %s", strings.Join(f.Enum, ", "))
 	add("of the form `%s`", strings.ReplaceAll(f.Pattern, "|", `\|`)) // a bar would end the cell
 	add("also as %s", map[string]string{"percent": "`80%`", "bytes": "`20M`", "seconds": "`5min`", "names": "`a,b`"}[f.Unit])

@@ -10,7 +10,7 @@ import (
 // ErrLater is returned by a method whose call finishes only after the agent restarts, such as a reboot.
 // The method first saves a note with Env.Keep. After the restart, MethodOptions.Resume produces the
 // answer. Until then the call is neither answered nor running.
-var ErrLater = errors.New("the call ends when the agent has been started again")
+var ErrLater = errors.New("the call ends when the agent has restarted")
 
 // MaxNote limits the note passed to Env.Keep, in bytes.
 const MaxNote = 4 << 10

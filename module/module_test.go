@@ -160,8 +160,8 @@ func TestValidateRefuses(t *testing.T) {
 		{"missing in object", `{}`, `field "name" is missing`},
 		{"unknown", `{"nome":"x"}`, `no field "nome"; known: name, count, small, `},
 		{"other case", `{"Name":"x"}`, `no field "Name"`},
-		{"twice", `{"name":"x","name":"y"}`, `"name" is there twice`},
-		{"twice by escape", `{"name":"x","n\u0061me":"y"}`, `"name" is there twice`},
+		{"twice", `{"name":"x","name":"y"}`, `"name" appears twice`},
+		{"twice by escape", `{"name":"x","n\u0061me":"y"}`, `"name" appears twice`},
 		{"twice in a map", `{"name":"x","env":{"A":"1","A":"2"}}`, `field "env": got`},
 		{"behind", `{"name":"x"} {}`, `arguments: not JSON: line 1, character 14`},
 		{"no object", `["x"]`, `want a JSON object`},
@@ -275,14 +275,14 @@ func TestRunErrors(t *testing.T) {
 		}, nil, call.Failed, "context deadline exceeded", ""},
 		{
 			"panic", func(context.Context, *Env, empty) (answer, error) { panic("secret stack") }, nil, call.Internal,
-			"m.x broke; the machine's log has the reason under call id 01000000-0000-0000-0000-000000000000", "",
+			"m.x crashed; the machine's log has the reason under call id 01000000-0000-0000-0000-000000000000", "",
 		},
 		{
 			"nil pointer", func(_ context.Context, env *Env, _ empty) (answer, error) {
 				_, err := env.Stdout.Write(nil)
 				return answer{}, err
 			},
-			nil, call.Internal, "m.x broke; the machine's log has the reason under call id 01000000-0000-0000-0000-000000000000", "",
+			nil, call.Internal, "m.x crashed; the machine's log has the reason under call id 01000000-0000-0000-0000-000000000000", "",
 		},
 		{"long and foreign text", func(context.Context, *Env, empty) (answer, error) {
 			return answer{}, errors.New("\xff" + strings.Repeat("é", 5000))

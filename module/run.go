@@ -95,7 +95,7 @@ func (m Method) internal(env *Env, what string, stack []byte) error {
 	if env.Log != nil {
 		env.Log.Error("method broke", "method", m.name, "call_id", env.Job.String(), "error", what, "stack", string(stack))
 	}
-	return call.Errorf(call.Internal, "%s broke; the machine's log has the reason under call id %s", m.name, env.Job)
+	return call.Errorf(call.Internal, "%s crashed; the machine's log has the reason under call id %s", m.name, env.Job)
 }
 
 func classify(ctx context.Context, err error) *call.Error {

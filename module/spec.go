@@ -65,7 +65,7 @@ func newSpec(s *Schema) (*spec, error) {
 	sp := &spec{method: s.Name, fields: make([]fieldSpec, len(s.Fields)), index: make(map[string]int, len(s.Fields))}
 	for i, f := range s.Fields {
 		if _, twice := sp.index[f.Name]; twice || !nameShape().MatchString(f.Name) {
-			return nil, fmt.Errorf("%s: field name %s is there twice or malformed", quote(s.Name), quote(f.Name))
+			return nil, fmt.Errorf("%s: field name %s is duplicate or malformed", quote(s.Name), quote(f.Name))
 		}
 		sp.index[f.Name] = i
 		fs, err := newFieldSpec(f)

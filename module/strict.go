@@ -144,7 +144,7 @@ func members(raw []byte) (list []member, problem string) {
 			return nil, "not JSON"
 		}
 		if seen[name] {
-			return nil, fmt.Sprintf("%s is there twice", quote(name))
+			return nil, fmt.Sprintf("%s appears twice", quote(name))
 		}
 		seen[name] = true
 		var v json.RawMessage

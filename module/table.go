@@ -31,7 +31,7 @@ func NewTable(modules []Module) (*Table, error) {
 			return nil, fmt.Errorf("module name %q: wants lower-case letters, digits and underscores, and none of %s",
 				mod.Name, strings.Join(reserved, ", "))
 		case seen[mod.Name]:
-			return nil, fmt.Errorf("module %s is there twice", mod.Name)
+			return nil, fmt.Errorf("module %s appears twice", mod.Name)
 		case mod.Doc == "":
 			return nil, fmt.Errorf("module %s has no documentation", mod.Name)
 		}
@@ -58,7 +58,7 @@ func (t *Table) add(mod Module, m Method) error {
 		return fmt.Errorf("method name %s is longer than %d bytes", m.name, call.MaxMethod)
 	}
 	if _, twice := t.methods[m.name]; twice {
-		return fmt.Errorf("method %s is there twice", m.name)
+		return fmt.Errorf("method %s appears twice", m.name)
 	}
 	m.compiled = nil // it may come from another table, under another name
 	m.missing = mod.Missing

@@ -42,7 +42,7 @@ func (f Format) Text(v any) (string, error) {
 		begin, end := bytes.Index(doc, []byte("<params>")), bytes.LastIndex(doc, []byte("</methodCall>"))
 		return escapeUnprintable(string(bytes.TrimSpace(doc[begin:end]))), nil
 	}
-	return "", fmt.Errorf("format %q: known are pretty, raw, json, yaml and xmlrpc", string(f))
+	return "", fmt.Errorf("format %q: use pretty, raw, json, yaml or xmlrpc", string(f))
 }
 
 // escapeUnprintable replaces characters that a terminal could interpret with XML character references.

@@ -97,7 +97,7 @@ func parseEntry(line string) (e Entry, why string) {
 	}
 	e.Identity = strings.ToLower(strings.TrimSpace(who))
 	if e.Identity == "" || strings.ContainsAny(e.Identity, " \t,") {
-		return e, fmt.Sprintf("%.60q is no identity", who)
+		return e, fmt.Sprintf("%.60q is not an identity", who)
 	}
 	e.Methods = strings.FieldsFunc(what, func(r rune) bool { return r == ',' || r == ' ' || r >= '\t' && r <= '\r' })
 	if len(e.Methods) == 0 {

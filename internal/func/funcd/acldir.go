@@ -116,7 +116,7 @@ func (a *ACL) say(err error) {
 		text = err.Error()
 	}
 	if text != "" && text != a.said {
-		a.log.Error("access lists of the Func face: what is wrong grants nothing", "error", text)
+		a.log.Error("access lists of the Func interface: faulty entries grant nothing", "error", text)
 	}
 	a.said = text
 }
@@ -129,7 +129,7 @@ func (a *ACL) stamps() ([]stamp, error) {
 		return nil, err
 	}
 	if !dir.IsDir() {
-		return nil, fmt.Errorf("%s is no directory", a.path)
+		return nil, fmt.Errorf("%s is not a directory", a.path)
 	}
 	if err := trusted(dir); err != nil {
 		return nil, fmt.Errorf("%s %w", a.path, err)
@@ -237,7 +237,7 @@ func readACL(root *os.Root, name string) ([]Entry, error) {
 		return nil, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, errors.New("it is no regular file")
+		return nil, errors.New("it is not a regular file")
 	}
 	if err := trusted(info); err != nil {
 		return nil, fmt.Errorf("it %w", err)

@@ -22,7 +22,7 @@ import (
 func Ask(schemas []module.Schema, name string, facts any, args []any) (method string, doc json.RawMessage, err error) {
 	mod, base, ok := split(name)
 	if !ok {
-		return "", nil, &Exception{typeNoModule, fmt.Sprintf("%q is no module and method", name)}
+		return "", nil, &Exception{typeNoModule, fmt.Sprintf("%q is not a module and a method", name)}
 	}
 	find := func(method string) int {
 		return slices.IndexFunc(schemas, func(s module.Schema) bool { return s.Name == method })

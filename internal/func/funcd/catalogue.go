@@ -26,7 +26,7 @@ func newCatalogue(modules []Module, table func() *module.Table, version string) 
 	c := &catalogue{version: version, shapes: make(map[string]*Module), table: table}
 	for _, m := range modules {
 		if c.shapes[m.Name] != nil {
-			return nil, fmt.Errorf("module %s is there twice", m.Name)
+			return nil, fmt.Errorf("module %s appears twice", m.Name)
 		}
 		c.shapes[m.Name] = &m
 	}

@@ -231,7 +231,7 @@ func (c *running) invoke(args []any) (value any, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			c.s.log.Error("method broke", "method", c.name, "call_id", c.record.ID, "error", fmt.Sprint(p), "stack", string(debug.Stack()))
-			value, err = nil, call.Errorf(call.Internal, "%s broke; the machine's log has the reason under call id %s", c.name, c.record.ID)
+			value, err = nil, call.Errorf(call.Internal, "%s crashed; the machine's log has the reason under call id %s", c.name, c.record.ID)
 		}
 	}()
 	value, err = c.method.Run(ctx, &Env{
@@ -312,7 +312,7 @@ func (s *Server) enter() error {
 	case s.slots <- struct{}{}:
 		return nil
 	case <-s.life.Done():
-		return call.Errorf(call.Unavailable, "this machine's agent shuts down")
+		return call.Errorf(call.Unavailable, "this machine's agent is shutting down")
 	}
 }
 

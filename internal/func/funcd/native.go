@@ -218,7 +218,7 @@ func toJSON(v any) (any, error) {
 		return out, nil
 	case float64:
 		if v-v != 0 {
-			return nil, fmt.Errorf("%v is no number", v)
+			return nil, fmt.Errorf("%v is not a number", v)
 		}
 	}
 	return v, nil

@@ -31,7 +31,7 @@ const AboutName = orderModule + ".about"
 // Values are those of XML-RPC, in JSON: bytes are {"base64": "…"}, and a float has a decimal point. An
 // *Exception becomes a failure with the text "TYPE: MESSAGE", plus whatever a wrapping error adds.
 func Orders(modules []Module, table func() *module.Table, facts func() []Fact) (module.Module, error) {
-	out := module.Module{Name: orderModule, Doc: "Methods with the names and shapes that Func gave them, for its command line: the arguments are one list in JSON."}
+	out := module.Module{Name: orderModule, Doc: "The methods of Func, with their old names and results, for Func's command line. The arguments are one JSON list."}
 	c, err := newCatalogue(modules, table, "")
 	if err != nil {
 		return out, err
@@ -50,7 +50,7 @@ func Orders(modules []Module, table func() *module.Table, facts func() []Fact) (
 		}
 	}
 	out.Methods = append(out.Methods, b.method("about", nil, &Method{
-		Name: "about", Doc: "Tells what every module does of itself.", Effect: module.Read,
+		Name: "about", Doc: "Lets every module describe itself.", Effect: module.Read,
 		Args: []Arg{{Name: "module"}, {Name: "what", Options: commonNames}, {Name: "word", Optional: true}},
 		Run: func(ctx context.Context, env *Env, args []any) (any, error) {
 			mod := text(args[0])
@@ -115,7 +115,7 @@ func (b orderBridge) run(ctx context.Context, env *module.Env, m *Method, raw []
 		v, err := fromJSON([]byte(in.Args))
 		list, ok := v.([]any)
 		if err != nil || !ok {
-			return nil, call.Errorf(call.Invalid, "args is no list in JSON")
+			return nil, call.Errorf(call.Invalid, "args is not a JSON list")
 		}
 		args = list
 	}

@@ -130,7 +130,7 @@ error(s.native.fields(), "exceptions.TypeError", 'native.fields: field "text" is
 error(s.native.fields("t", 10), "exceptions.TypeError", 'native.fields: field "count": got "10"; wants a whole number, 1 to 9')
 error(s.native.fields(*range(12)), "exceptions.TypeError", "fields() takes at most 9 arguments (12 given)")
 got = s.native.__getattr__("break")()
-assert got[:2] == ["REMOTE_ERROR", "func.minion.codes.FuncException"] and "broke" in got[2], got
+assert got[:2] == ["REMOTE_ERROR", "func.minion.codes.FuncException"] and "crashed" in got[2], got
 got = s.native.hang()
 assert got[2] == "time-out: it did not end within 50ms", got
 is_(fault(s.test.bigint), (1, "<type 'exceptions.OverflowError'>:int exceeds XML-RPC limits"))

@@ -92,7 +92,7 @@ type Server struct {
 // New returns a Server. It fails if a required option is missing.
 func New(opt Options) (*Server, error) {
 	if opt.Machine == "" || opt.Table == nil || opt.ACL == nil || opt.Admit == nil || opt.Record == nil {
-		return nil, errors.New("make the Func face: something that is required is missing")
+		return nil, errors.New("make the Func interface: something that is required is missing")
 	}
 	s := &Server{opt: opt, log: opt.Log, bodies: semaphore.NewWeighted(maxBodies), parked: semaphore.NewWeighted(maxParked), conns: make(map[net.Conn][sha256.Size]byte)}
 	if s.log == nil {
@@ -104,7 +104,7 @@ func New(opt Options) (*Server, error) {
 	s.life, s.end = context.WithCancel(context.Background())
 	var err error
 	if s.catalogue, err = newCatalogue(append([]Module{s.jobsModule()}, opt.Modules...), opt.Table, opt.Version); err != nil {
-		return nil, fmt.Errorf("make the Func face: %w", err)
+		return nil, fmt.Errorf("make the Func interface: %w", err)
 	}
 	s.system["system.multicall"] = &Method{
 		Name: "multicall", Doc: "Several calls, one after the other.", Args: []Arg{{Name: "calls", Type: "list"}}, Timeout: -1, Run: s.multicall,
@@ -214,7 +214,7 @@ func (s *Server) connection(c net.Conn, state http.ConnState) {
 // ServeHTTP implements http.Handler: one call.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !s.begin() {
-		closing(w, http.StatusServiceUnavailable, "this machine's agent shuts down")
+		closing(w, http.StatusServiceUnavailable, "this machine's agent is shutting down")
 		return
 	}
 	defer s.tasks.Done()

@@ -398,7 +398,7 @@ func TestNewWantsWhatItNeeds(t *testing.T) {
 	w := newWorld(t, "", nil)
 	opt := w.srv.opt
 	opt.Modules = append(opt.Modules, Module{Name: "jobs"})
-	if _, err := New(opt); err == nil || !strings.Contains(err.Error(), "jobs is there twice") {
+	if _, err := New(opt); err == nil || !strings.Contains(err.Error(), "jobs appears twice") {
 		t.Errorf("New = %v", err)
 	}
 }

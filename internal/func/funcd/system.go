@@ -198,14 +198,14 @@ func (c *catalogue) systemMethods() map[string]*Method {
 	mods := func(context.Context, *Env, []any) (any, error) {
 		return listOf(slices.Collect(maps.Keys(c.methods()))), nil
 	}
-	name := []Arg{{Name: "name", Type: "string", Doc: "whole name of a method"}}
+	name := []Arg{{Name: "name", Type: "string", Doc: "full name of a method"}}
 	return map[string]*Method{
 		"system.listMethods":     {Name: "listMethods", Doc: "Names of all methods.", Run: all},
 		"system.list_methods":    {Name: "list_methods", Doc: "Names of all methods.", Run: all},
 		"system.listModules":     {Name: "listModules", Doc: "Names of all modules.", Run: mods},
 		"system.list_modules":    {Name: "list_modules", Doc: "Names of all modules.", Run: mods},
 		"system.inventory":       {Name: "inventory", Doc: "Methods by module.", Run: c.inventory},
-		"system.grep":            {Name: "grep", Doc: "Names of modules and methods in which a word is.", Args: []Arg{{Name: "word", Type: "string"}}, Run: c.grep},
+		"system.grep":            {Name: "grep", Doc: "Names of the modules and methods that contain a word.", Args: []Arg{{Name: "word", Type: "string"}}, Run: c.grep},
 		"system.methodHelp":      {Name: "methodHelp", Doc: "What a method does.", Args: name, Run: c.methodHelp},
 		"system.methodSignature": {Name: "methodSignature", Doc: "Types of a method's result and arguments.", Args: name, Run: c.methodSignature},
 		"trait_names":            {Name: "trait_names", Doc: "Names of all methods.", Run: all},

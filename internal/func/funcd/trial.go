@@ -127,7 +127,7 @@ func echoModule() Module {
 		return Method{Name: name, Doc: "Answers with what it was given.", Effect: module.Read, Args: []Arg{a}, Run: fn}
 	}
 	return Module{
-		Name: "echo", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Says what it was told; for trying out forms.",
+		Name: "echo", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Returns its arguments; for testing forms.",
 		Methods: []Method{
 			run("string", func(_ context.Context, _ *Env, args []any) (any, error) { return xmlrpc.Text(text(args[0])), nil }),
 			run("int", func(_ context.Context, _ *Env, args []any) (any, error) {
@@ -141,7 +141,7 @@ func echoModule() Module {
 			run("options", same), run("list", same), run("hash", same), run("boolean", same),
 			run("list*", func(_ context.Context, _ *Env, args []any) (any, error) { return append([]any{}, args...), nil }),
 			{
-				Name: "run_str_log", Doc: "Takes a minute, and says how far it has come.", Effect: module.Read, Args: []Arg{{Name: "x", Type: "string"}},
+				Name: "run_str_log", Doc: "Takes a minute, and reports its progress.", Effect: module.Read, Args: []Arg{{Name: "x", Type: "string"}},
 				Timeout: 5 * time.Minute, Run: slowly,
 			},
 		},
@@ -165,7 +165,7 @@ func slowly(ctx context.Context, env *Env, args []any) (any, error) {
 
 // jobsModule reports on background calls, each only to the identity that started it.
 func (s *Server) jobsModule() Module {
-	id := []Arg{{Name: "job_id", Type: "string", Doc: "what the call in the background answered"}}
+	id := []Arg{{Name: "job_id", Type: "string", Doc: "the result of the background call"}}
 	log := func(tell func(*JobLog) []any, none []any) func(context.Context, *Env, []any) (any, error) {
 		return func(_ context.Context, env *Env, args []any) (any, error) {
 			if j := s.jobs.find(env.Caller, text(args[0])); j != nil {
@@ -175,13 +175,13 @@ func (s *Server) jobsModule() Module {
 		}
 	}
 	return Module{
-		Name: "jobs", Version: "0.0.1", APIVersion: "0.0.1", Doc: "How calls in the background fare.",
+		Name: "jobs", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the state of background calls.",
 		Methods: []Method{
-			{Name: "job_status", Doc: "Gives [0, -1] while it runs, [1, result], or [2, 0] when it is not known.", Args: id, Run: func(_ context.Context, env *Env, args []any) (any, error) {
+			{Name: "job_status", Doc: "Returns [0, -1] while it runs, [1, result], or [2, 0] when it is not known.", Args: id, Run: func(_ context.Context, env *Env, args []any) (any, error) {
 				return s.jobs.status(env.Caller, text(args[0])), nil
 			}},
-			{Name: "tail_output", Doc: "Gives its last 50 lines.", Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"})},
-			{Name: "get_progress", Doc: "Gives [done, all], [0, 0] when it does not say.", Args: id, Run: log((*JobLog).progress, []any{0, 0})},
+			{Name: "tail_output", Doc: "Returns its last 50 lines.", Args: id, Run: log((*JobLog).tail, []any{"", "no such job\n"})},
+			{Name: "get_progress", Doc: "Returns [done, all], or [0, 0] if the call reports no progress.", Args: id, Run: log((*JobLog).progress, []any{0, 0})},
 		},
 	}
 }

@@ -62,7 +62,7 @@ func keepText(n *yaml.Node, numbers bool, textKeys []string) error {
 	for i, child := range n.Content {
 		isMap, isKey := n.Kind == yaml.MappingNode, i%2 == 0
 		if isMap && isKey && (child.Kind == yaml.MappingNode || child.Kind == yaml.SequenceNode) {
-			return fmt.Errorf("line %d: a list or an object stands in the place of a key, as in a {{ variable }} that was not filled in", child.Line)
+			return fmt.Errorf("line %d: a list or an object is used as a key, as in a {{ variable }} that was not filled in", child.Line)
 		}
 		named := isMap && !isKey && slices.Contains(textKeys, n.Content[i-1].Value)
 		if err := keepText(child, numbers || named, nil); err != nil {
@@ -85,7 +85,7 @@ func read(b []byte, decode func(any) error, more func() error) (any, error) {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %v", ErrDocument, err)
 	case !errors.Is(more(), io.EOF):
-		return nil, fmt.Errorf("%w: there is something behind it", ErrDocument)
+		return nil, fmt.Errorf("%w: more text follows it", ErrDocument)
 	}
 	return toXMLRPC(v), nil
 }

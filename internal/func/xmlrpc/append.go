@@ -72,7 +72,7 @@ func (w *writer) value(v any, depth int) error {
 		return fmt.Errorf("%w: more than %d values, or %d bytes", ErrValue, MaxValues, MaxDocument)
 	}
 	if depth > MaxDepth {
-		return fmt.Errorf("%w: more than %d values within each other", ErrValue, MaxDepth)
+		return fmt.Errorf("%w: values are nested more than %d deep", ErrValue, MaxDepth)
 	}
 	w.raw("<value>")
 	if err := w.typed(v, depth); err != nil {
@@ -121,7 +121,7 @@ func (w *writer) typed(v any, depth int) error {
 		w.raw("</base64>")
 	case DateTime:
 		if !dateShape().MatchString(string(v)) {
-			return fmt.Errorf("%w: %.40q is no date and time", ErrValue, string(v))
+			return fmt.Errorf("%w: %.40q is not a date and time", ErrValue, string(v))
 		}
 		w.raw("<dateTime.iso8601>" + string(v) + "</dateTime.iso8601>")
 	case []any:

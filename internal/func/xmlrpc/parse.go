@@ -276,7 +276,7 @@ func (p *parser) value() (any, error) {
 		return nil, fmt.Errorf("more than %d values", MaxValues)
 	}
 	if p.depth++; p.depth > MaxDepth {
-		return nil, fmt.Errorf("more than %d values within each other", MaxDepth)
+		return nil, fmt.Errorf("values are nested more than %d deep", MaxDepth)
 	}
 	defer func() { p.depth-- }()
 	var bare strings.Builder
@@ -398,7 +398,7 @@ func (p *parser) member(m map[string]any) error {
 		return err
 	}
 	if _, twice := m[name]; twice || len(name) > maxMember {
-		return fmt.Errorf("member %.40q is there twice or has %d bytes", name, len(name))
+		return fmt.Errorf("member %.40q appears twice or has %d bytes", name, len(name))
 	}
 	if err := p.open("value"); err != nil {
 		return err

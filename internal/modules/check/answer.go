@@ -26,13 +26,13 @@ const (
 
 // Answer is the result of a plugin run.
 type Answer struct {
-	Exit     int          `json:"exit" doc:"its exit status; 128 and the signal's number for one that was killed"`
+	Exit     int          `json:"exit" doc:"the exit status; 128 plus the signal's number if the plugin was killed"`
 	Signal   string       `json:"signal,omitempty" doc:"the signal that killed it"`
-	State    string       `json:"state" doc:"what the status means: ok, warning, critical, or unknown, which is everything above 2 too"`
-	Text     string       `json:"text" doc:"its first line without the figures, or, when it wrote none, that of its errors"`
-	Perfdata []Figure     `json:"perfdata,omitempty" doc:"the figures behind a bar; at most 200"`
-	Stdout   module.Bytes `json:"stdout" doc:"all that it wrote, the first 64 KiB"`
-	Stderr   module.Bytes `json:"stderr,omitempty" doc:"its errors, the first 64 KiB"`
+	State    string       `json:"state" doc:"meaning of the status: ok, warning, critical, or unknown (3 and above)"`
+	Text     string       `json:"text" doc:"the first line without performance data; from standard error if there is no output"`
+	Perfdata []Figure     `json:"perfdata,omitempty" doc:"the performance data after the bar; at most 200"`
+	Stdout   module.Bytes `json:"stdout" doc:"standard output, the first 64 KiB"`
+	Stderr   module.Bytes `json:"stderr,omitempty" doc:"standard error, the first 64 KiB"`
 }
 
 // Figure is one item of a plugin's performance data: 'label'=value[unit];[warning];[critical];[min];[max].
@@ -40,10 +40,10 @@ type Figure struct {
 	Label    string  `json:"label" doc:"its name"`
 	Value    float64 `json:"value" doc:"its value"`
 	Unit     string  `json:"unit,omitempty" doc:"unit of the value, such as s, %, B or c for a counter"`
-	Warning  string  `json:"warning,omitempty" doc:"range in which it is a warning"`
-	Critical string  `json:"critical,omitempty" doc:"range in which it is critical"`
-	Min      string  `json:"min,omitempty" doc:"least value it can have"`
-	Max      string  `json:"max,omitempty" doc:"highest value it can have"`
+	Warning  string  `json:"warning,omitempty" doc:"warning range"`
+	Critical string  `json:"critical,omitempty" doc:"critical range"`
+	Min      string  `json:"min,omitempty" doc:"lowest possible value"`
+	Max      string  `json:"max,omitempty" doc:"highest possible value"`
 }
 
 // read derives State, Text and Perfdata from the exit status and the output.

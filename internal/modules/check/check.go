@@ -36,10 +36,10 @@ type Plugins struct {
 func (p Plugins) Module() module.Module {
 	return module.Module{
 		Name: "check", Missing: p.lacks,
-		Doc: "Checks by plugins of Nagios, Icinga and their kin. Which directory they are in is said in the machine's own configuration, checks_dir.",
+		Doc: "Runs plugins for Nagios, Icinga and similar systems. checks_dir in minion.yaml names their directory.",
 		Methods: []module.Method{
 			// A plugin may write files that its arguments name.
-			module.Func("run", "Runs a plugin, without a shell, as the agent's user. What a plugin finds is no failure of the call.", module.Change, p.run, module.MethodOptions{}),
+			module.Func("run", "Runs a plugin as the agent's user, without a shell. The call succeeds whatever the plugin finds.", module.Change, p.run, module.MethodOptions{}),
 			module.Func("list", "Lists the plugins.", module.Read, p.list, module.MethodOptions{}),
 		},
 	}
@@ -57,7 +57,7 @@ type listIn struct{}
 
 // List is the answer of list.
 type List struct {
-	Dir     string   `json:"dir" doc:"where they are"`
+	Dir     string   `json:"dir" doc:"the directory of the plugins"`
 	Plugins []string `json:"plugins" doc:"their names; at most 1000"`
 }
 
@@ -94,7 +94,7 @@ func (p Plugins) lacks() string {
 	if _, err := os.Stat(p.Dir); !errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}
-	return fmt.Sprintf("this machine has no directory %s: install plugins (on Debian monitoring-plugins-basic), or name where they are with checks_dir in its minion.yaml", p.Dir)
+	return fmt.Sprintf("this machine has no directory %s: install plugins (on Debian monitoring-plugins-basic), or set checks_dir in its minion.yaml", p.Dir)
 }
 
 // find returns the file of a plugin.
@@ -109,11 +109,11 @@ func (p Plugins) find(name string) (string, error) {
 		if _, err := os.Stat(p.Dir); err != nil {
 			return "", p.missing(err)
 		}
-		return "", call.Errorf(call.Failed, "there is no plugin %s in %s; check.list shows those there are", name, p.Dir)
+		return "", call.Errorf(call.Failed, "there is no plugin %s in %s; check.list shows the plugins", name, p.Dir)
 	case err != nil:
 		return "", err
 	case !info.Mode().IsRegular() || info.Mode()&0o111 == 0:
-		return "", call.Errorf(call.Failed, "%s is no program", file)
+		return "", call.Errorf(call.Failed, "%s is not a program", file)
 	}
 	return file, nil
 }

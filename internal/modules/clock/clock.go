@@ -19,21 +19,21 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "time",
-	Doc:  "The machine's clock and time zone. Nothing is changed.",
+	Doc:  "Shows the machine's clock and time zone. It changes nothing.",
 	Methods: []module.Method{
-		module.Func("status", "Tells the time, the zone, and whether the clock is kept right.", module.Read, here.status, module.MethodOptions{}),
-		module.Func("offset", "Asks a time server how far the clock is off.", module.Read, offset, module.MethodOptions{}),
+		module.Func("status", "Shows the time, the time zone, and whether the clock is synchronised.", module.Read, here.status, module.MethodOptions{}),
+		module.Func("offset", "Measures the clock's offset from a time server.", module.Read, offset, module.MethodOptions{}),
 	},
 }
 
 // Status is the answer of status.
 type Status struct {
-	Time           time.Time `json:"time" doc:"what the clock says, UTC"`
+	Time           time.Time `json:"time" doc:"the current time, in UTC"`
 	Zone           string    `json:"zone" doc:"the time zone, such as Europe/Berlin; empty when only its rules are known"`
-	Abbreviation   string    `json:"abbreviation" doc:"what the zone is called now, such as CEST"`
-	OffsetSeconds  int       `json:"offset_seconds" doc:"what the zone adds to UTC now"`
-	Synchronised   bool      `json:"synchronised" doc:"whether a program such as chrony keeps the clock right, as the kernel knows"`
-	MaxErrorMillis float64   `json:"max_error_millis,omitempty" doc:"how far it is off at most, in the opinion of that program"`
+	Abbreviation   string    `json:"abbreviation" doc:"the zone's current abbreviation, such as CEST"`
+	OffsetSeconds  int       `json:"offset_seconds" doc:"the zone's current offset from UTC"`
+	Synchronised   bool      `json:"synchronised" doc:"whether the kernel reports the clock as synchronised, for example by chrony"`
+	MaxErrorMillis float64   `json:"max_error_millis,omitempty" doc:"the largest possible error, as the time service estimates it"`
 }
 
 // machine locates the time zone files. Tests use another root.

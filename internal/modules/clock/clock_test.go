@@ -74,8 +74,8 @@ func TestOffset(t *testing.T) {
 		{"kiss of death", 0, func(_ int, r []byte) bool { r[1] = 0; copy(r[12:], "RATE"); return true }, `it says "RATE"`, 0},
 		{"not set", 0, func(_ int, r []byte) bool { r[0] |= 3 << 6; return true }, "its own clock is not set", 0},
 		{"too far", 0, func(_ int, r []byte) bool { r[1] = 16; return true }, "its own clock is not set", 0},
-		{"a client", 0, func(_ int, r []byte) bool { r[0] = 4<<3 | 3; return true }, "does not answer as a time server", 0},
-		{"no time", 0, func(_ int, r []byte) bool { clear(r[40:]); return true }, "does not answer as a time server", 0},
+		{"a client", 0, func(_ int, r []byte) bool { r[0] = 4<<3 | 3; return true }, "does not answer like a time server", 0},
+		{"no time", 0, func(_ int, r []byte) bool { clear(r[40:]); return true }, "does not answer like a time server", 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			got, err := offset(t.Context(), nil, OffsetIn{Server: "127.0.0.1", Port: server(t, test.off, test.change), Samples: 3, Seconds: 0.1})

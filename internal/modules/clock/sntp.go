@@ -20,18 +20,18 @@ import (
 type OffsetIn struct {
 	Server  string  `json:"server" doc:"the time server: a name or an address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
 	Port    int     `json:"port" doc:"its port" default:"123" min:"1" max:"65535"`
-	Samples int     `json:"samples" doc:"how often it is asked; the answer that came fastest counts" default:"3" min:"1" max:"8"`
+	Samples int     `json:"samples" doc:"number of requests; the fastest answer counts" default:"3" min:"1" max:"8"`
 	Seconds float64 `json:"seconds" doc:"how long to wait for each answer" default:"2" min:"0.01" max:"6" unit:"seconds"`
 }
 
 // Offset is the answer of offset.
 type Offset struct {
 	Server       string    `json:"server" doc:"the address that answered"`
-	OffsetMillis float64   `json:"offset_millis" doc:"what must be added to the machine's clock to get the server's"`
-	DelayMillis  float64   `json:"delay_millis" doc:"how long the answer was on its way; the offset is wrong by half of that at most"`
-	Stratum      int       `json:"stratum" doc:"how far the server is from a reference clock"`
-	ServerTime   time.Time `json:"server_time" doc:"what the server's clock said, UTC"`
-	Answers      int       `json:"answers" doc:"how many answers came"`
+	OffsetMillis float64   `json:"offset_millis" doc:"the server's time minus the machine's"`
+	DelayMillis  float64   `json:"delay_millis" doc:"round-trip time; the offset is wrong by at most half of it"`
+	Stratum      int       `json:"stratum" doc:"the server's distance from a reference clock"`
+	ServerTime   time.Time `json:"server_time" doc:"the server's time, in UTC"`
+	Answers      int       `json:"answers" doc:"number of answers"`
 }
 
 func offset(ctx context.Context, _ *module.Env, in OffsetIn) (Offset, error) {
@@ -119,7 +119,7 @@ func ask(ctx context.Context, conn net.Conn, wait time.Duration) (sample, error)
 	}
 }
 
-var errPacket = errors.New("it does not answer as a time server does")
+var errPacket = errors.New("it does not answer like a time server")
 
 // packet holds the relevant fields of a reply. Times are seconds since 1900, with 32 fractional bits.
 type packet struct {

@@ -26,13 +26,13 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "command",
-	Doc: "Run programs. When a call ends early, its program and all that this started get SIGTERM, and SIGKILL if they are still there 5 s after the call's time-out, or 1.5 s after it was cancelled. " +
-		"A process that left the program's process group is found through a cgroup of the call's own, where the agent may make one (Linux 5.7, cgroup version 2). " +
+	Doc: "Runs programs. When a call ends early, the program and its children get SIGTERM. SIGKILL follows 5 s after the timeout, or 1.5 s after a cancellation. " +
+		"Each call has its own cgroup, if the agent may create one (Linux 5.7, cgroup v2), so this includes processes that left the process group. " +
 		"If a program ends by itself, its background processes keep running, and their later output is discarded. Under systemd they also survive a restart or upgrade of the agent.",
 	Methods: []module.Method{
 		module.Func("run", "Runs a program with arguments, without a shell.", module.Change, runProgram, module.MethodOptions{}),
 		module.Func("shell", "Runs a script with a shell.", module.Change, runScript, module.MethodOptions{}),
-		module.Func("script", "Runs a script file with its interpreter; dominion script makes the arguments.", module.Change, runFile, module.MethodOptions{}),
+		module.Func("script", "Runs a script file with its interpreter. dominion script fills in the arguments.", module.Change, runFile, module.MethodOptions{}),
 	},
 }
 
@@ -40,8 +40,8 @@ var Module = module.Module{
 type Options struct {
 	Env   map[string]string `json:"env" doc:"environment variables, added to PATH, HOME, USER, LOGNAME, LANG and DOMINION_MACHINE" max:"1024" secret:"true"`
 	Dir   string            `json:"dir" doc:"working directory" default:"/" pattern:"/.*" max:"4095"`
-	User  string            `json:"user" doc:"user to run as, by name or number; the agent's when left out" max:"256"`
-	Stdin module.Bytes      `json:"stdin" doc:"what the program reads from its standard input" secret:"true"`
+	User  string            `json:"user" doc:"user to run as, by name or uid; default: the agent's user" max:"256"`
+	Stdin module.Bytes      `json:"stdin" doc:"the program's standard input" secret:"true"`
 }
 
 // RunIn is the input of run.
@@ -60,7 +60,7 @@ type ShellIn struct {
 // Result is the outcome of a program. It has either stdout or stdout_base64, and likewise for stderr. At
 // most 384 KiB of stdout and 128 KiB of stderr are kept, measured as JSON.
 type Result struct {
-	Exit         int     `json:"exit" doc:"the exit status; 128 and the signal's number for a program that was killed"`
+	Exit         int     `json:"exit" doc:"the exit status; 128 plus the signal's number if the program was killed"`
 	Signal       string  `json:"signal,omitempty" doc:"the signal that killed it, such as SIGKILL"`
 	Stdout       *string `json:"stdout,omitempty" doc:"its standard output"`
 	StdoutBase64 *string `json:"stdout_base64,omitempty" doc:"its standard output when that is not UTF-8"`

@@ -77,7 +77,7 @@ func environment(a account, machine string, more map[string]string) (list []stri
 	}
 	for k, v := range more {
 		if k == "" || strings.ContainsAny(k, "= \t\n\x00") || strings.ContainsRune(v, 0) {
-			return nil, "", call.Errorf(call.Invalid, "environment variable %q: a name needs a character, and no = or blank; neither name nor value takes a zero byte", k)
+			return nil, "", call.Errorf(call.Invalid, "environment variable %q: a name needs a character, and no = or space; neither name nor value takes a zero byte", k)
 		}
 		vars[k] = v
 	}

@@ -25,10 +25,10 @@ const MaxScript = 16 << 20
 type ScriptIn struct {
 	Name        string       `json:"name" doc:"the script's file name" required:"true" pattern:"[^/]+" max:"255"`
 	Args        []string     `json:"args" doc:"its arguments" max:"8192"`
-	Interpreter []string     `json:"interpreter" doc:"the program that reads it, looked up in PATH, and its options" required:"true" min:"1" max:"64"`
+	Interpreter []string     `json:"interpreter" doc:"the interpreter, looked up in PATH, and its options" required:"true" min:"1" max:"64"`
 	Digest      string       `json:"digest" doc:"digest of the script" required:"true" pattern:"sha256:[0-9a-f]{64}"`
 	Size        int64        `json:"size" doc:"bytes of the script" required:"true" min:"1" max:"16777216"`
-	Content     module.Bytes `json:"content" doc:"the script; when left out, the machine fetches it from the overlord" secret:"true"`
+	Content     module.Bytes `json:"content" doc:"the script; if omitted, the machine fetches it from the overlord" secret:"true"`
 	Options
 }
 

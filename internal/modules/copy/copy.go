@@ -20,7 +20,7 @@ const MethodGet = "copy.get"
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "copy",
-	Doc:  "Bring files and directories of any size to a machine, and fetch them. dominion copy and dominion fetch use it.",
+	Doc:  "Copies files and directories of any size to and from a machine. dominion copy and dominion fetch use it.",
 	Methods: []module.Method{
 		module.Func("put", "Writes the files of a manifest that the overlord has.", module.Change, put, module.MethodOptions{Timeout: -1}),
 		module.Func("get", "Sends a file, or the files of a directory, as live output.", module.Read, get, module.MethodOptions{Timeout: -1}),
@@ -29,11 +29,11 @@ var Module = module.Module{
 
 // PutIn is the input of put.
 type PutIn struct {
-	Path         string `json:"path" doc:"where the file, or what is in the directory, goes; the directory above it must exist" required:"true" pattern:"/.*" max:"4095"`
+	Path         string `json:"path" doc:"destination of the file, or of the directory's content; its parent must exist" required:"true" pattern:"/.*" max:"4095"`
 	Manifest     string `json:"manifest" doc:"digest of the manifest" required:"true" pattern:"sha256:[0-9a-f]{64}"`
 	ManifestSize int64  `json:"manifest_size" doc:"bytes of the manifest" required:"true" min:"1" max:"33554432"`
-	Checksum     bool   `json:"checksum" doc:"compare by digest also files whose size and time are equal"`
-	DryRun       bool   `json:"dry_run" doc:"only say what would change"`
+	Checksum     bool   `json:"checksum" doc:"compare digests even if size and time are equal"`
+	DryRun       bool   `json:"dry_run" doc:"only show what would change"`
 
 	// The first release refuses the following fields, so they are omitted when empty.
 
@@ -47,14 +47,14 @@ type PutIn struct {
 // PutOut is the output of put.
 type PutOut struct {
 	Changed bool  `json:"changed" doc:"whether anything but a time was changed, or would be"`
-	Written int   `json:"written" doc:"files, directories and links that were written, made or given another mode, owner or time"`
+	Written int   `json:"written" doc:"number of files, directories and links that were written, created, or given another mode, owner or time"`
 	Bytes   int64 `json:"bytes" doc:"bytes of the files that were written"`
 
 	Changes     []string `json:"changes,omitempty" doc:"one line for each path that changes, with modes and owners; with dry_run or diff only"`
 	MoreChanges int      `json:"more_changes,omitempty" doc:"how many other paths change"`
-	Diff        string   `json:"diff,omitempty" doc:"what changes in texts of at most 4 MiB, in the unified format; with dry_run or diff only"`
-	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of it that were left out"`
-	Failed      []string `json:"failed,omitempty" doc:"the first 20 files of a directory that failed, with the reasons; the other files went on"`
+	Diff        string   `json:"diff,omitempty" doc:"unified diff of text files up to 4 MiB; with dry_run or diff only"`
+	DiffCut     uint64   `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
+	Failed      []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 }
 
 // Progress is one line of live output of put.

@@ -39,7 +39,7 @@ type limited struct {
 // Write implements io.Writer.
 func (l *limited) Write(b []byte) (int, error) {
 	if int64(l.buf.Len()+len(b)) > l.max {
-		return 0, errors.New("more than it was said to be")
+		return 0, errors.New("larger than announced")
 	}
 	return l.buf.Write(b)
 }
@@ -175,7 +175,7 @@ func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
 		return &transferError{fmt.Errorf("write %s: %w", at.Path(), err)}
 	}
 	if got := blob.Digest(w.sum.Sum(nil)); got != *e.Digest {
-		return call.Errorf(call.Failed, "write %s: other bytes came than those of %s", at.Path(), e.Digest)
+		return call.Errorf(call.Failed, "write %s: the received bytes do not match %s", at.Path(), e.Digest)
 	}
 	if err := d.File.Truncate(e.Size); err != nil {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
@@ -211,7 +211,7 @@ func (p *putter) lockDraft(at *place.Place, e *blob.Entry, uid int) (*place.Draf
 			}
 			d.File.Close() // not Discard: the draft belongs to the other copy
 			if err != nil && !errors.Is(err, unix.EWOULDBLOCK) || waited > alonePatience {
-				return nil, call.Errorf(call.Busy, "write %s: another copy writes the same file at this moment", at.Path())
+				return nil, call.Errorf(call.Busy, "write %s: another copy is writing the same file", at.Path())
 			}
 		}
 		t := time.NewTimer(aloneEvery)

@@ -24,17 +24,17 @@ import (
 // GetIn is the input of get.
 type GetIn struct {
 	Path    string            `json:"path" doc:"the file, or the directory" required:"true" pattern:"/.*" max:"4095"`
-	Resume  map[string]string `json:"resume,omitempty" doc:"by the machine's name, where it goes on: OFFSET SIZE MTIME PATH of a file of which so many bytes are there; what comes before it is left out" max:"10000"`
+	Resume  map[string]string `json:"resume,omitempty" doc:"where each machine resumes, by its name: OFFSET SIZE MTIME PATH of a partly fetched file; earlier files are skipped" max:"10000"`
 	Escaped bool              `json:"escaped,omitempty" doc:"path is not UTF-8: %XX stands for each invalid byte and each percent sign"`
 }
 
 // GetOut is the output of get.
 type GetOut struct {
-	Files   int      `json:"files" doc:"files that were sent"`
+	Files   int      `json:"files" doc:"number of files sent"`
 	Bytes   int64    `json:"bytes" doc:"their bytes"`
-	LeftOut []string `json:"left_out,omitempty" doc:"links, devices and the like, which are not sent; the first of them"`
+	LeftOut []string `json:"left_out,omitempty" doc:"the first links, devices and other special files, which are not sent"`
 	More    int      `json:"more_left_out,omitempty" doc:"how many others were left out"`
-	Failed  []string `json:"failed,omitempty" doc:"the first 20 files of a directory that failed, with the reasons; the other files went on"`
+	Failed  []string `json:"failed,omitempty" doc:"the first 20 files that failed, with the reasons; the other files were copied"`
 }
 
 // Frame is the header of each file or directory in the live output of get. It is sent as a varint with the
@@ -110,7 +110,7 @@ type getter struct {
 
 func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 	if env.Stdout == nil {
-		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody takes it; use dominion fetch")
+		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody is reading it; use dominion fetch")
 	}
 	g := &getter{ctx: ctx, to: env.Stdout, buf: make([]byte, 64<<10)}
 	if text, ok := in.Resume[env.Machine]; ok {

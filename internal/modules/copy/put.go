@@ -57,7 +57,7 @@ func put(ctx context.Context, env *module.Env, in PutIn) (PutOut, error) {
 
 func (p *putter) put() error {
 	if p.env.Blob == nil {
-		return call.Errorf(call.Unavailable, "no overlord brought this call, so there is nobody to get the files from")
+		return call.Errorf(call.Unavailable, "this call did not come from an overlord, so the files cannot be fetched")
 	}
 	if err := p.lookUp(); err != nil {
 		return err
@@ -239,7 +239,7 @@ func (p *putter) manifest() (*blob.Manifest, error) {
 		return nil, err
 	}
 	if sumOf(b.buf.Bytes()) != d {
-		return nil, call.Errorf(call.Failed, "the manifest that came is not the one of %s", d)
+		return nil, call.Errorf(call.Failed, "the received manifest does not match %s", d)
 	}
 	m, err := blob.ReadManifest(&b.buf)
 	if err != nil {

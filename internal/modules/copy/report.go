@@ -119,7 +119,7 @@ func (p *putter) compare(at *place.Place, c *change) (err error) {
 		return &transferError{fmt.Errorf("compare %s: %w", p.pathOf(e), err)}
 	}
 	if sumOf(fresh.buf.Bytes()) != *e.Digest {
-		return call.Errorf(call.Failed, "compare %s: other bytes came than those of %s", p.pathOf(e), e.Digest)
+		return call.Errorf(call.Failed, "compare %s: the received bytes do not match %s", p.pathOf(e), e.Digest)
 	}
 	p.compared += e.Size
 	c.diff, c.diffCut = textdiff.Unified(p.pathOf(e), old, fresh.buf.Bytes())

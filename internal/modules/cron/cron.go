@@ -23,9 +23,9 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "cron",
-	Doc: "What cron runs. Timers of systemd are units: service.list with pattern=*.timer. " +
-		"A table, line or script that cron leaves out is listed as a problem, not as a job. Debian and its kin are judged by the rules of Debian's cron, where one bad line disables its whole table; " +
-		"other machines by those of cronie. The daemon's options, SELinux labels and PAM rules other than an account's expiry are not considered.",
+	Doc: "Lists cron jobs. For systemd timers, use service.list with pattern=*.timer. " +
+		"A table, line or script that cron skips is listed as a problem, not as a job. Debian and its derivatives follow the rules of Debian's cron, where one bad line disables its whole table; " +
+		"other machines follow those of cronie. The daemon's options, SELinux labels and PAM rules other than an account's expiry are not considered.",
 	Methods: []module.Method{
 		module.Func("list", "Lists the jobs of cron, by file.", module.Read, here.list, module.MethodOptions{}),
 	},
@@ -41,24 +41,24 @@ const (
 
 // ListIn is the input of list.
 type ListIn struct {
-	User string `json:"user" doc:"only what runs as this user" max:"256"`
+	User string `json:"user" doc:"only jobs that run as this user" max:"256"`
 }
 
 // Jobs is the answer of list.
 type Jobs struct {
-	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; 2000 at most"`
-	Cut         int      `json:"cut,omitempty" doc:"jobs that were left out"`
-	Problems    []string `json:"problems,omitempty" doc:"each table, line or script that cron leaves out or that could not be read, with the reason; 50 at most"`
-	ProblemsCut int      `json:"problems_cut,omitempty" doc:"problems that were left out"`
+	Jobs        []Job    `json:"jobs" doc:"the jobs, by file and line; at most 2000"`
+	Cut         int      `json:"cut,omitempty" doc:"number of jobs left out"`
+	Problems    []string `json:"problems,omitempty" doc:"each table, line or script that cron leaves out or that could not be read, with the reason; at most 50"`
+	ProblemsCut int      `json:"problems_cut,omitempty" doc:"number of problems left out"`
 }
 
 // Job is a command or script that cron runs.
 type Job struct {
 	File     string `json:"file" doc:"the table, or the script"`
 	Line     int    `json:"line,omitempty" doc:"line in the table"`
-	User     string `json:"user" doc:"whom it runs as"`
+	User     string `json:"user" doc:"the user that it runs as"`
 	Schedule string `json:"schedule" doc:"minute, hour, day, month and weekday, or a word such as @daily; hourly, daily, weekly or monthly for a script in a directory of that name"`
-	Command  string `json:"command" doc:"what is run, its first 200 bytes"`
+	Command  string `json:"command" doc:"the first 200 bytes of the command"`
 }
 
 // machine locates the tables. Tests use another root.

@@ -95,7 +95,7 @@ var fields = [...]field{
 func (d dialect) checkTimes(times []string) error {
 	if len(times) == 1 {
 		if !slices.Contains(nicknames, times[0]) {
-			return fmt.Errorf("%.40q is none of %s", times[0], strings.Join(nicknames, " "))
+			return fmt.Errorf("%.40q is not one of %s", times[0], strings.Join(nicknames, " "))
 		}
 		return nil
 	}

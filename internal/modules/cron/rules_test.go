@@ -39,7 +39,7 @@ var lineCases = []struct{ line, debian, cronie string }{
 	{"* * * * 8 root true\n", "no day", "no day"},
 	{"* * * * monday root true\n", "no day", "no day"},
 	{"* * * * 5#2 root true\n", "", "no day"},
-	{"@Daily root true\n", "none of", "none of"},
+	{"@Daily root true\n", "not one of", "not one of"},
 	{"@daily ghost true\n", "no user", "no user"},
 	{"* * * * * root\n", "neither", "neither"},
 	{"* * * * * root true", "no line end", "no line end"},

@@ -17,7 +17,7 @@ import (
 )
 
 type devicesIn struct {
-	All bool `json:"all" doc:"loop devices and RAM disks without anything in them too"`
+	All bool `json:"all" doc:"include empty loop devices and RAM disks"`
 }
 
 // Devices is the answer of devices.
@@ -29,16 +29,16 @@ type Devices struct {
 type Device struct {
 	Name       string   `json:"name" doc:"its name below /dev"`
 	Type       string   `json:"type" doc:"disk, partition, rom, loop, ram, raid, mapped or zram"`
-	Parent     string   `json:"parent,omitempty" doc:"of a partition: its disk"`
+	Parent     string   `json:"parent,omitempty" doc:"the disk of a partition"`
 	SizeBytes  uint64   `json:"size_bytes" doc:"its size"`
 	Sector     uint64   `json:"sector,omitempty" doc:"bytes of a logical sector"`
 	ReadOnly   bool     `json:"read_only,omitempty" doc:"it cannot be written"`
-	Removable  bool     `json:"removable,omitempty" doc:"its medium can be taken out"`
-	Rotational bool     `json:"rotational,omitempty" doc:"it says that it turns; virtual disks often say so"`
+	Removable  bool     `json:"removable,omitempty" doc:"its medium is removable"`
+	Rotational bool     `json:"rotational,omitempty" doc:"it reports spinning media, as virtual disks often do"`
 	Model      string   `json:"model,omitempty" doc:"its model"`
 	Serial     string   `json:"serial,omitempty" doc:"its serial number, where the kernel knows it"`
-	Label      string   `json:"label,omitempty" doc:"of a mapped device: its name below /dev/mapper"`
-	Holders    []string `json:"holders,omitempty" doc:"devices that are made of it"`
+	Label      string   `json:"label,omitempty" doc:"the name of a mapped device below /dev/mapper"`
+	Holders    []string `json:"holders,omitempty" doc:"devices that are built on it"`
 	Mounts     []string `json:"mounts,omitempty" doc:"where it is mounted, or [SWAP]; every disk of a btrfs has its mounts; at most 20"`
 }
 

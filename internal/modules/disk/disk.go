@@ -34,36 +34,36 @@ var Module = module.Module{
 	Name: "disk",
 	Doc:  "File systems and block devices.",
 	Methods: []module.Method{
-		module.Func("usage", "Tells how full file systems are.", module.Read, usage, module.MethodOptions{}),
+		module.Func("usage", "Shows the usage of file systems.", module.Read, usage, module.MethodOptions{}),
 		module.Func("devices", "Lists block devices and their partitions.", module.Read, devices, module.MethodOptions{}),
 	},
 }
 
 type usageIn struct {
-	Path string `json:"path" doc:"only the file system that this file or directory lies on" max:"4095"`
-	All  bool   `json:"all" doc:"those of the kernel too, which have no size"`
-	Over int    `json:"over" doc:"only file systems of which at least so much is used, of bytes or of inodes, in per cent" min:"0" max:"100" unit:"percent"`
+	Path string `json:"path" doc:"only the file system that holds this file or directory" max:"4095"`
+	All  bool   `json:"all" doc:"include the kernel's file systems, which have no size"`
+	Over int    `json:"over" doc:"only file systems that use at least this percentage of their bytes or inodes" min:"0" max:"100" unit:"percent"`
 }
 
 // Usage is the answer of usage.
 type Usage struct {
 	Filesystems []Filesystem `json:"filesystems" doc:"one mount of each file system, by mount point; at most 1000, and what fits into an answer"`
-	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not say within 2 s, or said what was wrong"`
+	Problems    []string     `json:"problems,omitempty" doc:"file systems that did not answer within 2 s, or returned an error"`
 }
 
 // Filesystem is a mounted file system.
 type Filesystem struct {
-	Mount          string `json:"mount" doc:"where it is mounted"`
-	Device         string `json:"device" doc:"what is mounted"`
+	Mount          string `json:"mount" doc:"mount point"`
+	Device         string `json:"device" doc:"the mounted device"`
 	Type           string `json:"type" doc:"its type"`
-	ReadOnly       bool   `json:"read_only,omitempty" doc:"nothing can be written there"`
+	ReadOnly       bool   `json:"read_only,omitempty" doc:"it is mounted read-only"`
 	SizeBytes      uint64 `json:"size_bytes" doc:"its size"`
-	UsedBytes      uint64 `json:"used_bytes" doc:"what is used"`
-	AvailableBytes uint64 `json:"available_bytes" doc:"what is left for users"`
-	UsedPercent    int    `json:"used_percent" doc:"used of what users could have, rounded up, as by df(1)"`
-	Inodes         uint64 `json:"inodes" doc:"its inodes; 0 when it makes them as it needs them"`
-	UsedInodes     uint64 `json:"used_inodes" doc:"inodes that are used"`
-	InodesPercent  int    `json:"inodes_percent" doc:"the same in per cent, rounded up"`
+	UsedBytes      uint64 `json:"used_bytes" doc:"used space"`
+	AvailableBytes uint64 `json:"available_bytes" doc:"space available to users"`
+	UsedPercent    int    `json:"used_percent" doc:"percentage used, rounded up, as in df(1)"`
+	Inodes         uint64 `json:"inodes" doc:"number of inodes; 0 if they are created on demand"`
+	UsedInodes     uint64 `json:"used_inodes" doc:"number of used inodes"`
+	InodesPercent  int    `json:"inodes_percent" doc:"percentage of inodes used, rounded up"`
 }
 
 // stuck is a process-wide semaphore for goroutines in statfs(2), which can hang and cannot be interrupted.
@@ -126,7 +126,7 @@ func mountOfPath(name string, mounts []mountinfo.Mount) ([]mountinfo.Mount, erro
 		}
 	}
 	if best < 0 {
-		return nil, call.Errorf(call.Failed, "%s lies on no mount that can be seen here", p.Path())
+		return nil, call.Errorf(call.Failed, "%s is not on a visible mount", p.Path())
 	}
 	return mounts[best : best+1], nil
 }

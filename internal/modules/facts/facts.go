@@ -18,7 +18,7 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "facts",
-	Doc:  "What a machine is.",
+	Doc:  "Shows the facts of a machine.",
 	Methods: []module.Method{
 		module.Func("all", "Gathers the machine's facts now.", module.Read, all, module.MethodOptions{}),
 	},
@@ -27,27 +27,27 @@ var Module = module.Module{
 // Facts describe a machine. They do not change from one second to the next.
 // At most 128 disks and 256 interfaces are listed.
 type Facts struct {
-	Hostname       string      `json:"hostname" doc:"the host name that the kernel knows"`
+	Hostname       string      `json:"hostname" doc:"the kernel's host name"`
 	OS             string      `json:"os" doc:"ID of os-release, such as debian"`
 	Version        string      `json:"version" doc:"VERSION_ID of os-release, such as 13; empty for a rolling release"`
 	Kernel         string      `json:"kernel" doc:"release of the kernel"`
-	Architecture   string      `json:"architecture" doc:"machine type as uname says it, such as x86_64"`
+	Architecture   string      `json:"architecture" doc:"machine type as in uname, such as x86_64"`
 	CPU            CPU         `json:"cpu" doc:"the processors"`
 	MemoryBytes    uint64      `json:"memory_bytes" doc:"memory that the kernel manages"`
-	MemoryGB       uint64      `json:"memory_gb" doc:"the same in units of 10^9 bytes, rounded down"`
+	MemoryGB       uint64      `json:"memory_gb" doc:"memory in units of 10^9 bytes, rounded down"`
 	SwapBytes      uint64      `json:"swap_bytes" doc:"swap space"`
 	Disks          []Disk      `json:"disks,omitempty" doc:"mounted local file systems, one mount of each, by mount point"`
-	Addresses      []string    `json:"addresses,omitempty" doc:"addresses by which others may reach the machine, sorted"`
+	Addresses      []string    `json:"addresses,omitempty" doc:"addresses at which others can reach the machine, sorted"`
 	Interfaces     []Interface `json:"interfaces,omitempty" doc:"interfaces that have such addresses, by name"`
-	Virtualisation string      `json:"virtualisation" doc:"what the machine is a guest of, such as kvm or docker; none for hardware"`
-	BootedAt       time.Time   `json:"booted_at" doc:"when the kernel started, to the second"`
+	Virtualisation string      `json:"virtualisation" doc:"the hypervisor or container, such as kvm or docker; none for hardware"`
+	BootedAt       time.Time   `json:"booted_at" doc:"boot time, to the second"`
 	AgentVersion   string      `json:"agent_version" doc:"version of the agent"`
-	Problems       []string    `json:"problems,omitempty" doc:"what could not be found out, and why"`
+	Problems       []string    `json:"problems,omitempty" doc:"facts that could not be gathered, with the reasons"`
 }
 
 // CPU describes the processors.
 type CPU struct {
-	Model string `json:"model" doc:"model of the first one"`
+	Model string `json:"model" doc:"model of the first processor"`
 	Count int    `json:"count" doc:"logical processors"`
 }
 
@@ -56,14 +56,14 @@ type Disk struct {
 	Mount      string `json:"mount" doc:"mount point"`
 	Device     string `json:"device" doc:"device, or the data set"`
 	Filesystem string `json:"filesystem" doc:"type of the file system"`
-	SizeBytes  uint64 `json:"size_bytes" doc:"its size; 0 when it did not say within its time"`
+	SizeBytes  uint64 `json:"size_bytes" doc:"its size; 0 if it did not answer in time"`
 }
 
 // Interface is a network interface.
 type Interface struct {
 	Name      string   `json:"name" doc:"name"`
-	MAC       string   `json:"mac,omitempty" doc:"hardware address"`
-	Addresses []string `json:"addresses" doc:"addresses with the length of their prefix"`
+	MAC       string   `json:"mac,omitempty" doc:"MAC address"`
+	Addresses []string `json:"addresses" doc:"addresses with their prefix lengths"`
 }
 
 // Digest returns the SHA-256 of the facts as JSON. It rounds the boot time to the minute, because the
@@ -80,7 +80,7 @@ func (f Facts) Digest() [sha256.Size]byte {
 // All is the answer of facts.all.
 type All struct {
 	Facts
-	UptimeSeconds int64 `json:"uptime_seconds" doc:"since the kernel started"`
+	UptimeSeconds int64 `json:"uptime_seconds" doc:"time since boot"`
 }
 
 type none struct{}
@@ -92,7 +92,7 @@ func all(ctx context.Context, env *module.Env, _ none) (All, error) {
 	}
 	up := int64(time.Since(f.BootedAt) / time.Second)
 	if f.BootedAt.IsZero() || up < 0 {
-		return All{}, call.Errorf(call.Failed, "the time of the kernel's start is not known")
+		return All{}, call.Errorf(call.Failed, "the boot time is not known")
 	}
 	return All{Facts: f, UptimeSeconds: up}, nil
 }

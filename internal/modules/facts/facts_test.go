@@ -169,7 +169,7 @@ func TestHungMount(t *testing.T) {
 	var f Facts
 	err := f.disks(t.Context(), limit, mounts, hang)
 	// b and c hold both places, so that d's turn does not come.
-	want := "/b: no answer within its time, /c: no answer within its time, /d: no answer within its time"
+	want := "/b: no answer in time, /c: no answer in time, /d: no answer in time"
 	if err == nil || err.Error() != want || f.Disks[0].SizeBytes != 7 || f.Disks[1].SizeBytes != 0 {
 		t.Errorf("error %v, disks %+v", err, f.Disks)
 	}

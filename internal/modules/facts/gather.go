@@ -226,7 +226,7 @@ func size(mount string) (uint64, error) {
 	return s.Blocks * uint64(s.Frsize), nil
 }
 
-var errLate = errors.New("no answer within its time")
+var errLate = errors.New("no answer in time")
 
 // bounded runs fn with a timeout, which includes the wait for a slot in stuck.
 func bounded(ctx context.Context, limit time.Duration, fn func() (uint64, error)) (uint64, error) {

@@ -11,12 +11,12 @@ import (
 )
 
 type blockIn struct {
-	Path       string `json:"path" doc:"absolute path of the file; it is made when it does not exist" required:"true" max:"4095"`
+	Path       string `json:"path" doc:"absolute path of the file; it is created if it does not exist" required:"true" max:"4095"`
 	Content    string `json:"content" doc:"lines of the block; they get the file's line ends" max:"524288" secret:"true"`
-	Name       string `json:"name" doc:"what the markers call it; a file may have several blocks" default:"dominion" min:"1" max:"128"`
-	Comment    string `json:"comment" doc:"what begins a comment in the file" default:"#" min:"1" max:"16"`
-	CommentEnd string `json:"comment_end" doc:"what ends a comment in the file" max:"16"`
-	Absent     bool   `json:"absent" doc:"take the block and its markers out"`
+	Name       string `json:"name" doc:"the block's name in the markers; a file may have several blocks" default:"dominion" min:"1" max:"128"`
+	Comment    string `json:"comment" doc:"the text that begins a comment in the file" default:"#" min:"1" max:"16"`
+	CommentEnd string `json:"comment_end" doc:"the text that ends a comment in the file" max:"16"`
+	Absent     bool   `json:"absent" doc:"remove the block and its markers"`
 	Access
 	Show
 }
@@ -30,7 +30,7 @@ func block(ctx context.Context, env *module.Env, in blockIn) (Result, error) {
 		}
 	}
 	if in.Absent && in.Content != "" {
-		return Result{}, call.Errorf(call.Invalid, "fields absent and content: only one of them")
+		return Result{}, call.Errorf(call.Invalid, "fields absent and content exclude each other")
 	}
 	for l := range strings.Lines(in.Content) {
 		if s := strings.TrimSpace(l); s == begins || s == ends {

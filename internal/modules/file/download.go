@@ -17,20 +17,20 @@ import (
 )
 
 type downloadIn struct {
-	URL  string `json:"url" doc:"where it is, by https or http; a password in it is seen by everybody who sees the order" required:"true" pattern:"https?://.*" max:"4095"`
+	URL  string `json:"url" doc:"https or http URL; everybody who sees the order sees a password in it" required:"true" pattern:"https?://.*" max:"4095"`
 	Path string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
 	Access
-	SHA256 string `json:"sha256" doc:"the digest that it must have, in hexadecimal: whoever answers for the URL can give no other file; nothing is fetched when the file has it already" pattern:"([0-9a-f]{64})?"`
-	Limit  int64  `json:"limit" doc:"most bytes that it may have" default:"1073741824" min:"1" unit:"bytes"`
-	DryRun bool   `json:"dry_run" doc:"fetch it, and only say what would change"`
+	SHA256 string `json:"sha256" doc:"the required digest, in hexadecimal; nothing is fetched if the file already has it" pattern:"([0-9a-f]{64})?"`
+	Limit  int64  `json:"limit" doc:"maximum size in bytes" default:"1073741824" min:"1" unit:"bytes"`
+	DryRun bool   `json:"dry_run" doc:"fetch it, and only show what would change"`
 }
 
 // Downloaded is the answer of download.
 type Downloaded struct {
 	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
-	Created bool   `json:"created,omitempty" doc:"there was no such file"`
-	Size    int64  `json:"size" doc:"bytes that the file has now, or would have"`
-	SHA256  string `json:"sha256" doc:"digest of its content then, in hexadecimal"`
+	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
+	Size    int64  `json:"size" doc:"the file's new size in bytes"`
+	SHA256  string `json:"sha256" doc:"digest of the new content, in hexadecimal"`
 }
 
 // downloadTime is enough for a file of the default limit at 5 Mbit/s.
@@ -74,7 +74,7 @@ func (w web) download(ctx context.Context, env *module.Env, in downloadIn) (Down
 		return Downloaded{}, err
 	}
 	if in.SHA256 != "" && out.SHA256 != in.SHA256 {
-		return Downloaded{}, call.Errorf(call.Failed, "what %s gives has the digest %s; want %s", redacted(in.URL), out.SHA256, in.SHA256)
+		return Downloaded{}, call.Errorf(call.Failed, "the file at %s has the digest %s; want %s", redacted(in.URL), out.SHA256, in.SHA256)
 	}
 	out.Changed = out.Created || out.SHA256 != old || d.differs(e.info)
 	if !out.Changed || in.DryRun {
@@ -104,7 +104,7 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	if answer.StatusCode != http.StatusOK {
 		return 0, "", call.Errorf(call.Failed, "%s answers %s", redacted(from), answer.Status)
 	}
-	large := call.Errorf(call.Failed, "%s gives more than %d bytes; limit=… lets it be larger", redacted(from), limit)
+	large := call.Errorf(call.Failed, "%s has more than %d bytes; raise it with limit=…", redacted(from), limit)
 	if answer.ContentLength > limit {
 		return 0, "", large
 	}
@@ -114,7 +114,7 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 	case err != nil && ctx.Err() != nil:
 		return 0, "", context.Cause(ctx)
 	case err != nil:
-		return 0, "", call.Errorf(call.Failed, "fetch %s, of which %d bytes came: %v", redacted(from), size, err)
+		return 0, "", call.Errorf(call.Failed, "fetch %s, after %d bytes: %v", redacted(from), size, err)
 	case size > limit:
 		return 0, "", large
 	}
@@ -124,10 +124,10 @@ func (w web) fetch(ctx context.Context, from string, limit int64, to io.Writer) 
 // checkRedirect is the redirect policy. It refuses to go from https to http, where anyone on the path could answer.
 func checkRedirect(next *http.Request, before []*http.Request) error {
 	if next.URL.Scheme != "https" && before[len(before)-1].URL.Scheme == "https" {
-		return errors.New("it leads from https to http, which is not followed")
+		return errors.New("it redirects from https to http, which is not followed")
 	}
 	if len(before) >= 10 {
-		return errors.New("it leads on and on")
+		return errors.New("it redirects too often")
 	}
 	return nil
 }

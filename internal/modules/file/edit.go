@@ -21,11 +21,11 @@ import (
 // Result is the answer of methods that change a file's content.
 type Result struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	Created bool   `json:"created,omitempty" doc:"there was no such file"`
-	Size    int64  `json:"size" doc:"bytes that the file has now, or would have"`
-	SHA256  string `json:"sha256,omitempty" doc:"digest of its content then, in hexadecimal; left out by append with in_place"`
-	Diff    string `json:"diff,omitempty" doc:"what changes in a text of at most 4 MiB, in the unified format; with dry_run or diff only"`
-	DiffCut uint64 `json:"diff_cut,omitempty" doc:"bytes of it that were left out"`
+	Created bool   `json:"created,omitempty" doc:"the file did not exist before"`
+	Size    int64  `json:"size" doc:"the file's new size in bytes"`
+	SHA256  string `json:"sha256,omitempty" doc:"digest of the new content, in hexadecimal; missing for append with in_place"`
+	Diff    string `json:"diff,omitempty" doc:"unified diff of a text up to 4 MiB; with dry_run or diff only"`
+	DiffCut uint64 `json:"diff_cut,omitempty" doc:"bytes of the diff that were left out"`
 }
 
 // Show is the input of methods that can show what they change.
@@ -131,7 +131,7 @@ func (e *edit) commit(d resolvedAccess, fresh bool, fill func(to io.Writer) erro
 
 type writeIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"what the file shall have" required:"true" secret:"true"`
+	Content module.Bytes `json:"content" doc:"the new content" required:"true" secret:"true"`
 	Access
 	New    bool   `json:"new" doc:"only write a file that does not exist yet"`
 	SHA256 string `json:"sha256" doc:"only replace a file with this digest, in hexadecimal" pattern:"([0-9a-f]{64})?"`
@@ -191,15 +191,15 @@ func (e *edit) digest(ctx context.Context) (string, error) {
 
 type appendIn struct {
 	Path    string       `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Content module.Bytes `json:"content" doc:"what is added" required:"true" secret:"true"`
-	Once    bool         `json:"once" doc:"add whole lines with the file's line ends, and nothing when the file has them already, one after the other"`
-	InPlace bool         `json:"in_place" doc:"write to the file itself, which a program may hold open, not to a copy that takes its place; a reader can see the addition in parts, and who loses power too"`
+	Content module.Bytes `json:"content" doc:"the content to append" required:"true" secret:"true"`
+	Once    bool         `json:"once" doc:"append whole lines with the file's line ends, unless the file already has them in this order"`
+	InPlace bool         `json:"in_place" doc:"write to the file itself, which a program may hold open, instead of replacing it; readers, or a power cut, may see a partial write"`
 	Show
 }
 
 func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 	if in.InPlace && in.Once {
-		return Result{}, call.Errorf(call.Invalid, "fields once and in_place: only one of them")
+		return Result{}, call.Errorf(call.Invalid, "fields once and in_place exclude each other")
 	}
 	e, err := begin(in.Path)
 	if err != nil {
@@ -226,7 +226,7 @@ func appendTo(ctx context.Context, _ *module.Env, in appendIn) (Result, error) {
 // copyAndAdd appends to a file that is too large to edit in memory.
 func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 	if e.info.Size() > maxCopy {
-		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; more than %d are only added to with in_place", e.place.Path(), e.info.Size(), maxCopy)
+		return Result{}, call.Errorf(call.Failed, "%s has %d bytes; above %d, appending needs in_place", e.place.Path(), e.info.Size(), maxCopy)
 	}
 	out := Result{Changed: len(in.Content) > 0}
 	h := sha256.New()
@@ -258,7 +258,7 @@ func (e *edit) copyAndAdd(ctx context.Context, in appendIn) (Result, error) {
 // inPlace appends to the file itself, with a single O_APPEND write.
 func (e *edit) inPlace(in appendIn) (Result, error) {
 	if e.old == nil {
-		return Result{}, call.Errorf(call.Failed, "%s does not exist; in_place is for files that do", e.place.Path())
+		return Result{}, call.Errorf(call.Failed, "%s does not exist; in_place needs an existing file", e.place.Path())
 	}
 	if err := checkHardLinks(e.place, e.info); err != nil {
 		return Result{}, err

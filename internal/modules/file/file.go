@@ -30,28 +30,28 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "file",
-	Doc: "Files and directories. A symbolic link is followed only when it and all directories on the way to it belong to root or the agent's user and nobody else can write there. " +
-		"Devices, FIFOs and sockets are never opened. A file is replaced as a whole: it keeps owner, group, mode without setuid and setgid, and extended attributes where the file system lets it.",
+	Doc: "Manages files and directories. A symbolic link is followed only if it and all directories above it belong to root or the agent's user, and nobody else can write to them. " +
+		"Devices, FIFOs and sockets are never opened. A file is replaced atomically. It keeps its owner, group, mode without setuid and setgid, and extended attributes if the file system allows it.",
 	Methods: []module.Method{
-		module.Func("stat", "Tells about a file, a directory or anything else that has a name.", module.Read, stat, module.MethodOptions{}),
+		module.Func("stat", "Shows the metadata of a file, directory or link.", module.Read, stat, module.MethodOptions{}),
 		module.Func("list", "Lists a directory.", module.Read, list, module.MethodOptions{}),
-		module.Func("checksum", "Gives the digest of a regular file.", module.Read, checksum, module.MethodOptions{}),
+		module.Func("checksum", "Returns the digest of a regular file.", module.Read, checksum, module.MethodOptions{}),
 		module.Func("read", "Reads a regular file, or a part of it.", module.Read, read, module.MethodOptions{}),
-		module.Func("write", "Puts a file in place, as a whole.", module.Change, write, module.MethodOptions{}),
-		module.Func("download", "Fetches a file from a URL and puts it in place, as a whole. Proxies are those of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change, internet.download, downloadTime),
-		module.Func("append", "Adds to the end of a file.", module.Change, appendTo, module.MethodOptions{}),
+		module.Func("write", "Writes a file atomically.", module.Change, write, module.MethodOptions{}),
+		module.Func("download", "Downloads a file and writes it atomically. It uses the proxies of the agent's environment (https_proxy, http_proxy, no_proxy).", module.Change, internet.download, downloadTime),
+		module.Func("append", "Appends to a file.", module.Change, appendTo, module.MethodOptions{}),
 		module.Func("block", "Keeps a block of lines between two markers in a text file.", module.Change, block, module.MethodOptions{}),
 		module.Func("remove", "Removes a file or a directory.", module.Destroy, remove, module.MethodOptions{}),
-		module.Func("mkdir", "Makes a directory.", module.Change, mkdir, module.MethodOptions{}),
+		module.Func("mkdir", "Creates a directory.", module.Change, mkdir, module.MethodOptions{}),
 		module.Func("chmod", "Sets the mode of a file or directory.", module.Change, chmod, module.MethodOptions{}),
 		module.Func("chown", "Sets owner and group of a file or directory.", module.Change, chown, module.MethodOptions{}),
-		module.Func("link", "Makes a symbolic or hard link.", module.Change, link, module.MethodOptions{}),
+		module.Func("link", "Creates a symbolic or hard link.", module.Change, link, module.MethodOptions{}),
 	},
 }
 
 // Plan is an input of every method that changes something.
 type Plan struct {
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Access is the input of methods that set a file's mode or owner.
@@ -189,7 +189,7 @@ func dirOrFile(p *place.Place) (*os.File, fs.FileInfo, error) {
 // created this link.
 func checkHardLinks(p *place.Place, info fs.FileInfo) error {
 	if n := place.Links(info); n > 1 && !p.Trusted {
-		return call.Errorf(call.Denied, "%s has %d names, and others can write to directories on the way to this one: it could be anybody's file", p.Path(), n)
+		return call.Errorf(call.Denied, "%s has %d hard links, and others can write to directories above it: it could be anybody's file", p.Path(), n)
 	}
 	return nil
 }

@@ -241,7 +241,7 @@ func TestAppend(t *testing.T) {
 		step{"append", `{"path":"$D/f","content":"!","in_place":true}`, `{"changed":true,"size":12}`, ""},
 		step{"append", `{"path":"$D/f","content":"!","in_place":true,"dry_run":true}`, `{"changed":true,"size":13}`, ""},
 		step{"append", `{"path":"$D/none","content":"!","in_place":true}`, "", "does not exist"},
-		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, "", "only one of them"},
+		step{"append", `{"path":"$D/f","content":"!","in_place":true,"once":true}`, "", "exclude each other"},
 		step{"append", `{"path":"$D/big","content":"yz"}`, `"changed":true,"size":4194307,"sha256":"`, ""},
 		step{"append", `{"path":"$D/big","content":"yz","once":true}`, "", "too large"},
 	)
@@ -287,7 +287,7 @@ func TestBlock(t *testing.T) {
 		step{"block", `{"path":"$D/new","content":"x","mode":"0600"}`, `"created":true`, ""},
 		step{"block", `{"path":"$D/f","content":"# END dominion"}`, "", "is a marker"},
 		step{"block", `{"path":"$D/f","name":"a\nb"}`, "", "cannot be in a marker"},
-		step{"block", `{"path":"$D/f","absent":true,"content":"x"}`, "", "only one of them"},
+		step{"block", `{"path":"$D/f","absent":true,"content":"x"}`, "", "exclude each other"},
 	)
 	for name, text := range map[string]string{
 		"open": "# BEGIN dominion\n", "closed": "# END dominion\n", "twice": "# BEGIN dominion\n# BEGIN dominion\n# END dominion\n",

@@ -24,13 +24,13 @@ type Info struct {
 	Kind     string    `json:"kind" doc:"file, directory, link, fifo, socket or device"`
 	Size     int64     `json:"size" doc:"bytes"`
 	Mode     string    `json:"mode" doc:"permissions in octal, four digits"`
-	User     string    `json:"user" doc:"owner; the number when there is no name"`
-	Group    string    `json:"group" doc:"group; the number when there is no name"`
-	UID      uint32    `json:"uid" doc:"number of the owner"`
-	GID      uint32    `json:"gid" doc:"number of the group"`
+	User     string    `json:"user" doc:"owner; the uid if it has no name"`
+	Group    string    `json:"group" doc:"group; the gid if it has no name"`
+	UID      uint32    `json:"uid" doc:"uid of the owner"`
+	GID      uint32    `json:"gid" doc:"gid of the group"`
 	Modified time.Time `json:"modified" doc:"when its content was last changed"`
-	Links    uint64    `json:"links" doc:"names that it has"`
-	Target   string    `json:"target,omitempty" doc:"of a symbolic link: what it says"`
+	Links    uint64    `json:"links" doc:"number of hard links"`
+	Target   string    `json:"target,omitempty" doc:"the target of a symbolic link"`
 }
 
 var kinds = map[fs.FileMode]string{0: "file", fs.ModeDir: "directory", fs.ModeSymlink: "link", fs.ModeNamedPipe: "fifo", fs.ModeSocket: "socket"}
@@ -49,14 +49,14 @@ func describe(info fs.FileInfo) Info {
 
 type statIn struct {
 	Path   string `json:"path" doc:"its absolute path" required:"true" max:"4095"`
-	Follow bool   `json:"follow" doc:"of a symbolic link that may be followed: tell about what it leads to"`
+	Follow bool   `json:"follow" doc:"show the target of a symbolic link, if the link may be followed"`
 }
 
 // Stat is the answer of stat.
 type Stat struct {
-	Exists bool   `json:"exists" doc:"whether there is anything of that name"`
-	Path   string `json:"path,omitempty" doc:"where it is, links on the way resolved"`
-	Info   *Info  `json:"info,omitempty" doc:"what it is"`
+	Exists bool   `json:"exists" doc:"whether the path exists"`
+	Path   string `json:"path,omitempty" doc:"the path, with links resolved"`
+	Info   *Info  `json:"info,omitempty" doc:"its metadata"`
 }
 
 func stat(ctx context.Context, env *module.Env, in statIn) (Stat, error) {
@@ -96,9 +96,9 @@ func text(s string) string { return strings.ToValidUTF8(s, string(utf8.RuneError
 
 type listIn struct {
 	Path  string `json:"path" doc:"absolute path of the directory" required:"true" max:"4095"`
-	Match string `json:"match" doc:"list only names that match this pattern, in which * is any text, ? any character and [a-z] one of these" max:"255"`
-	After string `json:"after" doc:"list only names that come after this one, for the next page" max:"255"`
-	Limit int    `json:"limit" doc:"most entries to give" default:"500" min:"1" max:"2000"`
+	Match string `json:"match" doc:"only names that match this glob, with *, ? and [a-z]" max:"255"`
+	After string `json:"after" doc:"only names after this one, for the next page" max:"255"`
+	Limit int    `json:"limit" doc:"maximum number of entries" default:"500" min:"1" max:"2000"`
 }
 
 // Entry is one name in a directory.
@@ -109,7 +109,7 @@ type Entry struct {
 
 // List is the answer of list.
 type List struct {
-	Entries []Entry `json:"entries" doc:"what is in it, by name"`
+	Entries []Entry `json:"entries" doc:"the entries, by name"`
 	More    bool    `json:"more,omitempty" doc:"there are more names after the last one"`
 }
 

@@ -16,9 +16,9 @@ import (
 
 type linkIn struct {
 	Path    string `json:"path" doc:"absolute path of the new link" required:"true" max:"4095"`
-	Target  string `json:"target" doc:"what it leads to: any text for a symbolic link, the absolute path of a regular file for a hard one" required:"true" min:"1" max:"4095"`
-	Hard    bool   `json:"hard" doc:"make a hard link"`
-	Replace bool   `json:"replace" doc:"take the place of another link or a regular file"`
+	Target  string `json:"target" doc:"the link's target: any text for a symbolic link, or the absolute path of a regular file for a hard link" required:"true" min:"1" max:"4095"`
+	Hard    bool   `json:"hard" doc:"create a hard link"`
+	Replace bool   `json:"replace" doc:"replace another link or a regular file"`
 	Plan
 }
 
@@ -43,7 +43,7 @@ func link(_ context.Context, _ *module.Env, in linkIn) (Made, error) {
 		return Made{}, err
 	}
 	if taken && !in.Replace {
-		return Made{}, call.Errorf(call.Conflict, "%s exists; replace=true takes its place", p.Path())
+		return Made{}, call.Errorf(call.Conflict, "%s exists; replace=true replaces it", p.Path())
 	}
 	if in.DryRun {
 		return Made{Changed: true}, nil

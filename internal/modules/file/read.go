@@ -20,12 +20,12 @@ import (
 
 type checksumIn struct {
 	Path      string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Algorithm string `json:"algorithm" doc:"how; sha1 and md5 prove nothing against an attacker" default:"sha256" enum:"sha256,sha512,sha1,md5"`
+	Algorithm string `json:"algorithm" doc:"the hash function; sha1 and md5 prove nothing against an attacker" default:"sha256" enum:"sha256,sha512,sha1,md5"`
 }
 
 // Checksum is the answer of checksum.
 type Checksum struct {
-	Digest string `json:"digest" doc:"in hexadecimal"`
+	Digest string `json:"digest" doc:"the digest, in hexadecimal"`
 	Size   int64  `json:"size" doc:"bytes read"`
 }
 
@@ -54,17 +54,17 @@ func checksum(ctx context.Context, _ *module.Env, in checksumIn) (Checksum, erro
 
 type readIn struct {
 	Path   string `json:"path" doc:"absolute path of the file" required:"true" max:"4095"`
-	Offset int64  `json:"offset" doc:"first byte to read; below 0, counted from the end" unit:"bytes"`
-	Limit  int    `json:"limit" doc:"most bytes to read; fewer come when they would not fit into an answer" default:"262144" min:"1" max:"524288" unit:"bytes"`
+	Offset int64  `json:"offset" doc:"first byte to read; a negative value counts from the end" unit:"bytes"`
+	Limit  int    `json:"limit" doc:"maximum number of bytes; fewer if they do not fit into an answer" default:"262144" min:"1" max:"524288" unit:"bytes"`
 }
 
 // Content is the answer of read.
 type Content struct {
-	Content module.Bytes `json:"content" doc:"what was read"`
-	Offset  int64        `json:"offset" doc:"where that begins"`
-	Next    int64        `json:"next" doc:"where to read on"`
-	Size    int64        `json:"size" doc:"bytes that the file has; below /proc and /sys it is right only with the last bytes, or with an offset below 0"`
-	End     bool         `json:"end" doc:"nothing follows"`
+	Content module.Bytes `json:"content" doc:"the bytes read"`
+	Offset  int64        `json:"offset" doc:"offset of the content"`
+	Next    int64        `json:"next" doc:"offset for the next read"`
+	Size    int64        `json:"size" doc:"size of the file; below /proc and /sys, it is right only at the end or with a negative offset"`
+	End     bool         `json:"end" doc:"the end of the file was reached"`
 }
 
 func read(ctx context.Context, _ *module.Env, in readIn) (Content, error) {

@@ -22,15 +22,15 @@ import (
 const maxDepth = 512
 
 type removeIn struct {
-	Path      string `json:"path" doc:"absolute path; of a symbolic link, the link itself is removed" required:"true" max:"4095"`
-	Recursive bool   `json:"recursive" doc:"remove a directory with all that is in it, unless something is mounted in it"`
+	Path      string `json:"path" doc:"absolute path; a symbolic link is removed, not its target" required:"true" max:"4095"`
+	Recursive bool   `json:"recursive" doc:"remove a directory with its content, unless it contains a mount"`
 	Plan
 }
 
 // Removed is the answer of remove.
 type Removed struct {
 	Changed bool `json:"changed" doc:"whether anything was removed, or would be"`
-	Removed int  `json:"removed" doc:"number of names that were removed, or would be"`
+	Removed int  `json:"removed" doc:"number of entries that were removed, or would be"`
 }
 
 func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
@@ -43,7 +43,7 @@ func remove(ctx context.Context, _ *module.Env, in removeIn) (Removed, error) {
 	}
 	defer p.Close()
 	if p.Base == "." {
-		return Removed{}, call.Errorf(call.Denied, "%s: the root directory is not removed, nor what is named by . or .. at the end", in.Path)
+		return Removed{}, call.Errorf(call.Denied, "%s: cannot remove the root directory, or a path that ends in . or ..", in.Path)
 	}
 	if _, err := p.Lstat(); missing(err) {
 		return Removed{}, nil
@@ -131,7 +131,7 @@ func (r *remover) remove(ctx context.Context, p *place.Place, depth int) error {
 // contents empties a directory.
 func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error {
 	if depth > maxDepth {
-		return call.Errorf(call.Failed, "%s: directories lie deeper than %d", p.Path(), maxDepth)
+		return call.Errorf(call.Failed, "%s: directories are nested deeper than %d", p.Path(), maxDepth)
 	}
 	dir, err := p.Directory()
 	if missing(err) {
@@ -156,7 +156,7 @@ func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error
 	for {
 		names, err := f.Readdirnames(512)
 		if len(names) > 0 && !r.recursive {
-			return call.Errorf(call.Failed, "%s is not empty; recursive=true removes what is in it", p.Path())
+			return call.Errorf(call.Failed, "%s is not empty; recursive=true removes its content", p.Path())
 		}
 		for _, name := range names {
 			child, err := place.In(dir, name)
@@ -179,7 +179,7 @@ func (r *remover) contents(ctx context.Context, p *place.Place, depth int) error
 type mkdirIn struct {
 	Path string `json:"path" doc:"absolute path of the directory" required:"true" max:"4095"`
 	Access
-	Parents bool `json:"parents" doc:"make the directories above it too, with mode 0755"`
+	Parents bool `json:"parents" doc:"also create the parent directories, with mode 0755"`
 	Plan
 }
 

@@ -17,15 +17,15 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "group",
-	Doc: "Groups of the machine's own, those of /etc/group, changed with the programs of the shadow suite. Groups of a directory service are not shown. " +
+	Doc: "Manages the local groups in /etc/group with the programs of the shadow suite. Groups of a directory service are not shown. " +
 		"An existing group may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
 	Methods: []module.Method{
-		module.Func("list", "Lists groups, by number.", module.Read, here.list, module.MethodOptions{}),
-		module.Func("add", "Makes a group if it is not there.", module.Change, here.add, module.MethodOptions{}),
-		module.Func("modify", "Changes the name or number of a group; what is left out stays as it is.", module.Change, here.modify, module.MethodOptions{}),
-		module.Func("remove", "Removes a group; not one that is the primary group of a user.", module.Destroy, here.remove, module.MethodOptions{}),
-		module.Func("join", "Makes users members of a group, also users of a directory service.", module.Change, here.join, module.MethodOptions{}),
-		module.Func("leave", "Ends that users are members of a group.", module.Change, here.leave, module.MethodOptions{}),
+		module.Func("list", "Lists groups, by gid.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("add", "Creates a group if it does not exist.", module.Change, here.add, module.MethodOptions{}),
+		module.Func("modify", "Changes the name or gid of a group. Omitted fields stay as they are.", module.Change, here.modify, module.MethodOptions{}),
+		module.Func("remove", "Removes a group, unless it is a user's primary group.", module.Destroy, here.remove, module.MethodOptions{}),
+		module.Func("join", "Adds users to a group, including users of a directory service.", module.Change, here.join, module.MethodOptions{}),
+		module.Func("leave", "Removes users from a group.", module.Change, here.leave, module.MethodOptions{}),
 	},
 }
 
@@ -38,21 +38,21 @@ var here machine
 // ListIn is the input of list.
 type ListIn struct {
 	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
-	GID     int64  `json:"gid" doc:"only groups with this number; -1: with any" default:"-1" min:"-1" max:"4294967294"`
+	GID     int64  `json:"gid" doc:"only groups with this gid; -1: any" default:"-1" min:"-1" max:"4294967294"`
 }
 
 // Groups is the answer of list.
 type Groups struct {
-	Groups []Group `json:"groups" doc:"the groups, by number; 5000 at most"`
-	Cut    int     `json:"cut,omitempty" doc:"groups that were left out"`
+	Groups []Group `json:"groups" doc:"the groups, by gid; at most 5000"`
+	Cut    int     `json:"cut,omitempty" doc:"number of groups left out"`
 }
 
 // Group is a local group with its members.
 type Group struct {
 	Name    string   `json:"name" doc:"its name"`
-	GID     uint32   `json:"gid" doc:"its number"`
-	Members []string `json:"members,omitempty" doc:"users for whom it is not the primary group"`
-	Primary []string `json:"primary,omitempty" doc:"users for whom it is"`
+	GID     uint32   `json:"gid" doc:"its gid"`
+	Members []string `json:"members,omitempty" doc:"users who have it as a supplementary group"`
+	Primary []string `json:"primary,omitempty" doc:"users who have it as their primary group"`
 }
 
 func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Groups, error) {
@@ -89,18 +89,18 @@ func (m machine) list(_ context.Context, _ *module.Env, in ListIn) (Groups, erro
 // AddIn is the input of add.
 type AddIn struct {
 	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	GID    int64  `json:"gid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
-	Shared bool   `json:"shared" doc:"with gid: another group may have that number, too"`
-	System bool   `json:"system" doc:"take a number from the range of the system's own"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	GID    int64  `json:"gid" doc:"its gid; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
+	Shared bool   `json:"shared" doc:"with gid: allow a gid that another group has"`
+	System bool   `json:"system" doc:"take a gid from the system range"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // Changed is the answer of methods that change a group.
 type Changed struct {
 	Name    string   `json:"name" doc:"the group"`
 	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
-	GID     *uint32  `json:"gid,omitempty" doc:"its number; missing when it is not known yet"`
-	Users   []string `json:"users,omitempty" doc:"users who became members, or are no members any more"`
+	GID     *uint32  `json:"gid,omitempty" doc:"its gid; missing if it is not known yet"`
+	Users   []string `json:"users,omitempty" doc:"users who were added or removed"`
 }
 
 func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
@@ -110,7 +110,7 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 	}
 	if ok {
 		if in.GID >= 0 && int64(g.GID) != in.GID {
-			return Changed{}, call.Errorf(call.Failed, "group %s is there and has number %d", in.Name, g.GID)
+			return Changed{}, call.Errorf(call.Failed, "group %s already exists with gid %d", in.Name, g.GID)
 		}
 		return Changed{Name: in.Name, GID: new(g.GID)}, nil
 	}
@@ -156,7 +156,7 @@ func (m machine) number(gid int64, shared bool) ([]string, error) {
 		return nil, fmt.Errorf("read groups: %w", err)
 	}
 	if i := slices.IndexFunc(groups, func(g account.Group) bool { return int64(g.GID) == gid }); i >= 0 {
-		return nil, call.Errorf(call.Failed, "number %d is that of group %s", gid, groups[i].Name)
+		return nil, call.Errorf(call.Failed, "gid %d belongs to group %s", gid, groups[i].Name)
 	}
 	return args, nil
 }
@@ -165,9 +165,9 @@ func (m machine) number(gid int64, shared bool) ([]string, error) {
 type ModifyIn struct {
 	Name    string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	NewName string `json:"new_name" doc:"its new name" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	GID     int64  `json:"gid" doc:"its new number; -1: as it is. Files keep the old one" default:"-1" min:"-1" max:"4294967294"`
-	Shared  bool   `json:"shared" doc:"with gid: another group may have that number, too"`
-	DryRun  bool   `json:"dry_run" doc:"only say what would change"`
+	GID     int64  `json:"gid" doc:"its new gid; -1: unchanged. Files keep the old one" default:"-1" min:"-1" max:"4294967294"`
+	Shared  bool   `json:"shared" doc:"with gid: allow a gid that another group has"`
+	DryRun  bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
@@ -186,7 +186,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 	if in.NewName != "" && in.NewName != g.Name {
 		_, ok, err := m.FindGroup(in.NewName)
 		if err == nil && ok {
-			err = call.Errorf(call.Failed, "there is a group %s already", in.NewName)
+			err = call.Errorf(call.Failed, "group %s already exists", in.NewName)
 		}
 		if err != nil {
 			return out, err
@@ -209,7 +209,7 @@ func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Chan
 // RemoveIn is the input of remove.
 type RemoveIn struct {
 	Name   string `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
@@ -236,7 +236,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 type MembersIn struct {
 	Name   string   `json:"name" doc:"the group" required:"true" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Users  []string `json:"users" doc:"the users" required:"true" min:"1" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
-	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+	DryRun bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) join(ctx context.Context, env *module.Env, in MembersIn) (Changed, error) {

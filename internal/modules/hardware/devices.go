@@ -23,23 +23,23 @@ type devicesIn struct {
 
 // Devices is the answer of devices.
 type Devices struct {
-	Devices []Device `json:"devices" doc:"the devices, by bus and address; 2000 at most"`
-	Cut     int      `json:"cut,omitempty" doc:"devices that were left out"`
+	Devices []Device `json:"devices" doc:"the devices, by bus and address; at most 2000"`
+	Cut     int      `json:"cut,omitempty" doc:"number of devices left out"`
 }
 
 // Device is a device on a bus. Numbers have the form that lspci -n and lsusb show.
 type Device struct {
 	Bus               string `json:"bus" doc:"pci or usb"`
-	Address           string `json:"address" doc:"where it is on the bus, as the kernel names it"`
-	Class             string `json:"class,omitempty" doc:"what it is, such as Ethernet controller"`
-	Vendor            string `json:"vendor,omitempty" doc:"who made it"`
+	Address           string `json:"address" doc:"its address on the bus, as the kernel names it"`
+	Class             string `json:"class,omitempty" doc:"its class, such as Ethernet controller"`
+	Vendor            string `json:"vendor,omitempty" doc:"its vendor"`
 	Model             string `json:"model,omitempty" doc:"its model"`
-	Driver            string `json:"driver,omitempty" doc:"the kernel's driver that has it"`
-	ClassID           string `json:"class_id,omitempty" doc:"number of its class, and of the class within that: 0200"`
-	VendorID          string `json:"vendor_id" doc:"number of its vendor: 8086"`
-	ModelID           string `json:"model_id" doc:"number of its model"`
-	SubsystemVendorID string `json:"subsystem_vendor_id,omitempty" doc:"on PCI: number of who made the card"`
-	SubsystemModelID  string `json:"subsystem_model_id,omitempty" doc:"on PCI: number of the card"`
+	Driver            string `json:"driver,omitempty" doc:"the kernel driver in use"`
+	ClassID           string `json:"class_id,omitempty" doc:"id of its class and subclass: 0200"`
+	VendorID          string `json:"vendor_id" doc:"id of its vendor: 8086"`
+	ModelID           string `json:"model_id" doc:"id of its model"`
+	SubsystemVendorID string `json:"subsystem_vendor_id,omitempty" doc:"on PCI: id of the card's vendor"`
+	SubsystemModelID  string `json:"subsystem_model_id,omitempty" doc:"on PCI: id of the card"`
 }
 
 func (m machine) devices(ctx context.Context, _ *module.Env, in devicesIn) (Devices, error) {

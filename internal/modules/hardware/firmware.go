@@ -15,7 +15,7 @@ type Memory struct {
 	SizeBytes uint64 `json:"size_bytes" doc:"size of the module"`
 	Type      string `json:"type,omitempty" doc:"its type, such as DDR4"`
 	Speed     int    `json:"speed,omitempty" doc:"its speed in millions of transfers a second"`
-	Vendor    string `json:"vendor,omitempty" doc:"who made it"`
+	Vendor    string `json:"vendor,omitempty" doc:"its vendor"`
 	Model     string `json:"model,omitempty" doc:"its part number"`
 	Serial    string `json:"serial,omitempty" doc:"its serial number"`
 }

@@ -18,10 +18,10 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "hardware",
-	Doc:  "What the machine is made of, as the kernel tells it. In containers and virtual machines some of it is missing. Disks are those of disk.devices.",
+	Doc:  "Shows the hardware as the kernel reports it. Containers and virtual machines lack some of it. For disks, see disk.devices.",
 	Methods: []module.Method{
 		module.Func("info", "Shows the machine, its processors and its memory.", module.Read, here.info, module.MethodOptions{}),
-		module.Func("devices", "Lists the devices on the buses PCI and USB, with their names where pci.ids and usb.ids are installed.", module.Read, here.devices, module.MethodOptions{}),
+		module.Func("devices", "Lists PCI and USB devices, with their names if pci.ids and usb.ids are installed.", module.Read, here.devices, module.MethodOptions{}),
 	},
 }
 
@@ -45,34 +45,34 @@ type Info struct {
 	CPU         CPU      `json:"cpu" doc:"the processors"`
 	MemoryBytes uint64   `json:"memory_bytes" doc:"memory that the kernel manages"`
 	SwapBytes   uint64   `json:"swap_bytes" doc:"swap space"`
-	Modules     []Memory `json:"modules,omitempty" doc:"what is in the sockets for memory, where the firmware tells it and the agent is root"`
+	Modules     []Memory `json:"modules,omitempty" doc:"the memory modules, if the firmware reports them and the agent is root"`
 }
 
 // System is the firmware's description of the machine. Fields that the firmware omits are empty.
 type System struct {
-	Vendor       string `json:"vendor,omitempty" doc:"who made the machine"`
+	Vendor       string `json:"vendor,omitempty" doc:"vendor of the machine"`
 	Model        string `json:"model,omitempty" doc:"its model"`
 	Version      string `json:"version,omitempty" doc:"its version"`
-	Serial       string `json:"serial,omitempty" doc:"its serial number, for root alone"`
-	UUID         string `json:"uuid,omitempty" doc:"its number that no other machine has, for root alone"`
-	Form         string `json:"form,omitempty" doc:"its form, such as rack, blade or laptop"`
-	BoardVendor  string `json:"board_vendor,omitempty" doc:"who made its board"`
+	Serial       string `json:"serial,omitempty" doc:"its serial number; only for root"`
+	UUID         string `json:"uuid,omitempty" doc:"its unique id; only for root"`
+	Form         string `json:"form,omitempty" doc:"its form factor, such as rack, blade or laptop"`
+	BoardVendor  string `json:"board_vendor,omitempty" doc:"vendor of the board"`
 	BoardModel   string `json:"board_model,omitempty" doc:"model of the board"`
-	BIOSVendor   string `json:"bios_vendor,omitempty" doc:"who made its firmware"`
+	BIOSVendor   string `json:"bios_vendor,omitempty" doc:"vendor of the firmware"`
 	BIOSVersion  string `json:"bios_version,omitempty" doc:"version of the firmware"`
-	BIOSDate     string `json:"bios_date,omitempty" doc:"date of the firmware, as it writes it"`
-	Architecture string `json:"architecture" doc:"machine type as uname says it, such as x86_64"`
+	BIOSDate     string `json:"bios_date,omitempty" doc:"date of the firmware, in its own format"`
+	Architecture string `json:"architecture" doc:"machine type as in uname, such as x86_64"`
 }
 
 // CPU describes the processors.
 type CPU struct {
-	Vendor   string  `json:"vendor,omitempty" doc:"vendor of the first one, such as GenuineIntel"`
+	Vendor   string  `json:"vendor,omitempty" doc:"vendor of the first processor, such as GenuineIntel"`
 	Model    string  `json:"model,omitempty" doc:"its model"`
 	Count    int     `json:"count" doc:"logical processors"`
-	Cores    int     `json:"cores,omitempty" doc:"cores, where the kernel tells them"`
-	Sockets  int     `json:"sockets,omitempty" doc:"chips, likewise"`
-	MHz      int     `json:"mhz,omitempty" doc:"the highest frequency of the first one, or that of now where no highest is known"`
-	BogoMIPS float64 `json:"bogomips,omitempty" doc:"the kernel's measure of the first one"`
+	Cores    int     `json:"cores,omitempty" doc:"number of cores, if the kernel reports it"`
+	Sockets  int     `json:"sockets,omitempty" doc:"number of sockets, if the kernel reports it"`
+	MHz      int     `json:"mhz,omitempty" doc:"maximum frequency of the first processor, or else the current one"`
+	BogoMIPS float64 `json:"bogomips,omitempty" doc:"BogoMIPS of the first processor"`
 }
 
 func (m machine) info(context.Context, *module.Env, none) (Info, error) {

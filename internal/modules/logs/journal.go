@@ -24,7 +24,7 @@ type machine struct {
 var here machine
 
 // errFollowed is the context's cause when the follow time has passed.
-var errFollowed = errors.New("the time of following is over")
+var errFollowed = errors.New("the time to follow has ended")
 
 // journal runs journalctl twice: backwards to find the first entry of the answer, then forwards from there.
 //

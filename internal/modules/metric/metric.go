@@ -18,53 +18,53 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "metric",
-	Doc:  "How busy the machine is, and how full. Names of figures are cpu, load, memory, swap, disk, network, processes and uptime; disk:/srv is one file system, by its mount point, and network:eth0 one interface.",
+	Doc:  "Shows the machine's load and usage. The metrics are cpu, load, memory, swap, disk, network, processes and uptime. disk:/srv is one file system, by its mount point, and network:eth0 one interface.",
 	Methods: []module.Method{
-		module.Func("read", "Tells the figures now.", module.Read, readNow, module.MethodOptions{Timeout: 90 * time.Second}),
-		module.Func("watch", "Shows the figures again and again as live output, each time as a line of JSON that is as the answer of read.", module.Read, watch, module.MethodOptions{Timeout: -1}),
+		module.Func("read", "Shows the current metrics.", module.Read, readNow, module.MethodOptions{Timeout: 90 * time.Second}),
+		module.Func("watch", "Streams the metrics as live output. Each sample is one line of JSON, in the format of metric.read.", module.Read, watch, module.MethodOptions{Timeout: -1}),
 	},
 }
 
 type readIn struct {
-	Names []string      `json:"names" doc:"which figures; all when left out" max:"64" pattern:"cpu|load|memory|swap|processes|uptime|disk(:/.*)?|network(:.+)?"`
-	Over  time.Duration `json:"over" doc:"for how long processors and interfaces are watched" default:"1s" min:"100ms" max:"1m"`
+	Names []string      `json:"names" doc:"the metrics to read; default: all" max:"64" pattern:"cpu|load|memory|swap|processes|uptime|disk(:/.*)?|network(:.+)?"`
+	Over  time.Duration `json:"over" doc:"sampling time for processors and interfaces" default:"1s" min:"100ms" max:"1m"`
 }
 
 type watchIn struct {
-	Names    []string      `json:"names" doc:"which figures; all when left out" max:"64" pattern:"cpu|load|memory|swap|processes|uptime|disk(:/.*)?|network(:.+)?"`
-	Interval time.Duration `json:"interval" doc:"between two lines" default:"2s" min:"200ms" max:"1h"`
-	For      time.Duration `json:"for" doc:"for how long" default:"1h" min:"200ms" max:"24h"`
+	Names    []string      `json:"names" doc:"the metrics to read; default: all" max:"64" pattern:"cpu|load|memory|swap|processes|uptime|disk(:/.*)?|network(:.+)?"`
+	Interval time.Duration `json:"interval" doc:"time between two samples" default:"2s" min:"200ms" max:"1h"`
+	For      time.Duration `json:"for" doc:"how long to keep sampling" default:"1h" min:"200ms" max:"24h"`
 }
 
 // Watched is the answer of watch.
 type Watched struct {
-	Samples int `json:"samples" doc:"how many lines there were"`
+	Samples int `json:"samples" doc:"number of lines"`
 }
 
 // Sample holds a machine's figures at one moment. It omits those that were not requested or could not be
 // read.
 type Sample struct {
-	Time      time.Time          `json:"time" doc:"when, by the machine's clock"`
-	CPU       *CPU               `json:"cpu,omitempty" doc:"what the processors did since the figures before, all together, in per cent"`
-	Load      *Load              `json:"load,omitempty" doc:"processes that ran or waited for a device, on average"`
+	Time      time.Time          `json:"time" doc:"time of the sample, by the machine's clock"`
+	CPU       *CPU               `json:"cpu,omitempty" doc:"usage of all processors since the previous sample, in percent"`
+	Load      *Load              `json:"load,omitempty" doc:"average number of processes that ran or waited for a device"`
 	Memory    *Memory            `json:"memory,omitempty" doc:"memory"`
 	Swap      *Memory            `json:"swap,omitempty" doc:"swap space"`
 	Disk      map[string]Disk    `json:"disk,omitzero" doc:"file systems that have a size, by mount point; at most 200. Images that are always full, such as squashfs, are left out"`
-	Network   map[string]Network `json:"network,omitzero" doc:"interfaces but lo, by name; at most 200"`
+	Network   map[string]Network `json:"network,omitzero" doc:"interfaces except lo, by name; at most 200"`
 	Processes *Processes         `json:"processes,omitempty" doc:"processes"`
-	Uptime    float64            `json:"uptime,omitempty" doc:"seconds since the kernel started"`
-	Problems  []string           `json:"problems,omitempty" doc:"what could not be read, and why"`
+	Uptime    float64            `json:"uptime,omitempty" doc:"seconds since boot"`
+	Problems  []string           `json:"problems,omitempty" doc:"metrics that could not be read, with the reasons"`
 }
 
 // CPU breaks down the processors' time, in per cent.
 type CPU struct {
-	Percent float64 `json:"percent" doc:"all but idle and iowait"`
-	User    float64 `json:"user" doc:"programs, those of lower priority and of guests among them"`
-	System  float64 `json:"system" doc:"the kernel, interrupts among it"`
-	IOWait  float64 `json:"iowait" doc:"nothing to do but to wait for a device"`
-	Steal   float64 `json:"steal" doc:"taken by the machine that this one runs on"`
-	Idle    float64 `json:"idle" doc:"nothing to do"`
-	Count   int     `json:"count" doc:"how many processors there are"`
+	Percent float64 `json:"percent" doc:"everything except idle and iowait"`
+	User    float64 `json:"user" doc:"programs, including niced ones and guests"`
+	System  float64 `json:"system" doc:"the kernel, including interrupts"`
+	IOWait  float64 `json:"iowait" doc:"idle while waiting for a device"`
+	Steal   float64 `json:"steal" doc:"taken by the hypervisor"`
+	Idle    float64 `json:"idle" doc:"idle time"`
+	Count   int     `json:"count" doc:"number of processors"`
 }
 
 // Load is the load average.
@@ -76,31 +76,31 @@ type Load struct {
 
 // Memory is the usage of memory or swap space.
 type Memory struct {
-	Percent        float64 `json:"percent" doc:"used, in per cent of all"`
-	TotalBytes     uint64  `json:"total_bytes" doc:"all"`
-	UsedBytes      uint64  `json:"used_bytes" doc:"what is not available"`
-	AvailableBytes uint64  `json:"available_bytes" doc:"what programs could still get without swapping"`
+	Percent        float64 `json:"percent" doc:"percentage used"`
+	TotalBytes     uint64  `json:"total_bytes" doc:"total size"`
+	UsedBytes      uint64  `json:"used_bytes" doc:"total minus available"`
+	AvailableBytes uint64  `json:"available_bytes" doc:"available to programs without swapping"`
 }
 
 // Disk is the usage of a file system.
 type Disk struct {
-	Percent       int    `json:"percent" doc:"used of what users could have, rounded up, as by df(1)"`
+	Percent       int    `json:"percent" doc:"percentage used, rounded up, as in df(1)"`
 	SizeBytes     uint64 `json:"size_bytes" doc:"its size"`
-	FreeBytes     uint64 `json:"free_bytes" doc:"what is left for users"`
-	InodesPercent int    `json:"inodes_percent" doc:"inodes that are used, rounded up"`
+	FreeBytes     uint64 `json:"free_bytes" doc:"space available to users"`
+	InodesPercent int    `json:"inodes_percent" doc:"percentage of inodes used, rounded up"`
 }
 
 // Network is an interface's traffic per second since the previous sample.
 type Network struct {
-	ReceivedBytes float64 `json:"received_bytes" doc:"bytes received in a second"`
-	SentBytes     float64 `json:"sent_bytes" doc:"bytes sent in a second"`
-	Errors        float64 `json:"errors" doc:"packets in a second that were broken or dropped"`
+	ReceivedBytes float64 `json:"received_bytes" doc:"bytes received per second"`
+	SentBytes     float64 `json:"sent_bytes" doc:"bytes sent per second"`
+	Errors        float64 `json:"errors" doc:"broken or dropped packets per second"`
 }
 
 // Processes counts processes.
 type Processes struct {
-	Total   int `json:"total" doc:"all there are"`
-	Running int `json:"running" doc:"threads that run or could"`
+	Total   int `json:"total" doc:"number of processes"`
+	Running int `json:"running" doc:"runnable threads"`
 	Blocked int `json:"blocked" doc:"threads that wait for a device"`
 }
 
@@ -117,7 +117,7 @@ func readNow(ctx context.Context, _ *module.Env, in readIn) (Sample, error) {
 
 func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 	if env == nil || env.Stdout == nil {
-		return Watched{}, call.Errorf(call.Invalid, "nobody listens: ask for live output, or take metric.read")
+		return Watched{}, call.Errorf(call.Invalid, "nobody is reading: ask for live output, or use metric.read")
 	}
 	s := NewSampler(in.Names)
 	s.Begin()
@@ -140,7 +140,7 @@ func watch(ctx context.Context, env *module.Env, in watchIn) (Watched, error) {
 		}
 		line, err := json.Marshal(now)
 		if err != nil {
-			return out, fmt.Errorf("encode figures: %w", err)
+			return out, fmt.Errorf("encode metrics: %w", err)
 		}
 		if _, err := env.Stdout.Write(append(line, '\n')); err != nil {
 			return out, err

@@ -26,12 +26,12 @@ const maxFstab = 1 << 20
 
 // Entry is one line of fstab(5).
 type Entry struct {
-	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"where; none for swap space" required:"true" min:"1" max:"4095"`
+	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"mount point; none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas" secret:"true" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
-	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all" min:"0" max:"9"`
+	Pass    int    `json:"pass" doc:"order of the check at boot: 1 first, 2 afterwards, 0 never" min:"0" max:"9"`
 }
 
 // Fstab is the answer of fstab.
@@ -42,12 +42,12 @@ type Fstab struct {
 
 // Listed is an entry of fstab.
 type Listed struct {
-	Source  string `json:"source" doc:"what is mounted: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
-	Path    string `json:"path" doc:"where; none for swap space" required:"true" min:"1" max:"4095"`
+	Source  string `json:"source" doc:"the source: a device, UUID=…, server:/directory" required:"true" min:"1" max:"4095"`
+	Path    string `json:"path" doc:"mount point; none for swap space" required:"true" min:"1" max:"4095"`
 	Type    string `json:"type" doc:"type of the file system" required:"true" min:"1" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas" default:"defaults" min:"1" max:"4000"`
 	Dump    int    `json:"dump" doc:"for dump(8)" min:"0" max:"9"`
-	Pass    int    `json:"pass" doc:"when it is checked at the start: 1 first, 2 afterwards, 0 not at all" min:"0" max:"9"`
+	Pass    int    `json:"pass" doc:"order of the check at boot: 1 first, 2 afterwards, 0 never" min:"0" max:"9"`
 	Line    int    `json:"line" doc:"its line"`
 	Mounted bool   `json:"mounted" doc:"something is mounted there"`
 }
@@ -162,13 +162,13 @@ func (s machine) complete(in *mountIn) error {
 
 type addIn struct {
 	Entry
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Edited is the answer of fstab_add and fstab_remove.
 type Edited struct {
 	Changed bool   `json:"changed" doc:"whether the file was changed, or would be"`
-	Diff    string `json:"diff,omitempty" doc:"what changes in it, with *** for passwords"`
+	Diff    string `json:"diff,omitempty" doc:"the changes to fstab, with *** for passwords"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"systemd has read the new file"`
 }
@@ -194,8 +194,8 @@ func (s machine) add(ctx context.Context, _ *module.Env, in addIn) (Edited, erro
 
 type removeIn struct {
 	Path   string `json:"path" doc:"the directory of the entry; none for swap space, with its source" required:"true" min:"1" max:"4095"`
-	Source string `json:"source" doc:"what the entry mounts; needed for swap space only" max:"4095"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	Source string `json:"source" doc:"the entry's source; needed only for swap space" max:"4095"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (s machine) remove(ctx context.Context, _ *module.Env, in removeIn) (Edited, error) {
@@ -242,7 +242,7 @@ func (s machine) edit(ctx context.Context, e Entry, line string, dry bool) (Edit
 	return out, nil
 }
 
-var errTwice = errors.New("several entries for the same directory; which of them is meant is not known")
+var errTwice = errors.New("several entries for the same directory; it is unclear which one is meant")
 
 // replace returns old with e's entry replaced by line, or with line appended if there is no such entry. An
 // empty line removes the entry. An equivalent entry stays as it is.

@@ -36,17 +36,17 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "mount",
-	Doc: "Mounts, and the entries of /etc/fstab. Types that have a helper program (nfs, cifs), sources such as UUID=…, image files and options such as rshared or X-mount.mkdir are mounted by the program mount, all others by the kernel directly. " +
+	Doc: "Manages mounts and the entries of /etc/fstab. The program mount handles types with a helper (nfs, cifs), sources such as UUID=…, image files, and options such as rshared or X-mount.mkdir. The kernel mounts all others directly. " +
 		"Under systemd, a change of fstab is followed by a daemon-reload. A swap entry is identified by its source. " +
 		"All spellings of a directory mean the same entry: /srv, /srv/, //srv/. and root's symbolic links to it. " +
 		"Options are secret, as they can hold a password. The program mount gets password= of cifs in its environment, and all other options as arguments, which local users can see: for other secrets name a file, as with secretfile= of ceph.",
 	Methods: []module.Method{
-		module.Func("list", "Lists what is mounted.", module.Read, list, module.MethodOptions{}),
+		module.Func("list", "Lists the mounts.", module.Read, list, module.MethodOptions{}),
 		module.Func("mount", "Mounts a file system.", module.Change, system.mount, module.MethodOptions{}),
-		module.Func("umount", "Takes a mount away.", module.Change, umount, module.MethodOptions{}),
+		module.Func("umount", "Unmounts a file system.", module.Change, umount, module.MethodOptions{}),
 		module.Func("fstab", "Lists the entries of fstab.", module.Read, system.list, module.MethodOptions{}),
-		module.Func("fstab_add", "Adds an entry to fstab, or puts it in place of the one for the same directory.", module.Change, system.add, module.MethodOptions{}),
-		module.Func("fstab_remove", "Takes an entry out of fstab.", module.Change, system.remove, module.MethodOptions{}),
+		module.Func("fstab_add", "Adds an entry to fstab, or replaces the one for the same directory.", module.Change, system.add, module.MethodOptions{}),
+		module.Func("fstab_remove", "Removes an entry from fstab.", module.Change, system.remove, module.MethodOptions{}),
 	},
 }
 
@@ -60,23 +60,23 @@ var system = machine{fstab: "/etc/fstab", daemonReload: service.DaemonReload}
 
 type listIn struct {
 	Type  string `json:"type" doc:"only file systems of this type" max:"64"`
-	Match string `json:"match" doc:"only mount points that match this pattern, in which * is any text without a slash" max:"4095"`
+	Match string `json:"match" doc:"only mount points that match this glob; * does not match a slash" max:"4095"`
 }
 
 // List is the answer of list.
 type List struct {
-	Mounts []Mount `json:"mounts" doc:"what is mounted, in the order in which it was; of two on one directory the later one is seen"`
+	Mounts []Mount `json:"mounts" doc:"the mounts, in the order of mounting; of two on one directory, the later one is visible"`
 	More   bool    `json:"more,omitempty" doc:"there are more than fit into an answer"`
 }
 
 // Mount is one mount.
 type Mount struct {
-	Path    string `json:"path" doc:"where"`
-	Source  string `json:"source" doc:"what"`
+	Path    string `json:"path" doc:"mount point"`
+	Source  string `json:"source" doc:"the source"`
 	Type    string `json:"type" doc:"type of the file system"`
 	Options string `json:"options" doc:"options of the mount"`
 	Super   string `json:"super" doc:"options of the file system"`
-	Root    string `json:"root,omitempty" doc:"the directory of the file system that is mounted, when that is not its root"`
+	Root    string `json:"root,omitempty" doc:"the mounted directory of the file system, if that is not its root"`
 }
 
 func list(_ context.Context, _ *module.Env, in listIn) (List, error) {
@@ -111,16 +111,16 @@ func text(s string) string { return strings.ToValidUTF8(s, "\ufffd") }
 
 type mountIn struct {
 	Path    string `json:"path" doc:"absolute path of the directory; it must exist, except with the option X-mount.mkdir" required:"true" max:"4095"`
-	Source  string `json:"source" doc:"what to mount: a device, UUID=…, server:/directory, or a directory with the option bind; as fstab says when it is left out" max:"4095"`
-	Type    string `json:"type" doc:"type of the file system; found out by the program mount when it is left out" pattern:"[A-Za-z0-9_.-]*" max:"64"`
+	Source  string `json:"source" doc:"a device, UUID=…, server:/directory, or a directory with the option bind; default: from fstab" max:"4095"`
+	Type    string `json:"type" doc:"type of the file system; default: detected by the program mount" pattern:"[A-Za-z0-9_.-]*" max:"64"`
 	Options string `json:"options" doc:"options, separated by commas, as in fstab" secret:"true" max:"4000"`
-	DryRun  bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun  bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // Changed is the answer of mount and umount.
 type Changed struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
-	How     string `json:"how,omitempty" doc:"kernel, or the program that does it"`
+	How     string `json:"how,omitempty" doc:"kernel, or the program that mounts it"`
 }
 
 func (s machine) mount(ctx context.Context, env *module.Env, in mountIn) (Changed, error) {
@@ -176,7 +176,7 @@ func (s machine) prepare(in *mountIn) (options, error) {
 	}
 	// In fstab such options are ignored, as mount(8) does.
 	if o := parseOptions(in.Options); o.flags&unix.MS_BIND != 0 && len(o.data) > 0 {
-		return o, call.Errorf(call.Invalid, "option %.60q does not go with bind", masked(o.data[0]))
+		return o, call.Errorf(call.Invalid, "option %.60q cannot be combined with bind", masked(o.data[0]))
 	}
 	if in.Source == "" {
 		if err := s.complete(in); err != nil {
@@ -283,7 +283,7 @@ func isFile(source string) bool {
 // byProgram runs mount(8) for point, which is p or lies below it.
 func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, program string, in mountIn) error {
 	if !p.Trusted {
-		return call.Errorf(call.Denied, "others can write to directories on the way to %s, and the program %s goes by its path", p.Path(), program)
+		return call.Errorf(call.Denied, "others can write to directories above %s, and the program %s uses the path", p.Path(), program)
 	}
 	if parseOptions(in.Options).flags&(unix.MS_BIND|unix.MS_REMOUNT) == unix.MS_BIND {
 		from, err := place.Follow(in.Source)
@@ -292,7 +292,7 @@ func byProgram(ctx context.Context, env *module.Env, p *place.Place, point, prog
 		}
 		defer from.Close()
 		if !from.Trusted {
-			return call.Errorf(call.Denied, "others can write to directories on the way to %s, and the program %s goes by its path", from.Path(), program)
+			return call.Errorf(call.Denied, "others can write to directories above %s, and the program %s uses the path", from.Path(), program)
 		}
 	}
 	args := []string{}
@@ -400,9 +400,9 @@ func withFDPath(dir *os.Root, do func(path string) error) error {
 
 type umountIn struct {
 	Path   string `json:"path" doc:"absolute path of the mount point" required:"true" max:"4095"`
-	Lazy   bool   `json:"lazy" doc:"take it away from the tree at once, and end it when nobody uses it any more"`
-	Force  bool   `json:"force" doc:"of a network file system whose server is gone: what was not written is lost"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	Lazy   bool   `json:"lazy" doc:"detach it at once, and finish when it is no longer in use"`
+	Force  bool   `json:"force" doc:"for a network file system whose server is gone; unwritten data is lost"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
@@ -415,7 +415,7 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	}
 	defer p.Close()
 	if p.Base == "." {
-		return Changed{}, call.Errorf(call.Denied, "%s: the root is not taken away, nor what is named by . or .. at the end", in.Path)
+		return Changed{}, call.Errorf(call.Denied, "%s: cannot unmount the root directory, or a path that ends in . or ..", in.Path)
 	}
 	there, err := present(p.Path())
 	if err != nil || there == nil {
@@ -433,7 +433,7 @@ func umount(_ context.Context, _ *module.Env, in umountIn) (Changed, error) {
 	}
 	if err := detach(p, flags); err != nil {
 		if errors.Is(err, unix.EBUSY) {
-			return Changed{}, call.Errorf(call.Failed, "umount %s: it is in use; lazy=true takes it away all the same", p.Path())
+			return Changed{}, call.Errorf(call.Failed, "umount %s: it is in use; lazy=true detaches it anyway", p.Path())
 		}
 		return Changed{}, fmt.Errorf("umount %s: %w", p.Path(), err)
 	}

@@ -20,19 +20,19 @@ import (
 // PingIn is the input of ping.
 type PingIn struct {
 	Host    string  `json:"host" doc:"name or address" required:"true" min:"1" max:"253" pattern:"[A-Za-z0-9_.:%-]+"`
-	Count   int     `json:"count" doc:"requests to send, 0.2 s apart or more" default:"4" min:"1" max:"100"`
+	Count   int     `json:"count" doc:"number of requests, at least 0.2 s apart" default:"4" min:"1" max:"100"`
 	Seconds float64 `json:"seconds" doc:"how long to wait for the answer to each" default:"1" min:"0.01" max:"50" unit:"seconds"`
 }
 
 // Pinged is the answer of ping. Times are in milliseconds, and omitted if no reply arrived.
 type Pinged struct {
 	Address   string  `json:"address" doc:"the address that was tried"`
-	Sent      int     `json:"sent" doc:"requests"`
-	Received  int     `json:"received" doc:"answers"`
-	MinMillis float64 `json:"min_millis,omitempty" doc:"the shortest time until an answer, in milliseconds"`
-	AvgMillis float64 `json:"avg_millis,omitempty" doc:"their mean"`
-	MaxMillis float64 `json:"max_millis,omitempty" doc:"the longest"`
-	Detail    string  `json:"detail,omitempty" doc:"what went wrong with a request that could not be sent"`
+	Sent      int     `json:"sent" doc:"number of requests"`
+	Received  int     `json:"received" doc:"number of answers"`
+	MinMillis float64 `json:"min_millis,omitempty" doc:"the shortest round trip, in milliseconds"`
+	AvgMillis float64 `json:"avg_millis,omitempty" doc:"the mean round trip"`
+	MaxMillis float64 `json:"max_millis,omitempty" doc:"the longest round trip"`
+	Detail    string  `json:"detail,omitempty" doc:"the error of a request that could not be sent"`
 }
 
 const pingApart = 200 * time.Millisecond

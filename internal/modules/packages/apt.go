@@ -189,7 +189,7 @@ func (a *aptManager) check(ctx context.Context, t task) error {
 	known := parsePolicy(out)
 	for _, n := range names {
 		if name, _, _ := strings.Cut(n, ":"); !known[name] {
-			return call.Errorf(call.Failed, "apt knows no package %q; with refresh=true it fetches the lists before", n)
+			return call.Errorf(call.Failed, "apt knows no package %q; refresh=true fetches the lists first", n)
 		}
 	}
 	return nil

@@ -148,7 +148,7 @@ func (o order) explain(err error, held []string, after inventory) error {
 		}
 	}
 	if len(broken) > 0 {
-		reasons = append(reasons, "package "+few(broken, ", ")+"; mend the cause and call package.install for it, or package.remove")
+		reasons = append(reasons, "package "+few(broken, ", ")+"; fix the cause and call package.install for it, or package.remove")
 	}
 	if len(reasons) == 0 {
 		return err

@@ -16,22 +16,22 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "package", Missing: here.missing,
-	Doc: "Packages of the machine, by apt, dnf 4 or dnf5. Changed configuration files are kept, and nothing is asked. " +
+	Doc: "Manages packages with apt, dnf 4 or dnf5. Changed configuration files are kept, and nothing is asked. " +
 		"A method that changes something waits while another program holds the packages' lock. " +
 		"A timeout or a cancellation stops a call while it waits or downloads. Once dpkg or rpm has started, it runs to its end, even if the agent is killed; a shutdown waits up to 10 minutes for it. " +
 		"The call then fails and lists the changes as running, and package.list shows busy until they are done. " +
-		"A package counts as installed only when dpkg has wholly configured it; after a crash, the next install or upgrade finishes the others. " +
+		"A package counts as installed only when dpkg has fully configured it; after a crash, the next install or upgrade finishes the others. " +
 		"A repository that cannot be reached is an error when its list is fetched: with refresh=true, and when dnf finds it expired in package.pending or package.upgrade. " +
 		"A package that apt holds stays as it is: a call that names it changes the other packages, and then fails. " +
 		"A name may have an architecture: libc6:amd64, or glibc.i686 with dnf.",
 	Methods: []module.Method{
 		module.Func("list", "Lists installed and unfinished packages, by name.", module.Read, here.list, module.MethodOptions{}),
-		module.Func("installed", "Tells whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
-		module.Func("pending", "Lists installed packages for which there is a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
-		module.Func("verify", "Finds files of installed packages that are not as they came. It reads them all.", module.Read, here.verify, long),
-		module.Func("install", "Installs packages that are not there, and what they need.", module.Change, here.install, long),
+		module.Func("installed", "Checks whether packages are installed.", module.Read, here.installed, module.MethodOptions{}),
+		module.Func("pending", "Lists installed packages that have a newer version.", module.Read, here.pending, module.MethodOptions{Timeout: 10 * time.Minute}),
+		module.Func("verify", "Finds files that differ from their installed packages. It reads every file.", module.Read, here.verify, long),
+		module.Func("install", "Installs missing packages and their dependencies.", module.Change, here.install, long),
 		module.Func("upgrade", "Upgrades packages to the newest version.", module.Change, here.upgrade, long),
-		module.Func("remove", "Removes packages, and those that need them.", module.Destroy, here.remove, long),
+		module.Func("remove", "Removes packages, and those that depend on them.", module.Destroy, here.remove, long),
 	},
 }
 
@@ -52,8 +52,8 @@ type ListIn struct {
 // Packages is the answer of list.
 type Packages struct {
 	Manager  string    `json:"manager" doc:"apt or dnf"`
-	Packages []Package `json:"packages" doc:"the packages, by name; 8000 at most"`
-	Cut      int       `json:"cut,omitempty" doc:"packages that were left out"`
+	Packages []Package `json:"packages" doc:"the packages, by name; at most 8000"`
+	Cut      int       `json:"cut,omitempty" doc:"number of packages left out"`
 	Busy     string    `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 }
 
@@ -61,7 +61,7 @@ type Packages struct {
 type Package struct {
 	Name    string `json:"name" doc:"its name"`
 	Version string `json:"version" doc:"its version, with epoch and release"`
-	Arch    string `json:"arch" doc:"architecture that it is for"`
+	Arch    string `json:"arch" doc:"its architecture"`
 	State   string `json:"state,omitempty" doc:"only if it is unfinished: half-installed, reinst-required, unpacked, half-configured, triggers-awaited or triggers-pending"`
 	Held    bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
 }
@@ -81,15 +81,15 @@ type Installed struct {
 // State reports whether a package is installed.
 type State struct {
 	Name      string `json:"name" doc:"the package"`
-	Installed bool   `json:"installed" doc:"whether it is installed and wholly configured"`
-	Version   string `json:"version,omitempty" doc:"its version; of several the last"`
+	Installed bool   `json:"installed" doc:"whether it is installed and fully configured"`
+	Version   string `json:"version,omitempty" doc:"its version; the last one if there are several"`
 	State     string `json:"state,omitempty" doc:"the state of an unfinished package, as in package.list; config-files: only its configuration is left"`
 	Held      bool   `json:"held,omitempty" doc:"whether apt holds it at this version"`
 }
 
 // PendingIn is the input of pending.
 type PendingIn struct {
-	Refresh         bool `json:"refresh" doc:"fetch the lists of what there is before"`
+	Refresh         bool `json:"refresh" doc:"fetch the package lists first"`
 	Security        bool `json:"security" doc:"only packages that lack a security fix: a version from a suite such as bookworm-security, or one that an advisory of dnf names"`
 	SkipUnavailable bool `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
@@ -97,9 +97,9 @@ type PendingIn struct {
 // Pending is the answer of pending.
 type Pending struct {
 	Manager string   `json:"manager" doc:"apt or dnf"`
-	Updates []Update `json:"updates" doc:"the packages, by name; 4000 at most"`
-	Held    []Update `json:"held,omitempty" doc:"updates that an upgrade leaves out, each with its reason; 500 at most"`
-	Cut     int      `json:"cut,omitempty" doc:"packages that were left out"`
+	Updates []Update `json:"updates" doc:"the packages, by name; at most 4000"`
+	Held    []Update `json:"held,omitempty" doc:"updates that an upgrade leaves out, each with its reason; at most 500"`
+	Cut     int      `json:"cut,omitempty" doc:"number of packages left out"`
 	Busy    string   `json:"busy,omitempty" doc:"the program that is changing packages right now"`
 	Warning string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped repository, or no source of security fixes"`
 }
@@ -107,29 +107,29 @@ type Pending struct {
 // Update is an installed package for which there is a newer version.
 type Update struct {
 	Name   string `json:"name" doc:"the package"`
-	Arch   string `json:"arch" doc:"architecture that it is for"`
+	Arch   string `json:"arch" doc:"its architecture"`
 	From   string `json:"from" doc:"the version that is installed"`
 	To     string `json:"to" doc:"the newest version"`
-	Origin string `json:"origin,omitempty" doc:"where that comes from, as apt or dnf name it"`
+	Origin string `json:"origin,omitempty" doc:"the source of the new version, as apt or dnf names it"`
 	Reason string `json:"reason,omitempty" doc:"only under held: hold (apt-mark hold), phased (not yet this machine's turn), dependencies (apt cannot meet them), or excluded (by dnf's configuration, or a version lock of dnf 4)"`
 }
 
 // InstallIn is the input of install.
 type InstallIn struct {
 	Names           []string      `json:"names" doc:"the packages, each NAME or NAME=VERSION" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?(=[A-Za-z0-9]([A-Za-z0-9+.~^:_-]*[A-Za-z0-9+.~^])?)?"`
-	Refresh         bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
+	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	Downgrade       bool          `json:"downgrade" doc:"allow a version older than the one that is installed"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
-	DryRun          bool          `json:"dry_run" doc:"only say what would change"`
+	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
 
 // UpgradeIn is the input of upgrade.
 type UpgradeIn struct {
-	Names           []string      `json:"names" doc:"the packages; when left out all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
-	Refresh         bool          `json:"refresh" doc:"fetch the lists of what there is before; done by a dry run too"`
+	Names           []string      `json:"names" doc:"the packages; default: all" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
+	Refresh         bool          `json:"refresh" doc:"fetch the package lists first, even in a dry run"`
 	LockWait        time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
-	DryRun          bool          `json:"dry_run" doc:"only say what would change"`
+	DryRun          bool          `json:"dry_run" doc:"only show what would change"`
 	Security        bool          `json:"security" doc:"only the packages that package.pending security=true lists; they get their newest version"`
 	SkipUnavailable bool          `json:"skip_unavailable" doc:"go on without a repository that cannot be reached"`
 }
@@ -139,25 +139,25 @@ type RemoveIn struct {
 	Names    []string      `json:"names" doc:"the packages" required:"true" min:"1" max:"500" pattern:"[A-Za-z0-9]([A-Za-z0-9+._-]*[A-Za-z0-9+])?(:[a-z0-9]([a-z0-9_-]*[a-z0-9])?)?"`
 	Purge    bool          `json:"purge" doc:"with apt: remove their configuration too"`
 	LockWait time.Duration `json:"lock_wait" doc:"how long to wait for another program that works on the packages" default:"1m0s" min:"0s" max:"1h"`
-	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
+	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 }
 
 // Changed is the answer of methods that change something.
 type Changed struct {
 	Manager  string   `json:"manager" doc:"apt or dnf"`
 	Changed  bool     `json:"changed" doc:"whether anything was done, or would be"`
-	Changes  []Change `json:"changes,omitempty" doc:"what changed, or would, by name; 6000 at most"`
-	Held     []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; 500 at most"`
-	KeptBack []string `json:"kept_back,omitempty" doc:"other packages whose newer version an upgrade leaves out: phased, excluded, or with dependencies that need a removal or cannot be met; 500 at most"`
-	Running  []Change `json:"running,omitempty" doc:"the changes of a transaction that goes on after the call has ended; 6000 at most"`
-	Note     string   `json:"note,omitempty" doc:"what goes on after the call has ended"`
+	Changes  []Change `json:"changes,omitempty" doc:"the changes, by name; at most 6000"`
+	Held     []string `json:"held,omitempty" doc:"packages that stay as they are because of a hold, which apt-mark unhold lifts; at most 500"`
+	KeptBack []string `json:"kept_back,omitempty" doc:"other packages whose newer version an upgrade leaves out: phased, excluded, or with dependencies that need a removal or cannot be met; at most 500"`
+	Running  []Change `json:"running,omitempty" doc:"the changes of a transaction that goes on after the call has ended; at most 6000"`
+	Note     string   `json:"note,omitempty" doc:"what is still running after the call has ended"`
 	Warning  string   `json:"warning,omitempty" doc:"why updates may be missing: old lists, a skipped repository, or no source of security fixes"`
 }
 
 // Change is one package that changed.
 type Change struct {
 	Name  string `json:"name" doc:"the package"`
-	Arch  string `json:"arch,omitempty" doc:"architecture that it is for, where a dry run knows it"`
+	Arch  string `json:"arch,omitempty" doc:"its architecture, if known in a dry run"`
 	From  string `json:"from,omitempty" doc:"version before; missing: it was not installed"`
 	To    string `json:"to,omitempty" doc:"version afterwards; missing: it is not installed any more"`
 	Was   string `json:"was,omitempty" doc:"its state before, if it was unfinished or only its configuration was left"`

@@ -20,23 +20,23 @@ const (
 
 // VerifyIn is the input of verify.
 type VerifyIn struct {
-	Pattern string `json:"pattern" doc:"glob that the names of packages match" default:"*" max:"255"`
+	Pattern string `json:"pattern" doc:"only packages whose names match this glob" default:"*" max:"255"`
 }
 
 // Verified is the answer of verify.
 type Verified struct {
 	Manager  string   `json:"manager" doc:"apt or dnf"`
-	Packages int      `json:"packages" doc:"how many packages were looked at"`
-	Files    []Broken `json:"files" doc:"files that are not as their packages brought them, by package; 2000 at most"`
-	Cut      int      `json:"cut,omitempty" doc:"files that were left out"`
+	Packages int      `json:"packages" doc:"number of packages checked"`
+	Files    []Broken `json:"files" doc:"files that differ from their packages, by package; at most 2000"`
+	Cut      int      `json:"cut,omitempty" doc:"number of files left out"`
 }
 
 // Broken is a file that differs from its package's version.
 type Broken struct {
 	Package  string   `json:"package" doc:"the package"`
 	File     string   `json:"file" doc:"the file"`
-	Problems []string `json:"problems" doc:"what is different: missing, size, mode, content, device, link, owner, group, time, capabilities. dpkg looks at less than rpm"`
-	Config   bool     `json:"config" doc:"whether it is a file of configuration, which people change"`
+	Problems []string `json:"problems" doc:"the differences: missing, size, mode, content, device, link, owner, group, time, capabilities. dpkg checks fewer than rpm"`
+	Config   bool     `json:"config" doc:"whether it is a configuration file"`
 }
 
 // verify checks one package at a time, because the output of dpkg and rpm does not name a file's package.

@@ -60,7 +60,7 @@ func (p *Place) Resume(name string) (*Draft, error) {
 	}
 	info, err := d.File.Stat()
 	if err == nil && (Regular(info) != nil || info.Mode().Perm()&0o077 != 0 || Links(info) != 1 || info.Sys().(*syscall.Stat_t).Uid != uint32(os.Geteuid())) {
-		err = fmt.Errorf("%w that is the agent's alone", ErrKind)
+		err = fmt.Errorf("%w that only the agent can use", ErrKind)
 	}
 	if err != nil {
 		d.File.Close()

@@ -21,7 +21,7 @@ const (
 
 // Reasons for a refusal. Errors of this package are *fs.PathError or wrap one.
 var (
-	ErrLink = errors.New("a symbolic link that is not followed: it, or a directory that it lies in, belongs to another user or can be written by others")
+	ErrLink = errors.New("a symbolic link that is not followed: it, or a directory above it, belongs to another user or can be written by others")
 	ErrKind = errors.New("not a regular file")
 	ErrPath = errors.New("not an absolute path of at most 4095 bytes, 255 in each name")
 )
@@ -239,7 +239,7 @@ func enter(dir *os.Root, name string, info fs.FileInfo) (*os.Root, error) {
 	return next, nil
 }
 
-var errChanged = errors.New("somebody put another in its place meanwhile")
+var errChanged = errors.New("somebody replaced it meanwhile")
 
 // link prepends the components of a symbolic link's target to the remaining ones.
 func (w *walk) link(name string, info fs.FileInfo) error {

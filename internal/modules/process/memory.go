@@ -19,24 +19,24 @@ import (
 )
 
 type memoryIn struct {
-	Limit int `json:"limit" doc:"most programs to give" default:"500" min:"1" max:"2000"`
+	Limit int `json:"limit" doc:"maximum number of programs" default:"500" min:"1" max:"2000"`
 }
 
 // Memory is the answer of memory.
 type Memory struct {
-	Programs   []Program `json:"programs" doc:"the programs, the most memory first"`
-	Total      int       `json:"total" doc:"how many there are, those that were left out among them"`
-	TotalBytes uint64    `json:"total_bytes" doc:"memory of all of them"`
+	Programs   []Program `json:"programs" doc:"the programs, largest first"`
+	Total      int       `json:"total" doc:"number of programs, including those left out"`
+	TotalBytes uint64    `json:"total_bytes" doc:"memory of all programs"`
 	Unread     int       `json:"unread,omitempty" doc:"processes whose memory the agent may not see"`
 }
 
 // Program sums up all processes that run one program.
 type Program struct {
 	Name         string `json:"name" doc:"its name"`
-	Processes    int    `json:"processes" doc:"how many run it"`
-	PrivateBytes uint64 `json:"private_bytes" doc:"memory that each has for itself"`
-	SharedBytes  uint64 `json:"shared_bytes" doc:"their part of what is shared, which is divided among those who share it"`
-	TotalBytes   uint64 `json:"total_bytes" doc:"both"`
+	Processes    int    `json:"processes" doc:"number of processes that run it"`
+	PrivateBytes uint64 `json:"private_bytes" doc:"their private memory"`
+	SharedBytes  uint64 `json:"shared_bytes" doc:"their proportional part of shared memory"`
+	TotalBytes   uint64 `json:"total_bytes" doc:"private plus shared memory"`
 }
 
 // memory adds up proportional set sizes (proc_pid_smaps(5)), so the total counts each shared page once.

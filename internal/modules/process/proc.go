@@ -115,7 +115,7 @@ func (t *table) name(ctx context.Context, env *module.Env) {
 func bootTime(proc *os.Root) (time.Time, error) {
 	b, err := proc.ReadFile("stat") // all of it: btime follows a line for each CPU
 	if err != nil {
-		return time.Time{}, fmt.Errorf("read the time of the kernel's start: %w", err)
+		return time.Time{}, fmt.Errorf("read the boot time: %w", err)
 	}
 	for line := range bytes.Lines(b) {
 		if text, ok := strings.CutPrefix(string(line), "btime "); ok {
@@ -124,7 +124,7 @@ func bootTime(proc *os.Root) (time.Time, error) {
 			}
 		}
 	}
-	return time.Time{}, errors.New("/proc/stat does not tell when the kernel started")
+	return time.Time{}, errors.New("/proc/stat has no boot time")
 }
 
 // one reads one process. It holds the directory open, so all files describe the same process.

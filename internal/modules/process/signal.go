@@ -76,7 +76,7 @@ func fault(pid int, err error) error {
 // check refuses a protected process, and one whose start time is not the expected one.
 func (h handle) check(start uint64) error {
 	if start != 0 && h.Start != start {
-		return call.Errorf(call.Conflict, "process %d started at %d, not %d: it is another one", h.PID, h.Start, start)
+		return call.Errorf(call.Conflict, "process %d started at %d, not %d: the pid was reused", h.PID, h.Start, start)
 	}
 	if err := guarded(h.process); err != nil {
 		return err
@@ -95,7 +95,7 @@ func guarded(p process) error {
 	case p.PID == os.Getpid():
 		return call.Errorf(call.Denied, "process %d is the agent", p.PID)
 	case p.kernel:
-		return call.Errorf(call.Denied, "process %d is a thread of the kernel", p.PID)
+		return call.Errorf(call.Denied, "process %d is a kernel thread", p.PID)
 	}
 	return nil
 }
@@ -124,7 +124,7 @@ func kill(ctx context.Context, env *module.Env, in killIn) (Killed, error) {
 	}
 	if in.Wait > 0 {
 		if out.Ended, err = h.wait(ctx, in.Wait); err == nil && !out.Ended {
-			err = call.Errorf(call.Failed, "process %d has the signal and has not ended within %v", in.PID, in.Wait)
+			err = call.Errorf(call.Failed, "process %d got the signal and has not ended within %v", in.PID, in.Wait)
 		}
 	}
 	return out, err

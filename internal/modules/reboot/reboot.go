@@ -27,7 +27,7 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "reboot",
-	Doc: "Restart the machine, through systemd-logind. " +
+	Doc: "Restarts the machine through systemd-logind. " +
 		"reboot.now wait=true ends when the machine and its agent are back. It fails if the machine has not restarted 25 minutes after the planned time, and runs into its timeout if the restart is cancelled. " +
 		"Since systemd 257, a program can block a restart (systemd-inhibit); the error names it, and force=true restarts anyway. " +
 		"A restart is wanted if /run/reboot-required (Debian, Ubuntu) or /run/reboot-needed (SUSE) exists, or if a kernel was installed since the boot. " +
@@ -35,8 +35,8 @@ var Module = module.Module{
 		"For patch day, call package.upgrade security=true refresh=true, and then reboot.now if_wanted=true wait=true.",
 	Methods: []module.Method{
 		module.Func("now", "Restarts the machine, at once or after a delay.", module.Destroy, here.now, module.MethodOptions{Timeout: 30 * time.Minute, Resume: here.resume}),
-		module.Func("cancel", "Takes back a restart, or a halt, that has not begun.", module.Change, here.cancel, module.MethodOptions{}),
-		module.Func("status", "Tells when the machine started, and whether a restart is planned or wanted.", module.Read, here.status, module.MethodOptions{}),
+		module.Func("cancel", "Cancels a planned restart or halt.", module.Change, here.cancel, module.MethodOptions{}),
+		module.Func("status", "Shows when the machine booted, and whether a restart is planned or wanted.", module.Read, here.status, module.MethodOptions{}),
 	},
 }
 
@@ -61,10 +61,10 @@ var here = machine{bus: bus.Socket, bootID: "/proc/sys/kernel/random/boot_id", r
 
 // NowIn is the input of now.
 type NowIn struct {
-	Delay    time.Duration `json:"delay" doc:"how long from now; 2s at least, so that the answer gets out" default:"0s" min:"0s" max:"168h"`
-	Message  string        `json:"message" doc:"what those who are logged in are told" max:"512"`
-	Wait     bool          `json:"wait" doc:"let the call end when the machine is back; the call's time-out, 30m unless the order says otherwise, includes the delay"`
-	DryRun   bool          `json:"dry_run" doc:"only say what would change"`
+	Delay    time.Duration `json:"delay" doc:"time until the restart; at least 2s, so that the answer can be sent" default:"0s" min:"0s" max:"168h"`
+	Message  string        `json:"message" doc:"message for logged-in users" max:"512"`
+	Wait     bool          `json:"wait" doc:"end the call when the machine is back; the call's timeout (default 30m) includes the delay"`
+	DryRun   bool          `json:"dry_run" doc:"only show what would change"`
 	IfWanted bool          `json:"if_wanted" doc:"restart only if reboot.status says that a restart is wanted"`
 	Force    bool          `json:"force" doc:"restart even if a program blocks it with an inhibitor"`
 }
@@ -74,9 +74,9 @@ type Planned struct {
 	Changed   bool       `json:"changed" doc:"whether the machine restarts, would, or did"`
 	At        *time.Time `json:"at,omitempty" doc:"when it restarts"`
 	Back      bool       `json:"back,omitempty" doc:"whether it has restarted and is back"`
-	BootID    string     `json:"boot_id,omitempty" doc:"of the kernel's start after which it is back"`
-	BootedAt  *time.Time `json:"booted_at,omitempty" doc:"when that was"`
-	Seconds   float64    `json:"seconds,omitempty" doc:"from the call until the agent had started again"`
+	BootID    string     `json:"boot_id,omitempty" doc:"the boot id after the restart"`
+	BootedAt  *time.Time `json:"booted_at,omitempty" doc:"the boot time after the restart"`
+	Seconds   float64    `json:"seconds,omitempty" doc:"time from the call until the agent had started again"`
 	For       []string   `json:"for,omitempty" doc:"with if_wanted: the packages that want the restart"`
 	Overrides []string   `json:"overrides,omitempty" doc:"inhibitors that the restart ignores: with force, or before systemd 257"`
 }
@@ -135,7 +135,7 @@ func (m machine) now(ctx context.Context, env *module.Env, in NowIn) (Planned, e
 // note saves n with the current boot id, for resume.
 func (m machine) note(env *module.Env, n bootNote) error {
 	if env.Keep == nil {
-		return call.Errorf(call.Failed, "this agent keeps no journal of its calls on disk, so that it cannot answer after a restart; leave wait out")
+		return call.Errorf(call.Failed, "this agent keeps no journal on disk, so it cannot answer after a restart; leave out wait")
 	}
 	var err error
 	if n.Boot, err = m.boot(); err != nil {
@@ -197,14 +197,14 @@ func (m machine) bootedAt() (time.Time, error) {
 
 // CancelIn is the input of cancel.
 type CancelIn struct {
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Cancelled is the answer of cancel.
 type Cancelled struct {
-	Changed bool       `json:"changed" doc:"whether one was planned"`
+	Changed bool       `json:"changed" doc:"whether a restart or halt was planned"`
 	Kind    string     `json:"kind,omitempty" doc:"what was planned: reboot, poweroff or halt"`
-	At      *time.Time `json:"at,omitempty" doc:"when it was planned for"`
+	At      *time.Time `json:"at,omitempty" doc:"the planned time"`
 }
 
 func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancelled, error) {
@@ -220,7 +220,7 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 	out := Cancelled{Changed: true, Kind: kind, At: at}
 	if !in.DryRun {
 		if out.Changed, err = l.cancel(ctx); err != nil {
-			return Cancelled{}, fmt.Errorf("take the restart back: %w", err)
+			return Cancelled{}, fmt.Errorf("cancel the restart: %w", err)
 		}
 	}
 	return out, nil
@@ -228,12 +228,12 @@ func (m machine) cancel(ctx context.Context, _ *module.Env, in CancelIn) (Cancel
 
 // Status is the answer of status.
 type Status struct {
-	BootID     string     `json:"boot_id" doc:"of this start of the kernel"`
-	BootedAt   time.Time  `json:"booted_at" doc:"when it was"`
+	BootID     string     `json:"boot_id" doc:"id of this boot"`
+	BootedAt   time.Time  `json:"booted_at" doc:"the boot time"`
 	Planned    string     `json:"planned,omitempty" doc:"what is planned: reboot, poweroff or halt"`
-	At         *time.Time `json:"at,omitempty" doc:"when"`
-	Wanted     bool       `json:"wanted" doc:"whether packages were changed that want a restart"`
-	For        []string   `json:"for,omitempty" doc:"those packages"`
+	At         *time.Time `json:"at,omitempty" doc:"the planned time"`
+	Wanted     bool       `json:"wanted" doc:"whether updated packages need a restart"`
+	For        []string   `json:"for,omitempty" doc:"the packages that need a restart"`
 	Inhibitors []string   `json:"inhibitors,omitempty" doc:"programs that block a restart, with their reasons"`
 }
 
@@ -289,7 +289,7 @@ func (m machine) dial(ctx context.Context) (*logind, error) {
 // schedule lets logind restart the machine. The plan replaces an earlier one.
 func (l *logind) schedule(ctx context.Context, at time.Time, message string) error {
 	if err := l.ask(ctx, "SetWallMessage", nil, message, true); err != nil {
-		return fmt.Errorf("tell those who are logged in: %w", err)
+		return fmt.Errorf("notify logged-in users: %w", err)
 	}
 	if err := l.ask(ctx, "ScheduleShutdown", nil, "reboot", uint64(at.UnixMicro())); err != nil {
 		return err

@@ -124,7 +124,7 @@ func newGroup(home string, job call.JobID) (*group, error) {
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("make a cgroup below %s: others remove it at once", home)
+	return nil, fmt.Errorf("make a cgroup below %s: another program keeps removing it", home)
 }
 
 // lockDir opens and locks a directory. It fails if the directory is gone or already locked.

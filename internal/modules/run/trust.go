@@ -60,7 +60,7 @@ func SafeDir(dir string) error {
 			case !ok || !info.IsDir():
 				return fmt.Errorf("%s is not a directory", at)
 			case !trusted(st.Uid):
-				return fmt.Errorf("directory %s belongs to uid %d, and not to root or the user that runs what is in it", at, st.Uid)
+				return fmt.Errorf("directory %s belongs to uid %d, and not to root or the user that runs its programs", at, st.Uid)
 			case open && (at == real || info.Mode()&fs.ModeSticky == 0):
 				return fmt.Errorf("others can write in directory %s (mode %04o): chmod go-w", at, info.Mode().Perm())
 			}

@@ -96,7 +96,7 @@ func (u *unit) allows(a action, dry bool) error {
 	switch {
 	case a.method == stop.method:
 	case a.method == reload.method && load == "loaded" && !u.runs():
-		return call.Errorf(call.Failed, "reload %s: it does not run", u.name)
+		return call.Errorf(call.Failed, "reload %s: it is not running", u.name)
 	case dry && u.reloaded: // the other cases depend on files that systemd has not read yet
 	case load == "masked":
 		return call.Errorf(call.Failed, "%s %s: it is masked", a.verb, u.name)
@@ -130,7 +130,7 @@ func (u *unit) act(ctx context.Context, a action) error {
 	}
 	result, err := await(ctx, signals, job)
 	if err != nil {
-		return fmt.Errorf("%s %s, which systemd goes on with: %w", a.verb, u.name, err)
+		return fmt.Errorf("%s %s, which systemd continues: %w", a.verb, u.name, err)
 	}
 	switch result {
 	case "done", "skipped": // skipped: the job does not apply to the unit's state
@@ -173,8 +173,8 @@ func await(ctx context.Context, signals <-chan *dbus.Signal, job dbus.ObjectPath
 // failed returns an error that explains a job's result.
 func (u *unit) failed(ctx context.Context, a action, result string) error {
 	why := map[string]string{
-		"canceled": "another job took its place", "timeout": "it was not done in the time that systemd gives it",
-		"dependency": "a unit that it needs failed", "collected": "systemd forgot it", "once": "it may be started only once",
+		"canceled": "another job replaced it", "timeout": "it exceeded systemd's timeout",
+		"dependency": "a dependency failed", "collected": "systemd forgot it", "once": "it may be started only once",
 	}[result]
 	why = cmp.Or(why, "systemd says "+result)
 	if p, err := u.service(ctx); err == nil && result == "failed" {

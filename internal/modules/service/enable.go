@@ -78,14 +78,14 @@ func (u *unit) toEnable(state string, on bool) (bool, error) {
 		}
 		return state != "enabled", nil
 	case "static":
-		return false, call.Errorf(call.Failed, "%s is static: its file does not say what would start it at boot", u.name)
+		return false, call.Errorf(call.Failed, "%s is static: its file has no [Install] section", u.name)
 	case "masked", "masked-runtime":
 		if !on {
 			return false, nil
 		}
 		return false, call.Errorf(call.Failed, "%s is masked", u.name)
 	case "generated":
-		return false, call.Errorf(call.Failed, "%s is made by a generator, from an init script or a table such as fstab: what that says decides", u.name)
+		return false, call.Errorf(call.Failed, "%s is generated from an init script or a table such as fstab; change it there", u.name)
 	}
 	return false, call.Errorf(call.Failed, "%s is %s, and neither enabled nor disabled", u.name, state)
 }
@@ -108,7 +108,7 @@ func (u *unit) setEnabled(ctx context.Context, on, runtime bool) ([]string, erro
 		names = append(names, l.File)
 	}
 	if err := u.daemonReload(ctx); err != nil {
-		return names, fmt.Errorf("%s %s: it is done, and systemd did not read its files again: %w", verb, u.name, err)
+		return names, fmt.Errorf("%s %s: it is done, but systemd did not reload its files: %w", verb, u.name, err)
 	}
 	return names, nil
 }

@@ -12,20 +12,20 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "service", Missing: here.missing,
-	Doc: "Units of systemd. A name without a suffix is that of a service: sshd is sshd.service. What starts or stops something waits until systemd has done it; when the call's time is over before, systemd goes on with it. " +
+	Doc: "Manages systemd units. A name without a suffix means a service: sshd is sshd.service. A method waits until systemd has finished. If the call times out first, systemd continues. " +
 		"If unit files, drop-ins or fstab have changed, start, restart, reload and enable run daemon-reload first. " +
 		"The new agent answers a restart of the agent's own unit. A stop of that unit is answered when systemd has begun it. " +
-		"A machine without systemd answers with an error that says so.",
+		"A machine without systemd returns an error.",
 	Methods: []module.Method{
-		module.Func("status", "Tells the state of one unit.", module.Read, here.status, module.MethodOptions{}),
+		module.Func("status", "Shows the state of one unit.", module.Read, here.status, module.MethodOptions{}),
 		module.Func("list", "Lists units, by name.", module.Read, here.list, module.MethodOptions{}),
-		module.Func("start", "Starts a unit if it does not run.", module.Change, here.start, actTime),
-		module.Func("stop", "Stops a unit if it runs.", module.Change, here.stop, actTime),
+		module.Func("start", "Starts a unit if it is not running.", module.Change, here.start, actTime),
+		module.Func("stop", "Stops a unit if it is running.", module.Change, here.stop, actTime),
 		module.Func("restart", "Stops and starts a unit.", module.Change, here.restart, module.MethodOptions{Timeout: actTime.Timeout, Resume: here.resume}),
-		module.Func("reload", "Makes a unit that runs read its configuration again.", module.Change, here.reload, actTime),
-		module.Func("enable", "Has a unit started at boot.", module.Change, here.enable, module.MethodOptions{}),
-		module.Func("disable", "Has a unit no longer started at boot.", module.Change, here.disable, module.MethodOptions{}),
-		module.Func("daemon_reload", "Makes systemd read all unit files again, as systemctl daemon-reload does.", module.Change, here.daemonReload, module.MethodOptions{}),
+		module.Func("reload", "Reloads the configuration of a running unit.", module.Change, here.reload, actTime),
+		module.Func("enable", "Enables a unit at boot.", module.Change, here.enable, module.MethodOptions{}),
+		module.Func("disable", "Disables a unit at boot.", module.Change, here.disable, module.MethodOptions{}),
+		module.Func("daemon_reload", "Reloads all unit files, as systemctl daemon-reload does.", module.Change, here.daemonReload, module.MethodOptions{}),
 	},
 }
 
@@ -34,56 +34,56 @@ var actTime = module.MethodOptions{Timeout: 3*time.Minute + 10*time.Second}
 
 // Which is the input of methods about one unit.
 type Which struct {
-	Name string `json:"name" doc:"the unit; without a suffix a service" required:"true" min:"1" max:"255" pattern:"[A-Za-z0-9:_.\\\\@-]+"`
+	Name string `json:"name" doc:"the unit; without a suffix, a service" required:"true" min:"1" max:"255" pattern:"[A-Za-z0-9:_.\\\\@-]+"`
 }
 
 // Status is the state of one unit (org.freedesktop.systemd1(5)).
 type Status struct {
 	Name        string     `json:"name" doc:"the unit, with its suffix"`
-	Description string     `json:"description" doc:"what it is"`
-	Running     bool       `json:"running" doc:"whether it is active, or reloads"`
+	Description string     `json:"description" doc:"its metadata"`
+	Running     bool       `json:"running" doc:"whether it is active or reloading"`
 	Active      string     `json:"active" doc:"active, reloading, inactive, failed, activating, deactivating or maintenance"`
-	Sub         string     `json:"sub" doc:"the state in words of its kind, such as running or exited"`
+	Sub         string     `json:"sub" doc:"the detailed state, such as running or exited"`
 	Load        string     `json:"load" doc:"whether its file could be read: loaded, masked, error …"`
-	Enabled     string     `json:"enabled" doc:"what becomes of it at boot: enabled, disabled, static, masked …; empty when it has no file"`
+	Enabled     string     `json:"enabled" doc:"its state at boot: enabled, disabled, static, masked …; empty if it has no file"`
 	File        string     `json:"file,omitempty" doc:"its file"`
 	NeedsReload bool       `json:"needs_daemon_reload,omitempty" doc:"its files have changed since the last daemon-reload"`
-	Since       *time.Time `json:"since,omitempty" doc:"when it came into its present active state"`
+	Since       *time.Time `json:"since,omitempty" doc:"when it entered its current active state"`
 	PID         uint32     `json:"pid,omitempty" doc:"the main process of a service"`
 	MemoryBytes uint64     `json:"memory_bytes,omitempty" doc:"memory of a service, where the kernel counts it"`
 	Tasks       uint64     `json:"tasks,omitempty" doc:"tasks of a service, where the kernel counts them"`
-	Restarts    uint32     `json:"restarts,omitempty" doc:"how often systemd restarted it by itself"`
-	Result      string     `json:"result,omitempty" doc:"how a service ended that failed: exit-code, signal, timeout …"`
-	ExitStatus  int32      `json:"exit_status,omitempty" doc:"exit status, or signal, of the main process of a service that ended with another than 0"`
+	Restarts    uint32     `json:"restarts,omitempty" doc:"number of automatic restarts"`
+	Result      string     `json:"result,omitempty" doc:"why a service failed: exit-code, signal, timeout …"`
+	ExitStatus  int32      `json:"exit_status,omitempty" doc:"exit status or signal of a service's main process, if it is not 0"`
 }
 
 // ListIn is the input of list.
 type ListIn struct {
-	Pattern string `json:"pattern" doc:"glob that the names match; without a suffix of services" default:"*.service" max:"255"`
+	Pattern string `json:"pattern" doc:"only names that match this glob; without a suffix, services" default:"*.service" max:"255"`
 	State   string `json:"state" doc:"only units in this state, such as active, failed, running, enabled or disabled" max:"64"`
-	Files   bool   `json:"files" doc:"also units that are installed, and not loaded at this time"`
+	Files   bool   `json:"files" doc:"include installed units that are not loaded"`
 }
 
 // Units is the answer of list.
 type Units struct {
-	Units []Unit `json:"units" doc:"the units, by name; 3000 at most"`
-	Cut   int    `json:"cut,omitempty" doc:"units that were left out"`
+	Units []Unit `json:"units" doc:"the units, by name; at most 3000"`
+	Cut   int    `json:"cut,omitempty" doc:"number of units left out"`
 }
 
 // Unit is an entry of Units.
 type Unit struct {
 	Name        string `json:"name" doc:"the unit, with its suffix"`
-	Description string `json:"description,omitempty" doc:"what it is"`
+	Description string `json:"description,omitempty" doc:"its metadata"`
 	Load        string `json:"load,omitempty" doc:"whether its file could be read; empty when it is not loaded"`
 	Active      string `json:"active,omitempty" doc:"active, inactive, failed …; empty when it is not loaded"`
-	Sub         string `json:"sub,omitempty" doc:"the state in words of its kind"`
-	Enabled     string `json:"enabled,omitempty" doc:"what becomes of it at boot"`
+	Sub         string `json:"sub,omitempty" doc:"the detailed state"`
+	Enabled     string `json:"enabled,omitempty" doc:"its state at boot"`
 }
 
 // ActIn is the input of start, stop, restart and reload.
 type ActIn struct {
 	Which
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Acted is the answer of start, stop, restart and reload. After a dry run it holds the current state.
@@ -91,15 +91,15 @@ type Acted struct {
 	Name    string `json:"name" doc:"the unit, with its suffix"`
 	Changed bool   `json:"changed" doc:"whether anything was done, or would be"`
 	Active  string `json:"active" doc:"its state afterwards: active, inactive, failed …"`
-	Sub     string `json:"sub" doc:"the state in words of its kind"`
-	Result  string `json:"result,omitempty" doc:"how a service ended that failed"`
+	Sub     string `json:"sub" doc:"the detailed state"`
+	Result  string `json:"result,omitempty" doc:"why a service failed"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`
 }
 
 // DaemonReloadIn is the input of daemon_reload.
 type DaemonReloadIn struct {
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Reloaded is the answer of daemon_reload.
@@ -110,16 +110,16 @@ type Reloaded struct {
 // EnableIn is the input of enable and disable.
 type EnableIn struct {
 	Which
-	Now    bool `json:"now" doc:"start it, or stop it, too"`
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	Now    bool `json:"now" doc:"also start or stop it"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 // Enabled is the answer of enable and disable.
 type Enabled struct {
 	Name    string   `json:"name" doc:"the unit, with its suffix"`
 	Changed bool     `json:"changed" doc:"whether anything was done, or would be"`
-	Enabled string   `json:"enabled" doc:"what becomes of it at boot, afterwards"`
-	Links   []string `json:"links,omitempty" doc:"links that were made or removed; unknown to a dry run"`
+	Enabled string   `json:"enabled" doc:"its state at boot, afterwards"`
+	Links   []string `json:"links,omitempty" doc:"links that were created or removed; unknown in a dry run"`
 	Active  string   `json:"active" doc:"its state afterwards"`
 
 	DaemonReload bool `json:"daemon_reload,omitempty" doc:"unit files had changed, so systemd read them again first, or would"`

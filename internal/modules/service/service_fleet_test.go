@@ -105,7 +105,7 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"at boot", "status", args{"name": "boot-one"}, "", args{"running": true, "sub": "running"}},
 		{"target", "status", args{"name": "box.target"}, "", args{"running": true, "active": "active"}},
 		{"dry start", "start", args{"name": "good", "dry_run": true}, "", args{"changed": true, "active": "inactive"}},
-		{"reload at rest", "reload", args{"name": "good"}, "failed: reload good.service: it does not run", nil},
+		{"reload at rest", "reload", args{"name": "good"}, "failed: reload good.service: it is not running", nil},
 		{"start", "start", args{"name": "good"}, "", args{"changed": true, "active": "active", "sub": "running"}},
 		{"start again", "start", args{"name": "good"}, "", args{"changed": false, "active": "active"}},
 		{"dry restart", "restart", args{"name": "good", "dry_run": true}, "", args{"changed": true, "active": "active"}},
@@ -120,7 +120,7 @@ func everything(t *testing.T, m machine, files string, reset func()) {
 		{"fails", "start", args{"name": "bad"}, "failed: start bad.service: it ended with exit-code 7", args{"changed": true, "active": "failed", "result": "exit-code"}},
 		{"fails at once", "start", args{"name": "notthere"}, "failed: start notthere.service: it ended with exit-code 203", args{"changed": true, "active": "failed"}},
 		{"status of a failure", "status", args{"name": "bad"}, "", args{"active": "failed", "result": "exit-code", "exit_status": 7.0}},
-		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a unit that it needs failed", args{"changed": false, "active": "inactive"}},
+		{"needs one that fails", "start", args{"name": "needs"}, "failed: start needs.service: a dependency failed", args{"changed": false, "active": "inactive"}},
 		{"refused", "start", args{"name": "refuses"}, "failed: start refuses.service: Operation refused", args{"changed": false}},
 		{"broken", "start", args{"name": "broken"}, "failed: start broken.service: its file could not be read (bad-setting)", nil},
 		{"dry broken", "start", args{"name": "broken", "dry_run": true}, "failed: start broken.service", nil},
@@ -201,7 +201,7 @@ func timesOut(t *testing.T, m machine) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), 200*time.Millisecond, mine)
 	defer cancel()
 	out, err := m.start(ctx, &module.Env{}, ActIn{Which: Which{"endless"}})
-	if !errors.Is(err, mine) || !strings.Contains(err.Error(), "which systemd goes on with") {
+	if !errors.Is(err, mine) || !strings.Contains(err.Error(), "which systemd continues") {
 		t.Errorf("%+v, %v; want the cause of the end", out, err)
 	}
 	if s, err := m.status(t.Context(), nil, Which{"endless"}); err != nil || s.Active != "activating" {

@@ -77,7 +77,7 @@ func TestBrokenCalls(t *testing.T) {
 		{"no object", "echo '[1]'", "want a JSON object", call.Failed, 0},
 		{"two", "echo '{}{}'", "not JSON", call.Failed, 0},
 		{"field unknown", `echo '{"texts":"a"}'`, `field "texts" is not in the schema's output`, call.Failed, 0},
-		{"field twice", `echo '{"n":1,"n":2}'`, `"n" is there twice`, call.Failed, 0},
+		{"field twice", `echo '{"n":1,"n":2}'`, `"n" appears twice`, call.Failed, 0},
 		{"type", `echo '{"n":"1"}'`, `field n: got "\"1\""; wants int`, call.Failed, 0},
 		{"fails", `echo '{}'; echo one >&2; echo 'no disk' >&2; exit 7`, "exit 7: no disk", call.Failed, 0},
 		{"fails silently", `exit 1`, "exit 1", call.Failed, 0},
@@ -179,7 +179,7 @@ func TestChanged(t *testing.T) {
 		t.Errorf("writable: %s, %v", out, err)
 	}
 	must(t, os.Remove(filepath.Join(s.dir, "moving")))
-	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "not there any more") {
+	if out, err := m.Run(t.Context(), nil, nil); call.CodeOf(err) != call.Failed || !strings.Contains(err.Error(), "gone") {
 		t.Errorf("gone: %s, %v", out, err)
 	}
 	if s.Load(t.Context(), false); len(s.all()) != 0 {

@@ -74,7 +74,7 @@ func (s *Set) load(ctx context.Context, again bool) (changed bool) {
 	s.mu.Unlock()
 	s.logChanges(known, entries)
 	if whole != wholeBefore && whole != "" {
-		s.log.Error("no module of the site can be used", "dir", s.dir, "reason", whole)
+		s.log.Error("no custom module can be used", "dir", s.dir, "reason", whole)
 	}
 	return whole != wholeBefore || !slices.EqualFunc(before, entries, sameEntry)
 }
@@ -91,13 +91,13 @@ func (s *Set) logChanges(known map[string]*entry, entries []*entry) {
 		switch {
 		case old != nil && sameEntry(old, e):
 		case e.reason != "":
-			s.log.Warn("module of the site is disabled", "module", e.name, "reason", e.reason)
+			s.log.Warn("custom module is disabled", "module", e.name, "reason", e.reason)
 		default:
-			s.log.Info("module of the site is offered", "module", e.name, "version", e.description.Version, "digest", e.digest)
+			s.log.Info("custom module is offered", "module", e.name, "version", e.description.Version, "digest", e.digest)
 		}
 	}
 	for name := range known {
-		s.log.Info("module of the site is gone", "module", name)
+		s.log.Info("custom module is gone", "module", name)
 	}
 }
 
@@ -135,7 +135,7 @@ func limitSchemas(entries []*entry) {
 		b, err := module.EncodeSchemas(e.description.Methods)
 		if sum += len(b); err != nil || sum > maxSchemas {
 			cut := *e
-			cut.reason = fmt.Sprintf("this and the modules before it describe more than %d bytes of schemas", maxSchemas)
+			cut.reason = fmt.Sprintf("this module and those before it have more than %d bytes of schemas", maxSchemas)
 			entries[i] = &cut
 			sum -= len(b)
 		}
@@ -171,7 +171,7 @@ const changing = "it changed while it described itself"
 // read fills an entry with its program's description.
 func (s *Set) read(ctx context.Context, e *entry) (err error) {
 	if !nameShape().MatchString(e.name) {
-		return fmt.Errorf("its name is no module's: lower-case letters, digits and underscores, without an ending such as .sh or .py")
+		return fmt.Errorf("its name is not a module name: use lower-case letters, digits and underscores, without an extension such as .sh or .py")
 	}
 	if why := s.nameTaken(e.name); why != "" {
 		return errors.New(why)
@@ -198,7 +198,7 @@ func (s *Set) nameTaken(name string) string {
 	case module.Reserved(name):
 		return fmt.Sprintf("the name %q is reserved: administrative actions begin with it", name)
 	case s.taken != nil && s.taken(name):
-		return fmt.Sprintf("the agent has a module %q of its own", name)
+		return fmt.Sprintf("the agent has a built-in module %q", name)
 	}
 	return ""
 }

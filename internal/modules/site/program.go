@@ -127,7 +127,7 @@ func (s *Set) describe(ctx context.Context, path, name string) (module.Descripti
 	}
 	d, err := module.ParseDescription(out)
 	if err != nil {
-		return module.Description{}, fmt.Errorf("what describe prints: %w%s", err, quoteStart(out))
+		return module.Description{}, fmt.Errorf("the output of describe: %w%s", err, quoteStart(out))
 	}
 	if d.Name != name {
 		return module.Description{}, fmt.Errorf("it describes the module %q; the file must have that name", d.Name)
@@ -248,7 +248,7 @@ func variables(d module.Description, method string, args []byte) []string {
 func (s *Set) current(ctx context.Context, e *entry, method string) (*entry, error) {
 	now, err := s.identify(filepath.Join(s.dir, e.name))
 	if err != nil {
-		return nil, call.Errorf(call.Failed, "module %s is not there any more, or cannot be used: %v", e.name, err)
+		return nil, call.Errorf(call.Failed, "module %s is gone, or cannot be used: %v", e.name, err)
 	}
 	if now == e.found {
 		return e, nil

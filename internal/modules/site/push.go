@@ -25,11 +25,11 @@ const scratch = ".install-"
 // it is good only for its schemas.
 func (s *Set) Module() module.Module {
 	return module.Module{
-		Name: "module", Doc: "The modules of a site's own on a machine.",
+		Name: "module", Doc: "Manages the custom modules of a machine.",
 		Methods: []module.Method{
-			module.Func("list", "Lists the modules of the site, with those that are disabled and why.", module.Read, s.list, module.MethodOptions{}),
-			module.Func("install", "Installs a module of the site, or replaces it, when minion.yaml lets it.", module.Change, s.install, module.MethodOptions{}),
-			module.Func("remove", "Removes a module of the site, when minion.yaml lets it.", module.Destroy, s.remove, module.MethodOptions{}),
+			module.Func("list", "Lists the custom modules, with the reason for each disabled one.", module.Read, s.list, module.MethodOptions{}),
+			module.Func("install", "Installs or replaces a custom module, if minion.yaml allows it.", module.Change, s.install, module.MethodOptions{}),
+			module.Func("remove", "Removes a custom module, if minion.yaml allows it.", module.Destroy, s.remove, module.MethodOptions{}),
 		},
 	}
 }
@@ -39,20 +39,20 @@ type ListIn struct{}
 
 // ListOut is the output of module.list.
 type ListOut struct {
-	Dir     string   `json:"dir" doc:"where they are"`
-	Push    bool     `json:"push" doc:"module.install and module.remove may change them"`
+	Dir     string   `json:"dir" doc:"the directory of the plugins"`
+	Push    bool     `json:"push" doc:"whether module.install and module.remove are allowed"`
 	Problem string   `json:"problem,omitempty" doc:"why none of them can be used"`
 	Modules []Listed `json:"modules" doc:"one for each file, sorted by name"`
 }
 
 // Listed is one module of the site.
 type Listed struct {
-	Name    string   `json:"name" doc:"of the file, and of the module"`
+	Name    string   `json:"name" doc:"name of the file and of the module"`
 	State   string   `json:"state" doc:"offered, or disabled"`
 	Reason  string   `json:"reason,omitempty" doc:"why it is disabled"`
-	Version string   `json:"version,omitempty" doc:"as it says itself"`
+	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
 	Digest  string   `json:"digest,omitempty" doc:"of the file, sha256:…"`
-	Methods []string `json:"methods,omitempty" doc:"what can be called, without the module's name"`
+	Methods []string `json:"methods,omitempty" doc:"its methods, without the module's name"`
 }
 
 // States of a module.
@@ -83,22 +83,22 @@ func (s *Set) list(context.Context, *module.Env, ListIn) (ListOut, error) {
 	return out, nil
 }
 
-func none() error { return call.Errorf(call.Failed, "this agent has no modules of the site") }
+func none() error { return call.Errorf(call.Failed, "this agent has no custom modules") }
 
 // InstallIn is the input of module.install.
 type InstallIn struct {
-	Name    string       `json:"name" doc:"of the module" required:"true" pattern:"[a-z][a-z0-9_]{0,62}"`
+	Name    string       `json:"name" doc:"name of the module" required:"true" pattern:"[a-z][a-z0-9_]{0,62}"`
 	Content module.Bytes `json:"content" doc:"the program" required:"true" min:"1" max:"491520"`
-	Digest  string       `json:"digest" doc:"of the content, which is held against it" required:"true" pattern:"sha256:[0-9a-f]{64}"`
-	DryRun  bool         `json:"dry_run" doc:"only say what would change; the program describes itself all the same"`
+	Digest  string       `json:"digest" doc:"digest of the content, which is verified" required:"true" pattern:"sha256:[0-9a-f]{64}"`
+	DryRun  bool         `json:"dry_run" doc:"only show what would change; the program still runs to describe itself"`
 }
 
 // InstallOut is the output of module.install.
 type InstallOut struct {
-	Changed bool     `json:"changed" doc:"it was not there, or another"`
-	Before  string   `json:"before,omitempty" doc:"digest of the file that was there"`
-	Version string   `json:"version,omitempty" doc:"as the module says itself"`
-	Methods []string `json:"methods" doc:"what it offers, without the module's name"`
+	Changed bool     `json:"changed" doc:"the module was missing or different"`
+	Before  string   `json:"before,omitempty" doc:"digest of the previous file"`
+	Version string   `json:"version,omitempty" doc:"the version that the module reports"`
+	Methods []string `json:"methods" doc:"its methods, without the module's name"`
 }
 
 func (s *Set) install(ctx context.Context, _ *module.Env, in InstallIn) (InstallOut, error) {
@@ -176,7 +176,7 @@ func (s *Set) put(ctx context.Context, in InstallIn) (InstallOut, error) {
 		return InstallOut{}, fmt.Errorf("install module %s: %w", in.Name, err)
 	}
 	s.load(ctx, false)
-	s.log.Info("module of the site installed by an order", "module", in.Name, "digest", in.Digest, "before", out.Before)
+	s.log.Info("custom module installed by an order", "module", in.Name, "digest", in.Digest, "before", out.Before)
 	return out, nil
 }
 
@@ -236,21 +236,21 @@ func (s *Set) tidy() {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(s.dir, f.Name())); err != nil {
-			s.log.Warn("what an installation left is not removed", "dir", f.Name(), "error", err)
+			s.log.Warn("leftovers of an installation not removed", "dir", f.Name(), "error", err)
 		}
 	}
 }
 
 // RemoveIn is the input of module.remove.
 type RemoveIn struct {
-	Name   string `json:"name" doc:"of the file in the directory of modules, be it disabled or not" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	Name   string `json:"name" doc:"name of the file in the directory of modules, even if it is disabled" required:"true" min:"1" max:"255" pattern:"[^/.][^/]*"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // RemoveOut is the output of module.remove.
 type RemoveOut struct {
-	Changed bool   `json:"changed" doc:"it was there"`
-	Before  string `json:"before,omitempty" doc:"digest of the file that was there"`
+	Changed bool   `json:"changed" doc:"the module existed"`
+	Before  string `json:"before,omitempty" doc:"digest of the previous file"`
 }
 
 func (s *Set) remove(ctx context.Context, _ *module.Env, in RemoveIn) (RemoveOut, error) {
@@ -301,6 +301,6 @@ func (s *Set) drop(ctx context.Context, in RemoveIn) (RemoveOut, error) {
 		return RemoveOut{}, fmt.Errorf("remove module %s: %w", in.Name, err)
 	}
 	s.load(ctx, false)
-	s.log.Info("module of the site removed by an order", "module", in.Name, "digest", out.Before)
+	s.log.Info("custom module removed by an order", "module", in.Name, "digest", out.Before)
 	return out, nil
 }

@@ -40,7 +40,7 @@ func TestInstall(t *testing.T) {
 		{"again", "pushed", first, "", false, `{"changed":false,"before":"` + DigestOf([]byte(first)) + `","version":"1","methods":["do"]}`, "", 1},
 		{"false digest", "pushed", second, DigestOf([]byte(first)), false, "", "does not have the digest", 1},
 		{"broken", "pushed", "#!/bin/sh\necho no", "", false, "", `it begins with "no"`, 1},
-		{"built in", "test", script("test", ""), "", false, "", "the agent has a module", 1},
+		{"built in", "test", script("test", ""), "", false, "", "the agent has a built-in module", 1},
 		{"reserved", "cert", script("cert", ""), "", false, "", "reserved", 1},
 		{"second", "pushed", second, "", false, `{"changed":true,"before":"` + DigestOf([]byte(first)) + `","version":"1","methods":["do"]}`, "", 2},
 	} {

@@ -124,8 +124,8 @@ func TestDisabled(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(s.dir, ".hidden"), nil, 0o600))
 	want := map[string]string{
 		"good": "", "linked": "",
-		"not_executable": "not executable", "open_to_others": "others can write it (mode 0775)", "ending.sh": "its name is no module's",
-		"test": "the agent has a module", "token": "reserved", "other_name": `it describes the module "another"`,
+		"not_executable": "not executable", "open_to_others": "others can write it (mode 0775)", "ending.sh": "its name is not a module name",
+		"test": "the agent has a built-in module", "token": "reserved", "other_name": `it describes the module "another"`,
 		"garbage": "exec format error", "no_interpreter": `its interpreter "/no/such/program" is missing`, "prints_garbage": `it begins with "hello there"`,
 		"prints_nothing": "it printed nothing", "prints_much": "printed more than 65536 bytes",
 		"fails": "fails describe: exit 3: python is missing", "hangs": "did not end within 1s", "hangs_deaf": "did not end within 1s",

@@ -23,17 +23,17 @@ const maxKept = 1 << 20
 type setIn struct {
 	Name    string `json:"name" doc:"its name" required:"true" min:"1" max:"512"`
 	Value   string `json:"value" doc:"the value" required:"true" max:"4095"`
-	Persist bool   `json:"persist" doc:"keep it for the next start of the machine too"`
-	DryRun  bool   `json:"dry_run" doc:"only say what would change"`
+	Persist bool   `json:"persist" doc:"also set it at each boot"`
+	DryRun  bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // Set is the answer of set and forget.
 type Set struct {
 	Changed bool   `json:"changed" doc:"whether anything was changed, or would be"`
 	Name    string `json:"name" doc:"the parameter"`
-	Old     string `json:"old,omitempty" doc:"its value before"`
-	Value   string `json:"value,omitempty" doc:"its value now, as the kernel says it, or the one it would be set to"`
-	Diff    string `json:"diff,omitempty" doc:"what changes in the file of values that last"`
+	Old     string `json:"old,omitempty" doc:"its previous value"`
+	Value   string `json:"value,omitempty" doc:"its value now as the kernel reports it, or the value that it would get"`
+	Diff    string `json:"diff,omitempty" doc:"the changes to the file of persistent values"`
 }
 
 func (k kernel) set(_ context.Context, _ *module.Env, in setIn) (Set, error) {
@@ -90,7 +90,7 @@ func write(root *os.Root, file, value string) error {
 
 type forgetIn struct {
 	Name   string `json:"name" doc:"its name" required:"true" min:"1" max:"512"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (k kernel) forget(_ context.Context, _ *module.Env, in forgetIn) (Set, error) {

@@ -32,13 +32,13 @@ const (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "sysctl",
-	Doc: "Kernel parameters, named as by sysctl(8): net.ipv4.ip_forward, or with slashes where a part has a dot, as in net/ipv4/conf/eth0.100/forwarding. " +
-		"Values that last are kept in " + keptFile + ".",
+	Doc: "Reads and sets kernel parameters. Names are those of sysctl(8): net.ipv4.ip_forward, or with slashes if a part has a dot, as in net/ipv4/conf/eth0.100/forwarding. " +
+		"Persistent values are kept in " + keptFile + ".",
 	Methods: []module.Method{
-		module.Func("get", "Gives the values of parameters.", module.Read, system.get, module.MethodOptions{}),
+		module.Func("get", "Returns the values of parameters.", module.Read, system.get, module.MethodOptions{}),
 		module.Func("list", "Lists parameters and their values.", module.Read, system.list, module.MethodOptions{}),
 		module.Func("set", "Sets a parameter.", module.Change, system.set, module.MethodOptions{}),
-		module.Func("forget", "Keeps a value no longer for the next start; it stays as it is until then.", module.Change, system.forget, module.MethodOptions{}),
+		module.Func("forget", "Stops setting a value at boot. The current value stays.", module.Change, system.forget, module.MethodOptions{}),
 	},
 }
 
@@ -78,7 +78,7 @@ func file(name string) (file, shown string, err error) {
 	}
 	for part := range strings.SplitSeq(file, "/") {
 		if part == "" || part == "." || part == ".." || strings.ContainsAny(part, "\x00\n=# \t") {
-			return "", "", call.Errorf(call.Invalid, "%.100q is no name of a kernel parameter, such as net.ipv4.ip_forward", name)
+			return "", "", call.Errorf(call.Invalid, "%.100q is not the name of a kernel parameter, such as net.ipv4.ip_forward", name)
 		}
 	}
 	return file, show(file), nil
@@ -154,7 +154,7 @@ func read(root *os.Root, file string) (string, error) {
 }
 
 type listIn struct {
-	Match string `json:"match" doc:"only names that match this pattern, in which * is any text and ? any character; a name without * is that of a directory too" max:"255"`
+	Match string `json:"match" doc:"only names that match this glob, with * and ?; a name without * may also be a directory" max:"255"`
 }
 
 func (k kernel) list(ctx context.Context, _ *module.Env, in listIn) (Values, error) {

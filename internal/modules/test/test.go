@@ -15,7 +15,7 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "test",
-	Doc:  "Try out a machine; nothing is changed.",
+	Doc:  "Tests a machine. It changes nothing.",
 	Methods: []module.Method{
 		module.Func("ping", "Answers ok, the same on every machine.", module.Read, ping, module.MethodOptions{}),
 		module.Func("echo", "Answers with the text it was given.", module.Read, echo, module.MethodOptions{}),
@@ -58,7 +58,7 @@ func sleep(ctx context.Context, _ *module.Env, in sleepIn) (OK, error) {
 
 type addIn struct {
 	A int64 `json:"a" doc:"one number" required:"true"`
-	B int64 `json:"b" doc:"the other" required:"true"`
+	B int64 `json:"b" doc:"another number" required:"true"`
 }
 
 // Sum is the answer of add.

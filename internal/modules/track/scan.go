@@ -26,13 +26,13 @@ import (
 type File struct {
 	Kind     string    `json:"kind" doc:"file, directory, link, fifo, socket or device"`
 	Mode     string    `json:"mode" doc:"permissions in octal, four digits"`
-	UID      uint32    `json:"uid" doc:"number of the owner"`
-	GID      uint32    `json:"gid" doc:"number of the group"`
+	UID      uint32    `json:"uid" doc:"uid of the owner"`
+	GID      uint32    `json:"gid" doc:"gid of the group"`
 	Size     int64     `json:"size" doc:"bytes"`
 	Modified time.Time `json:"modified" doc:"when its content was last changed"`
 	SHA256   string    `json:"sha256,omitempty" doc:"digest of its content, in hexadecimal"`
-	Target   string    `json:"target,omitempty" doc:"of a symbolic link: what it says"`
-	Problem  string    `json:"problem,omitempty" doc:"why it could not be looked at"`
+	Target   string    `json:"target,omitempty" doc:"the target of a symbolic link"`
+	Problem  string    `json:"problem,omitempty" doc:"why it could not be read"`
 }
 
 // known is a File with its content, if that is kept.
@@ -48,8 +48,8 @@ func (f files) names() []string { return slices.Sorted(maps.Keys(f)) }
 
 // watch is one path given to add, with its options.
 type watch struct {
-	Path      string `json:"path" doc:"what is watched"`
-	Recursive bool   `json:"recursive,omitempty" doc:"all that is below it, too"`
+	Path      string `json:"path" doc:"the watched path"`
+	Recursive bool   `json:"recursive,omitempty" doc:"everything below it is watched too"`
 	FilesOnly bool   `json:"files_only,omitempty" doc:"regular files only"`
 	Keep      bool   `json:"keep,omitempty" doc:"contents are kept"`
 }

@@ -52,7 +52,7 @@ func (t *Tracker) hold(ctx context.Context) (release func(), err error) {
 	case t.busy <- struct{}{}:
 		return func() { <-t.busy }, nil
 	case <-ctx.Done():
-		return nil, fmt.Errorf("another call works on what is watched: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("another call is changing the watched files: %w", context.Cause(ctx))
 	}
 }
 
@@ -76,7 +76,7 @@ func (t *Tracker) load() (*state, error) {
 		err = json.Unmarshal(b, s)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read what is watched: %w", err)
+		return nil, fmt.Errorf("read the list of watched files: %w", err)
 	}
 	if s.Accepted == nil {
 		s.Accepted = files{}

@@ -51,31 +51,31 @@ func (t *Tracker) Module() module.Module {
 	long := module.MethodOptions{Timeout: 10 * time.Minute}
 	return module.Module{
 		Name: "track",
-		Doc: "Watches files: tells what changed since their state was last accepted. At most 10000 files are watched, and the content of those up to 1 GiB. " +
+		Doc: "Watches files, and reports changes since their state was last accepted. It watches at most 10000 files, and the content of those up to 1 GiB. " +
 			"Symbolic links are not followed; they are watched themselves.",
 		Methods: []module.Method{
-			module.Func("add", "Watches files, and accepts them as they are.", module.Change, t.add, long),
-			module.Func("remove", "Ends that files are watched.", module.Change, t.remove, module.MethodOptions{}),
-			module.Func("list", "Shows what is watched, as it is now.", module.Read, t.list, long),
-			module.Func("check", "Tells what changed since it was accepted.", module.Read, t.check, long),
-			module.Func("accept", "Accepts what is watched as it is now.", module.Change, t.accept, long),
+			module.Func("add", "Starts watching files, and accepts their current state.", module.Change, t.add, long),
+			module.Func("remove", "Stops watching files.", module.Change, t.remove, module.MethodOptions{}),
+			module.Func("list", "Shows the current state of the watched files.", module.Read, t.list, long),
+			module.Func("check", "Shows the changes since the state was last accepted.", module.Read, t.check, long),
+			module.Func("accept", "Accepts the current state of the watched files.", module.Change, t.accept, long),
 		},
 	}
 }
 
 // AddIn is the input of add.
 type AddIn struct {
-	Paths     []string `json:"paths" doc:"absolute paths of files and directories; what is not there yet is missed until it comes" required:"true" min:"1" max:"500" pattern:"/.*"`
-	Recursive bool     `json:"recursive" doc:"all that is below a directory, too"`
+	Paths     []string `json:"paths" doc:"absolute paths of files and directories; a path that does not exist counts as missing until it appears" required:"true" min:"1" max:"500" pattern:"/.*"`
+	Recursive bool     `json:"recursive" doc:"include everything below a directory"`
 	FilesOnly bool     `json:"files_only" doc:"regular files only"`
 	Keep      bool     `json:"keep" doc:"keep contents of up to 64 KiB, so that check can show the lines that changed"`
-	DryRun    bool     `json:"dry_run" doc:"only say what would change"`
+	DryRun    bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 // Changed is the answer of add, remove and accept.
 type Changed struct {
 	Changed bool `json:"changed" doc:"whether anything was changed, or would be"`
-	Files   int  `json:"files" doc:"files that are watched afterwards, as far as they were there when they were last looked at"`
+	Files   int  `json:"files" doc:"number of watched files afterwards that existed at their last check"`
 }
 
 func (t *Tracker) add(ctx context.Context, _ *module.Env, in AddIn) (Changed, error) {
@@ -106,8 +106,8 @@ func (t *Tracker) add(ctx context.Context, _ *module.Env, in AddIn) (Changed, er
 
 // RemoveIn is the input of remove.
 type RemoveIn struct {
-	Paths  []string `json:"paths" doc:"what was given to add, or globs for it; in a glob * stops at a slash" required:"true" min:"1" max:"500"`
-	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+	Paths  []string `json:"paths" doc:"paths as given to track.add, or globs for them; * does not match a slash" required:"true" min:"1" max:"500"`
+	DryRun bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 func (t *Tracker) remove(ctx context.Context, _ *module.Env, in RemoveIn) (Changed, error) {
@@ -126,20 +126,20 @@ func (t *Tracker) remove(ctx context.Context, _ *module.Env, in RemoveIn) (Chang
 
 // ListIn is the input of list.
 type ListIn struct {
-	Digests bool `json:"digests" doc:"read the files for their digests" default:"true"`
+	Digests bool `json:"digests" doc:"read the files to compute their digests" default:"true"`
 }
 
 // List is the answer of list.
 type List struct {
-	Watches []watch  `json:"watches" doc:"what was given to add"`
-	Files   []Entry  `json:"files" doc:"files that are there now, by path"`
-	Missing []string `json:"missing,omitempty" doc:"paths given to add where there is nothing"`
-	Cut     int      `json:"cut,omitempty" doc:"files that do not fit into the answer"`
+	Watches []watch  `json:"watches" doc:"the paths given to track.add"`
+	Files   []Entry  `json:"files" doc:"the files that exist now, by path"`
+	Missing []string `json:"missing,omitempty" doc:"paths given to track.add that do not exist"`
+	Cut     int      `json:"cut,omitempty" doc:"number of files left out"`
 }
 
 // Entry is a watched file.
 type Entry struct {
-	Path string `json:"path" doc:"where it is"`
+	Path string `json:"path" doc:"its path"`
 	File
 }
 
@@ -178,19 +178,19 @@ type none struct{}
 // Checked is the answer of check.
 type Checked struct {
 	Clean    bool       `json:"clean" doc:"whether nothing changed"`
-	Files    int        `json:"files" doc:"files that are watched and there"`
+	Files    int        `json:"files" doc:"number of watched files that exist"`
 	Accepted *time.Time `json:"accepted,omitempty" doc:"when anything was last accepted"`
-	Changes  []Change   `json:"changes" doc:"what changed, by path"`
-	Cut      int        `json:"cut,omitempty" doc:"changes that do not fit into the answer"`
+	Changes  []Change   `json:"changes" doc:"the changes, by path"`
+	Cut      int        `json:"cut,omitempty" doc:"number of changes left out"`
 }
 
 // Change describes how a file differs from its accepted state.
 type Change struct {
 	Path   string   `json:"path" doc:"the file"`
 	Change string   `json:"change" doc:"added, removed or changed"`
-	What   []string `json:"what,omitempty" doc:"of one that changed: kind, mode, owner, group, size, content, time, target"`
-	Was    *File    `json:"was,omitempty" doc:"what was accepted"`
-	Now    *File    `json:"now,omitempty" doc:"what it is now"`
+	What   []string `json:"what,omitempty" doc:"what changed: kind, mode, owner, group, size, content, time, target"`
+	Was    *File    `json:"was,omitempty" doc:"the accepted state"`
+	Now    *File    `json:"now,omitempty" doc:"the current state"`
 	Diff   string   `json:"diff,omitempty" doc:"lines that changed, where contents are kept"`
 }
 
@@ -267,8 +267,8 @@ func compare(name string, was, now *known) (Change, bool) {
 
 // AcceptIn is the input of accept.
 type AcceptIn struct {
-	Paths  []string `json:"paths" doc:"only these files, and what is below them; when left out all" max:"500" pattern:"/.*"`
-	DryRun bool     `json:"dry_run" doc:"only say what would change"`
+	Paths  []string `json:"paths" doc:"only these paths and everything below them; default: all" max:"500" pattern:"/.*"`
+	DryRun bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 func (t *Tracker) accept(ctx context.Context, _ *module.Env, in AcceptIn) (Changed, error) {

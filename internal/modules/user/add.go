@@ -15,16 +15,16 @@ import (
 // AddIn is the input of add.
 type AddIn struct {
 	Which
-	UID     int64    `json:"uid" doc:"its number; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
-	Group   string   `json:"group" doc:"its primary group; when left out one of its own, or what the machine does" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
-	Groups  []string `json:"groups" doc:"other groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
+	UID     int64    `json:"uid" doc:"its gid; -1: the next free one" default:"-1" min:"-1" max:"4294967294"`
+	Group   string   `json:"group" doc:"its primary group; default: its own group, or the machine's default" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
+	Groups  []string `json:"groups" doc:"supplementary groups" max:"1000" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*" unit:"names"`
 	Comment string   `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
-	Home    string   `json:"home" doc:"home directory; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`
-	Shell   string   `json:"shell" doc:"login shell; when left out the machine's choice" max:"1024" pattern:"/[^:\\n]*"`
-	System  bool     `json:"system" doc:"an account of the system's own, without a home"`
-	NoHome  bool     `json:"no_home" doc:"do not make the home directory"`
-	Hash    string   `json:"hash" doc:"hash of its password; without one nobody can log in by a password" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
-	DryRun  bool     `json:"dry_run" doc:"only say what would change"`
+	Home    string   `json:"home" doc:"home directory; default: the machine's default" max:"1024" pattern:"/[^:\\n]*"`
+	Shell   string   `json:"shell" doc:"login shell; default: the machine's default" max:"1024" pattern:"/[^:\\n]*"`
+	System  bool     `json:"system" doc:"create a system account, without a home"`
+	NoHome  bool     `json:"no_home" doc:"do not create the home directory"`
+	Hash    string   `json:"hash" doc:"hash of its password; without one, password login is disabled" secret:"true" max:"512" pattern:"([$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,})?"`
+	DryRun  bool     `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, error) {
@@ -53,13 +53,13 @@ func (m machine) add(ctx context.Context, env *module.Env, in AddIn) (Changed, e
 	if err := m.Tool(ctx, env, "", "useradd", append(in.options(), "--", in.Name)...); err != nil {
 		if u, out.Changed, _ = m.FindUser(in.Name); out.Changed { // useradd may fail after it has written the account
 			out.UID = new(u.UID)
-			err = fmt.Errorf("the account is made, but: %w", err)
+			err = fmt.Errorf("the account was created, but: %w", err)
 		}
 		return out, err
 	}
 	if in.Hash != "" {
 		if err := m.setHash(ctx, env, in.Name, in.Hash); err != nil {
-			return out, fmt.Errorf("the account is made, and has no password: %w", err)
+			return out, fmt.Errorf("the account was created, but has no password: %w", err)
 		}
 	}
 	if u, ok, err = m.FindUser(in.Name); err == nil && ok {
@@ -106,7 +106,7 @@ func (m machine) mayAdd(ctx context.Context, env *module.Env, in AddIn) error {
 		return fmt.Errorf("read users: %w", err)
 	}
 	if i := slices.IndexFunc(users, func(u account.User) bool { return int64(u.UID) == in.UID }); i >= 0 {
-		return call.Errorf(call.Failed, "number %d is that of user %s", in.UID, users[i].Name)
+		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (m machine) findGroups(in AddIn) (_ AddIn, err error) {
 // user may have changed.
 func (m machine) same(u account.User, in AddIn) error {
 	differs := func(what, is string) error {
-		return call.Errorf(call.Failed, "user %s is there with another %s: %s", u.Name, what, is)
+		return call.Errorf(call.Failed, "user %s already exists with another %s: %s", u.Name, what, is)
 	}
 	switch {
 	case in.UID >= 0 && int64(u.UID) != in.UID:
@@ -164,7 +164,7 @@ func (m machine) same(u account.User, in AddIn) error {
 		if !slices.ContainsFunc(groups, func(g account.Group) bool {
 			return g.Name == name && (g.GID == u.GID || slices.Contains(g.Members, u.Name))
 		}) {
-			return call.Errorf(call.Failed, "user %s is there and not a member of %s; group.join makes it one", u.Name, name)
+			return call.Errorf(call.Failed, "user %s exists and is not a member of %s; add it with group.join", u.Name, name)
 		}
 	}
 	return nil

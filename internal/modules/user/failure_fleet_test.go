@@ -43,10 +43,10 @@ func TestFleetCutKey(t *testing.T) {
 	}
 	for _, test := range []struct{ method, key, want string }{
 		{"keys", "", `"problem":"its data is cut off`},
-		{"key_add", cut, "line 1 is no key"},
+		{"key_add", cut, "line 1 is not a key"},
 		{"key_add", whole, `"keys":1`},
 		{"key_remove", cut, `"changed":true`},
-		{"key_remove", cut, "line 1 is no key"},
+		{"key_remove", cut, "line 1 is not a key"},
 		{"key_remove", fingerprint[:40], "a fingerprint has 43 characters"},
 		{"key_remove", "junk " + whole, `"keys":0`},
 	} {

@@ -36,10 +36,10 @@ func parseNewKey(text string) (key, error) {
 		}
 		k, err := parseKey(line)
 		if err != nil {
-			return key{}, fmt.Errorf("line %d is no key: %w", i+1, whyNoKey(line))
+			return key{}, fmt.Errorf("line %d is not a key: %w", i+1, whyNoKey(line))
 		}
 		if err := k.check(); err != nil {
-			return key{}, fmt.Errorf("line %d is no key: %w", i+1, err)
+			return key{}, fmt.Errorf("line %d is not a key: %w", i+1, err)
 		}
 		if found.blob != "" || k.hasKeyInComment() {
 			return key{}, fmt.Errorf("line %d has a second key; give one key in each call", i+1)

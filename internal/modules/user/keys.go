@@ -38,8 +38,8 @@ var writing = make(chan struct{}, 1)
 type Keys struct {
 	Name string `json:"name" doc:"the account"`
 	File string `json:"file" doc:"the file of its keys"`
-	Keys []Key  `json:"keys" doc:"the keys, in the order of the file; 1000 at most"`
-	Cut  int    `json:"cut,omitempty" doc:"keys that were left out"`
+	Keys []Key  `json:"keys" doc:"the keys, in the order of the file; at most 1000"`
+	Cut  int    `json:"cut,omitempty" doc:"number of keys left out"`
 }
 
 // Key is an authorized ssh key of an account.
@@ -47,7 +47,7 @@ type Key struct {
 	Type        string `json:"type" doc:"its kind, such as ssh-ed25519"`
 	Fingerprint string `json:"fingerprint" doc:"SHA256:… as ssh-keygen -l shows it"`
 	Comment     string `json:"comment,omitempty" doc:"its comment"`
-	Options     string `json:"options,omitempty" doc:"what it may be used for"`
+	Options     string `json:"options,omitempty" doc:"the key's options"`
 	Problem     string `json:"problem,omitempty" doc:"why sshd cannot use the key"`
 }
 
@@ -55,22 +55,22 @@ type Key struct {
 type KeyIn struct {
 	Which
 	Key    string `json:"key" doc:"one key as a line of authorized_keys: options if any, type, base64 and a comment" required:"true" max:"32768"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // KeyRemoveIn is the input of key_remove.
 type KeyRemoveIn struct {
 	Which
 	Key    string `json:"key" doc:"the key, as for key_add, or its fingerprint, SHA256:…" required:"true" max:"32768"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 // KeyChanged is the answer of key_add and key_remove.
 type KeyChanged struct {
 	Name        string   `json:"name" doc:"the account"`
 	Changed     bool     `json:"changed" doc:"whether anything was done, or would be"`
-	Fingerprint string   `json:"fingerprint" doc:"of the key"`
-	Keys        int      `json:"keys" doc:"keys that open the account afterwards"`
+	Fingerprint string   `json:"fingerprint" doc:"fingerprint of the key"`
+	Keys        int      `json:"keys" doc:"number of keys that the account has afterwards"`
 	Kept        []string `json:"kept,omitempty" doc:"key_add: other options that the key has, and keeps"`
 	Replaced    []string `json:"replaced,omitempty" doc:"key_add: options that the given ones replace"`
 	Diff        string   `json:"diff,omitempty" doc:"with dry_run: what would change in the file"`
@@ -246,7 +246,7 @@ func (m machine) ssh(u account.User) string {
 func (m machine) readKeys(u account.User) (text []byte, file string, err error) {
 	file = filepath.Join(m.ssh(u), "authorized_keys")
 	if !filepath.IsAbs(u.Home) || u.Home == "/" && u.UID != 0 {
-		return nil, file, call.Errorf(call.Failed, "%q is no home of its own", u.Home)
+		return nil, file, call.Errorf(call.Failed, "%q is not a home directory of its own", u.Home)
 	}
 	p, err := place.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -265,7 +265,7 @@ func (m machine) readKeys(u account.User) (text []byte, file string, err error) 
 	}
 	defer f.Close()
 	if uid, ok := owner(info); !ok || uid != u.UID && uid != 0 {
-		return nil, file, call.Errorf(call.Failed, "%s belongs to user number %d", file, uid)
+		return nil, file, call.Errorf(call.Failed, "%s belongs to uid %d", file, uid)
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxKeysFile+1))
 	if err != nil {
@@ -300,7 +300,7 @@ func (m machine) writeKeys(u account.User, text []byte) error {
 		return err
 	}
 	if uid, ok := owner(info); !ok || uid != u.UID && uid != 0 {
-		return call.Errorf(call.Failed, "%s belongs to user number %d", m.ssh(u), uid)
+		return call.Errorf(call.Failed, "%s belongs to uid %d", m.ssh(u), uid)
 	}
 	d, err := p.Create()
 	if err != nil {
@@ -333,7 +333,7 @@ func (m machine) makeSSH(u account.User) error {
 	}
 	defer d.Close()
 	if names, err := d.Readdirnames(1); len(names) > 0 || !errors.Is(err, io.EOF) {
-		return fmt.Errorf("%s is not what was made there", m.ssh(u))
+		return fmt.Errorf("%s was replaced after it was created", m.ssh(u))
 	}
 	return d.Chown(int(u.UID), int(u.GID))
 }

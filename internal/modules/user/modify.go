@@ -18,18 +18,18 @@ const never = "never"
 // ModifyIn is the input of modify. Omitted fields stay unchanged.
 type ModifyIn struct {
 	Which
-	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep theirs" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
-	UID       int64  `json:"uid" doc:"its new number; -1: as it is. Its files in its home follow" default:"-1" min:"-1" max:"4294967294"`
-	Shared    bool   `json:"shared" doc:"with uid: another account may have that number, too"`
+	NewName   string `json:"new_name" doc:"its new name; its home and its own group keep their names" max:"32" pattern:"[A-Za-z_][A-Za-z0-9_.-]*[$]?"`
+	UID       int64  `json:"uid" doc:"its new uid; -1: unchanged. The files in its home get the new uid" default:"-1" min:"-1" max:"4294967294"`
+	Shared    bool   `json:"shared" doc:"with uid: allow a uid that another account has"`
 	Group     string `json:"group" doc:"its new primary group" max:"256" pattern:"[^-:,[:cntrl:]][^:,[:cntrl:]]*"`
 	Comment   string `json:"comment" doc:"full name and other remarks" max:"255" pattern:"[^:\\n]*"`
-	NoComment bool   `json:"no_comment" doc:"take the comment away"`
+	NoComment bool   `json:"no_comment" doc:"remove the comment"`
 	Home      string `json:"home" doc:"its new home directory" max:"1024" pattern:"/[^:\\n]*"`
-	MoveHome  bool   `json:"move_home" doc:"with home: move what is in the old one"`
+	MoveHome  bool   `json:"move_home" doc:"with home: move the content of the old home"`
 	Shell     string `json:"shell" doc:"its new login shell" max:"1024" pattern:"/[^:\\n]*"`
 	Expires   string `json:"expires" doc:"the day on which the account expires, 2027-12-31, or never" pattern:"(never|[0-9]{4}-[0-9]{2}-[0-9]{2})?"`
 	Inactive  string `json:"inactive" doc:"days after the password's own expiry until the account is locked, or never" pattern:"(never|[0-9]{1,5})?"`
-	DryRun    bool   `json:"dry_run" doc:"only say what would change"`
+	DryRun    bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) modify(ctx context.Context, env *module.Env, in ModifyIn) (Changed, error) {
@@ -130,7 +130,7 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 	}
 	if in.Expires != "" && in.Expires != never {
 		if _, err := time.Parse(time.DateOnly, in.Expires); err != nil {
-			return call.Errorf(call.Invalid, "expires: %q is no day", in.Expires)
+			return call.Errorf(call.Invalid, "expires: %q is not a date", in.Expires)
 		}
 	}
 	users, err := m.Machine.Users()
@@ -139,7 +139,7 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 	}
 	if in.NewName != "" && in.NewName != u.Name {
 		if slices.ContainsFunc(users, func(o account.User) bool { return o.Name == in.NewName }) {
-			return call.Errorf(call.Failed, "there is a user %s already", in.NewName)
+			return call.Errorf(call.Failed, "user %s already exists", in.NewName)
 		}
 		if err := m.Taken(ctx, env, "passwd", in.NewName); err != nil {
 			return err
@@ -147,7 +147,7 @@ func (m machine) mayModify(ctx context.Context, env *module.Env, u account.User,
 	}
 	i := slices.IndexFunc(users, func(o account.User) bool { return int64(o.UID) == in.UID && o.Name != u.Name })
 	if i >= 0 && !in.Shared && int64(u.UID) != in.UID {
-		return call.Errorf(call.Failed, "number %d is that of user %s", in.UID, users[i].Name)
+		return call.Errorf(call.Failed, "uid %d belongs to user %s", in.UID, users[i].Name)
 	}
 	return nil
 }

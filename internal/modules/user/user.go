@@ -16,20 +16,20 @@ import (
 // Module is the module's method table.
 var Module = module.Module{
 	Name: "user",
-	Doc: "Accounts of the machine's own, those of /etc/passwd, changed with the programs of the shadow suite. Accounts of a directory service are not shown. " +
+	Doc: "Manages the local accounts in /etc/passwd with the programs of the shadow suite. Accounts of a directory service are not shown. " +
 		"Passwords are given as hashes, such as `openssl passwd -6` prints, and are never among the arguments of a program. " +
 		"An existing account may have any name. A new name has at most 32 letters, digits, dots, hyphens and underscores, and begins with a letter or an underscore.",
 	Methods: []module.Method{
-		module.Func("list", "Lists accounts, by number.", module.Read, here.list, module.MethodOptions{}),
-		module.Func("add", "Makes an account if it is not there.", module.Change, here.add, module.MethodOptions{}),
-		module.Func("modify", "Changes an account; what is left out stays as it is.", module.Change, here.modify, module.MethodOptions{}),
-		module.Func("remove", "Removes an account, and its home if that is wanted.", module.Destroy, here.remove, module.MethodOptions{}),
+		module.Func("list", "Lists accounts, by uid.", module.Read, here.list, module.MethodOptions{}),
+		module.Func("add", "Creates an account if it does not exist.", module.Change, here.add, module.MethodOptions{}),
+		module.Func("modify", "Changes an account. Omitted fields stay as they are.", module.Change, here.modify, module.MethodOptions{}),
+		module.Func("remove", "Removes an account, and optionally its home.", module.Destroy, here.remove, module.MethodOptions{}),
 		module.Func("lock", "Locks the password of an account.", module.Change, here.lock, module.MethodOptions{}),
 		module.Func("unlock", "Unlocks the password of an account.", module.Change, here.unlock, module.MethodOptions{}),
 		module.Func("password", "Sets the password of an account by its hash.", module.Change, here.password, module.MethodOptions{}),
-		module.Func("keys", "Lists the ssh keys that open an account, those of ~/.ssh/authorized_keys.", module.Read, here.keys, module.MethodOptions{}),
-		module.Func("key_add", "Adds an ssh key to those that open an account. A key that is there keeps its lines, unless it is given with other options. To drop all its options, remove the key first.", module.Change, here.keyAdd, module.MethodOptions{}),
-		module.Func("key_remove", "Takes an ssh key away from those that open an account.", module.Change, here.keyRemove, module.MethodOptions{}),
+		module.Func("keys", "Lists the ssh keys in an account's ~/.ssh/authorized_keys.", module.Read, here.keys, module.MethodOptions{}),
+		module.Func("key_add", "Adds an ssh key to an account. An existing key keeps its lines, unless you give other options. To drop all its options, remove the key first.", module.Change, here.keyAdd, module.MethodOptions{}),
+		module.Func("key_remove", "Removes an ssh key from an account.", module.Change, here.keyRemove, module.MethodOptions{}),
 	},
 }
 
@@ -45,27 +45,27 @@ var here machine
 // ListIn is the input of list.
 type ListIn struct {
 	Pattern string `json:"pattern" doc:"glob that the names match" default:"*" max:"64"`
-	UID     int64  `json:"uid" doc:"only accounts with this number; -1: with any" default:"-1" min:"-1" max:"4294967294"`
-	People  bool   `json:"people" doc:"only accounts with a number from 1000 to 60000"`
+	UID     int64  `json:"uid" doc:"only accounts with this uid; -1: any" default:"-1" min:"-1" max:"4294967294"`
+	People  bool   `json:"people" doc:"only accounts with a uid from 1000 to 60000"`
 }
 
 // Users is the answer of list.
 type Users struct {
-	Users []User `json:"users" doc:"the accounts, by number; 2500 at most"`
-	Cut   int    `json:"cut,omitempty" doc:"accounts that were left out"`
+	Users []User `json:"users" doc:"the accounts, by uid; at most 2500"`
+	Cut   int    `json:"cut,omitempty" doc:"number of accounts left out"`
 }
 
 // User is an account.
 type User struct {
 	Name     string     `json:"name" doc:"its name"`
-	UID      uint32     `json:"uid" doc:"its number"`
-	GID      uint32     `json:"gid" doc:"number of its primary group"`
+	UID      uint32     `json:"uid" doc:"its uid"`
+	GID      uint32     `json:"gid" doc:"gid of its primary group"`
 	Group    string     `json:"group,omitempty" doc:"name of its primary group"`
-	Groups   []string   `json:"groups,omitempty" doc:"the other groups that it is a member of"`
+	Groups   []string   `json:"groups,omitempty" doc:"its supplementary groups"`
 	Comment  string     `json:"comment,omitempty" doc:"full name and other remarks"`
 	Home     string     `json:"home" doc:"home directory"`
 	Shell    string     `json:"shell" doc:"login shell"`
-	Password string     `json:"password" doc:"set, none (nobody can log in by one), empty (none is asked for) or unknown"`
+	Password string     `json:"password" doc:"set, none (password login is disabled), empty (no password is asked for) or unknown"`
 	Locked   bool       `json:"locked" doc:"whether the password is locked"`
 	Expires  *time.Time `json:"expires,omitempty" doc:"when the account expires, or did"`
 }
@@ -124,15 +124,15 @@ type Which struct {
 type Changed struct {
 	Name    string  `json:"name" doc:"the account"`
 	Changed bool    `json:"changed" doc:"whether anything was done, or would be"`
-	UID     *uint32 `json:"uid,omitempty" doc:"its number; missing when it is not known yet"`
+	UID     *uint32 `json:"uid,omitempty" doc:"its gid; missing if it is not known yet"`
 }
 
 // RemoveIn is the input of remove.
 type RemoveIn struct {
 	Which
 	Home   bool `json:"home" doc:"remove its home directory and mail too"`
-	Force  bool `json:"force" doc:"even when somebody is logged in with it, or the home is not its own"`
-	DryRun bool `json:"dry_run" doc:"only say what would change"`
+	Force  bool `json:"force" doc:"even if the user is logged in, or does not own the home"`
+	DryRun bool `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Changed, error) {
@@ -142,7 +142,7 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 	}
 	out := Changed{Name: u.Name, UID: new(u.UID)}
 	if u.UID == 0 {
-		return out, call.Errorf(call.Failed, "user %s has number 0, and is not removed", u.Name)
+		return out, call.Errorf(call.Failed, "user %s has uid 0, and is not removed", u.Name)
 	}
 	if !in.DryRun {
 		var args []string
@@ -167,8 +167,8 @@ func (m machine) remove(ctx context.Context, env *module.Env, in RemoveIn) (Chan
 // LockIn is the input of lock and unlock.
 type LockIn struct {
 	Which
-	Account bool `json:"account" doc:"the whole account, by its date of expiry: a locked password does not keep out who has a key"`
-	DryRun  bool `json:"dry_run" doc:"only say what would change"`
+	Account bool `json:"account" doc:"the whole account, by its expiry date; a locked password does not block ssh keys"`
+	DryRun  bool `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) lock(ctx context.Context, env *module.Env, in LockIn) (Changed, error) {
@@ -224,8 +224,8 @@ func (m machine) secret(name string) (account.User, account.Secret, error) {
 // PasswordIn is the input of password.
 type PasswordIn struct {
 	Which
-	Hash   string `json:"hash" doc:"the hash (crypt(5)) of methods SHA-256, SHA-512, bcrypt, scrypt or yescrypt" required:"true" secret:"true" max:"512" pattern:"[$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,}"`
-	DryRun bool   `json:"dry_run" doc:"only say what would change"`
+	Hash   string `json:"hash" doc:"a crypt(5) hash: SHA-256, SHA-512, bcrypt, scrypt or yescrypt" required:"true" secret:"true" max:"512" pattern:"[$](5|6|7|2[abxy]|y|gy)[$][!-9;-~]{8,}"`
+	DryRun bool   `json:"dry_run" doc:"only show what would change"`
 }
 
 func (m machine) password(ctx context.Context, env *module.Env, in PasswordIn) (Changed, error) {

@@ -22,9 +22,9 @@ type Fleet interface {
 // overlord reports the machines below this one. fleet is nil unless this machine is an overlord.
 func overlord(fleet Fleet) funcd.Module {
 	return funcd.Module{
-		Name: "overlord", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tells which machines are below this one.",
+		Name: "overlord", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Lists the machines below this one.",
 		Methods: []funcd.Method{{
-			Name: "map_minions", Doc: "Gives the machines below this one by their names, each with those below it.", Effect: module.Read, Timeout: 10 * time.Minute,
+			Name: "map_minions", Doc: "Returns the machines below this one by name, each with the machines below it.", Effect: module.Read, Timeout: 10 * time.Minute,
 			Args: []funcd.Arg{{Name: "get_only_alive", Type: "boolean", Optional: true, Default: false}},
 			Run: func(ctx context.Context, _ *funcd.Env, args []any) (any, error) {
 				if fleet == nil {
@@ -60,10 +60,10 @@ func certmastermod(fleet Fleet) funcd.Module {
 	m := funcd.Module{
 		Name: "certmastermod", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the certificates that this machine grants.",
 		Methods: []funcd.Method{
-			{Name: "get_hosts_to_sign", Doc: "Names the machines that ask for a certificate.", Effect: module.Read, Run: names(Fleet.Waiting)},
-			{Name: "get_signed_certs", Doc: "Names the machines that have one.", Effect: module.Read, Run: names(Fleet.Enrolled)},
-			{Name: "peering_enabled", Doc: "Says no: machines need no certificates of each other.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return false, nil }},
-			{Name: "known_peers", Doc: "Lists nothing, likewise.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return []any{}, nil }},
+			{Name: "get_hosts_to_sign", Doc: "Lists the machines that request a certificate.", Effect: module.Read, Run: names(Fleet.Waiting)},
+			{Name: "get_signed_certs", Doc: "Lists the machines that have a certificate.", Effect: module.Read, Run: names(Fleet.Enrolled)},
+			{Name: "peering_enabled", Doc: "Returns false: machines do not need each other's certificates.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return false, nil }},
+			{Name: "known_peers", Doc: "Returns an empty list: machines do not need each other's certificates.", Effect: module.Read, Run: func(context.Context, *funcd.Env, []any) (any, error) { return []any{}, nil }},
 		},
 	}
 	hosts := []funcd.Arg{{Name: "hosts", Type: "list"}}
@@ -72,7 +72,7 @@ func certmastermod(fleet Fleet) funcd.Module {
 		args          []funcd.Arg
 	}{
 		{"sign_hosts", "an operator grants certificates, on the overlord: dominion cert sign NAME", hosts},
-		{"cleanup_hosts", "an operator takes certificates back, on the overlord: dominion cert revoke NAME; a request that waits: dominion cert reject NAME", hosts},
+		{"cleanup_hosts", "an operator revokes certificates, on the overlord: dominion cert revoke NAME; for a waiting request: dominion cert reject NAME", hosts},
 		{"remove_peer_certs", "machines have no certificates of each other; to keep one out, on the overlord: dominion cert revoke NAME", hosts},
 		{"copy_peer_cert", "machines need no certificates of each other; to let one in, on the overlord: dominion cert sign NAME", []funcd.Arg{{Name: "host", Type: "string"}, {Name: "cert"}}},
 	} {
@@ -98,13 +98,13 @@ func delegationModule() funcd.Module {
 		name := strings.Trim(a.Text(0, "")+"."+a.Text(1, ""), ".")
 		return nil, funcd.Raise("overlords pass signed orders on by themselves: dominion call --delegate TARGET %.80s", name)
 	}
-	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Says how to call machines below others.", Methods: []funcd.Method{run}}
+	return funcd.Module{Name: "delegation", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Explains how to call machines below others.", Methods: []funcd.Method{run}}
 }
 
 // signpost returns a method that only names its replacement.
 func signpost(name, what string, args []funcd.Arg) funcd.Method {
 	return funcd.Method{
-		Name: name, Doc: "Does nothing, and says what to use.", Effect: module.Read, Args: args,
+		Name: name, Doc: "Does nothing, and names the replacement.", Effect: module.Read, Args: args,
 		Run: func(context.Context, *funcd.Env, []any) (any, error) { return nil, funcd.Raise("%s", what) },
 	}
 }

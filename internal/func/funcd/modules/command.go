@@ -16,7 +16,7 @@ func command() funcd.Module {
 		Name: "command", Version: "0.0.1", APIVersion: "0.0.2", Doc: "Works with shell commands.",
 		Methods: []funcd.Method{
 			{
-				Name: "run", Doc: "Runs a command with a shell, and gives [exit status, stdout, stderr].", Effect: module.Change, Timeout: -1,
+				Name: "run", Doc: "Runs a command with a shell, and returns [exit status, stdout, stderr].", Effect: module.Change, Timeout: -1,
 				Args: []funcd.Arg{
 					{Name: "command", Type: "string", Doc: "given to the shell"},
 					{Name: "env", Type: "hash", Optional: true, Doc: "environment variables"},
@@ -24,7 +24,7 @@ func command() funcd.Module {
 				Run: runCommand,
 			},
 			{
-				Name: "exists", Doc: "Says whether a path is a program.", Effect: module.Read, Args: []funcd.Arg{{Name: "command", Type: "string", Doc: "its path"}},
+				Name: "exists", Doc: "Checks whether a path is a program.", Effect: module.Read, Args: []funcd.Arg{{Name: "command", Type: "string", Doc: "its path"}},
 				Run: func(_ context.Context, _ *funcd.Env, args []any) (any, error) {
 					path := funcd.Args(args).Text(0, "")
 					_, err := exec.LookPath(path)

@@ -28,20 +28,20 @@ func copyfile() funcd.Module {
 		Name: "copyfile", Version: "0.0.1", APIVersion: "0.0.2", Doc: "Writes files.",
 		Methods: []funcd.Method{
 			{
-				Name: "checksum", Doc: "Gives the SHA-1 of a file, or of the argument when no file has that name.", Effect: module.Read,
+				Name: "checksum", Doc: "Returns the SHA-1 of a file, or of the argument if no such file exists.", Effect: module.Read,
 				Args: []funcd.Arg{{Name: "thing", Type: "string"}}, Run: checksum,
 			},
 			{
-				Name: "open", Doc: "Makes an empty file, and the directories above it; gives its path, or -1.", Effect: module.Change,
+				Name: "open", Doc: "Creates an empty file and its parent directories; returns its path, or -1.", Effect: module.Change,
 				Args: append([]funcd.Arg{file}, dress(nil, -1)...), Run: openFile,
 			},
 			{
-				Name: "append", Doc: "Adds to a file; gives 1, or -1.", Effect: module.Change, Secret: true,
+				Name: "append", Doc: "Appends to a file; returns 1, or -1.", Effect: module.Change, Secret: true,
 				Args: []funcd.Arg{file, data}, Run: appendFile,
 			},
 			{
-				Name: "copyfile", Doc: "Writes a file, and keeps the old one as PATH.DATE@TIME~; gives 1, 0 when it has that content already, or -1.", Effect: module.Change, Secret: true,
-				Args: append(append([]funcd.Arg{file, data}, dress(0o644, 0)...), funcd.Arg{Name: "force", Type: "boolean", Optional: true, Doc: "write it whatever it has"}),
+				Name: "copyfile", Doc: "Writes a file, and keeps the old one as PATH.DATE@TIME~; returns 1, 0 when it has that content already, or -1.", Effect: module.Change, Secret: true,
+				Args: append(append([]funcd.Arg{file, data}, dress(0o644, 0)...), funcd.Arg{Name: "force", Type: "boolean", Optional: true, Doc: "write it even if the content is the same"}),
 				Run:  writeFile,
 			},
 		},

@@ -15,10 +15,10 @@ import (
 
 func cpu() funcd.Module {
 	return funcd.Module{
-		Name: "cpu", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tells what the processors do.",
+		Name: "cpu", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows CPU usage.",
 		Methods: []funcd.Method{
 			{
-				Name: "jiffies", Doc: "Gives the ticks of cpu, which is all of them, cpu0 and so on: {user, nice, system, idle …, total}.", Effect: module.Read,
+				Name: "jiffies", Doc: "Returns the ticks of all CPUs (cpu) and of each (cpu0 …): {user, nice, system, idle …, total}.", Effect: module.Read,
 				Run: func(context.Context, *funcd.Env, []any) (any, error) {
 					all, err := jiffies()
 					out := map[string]any{}
@@ -33,7 +33,7 @@ func cpu() funcd.Module {
 				},
 			},
 			{
-				Name: "usage", Doc: "Gives the same in per cent of the time while it looks, without the total.", Effect: module.Read,
+				Name: "usage", Doc: "Returns the CPU usage in percent of the sample time, without the total.", Effect: module.Read,
 				Args: []funcd.Arg{{Name: "sampletime", Type: "float", Optional: true, Default: 5, Min: 0, Max: 18, Doc: "seconds"}}, Run: load,
 			},
 		},

@@ -11,10 +11,10 @@ import (
 
 func disk() funcd.Module {
 	return funcd.Module{
-		Name: "disk", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tells how full file systems are.",
+		Name: "disk", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the usage of file systems.",
 		Methods: []funcd.Method{{
-			Name: "usage", Doc: "Gives {device, fstype, total, used, available, percentage} by mount point, in units of 1024 bytes.", Effect: module.Read,
-			Args: []funcd.Arg{{Name: "partition", Type: "string", Optional: true, Doc: "only this device, or what a path lies on"}}, Run: usage,
+			Name: "usage", Doc: "Returns {device, fstype, total, used, available, percentage} by mount point, in units of 1024 bytes.", Effect: module.Read,
+			Args: []funcd.Arg{{Name: "partition", Type: "string", Optional: true, Doc: "only this device, or the one that holds this path"}}, Run: usage,
 		}},
 	}
 }

@@ -25,24 +25,24 @@ func filetracker() funcd.Module {
 			{
 				Name: "track", Doc: "Watches files.", Effect: module.Change, Timeout: 10 * time.Minute,
 				Args: []funcd.Arg{
-					{Name: "names", Type: "list", Doc: "paths and globs, which stand for what is there now"},
+					{Name: "names", Type: "list", Doc: "paths and globs; globs match the files that exist now"},
 					flag("full_scan", "show contents, too", 0),
-					flag("recursive", "what is below directories, too", 0), flag("files_only", "no directories", 0),
+					flag("recursive", "include the content of directories", 0), flag("files_only", "no directories", 0),
 				},
 				Run: track,
 			},
 			{
-				Name: "untrack", Doc: "Watches files no longer.", Effect: module.Change, Args: []funcd.Arg{{Name: "globs", Type: "list", Doc: "paths and globs of what is watched"}},
+				Name: "untrack", Doc: "Stops watching files.", Effect: module.Change, Args: []funcd.Arg{{Name: "globs", Type: "list", Doc: "watched paths, and globs"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					return 1, env.Call(ctx, "track.remove", map[string]any{"paths": funcd.Args(args).Texts(0)}, nil)
 				},
 			},
 			{
 				Name: "inventory", Doc: "Shows the files that are watched.", Effect: module.Read, Timeout: 10 * time.Minute,
-				Args: []funcd.Arg{flag("flatten", "a text in place of lists", 1), flag("checksum_enabled", "with MD5 digests", 1)}, Run: trackedFiles,
+				Args: []funcd.Arg{flag("flatten", "return text instead of lists", 1), flag("checksum_enabled", "with MD5 digests", 1)}, Run: trackedFiles,
 			},
 			{
-				Name: "grep", Doc: "Gives the watched files in whose lines a word is.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+				Name: "grep", Doc: "Returns the watched files that contain a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					all, err := findTracked(ctx, env, false)
 					var lines []any
@@ -75,7 +75,7 @@ func track(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 // expand returns the current matches of a glob. A plain path matches itself.
 func expand(ctx context.Context, env *funcd.Env, glob string) ([]string, error) {
 	if !strings.HasPrefix(glob, "/") {
-		return nil, funcd.Raise("%q is no absolute path", glob)
+		return nil, funcd.Raise("%q is not an absolute path", glob)
 	}
 	paths := []string{"/"}
 	for part := range strings.SplitSeq(strings.Trim(path.Clean(glob), "/"), "/") {
@@ -147,7 +147,7 @@ func findTracked(ctx context.Context, env *funcd.Env, hash bool) ([]tracked, err
 		return nil, err
 	}
 	if out.Cut > 0 {
-		return nil, funcd.Raise("there are more files than fit into one answer; track.check tells what changed")
+		return nil, funcd.Raise("there are more files than fit into one answer; track.check shows the changes")
 	}
 	for i := range out.Files {
 		f := &out.Files[i]

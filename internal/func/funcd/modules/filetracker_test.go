@@ -43,5 +43,5 @@ func TestFiletracker(t *testing.T) {
 		`%[1]s/d:  mode=16877  mtime=1000000000  %[2]s  md5sum=N/A\n*** FILES ***\nc\n*** END FILES ***\n%[1]s/d/c:  mode=33188  mtime=1000000000  %[2]s  md5sum=N/A\n%[1]s/none: does not exist\n"`, dir, ids), "filetracker.inventory", 1, 0)
 	m.gives(t, `1`, "filetracker.untrack", dir+"/[bdn]*")
 	m.gives(t, fmt.Sprintf(`[["%[1]s/a.conf", 33188, 1000000000, %[2]s, "N/A"]]`, dir, who), "filetracker.inventory", 0, 0)
-	m.fails(t, `failed: func.minion.codes.FuncException: "etc" is no absolute path`, "filetracker.track", "etc")
+	m.fails(t, `failed: func.minion.codes.FuncException: "etc" is not an absolute path`, "filetracker.track", "etc")
 }

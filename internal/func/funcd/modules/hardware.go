@@ -23,7 +23,7 @@ func hardware() funcd.Module {
 		return info, err
 	}
 	return funcd.Module{
-		Name: "hardware", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows what the machine is made of.",
+		Name: "hardware", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows the machine's hardware.",
 		Methods: []funcd.Method{
 			{
 				Name: "info", Doc: "Shows the machine and its devices.", Effect: module.Read,
@@ -33,8 +33,8 @@ func hardware() funcd.Module {
 				},
 			},
 			{Name: "hal_info", Doc: "Describes each device in one line, by its place below /sys.", Effect: module.Read, Run: halInfo},
-			{Name: "inventory", Doc: "Shows what stays the same.", Effect: module.Read, Run: inventory},
-			{Name: "grep", Doc: "Gives what a word is in.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepHardware},
+			{Name: "inventory", Doc: "Shows the details that do not change.", Effect: module.Read, Run: inventory},
+			{Name: "grep", Doc: "Returns the entries that contain a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepHardware},
 		},
 	}
 }

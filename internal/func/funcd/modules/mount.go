@@ -12,37 +12,37 @@ import (
 )
 
 func mount() funcd.Module {
-	dir := funcd.Arg{Name: "dir", Type: "string", Doc: "where, an absolute path"}
+	dir := funcd.Arg{Name: "dir", Type: "string", Doc: "absolute path of the mount point"}
 	flag := func(name, doc string) funcd.Arg {
 		return funcd.Arg{Name: name, Type: "boolean", Optional: true, Default: false, Doc: doc}
 	}
 	return funcd.Module{
 		Name: "mount", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Mounts and unmounts file systems.",
 		Methods: []funcd.Method{
-			{Name: "list", Doc: "Lists what is mounted: {device, dir, type, options}.", Effect: module.Read, Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
+			{Name: "list", Doc: "Lists the mounts: {device, dir, type, options}.", Effect: module.Read, Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 				return mounts(ctx, env)
 			}},
 			{
-				Name: "mount", Doc: "Mounts a file system; gives whether it is mounted.", Effect: module.Change, Secret: true,
+				Name: "mount", Doc: "Mounts a file system; returns whether it is mounted.", Effect: module.Change, Secret: true,
 				Args: []funcd.Arg{
 					{Name: "device", Type: "string"},
 					dir,
 					{Name: "type", Type: "string", Optional: true, Default: "auto"},
 					{Name: "options", Type: "string", Optional: true, Doc: "separated by commas"},
-					flag("createdir", "make the directory, which must not be there"),
+					flag("createdir", "create the directory, which must not exist"),
 				},
 				Run: mountIt,
 			},
 			{
-				Name: "umount", Doc: "Takes a mount away; gives whether nothing is mounted there.", Effect: module.Destroy,
-				Args: []funcd.Arg{dir, flag("killall", "kill every process that uses it"), flag("force", "of a network file system whose server is gone"), flag("lazy", "end it when nobody uses it")},
+				Name: "umount", Doc: "Unmounts a file system; returns whether it is unmounted.", Effect: module.Destroy,
+				Args: []funcd.Arg{dir, flag("killall", "kill every process that uses it"), flag("force", "for a network file system whose server is gone"), flag("lazy", "unmount it when it is no longer in use")},
 				Run:  unmount,
 			},
 			{
-				Name: "inventory", Doc: "Lists what is mounted.", Effect: module.Read, Args: []funcd.Arg{{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "changes nothing"}},
+				Name: "inventory", Doc: "Lists the mounts.", Effect: module.Read, Args: []funcd.Arg{{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "changes nothing"}},
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) { return mounts(ctx, env) },
 			},
-			{Name: "grep", Doc: "Looks for a word in the list.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepMounts},
+			{Name: "grep", Doc: "Searches the list for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepMounts},
 		},
 	}
 }
@@ -93,7 +93,7 @@ func mountIt(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	}
 	if a.Bool(4, false) {
 		if kindOf(ctx, env, dir) != "" {
-			env.Tell("%s is there already", dir)
+			env.Tell("%s already exists", dir)
 			return false, nil
 		}
 		if err := env.Call(ctx, "file.mkdir", map[string]any{"path": dir, "parents": true}, nil); err != nil {

@@ -13,8 +13,8 @@ func nagiosCheck() funcd.Module {
 	return funcd.Module{
 		Name: "nagios_check", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Runs Nagios checks.",
 		Methods: []funcd.Method{{
-			Name: "run", Doc: "Runs a plugin by its name, and gives [exit status, stdout, stderr].", Effect: module.Change,
-			Args: []funcd.Arg{{Name: "check_command", Type: "string", Doc: "the plugin's name and its arguments, apart by blanks; quotes have no meaning"}},
+			Name: "run", Doc: "Runs a plugin by its name, and returns [exit status, stdout, stderr].", Effect: module.Change,
+			Args: []funcd.Arg{{Name: "check_command", Type: "string", Doc: "the plugin's name and its arguments, separated by spaces; quotes have no meaning"}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				words := strings.Fields(funcd.Args(args).Text(0, ""))
 				if len(words) == 0 {

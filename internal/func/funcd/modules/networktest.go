@@ -13,11 +13,11 @@ import (
 )
 
 func networktest() funcd.Module {
-	m := funcd.Module{Name: "networktest", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Looks at the network with the machine's programs."}
+	m := funcd.Module{Name: "networktest", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Tests the network with the machine's programs."}
 	for _, name := range []string{"ping", "netstat", "traceroute", "dig"} {
-		doc, as := "Runs "+name+" as the user nobody, and gives the lines that it writes.", nobody(65534)
+		doc, as := "Runs "+name+" as the user nobody, and returns the lines that it writes.", nobody(65534)
 		if name == "netstat" { // its -p needs root
-			doc, as = "Runs netstat, and gives the lines that it writes.", nil
+			doc, as = "Runs netstat, and returns the lines that it writes.", nil
 		}
 		m.Methods = append(m.Methods, funcd.Method{
 			Name: name, Doc: doc, Effect: module.Read, Timeout: 10 * time.Minute,
@@ -32,10 +32,10 @@ func networktest() funcd.Module {
 		})
 	}
 	m.Methods = append(m.Methods, funcd.Method{
-		Name: "isportopen", Doc: "Tries to reach a port for 3 s; gives [0, text] or [1, [text, reason]].", Effect: module.Read,
+		Name: "isportopen", Doc: "Tries to reach a port for 3 s; returns [0, text] or [1, [text, reason]].", Effect: module.Read,
 		Args: []funcd.Arg{{Name: "host", Type: "string"}, {Name: "port", Type: "int", Min: 1, Max: 65535}}, Run: isPortOpen,
 	}, funcd.Method{
-		Name: "grep", Doc: "Looks for a word in what netstat writes.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+		Name: "grep", Doc: "Searches the output of netstat for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 		Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 			list, err := written(ctx, env, nil, "netstat")
 			return grepped(funcd.Args(args).Text(0, ""), "networktest", map[string][]any{"netstat": list}), err

@@ -14,7 +14,7 @@ import (
 
 func portinfo() funcd.Module {
 	return funcd.Module{
-		Name: "portinfo", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Tells which programs listen on which ports.",
+		Name: "portinfo", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Shows which programs listen on which ports.",
 		Methods: []funcd.Method{
 			{
 				Name: "listenports", Doc: "Lists [address:port, protocol, command], after a headline.", Effect: module.Read,
@@ -28,7 +28,7 @@ func portinfo() funcd.Module {
 				},
 			},
 			{
-				Name: "inventory", Doc: "Gives the same as a text, with tabs.", Effect: module.Read,
+				Name: "inventory", Doc: "Returns the same as a text, with tabs.", Effect: module.Read,
 				Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 					rows, err := listeners(ctx, env)
 					all := make([]string, len(rows))
@@ -39,7 +39,7 @@ func portinfo() funcd.Module {
 				},
 			},
 			{
-				Name: "cmdline", Doc: "Gives the arguments of a process.", Effect: module.Read, Args: []funcd.Arg{{Name: "pid", Type: "int", Min: 1}},
+				Name: "cmdline", Doc: "Returns the arguments of a process.", Effect: module.Read, Args: []funcd.Arg{{Name: "pid", Type: "int", Min: 1}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					pid, err := funcd.Args(args).Int(0, 0)
 					if err != nil {

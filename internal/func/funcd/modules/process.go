@@ -19,13 +19,13 @@ import (
 
 func process() funcd.Module {
 	memory := func(name string) funcd.Method {
-		return funcd.Method{Name: name, Doc: "Tells the memory of programs: [private, shared, total, \"name (how many)\"], and the sum of all.", Effect: module.Read, Run: usedMemory}
+		return funcd.Method{Name: name, Doc: "Returns the memory of programs: [private, shared, total, \"name (count)\"], and the sum.", Effect: module.Read, Run: usedMemory}
 	}
 	return funcd.Module{
 		Name: "process", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Shows and ends processes.",
 		Methods: []funcd.Method{
 			{
-				Name: "info", Doc: "Gives the words of each line of ps, which runs as the user nobody, and an empty list.", Effect: module.Read,
+				Name: "info", Doc: "Returns the words of each line of ps, which runs as the user nobody, and an empty list.", Effect: module.Read,
 				Args: []funcd.Arg{{Name: "flags", Type: "string", Optional: true, Default: "-auxh"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					return processes(ctx, env, funcd.Args(args).Text(0, "-auxh"))
@@ -33,21 +33,21 @@ func process() funcd.Module {
 			},
 			memory("mem"), memory("memory"),
 			{
-				Name: "kill", Doc: "Sends a signal to a process; gives 0, or 1.", Effect: module.Destroy,
+				Name: "kill", Doc: "Sends a signal to a process; returns 0, or 1.", Effect: module.Destroy,
 				Args: []funcd.Arg{{Name: "pid", Type: "string"}, {Name: "signal", Type: "string", Optional: true, Default: "TERM"}}, Run: kill,
 			},
 			{
-				Name: "pkill", Doc: "Sends a signal to the processes in whose names a regular expression is found; gives 0, 1 when there are none, or 2.", Effect: module.Destroy,
+				Name: "pkill", Doc: "Signals the processes whose names match a regular expression; returns 0, 1 if none match, or 2.", Effect: module.Destroy,
 				Args: []funcd.Arg{{Name: "name", Type: "string"}, {Name: "level", Type: "string", Optional: true, Default: "", Doc: "the signal: -9, -HUP"}}, Run: killByName,
 			},
 			{
-				Name: "loadavg", Doc: "Gives the words of /proc/loadavg.", Effect: module.Read,
+				Name: "loadavg", Doc: "Returns the words of /proc/loadavg.", Effect: module.Read,
 				Run: func(context.Context, *funcd.Env, []any) (any, error) {
 					b, err := os.ReadFile("/proc/loadavg")
 					return wordsOf(string(b)), err
 				},
 			},
-			{Name: "grep", Doc: "Looks for a word in info and mem.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepProcesses},
+			{Name: "grep", Doc: "Searches info and mem for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: grepProcesses},
 		},
 	}
 }
@@ -120,7 +120,7 @@ func kill(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 	a := funcd.Args(args)
 	pid, err := strconv.Atoi(strings.TrimSpace(a.Text(0, "")))
 	if err != nil {
-		return failureValue(env, call.Errorf(call.Invalid, "%q is no number of a process", a.Text(0, "")), 1)
+		return failureValue(env, call.Errorf(call.Invalid, "%q is not a process id", a.Text(0, "")), 1)
 	}
 	if pid <= 0 {
 		return nil, funcd.Raise("Killing pid group %d not permitted", -pid)

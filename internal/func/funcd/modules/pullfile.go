@@ -18,7 +18,7 @@ func pullfile() funcd.Module {
 		Name: "pullfile", Version: "0.0.2", APIVersion: "0.0.1", Doc: "Fetches files from URLs.",
 		Methods: []funcd.Method{
 			{
-				Name: "get", Doc: "Fetches a file; gives 0.", Effect: module.Change, Timeout: 30 * time.Minute,
+				Name: "get", Doc: "Fetches a file; returns 0.", Effect: module.Change, Timeout: 30 * time.Minute,
 				Args: []funcd.Arg{{Name: "url", Type: "string", Doc: "https or http"}, {Name: "outfile", Type: "string", Doc: "absolute path"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					a := funcd.Args(args)
@@ -26,8 +26,8 @@ func pullfile() funcd.Module {
 				},
 			},
 			{
-				Name: "update", Doc: "Fetches files, one after the other; gives 0.", Effect: module.Change, Timeout: 2 * time.Hour,
-				Args: []funcd.Arg{{Name: "files", Type: "hash", Doc: "the path of each by its URL"}},
+				Name: "update", Doc: "Fetches files, one after the other; returns 0.", Effect: module.Change, Timeout: 2 * time.Hour,
+				Args: []funcd.Arg{{Name: "files", Type: "hash", Doc: "the path for each URL"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					files := funcd.Args(args).Map(0)
 					if files == nil {

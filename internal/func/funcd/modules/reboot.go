@@ -23,16 +23,16 @@ func reboot() funcd.Module {
 			return ""
 		},
 		Methods: []funcd.Method{{
-			Name: "reboot", Doc: "Restarts the machine; gives 0, or 1.", Effect: module.Destroy,
+			Name: "reboot", Doc: "Restarts the machine; returns 0, or 1.", Effect: module.Destroy,
 			Args: []funcd.Arg{
 				{Name: "when", Type: "string", Optional: true, Default: "now", Doc: "now, minutes from now (+5), or the time (23:15)"},
-				{Name: "message", Type: "string", Optional: true, Default: "", Doc: "what those who are logged in are told"},
+				{Name: "message", Type: "string", Optional: true, Default: "", Doc: "message for logged-in users"},
 			},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				a := funcd.Args(args)
 				delay, ok := until(a.Text(0, "now"), time.Now())
 				if !ok {
-					return failureValue(env, call.Errorf(call.Invalid, "%q is no time for a restart, such as now, +5 or 23:15", a.Text(0, "")), 1)
+					return failureValue(env, call.Errorf(call.Invalid, "%q is not a time for a restart, such as now, +5 or 23:15", a.Text(0, "")), 1)
 				}
 				if err := env.Call(ctx, "reboot.now", map[string]any{"delay": delay.String(), "message": a.Text(1, "")}, nil); err != nil {
 					return failureValue(env, err, 1)

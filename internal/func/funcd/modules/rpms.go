@@ -14,12 +14,12 @@ import (
 
 // rpms shows the packages of any machine in rpm's form.
 func rpms() funcd.Module {
-	flatten := funcd.Arg{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "texts in place of lists"}
+	flatten := funcd.Arg{Name: "flatten", Type: "boolean", Optional: true, Default: true, Doc: "return text instead of lists"}
 	pattern := funcd.Arg{Name: "pattern", Type: "string", Doc: "glob that the names match"}
 	perhaps := pattern
 	perhaps.Optional, perhaps.Default = true, ""
 	return funcd.Module{
-		Name: "rpms", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Looks at the packages that are installed.",
+		Name: "rpms", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Queries the installed packages.",
 		Methods: []funcd.Method{
 			{Name: "inventory", Doc: "Lists all packages.", Effect: module.Read, Args: []funcd.Arg{flatten}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				return listPackages(ctx, env, "", funcd.Args(args).Bool(0, true))
@@ -29,10 +29,10 @@ func rpms() funcd.Module {
 				return listPackages(ctx, env, a.Text(0, ""), a.Bool(1, true))
 			}},
 			{
-				Name: "verify", Doc: "Finds files that are not as their packages brought them: NAME FILE PROBLEM.", Effect: module.Read, Timeout: -1,
+				Name: "verify", Doc: "Finds files that differ from their packages: NAME FILE PROBLEM.", Effect: module.Read, Timeout: -1,
 				Args: []funcd.Arg{perhaps, flatten}, Run: verifyPackages,
 			},
-			{Name: "grep", Doc: "Lists packages in whose lines a word is.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+			{Name: "grep", Doc: "Lists the packages whose lines contain a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				all, err := listPackages(ctx, env, "", true)
 				return grepped(funcd.Args(args).Text(0, ""), "rpms", map[string][]any{"inventory": all}), err
 			}},

@@ -25,7 +25,7 @@ var here = machine{booted: "/run/systemd/system", scripts: "/etc/init.d", links:
 
 func (m machine) module() funcd.Module {
 	out := funcd.Module{
-		Name: "service", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Starts, stops and lists services: units of systemd, and where that does not run, scripts of init.",
+		Name: "service", Version: "0.0.1", APIVersion: "0.0.1", Doc: "Starts, stops and lists systemd units, or init scripts on a machine without systemd.",
 		Missing: func() string {
 			if _, err := os.Stat(m.scripts); err != nil && !m.systemd() {
 				return "this machine has neither systemd nor " + m.scripts
@@ -35,11 +35,11 @@ func (m machine) module() funcd.Module {
 	}
 	name := funcd.Arg{Name: "name", Type: "string", Validator: `^[A-Za-z0-9:_.@+-]+$`}
 	for _, v := range []struct{ verb, doc string }{
-		{"start", "Starts a service; gives 0, or another number when that failed."},
-		{"stop", "Stops a service; gives 0, or another number when that failed."},
-		{"restart", "Stops and starts a service; gives 0, or another number when that failed."},
-		{"reload", "Makes a service read its configuration again; gives 0, or another number when that failed."},
-		{"status", "Gives 0 for a service that runs, 1 for one that failed, 3 for one that does not run."},
+		{"start", "Starts a service; returns 0, or another number on failure."},
+		{"stop", "Stops a service; returns 0, or another number on failure."},
+		{"restart", "Stops and starts a service; returns 0, or another number on failure."},
+		{"reload", "Reloads a service; returns 0, or another number on failure."},
+		{"status", "Returns 0 for a running service, 1 for a failed one, and 3 for a stopped one."},
 	} {
 		method := funcd.Method{
 			Name: v.verb, Doc: v.doc, Effect: module.Change, Timeout: 3*time.Minute + 10*time.Second, Args: []funcd.Arg{name}, // as the machine's own
@@ -59,15 +59,15 @@ func (m machine) module() funcd.Module {
 		Name: "get_enabled", Effect: module.Read, Run: list(m.enabled),
 		Doc: "Lists [name, [\"0:off\", …, \"6:off\"]]. Levels 2 to 5 are on for a unit of systemd that is enabled; one that can be neither enabled nor disabled is left out.",
 	}, funcd.Method{
-		Name: "get_running", Doc: "Lists [name, running, dead or stopped, and that in the system's words]. One that failed is dead.", Effect: module.Read, Run: list(m.running),
+		Name: "get_running", Doc: "Lists [name, running or dead or stopped, the system's own word]. A failed service is dead.", Effect: module.Read, Run: list(m.running),
 	}, funcd.Method{
-		Name: "inventory", Doc: "Gives both lists: {running, enabled}.", Effect: module.Read,
+		Name: "inventory", Doc: "Returns both lists: {running, enabled}.", Effect: module.Read,
 		Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 			running, enabled, err := m.both(ctx, env)
 			return map[string]any{"running": running, "enabled": enabled}, err
 		},
 	}, funcd.Method{
-		Name: "grep", Doc: "Looks for a word in the names of both lists.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+		Name: "grep", Doc: "Searches the names in both lists for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 		Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 			running, enabled, err := m.both(ctx, env)
 			word := strings.ToLower(strings.TrimSpace(funcd.Args(args).Text(0, "")))

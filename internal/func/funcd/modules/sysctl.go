@@ -17,7 +17,7 @@ func sysctl() funcd.Module {
 			{Name: "list", Doc: "Lists parameters: \"name = value\".", Effect: module.Read, Run: func(ctx context.Context, env *funcd.Env, _ []any) (any, error) {
 				return parameters(ctx, env, "sysctl.list", nil, true)
 			}},
-			{Name: "get", Doc: "Gives a list of one value; of an empty text when there is none.", Effect: module.Read, Args: []funcd.Arg{name}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+			{Name: "get", Doc: "Returns a list with the value, or with an empty string if there is none.", Effect: module.Read, Args: []funcd.Arg{name}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				out, err := parameters(ctx, env, "sysctl.get", map[string]any{"names": []string{funcd.Args(args).Text(0, "")}}, false)
 				if err != nil {
 					return failureValue(env, err, []any{""})
@@ -25,7 +25,7 @@ func sysctl() funcd.Module {
 				return out, nil
 			}},
 			{
-				Name: "set", Doc: "Sets a parameter until the next start; gives [\"name = value\"], or a list of an empty text.", Effect: module.Change,
+				Name: "set", Doc: "Sets a parameter until the next boot; returns [\"name = value\"], or a list with an empty string.", Effect: module.Change,
 				Args: []funcd.Arg{name, {Name: "value", Type: "string"}},
 				Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 					a := funcd.Args(args)
@@ -36,7 +36,7 @@ func sysctl() funcd.Module {
 					return []any{xmlrpc.Text(now.Name + " = " + now.Value)}, nil
 				},
 			},
-			{Name: "grep", Doc: "Looks for a word in the list.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
+			{Name: "grep", Doc: "Searches the list for a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}}, Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				list, err := parameters(ctx, env, "sysctl.list", nil, true)
 				return grepped(funcd.Args(args).Text(0, ""), "sysctl", map[string][]any{"list": list}), err
 			}},

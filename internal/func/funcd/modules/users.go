@@ -15,7 +15,7 @@ import (
 // users answers false where the machine's own methods refuse, as for a missing account or a name or number
 // that is taken.
 func users() funcd.Module {
-	m := funcd.Module{Name: "users", Version: "0,5", APIVersion: "0.0.1", Doc: "Looks after users and groups."}
+	m := funcd.Module{Name: "users", Version: "0,5", APIVersion: "0.0.1", Doc: "Manages users and groups."}
 	for _, c := range changes() {
 		m.Methods = append(m.Methods, c.single())
 		if c.many != "" {
@@ -125,28 +125,28 @@ func changes() []change {
 	number := func(name string) *funcd.Arg { return &funcd.Arg{Name: name, Type: "int"} }
 	gid := &funcd.Arg{Name: "gid", Type: "int", Optional: true}
 	return []change{
-		{"group_add", "groups_add", "Makes a group", module.Change, "group.add", true, gid, numbers("gid")},
-		{"group_add_non_unique", "", "Makes a group, whose number may be another's, too", module.Change, "group.add", true, gid, numbers("gid", "shared")},
+		{"group_add", "groups_add", "Creates a group", module.Change, "group.add", true, gid, numbers("gid")},
+		{"group_add_non_unique", "", "Creates a group, whose gid need not be unique", module.Change, "group.add", true, gid, numbers("gid", "shared")},
 		{"group_del", "groups_del", "Removes a group", module.Destroy, "group.remove", true, nil, sets("")},
-		{"group_set_gid", "", "Sets the number of a group", module.Change, "group.modify", false, number("gid"), numbers("gid")},
-		{"group_set_gid_non_unique", "", "Sets the number of a group, which may be another's, too", module.Change, "group.modify", false, number("gid"), numbers("gid", "shared")},
+		{"group_set_gid", "", "Sets the gid of a group", module.Change, "group.modify", false, number("gid"), numbers("gid")},
+		{"group_set_gid_non_unique", "", "Sets the gid of a group, which need not be unique", module.Change, "group.modify", false, number("gid"), numbers("gid", "shared")},
 		{"group_set_groupname", "", "Renames a group", module.Change, "group.modify", false, text("new"), sets("new_name")},
-		{"user_add", "users_add", "Makes a user", module.Change, "user.add", true, nil, sets("")},
+		{"user_add", "users_add", "Creates a user", module.Change, "user.add", true, nil, sets("")},
 		{"user_del", "users_del", "Removes a user", module.Destroy, "user.remove", true, &funcd.Arg{Name: "options", Type: "list*", Doc: "force, remove"}, leaving},
 		{"user_lock", "users_lock", "Locks the password of a user", module.Change, "user.lock", false, nil, sets("")},
 		{"user_unlock", "users_unlock", "Unlocks the password of a user", module.Change, "user.unlock", false, nil, sets("")},
 		{"user_set_shell", "users_set_shell", "Sets the login shell of a user", module.Change, "user.modify", false, text("shell"), sets("shell")},
 		{"user_set_home", "", "Sets the home directory of a user", module.Change, "user.modify", false, text("home"), sets("home")},
-		{"user_move_home", "", "Sets the home directory of a user, and moves what is in the old one", module.Change, "user.modify", false, text("home"), sets("home", "move_home")},
+		{"user_move_home", "", "Sets the home directory of a user, and moves its content", module.Change, "user.modify", false, text("home"), sets("home", "move_home")},
 		{"user_set_loginname", "", "Renames a user", module.Change, "user.modify", false, text("new"), sets("new_name")},
 		{"user_set_comment", "", "Sets the comment of a user", module.Change, "user.modify", false, text("comment"), comment},
 		{"user_set_expiredate", "users_set_expiredate", "Sets the day on which a user expires", module.Change, "user.modify", false, text("date"), days("expires")},
-		{"user_set_uid", "", "Sets the number of a user", module.Change, "user.modify", false, number("uid"), numbers("uid")},
-		{"user_set_uid_non_unique", "", "Sets the number of a user, which may be another's, too", module.Change, "user.modify", false, number("uid"), numbers("uid", "shared")},
+		{"user_set_uid", "", "Sets the uid of a user", module.Change, "user.modify", false, number("uid"), numbers("uid")},
+		{"user_set_uid_non_unique", "", "Sets the uid of a user, which need not be unique", module.Change, "user.modify", false, number("uid"), numbers("uid", "shared")},
 		{"user_set_inactive", "users_set_inactive", "Sets the days from a password's expiry to the lock of a user", module.Change, "user.modify", false, number("days"), days("inactive")},
-		{"user_set_gid", "users_set_gid", "Sets the primary group of a user by its number", module.Change, "user.modify", false, number("gid"), primary},
-		{"user_set_group", "users_set_group", "Sets the primary group of a user by its name", module.Change, "user.modify", false, text("group"), sets("group")},
-		{"user_add_to_group", "users_add_to_group", "Makes a user a member of a group", module.Change, "group.join", false, text("group"), member},
+		{"user_set_gid", "users_set_gid", "Sets the primary group of a user by gid", module.Change, "user.modify", false, number("gid"), primary},
+		{"user_set_group", "users_set_group", "Sets the primary group of a user by name", module.Change, "user.modify", false, text("group"), sets("group")},
+		{"user_add_to_group", "users_add_to_group", "Adds a user to a group", module.Change, "group.join", false, text("group"), member},
 	}
 }
 

@@ -104,22 +104,22 @@ func withQueries(m funcd.Module) funcd.Module {
 		info := orFalse(func(e entry) any { return e.row })
 		m.Methods = append(
 			m.Methods,
-			k.single(k.one+"_exists", "Says whether there is one.", exist),
-			k.plural(k.many+"_exist", "Says whether there is each.", exist),
-			k.single(k.one+"_info", "Gives one as its file has it, or false.", info),
-			k.plural(k.many+"_info", "Gives each as its file has it, or false.", info),
-			k.single(k.one+"_to_"+other.one, "Gives the other name of one, or false.", orFalse(other.key)),
-			k.plural(k.many+"_to_"+other.many, "Gives the other name of each, or false.", orFalse(other.key)),
+			k.single(k.one+"_exists", "Checks whether one exists.", exist),
+			k.plural(k.many+"_exist", "Checks whether each exists.", exist),
+			k.single(k.one+"_info", "Returns one entry as in its file, or false.", info),
+			k.plural(k.many+"_info", "Returns each entry as in its file, or false.", info),
+			k.single(k.one+"_to_"+other.one, "Converts between name and id, or returns false.", orFalse(other.key)),
+			k.plural(k.many+"_to_"+other.many, "Converts each between name and id, or returns false.", orFalse(other.key)),
 			k.all(k.one+"_list", "Lists all.", k.key),
 			k.all(k.many+"_list", "Lists all.", k.key),
 		)
 		if k.number == "" {
 			row := func(e entry) any { return e.row }
-			m.Methods = append(m.Methods, k.all(k.one+"_inventory", "Lists all as their file has them.", row), k.all(k.many+"_inventory", "Lists all as their file has them.", row))
+			m.Methods = append(m.Methods, k.all(k.one+"_inventory", "Lists all entries as in their file.", row), k.all(k.many+"_inventory", "Lists all entries as in their file.", row))
 		}
 	}
 	m.Methods = append(m.Methods, funcd.Method{
-		Name: "grep", Doc: "Names of users and groups in which a word is.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+		Name: "grep", Doc: "Lists the users and groups whose names contain a word.", Effect: module.Read, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 		Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 			lists := map[string][]any{}
 			for _, k := range []kind{kinds[0], kinds[2]} {

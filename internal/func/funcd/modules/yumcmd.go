@@ -26,7 +26,7 @@ func yumcmd() funcd.Module {
 	} {
 		m.Methods = append(m.Methods, funcd.Method{
 			Name: x.name, Doc: x.doc, Effect: x.effect, Timeout: -1,
-			Args: []funcd.Arg{{Name: "pkg", Type: "string", Optional: x.name == "update", Doc: "names or globs between blanks, or a list"}, config},
+			Args: []funcd.Arg{{Name: "pkg", Type: "string", Optional: x.name == "update", Doc: "names or globs separated by spaces, or a list"}, config},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				return packageWork(ctx, env, x.name, words(args, 0))
 			},
@@ -39,18 +39,18 @@ func yumcmd() funcd.Module {
 			Args: []funcd.Arg{{Name: "cmdlist", Type: "list"}}, Run: multiple,
 		},
 		funcd.Method{
-			Name: "check_update", Doc: "Lists packages for which there is an update.", Effect: module.Read, Timeout: -1,
-			Args: []funcd.Arg{{Name: "filter", Type: "list", Optional: true, Doc: "globs of names"}, {Name: "repo", Type: "string", Optional: true, Doc: "only from there"}},
+			Name: "check_update", Doc: "Lists the packages that have an update.", Effect: module.Read, Timeout: -1,
+			Args: []funcd.Arg{{Name: "filter", Type: "list", Optional: true, Doc: "globs of names"}, {Name: "repo", Type: "string", Optional: true, Doc: "only from this repository"}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				return updates(ctx, env, true, words(args, 0), funcd.Args(args).Text(1, ""))
 			},
 		},
 		funcd.Method{
-			Name: "get_package_lists", Doc: "Lists packages by what they are: installed, updates.", Effect: module.Read, Timeout: -1,
+			Name: "get_package_lists", Doc: "Lists packages by state: installed, updates.", Effect: module.Read, Timeout: -1,
 			Args: []funcd.Arg{{Name: "pkgspec", Type: "string", Optional: true, Default: "installed,updates"}}, Run: packageLists,
 		},
 		funcd.Method{
-			Name: "grep", Doc: "Lists updates that the machine knows of, in whose names a word is.", Effect: module.Read, Timeout: -1, Args: []funcd.Arg{{Name: "word", Type: "string"}},
+			Name: "grep", Doc: "Lists the known updates whose names contain a word.", Effect: module.Read, Timeout: -1, Args: []funcd.Arg{{Name: "word", Type: "string"}},
 			Run: func(ctx context.Context, env *funcd.Env, args []any) (any, error) {
 				all, err := updates(ctx, env, false, nil, "") // grep asks many modules, and should not wait for repositories
 				return grepped(funcd.Args(args).Text(0, ""), "yumcmd", map[string][]any{"check_update": all}), err
