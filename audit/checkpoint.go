@@ -152,7 +152,7 @@ func OpenCheckpoint(msg []byte, key LogKey) (Checkpoint, error) {
 		return Checkpoint{}, err
 	}
 	if c.LogID != key.LogID {
-		return Checkpoint{}, fmt.Errorf("%w: it is of log %q, not of %q", ErrCheckpoint, c.LogID, key.LogID)
+		return Checkpoint{}, fmt.Errorf("%w: it belongs to log %q, not to %q", ErrCheckpoint, c.LogID, key.LogID)
 	}
 	v, err := key.verifier()
 	if err != nil {

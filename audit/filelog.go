@@ -181,7 +181,7 @@ func (l *FileLog) write(b *batch) error {
 }
 
 func (l *FileLog) markBroken(cause error) error {
-	err := call.Errorf(call.Unavailable, "the disk under the audit log of this machine lost data (%v); restart the agent once the disk is in order", cause)
+	err := call.Errorf(call.Unavailable, "the disk with this machine's audit log lost data (%v); repair the disk, then restart the agent", cause)
 	l.opt.Log.Error("audit log stopped", "error", cause)
 	l.mu.Lock()
 	l.broken = err

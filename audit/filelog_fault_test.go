@@ -92,7 +92,7 @@ func TestFileLogDamage(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(dir, "99999999999999999999.log"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-		}, true, 0, "no record number"},
+		}, true, 0, "not a record number"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			dir := t.TempDir()

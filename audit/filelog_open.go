@@ -54,7 +54,7 @@ func (l *FileLog) list() error {
 		}
 		first, err := strconv.ParseInt(e.Name()[:20], 10, 64)
 		if err != nil {
-			return &DamageError{File: e.Name(), What: "its name is no record number"}
+			return &DamageError{File: e.Name(), What: "its name is not a record number"}
 		}
 		info, err := e.Info()
 		if err != nil {
@@ -192,7 +192,7 @@ func (l *FileLog) setAside(damage *DamageError) error {
 		}
 	}
 	l.opt.Log.Error("audit log damaged and set aside", "error", damage, "folder", folder)
-	l.notes = append(l.notes, fmt.Sprintf("%v; the log is kept in %s and a new one begun", damage, folder))
+	l.notes = append(l.notes, fmt.Sprintf("%v; the log is kept in %s, and a new one was started", damage, folder))
 	l.files, l.id, l.tree = nil, newLogID(), new(Tree)
 	return l.begin(l.tree)
 }

@@ -67,7 +67,7 @@ func (m Memory) check(c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 	case c.Size == old.Size && c.Root == old.Root:
 		return nil // two sessions delivered it at once, so the proof is stale
 	case c.Size < old.Size:
-		return call.Errorf(call.AuditRefused, "the overlord's audit log was cut or is an older copy: it shows %d records and this machine remembers %d; after a restore from a back-up: dominion audit recover", c.Size, old.Size)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log was cut or is an older copy: it shows %d records and this machine remembers %d; after a restore from a backup: dominion audit recover", c.Size, old.Size)
 	}
 	if err := CheckConsistency(head.GetProof(), old.Size, old.Root, c.Size, c.Root); err != nil {
 		return call.Errorf(call.AuditRefused, "the overlord's audit log was rewritten: its %d records do not continue the %d that this machine remembers", c.Size, old.Size)
@@ -88,7 +88,7 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 		}
 		r, err := t.Recovery(s)
 		if err != nil {
-			return call.Errorf(call.AuditRefused, "the recovery statement is not the root's: %v", err)
+			return call.Errorf(call.AuditRefused, "the recovery statement is not signed by the root: %v", err)
 		}
 		if r.GetLogId() != old.LogID || r.GetEpoch() <= at.Epoch {
 			continue
@@ -100,7 +100,7 @@ func checkRecovered(old, c Checkpoint, head *fleetpb.LogHead, t Trust) error {
 		at = next
 	}
 	if at.Epoch != c.Epoch {
-		return call.Errorf(call.AuditRefused, "the overlord's audit log shows epoch %d, and no statement of the root explains it from epoch %d on", c.Epoch, at.Epoch)
+		return call.Errorf(call.AuditRefused, "the overlord's audit log shows epoch %d, and no statement of the root explains the change from epoch %d", c.Epoch, at.Epoch)
 	}
 	if err := CheckConsistency(head.GetProof(), at.Size, at.Root, c.Size, c.Root); err != nil {
 		return call.Errorf(call.AuditRefused, "the overlord's audit log of %d records does not continue the %d that the root's recovery statement names", c.Size, at.Size)

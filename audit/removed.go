@@ -76,7 +76,7 @@ func (v *verifier) lookAhead() error {
 		tree.Append(nil, row.Hash)
 	}
 	if tree.Size() != head.Size || tree.Root() != head.Root {
-		return bad(next, "records %d to %d are not the ones that the newest stored checkpoint was signed over", next, head.Size-1)
+		return bad(next, "records %d to %d do not match the newest stored checkpoint", next, head.Size-1)
 	}
 	return nil
 }

@@ -205,7 +205,7 @@ func (v *verifier) heads(newest []byte, size int64) (outside *Checkpoint, err er
 			return nil, bad(-1, "the newest stored checkpoint: %v", err)
 		}
 		if v.total, v.cut = c.Size, fmt.Sprintf("the newest stored checkpoint counts %d", c.Size); size > c.Size {
-			return nil, bad(c.Size, "records %d to %d are under no checkpoint", c.Size, size-1)
+			return nil, bad(c.Size, "records %d to %d are not covered by a checkpoint", c.Size, size-1)
 		}
 	}
 	if v.opt.Outside == nil {
@@ -216,7 +216,7 @@ func (v *verifier) heads(newest []byte, size int64) (outside *Checkpoint, err er
 		return nil, bad(-1, "the checkpoint kept outside the database: %v", err)
 	}
 	if c.Size > v.total {
-		v.total, v.cut = c.Size, fmt.Sprintf("the checkpoint kept outside the database counts %d; the log was cut, or is an older copy (after an honest restore: dominion audit recover)", c.Size)
+		v.total, v.cut = c.Size, fmt.Sprintf("the checkpoint kept outside the database counts %d; the log was cut, or is an older copy (after a restore from a backup: dominion audit recover)", c.Size)
 	}
 	return &c, nil
 }
@@ -316,7 +316,7 @@ func (v *verifier) compare(c Checkpoint, which string) error {
 	if v.good == c.Size {
 		return bad(-1, "%s of %d records does not agree with another of that size", which, c.Size)
 	}
-	return bad(v.good, "records %d to %d are not the ones that %s was signed over", v.good, c.Size-1, which)
+	return bad(v.good, "records %d to %d do not match %s", v.good, c.Size-1, which)
 }
 
 func (v *verifier) row(row Row) error {

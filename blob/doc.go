@@ -33,7 +33,7 @@ var ErrDigest = errors.New("not a digest")
 func ParseDigest(text string) (d Digest, err error) {
 	digits, ok := strings.CutPrefix(text, digestPrefix)
 	if !ok || len(digits) != hex.EncodedLen(len(d)) || strings.ToLower(digits) != digits {
-		return d, fmt.Errorf("%w: %.80q; one is sha256: and %d hexadecimal digits", ErrDigest, text, hex.EncodedLen(len(d)))
+		return d, fmt.Errorf("%w: %.80q; expected sha256: and %d hexadecimal digits", ErrDigest, text, hex.EncodedLen(len(d)))
 	}
 	if _, err := hex.Decode(d[:], []byte(digits)); err != nil {
 		return Digest{}, fmt.Errorf("%w: %.80q: %v", ErrDigest, text, err)

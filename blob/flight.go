@@ -40,7 +40,7 @@ type download struct {
 // startDownload starts to download a file. The caller holds mu.
 func (s *Store) startDownload(ctx context.Context, f *file, size int64, from From) error {
 	if size > s.opt.Max {
-		return call.Errorf(call.Busy, "a file of %d bytes is larger than all that is kept here: %d", size, s.opt.Max)
+		return call.Errorf(call.Busy, "a file of %d bytes is larger than the whole file cache: %d", size, s.opt.Max)
 	}
 	if f.have > size { // the partial file is too long to belong to this digest
 		s.used -= f.have
@@ -65,7 +65,7 @@ func (s *Store) startDownload(ctx context.Context, f *file, size int64, from Fro
 	return nil
 }
 
-var errBytes = errors.New("the bytes that came are not those of the digest")
+var errBytes = errors.New("the received bytes do not match the digest")
 
 // run downloads the file, checks its digest and makes it durable.
 func (fl *download) run(ctx context.Context) error {
@@ -75,7 +75,7 @@ func (fl *download) run(ctx context.Context) error {
 	}
 	buf := make([]byte, piece)
 	if n, err := io.CopyBuffer(fl.sum, onlyReader{io.NewSectionReader(fl.file, 0, fl.have)}, buf); err != nil || n != fl.have {
-		return fmt.Errorf("read %d bytes of what was fetched before: %d came: %w", fl.have, n, err)
+		return fmt.Errorf("read the %d bytes that were fetched before: got %d: %w", fl.have, n, err)
 	}
 	if err := fl.fill(ctx, buf); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (fl *download) fill(ctx context.Context, buf []byte) error {
 		case final(err):
 			return err
 		case time.Since(last) > fl.s.opt.Patience:
-			return fmt.Errorf("nothing came for %s: %w", fl.s.opt.Patience, err)
+			return fmt.Errorf("nothing received for %s: %w", fl.s.opt.Patience, err)
 		}
 		if fl.have == fl.size {
 			break

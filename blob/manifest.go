@@ -199,7 +199,7 @@ func readLine(in *bufio.Reader, v any) error {
 	}
 	again, err := appendLine(nil, v)
 	if err != nil || !bytes.Equal(again, line) {
-		return fmt.Errorf("%w: it is not in the one form that it has: %.100q", ErrManifest, line)
+		return fmt.Errorf("%w: it is not in canonical form: %.100q", ErrManifest, line)
 	}
 	return nil
 }
@@ -278,10 +278,10 @@ func (e *Entry) check() error {
 	case file != (e.Digest != nil), !file && (e.Size != 0 || e.Sparse), e.Size < 0:
 		return errors.New("it has no bytes, or no digest")
 	case link != (e.Target != ""), len(e.Target) > maxTarget, strings.ContainsRune(e.Target, 0):
-		return errors.New("it leads nowhere")
+		return errors.New("the link has no target")
 	}
 	if o := e.Owner; o != nil && (len(o.User) > maxOwner || len(o.Group) > maxOwner || !utf8.ValidString(o.User+o.Group)) {
-		return errors.New("its owner is nobody")
+		return errors.New("it has no owner")
 	}
 	return nil
 }

@@ -181,4 +181,4 @@ func (s *Store) abandon(f *file, fl *download) {
 	}
 }
 
-var errUnwanted = errors.New("nobody reads it any more")
+var errUnwanted = errors.New("it has no readers left")

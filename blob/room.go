@@ -15,7 +15,7 @@ type Disk interface {
 
 // ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also
 // wraps a *call.Error with code Busy.
-var ErrNoRoom = errors.New("no room for files")
+var ErrNoRoom = errors.New("no space for files")
 
 func noRoom(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrNoRoom, call.Errorf(call.Busy, format, args...))
@@ -40,17 +40,17 @@ func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 		}
 	}
 	if more > most {
-		return noRoom("there is no room for %d more bytes: files may take %d%s", more, most, bound)
+		return noRoom("there is no space for %d more bytes: files may take %d%s", more, most, bound)
 	}
 	for share := most / 4 * 3; owner != "" && s.owned[owner]+more > share; {
 		if !s.evict(keep, owner) {
-			return noRoom("there is no room for %d more bytes: %s has %d, one operator may have %d%s", more, owner, s.owned[owner], share, bound)
+			return noRoom("there is no space for %d more bytes: %s has %d, one operator may have %d%s", more, owner, s.owned[owner], share, bound)
 		}
 	}
 	for s.used+more > most {
 		if !s.evict(keep, "") {
-			s.opt.Log.Warn("no room for blobs", "actor", owner, "bytes", more, "used", s.used, "max", most)
-			return noRoom("there is no room for %d more bytes: %d of %d are in use%s", more, s.used, most, bound)
+			s.opt.Log.Warn("no space for blobs", "actor", owner, "bytes", more, "used", s.used, "max", most)
+			return noRoom("there is no space for %d more bytes: %d of %d are in use%s", more, s.used, most, bound)
 		}
 	}
 	return nil

@@ -60,7 +60,7 @@ func (s *Store) ReceiveFrom(ctx context.Context, owner string, id UploadID, offs
 	}
 	defer s.release(u)
 	if u.have != offset {
-		return u.have, call.Errorf(call.Conflict, "%d bytes are here, and it goes on at %d", u.have, offset)
+		return u.have, call.Errorf(call.Conflict, "%d bytes are here, but the upload continues at %d", u.have, offset)
 	}
 	f, err := s.root.OpenFile(id.name(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -181,14 +181,14 @@ func (s *Store) acquireUpload(id UploadID, owner string, begin bool) (*upload, e
 	case s.closed:
 		return nil, errClosed
 	case u == nil && !begin:
-		return nil, call.Errorf(call.NotFound, "nothing of that was sent")
+		return nil, call.Errorf(call.NotFound, "nothing of that file was sent")
 	case u == nil && !s.mayBegin(owner) && !s.oldUploads(uploadLife) && !s.oldUploads(uploadIdle):
 		return nil, call.Errorf(call.Busy, "%d files are being sent", len(s.uploads))
 	case u == nil:
 		u = &upload{owner: owner, sum: sha256.New()}
 		s.uploads[id] = u
 	case u.busy:
-		return nil, call.Errorf(call.Busy, "it is being sent at this moment")
+		return nil, call.Errorf(call.Busy, "it is being sent already")
 	}
 	u.busy = true
 	return u, nil

@@ -34,7 +34,7 @@ const (
 	Unavailable  Code = 20 // the store or a peer refuses work for now
 	Conflict     Code = 21 // the name is taken, or the state conflicts
 	AuditRefused Code = 22 // the minion does not accept the overlord's audit log
-	TooMany      Code = 23 // more machines than --limit allows
+	TooMany      Code = 23 // more machines than --max-machines allows
 	NoMatch      Code = 24 // the target names no machine
 	Unconfirmed  Code = 25 // the method is destructive or changes many machines, and the count is unconfirmed
 	Stopped      Code = 26 // the rollout stopped before this machine's turn

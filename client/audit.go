@@ -50,11 +50,11 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 		return head, before, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return head, before, fmt.Errorf("keep what was seen of the audit log: %w", err)
+		return head, before, fmt.Errorf("save the audit checkpoint: %w", err)
 	}
 	d, err := pki.OpenDir(dir)
 	if err != nil {
-		return head, before, fmt.Errorf("keep what was seen of the audit log: %w", err)
+		return head, before, fmt.Errorf("save the audit checkpoint: %w", err)
 	}
 	defer d.Close() // WriteFile has synced
 	memories, err := readMemories(d)
@@ -63,7 +63,7 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 	}
 	status, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
-		return head, before, fmt.Errorf("ask which audit log there is: %w", err)
+		return head, before, fmt.Errorf("ask for the id of the audit log: %w", err)
 	}
 	logID := status.Msg.GetLogId()
 	before = memories[logID].Checkpoint
@@ -84,7 +84,7 @@ func (c *Conn) AuditHead(ctx context.Context, dir string) (head, before audit.Ch
 	}
 	memories[logID] = memory
 	if err := d.WriteFile(checkpointsFile, memories.Marshal()); err != nil {
-		return head, before, fmt.Errorf("keep what was seen of the audit log: %w", err)
+		return head, before, fmt.Errorf("save the audit checkpoint: %w", err)
 	}
 	return memory.Checkpoint, before, nil
 }
@@ -95,11 +95,11 @@ func readMemories(d *pki.Dir) (audit.Memories, error) {
 		return audit.Memories{}, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read what was seen of the audit log: %w", err)
+		return nil, fmt.Errorf("read the saved audit checkpoint: %w", err)
 	}
 	m, err := audit.ParseMemories(b)
 	if err != nil {
-		return nil, fmt.Errorf("read what was seen of the audit log: %s/%s: %w", d.Path(), checkpointsFile, err)
+		return nil, fmt.Errorf("read the saved audit checkpoint: %s/%s: %w", d.Path(), checkpointsFile, err)
 	}
 	return m, nil
 }

@@ -133,7 +133,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 			return nil, err
 		}
 		if opt.Wait > 0 {
-			return nil, call.Errorf(call.Invalid, "an order with stages does not wait for machines that are away: its next stage would")
+			return nil, call.Errorf(call.Invalid, "an order with stages cannot wait for machines that are away")
 		}
 	}
 	if opt.Confirmed < 0 {
@@ -146,7 +146,7 @@ func (c *Conn) Target(expr string, opt Options) (*Client, error) {
 		return nil, err
 	}
 	if opt.MapFile != "" && !opt.Delegate {
-		return nil, call.Errorf(call.Invalid, "map %s: a map is for orders that are delegated", opt.MapFile)
+		return nil, call.Errorf(call.Invalid, "map %s: a map needs a delegated order", opt.MapFile)
 	}
 	return cl, nil
 }
@@ -253,7 +253,7 @@ func (c *Client) resolveRequest(p plan, n narrowing) *apipb.ResolveRequest {
 func (c *Client) check(names []string, n narrowing) error {
 	if n.on {
 		if extra := without(names, n.names); len(extra) > 0 {
-			return call.Errorf(call.Internal, "the overlord names %q, which is not among those that were asked about; nothing was sent", target.Fold(extra))
+			return call.Errorf(call.Internal, "the overlord names %q, which was not asked for; nothing was sent", target.Fold(extra))
 		}
 	}
 	if !c.expr.UsesGroups() {

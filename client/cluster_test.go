@@ -23,7 +23,7 @@ type fakeCluster struct {
 
 func (f *fakeCluster) Import(_ context.Context, r *connect.Request[apipb.ClusterImportRequest]) (*connect.Response[apipb.ClusterChanged], error) {
 	if f.given != nil && !r.Msg.Replace {
-		return nil, call.Errorf(call.Conflict, "there is a cluster")
+		return nil, call.Errorf(call.Conflict, "a cluster")
 	}
 	f.given = r.Msg
 	return connect.NewResponse(&apipb.ClusterChanged{Serial: 43, Changed: true, Note: "note"}), nil

@@ -163,7 +163,7 @@ func openSocket(state string) *Conn {
 func socketError(path string, err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; for an overlord elsewhere run dominion login first; start one with: dominion overlord, or name another with --state DIR", path)
+		return call.Errorf(call.Unavailable, "there is no overlord's socket at %s; for a remote overlord, run dominion login first; start one with: dominion overlord, or name another with --state DIR", path)
 	case errors.Is(err, fs.ErrPermission):
 		return call.Errorf(call.Denied, "only root and the overlord's user may use %s; from another account use --overlord ADDR after: dominion login", path)
 	}

@@ -136,7 +136,7 @@ func contextFor(dir, current, addr string) (*Context, error) {
 		}
 	}
 	return nil, &missingError{call.Errorf(call.NotFound,
-		"no context in %s is for the overlord at %s; make one with: dominion login --overlord %s --pin PIN NAME; with --context NAME one of another overlord of the same fleet is used", dir, addr, addr)}
+		"no context in %s is for the overlord at %s; make one with: dominion login --overlord %s --pin PIN NAME; or use a context of the same fleet with --context NAME", dir, addr, addr)}
 }
 
 // Contexts returns the sorted names of the contexts in dir, or none if dir does not exist.
@@ -208,7 +208,7 @@ func readContext(dir, name string) (*Context, error) {
 // returned trust accepts only the context's root.
 func (c *Context) load() (*pki.Trust, error) {
 	wrap := func(err error) error {
-		return fmt.Errorf("read context %s: %w; dominion login makes it anew", c.Name, err)
+		return fmt.Errorf("read context %s: %w; dominion login makes it again", c.Name, err)
 	}
 	d, err := pki.OpenDir(c.dir)
 	if err != nil {
@@ -248,10 +248,10 @@ func (c *Context) set(trust *pki.Trust, key *ecdsa.PrivateKey, chain []*x509.Cer
 	}
 	want := pki.Identity{Role: pki.Operator, Name: c.Operator}
 	if v.Identity != want {
-		return fmt.Errorf("the certificate is of %s, not of %s", v.Identity, want)
+		return fmt.Errorf("the certificate belongs to %s, not to %s", v.Identity, want)
 	}
 	if !key.PublicKey.Equal(v.Leaf.PublicKey) {
-		return errors.New("the certificate is of another key")
+		return errors.New("the certificate belongs to another key")
 	}
 	cert := tls.Certificate{PrivateKey: key, Leaf: v.Leaf}
 	for _, x := range chain {

@@ -78,7 +78,7 @@ func (c *Client) unreachableEvents(r Resolved) []Event {
 	var out []Event
 	for _, g := range []Group{
 		{Names: r.Unknown, Detail: why},
-		{Names: r.Conflicts, Detail: "machines with different keys bear this name; dominion map show tells where they are"},
+		{Names: r.Conflicts, Detail: "machines with different keys share this name; see: dominion map show"},
 	} {
 		if len(g.Names) > 0 {
 			g.Status, g.Code = call.Unreachable, call.UnknownName
@@ -117,7 +117,7 @@ func (c *Conn) Delegates(ctx context.Context) (bool, error) {
 	}
 	resp, err := c.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 	if err != nil {
-		return false, fmt.Errorf("ask how the overlord is: %w", err)
+		return false, fmt.Errorf("ask for the overlord's status: %w", err)
 	}
 	return resp.Msg.GetDelegate(), nil
 }

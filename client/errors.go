@@ -113,7 +113,7 @@ func (m errorMapper) explain(ctx context.Context, ce *connect.Error) *call.Error
 		return e
 	}
 	if strings.Contains(ce.Message(), lostPing) {
-		return call.Errorf(call.Unavailable, "the overlord at %s says nothing: the connection to it gives no sign of life", m.where)
+		return call.Errorf(call.Unavailable, "the overlord at %s does not answer: the connection has no heartbeat", m.where)
 	}
 	alert := session.Alert(ce)
 	if alert == nil && m.alert != nil && ce.Code() != connect.CodeDeadlineExceeded {

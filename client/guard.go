@@ -46,7 +46,7 @@ func (c *Client) confirm(ctx context.Context, s module.Schema, r Resolved) (int,
 			return 0, nil
 		}
 		if c.opt.Confirm == nil {
-			return 0, call.Errorf(call.Unconfirmed, "%s (%s) on %d machines needs that number confirmed; nothing was sent", s.Name, s.Effect, len(r.Names))
+			return 0, call.Errorf(call.Unconfirmed, "%s (%s) on %d machines needs confirmation; nothing was sent", s.Name, s.Effect, len(r.Names))
 		}
 		var err error
 		if n, err = c.opt.Confirm(ctx, Guarded{Method: s.Name, Effect: s.Effect, Names: r.Names, Guard: r.Guard}); err != nil {

@@ -53,7 +53,7 @@ func TestConfirmed(t *testing.T) {
 		words string
 		sent  int // the confirmed number; negative: nothing is sent
 	}{
-		{"nobody is asked", client.Options{}, call.Unconfirmed, "fake.break (destroy) on 2 machines needs that number confirmed", -1},
+		{"nobody is asked", client.Options{}, call.Unconfirmed, "fake.break (destroy) on 2 machines needs confirmation", -1},
 		{"another number is known", client.Options{Confirmed: 3}, call.Unconfirmed, "3 machines were confirmed and the target names 2 now", -1},
 		{"it is known", client.Options{Confirmed: 2}, call.OK, "", 2},
 		{"it is said", client.Options{Confirm: says(2, nil)}, call.OK, "", 2},

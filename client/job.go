@@ -214,9 +214,9 @@ func (j *Job) broken(err error) error {
 
 func (j *Job) lostSight() string {
 	if j.line.order != nil && !j.accepted.Load() {
-		return "the overlord may have the order, or not"
+		return "the overlord may or may not have the order"
 	}
-	return fmt.Sprintf("lost sight of it after %d of %d machines, it may go on", j.counts.Done(), j.counts.Targeted)
+	return fmt.Sprintf("lost track of it after %d of %d machines; it may still be running", j.counts.Done(), j.counts.Targeted)
 }
 
 // take checks and counts one event from the overlord.

@@ -148,7 +148,7 @@ func (c *Conn) buildMap(ctx context.Context, req *apipb.BuildMapRequest, opt *Ma
 		return FleetMap{}, fmt.Errorf("build the map: %w", err)
 	}
 	if pb == nil {
-		return FleetMap{}, call.Errorf(call.Internal, "build the map: the overlord ended without a word of how it went; look with: dominion map show")
+		return FleetMap{}, call.Errorf(call.Internal, "build the map: the overlord ended without a result; check with: dominion map show")
 	}
 	return fleetMapOf(pb)
 }

@@ -124,7 +124,7 @@ func unjudgedWords(r Resolved) string {
 	if len(r.Unjudged) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("; %d could not be judged, as facts are missing: %s", len(r.Unjudged), target.Fold(r.Unjudged))
+	return fmt.Sprintf("; %d lack the facts that the condition needs: %s", len(r.Unjudged), target.Fold(r.Unjudged))
 }
 
 // Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted.
@@ -194,5 +194,5 @@ func (c *Conn) FindJob(ctx context.Context, word string) (JobInfo, error) {
 	case 1:
 		return c.Job(ctx, found[0])
 	}
-	return JobInfo{}, call.Errorf(call.Invalid, "%q fits %d jobs, such as %s and %s; give more of the id", word, len(found), found[0], found[1])
+	return JobInfo{}, call.Errorf(call.Invalid, "%q matches %d jobs, such as %s and %s; give more of the id", word, len(found), found[0], found[1])
 }

@@ -121,7 +121,7 @@ func TestNarrowed(t *testing.T) {
 		},
 		{
 			name: "a condition nobody fits", target: "web*", opt: client.Options{Where: "false"}, says: &apipb.ResolveResponse{Unjudged: "web2"},
-			code: call.NoMatch, words: `no minion matches "web*" with --where "false"; 1 could not be judged, as facts are missing: web2`,
+			code: call.NoMatch, words: `no minion matches "web*" with --where "false"; 1 lack the facts that the condition needs: web2`,
 		},
 		{name: "a condition without words", target: "web*", opt: client.Options{Where: " "}, code: call.Invalid, words: "empty"},
 		{
@@ -133,7 +133,7 @@ func TestNarrowed(t *testing.T) {
 		},
 		{
 			name: "a machine that was not asked about", target: "*", opt: client.Options{Narrow: true, Among: []string{"web1"}},
-			says: &apipb.ResolveResponse{Names: "web[1,2]"}, code: call.Internal, words: `"web2", which is not among those`,
+			says: &apipb.ResolveResponse{Names: "web[1,2]"}, code: call.Internal, words: `"web2", which was not `,
 		},
 		{
 			name: "one that a condition added", target: "web*", opt: client.Options{Where: "true"}, says: &apipb.ResolveResponse{Names: "db1,web1"}, code: call.Internal, words: `"db1"`,

@@ -25,7 +25,7 @@ type Pings struct {
 // Options.Timeout; zero means DefaultPing. Close the Pings when done.
 func (c *Client) Ping(ctx context.Context) (*Pings, error) {
 	if c.opt.Delegate {
-		return nil, call.Errorf(call.Invalid, "a ping goes to the machines of one overlord; by the map call test.ping")
+		return nil, call.Errorf(call.Invalid, "a ping reaches only this overlord's machines; to use the map, call test.ping")
 	}
 	wait := c.opt.Timeout
 	if wait <= 0 {

@@ -33,7 +33,7 @@ func ParseSample(s string) (Sample, error) {
 		share, ok = rollout.Share{Count: n}, true
 	}
 	if !ok || share.None() {
-		return Sample{}, call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a part of them, such as 10%%", s)
+		return Sample{}, call.Errorf(call.Invalid, "sample %q: give a number of machines, such as 5, or a share, such as 10%%", s)
 	}
 	return Sample{Count: share.Count, Hundredths: share.Hundredths}, nil
 }

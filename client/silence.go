@@ -44,7 +44,7 @@ func (m errorMapper) silent(limit time.Duration) *call.Error {
 	if limit > time.Second {
 		limit = limit.Round(time.Second)
 	}
-	return call.Errorf(call.Unavailable, "the overlord at %s says nothing for %s", m.where, limit)
+	return call.Errorf(call.Unavailable, "the overlord at %s has been silent for %s", m.where, limit)
 }
 
 // mappedConn is a stream with mapped errors and an idle timeout. Only the time spent waiting for the

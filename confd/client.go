@@ -343,7 +343,7 @@ func (c *Client) handle(payload []byte, ip netip.Addr, port uint16) {
 	o := c.requests[salt]
 	if o == nil || !o.anywhere && !o.sent[ip] {
 		c.mu.Unlock()
-		c.log.Debug("discarding reply to nothing that was asked there", "from", ip, "rsalt", salt)
+		c.log.Debug("discarding a reply that matches no request", "from", ip, "rsalt", salt)
 		return
 	}
 	c.mu.Unlock()

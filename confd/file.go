@@ -132,13 +132,13 @@ func (f *follower) take(b []byte) {
 	}
 	if old := f.s.Data(); old != nil {
 		if !f.alreadyLogged(err) {
-			f.s.log.Error("cluster data broken, serving the last good ones", "file", f.path, "error", err, "serial", old.Serial())
+			f.s.log.Error("cluster data broken; serving the last good version", "file", f.path, "error", err, "serial", old.Serial())
 		}
 		return
 	}
 	f.s.SetError(fmt.Sprintf("Cannot load configuration from %s: %v", f.path, err))
 	if !f.alreadyLogged(err) {
-		f.s.log.Error("cluster data broken, and there are none to serve", "file", f.path, "error", err)
+		f.s.log.Error("cluster data broken; there is no good version to serve", "file", f.path, "error", err)
 	}
 }
 
@@ -182,7 +182,7 @@ func readVersion(path string) ([]byte, version, error) {
 		return nil, version{}, err
 	}
 	if !info.Mode().IsRegular() {
-		return nil, version{}, &fs.PathError{Op: "read", Path: path, Err: errors.New("it is no regular file")}
+		return nil, version{}, &fs.PathError{Op: "read", Path: path, Err: errors.New("it is not a regular file")}
 	}
 	b := bytes.NewBuffer(make([]byte, 0, min(info.Size(), MaxConfig+1)+bytes.MinRead)) // growing would need twice the room
 	_, err = b.ReadFrom(io.LimitReader(file, MaxConfig+1))

@@ -115,7 +115,7 @@ func TestFollow(t *testing.T) {
 	f.awaitSerial("replaced often", 59)
 
 	f.replace([]byte(`{"version":1}`))
-	f.await("the log tells of the broken file", func() bool { return strings.Contains(f.log.String(), "serving the last good ones") })
+	f.await("the log tells of the broken file", func() bool { return strings.Contains(f.log.String(), "serving the last good version") })
 	if f.serial() != 59 {
 		t.Errorf("a broken file replaced good data: serial %d", f.serial())
 	}

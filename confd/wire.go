@@ -44,7 +44,7 @@ var (
 	errSignature = fmt.Errorf("%w: the signature is wrong", ErrMalformed)
 	errRequest   = fmt.Errorf("%w: the inner object is not protocol, type, query and rsalt", ErrMalformed)
 	errReply     = fmt.Errorf("%w: the inner object is not protocol, status, answer and serial", ErrMalformed)
-	errSalt      = fmt.Errorf("%w: the salt is no time", ErrMalformed)
+	errSalt      = fmt.Errorf("%w: the salt is not a time", ErrMalformed)
 	errSkew      = fmt.Errorf("%w: the salt is more than %s off", ErrMalformed, MaxSkew)
 )
 

@@ -67,7 +67,7 @@ func read(path string) ([]byte, error) {
 // ErrMap, because Load could not read it.
 func Save(path string, m Map) error {
 	if n := m.Count().Places; n > MaxNodes {
-		return fmt.Errorf("write map %s: %w", path, faultf("%d places of machines are more than %d; build it anew without those that are gone: dominion map build", n, MaxNodes))
+		return fmt.Errorf("write map %s: %w", path, faultf("%d entries are more than %d; rebuild it without the machines that are gone: dominion map build", n, MaxNodes))
 	}
 	text := m.Append(nil)
 	if len(text) > MaxFile {

@@ -26,7 +26,7 @@ func Parse(text []byte) (Map, error) {
 		return Map{}, err
 	}
 	if s.ahead.kind != end {
-		return Map{}, p.unexpected("the end of the file, or a name that begins where its neighbours do")
+		return Map{}, p.unexpected("the end of the file, or a name indented like its neighbours")
 	}
 	return New(Node{Below: top})
 }
@@ -44,7 +44,7 @@ func (p *parser) unexpected(want string) error {
 	if p.ahead.kind == end {
 		return lineErrorf(p.ahead.line, "the file ends where %s should be", want)
 	}
-	return lineErrorf(p.ahead.line, "%q stands where %s should be", p.ahead.shown(), want)
+	return lineErrorf(p.ahead.line, "%q appears where %s should be", p.ahead.shown(), want)
 }
 
 // enter counts a name and checks the limits.
@@ -99,7 +99,7 @@ func (p *parser) block(t token, depth int) ([]Node, error) {
 			return nil, lineErrorf(t.line, "%q is not a machine name", t.text)
 		}
 		if !p.keyed(t) {
-			return nil, lineErrorf(t.line, "%q needs a \":\" behind it, and below it or behind that its machines, or {} for none", t.shown())
+			return nil, lineErrorf(t.line, "%q needs a \":\" after it, followed by its machines, or by {} for none", t.shown())
 		}
 		if _, err := p.next(); err != nil {
 			return nil, err

@@ -73,7 +73,7 @@ func newScanner(text string) (*scanner, error) {
 		case r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)):
 			return nil, s.errorf("a byte that is not UTF-8")
 		case r < 0x80 || !unicode.IsPrint(r) || r == '\u2028' || r == '\u2029':
-			return nil, s.errorf("the character %U cannot stand in a map", r)
+			return nil, s.errorf("the character %U is not allowed in a map", r)
 		}
 	}
 	s.line = 1
@@ -124,7 +124,7 @@ func (s *scanner) advance() error {
 		s.at++
 		if s.flow == 0 || s.prior != quoted {
 			if s.at < len(s.text) && !strings.ContainsRune(" \n\r\t", rune(s.text[s.at])) {
-				return s.errorf("a blank is missing after \":\"")
+				return s.errorf("a space is missing after \":\"")
 			}
 		}
 	case c == '\'' || c == '"':
@@ -143,16 +143,16 @@ func (s *scanner) quote(t token, mark byte) error {
 	for i := s.at; i < len(s.text); i++ {
 		switch c := s.text[i]; {
 		case c == mark && mark == '\'' && strings.HasPrefix(s.text[i+1:], "'"):
-			return s.errorf("a name holds no quote")
+			return s.errorf("a name cannot contain a quote")
 		case c == mark:
 			t.kind, t.text = quoted, s.text[s.at:i]
 			s.at = i + 1
 			s.ahead, s.prior = t, quoted
 			return nil
 		case c == '\\' && mark == '"':
-			return s.errorf("a name holds no backslash; write it as it is")
+			return s.errorf("a name cannot contain a backslash; write it without escapes")
 		case c < ' ' || c > '~':
-			return s.errorf("the quote is not closed on its line, or what it holds is no name")
+			return s.errorf("the quote is not closed on its line, or does not contain a name")
 		}
 	}
 	return s.errorf("the quote is not closed")
@@ -176,7 +176,7 @@ func (s *scanner) bare(t token) error {
 		return s.errorf("a map has no anchors, aliases, tags or merges; write each place in full")
 	case t.text == "" || rest != "" && !strings.ContainsRune(" \n\r\t:,}", rune(rest[0])):
 		r, _ := utf8.DecodeRuneInString(rest)
-		return s.errorf("%q cannot stand here; a map is names, colons and {}", r)
+		return s.errorf("%q is not allowed here; a map consists of names, colons and {}", r)
 	}
 	s.ahead, s.prior = t, plain
 	return nil
@@ -201,7 +201,7 @@ func (s *scanner) skip() error {
 		case ' ':
 			s.at++
 		case '\t':
-			return s.errorf("a tab; indent with blanks")
+			return s.errorf("a tab; indent with spaces")
 		case '\r': // newScanner checked that a newline follows
 			s.at++
 		case '\n':
@@ -210,7 +210,7 @@ func (s *scanner) skip() error {
 			s.start, s.fresh = s.at, true
 		case '#':
 			if s.at > s.start && s.text[s.at-1] != ' ' {
-				return s.errorf("a blank is missing before \"#\"")
+				return s.errorf("a space is missing before \"#\"")
 			}
 			if n := strings.IndexByte(s.text[s.at:], '\n'); n >= 0 {
 				s.at += n
@@ -233,7 +233,7 @@ func (s *scanner) mark() error {
 	switch {
 	case strings.HasPrefix(rest, "---"):
 		if s.begun || s.over {
-			return s.errorf("a second document; a map is one")
+			return s.errorf("a second document; a map has only one")
 		}
 		s.begun, s.fresh = true, false
 	case strings.HasPrefix(rest, "..."):

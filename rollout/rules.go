@@ -37,7 +37,7 @@ func (r *Rules) On() bool { return len(r.Canary) > 0 || !r.Batch.None() || r.Ord
 func (r *Rules) Check() error {
 	bad := func(format string, args ...any) error { return call.Errorf(call.Invalid, format, args...) }
 	if !r.On() {
-		return bad("nothing says what the stages are: give --batch, --canary or --order-by")
+		return bad("the stages are not defined: give --batch, --canary or --order-by")
 	}
 	if len(r.Canary) > maxCanary {
 		return bad("--canary: %d stages; at most %d, and --batch for more", len(r.Canary), maxCanary)
@@ -47,7 +47,7 @@ func (r *Rules) Check() error {
 			return bad("--canary: a stage of %s has no machine", s)
 		}
 		if i > 0 && !grows(r.Canary[i-1], s) {
-			return bad("--canary: %s does not come after %s; each stage ends at a share of all machines, so give growing ones", s, r.Canary[i-1])
+			return bad("--canary: %s does not come after %s; each stage ends at a share of all machines, so the shares must grow", s, r.Canary[i-1])
 		}
 	}
 	switch {
@@ -149,7 +149,7 @@ func (r *Rules) set(name, value string) (err error) {
 			err = call.Errorf(call.Invalid, "--pause %.40q: %v", value, err)
 		}
 	default:
-		err = call.Errorf(call.Invalid, "%.40q is no rule of a roll-out", name)
+		err = call.Errorf(call.Invalid, "%.40q is not a rule of a rollout", name)
 	}
 	return err
 }
@@ -161,7 +161,7 @@ func ParseStages(s string) ([]Share, error) {
 	for i, w := range words {
 		var ok bool
 		if out[i], ok = ParseShare(w); !ok || out[i].None() {
-			return nil, call.Errorf(call.Invalid, "--canary %.80q: give where stages end, as numbers of machines or parts of them, such as 1,10%%,100%%", s)
+			return nil, call.Errorf(call.Invalid, "--canary %.80q: give where stages end, as numbers or percentages of machines, such as 1,10%%,100%%", s)
 		}
 	}
 	return out, nil

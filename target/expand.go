@@ -55,13 +55,13 @@ func readFolded(folded string, single func(name string)) (ranges []*pattern, nam
 
 // parseNames reads one part of a folded text.
 func parseNames(folded string, pt part, total *sum, isRange func(inner string) bool) (*pattern, *problem) {
-	const only = "only names, ranges and commas can stand here, as in db1,web[01-40,42]"
+	const only = "only names, ranges and commas are allowed here, as in db1,web[01-40,42]"
 	if pt.text == "" {
 		return nil, problemf(0, "a name is missing; %s", only)
 	}
 	// split trims blanks, which Fold never writes.
 	if before, after := pt.at, pt.at+len(pt.text); before > 0 && folded[before-1] != ',' || after < len(folded) && folded[after] != ',' {
-		return nil, problemf(0, "there is a blank; %s", only)
+		return nil, problemf(0, "there is a space; %s", only)
 	}
 	if i := strings.IndexAny(pt.text, "*?@;&!"); i >= 0 {
 		return nil, problemf(i, "%q cannot be expanded; %s", pt.text[i:i+1], only)

@@ -149,7 +149,7 @@ func parseGroup(s string) (string, *problem) {
 		return "", problemf(0, "the group's name is longer than %d bytes; make it shorter", maxGroup)
 	}
 	if strings.ContainsAny(s, "*?[]") {
-		return "", problemf(strings.IndexAny(s, "*?[]"), "a group's name is no pattern; name each group, as in @web,@db")
+		return "", problemf(strings.IndexAny(s, "*?[]"), "a group's name cannot be a pattern; name each group, as in @web,@db")
 	}
 	if bad := checkText(s, '_'); bad != nil {
 		return "", bad

@@ -140,22 +140,22 @@ func TestExpand(t *testing.T) {
 }
 
 func TestExpandErrors(t *testing.T) {
-	const only = "only names, ranges and commas can stand here, as in db1,web[01-40,42]"
+	const only = "only names, ranges and commas are allowed here, as in db1,web[01-40,42]"
 	for _, tt := range []struct{ text, want string }{
 		{"a,", `names "a,": position 3: a name is missing; ` + only},
 		{",", `names ",": position 1: a name is missing; ` + only},
-		{"a, b", `names "a, b": position 4: there is a blank; ` + only},
-		{"a ,b", `names "a ,b": position 1: there is a blank; ` + only},
+		{"a, b", `names "a, b": position 4: there is a space; ` + only},
+		{"a ,b", `names "a ,b": position 1: there is a space; ` + only},
 		{" ", `names " ": position 2: a name is missing; ` + only},
-		{"a\n", `names "a\n": position 1: there is a blank; ` + only},
+		{"a\n", `names "a\n": position 1: there is a space; ` + only},
 		{"a,web*", `names "a,web*": position 6: "*" cannot be expanded; ` + only},
 		{"a;b", `names "a;b": position 2: ";" cannot be expanded; ` + only},
 		{"@web", `names "@web": position 1: "@" cannot be expanded; ` + only},
 		{"web[1-2]", `names "web[1-2]": position 4: the bracket is a class of characters; write [1,2] or [01-20] for a range, ` + only},
 		{"web[12", `names "web[12": position 4: the bracket is not closed; write "]" after it`},
-		{`"a"`, `names "\"a\"": position 1: "\"" cannot stand in a name; names hold letters, digits, hyphens and dots`},
+		{`"a"`, `names "\"a\"": position 1: "\"" is not allowed in a name; use letters, digits, hyphens and dots`},
 		{"a-", `names "a-": position 1: not a machine name: a label of "a-" begins or ends with a hyphen; write names as in web1.example.org`},
-		{"a[1-999999][1-999999]", `names "a[1-999999][1-999999]": position 1: the ranges stand for more than 1048576 names; use a glob such as web*, or fewer numbers`},
+		{"a[1-999999][1-999999]", `names "a[1-999999][1-999999]": position 1: the ranges expand to more than 1048576 names; use a glob such as web*, or fewer numbers`},
 		{strings.Repeat("a,", call.MaxMachines) + "a", `position 2097153: there are more than 1048576 names`},
 		{"a[" + strings.Repeat("1,", call.MaxMachines+1) + "1]", `position 2097155: the bracket holds more than 1048576 ranges; write fewer`},
 		{strings.Repeat("a", 16<<20+1), `position 16777217: 16777217 bytes are more than 16777216; send fewer names at a time`},

@@ -46,7 +46,7 @@ func TestFuncExamples(t *testing.T) {
 		{expr: "nosuch", unknown: "nosuch", mended: "nobody, unless unknown ones were allowed"},
 		{expr: "@ghost", unknown: "notthere", mended: "nobody"},
 		{expr: "@nogroup", fails: `there is no group "nogroup"`, mended: "nobody"},
-		{expr: "@web*", fails: "a group's name is no pattern", mended: "nobody"},
+		{expr: "@web*", fails: "a group's name cannot be a pattern", mended: "nobody"},
 		{expr: "@webs:[0-9]", mended: "the whole group, when the pattern fitted nobody at all"},
 		{expr: "web1 ; db1", names: "db1 web1", mended: "nobody: blanks were not taken off"},
 		{expr: "web1,web2", names: "web1 web2", mended: "nobody: a comma was part of the name"},

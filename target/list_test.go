@@ -29,7 +29,7 @@ func TestReadList(t *testing.T) {
 		{"web1\nweb*\n", "line 2"},
 		{"a\nb\n@web", "line 3"},
 		{"web[12]", "class of characters"},
-		{"web_1", "cannot stand in a name"},
+		{"web_1", "is not allowed in a name"},
 		{"web[a-c]", ""},
 		{"web[1-9999999]", "more than"},
 		{"web[1-1000000],db[1-1000000]", "more than"},

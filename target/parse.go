@@ -130,13 +130,13 @@ func checkText(s string, also byte) *problem {
 			continue
 		}
 		if strings.IndexByte(blanks, c) >= 0 {
-			return problemf(i, "there is a blank inside a name; separate names by commas")
+			return problemf(i, "there is a space inside a name; separate names by commas")
 		}
 		r, _ := utf8.DecodeRuneInString(s[i:])
 		if what := input.Pasted(string(r)); what != "" {
-			return problemf(i, "%s cannot stand in a name; type it anew", what)
+			return problemf(i, "%s is not allowed in a name; retype it", what)
 		}
-		return problemf(i, "%q cannot stand in a name; names hold letters, digits, hyphens and dots", string(r))
+		return problemf(i, "%q is not allowed in a name; use letters, digits, hyphens and dots", string(r))
 	}
 	return nil
 }
@@ -275,10 +275,10 @@ func (s *sum) add(p *pattern) *problem {
 		return nil
 	}
 	if p.size > call.MaxMachines || s.names+p.size > call.MaxMachines {
-		return problemf(0, "the ranges stand for more than %d names; use a glob such as web*, or fewer numbers", call.MaxMachines)
+		return problemf(0, "the ranges expand to more than %d names; use a glob such as web*, or fewer numbers", call.MaxMachines)
 	}
 	if p.bytes > maxBytes || s.bytes+p.bytes > maxBytes {
-		return problemf(0, "the ranges stand for more than %d MiB of names; use a glob such as web*, or fewer numbers", maxBytes>>20)
+		return problemf(0, "the ranges expand to more than %d MiB of names; use a glob such as web*, or fewer numbers", maxBytes>>20)
 	}
 	s.names += p.size
 	s.bytes += p.bytes

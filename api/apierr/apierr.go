@@ -22,11 +22,11 @@ func ToPeer(err error) (out *connect.Error, internal bool) {
 	switch {
 	case ok:
 	case errors.Is(err, context.Canceled), connect.CodeOf(err) == connect.CodeCanceled: // the latter if a write finds the peer gone
-		e = call.Errorf(call.Cancelled, "the caller left")
+		e = call.Errorf(call.Cancelled, "the caller disconnected")
 	case errors.Is(err, context.DeadlineExceeded):
 		e = call.Errorf(call.Timeout, "the overlord did not finish in time")
 	default:
-		e = call.Errorf(call.Internal, "the overlord's log says more")
+		e = call.Errorf(call.Internal, "see the overlord's log for details")
 	}
 	out = connect.NewError(toConnect(e.Code), errors.New(e.Detail))
 	out.Meta().Set(Header, strconv.FormatUint(uint64(e.Code), 10))

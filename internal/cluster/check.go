@@ -128,7 +128,7 @@ func plain(o *object, texts, flags, integers []string) error {
 	for _, name := range integers {
 		if v := o.get(name); !absent(v) {
 			if n, err := strconv.ParseInt(string(v), 10, 64); err != nil || n < 0 {
-				return fmt.Errorf("%s: %.30s is no integer from 0 on", name, v)
+				return fmt.Errorf("%s: %.30s is not a non-negative integer", name, v)
 			}
 		}
 	}

@@ -38,7 +38,7 @@ func drbdOf(o *object) (*drbd, error) {
 	}
 	list, err := elements(o.get("logical_id"))
 	if err != nil || len(list) != 6 {
-		return nil, fmt.Errorf("logical_id: %.60s is no six of DRBD", o.get("logical_id"))
+		return nil, fmt.Errorf("logical_id: %.60s is not DRBD's list of six values", o.get("logical_id"))
 	}
 	var d drbd
 	for i, to := range []any{&d.A, &d.B, &d.Port, &d.MinorA, &d.MinorB, &d.Secret} {
@@ -86,14 +86,14 @@ func (e *edit) place(o *object, c InstanceChange) error {
 		}
 	}
 	if primary == secondary {
-		return call.Errorf(call.Invalid, "the secondary node is another than the primary one")
+		return call.Errorf(call.Invalid, "the secondary node must differ from the primary one")
 	}
 	o.set("primary_node", encode(primary))
 	sizes := now.Disks
 	if c.Disks != nil {
 		sizes = *c.Disks
 	} else if len(sizes) != len(keys) {
-		return call.Errorf(call.Conflict, "a disk of instance %s is missing in the cluster's data; give all of them anew with --disk", o.text("name"))
+		return call.Errorf(call.Conflict, "a disk of instance %s is missing in the cluster's data; give all of them again with --disk", o.text("name"))
 	}
 	return e.setDisks(o, keys, primary, secondary, sizes)
 }
@@ -315,7 +315,7 @@ func (d *Document) usedNodes() map[string]bool {
 func ParseSize(s string) (uint64, error) {
 	n, err := input.MiB(s)
 	if err != nil || n == 0 || uint64(n) > maxDisk {
-		return 0, call.Errorf(call.Invalid, "size %.30q: a number of MiB, or one such as 20G or 1T", s)
+		return 0, call.Errorf(call.Invalid, "size %.30q: give a number of MiB, or a size such as 20G or 1T", s)
 	}
 	return uint64(n), nil
 }

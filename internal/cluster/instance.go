@@ -203,7 +203,7 @@ func RemoveInstance(name string) Change {
 func (e *edit) setInstance(o *object, c InstanceChange) error {
 	if c.State != nil {
 		if !slices.Contains([]string{"up", "down", "offline"}, *c.State) {
-			return call.Errorf(call.Invalid, "state %.30q: it is up, down or offline", *c.State)
+			return call.Errorf(call.Invalid, "state %.30q: use up, down or offline", *c.State)
 		}
 		o.set("admin_state", encode(*c.State))
 		o.set("admin_state_source", encode("admin"))
@@ -238,7 +238,7 @@ func (e *edit) setNICs(o *object, nics []NIC) error {
 		}
 		at := NIC{out[i].IP, cmp.Or(n.Link, fallback)}
 		if by, ok := taken[at]; ok {
-			return call.Errorf(call.Conflict, "address %s on link %s is that of instance %s", at.IP, at.Link, by)
+			return call.Errorf(call.Conflict, "address %s on link %s belongs to instance %s", at.IP, at.Link, by)
 		}
 		taken[at] = o.text("name")
 	}

@@ -25,7 +25,7 @@ type object struct{ members []member }
 // parseObject reads a compact and valid JSON object.
 func parseObject(b []byte) (*object, error) {
 	if len(b) == 0 || b[0] != '{' {
-		return nil, fmt.Errorf("%.20s is no object", b)
+		return nil, fmt.Errorf("%.20s is not an object", b)
 	}
 	o := new(object)
 	seen := make(map[string]struct{})
@@ -41,7 +41,7 @@ func parseObject(b []byte) (*object, error) {
 		}
 		m.name = name
 		if _, twice := seen[m.name]; twice {
-			return nil, fmt.Errorf("%.60q stands there twice", m.name)
+			return nil, fmt.Errorf("%.60q appears twice", m.name)
 		}
 		seen[m.name] = struct{}{}
 		i = end + 1 // the colon
@@ -56,7 +56,7 @@ func parseObject(b []byte) (*object, error) {
 // elements returns the elements of a compact and valid JSON array.
 func elements(b []byte) ([]raw, error) {
 	if len(b) == 0 || b[0] != '[' {
-		return nil, fmt.Errorf("%.20s is no array", b)
+		return nil, fmt.Errorf("%.20s is not an array", b)
 	}
 	var out []raw
 	for i := 1; b[i] != ']'; {
@@ -105,7 +105,7 @@ func skip(b []byte, i int) int {
 // text decodes a JSON string.
 func text(v raw) (string, error) {
 	if len(v) < 2 || v[0] != '"' {
-		return "", fmt.Errorf("%.60s is no string", v)
+		return "", fmt.Errorf("%.60s is not a string", v)
 	}
 	if bytes.IndexByte(v, '\\') < 0 {
 		return string(v[1 : len(v)-1]), nil

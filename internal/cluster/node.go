@@ -322,7 +322,7 @@ func (e *edit) setRole(key string, r Role) error {
 	o := e.next.nodes.get(key)
 	switch {
 	case r != Regular && r != Drained && r != Offline:
-		return call.Errorf(call.Invalid, "role %.30q: it is regular, drained or offline; for the others: dominion cluster set-master, dominion cluster candidate", r)
+		return call.Errorf(call.Invalid, "role %.30q: use regular, drained or offline; for the others: dominion cluster set-master, dominion cluster candidate", r)
 	case key == e.next.master():
 		return call.Errorf(call.Conflict, "node %s is the master; make another the master first: dominion cluster set-master NODE", o.text("name"))
 	}

@@ -80,7 +80,7 @@ func (h *Header) check() error {
 	case h.Serial == 0 || h.Serial > MaxSerial:
 		return fmt.Errorf("serial %d is not from 1 to %d", h.Serial, uint64(MaxSerial))
 	case h.Made.UnixMilli() <= 0:
-		return errors.New("it does not say when it was made")
+		return errors.New("it has no creation time")
 	case h.Packed <= 0 || h.Packed > MaxPacked:
 		return fmt.Errorf("%d bytes compressed are not from 1 to %d", h.Packed, MaxPacked)
 	case h.Size <= 0 || h.Size > confd.MaxConfig:
@@ -166,7 +166,7 @@ func Verify(t *pki.Trust, signed []byte, now time.Time) (*Signed, error) {
 		return nil, fmt.Errorf("%w: the signer: %w", ErrSnapshot, err)
 	}
 	if v.Identity.Role != pki.Overlord {
-		return nil, fmt.Errorf("%w: it is signed by %s, which is no overlord", ErrSnapshot, v.Identity)
+		return nil, fmt.Errorf("%w: it is signed by %s, which is not an overlord", ErrSnapshot, v.Identity)
 	}
 	pub, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	sum := headerSum(p.Header)

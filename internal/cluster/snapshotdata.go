@@ -70,7 +70,7 @@ func (h *Header) Unpack(packed []byte) ([]byte, error) {
 	}
 	// The stream must end here. Reading its end also verifies the checksum.
 	if n, err := r.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("%w: there are more than %d bytes, or they do not end well: %v", ErrSnapshot, h.Size, err)
+		return nil, fmt.Errorf("%w: there are more than %d bytes, or their end is damaged: %v", ErrSnapshot, h.Size, err)
 	}
 	return out, nil
 }

@@ -31,7 +31,7 @@ func (f *fitter) fit(n *yaml.Node, t reflect.Type, key, unit string) (*yaml.Node
 	own, hasOwn := reflect.New(t).Interface().(yaml.Unmarshaler)
 	switch f.visited++; {
 	case f.visited > MaxSize:
-		err = errors.New("its aliases stand for too many values")
+		err = errors.New("its aliases expand to too many values")
 	case n.ShortTag() == "!!null":
 	case hasOwn && (t.Kind() != reflect.Slice || n.Kind == yaml.ScalarNode):
 		if err = own.UnmarshalYAML(n); errors.As(err, new(*yaml.TypeError)) {
@@ -145,7 +145,7 @@ func (f *fitter) fitMerged(n *yaml.Node, t reflect.Type, key string, merges int)
 	}
 	out := *n
 	if f.visited++; merges > maxMerges || f.visited > MaxSize {
-		return nil, errors.New("its aliases stand for too many values")
+		return nil, errors.New("its aliases expand to too many values")
 	}
 	if n.Kind != yaml.SequenceNode {
 		return &out, f.fitKeys(&out, t, key, merges)

@@ -28,7 +28,7 @@ func Document(b []byte) (*yaml.Node, error) {
 		return nil, syntaxError(string(b), err)
 	}
 	if err := dec.Decode(&rest); !errors.Is(err, io.EOF) {
-		return nil, &Error{Line: rest.Line, Err: errors.New("a second document; one file holds one")}
+		return nil, &Error{Line: rest.Line, Err: errors.New("a second document; a file may have only one")}
 	}
 	return doc.Content[0], nil
 }
@@ -50,7 +50,7 @@ func syntaxError(text string, err error) *Error {
 		}
 		for at, r := range []rune(key) {
 			if what := input.Pasted(string(r)); what != "" {
-				return &Error{Line: number, Err: fmt.Errorf("character %d is %s; type it anew", at+1, what)}
+				return &Error{Line: number, Err: fmt.Errorf("character %d is %s; retype it", at+1, what)}
 			}
 		}
 	}

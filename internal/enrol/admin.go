@@ -235,7 +235,7 @@ func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chos
 	if len(wanted) == 0 {
 		if len(others) > 0 && exact {
 			p := others[0]
-			return nil, nil, call.Errorf(call.Invalid, "%s asks to be an %s; if that is meant: dominion cert sign %s --fingerprint %s",
+			return nil, nil, call.Errorf(call.Invalid, "%s asks to be an %s; to allow that: dominion cert sign %s --fingerprint %s",
 				p.Identity.Name, p.Identity.Role, p.Identity, p.Fingerprint)
 		}
 		if role != pki.Minion {
@@ -250,7 +250,7 @@ func (r *Registrar) choose(tx Tx, role pki.Role, name, fingerprint string) (chos
 	for _, p := range wanted {
 		switch n := keys[p.Identity.Name]; {
 		case n > 1 && exact:
-			return nil, nil, call.Errorf(call.Invalid, "%d keys ask for the name %s; say which by its fingerprint", n, p.Identity.Name)
+			return nil, nil, call.Errorf(call.Invalid, "%d keys ask for the name %s; choose one by its fingerprint", n, p.Identity.Name)
 		case !exact && (n > 1 || p.Rejected):
 			held = append(held, p)
 		default:
@@ -266,5 +266,5 @@ func noRequest(name, fingerprint string) error {
 	if fingerprint != "" {
 		key = fmt.Sprintf(" with the key %.80q", fingerprint)
 	}
-	return call.Errorf(call.NotFound, "no request for %.80q%s waits; list those that do with: dominion cert pending", name, key)
+	return call.Errorf(call.NotFound, "no request for %.80q%s is waiting; list the requests with: dominion cert pending", name, key)
 }

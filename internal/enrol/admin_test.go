@@ -134,7 +134,7 @@ func TestReject(t *testing.T) {
 		t.Fatalf("Reject = %+v, %v", out, err)
 	}
 	_, err = w.Reject(t.Context(), "operator/alice", "web1", "")
-	wantCode(t, err, call.NotFound, `no request for "web1" waits; list those that do with: dominion cert pending`)
+	wantCode(t, err, call.NotFound, `no request for "web1" is waiting; list the requests with: dominion cert pending`)
 	_, err = w.Reject(t.Context(), "operator/alice", "[", "")
 	wantCode(t, err, call.Invalid, "pattern")
 	w.must(enrol.StateRejected)(w.ask("minion/web1", key, ""))
@@ -173,7 +173,7 @@ func TestSignPatterns(t *testing.T) {
 		code              call.Code
 		has               string
 	}{
-		{"web*", bossPrint, false, call.NotFound, `"web*" with the key "` + bossPrint + `" waits`},
+		{"web*", bossPrint, false, call.NotFound, `"web*" with the key "` + bossPrint + `" is waiting`},
 		{"operator/web*", bossPrint, false, call.Invalid, "one name"},
 		{"operator/webmaster", "", false, call.Invalid, "fingerprint"},
 		{"operator/webmaster", pki.Fingerprint(keyA.Public()), false, call.NotFound, `"operator/webmaster" with the key`},
@@ -181,7 +181,7 @@ func TestSignPatterns(t *testing.T) {
 		{"webmaster", bossPrint, false, call.Invalid, "asks to be an operator"},
 		{"web3", "", false, call.Invalid, "2 keys ask"},
 		{"web*", "", true, call.Invalid, "one name"},
-		{"nobody", "", false, call.NotFound, `no request for "nobody" waits; list those that do with: dominion cert pending`},
+		{"nobody", "", false, call.NotFound, `no request for "nobody" is waiting; list the requests with: dominion cert pending`},
 		{"king/web3", "", false, call.NotFound, "no request"},
 		{"[", "", false, call.Invalid, "pattern"},
 	} {

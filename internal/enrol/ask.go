@@ -266,7 +266,7 @@ func (a *asker) tlsConfig() *tls.Config {
 				err = fmt.Errorf("%w: the server shows the certificate of %s", pki.ErrUntrusted, v.Identity)
 			}
 			if err != nil {
-				return fmt.Errorf("the server is no overlord of this fleet: %w", err)
+				return fmt.Errorf("the server is not an overlord of this fleet: %w", err)
 			}
 			a.overlord.Store(&v.Identity.Name)
 			return nil

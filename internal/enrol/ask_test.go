@@ -207,7 +207,7 @@ func TestAskRejected(t *testing.T) {
 	o = w.options(addr, "overlord/dc2", newKey(t))
 	o.Attempts = 0
 	_, err = enrol.Ask(t.Context(), o)
-	wantCode(t, err, call.Invalid, "issuing CA and log key too")
+	wantCode(t, err, call.Invalid, "issuing CA and a log key")
 }
 
 // Nobody but an overlord under the pinned root is told anything.
@@ -392,16 +392,16 @@ func TestAskHosts(t *testing.T) {
 // A busy overlord is asked again.
 func TestAskBusy(t *testing.T) {
 	w := newWorld(t, nil)
-	busy := connect.NewError(connect.CodeResourceExhausted, errors.New("too many ask"))
+	busy := connect.NewError(connect.CodeResourceExhausted, errors.New("too many requests"))
 	busy.Meta().Set(apierr.Header, "10")
 	_, h := apipbconnect.NewEnrolServiceHandler(liar(func() (*apipb.EnrolResponse, error) { return nil, busy }))
 	o := w.options(serve(t, w.serverCert(), h), "minion/web1", newKey(t))
 	_, err := enrol.Ask(t.Context(), o)
-	wantCode(t, err, call.Busy, "too many ask")
+	wantCode(t, err, call.Busy, "too many requests")
 	ctx, cancel := context.WithCancel(t.Context())
 	o.Attempts = 5
 	o.Progress = func(p enrol.Progress) {
-		wantCode(t, p.Err, call.Busy, "too many ask")
+		wantCode(t, p.Err, call.Busy, "too many requests")
 		cancel()
 	}
 	if _, err := enrol.Ask(ctx, o); !errors.Is(err, context.Canceled) {

@@ -44,7 +44,7 @@ func (s *service) Request(ctx context.Context, req *connect.Request[apipb.EnrolR
 	case s.deciding <- struct{}{}:
 		defer func() { <-s.deciding }()
 	default:
-		return nil, call.Errorf(call.Busy, "too many ask at this moment")
+		return nil, call.Errorf(call.Busy, "too many requests at the moment")
 	}
 	var source netip.Addr // invalid when the caller came by a socket without addresses
 	if ap, err := netip.ParseAddrPort(req.Peer().Addr); err == nil {

@@ -159,7 +159,7 @@ func (r *Registrar) settle(ctx context.Context, a *asking) (outcome, error) {
 		ctx = context.WithoutCancel(ctx)
 		a.hooks.said[*u] = r.before(ctx, u.what, a.subject(u.what, u.by))
 	}
-	return outcome{}, call.Errorf(call.Busy, "what lets %s in changes all the time", a.Identity)
+	return outcome{}, call.Errorf(call.Busy, "the conditions that admit %s keep changing", a.Identity)
 }
 
 func (a *asking) subject(what, by string) hookSubject {

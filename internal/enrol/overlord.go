@@ -87,9 +87,9 @@ func (r *Registrar) taken(tx Tx, id pki.Identity) (string, error) {
 	}
 	c := lastOf(left)
 	if c.Live(r.cfg.Now()) {
-		return fmt.Sprintf("%s has a certificate until %s, and the name can belong to one machine alone", c.Identity, c.NotAfter.UTC().Format(time.RFC3339)), nil
+		return fmt.Sprintf("%s has a certificate until %s, and a name can belong to only one machine", c.Identity, c.NotAfter.UTC().Format(time.RFC3339)), nil
 	}
-	return fmt.Sprintf("%s belongs to the fleet, and the name can belong to one machine alone; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
+	return fmt.Sprintf("%s belongs to the fleet, and a name can belong to only one machine; its certificate ended on %s", c.Identity, day(c.NotAfter)), nil
 }
 
 // renewOverlord returns a fresh certificate for a key that has a live one. The key itself signed the
@@ -117,7 +117,7 @@ func (r *Registrar) renewOverlord(tx Tx, a *asking) (Decision, error) {
 	if known {
 		return r.grantReplacement(tx, a)
 	}
-	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it asks for another when it has had no session for some minutes, and that is to be signed", a.Identity)
+	return Decision{}, call.Errorf(call.Denied, "%s has no valid certificate for this key; it requests a new one after some minutes without a session; sign that request", a.Identity)
 }
 
 // complete adds an overlord's issuing CA and the statement about its log key to a granted leaf. It reuses
@@ -129,7 +129,7 @@ func (r *Registrar) complete(tx Tx, a *asking, d *Decision) error {
 		return err
 	}
 	if req.LogID == r.cfg.LogID || owner != "" && owner != name {
-		return call.Errorf(call.Conflict, "the audit log %.64q is that of another overlord", req.LogID)
+		return call.Errorf(call.Conflict, "the audit log %.64q belongs to another overlord", req.LogID)
 	}
 	if owner == "" {
 		err = tx.SetLogOwner(req.LogID, name)
@@ -160,7 +160,7 @@ func (r *Registrar) bind(tx Tx, a *asking) error {
 		return call.Errorf(call.Conflict, "%s has the audit log %.64q and asks for another, %.64q; restore its store, or start it on a fresh state directory",
 			a.Identity, b.LogID, a.over.request.LogID)
 	case !a.over.renew && !slices.Equal(b.Via, a.over.via):
-		return call.Errorf(call.Conflict, "%s was let in %s and asks now %s; to move it, start it on a fresh state directory", a.Identity, place(b.Via), place(a.over.via))
+		return call.Errorf(call.Conflict, "%s was admitted %s and now asks %s; to move it, start it on a fresh state directory", a.Identity, place(b.Via), place(a.over.via))
 	}
 	return nil
 }

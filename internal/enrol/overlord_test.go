@@ -313,7 +313,7 @@ func TestRevokeBelow(t *testing.T) {
 	wantCode(t, err, call.Denied, "signature")
 	r.Overlord = "nobody"
 	_, _, err = top.RevokeBelow(t.Context(), r)
-	wantCode(t, err, call.Denied, "no certificate that counts")
+	wantCode(t, err, call.Denied, "no valid certificate")
 }
 
 // adopt notes what a list names, as an overlord does with one that comes from above.

@@ -125,7 +125,7 @@ func TestOverlordIsBound(t *testing.T) {
 	}
 
 	_, err = top.Request(t.Context(), n.asks(""))
-	wantCode(t, err, call.Conflict, "was let in below overlord/mid and asks now below the host of the root's key")
+	wantCode(t, err, call.Conflict, "was admitted below overlord/mid and now asks below the host of the root's key")
 	r := n.asks("")
 	r.Via = []string{"other"}
 	_, err = top.Request(t.Context(), r)

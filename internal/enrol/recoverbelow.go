@@ -57,7 +57,7 @@ func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest,
 	case err != nil:
 		return nil, nil, err
 	case owner != id.Name:
-		return nil, nil, call.Errorf(call.Denied, "the audit log %.64q is not that of %s", want.LogId, id)
+		return nil, nil, call.Errorf(call.Denied, "the audit log %.64q does not belong to %s", want.LogId, id)
 	}
 	last, err := r.lastRecovery(tx, want.LogId)
 	switch {
@@ -67,7 +67,7 @@ func (r *Registrar) recoverBelow(tx Tx, id pki.Identity, req pki.RecoverRequest,
 		statement, err = tx.Recovered(want.LogId)
 		return statement, nil, err
 	case last != nil && want.Epoch < last.Epoch:
-		return nil, nil, call.Errorf(call.Conflict, "this log has come to epoch %d already; a machine that remembers it has to be connected, so that the log goes on from there", last.Epoch)
+		return nil, nil, call.Errorf(call.Conflict, "this log has reached epoch %d already; connect a machine that remembers it, so that the log continues from there", last.Epoch)
 	}
 	token, refusal, err := r.takeToken(tx, id, req.Token, source, "recovery of its audit log")
 	if refusal != nil || err != nil {
@@ -106,7 +106,7 @@ func sameRecovery(want, signed *fleetpb.Recovery) bool {
 // takeToken spends one use of a token on something other than a certificate.
 func (r *Registrar) takeToken(tx Tx, id pki.Identity, text string, source netip.Addr, what string) (t Token, refusal, err error) {
 	if text == "" {
-		return t, call.Errorf(call.Denied, "it takes a token of this overlord, from overlord/%s: dominion token create --role overlord --name %s", r.rootHost(), id.Name), nil
+		return t, call.Errorf(call.Denied, "this needs a token for this overlord, from overlord/%s: dominion token create --role overlord --name %s", r.rootHost(), id.Name), nil
 	}
 	deny := func(why string) error {
 		more, ok := r.denials.Take()

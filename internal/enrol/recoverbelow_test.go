@@ -48,10 +48,10 @@ func TestRecoverBelow(t *testing.T) {
 		{"an unknown token", "low", what(1, 9), strings.Repeat("0", 64), n.key, call.Denied, "not known"},
 		{"a machine's token", "low", what(1, 9), top.token(enrol.TokenSpec{Name: "*"}), n.key, call.Denied, "it enrols a minion"},
 		{"another's token", "low", what(1, 9), top.token(enrol.TokenSpec{Name: "mid", Role: pki.Overlord}), n.key, call.Denied, `it enrols "mid"`},
-		{"another's log", "low", foreign, good, n.key, call.Denied, "not that of overlord/low"},
+		{"another's log", "low", foreign, good, n.key, call.Denied, "not belong to overlord/low"},
 		{"another key", "low", what(1, 9), good, newKey(t), call.Denied, "signature"},
 		{"another name", "mid", what(1, 9), good, n.key, call.Denied, "signature"},
-		{"nobody", "no", what(1, 9), good, n.key, call.Denied, "no certificate that counts"},
+		{"nobody", "no", what(1, 9), good, n.key, call.Denied, "no valid certificate"},
 		{"no name", "../x", what(1, 9), good, n.key, call.Invalid, ""},
 	} {
 		_, err := ask(tt.who, tt.what, tt.by, tt.key)
@@ -83,12 +83,12 @@ func TestRecoverBelow(t *testing.T) {
 		}
 	}
 	_, err = ask("low", what(1, 10), top.token(enrol.TokenSpec{Name: "low", Role: pki.Overlord}), n.key)
-	wantCode(t, err, call.Conflict, "has come to epoch 2")
+	wantCode(t, err, call.Conflict, "has reached epoch 2")
 	if _, err := top.Revoke(t.Context(), "local/root", ident(t, "overlord/low"), "", "stolen"); err != nil {
 		t.Fatal(err)
 	}
 	_, err = ask("low", what(2, 12), "", n.key)
-	wantCode(t, err, call.Denied, "no certificate that counts")
+	wantCode(t, err, call.Denied, "no valid certificate")
 }
 
 func TestRecoverBelowWithoutTheRoot(t *testing.T) {

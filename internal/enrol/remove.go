@@ -47,13 +47,13 @@ func noneToRevoke(id pki.Identity, serial string, certs []Cert) string {
 	left := membershipCerts(certs)
 	switch {
 	case len(certs) == 0:
-		return why + "; dominion cert list shows all, and dominion cert pending who waits for one"
+		return why + "; see dominion cert list for certificates, and dominion cert pending for requests"
 	case len(left) == 0:
 		return why + "; dominion cert list shows all"
 	case id.Role == pki.Operator:
 		return fmt.Sprintf("%s: the last one ended on %s, so there is nothing to revoke; dominion cert list shows all", why, day(lastOf(left).NotAfter))
 	case serial != "":
-		return why + "; dominion cert list shows all, and without a serial number all that it has is revoked"
+		return why + "; dominion cert list shows all; leave out the serial number to revoke every certificate"
 	}
 	return why + "; dominion cert list shows all"
 }

@@ -154,7 +154,7 @@ func (r *Registrar) renew(tx Tx, a *asking, peer Peer, grant func(Tx) (Cert, err
 	shown := pki.FingerprintOf(peer.Cert)
 	known := slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown })
 	if !known && a.Identity.Role == pki.Minion && len(membershipCerts(a.certs)) > 0 {
-		return Cert{}, call.Errorf(call.Denied, "the overlord has no record of this certificate of %s, and another key has that name; if the machine is the right one: dominion cert revoke %s, then let it enrol again", peer.Identity, peer.Identity.Name)
+		return Cert{}, call.Errorf(call.Denied, "the overlord has no record of this certificate of %s, and another key has that name; if this is the right machine: dominion cert revoke %s, then let it enrol again", peer.Identity, peer.Identity.Name)
 	}
 	if a.Identity.Role == pki.Minion && (!known || slices.ContainsFunc(a.certs, func(c Cert) bool { return c.Fingerprint == shown && c.GrantedBy == unrecorded })) {
 		a.by = unrecorded

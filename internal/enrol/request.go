@@ -93,7 +93,7 @@ func (r *Registrar) Request(ctx context.Context, req Request) (Decision, error) 
 	case a.over != nil:
 		return r.relay(ctx, a, req)
 	case r.cfg.Relay != nil: // a sub-overlord must not see a token that makes an operator
-		return Decision{}, call.Errorf(call.Denied, "operators do not log in at a sub-overlord: the root's key is on overlord/%s; log in there, the certificate is good here too", r.rootHost())
+		return Decision{}, call.Errorf(call.Denied, "operators do not log in at a sub-overlord: the root's key is on overlord/%s; log in there, and the certificate is valid here too", r.rootHost())
 	}
 	defer func() {
 		if a.hooks.leave != nil {
@@ -182,7 +182,7 @@ func (r *Registrar) check(req Request) (*asking, error) {
 	case !role.Valid():
 		return nil, call.Errorf(call.Invalid, "%.40q is not a role; send minion, operator or overlord", req.Role)
 	case (role == pki.Overlord) != (req.Overlord != nil):
-		return nil, call.Errorf(call.Invalid, "an overlord asks for its issuing CA and log key too, and nobody else does")
+		return nil, call.Errorf(call.Invalid, "only an overlord asks for an issuing CA and a log key, and it must ask for both")
 	case req.Token != "" && len(req.Token) != tokenLen:
 		return nil, errToken
 	}

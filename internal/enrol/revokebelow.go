@@ -115,7 +115,7 @@ func (r *Registrar) checkOverlordSignature(tx Tx, id pki.Identity, signedBy func
 	if err != nil {
 		return err
 	}
-	err = call.Errorf(call.Denied, "%s has no certificate that counts", id)
+	err = call.Errorf(call.Denied, "%s has no valid certificate", id)
 	for _, c := range certs {
 		if !c.Live(r.cfg.Now()) {
 			continue

@@ -206,7 +206,7 @@ func (r *Registrar) spent(t Token) string {
 	case !now.Before(t.Expires):
 		return fmt.Sprintf("it expired at %s and the overlord's clock shows %s", t.Expires.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case t.Created.Sub(now) > time.Hour: // it would be valid for too long
-		return fmt.Sprintf("it was made at %s, which is still to come by the overlord's clock (%s): that was ahead; make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+		return fmt.Sprintf("it was made at %s, which is in the future by the overlord's clock (%s); make another token", t.Created.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
 	case t.Used >= t.Uses:
 		return fmt.Sprintf("it is used up (%d of %d)", t.Used, t.Uses)
 	}

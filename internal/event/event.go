@@ -102,7 +102,7 @@ var nameShape = lazyregexp.New(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 // CheckName validates a rule's name: at most 63 letters, digits, dots, underscores and hyphens.
 func CheckName(name string) error {
 	if !nameShape().MatchString(name) {
-		return fmt.Errorf("%.80q is no name of a rule: at most 63 letters, digits, dots, underscores and hyphens", name)
+		return fmt.Errorf("%.80q is not a rule name: use at most 63 letters, digits, dots, underscores and hyphens", name)
 	}
 	return nil
 }
@@ -118,13 +118,13 @@ func (e *Event) Check() error {
 	case e.Level > Critical:
 		return fmt.Errorf("%w: %d", ErrLevel, uint8(e.Level))
 	case len(e.Text) > MaxText || truncate.Line(e.Text, MaxText) != e.Text:
-		return fmt.Errorf("a text of %d bytes that is no line, or too long", len(e.Text))
+		return fmt.Errorf("a text of %d bytes is too long, or not one line", len(e.Text))
 	case len(e.Value) > MaxValue || truncate.Line(e.Value, MaxValue) != e.Value:
-		return fmt.Errorf("a value of %d bytes that is no line, or too long", len(e.Value))
+		return fmt.Errorf("a value of %d bytes is too long, or not one line", len(e.Value))
 	case !sane(e.Time) || !sane(e.Since):
 		return fmt.Errorf("times %v and %v", e.Time, e.Since)
 	case len(e.Machines) > MaxMachines || truncate.Line(e.Machines, MaxMachines) != e.Machines || e.Machine == "" && e.Machines != "":
-		return fmt.Errorf("a list of machines of %d bytes that is no line, too long, or has no first", len(e.Machines))
+		return fmt.Errorf("a list of machines of %d bytes is too long, not one line, or lacks the first machine", len(e.Machines))
 	case (e.Machine == "") && e.Way != "":
 		return errors.New("a way without a machine")
 	}
@@ -140,7 +140,7 @@ func (e *Event) Check() error {
 	}
 	for _, n := range names {
 		if p, err := call.ParseName(n); err != nil || p != n {
-			return fmt.Errorf("%.80q is no machine's name", n)
+			return fmt.Errorf("%.80q is not a machine's name", n)
 		}
 	}
 	return nil

@@ -126,7 +126,7 @@ func (r *Runner) Run(ctx context.Context, point string, args, env []string, inpu
 // programs returns the files of a point that may run, sorted by name.
 func (r *Runner) programs(point string) ([]string, error) {
 	if !filepath.IsLocal(point) {
-		return nil, fmt.Errorf("%q is no name of a point", point)
+		return nil, fmt.Errorf("%q is not a hook point", point)
 	}
 	dir := filepath.Join(r.dir, point)
 	if there, err := r.safe(dir); !there || err != nil {
@@ -151,7 +151,7 @@ func (r *Runner) programs(point string) ([]string, error) {
 func (r *Runner) safe(dir string) (there bool, err error) {
 	if _, err := os.Lstat(r.dir); errors.Is(err, fs.ErrNotExist) {
 		if r.Must {
-			return false, fmt.Errorf("directory %s is not there", r.dir)
+			return false, fmt.Errorf("directory %s does not exist", r.dir)
 		}
 		return false, nil // as on most hosts
 	}

@@ -77,7 +77,7 @@ func TestRun(t *testing.T) {
 		t.Errorf("without the directory of all: %v", err)
 	}
 	nowhere.Must = true
-	if err := nowhere.Run(t.Context(), "sign/pre", nil, nil, nil); err == nil || !nowhere.Has("sign/pre") || !strings.HasSuffix(err.Error(), "nowhere is not there") {
+	if err := nowhere.Run(t.Context(), "sign/pre", nil, nil, nil); err == nil || !nowhere.Has("sign/pre") || !strings.HasSuffix(err.Error(), "nowhere does not exist") {
 		t.Errorf("without the directory that must be there: %v", err)
 	}
 	if err := r.Run(t.Context(), "../x", nil, nil, nil); err == nil {

@@ -25,7 +25,7 @@ func Decode(b []byte) ([]byte, error) {
 		return bytes.TrimPrefix(b, []byte("\xef\xbb\xbf")), nil
 	}
 	if len(b)%2 != 0 {
-		return nil, errors.New("it begins as UTF-16 and does not go on so; save it as UTF-8")
+		return nil, errors.New("it begins as UTF-16 but is not valid UTF-16; save it as UTF-8")
 	}
 	units := make([]uint16, len(b)/2-1)
 	for i := range units {

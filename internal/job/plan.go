@@ -102,7 +102,7 @@ func NewPlan(r Request) (*Plan, error) {
 	p := &Plan{Request: r, Scope: scope, Order: o, shared: shared}
 	if r.Rollout != nil {
 		if r.Wait {
-			return nil, call.Errorf(call.Invalid, "a roll-out does not wait for machines that are away")
+			return nil, call.Errorf(call.Invalid, "a rollout cannot wait for machines that are away")
 		}
 		if err := p.divide(); err != nil {
 			return nil, err

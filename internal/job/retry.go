@@ -177,7 +177,7 @@ func (d *driver) handleUnknownCall(i int, l *retryState, birth time.Time) {
 	switch {
 	case !p.Read && birth.After(p.Created):
 		res.Code = call.Unknown
-		res.Detail = "its journal was lost and began anew after the order; whether the call ran is not known"
+		res.Detail = "its journal was lost and began again after the order; whether the call ran is not known"
 	case !d.cancelled.IsZero():
 		res.Code, res.Detail = call.Cancelled, cancelledBefore+"it had the call"
 	case !now.Before(d.r.expiry):

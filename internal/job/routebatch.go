@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	errDeadline    = fmt.Errorf("%w: the time-out is over", ErrGivenUp)
+	errDeadline    = fmt.Errorf("%w: the timeout is over", ErrGivenUp)
 	errUnconfirmed = fmt.Errorf("%w: it was not confirmed", ErrGivenUp)
 )
 

@@ -498,7 +498,7 @@ func TestDelegatedNoWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		top, _, _, reach, names := twoLevels()
 		_, _, wait := delegate(t, top, time.Minute, reach, nil, append(names, "x1")...)
-		wantCode(t, wait(), call.UnknownName, "the map knows no way to it", "x1")
+		wantCode(t, wait(), call.UnknownName, "the map has no route to it", "x1")
 	})
 	req := request(t, time.Minute, nil, "a1", "m1")
 	_, _, _, reach, _ := twoLevels()

@@ -44,7 +44,7 @@ func (rt *Routes) note(hop string, names []string) {
 		rt.foreign = make(map[string][]string)
 	}
 	if rt.foreign[hop] == nil {
-		r.log.Warn("a sub-overlord answers for machines that it was not sent; dropped", "job", r.Plan.ID.String(), "hop", hop, "machines", strings.Join(names[:min(len(names), 3)], ","))
+		r.log.Warn("dropped a sub-overlord's answers for machines that were not in its order", "job", r.Plan.ID.String(), "hop", hop, "machines", strings.Join(names[:min(len(names), 3)], ","))
 	}
 	for _, n := range names {
 		if known := rt.foreign[hop]; len(known) < maxNoted && !slices.Contains(known, n) {

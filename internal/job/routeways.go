@@ -17,9 +17,9 @@ const (
 	maxWays      = 8                    // routes to one machine; further ones are ignored
 	direct       = -1                   // in place of a hop: the machine connects to this overlord
 	nowhere      = -2                   // in place of a hop: no route is known
-	detailNoWay  = "the map knows no way to it"
+	detailNoWay  = "the map has no route to it"
 	detailNoName = "no machine of that name is enrolled"
-	detailClash  = "machines with different keys bear this name; dominion map show tells where they are"
+	detailClash  = "machines with different keys share this name; see: dominion map show"
 	detailNoMap  = "it is not in the map"
 )
 
@@ -71,7 +71,7 @@ func (s *Scope) readReach(w Whom) error {
 	}
 	for i, h := range below {
 		if i > 0 && below[i-1].GetName() == h.GetName() {
-			return call.Errorf(call.Invalid, "sub-overlord %.80q is there twice", h.GetName())
+			return call.Errorf(call.Invalid, "sub-overlord %.80q appears twice", h.GetName())
 		}
 		depth, err := rd.walk(int16(i), h, 1)
 		if err != nil {
@@ -106,7 +106,7 @@ func (s *Scope) readReach(w Whom) error {
 // walk adds the machines of a branch whose overlord is at depth, and returns the greatest depth in it.
 func (rd *reader) walk(hop int16, b *fleetpb.Branch, depth int) (deepest int, err error) {
 	if name, err := call.ParseName(b.GetName()); err != nil || name != b.GetName() {
-		return 0, call.Errorf(call.Invalid, "%.80q is no overlord's name", b.GetName())
+		return 0, call.Errorf(call.Invalid, "%.80q is not an overlord's name", b.GetName())
 	}
 	// No more branches than this can lie on the usable routes to the order's machines.
 	most := min(MaxBranches, call.MaxHops*maxWays*len(rd.names))
@@ -114,7 +114,7 @@ func (rd *reader) walk(hop int16, b *fleetpb.Branch, depth int) (deepest int, er
 		return 0, call.Errorf(call.Invalid, "more than %d sub-overlords, or %d on one way", most, call.MaxHops)
 	}
 	if slices.Contains(rd.path, b.GetName()) {
-		return 0, call.Errorf(call.Invalid, "a way through overlord/%s leads to it again", b.GetName())
+		return 0, call.Errorf(call.Invalid, "a route through overlord/%s leads to it again", b.GetName())
 	}
 	if err := rd.add(hop, depth, b.GetMachines()); err != nil {
 		return 0, err

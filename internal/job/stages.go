@@ -358,7 +358,7 @@ func (r *Run) stoppedLocked() string {
 	if n := len(names) - maxFailed; n > 0 {
 		names, more = names[:maxFailed], fmt.Sprintf(" and %d more", n)
 	}
-	return fmt.Sprintf("the roll-out %s: %d failed and %d tolerated: %s%s",
+	return fmt.Sprintf("the rollout %s: %d failed and %d tolerated: %s%s",
 		r.whereLocked(), len(ro.failed), r.Plan.Rollout.Rules.Tolerated(len(r.Plan.Machines())), target.Fold(names), more)
 }
 

@@ -81,7 +81,7 @@ func TestStages(t *testing.T) {
 			"--canary 1,25%,100% --max-failures 1",
 			map[string]call.Code{"web2": call.Failed, "web3": call.Failed},
 			3, "1 answered, 2 failed, 0 unreachable, 9 skipped",
-			"the roll-out stopped in stage 2 of 3: 2 failed and 1 tolerated: web[2,3]",
+			"the rollout stopped in stage 2 of 3: 2 failed and 1 tolerated: web[2,3]",
 		},
 		{
 			"--canary 1,25%,100% --max-failures 2", map[string]call.Code{"web2": call.Failed, "web3": call.Failed}, 12, "10 answered, 2 failed, 0 unreachable, 0 skipped", "",
@@ -90,7 +90,7 @@ func TestStages(t *testing.T) {
 			"--batch 4",
 			map[string]call.Code{"web5": call.NoSession},
 			8, "7 answered, 0 failed, 1 unreachable, 4 skipped",
-			"the roll-out stopped in stage 2 of 3: 1 failed and 0 tolerated: web5",
+			"the rollout stopped in stage 2 of 3: 1 failed and 0 tolerated: web5",
 		},
 		{"--batch 4 --ignore-unreachable", map[string]call.Code{"web5": call.NoSession}, 12, "11 answered, 0 failed, 1 unreachable, 0 skipped", ""},
 		// In the last stage nobody is left out, and there is nothing to say.

@@ -216,7 +216,7 @@ func (a *Agent) VerifyPeer(cs tls.ConnectionState) error {
 // admit returns a *call.Error if an overlord may not have a session.
 func (a *Agent) admit(id pki.Identity, leaf *x509.Certificate) error {
 	if id.Role != pki.Overlord {
-		return call.Errorf(call.Denied, "%s is no overlord", id)
+		return call.Errorf(call.Denied, "%s is not an overlord", id)
 	}
 	if l := a.verifier.revocations(); l != nil {
 		if reason, revoked := l.Revoked(leaf); revoked {
@@ -306,7 +306,7 @@ func (a *Agent) attach(l *link) error {
 	a.mu.Lock()
 	if a.leaving {
 		a.mu.Unlock()
-		return call.Errorf(call.Unavailable, "this machine's agent shuts down")
+		return call.Errorf(call.Unavailable, "this machine's agent is shutting down")
 	}
 	old := a.links[l.peer]
 	if a.links == nil {
@@ -333,19 +333,19 @@ func (a *Agent) detach(l *link) {
 // calls. When ctx ends it cancels them, and waits up to 10 s more for them to end and deliver their
 // results. The callers of Serve end the sessions. After that, Wait waits for the last call.
 func (a *Agent) Drain(ctx context.Context) {
-	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent shuts down"))
+	a.workers.stop(call.Errorf(call.Unavailable, "this machine's agent is shutting down"))
 	a.mu.Lock()
 	a.leaving = true
 	a.mu.Unlock()
 	for _, l := range a.allLinks() {
-		_ = l.session.Goaway(call.Unavailable, "this machine's agent shuts down", 0) // fails only if the session is over
+		_ = l.session.Goaway(call.Unavailable, "this machine's agent is shutting down", 0) // fails only if the session is over
 	}
 	if a.workers.wait(ctx) == nil {
 		return
 	}
-	gone := call.Errorf(call.Cancelled, "this machine's agent shuts down")
+	gone := call.Errorf(call.Cancelled, "this machine's agent is shutting down")
 	for _, w := range a.workers.cancelAll(gone) {
-		a.turnAway(w, call.Errorf(call.Unavailable, "this machine's agent shuts down"))
+		a.turnAway(w, call.Errorf(call.Unavailable, "this machine's agent is shutting down"))
 	}
 	_ = a.Wait(context.WithoutCancel(ctx), a.drainLimit) // bounded: an overlord may never take the results
 }

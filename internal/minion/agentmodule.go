@@ -48,8 +48,8 @@ func modules(p parts) []module.Module {
 	return append(slices.Clone(Builtin), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: []module.Method{
-			module.Func("version", "Tells the agent's version.", module.Read, m.version, module.MethodOptions{}),
-			module.Func("log", "Shows this machine's own log of what it ran, signed by its key.", module.Read, m.log, module.MethodOptions{}),
+			module.Func("version", "Shows the agent's version.", module.Read, m.version, module.MethodOptions{}),
+			module.Func("log", "Shows the machine's own signed log of what it ran.", module.Read, m.log, module.MethodOptions{}),
 		},
 	})
 }
@@ -72,17 +72,17 @@ func (m *agentModule) version(_ context.Context, env *module.Env, _ versionIn) (
 
 type logIn struct {
 	From  int64 `json:"from" doc:"index of the first record" min:"0" default:"0"`
-	Limit int   `json:"limit" doc:"most records to give" min:"1" max:"1000" default:"1000"`
+	Limit int   `json:"limit" doc:"maximum number of records" min:"1" max:"1000" default:"1000"`
 }
 
 // LogOut is the output of agent.log: a page of the log, and the head of the whole log at that moment.
 // LogOut.Page and LogOut.SignedHead convert them for the checks of package audit.
 type LogOut struct {
-	From      int64    `json:"from" doc:"index of the first record of this page; later than asked for when older ones are no longer kept"`
+	From      int64    `json:"from" doc:"index of this page's first record; later than requested if older records are gone"`
 	Before    string   `json:"before" doc:"base64: the Merkle tree of the records before this page"`
 	Records   []string `json:"records" doc:"base64: encoded records, the leaves of the tree"`
 	Head      string   `json:"head" doc:"log id, number of records and root, as text"`
-	Signature string   `json:"signature" doc:"base64: of the head by this machine's key"`
+	Signature string   `json:"signature" doc:"base64: signature of the head by this machine's key"`
 	First     int64    `json:"first" doc:"index of the oldest record that is kept"`
 }
 

@@ -19,7 +19,7 @@ func (a *Agent) blob(ctx context.Context, w *work, digest string, offset int64) 
 	if err != nil {
 		return nil, fmt.Errorf("encode the question: %w", err)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, blobTime, fmt.Errorf("the overlord did not begin with the file within %s", blobTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, blobTime, fmt.Errorf("the overlord did not start sending the file within %s", blobTime))
 	defer cancel()
 	return a.Pull(ctx, w.overlord, session.MethodBlob, args, session.BlobStream)
 }

@@ -139,7 +139,7 @@ func (f Func) check(listen string) error {
 	case f.ACLDir == "":
 		return errors.New("func: acl_dir: it is empty, and without access lists nobody may call anything")
 	case !filepath.IsAbs(f.ACLDir):
-		return fmt.Errorf("func: acl_dir: %q is no absolute path", f.ACLDir)
+		return fmt.Errorf("func: acl_dir: %q is not an absolute path", f.ACLDir)
 	}
 	return nil
 }
@@ -302,7 +302,7 @@ func parseLevel(s string) (slog.Level, error) {
 	}
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(s)); err != nil {
-		return 0, fmt.Errorf("log_level: %q is none of debug, info, warn, error", s)
+		return 0, fmt.Errorf("log_level: %q is not debug, info, warn or error", s)
 	}
 	return l, nil
 }

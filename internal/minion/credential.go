@@ -116,7 +116,7 @@ func (d *daemon) credential(overlord string, certs []*x509.Certificate) (*creden
 		return nil, err
 	}
 	if want := (pki.Identity{Role: pki.Minion, Name: d.cfg.name}); v.Identity != want {
-		return nil, fmt.Errorf("the certificate is of %s and this is %s", v.Identity, want)
+		return nil, fmt.Errorf("the certificate belongs to %s and this is %s", v.Identity, want)
 	}
 	if !d.key.PublicKey.Equal(v.Leaf.PublicKey) {
 		return nil, errors.New("the certificate is for another key than minion.key")
@@ -208,7 +208,7 @@ func (d *daemon) recogniseHost(ctx context.Context, addr string) bool {
 		return false
 	}
 	if err := d.keepAddress(addr, id.Name); err != nil {
-		d.log.Warn("address not kept", "address", addr, "error", err)
+		d.log.Warn("address not saved", "address", addr, "error", err)
 	}
 	return true
 }

@@ -38,7 +38,7 @@ import (
 const drainTime = 30 * time.Second // for running calls at shutdown
 
 // errStop ends the sessions when the agent ends.
-var errStop = errors.New("the agent ends")
+var errStop = errors.New("the agent is stopping")
 
 // daemon is one machine's agent with its state directory.
 type daemon struct {
@@ -335,14 +335,14 @@ func (d *daemon) reloads(ctx context.Context, reload <-chan os.Signal) {
 		await.Notify(d.again)
 		p, err := d.readPolicy()
 		if err == nil && p == nil && d.agent.verifier.currentPolicy() != nil {
-			err = fmt.Errorf("%s is gone; without it everything would be allowed, which takes a restart", d.cfg.policy)
+			err = fmt.Errorf("%s is gone; to run without a policy, which allows everything, restart the agent", d.cfg.policy)
 		}
 		if err != nil {
-			d.log.Error("policy not read again; the older one stays in use", "error", err)
+			d.log.Error("policy not reloaded; the old one stays in use", "error", err)
 			continue
 		}
 		d.agent.SetPolicy(p)
-		d.log.Info("policy read again", "path", d.cfg.policy, "present", p != nil)
+		d.log.Info("policy reloaded", "path", d.cfg.policy, "present", p != nil)
 	}
 }
 

@@ -67,7 +67,7 @@ func (a *Agent) turnAway(w *work, why error) {
 	w.states.Withdraw(w.verdict.order.Job)
 	w.link.forget(w.id)
 	r := failure(why)
-	a.log.Info("call turned away", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)
+	a.log.Info("call refused", "job", w.verdict.order.Job, "method", w.verdict.order.Method, "code", codeText(r), "detail", r.Detail)
 	_ = w.link.session.Reply(w.id, r) // if the session is over, the overlord asks on the next
 }
 

@@ -183,7 +183,7 @@ func (d *daemon) askWith(ctx context.Context, addr, token, read string, attempts
 func (d *daemon) take(addr string, g *enrol.Granted) error {
 	c, err := d.credential(g.Overlord, g.Chain)
 	if err != nil {
-		return fmt.Errorf("take certificate from %s: %w", addr, err)
+		return fmt.Errorf("accept certificate from %s: %w", addr, err)
 	}
 	if old := d.credentialAt(addr); old != nil && slices.EqualFunc(old.chain, c.chain, (*x509.Certificate).Equal) {
 		return nil // the same certificate again: this clock or the overlord's is wrong
@@ -198,7 +198,7 @@ func (d *daemon) take(addr string, g *enrol.Granted) error {
 	d.agent.AddOverlord(g.Overlord)
 	if len(g.Revocations) > 0 {
 		if _, err := d.agent.takeRevocations(g.Revocations); err != nil {
-			d.log.Warn("revocation list not taken", "overlord", g.Overlord, "error", err)
+			d.log.Warn("revocation list not accepted", "overlord", g.Overlord, "error", err)
 		}
 	}
 	d.log.Info("enrolled", "overlord", g.Overlord, "name", d.cfg.name, "until", stamp(c.leaf().NotAfter))

@@ -45,7 +45,7 @@ func (a *Agent) tellRecords() {
 // one would have to agree with it after every crash.
 func (l *link) forwardRecords() {
 	next, asked := int64(0), false
-	l.forward("records of the func face", l.records, func(ctx context.Context) (again time.Duration, err error) {
+	l.forward("records of the Func interface", l.records, func(ctx context.Context) (again time.Duration, err error) {
 		if !asked {
 			next, err = l.sendRecords(ctx, session.RecordsArgs{})
 			asked = err == nil
@@ -78,7 +78,7 @@ func (l *link) forward(what string, news <-chan struct{}, step func(context.Cont
 		wait, err := step(ctx)
 		switch code := call.CodeOf(err); {
 		case code == call.NotFound:
-			l.agent.log.Info("the overlord does not take what this machine forwards", "what", what, "overlord", l.peer)
+			l.agent.log.Info("the overlord does not accept what this machine forwards", "what", what, "overlord", l.peer)
 			return
 		case err != nil && ctx.Err() == nil:
 			l.agent.log.Warn("not forwarded; trying again", "what", what, "overlord", l.peer, "error", err)

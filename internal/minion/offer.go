@@ -75,7 +75,7 @@ func (l *link) tellOffer(ctx context.Context) {
 		}
 	}
 	if err != nil {
-		l.agent.log.Warn("modules of the site are not known to the overlord", "overlord", l.peer, "error", err)
+		l.agent.log.Warn("custom modules are not known to the overlord", "overlord", l.peer, "error", err)
 	}
 }
 
@@ -139,7 +139,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 	table, err := module.NewTable(append(d.modules(), d.site.Modules()...))
 	if err != nil { // unexpected: each module was validated on its own
 		d.offering.Unlock()
-		d.log.Error("modules of the site are not taken into use", "error", err)
+		d.log.Error("custom modules are not in use", "error", err)
 		return
 	}
 	o := d.site.Offer()
@@ -152,7 +152,7 @@ func (d *daemon) offerModules(ctx context.Context) {
 		b, err = o.Encode()
 	}
 	if err != nil {
-		d.log.Error("modules of the site are not offered", "error", err)
+		d.log.Error("custom modules are not offered", "error", err)
 	}
 	d.agent.SetTable(table)
 	d.agent.setOffer(b)

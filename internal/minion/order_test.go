@@ -61,7 +61,7 @@ func wrongOrders(t *testing.T, f *fleet, revoked operatorKey) []wrongOrder {
 		{name: "no certificate", change: func(c *fleetpb.Call) { c.OperatorCert = nil }, code: call.BadOrder, says: "certificate"},
 		{name: "garbage for a certificate", change: func(c *fleetpb.Call) { c.OperatorCert = []byte("garbage") }, code: call.BadOrder, says: "certificate"},
 		{name: "signed by a minion's key", draft: draft{by: minionKey}, code: call.BadOrder, says: "certificate"},
-		{name: "signed by the overlord", draft: draft{by: operatorKey{f.overlord.PrivateKey.(*ecdsa.PrivateKey), f.overlord.Leaf}}, code: call.BadOrder, says: "no operator"},
+		{name: "signed by the overlord", draft: draft{by: operatorKey{f.overlord.PrivateKey.(*ecdsa.PrivateKey), f.overlord.Leaf}}, code: call.BadOrder, says: "not an operator"},
 		{name: "signed by an operator of another fleet", draft: draft{by: mallory.alice}, code: call.BadOrder, says: "certificate"},
 		{name: "signed by an operator that an issuing CA made", draft: draft{by: rogue}, code: call.BadOrder, says: "certificate"},
 		{name: "another key under alice's certificate", draft: draft{by: operatorKey{mallory.alice.key, f.alice.cert}}, code: call.BadOrder, says: "signature"},

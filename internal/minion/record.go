@@ -120,7 +120,7 @@ func (k *recorder) ready() error {
 		late++
 	}
 	if late > 0 {
-		k.tell.Info("own audit log is written again: calls run again", "late_records", late)
+		k.tell.Info("own audit log is writable again: calls run again", "late_records", late)
 	}
 	return nil
 }

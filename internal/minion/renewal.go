@@ -36,7 +36,7 @@ func (d *daemon) renewals(ctx context.Context) {
 		}
 		clock.Look()
 		if by := clock.Jumped(); by != 0 {
-			d.log.Info("the clock was set; looking at the certificates", "by", by.Round(time.Second).String())
+			d.log.Info("the clock was set; checking the certificates", "by", by.Round(time.Second).String())
 			clear(later)
 		}
 		for _, overlord := range d.enrolledWith() {

@@ -36,14 +36,14 @@ func (l *link) takeBirth() {
 	now := a.now()
 	if at := now.Add(-time.Since(l.since)); skewed(at.Sub(l.birth)) {
 		if !l.doubted {
-			a.log.Warn("birth of the journal not believed: orders that change something are refused", "overlord", l.peer,
+			a.log.Warn("start time of the journal not trusted: orders that change something are refused", "overlord", l.peer,
 				"told", stamp(l.birth), "clock", stamp(at))
 		}
 		l.doubted = true
 		return
 	}
 	if err := a.states.setBirth(l.birth); err != nil {
-		a.log.Error("birth of the journal not kept yet", "error", err)
+		a.log.Error("start time of the journal not saved yet", "error", err)
 		return
 	}
 	a.log.Info("journal begun", "birth", stamp(l.birth), "overlord", l.peer)

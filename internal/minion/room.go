@@ -32,7 +32,7 @@ func (d *daemon) reserveRoom() {
 	}
 	for _, name := range files {
 		if err := diskfree.Reserve(filepath.Join(d.cfg.state, name), min(roomAhead, total/4)); err != nil {
-			d.log.Debug("no room reserved", "file", name, "error", err)
+			d.log.Debug("no space reserved", "file", name, "error", err)
 		}
 	}
 	switch {

@@ -46,7 +46,7 @@ func (a *Agent) restore(saved map[string][]byte) error {
 	a.heads.memories = audit.Memories{}
 	if b := saved[FileRevocations]; b != nil {
 		if a.trust.Root() == nil {
-			return fmt.Errorf("read %s: it is of a root that is not known here any more; remove it to enrol anew", FileRevocations)
+			return fmt.Errorf("read %s: it belongs to a root that is no longer known here; remove it to enrol again", FileRevocations)
 		}
 		l, err := pki.ParseRevocations(a.trust.Root(), b)
 		if err != nil {
@@ -119,7 +119,7 @@ func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 	}
 	a.keep(FileRevocations, signed)
 	a.shared.review()
-	a.log.Info("revocation list taken", "number", list.Number(), "entries", len(list.Entries()))
+	a.log.Info("revocation list accepted", "number", list.Number(), "entries", len(list.Entries()))
 	if a.onList != nil {
 		a.onList(signed, list)
 	}
@@ -265,7 +265,7 @@ func (l *link) sendFacts(ctx context.Context) {
 	ctx, stop := context.WithTimeoutCause(ctx, factsTimeout, fmt.Errorf("no answer within %s", factsTimeout))
 	defer stop()
 	if _, err := l.session.Call(ctx, session.MethodFacts, doc); err != nil {
-		a.log.Warn("facts not taken", "overlord", l.peer, "error", err)
+		a.log.Warn("facts not accepted", "overlord", l.peer, "error", err)
 		return
 	}
 	a.mu.Lock()

@@ -183,7 +183,7 @@ func checkEncoding(c *fleetpb.Call) (*call.Order, error) {
 func (v *verifier) checkOperator(der []byte, s sessionView, now time.Time) (*operator, error) {
 	op, err := v.operator(der)
 	if err != nil {
-		return nil, call.Errorf(call.BadOrder, "the operator's certificate does not hold: %v", err)
+		return nil, call.Errorf(call.BadOrder, "the operator's certificate does not verify: %v", err)
 	}
 	// pki backdates the start; the tolerance covers the end.
 	if now.Before(op.leaf.NotBefore.Add(-call.Tolerance)) || now.After(op.leaf.NotAfter.Add(call.Tolerance)) {
@@ -211,7 +211,7 @@ func (v *verifier) operator(der []byte) (*operator, error) {
 		return nil, err
 	}
 	if ver.Identity.Role != pki.Operator {
-		return nil, call.Errorf(call.BadOrder, "%s is no operator", ver.Identity)
+		return nil, call.Errorf(call.BadOrder, "%s is not an operator", ver.Identity)
 	}
 	key, ok := ver.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok {

@@ -38,7 +38,7 @@ func (h Hook) Check() error {
 	}
 	for _, text := range append([]string{h.From}, h.To...) {
 		if a, err := mail.ParseAddress(text); err != nil || a.Address != text {
-			return fmt.Errorf("%q is no mail address such as oncall@example.org", text)
+			return fmt.Errorf("%q is not a mail address such as oncall@example.org", text)
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 	case m.Newest || m.Limit > 0:
 		return call.Errorf(call.Invalid, "follow excludes newest and limit")
 	case m.From > uint64(size):
-		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot go on at %d; after a restore begin again with --from", size, m.From)
+		return call.Errorf(call.Conflict, "the audit log has %d records, so it cannot continue at %d; after a restore, start again with --from", size, m.From)
 	}
 	for ; ; size = a.o.Storage.LogSize() {
 		if m.From < uint64(size) {
@@ -78,7 +78,7 @@ func (a auditAPI) list(ctx context.Context, m *apipb.AuditListRequest, send func
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-a.o.Stopping:
-			return call.Errorf(call.Unavailable, "the overlord stops")
+			return call.Errorf(call.Unavailable, "the overlord is stopping")
 		case <-time.After(time.Second / 4):
 		}
 	}
@@ -230,7 +230,7 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
 	c := caller.From(ctx)
 	if !c.Local {
-		return nil, call.Errorf(call.Denied, "audit recover is for root on the overlord's host")
+		return nil, call.Errorf(call.Denied, "only root on the overlord's host may run audit recover")
 	}
 	rec, err := a.o.Storage.Recover(ctx, c, r.Msg.Confirm, a.o.tree.RecoverySigner(c, r.Msg.Token))
 	if err != nil {

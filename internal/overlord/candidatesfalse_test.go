@@ -162,14 +162,14 @@ func TestLyingCandidate(t *testing.T) {
 		{"nothing", says(session.ClusterResult{}), "behind", "", 0},
 		{"that it serves, without a header", says(session.ClusterResult{Serving: true, Listen: "192.0.2.1:1814"}), "behind", "", 0},
 		{"noise", func(session.ClusterArgs) *fleetpb.Result { return &fleetpb.Result{Output: []byte("noise")} }, "refuses", "invalid character", 0},
-		{"a header of noise", says(session.ClusterResult{Header: []byte("noise")}), "refuses", "it shows a header that does not hold", 0},
+		{"a header of noise", says(session.ClusterResult{Header: []byte("noise")}), "refuses", "it shows a header that does not verify", 0},
 		{"a long text", says(session.ClusterResult{Error: strings.Repeat("long ", 500_000)}), "refuses", "long long", 0},
 		{"that its agent is old", func(session.ClusterArgs) *fleetpb.Result {
 			return &fleetpb.Result{Code: uint32(call.NotFound), Detail: "no method"}
 		}, "refuses", "a newer one is needed", 0},
 		{"a header that it signed itself", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 1000, by(own))
-		}, "refuses", "it shows a header that does not hold", 0},
+		}, "refuses", "it shows a header that does not verify", 0},
 		{"a header of another overlord", func(in session.ClusterArgs) *fleetpb.Result {
 			return raised(t, f, in, 1000, by(other))
 		}, "refuses", "no", 0},
@@ -249,7 +249,7 @@ func TestCandidateToldTooLate(t *testing.T) {
 			return nil
 		}
 		<-changed
-		return says(session.ClusterResult{Error: "these data are not those in force"})(in)
+		return says(session.ClusterResult{Error: "these data are not the current ones"})(in)
 	}
 	l.connect(t, f, "m09", false)
 	f.Await(3)

@@ -19,7 +19,7 @@ import (
 // database URLs; an empty one means the SQLite file in that directory. See store.Copy.
 func CopyStore(ctx context.Context, state, from, to string, progress func(done, total int64, what string)) (store.Copied, error) {
 	if _, err := os.Stat(filepath.Join(state, statedir.TLSCert)); err != nil {
-		return store.Copied{}, fmt.Errorf("%s is not the state directory of an overlord that ever ran: %w", state, err)
+		return store.Copied{}, fmt.Errorf("%s is not the state directory of an overlord that has run: %w", state, err)
 	}
 	dir, err := pki.OpenDir(state)
 	if err != nil {
@@ -27,7 +27,7 @@ func CopyStore(ctx context.Context, state, from, to string, progress func(done, 
 	}
 	defer dir.Close()
 	if err := dir.Lock(); errors.Is(err, pki.ErrLocked) {
-		return store.Copied{}, fmt.Errorf("the overlord of %s runs; stop it first", state)
+		return store.Copied{}, fmt.Errorf("the overlord of %s is running; stop it first", state)
 	} else if err != nil {
 		return store.Copied{}, err
 	}

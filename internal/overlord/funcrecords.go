@@ -54,7 +54,7 @@ func (o *Overlord) minionRecords(ctx context.Context, machine string, raw []byte
 		if in.Lost > 0 {
 			if _, err := tx.Audit(&auditpb.Record{
 				Actor: "minion/" + machine, Action: actionFuncLost, Subject: machine,
-				Detail: fmt.Sprintf("%d records of its own log were removed there before those of its Func face among them could come here", in.Lost),
+				Detail: fmt.Sprintf("%d records of its own log were removed before the calls of its Func interface among them were forwarded", in.Lost),
 			}); err != nil {
 				return err
 			}
@@ -112,7 +112,7 @@ func funcRecords(machine string, in session.RecordsArgs) ([]*auditpb.Record, err
 		last = l.Index
 		m, err := audit.DecodeMinion(l.Leaf)
 		if err != nil || m.Caller == "" || len(m.Job) != len(call.JobID{}) {
-			return nil, call.Errorf(call.Invalid, "record %d is not one of the Func face: %v", l.Index, err)
+			return nil, call.Errorf(call.Invalid, "record %d is not one of the Func interface: %v", l.Index, err)
 		}
 		r := funcRecord(machine, l, m)
 		r.MinionLog = in.Log

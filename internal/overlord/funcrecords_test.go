@@ -98,7 +98,7 @@ func TestRecordsOfMachines(t *testing.T) {
 	if wanted := "func.call 3 operator/alice from 192.0.2.7:1 called test.ping" + at +
 		"\nfunc.result 4 operator/alice called test.ping: failed: no disk" + at +
 		"\nfunc.denied 12 operator/alice from 192.0.2.7:1 called test.ping: denied" + at +
-		"\nfunc.lost 0 7 records of its own log were removed there before those of its Func face among them could come here" +
+		"\nfunc.lost 0 7 records of its own log were removed before the calls of its Func interface among them were forwarded" +
 		"\nfunc.call 7 operator/alice from 192.0.2.7:1 called test.ping" + at; all != wanted {
 		t.Errorf("the log has\n%s\nwant\n%s", all, wanted)
 	}

@@ -376,7 +376,7 @@ func TestMapConflict(t *testing.T) {
 	lies(t, f, "mid", func(session.MapArgs) any { return machines("m01=other", "m02") })
 	f.Await(2)
 	m, said := build(t, f, client.MapOptions{})
-	if !slices.Equal(m.Barred(), []string{"m01"}) || len(m.Conflicts[0].Places) != 2 || !said.has("m01 is the name of machines with different keys") {
+	if !slices.Equal(m.Barred(), []string{"m01"}) || len(m.Conflicts[0].Places) != 2 || !said.has("machines with different keys share the name m01") {
 		t.Errorf("conflicts %+v; it said %q", m.Conflicts, said.lines)
 	}
 	if want := "---\nmid:\n    m02: {}\n"; mapFile(t, f) != want {

@@ -70,8 +70,8 @@ func TestMapBelow(t *testing.T) {
 		{"a long path", 0, asked(t, session.MapArgs{Path: long}), call.Invalid, "a path of 17 overlords"},
 		{"a long name", 0, asked(t, session.MapArgs{After: strings.Repeat("a", 254)}), call.Invalid, "after a name of 254 bytes"},
 		{"no name", 0, asked(t, session.MapArgs{Path: []string{"a/b"}}), call.Invalid, `path: `},
-		{"nobody", 0, asked(t, session.MapArgs{Path: []string{"nobody"}}), call.NotFound, "nobody is no sub-overlord of overlord/top"},
-		{"no overlord", 0, asked(t, session.MapArgs{Path: []string{"mid", "low", "web1"}}), call.NotFound, "web1 is no sub-overlord of overlord/low"},
+		{"nobody", 0, asked(t, session.MapArgs{Path: []string{"nobody"}}), call.NotFound, "nobody is not a sub-overlord of overlord/top"},
+		{"no overlord", 0, asked(t, session.MapArgs{Path: []string{"mid", "low", "web1"}}), call.NotFound, "web1 is not a sub-overlord of overlord/low"},
 		{"not here", 0, asked(t, session.MapArgs{Path: []string{"gone"}}), call.NoSession, "gone has no session with overlord/top: not connected since it enrolled"},
 		{"no time", 20 * time.Millisecond, asked(t, session.MapArgs{Path: []string{"mid"}}), call.Timeout, `no time was left to ask "mid"`},
 	} {

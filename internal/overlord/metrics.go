@@ -15,9 +15,9 @@ func (o *Overlord) registerMetrics() {
 	}
 	gauge("dominion_minions", "Minions known.", func() float64 { n, _ := o.Fleet.Count(); return float64(n) })
 	gauge("dominion_minions_connected", "Minions with a session.", func() float64 { _, n := o.Fleet.Count(); return float64(n) })
-	gauge("dominion_minions_refusing", "Connected minions that refuse every order, or every order that changes something: dominion minions says why.",
+	gauge("dominion_minions_refusing", "Connected minions that refuse every order, or every change; dominion minions shows why.",
 		func() float64 { return float64(len(o.Fleet.Refusing())) })
-	gauge("dominion_jobs_running", "Jobs with calls in the air.", func() float64 { return float64(o.jobs.Table.Count()) })
+	gauge("dominion_jobs_running", "Jobs with calls in progress.", func() float64 { return float64(o.jobs.Table.Count()) })
 	gauge("dominion_audit_records", "Records on the audit log.", func() float64 { return float64(o.Storage.LogSize()) })
 	gauge("dominion_audit_problem", "1 when the audit log is damaged.", func() float64 { return boolToFloat(o.Storage.AuditProblem() != "") })
 	gauge("dominion_store_problem", "1 when the store refuses writes.", func() float64 { return boolToFloat(o.Storage.Problem() != "") })
@@ -29,10 +29,10 @@ func (o *Overlord) registerMetrics() {
 	total("dominion_handshakes_total", "TLS handshakes completed.", s.Handshakes.Load)
 	total("dominion_handshakes_refused_total", "TLS handshakes that failed.", s.Refused.Load)
 	total("dominion_handshakes_dropped_total", "TLS handshakes dropped to make room.", s.Dropped.Load)
-	total("dominion_sessions_dead_total", "Sessions ended because nothing came for 45 s.", s.Dead.Load)
-	total("dominion_sessions_stalled_total", "Sessions ended because the peer took nothing.", s.Stalled.Load)
+	total("dominion_sessions_dead_total", "Sessions ended after 45 s of silence.", s.Dead.Load)
+	total("dominion_sessions_stalled_total", "Sessions ended because the peer did not read.", s.Stalled.Load)
 	total("dominion_sessions_protocol_errors_total", "Sessions ended because the peer broke the protocol.", s.Protocol.Load)
-	total("dominion_late_answers_total", "Answers that nobody waited for any more.", s.Late.Load)
+	total("dominion_late_answers_total", "Answers that arrived after their call was given up.", s.Late.Load)
 	total("dominion_stream_bytes_total", "Bytes of live output received.", s.StreamBytes.Load)
 	o.Metrics.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 }

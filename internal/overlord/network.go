@@ -218,10 +218,10 @@ func (o *Overlord) reload() {
 		err = errors.Join(err, rerr)
 	}
 	if err != nil {
-		o.Log.Error("configuration not read again; what was in force stays", "error", err)
+		o.Log.Error("configuration not reloaded; the old one stays in use", "error", err)
 		return
 	}
-	o.Log.Info("configuration read again", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
+	o.Log.Info("configuration reloaded", "keys", "policy, autosign, provision.approve, log_level; other keys need a restart")
 }
 
 // startPolling starts the polling loops for presence, rules and the index of the audit log.

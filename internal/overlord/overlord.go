@@ -216,7 +216,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	last, cancel := context.WithTimeout(life, grace)
 	defer cancel()
 	if err := api.Shutdown(last); err != nil {
-		o.Log.Warn("requests cut at the end of the grace", "error", err)
+		o.Log.Warn("requests cut off at the end of the grace period", "error", err)
 		api.Close()
 	}
 	o.jobs.Table.Wait(last)
@@ -224,7 +224,7 @@ func (o *Overlord) finish(life context.Context, api *http.Server, grace time.Dur
 	o.presence.Stop(life)
 	o.hosts.FindHosted() // for the next start
 	for _, s := range o.Fleet.Sessions() {
-		s.Close(call.Unavailable, "the overlord stops")
+		s.Close(call.Unavailable, "the overlord is stopping")
 	}
 }
 

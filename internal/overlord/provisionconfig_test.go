@@ -47,7 +47,7 @@ func TestProvisionStatedirIsNotTheState(t *testing.T) {
 		{filepath.Join(state, "ca"), "own files"},
 		{filepath.Join(state, "ca", "x"), "own files"},
 		{filepath.Join(state, "minion"), "own files"},
-		{filepath.Join(dir, "dead"), "leads nowhere"},
+		{filepath.Join(dir, "dead"), "dangling"},
 	} {
 		for _, st := range []string{state, filepath.Join(dir, "tostate")} {
 			_, err := settings.Config{State: st, Name: "x", Provision: settings.ProvisionConfig{Enabled: true, Statedir: x.statedir}}.WithDefaults()

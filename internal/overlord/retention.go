@@ -26,7 +26,7 @@ func (o *Overlord) pruneLoop(ctx context.Context) {
 		}
 		now, sure := o.TrustedTime()
 		if !sure {
-			o.Log.Debug("nothing removed because of its age: the clock is in doubt")
+			o.Log.Debug("nothing pruned by age: the clock may be wrong")
 			continue
 		}
 		if db.Problem() != "" {
@@ -34,7 +34,7 @@ func (o *Overlord) pruneLoop(ctx context.Context) {
 		}
 		did, err := pruner.RunAt(ctx, now)
 		if did != (store.Pruned{}) {
-			o.Log.Info("removed what is not kept any more", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
+			o.Log.Info("pruned old data", "jobs", did.Jobs, "audit_records", did.Records, "certificates", did.Certs)
 		}
 		switch {
 		case err == nil:
@@ -42,7 +42,7 @@ func (o *Overlord) pruneLoop(ctx context.Context) {
 		case ctx.Err() != nil, call.CodeOf(err) == call.Unavailable: // the store reports its own outage
 		case err.Error() != told:
 			told = err.Error()
-			o.Log.Error("what is too old was not removed", "error", err)
+			o.Log.Error("old data not pruned", "error", err)
 		}
 	}
 }

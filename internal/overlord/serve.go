@@ -27,8 +27,8 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 		out.Revocations = o.access.SignedRevocations()
 	}
 	if hello.RevocationNumber > list.Number() { // the store is an older copy, or the machine lies
-		o.Log.Error("a minion has a newer revocation list than there is here: it takes none from us", "machine", s.Peer().Name,
-			"its_number", hello.RevocationNumber, "number", list.Number(), "next", "after a restore, revoke again what was revoked since the back-up")
+		o.Log.Error("a minion has a newer revocation list than this overlord, and refuses ours", "machine", s.Peer().Name,
+			"its_number", hello.RevocationNumber, "number", list.Number(), "next", "after a restore, revoke again what was revoked since the backup")
 	}
 	head, err := o.Storage.Head(o.Life, s.Peer().Name, hello.Checkpoints)
 	if err != nil {

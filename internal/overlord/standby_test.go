@@ -81,7 +81,7 @@ func TestKeysAreForHosts(t *testing.T) {
 		status              int
 		says                string
 	}{
-		{"no token", http.MethodPost, "", nil, 403, "it takes a token"},
+		{"no token", http.MethodPost, "", nil, 403, "it needs a token"},
 		{"an unknown token", http.MethodPost, strings.Repeat("ab", 32), nil, 403, "token"},
 		{"a machine's token", http.MethodPost, tokenFor(t, f, "minion", "dc1"), nil, 403, "token"},
 		{"another overlord's token", http.MethodPost, tokenFor(t, f, "overlord", "dc2"), nil, 403, "token"},
@@ -127,10 +127,10 @@ func TestJoinRefused(t *testing.T) {
 	}{
 		{"a wrong pin", func(c *settings.Config) { c.Pin = pki.Pin(other.Cert) }, "join "},
 		{"a wrong token", func(c *settings.Config) { c.Token = strings.Repeat("ab", 32) }, "token"},
-		{"no token", func(c *settings.Config) { c.Token = "" }, "it takes a token"},
+		{"no token", func(c *settings.Config) { c.Token = "" }, "it needs a token"},
 		{"no store", func(c *settings.Config) { c.Store = "" }, "several hosts need one store"},
 		{"a parent", func(c *settings.Config) { c.Parent = f.Address }, "an overlord with a parent has no other hosts"},
-		{"a directory that was used", func(c *settings.Config) { c.State = f.State + "/../used" }, "holds an overlord of its own already"},
+		{"a directory that was used", func(c *settings.Config) { c.State = f.State + "/../used" }, "holds an overlord"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			cfg := another(t, f, "postgres://nobody@127.0.0.1:1/none")

@@ -476,7 +476,7 @@ func TestGuard(t *testing.T) {
 	}
 	denied := 0
 	for _, rec := range records(t, f.Conn) {
-		if rec.Action == "denied" && strings.Contains(rec.Detail, "confirmed") {
+		if rec.Action == "denied" && strings.Contains(rec.Detail, "needs confirmation") {
 			denied++
 		}
 	}

@@ -155,8 +155,8 @@ func TestVerifyOverlord(t *testing.T) {
 		{"overlord", sign(root, pki.Overlord, "dc1"), "dc1", ""},
 		{"any overlord", sign(root, pki.Overlord, "dc1"), "", ""},
 		{"another overlord", sign(root, pki.Overlord, "dc2"), "dc1", `overlord "dc2", not "dc1"`},
-		{"a minion", sign(issuing, pki.Minion, "dc1", issuingCert), "", "minion/dc1, which is no overlord"},
-		{"an operator", sign(root, pki.Operator, "dc1"), "", "operator/dc1, which is no overlord"},
+		{"a minion", sign(issuing, pki.Minion, "dc1", issuingCert), "", "minion/dc1, which is not an overlord"},
+		{"an operator", sign(root, pki.Operator, "dc1"), "", "operator/dc1, which is not an overlord"},
 		{"a leaf without a URI", tls.Certificate{Certificate: raw(noURI, issuingCert, root.Cert), PrivateKey: noURIKey}, "", "not an identity"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

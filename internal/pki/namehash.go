@@ -70,7 +70,7 @@ func canonicalName(raw []byte) ([]byte, error) {
 // canonicalPart returns the canonical form of one attribute: SEQUENCE { OBJECT IDENTIFIER, value }.
 func canonicalPart(v asn1.RawValue) ([]byte, error) {
 	if !is(v, asn1.TagSequence, true) {
-		return nil, errors.New("an attribute is no sequence")
+		return nil, errors.New("an attribute is not a sequence")
 	}
 	var in []asn1.RawValue
 	if err := each(v.Bytes, func(v asn1.RawValue) error { in = append(in, v); return nil }); err != nil {

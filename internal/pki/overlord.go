@@ -81,13 +81,13 @@ func (r *OverlordRequest) Check() (leaf, issuing Request, err error) {
 	k := LogKey{LogID: r.LogID, Overlord: leaf.Identity.Name, PublicKey: r.LogKey}
 	switch {
 	case leaf.Identity.Role != Overlord:
-		err = fmt.Errorf("%w: it is of %s, which is no overlord", ErrRequest, leaf.Identity)
+		err = fmt.Errorf("%w: it belongs to %s, which is not an overlord", ErrRequest, leaf.Identity)
 	case leaf.Identity != issuing.Identity:
 		err = fmt.Errorf("%w: it is of %s, and the one for its issuing CA of %s", ErrRequest, leaf.Identity, issuing.Identity)
 	case leaf.PublicKey.Equal(issuing.PublicKey):
 		err = fmt.Errorf("%w: the issuing CA has the overlord's own key", ErrRequest)
 	case len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(leaf.PublicKey, sum[:], r.Signature):
-		err = fmt.Errorf("%w: the overlord's signature over it does not hold", ErrRequest)
+		err = fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
 	case strings.Trim(r.LogID, "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-_.") != "":
 		err = fmt.Errorf("%w: log id %.80q", ErrRequest, r.LogID)
 	default:

@@ -116,7 +116,7 @@ func ParseCerts(b []byte) ([]*x509.Certificate, error) {
 	for len(bytes.TrimSpace(b)) > 0 {
 		block, rest := pem.Decode(b)
 		if block == nil || block.Type != "CERTIFICATE" {
-			return nil, fmt.Errorf("%w: it holds something else than PEM certificates", ErrCerts)
+			return nil, fmt.Errorf("%w: it contains something other than PEM certificates", ErrCerts)
 		}
 		if len(out) == maxCerts {
 			return nil, fmt.Errorf("%w: more than %d", ErrCerts, maxCerts)

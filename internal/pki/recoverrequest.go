@@ -68,7 +68,7 @@ func (r *RecoverRequest) Check(key crypto.PublicKey) (*fleetpb.Recovery, error) 
 	case len(r.Recovery) > maxRecovery || len(r.Actor) > MaxReason:
 		return nil, fmt.Errorf("%w: a recovery of %d bytes, by an actor of %d", ErrRequest, len(r.Recovery), len(r.Actor))
 	case !ok || len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], r.Signature):
-		return nil, fmt.Errorf("%w: the overlord's signature over it does not hold", ErrRequest)
+		return nil, fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
 	}
 	out := new(fleetpb.Recovery)
 	if err := canonical.Unmarshal(r.Recovery, out); err != nil {

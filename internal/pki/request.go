@@ -72,7 +72,7 @@ func ParseRequest(der []byte) (Request, error) {
 		return Request{}, fmt.Errorf("%w: it is signed with %v", ErrRequest, csr.SignatureAlgorithm)
 	}
 	if err := csr.CheckSignature(); err != nil {
-		return Request{}, fmt.Errorf("%w: its signature does not hold", ErrRequest)
+		return Request{}, fmt.Errorf("%w: its signature does not verify", ErrRequest)
 	}
 	return Request{Identity: id, PublicKey: csr.PublicKey.(*ecdsa.PublicKey), Raw: csr.Raw}, nil
 }

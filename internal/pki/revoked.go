@@ -174,7 +174,7 @@ func (l *RevocationList) Accept(root *x509.Certificate, signed []byte) (*Revocat
 	}
 	switch {
 	case got.number < l.Number():
-		return nil, fmt.Errorf("%w: number %d came, and %d is at hand", ErrOlder, got.number, l.Number())
+		return nil, fmt.Errorf("%w: number %d arrived, and the current one is %d", ErrOlder, got.number, l.Number())
 	case got.number == l.Number():
 		return l, nil
 	}

@@ -52,7 +52,7 @@ func (r *RevokeRequest) Check(key crypto.PublicKey) error {
 	case len(r.Reason) > MaxReason || len(r.Actor) > MaxReason:
 		return fmt.Errorf("%w: a reason or actor of more than %d bytes", ErrRequest, MaxReason)
 	case !ok || len(r.Signature) > maxSignature || !ecdsa.VerifyASN1(pub, sum[:], r.Signature):
-		return fmt.Errorf("%w: the overlord's signature over it does not hold", ErrRequest)
+		return fmt.Errorf("%w: the overlord's signature over it does not verify", ErrRequest)
 	}
 	return nil
 }

@@ -60,10 +60,10 @@ func OpenDir(name string) (*Dir, error) {
 // checkPrivate refuses a file that another user owns or may open.
 func checkPrivate(info fs.FileInfo, name string) error {
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && int(st.Uid) != os.Geteuid() {
-		return fmt.Errorf("%q belongs to user %d, not to %d, who runs this", name, st.Uid, os.Geteuid())
+		return fmt.Errorf("%q belongs to uid %d, but this program runs as uid %d", name, st.Uid, os.Geteuid())
 	}
 	if mode := info.Mode().Perm(); mode&othersModes != 0 {
-		return fmt.Errorf("others may open %q (mode %04o); chmod go= %s", name, mode, name)
+		return fmt.Errorf("other users can read %q (mode %04o); chmod go= %s", name, mode, name)
 	}
 	return nil
 }

@@ -106,7 +106,7 @@ func TestDirRefusesOpenModes(t *testing.T) {
 		if err := errors.Join(os.Chmod(path, 0o700), os.Chown(path, 65534, 65534)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := pki.OpenDir(path); err == nil || !strings.Contains(err.Error(), "belongs to user 65534") {
+		if _, err := pki.OpenDir(path); err == nil || !strings.Contains(err.Error(), "belongs to uid 65534") {
 			t.Errorf("OpenDir of another's = %v", err)
 		}
 	}
@@ -174,7 +174,7 @@ func TestDirKeys(t *testing.T) {
 	if err := os.Chmod(filepath.Join(d.Path(), "ca/root.key"), 0o640); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := d.LoadOrCreateKey("ca/root.key"); err == nil || !strings.Contains(err.Error(), "others may open") {
+	if _, err := d.LoadOrCreateKey("ca/root.key"); err == nil || !strings.Contains(err.Error(), "other users can read") {
 		t.Errorf("a key that others may read = %v", err)
 	}
 }

@@ -309,10 +309,10 @@ func (t *Trust) VerifyOverlord(name string) func(tls.ConnectionState) error {
 func (t *Trust) verifyOverlord(cs tls.ConnectionState, name string, now time.Time) (Verified, error) {
 	v, err := t.Verify(cs.PeerCertificates, now)
 	if err != nil {
-		return Verified{}, fmt.Errorf("the server is no overlord of this fleet: %w", err)
+		return Verified{}, fmt.Errorf("the server is not an overlord of this fleet: %w", err)
 	}
 	if v.Identity.Role != Overlord {
-		return Verified{}, fmt.Errorf("%w: the server shows the certificate of %s, which is no overlord", ErrUntrusted, v.Identity)
+		return Verified{}, fmt.Errorf("%w: the server shows the certificate of %s, which is not an overlord", ErrUntrusted, v.Identity)
 	}
 	if name != "" && v.Identity.Name != name {
 		return Verified{}, fmt.Errorf("%w: the server is overlord %q, not %q", ErrUntrusted, v.Identity.Name, name)

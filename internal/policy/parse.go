@@ -33,7 +33,7 @@ func Load(path string) (*Policy, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a pipe would wait for its writer
 	if errors.Is(err, fs.ErrNotExist) {
 		if _, err := os.Lstat(path); err == nil {
-			return nil, fmt.Errorf("read policy: %s is a link to nothing", path)
+			return nil, fmt.Errorf("read policy: %s is a dangling link", path)
 		}
 		return nil, nil
 	}
@@ -62,10 +62,10 @@ func checkOwn(f *os.File) error {
 		return err
 	}
 	if !info.Mode().IsRegular() {
-		return errors.New("it is no file")
+		return errors.New("it is not a file")
 	}
 	if st, ok := info.Sys().(*syscall.Stat_t); ok && st.Uid != 0 && int(st.Uid) != os.Geteuid() {
-		return fmt.Errorf("it belongs to user %d, who is neither root nor %d, who runs this", st.Uid, os.Geteuid())
+		return fmt.Errorf("it belongs to uid %d, which is neither root nor this program's uid %d", st.Uid, os.Geteuid())
 	}
 	if mode := info.Mode().Perm(); mode&othersWrite != 0 {
 		return fmt.Errorf("others may change it (mode %04o); chmod go-w %s", mode, f.Name())
@@ -118,7 +118,7 @@ func parseLine(n *yaml.Node) (line, error) {
 			return l, err
 		}
 		if seen[name] {
-			return l, wrong(key, fmt.Sprintf("key %.60q is there twice", name))
+			return l, wrong(key, fmt.Sprintf("key %.60q appears twice", name))
 		}
 		seen[name] = true
 		if err := l.set(name, key, value); err != nil {
@@ -164,7 +164,7 @@ func (l *line) set(name string, key, value *yaml.Node) error {
 func ownGroups(e *target.Expr) error {
 	for _, g := range e.Groups() {
 		if _, _, is := target.Source(g); is {
-			return fmt.Errorf("@%s is a group of a program, which no policy can name; make one of the overlord's of it: dominion group set", g)
+			return fmt.Errorf("@%s is a group from a program, which a policy cannot name; copy it into a group of the overlord with: dominion group set", g)
 		}
 	}
 	return nil

@@ -153,9 +153,9 @@ func TestParseRefuses(t *testing.T) {
 	const good = `- {operators: "a", methods: "*", targets: "*"}` + "\n"
 	for _, test := range []struct{ name, text, want string }{
 		{"unknown key", good + `- {operators: a, methods: b, target: c}`, `line 2: key "target" is unknown; did you mean targets?`},
-		{"twice", `- {operators: a, operators: b, methods: b, targets: c}`, `line 1: key "operators" is there twice`},
+		{"twice", `- {operators: a, operators: b, methods: b, targets: c}`, `line 1: key "operators" appears twice`},
 		{"missing", good + good + `- {operators: a, methods: b}`, `line 3: key "targets" is missing; write "*" for all`},
-		{"group of a program", `- {operators: a, methods: b, targets: "*!@batch/idle"}`, `group of a program, which no policy can name`},
+		{"group of a program", `- {operators: a, methods: b, targets: "*!@batch/idle"}`, `group from a program, which a policy cannot name`},
 		{"number", `- {operators: 1, methods: b, targets: c}`, `line 1: wants a text; put "1" in quotes`},
 		{"bool", `- {operators: a, methods: true, targets: c}`, `line 1: wants a text; put "true" in quotes if it is meant as one (key "methods")`},
 		{"null", `- {operators: a, methods: , targets: c}`, `wants a text`},
@@ -240,11 +240,11 @@ func TestLoadIsNotFooled(t *testing.T) {
 	}{
 		{"a file", func(p string) error { return nil }, ""},
 		{"a link to a file", func(p string) error { return errors.Join(os.Rename(p, p+".real"), os.Symlink(p+".real", p)) }, ""},
-		{"a link to nothing", func(p string) error { return errors.Join(os.Remove(p), os.Symlink("nowhere", p)) }, "a link to nothing"},
+		{"a link to nothing", func(p string) error { return errors.Join(os.Remove(p), os.Symlink("nowhere", p)) }, "a dangling link"},
 		{"others may write", func(p string) error { return os.Chmod(p, 0o646) }, "chmod go-w"},
 		{"the group may write", func(p string) error { return os.Chmod(p, 0o660) }, "chmod go-w"},
-		{"a pipe", func(p string) error { return errors.Join(os.Remove(p), syscall.Mkfifo(p, 0o600)) }, "no file"},
-		{"somebody else's", func(p string) error { return os.Chown(p, 12345, -1) }, "belongs to user 12345"},
+		{"a pipe", func(p string) error { return errors.Join(os.Remove(p), syscall.Mkfifo(p, 0o600)) }, "not a file"},
+		{"somebody else's", func(p string) error { return os.Chown(p, 12345, -1) }, "belongs to uid 12345"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "policy.yaml")

@@ -13,7 +13,7 @@ import (
 )
 
 // ErrDead ends a session whose peer has been silent for too long.
-var ErrDead = errors.New("nothing came from the peer for too long")
+var ErrDead = errors.New("the peer was silent for too long")
 
 // Default times of the heartbeat.
 const (

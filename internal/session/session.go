@@ -309,7 +309,7 @@ func (s *Session) Serve(ctx context.Context) error {
 	s.wire.running.Add(1)
 	stop := context.AfterFunc(ctx, func() {
 		defer s.wire.running.Done()
-		s.Close(call.Unavailable, "this side shuts down")
+		s.Close(call.Unavailable, "this side is shutting down")
 	})
 	// HELLO needs a deep stack for decoders and callbacks. It runs on its own goroutine, so that this one,
 	// which lives as long as the session, keeps a small stack.

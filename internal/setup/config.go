@@ -68,7 +68,7 @@ func Configure[T any](path string, keys ...Key) (*Config[T], error) {
 				return nil, err
 			}
 		case there:
-			return nil, fmt.Errorf("%s:%d has another %s than you gave, and setup replaces nothing; change it there", path, node.Line, k.Name)
+			return nil, fmt.Errorf("%s:%d has a different %s than you gave, and setup replaces nothing; change it there", path, node.Line, k.Name)
 		default:
 			if text, err = withKey(text, k); err != nil {
 				return nil, err

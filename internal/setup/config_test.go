@@ -41,7 +41,7 @@ func TestConfigure(t *testing.T) {
 		"no last line end":   {file: "# mine\nlog_level: debug"},
 		"saved on Windows":   {file: "\ufefflog_level: debug\r\n"},
 		"a key that yields":  {file: "overlords: [mine]\n"},
-		"another value":      {file: "\nname: web2\n", problem: ":2 has another name"},
+		"another value":      {file: "\nname: web2\n", problem: ":2 has a different name"},
 		"a misspelt key":     {file: "nme: web2\n", problem: "nme"},
 		"all keys in braces": {file: "{log_level: debug}\n", problem: "one key on each line"},
 	} {

@@ -61,7 +61,7 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 		return
 	}
 	if ctx.Err() != nil { // see Leave
-		text := fmt.Sprintf("the database %s is away: it did not answer until the overlord ended, and whether this write is there is not known", w.db.place)
+		text := fmt.Sprintf("the database %s is away: it did not answer before the overlord stopped, and this write may be lost", w.db.place)
 		w.reportWriteProblem(text, err)
 		w.finish(ctx, ops, nil, nil, unavailable(text))
 		return
@@ -84,7 +84,7 @@ func (w *writer) beginOutage(ctx context.Context, err error, ops []*op, tx *Tx, 
 
 // reportOutage records and reports the reason for an absence.
 func (w *writer) reportOutage(err error) {
-	w.away.text = fmt.Sprintf("the database %s is away (%v): start it, or mend the way to it; nothing is written until it is back", w.db.place, err)
+	w.away.text = fmt.Sprintf("the database %s is away (%v): start it, or fix the connection; nothing is written until it is back", w.db.place, err)
 	w.reportWriteProblem(w.away.text, err)
 }
 
@@ -161,7 +161,7 @@ func (w *writer) leave() {
 	a.giveUp()
 	text := a.text
 	if a.tx != nil {
-		text += "; this was being written when it went, and whether it was is not known"
+		text += "; this write was in progress, and its outcome is not known"
 	}
 	refuse(a.ops, unavailable(text))
 	a.ops, a.tried = nil, true

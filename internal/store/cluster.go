@@ -31,7 +31,7 @@ func scanClusterVersion(s scanner) (ClusterVersion, error) {
 func (tx *Tx) AddClusterVersion(ctx context.Context, v ClusterVersion) error {
 	newest, err := one(ctx, tx.q, scanInt, "newest version", "SELECT serial FROM cluster_versions ORDER BY serial DESC LIMIT 1")
 	if err == nil && uint64(newest) >= v.Serial {
-		return call.Errorf(call.Conflict, "version %d of the cluster data is there already", newest)
+		return call.Errorf(call.Conflict, "version %d of the cluster data already exists", newest)
 	}
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return err

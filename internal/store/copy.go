@@ -229,7 +229,7 @@ func (c *copier) verify(ctx context.Context, opt Options) error {
 	}
 	public, ok := opt.LogKey.Public().(ed25519.PublicKey)
 	if !ok {
-		return errors.New("the log key is no Ed25519 key")
+		return errors.New("the log key is not an Ed25519 key")
 	}
 	outside, err := opt.outside()
 	if err != nil {
@@ -244,7 +244,7 @@ func (c *copier) verify(ctx context.Context, opt Options) error {
 		return err
 	}
 	if p := c.did.Log.Problem; p != nil {
-		return fmt.Errorf("the audit log of %s does not hold, nothing was copied: %s", c.src.engine, p.What)
+		return fmt.Errorf("the audit log of %s does not verify, so nothing was copied: %s", c.src.engine, p.What)
 	}
 	return nil
 }

@@ -110,11 +110,11 @@ func Open(ctx context.Context, place string, opt Options) (*DB, error) {
 	if err != nil {
 		switch faultOf(err) {
 		case faultDamaged:
-			err = fmt.Errorf("the file is damaged or is no database; move it away and restore a back-up, then: dominion audit recover: %w", err)
+			err = fmt.Errorf("the file is damaged or is not a database; move it away and restore a backup, then: dominion audit recover: %w", err)
 		case faultFull:
-			err = fmt.Errorf("the disk under it is full; free some room: %w", err)
+			err = fmt.Errorf("its disk is full; free some space: %w", err)
 		case faultAway:
-			err = fmt.Errorf("it does not answer; start it, or mend the way to it: %w", err)
+			err = fmt.Errorf("it does not answer; start it, or fix the connection: %w", err)
 		}
 		return nil, fmt.Errorf("open store %s: %w", e, err)
 	}

@@ -42,7 +42,7 @@ func TestOpenOnFullDisk(t *testing.T) {
 	if err := errors.Join(err, ballast.Close()); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("fill the disk: %v", err)
 	}
-	if _, err := store.Open(t.Context(), string(path), opt); err == nil || !strings.Contains(err.Error(), "the disk under it is full") {
+	if _, err := store.Open(t.Context(), string(path), opt); err == nil || !strings.Contains(err.Error(), "its disk is full") {
 		t.Errorf("Open = %v; want that the disk is full", err)
 	}
 	if err := os.Remove(ballast.Name()); err != nil {
@@ -215,7 +215,7 @@ func TestDamagedFile(t *testing.T) {
 			if err := os.WriteFile(string(path), bytes.Repeat([]byte("no database "), 1000), 0o600); err != nil {
 				t.Fatal(err)
 			}
-		}, "damaged or is no database"},
+		}, "damaged or is not a database"},
 		{"pages overwritten", func(t *testing.T, path file) {
 			db := path.Open(t, storetest.Options(t, new(storetest.Keeper)))
 			fill(t, db)
@@ -228,7 +228,7 @@ func TestDamagedFile(t *testing.T) {
 			if _, err := f.WriteAt(bytes.Repeat([]byte{0xff}, 200_000), 100); err != nil {
 				t.Fatal(err)
 			}
-		}, "damaged or is no database"},
+		}, "damaged or is not a database"},
 		{"another program's", func(t *testing.T, path file) {
 			db := path.Open(t, storetest.Options(t, new(storetest.Keeper)))
 			closeDB(t, db)

@@ -25,7 +25,7 @@ const (
 )
 
 // errLeaving means that the lock is about to be released.
-var errLeaving = errors.New("somebody who used the store is just leaving")
+var errLeaving = errors.New("the store's previous user is still disconnecting")
 
 // heldError means that another overlord holds the lock.
 type heldError struct {
@@ -163,7 +163,7 @@ func (p *postgres) checkLockHolder(ctx context.Context, held *heldError, late bo
 			return true, nil
 		}
 	}
-	return false, fmt.Errorf("%w, and is no host of this one (%v); give this one a database of its own, or make it another host of that one with --join", held, err)
+	return false, fmt.Errorf("%w, and is not a host of this one (%v); give this one its own database, or make it another host of that one with --join", held, err)
 }
 
 // evictSilentHolder terminates the link of a lock holder that has been silent for too long. It still returns the

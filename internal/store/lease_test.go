@@ -101,7 +101,7 @@ func TestStandbyOfAnother(t *testing.T) {
 	if err == nil {
 		closeDB(t, db)
 	}
-	if err == nil || !strings.Contains(err.Error(), "is no host of this one") {
+	if err == nil || !strings.Contains(err.Error(), "is not a host of this one") {
 		t.Errorf("Open = %v; want that another overlord has it", err)
 	}
 	storetest.Update(t, first, note)

@@ -258,7 +258,7 @@ func (l *postgresLink) checkSettings(ctx context.Context) error {
 func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 	var texts []string
 	if host := unchecked(p.config); host != "" {
-		texts = append(texts, fmt.Sprintf("whoever is on the way to %s can read the database and change it, since the server's certificate is not checked; add sslmode=verify-full to the URL", host))
+		texts = append(texts, fmt.Sprintf("anyone on the network path to %s can read and change the database, because the server's certificate is not checked; add sslmode=verify-full to the URL", host))
 	}
 	tracking, err := one(ctx, q, scanText, "track_activities", "SELECT coalesce(current_setting('track_activities', true), '')")
 	if err == nil && tracking == "off" { // lock cannot tell how long the holder has been silent
@@ -267,7 +267,7 @@ func (p *postgres) warning(ctx context.Context, q querier) (string, error) {
 	alone, err := one(ctx, q, scanInt, "standbys", `SELECT CASE WHEN current_setting('synchronous_standby_names') <> '' THEN 0
 		WHEN $1::bigint > 1 THEN 1 ELSE (SELECT count(*) FROM pg_stat_replication WHERE state IS DISTINCT FROM 'backup') END`, len(servers(p.config)))
 	if err == nil && alone > 0 {
-		texts = append(texts, fmt.Sprintf("no standby of the database %s is synchronous: when another server takes its place, what was acknowledged last is lost; set synchronous_standby_names there", p.name))
+		texts = append(texts, fmt.Sprintf("no standby of the database %s is synchronous: a failover loses the last acknowledged writes; set synchronous_standby_names there", p.name))
 	}
 	return strings.Join(texts, "; and "), err
 }

@@ -313,7 +313,7 @@ func TestPostgresSerialization(t *testing.T) {
 		t.Errorf("%d writes were refused", n)
 	}
 	server.SQL("d1", "CREATE OR REPLACE FUNCTION again() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE EXCEPTION 'no' USING ERRCODE = '40P01'; END $$")
-	if err := db.Update(t.Context(), note); call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "begin again 10 times") {
+	if err := db.Update(t.Context(), note); call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "retry this write 10 times") {
 		t.Errorf("Update that deadlocks each time = %v; want unavailable after 10 tries", err)
 	}
 }
@@ -386,7 +386,7 @@ func TestPostgresEndsWhileItHangs(t *testing.T) {
 	}
 	db.Leave()
 	for range 2 {
-		if err := <-done; call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "whether this write is there is not known") {
+		if err := <-done; call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "this write may be lost") {
 			t.Errorf("Update = %v", err)
 		}
 	}
@@ -418,7 +418,7 @@ func TestPostgresEndsWhileItIsAway(t *testing.T) {
 	default:
 	}
 	db.Leave()
-	if err := <-done; call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "whether it was is not known") {
+	if err := <-done; call.CodeOf(err) != call.Unavailable || !strings.Contains(err.Error(), "its outcome is not known") {
 		t.Errorf("Update = %v", err)
 	}
 	if err := db.Close(); err != nil {

@@ -73,7 +73,7 @@ func TestVerifyMissesWhatWasNotPruned(t *testing.T) {
 		{"the record of the jobs", "UPDATE records SET leaf = x'' WHERE idx = 10", nil, 10, "its content was removed, and no record says so"},
 		{"the record of the records", "UPDATE records SET leaf = x'' WHERE idx = 11", nil, 0, "its content was removed, and no record says so"},
 		{"a record that is no more", "DELETE FROM records WHERE idx = 3", nil, 3, "record 3 is missing"},
-		{"the hash of a record without content", "UPDATE records SET hash = (SELECT hash FROM records WHERE idx = 1) WHERE idx = 2", nil, 0, "are not the ones"},
+		{"the hash of a record without content", "UPDATE records SET hash = (SELECT hash FROM records WHERE idx = 1) WHERE idx = 2", nil, 0, "do not match"},
 		{"other content for an old record", "UPDATE records SET leaf = $1 WHERE idx = 2", []any{leaf}, 2, "record 2 was changed"},
 		{"the old job again", "INSERT INTO results SELECT id - 1048576, 2, machines, status, code, cut, dropped, sum, names, detail, took, output, late FROM results WHERE names = 'web2'", nil, -1, "have no record"},
 	} {
@@ -185,7 +185,7 @@ func TestVerifyManyPruned(t *testing.T) {
 			exec(t, place, "INSERT INTO records (idx, hash, leaf) VALUES (512, $1, $2)", hash[:], excuse)
 		}
 	}
-	if p := verify(); p == nil || !strings.Contains(p.What, "not the ones that the newest stored checkpoint was signed over") {
+	if p := verify(); p == nil || !strings.Contains(p.What, "not match the newest stored checkpoint") {
 		t.Errorf("Verify with a forged excuse = %+v", p)
 	}
 }

@@ -15,7 +15,7 @@ import (
 const metaEmptied = "audit_pruned"
 
 // errChanged means that the log differs from the one that was signed.
-var errChanged = errors.New("the audit log does not hold; see: dominion audit verify")
+var errChanged = errors.New("the audit log does not verify; see: dominion audit verify")
 
 // emptied returns the index before which records have no content.
 func (r *reader) emptied(ctx context.Context) (int64, error) {

@@ -283,7 +283,7 @@ func rebuild(ctx context.Context, r *reader) (rebuilt, error) {
 			return out, err
 		}
 		if l.index != i {
-			return out, call.Errorf(call.Failed, "record %d of the audit log is missing, and the log cannot go on without it; restore a back-up", i)
+			return out, call.Errorf(call.Failed, "record %d of the audit log is missing, and the log cannot go on without it; restore a backup", i)
 		}
 		done = out.tree.Append(done[:0], l.hash)
 		for level := audit.NodeLevel; level < len(done); level++ {

@@ -47,7 +47,7 @@ func (w *writer) fillReserve() {
 	}
 	w.reserved = true // even after an error, which would only repeat
 	if err := allocate(path, size); err != nil {
-		w.db.log.Warn("no room is reserved for revocations on a full disk", "error", err)
+		w.db.log.Warn("no space is reserved for revocations on a full disk", "error", err)
 	}
 }
 

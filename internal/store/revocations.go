@@ -26,7 +26,7 @@ func scanRevocations(s scanner) (Revocations, error) {
 func (tx *Tx) PutRevocations(ctx context.Context, l Revocations) error {
 	newest, err := tx.Revocations(ctx)
 	if err == nil && newest.Number >= l.Number {
-		return call.Errorf(call.Conflict, "revocation list %d is there already", newest.Number)
+		return call.Errorf(call.Conflict, "revocation list %d already exists", newest.Number)
 	}
 	if err != nil && !errors.Is(err, ErrNotFound) {
 		return err

@@ -38,19 +38,19 @@ func (tx *Tx) AddRollout(ctx context.Context, r Rollout) error {
 // SetStage records that a stage, or the pause after it, has begun. The error wraps ErrNotFound if the job
 // has no stages.
 func (tx *Tx) SetStage(ctx context.Context, job call.JobID, begun int, since, rested time.Time) error {
-	return tx.changed(ctx, "roll-out "+job.String(), "UPDATE rollouts SET begun = $1, since_ms = $2, rested_ms = $3 WHERE job = $4", begun, ms(since), ms(rested), job[:])
+	return tx.changed(ctx, "rollout "+job.String(), "UPDATE rollouts SET begun = $1, since_ms = $2, rested_ms = $3 WHERE job = $4", begun, ms(since), ms(rested), job[:])
 }
 
 // SteerRollout records who has paused a rollout, if anybody, and how many stages may begin. That number
 // never decreases. The errors are those of SetStage.
 func (tx *Tx) SteerRollout(ctx context.Context, job call.JobID, pausedBy string, confirmed int) error {
-	return tx.changed(ctx, "roll-out "+job.String(), "UPDATE rollouts SET paused_by = $1, confirmed = CASE WHEN confirmed < $2 THEN $2 ELSE confirmed END WHERE job = $3",
+	return tx.changed(ctx, "rollout "+job.String(), "UPDATE rollouts SET paused_by = $1, confirmed = CASE WHEN confirmed < $2 THEN $2 ELSE confirmed END WHERE job = $3",
 		pausedBy, confirmed, job[:])
 }
 
 // Rollout returns the stages of a job. The error wraps ErrNotFound when it has none.
 func (r *reader) Rollout(ctx context.Context, job call.JobID) (Rollout, error) {
-	return one(ctx, r.q, scanRollout, "roll-out "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
+	return one(ctx, r.q, scanRollout, "rollout "+job.String(), "SELECT "+rolloutColumns+" FROM rollouts WHERE job = $1", job[:])
 }
 
 // Outcome is the machines and the status of a result group, without its output.

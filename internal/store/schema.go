@@ -64,7 +64,7 @@ func schemaVersion(ctx context.Context, e engine, conn *sql.Conn) (int, error) {
 	}
 	text, err := one(ctx, connQuerier{conn}, scanText, "schema", "SELECT value FROM meta WHERE name = 'schema'")
 	if errors.Is(err, ErrNotFound) {
-		return 0, errors.New("the database does not say its schema's version: it is not a store")
+		return 0, errors.New("the database has no schema version: it is not a store")
 	}
 	if err != nil {
 		return 0, err

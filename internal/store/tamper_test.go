@@ -197,19 +197,19 @@ func TestVerifyNamesTheFirstBadRecord(t *testing.T) {
 		}, nil, 290, "records 290 to 309 are missing: the checkpoint kept outside"},
 		{"a record and its hash, consistently", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 20", leaf, hash[:])
-		}, nil, 20, "records 20 to 20 are not the ones"},
+		}, nil, 20, "records 20 to 20 do not match"},
 		{"the same among ten under one checkpoint", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 303", leaf, hash[:])
-		}, nil, 300, "records 300 to 309 are not the ones"},
+		}, nil, 300, "records 300 to 309 do not match"},
 		{"the same, with every checkpoint after it removed", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 303", leaf, hash[:])
 			exec(t, path, "DELETE FROM checkpoints WHERE size > 300")
-		}, nil, 300, "records 300 to 309 are under no checkpoint"},
+		}, nil, 300, "records 300 to 309 are not covered by a checkpoint"},
 		{"the same, with the nodes above it, in a log of which only the outside is left", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE records SET leaf = $1, hash = $2 WHERE idx = 303", leaf, hash[:])
 			exec(t, path, "DELETE FROM checkpoints WHERE size < 310")
-		}, nil, 0, "records 0 to 309 are not the ones"},
-		{"two records swapped", func(t *testing.T, path file) { swap(t, path, "leaf hash", 5, 0) }, nil, 0, "records 0 to 0 are not the ones"},
+		}, nil, 0, "records 0 to 309 do not match"},
+		{"two records swapped", func(t *testing.T, path file) { swap(t, path, "leaf hash", 5, 0) }, nil, 0, "records 0 to 0 do not match"},
 		{"two leaves swapped", func(t *testing.T, path file) { swap(t, path, "leaf", 5, 2) }, nil, 2, "record 2 was changed"},
 		{"a hash of the tree", func(t *testing.T, path file) {
 			exec(t, path, "UPDATE nodes SET hash = $1 WHERE level = 8 AND number = 0", hash[:])

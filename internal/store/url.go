@@ -146,7 +146,7 @@ func applyParameter(c *pgx.ConnConfig, name, value string) (known bool, err erro
 	case "gssencmode":
 		err = only("GSSAPI encryption is not supported; use sslmode=verify-full", "disable", "prefer")
 	case "requiressl":
-		err = only("write sslmode=require or sslmode=verify-full in its place", "0")
+		err = only("use sslmode=require or sslmode=verify-full instead", "0")
 	case "replication":
 		err = only("the overlord needs an ordinary connection; leave it out", "0", "false", "no", "off")
 	case "sslcrl", "sslcrldir":

@@ -357,17 +357,17 @@ func (w *writer) failed(ctx context.Context, err error) error {
 	f := faultOf(err)
 	switch f {
 	case faultFull:
-		text = fmt.Sprintf("the disk under the store %s is full; free some room", w.db.place)
+		text = fmt.Sprintf("the disk with the store %s is full; free some space", w.db.place)
 	case faultFsync:
-		text = fmt.Sprintf("the disk under the store %s lost data (%v); check it, then restart the overlord", w.db.place, err)
+		text = fmt.Sprintf("the disk with the store %s lost data (%v); check it, then restart the overlord", w.db.place, err)
 	case faultDamaged:
-		text = fmt.Sprintf("the store %s is damaged (%v); stop the overlord and restore a back-up", w.db.place, err)
+		text = fmt.Sprintf("the store %s is damaged (%v); stop the overlord and restore a backup", w.db.place, err)
 	case faultIO:
 		text = fmt.Sprintf("the store %s cannot be written (%v)", w.db.place, err)
 	case faultFenced:
-		text = fmt.Sprintf("the store %s was written by somebody else, or is an older copy now (%v); the overlord begins again, and compares it with what it remembers", w.db.place, err)
+		text = fmt.Sprintf("the store %s was written by somebody else, or is an older copy now (%v); the overlord restarts and checks it", w.db.place, err)
 	case faultAgain:
-		return unavailable(fmt.Sprintf("the store %s had this write begin again %d times (%v); others work in its tables", w.db.place, tries, err))
+		return unavailable(fmt.Sprintf("the store %s had to retry this write %d times (%v); another program is using its tables", w.db.place, tries, err))
 	default:
 		w.db.log.Error("store transaction failed", "error", err)
 		return fmt.Errorf("write to the store: %w", err)

@@ -56,9 +56,9 @@ func withPolicy(t *testing.T, lines string) (s *site, change func(lines string))
 	s.up("--autosign", "m*", "--config", s.write("overlord.yaml", fmt.Sprintf("name: overlord\nstate: %s\npolicy: %s\n", s.state, s.write("policy.yaml", lines))))
 	return s, func(lines string) {
 		s.write("policy.yaml", lines)
-		before := strings.Count(s.overlord.said(), "configuration read again")
+		before := strings.Count(s.overlord.said(), "configuration reloaded")
 		s.overlord.signal(syscall.SIGHUP)
-		s.until("the policy is read", func() bool { return strings.Count(s.overlord.said(), "configuration read again") > before })
+		s.until("the policy is read", func() bool { return strings.Count(s.overlord.said(), "configuration reloaded") > before })
 	}
 }
 

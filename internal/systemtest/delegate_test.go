@@ -87,15 +87,15 @@ func testDelegateResolve(t *testing.T, binary string) {
 	// Who is away is named; and who hangs costs no more than its time.
 	low.overlord.signal(syscall.SIGSTOP)
 	began := time.Now()
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not say who is in the groups there: machines may be missing")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not report the members of its groups: machines may be missing")
 	wait.Promise(t, "groups are resolved while a sub-overlord hangs", time.Since(began), 8*time.Second)
 	low.overlord.signal(syscall.SIGCONT)
 	low.overlord.kill()
 	mid.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not say")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not report")
 	mid.overlord.kill()
 	top.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 1 minion: top-1").tells("mid did not say")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 1 minion: top-1").tells("mid did not report")
 	call("--delegate", "@deep", "test.ping", "--dry-run").exits(2).tells("mid did not say whether it is known there")
 }
 
@@ -194,7 +194,7 @@ func testDelegateConflict(t *testing.T, binary string) {
 	dc2.await(2)
 	top.root.run("map", "build").exits(0)
 	dc2.root.run("group", "set", "web", "twin,web1").exits(0)
-	const warning = "not reached, since machines with different keys bear the name: twin; dominion map show tells where they are"
+	const warning = "not reached, because machines with different keys share the name: twin; see: dominion map show"
 	for _, target := range []string{"*!dc*", "@web", "twin,web1"} {
 		top.root.run("call", "--delegate", target, "test.ping").exits(3).prints("web1: ok: true").tells(warning, "1 of 2 minions unreachable: twin: unknown name: machines with different keys")
 	}

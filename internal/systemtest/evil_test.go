@@ -106,7 +106,7 @@ func testEvilOrders(t *testing.T, binary string) {
 			c.Order[len(c.Order)-1] ^= 1
 		}},
 		{"signature", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Signature = c.Signature[:len(c.Signature)-1] }},
-		{"certificate", "evil-*", "the operator's certificate does not hold", func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] }},
+		{"certificate", "evil-*", "the operator's certificate does not verify", func(_ string, c *fleetpb.Call) { c.OperatorCert = hop.cert.Certificate[0] }},
 		{"proof", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.Proof = nil }},
 		{"place", "evil-*", "bad order", func(_ string, c *fleetpb.Call) { c.LeafIndex ^= 1 }},
 	} {
@@ -210,7 +210,7 @@ func testEvilLies(t *testing.T, binary string) {
 	}
 	hop.does(func(o evilOrder) { o.answer(lie...) })
 	top.root.run("call", "--delegate", "*-*", "test.ping", "-o", "jsonl").exits(0).tells(foreign)
-	top.overlord.awaitSaid("a sub-overlord answers for machines that it was not sent", `"hop":"evil"`)
+	top.overlord.awaitSaid("dropped a sub-overlord's answers", `"hop":"evil"`)
 
 	// What is no JSON is shown as it is, and breaks no document.
 	hop.does(func(o evilOrder) {

@@ -122,7 +122,7 @@ func testStoppedOverlord(t *testing.T, binary string) {
 		all = append(all, s.root.start(words...))
 	}
 	for _, c := range all {
-		c.exits(1).within(50 * time.Second).silent().tells("says nothing for")
+		c.exits(1).within(50 * time.Second).silent().tells("has been silent for")
 	}
 	s.overlord.signal(syscall.SIGCONT)
 	s.until("both machines are back", func() bool { return s.root.run("ping", "*", "--timeout", "1s").cmd.ProcessState.ExitCode() == 0 })
@@ -160,9 +160,9 @@ func testFullDisk(t *testing.T, binary string) {
 	fillDisk(t, fill)
 	l.release()
 	waiting.awaitTells("the results are not on the overlord's disk yet: ")
-	waiting.tells("the disk under the store " + s.state + "/store.db is full")
+	waiting.tells("the disk with the store " + s.state + "/store.db is full")
 	refused := order()
-	refused.exits(1).silent().tells("the disk under the store " + s.state + "/store.db is full")
+	refused.exits(1).silent().tells("the disk with the store " + s.state + "/store.db is full")
 	s.root.run("ping", "*").exits(0).prints("m[01-02] (2): alive")
 	s.root.run("minions").exits(0).prints("connected")
 	s.root.run("status").exits(3).prints("is full")
@@ -308,7 +308,7 @@ func testDemo(t *testing.T, binary string) {
 			t.Errorf("%s: processes %v are left", when, pids)
 		}
 	}
-	u.run("demo", "--once").exits(0).prints("12 minions", "$ dominion call '*' test.ping\ndb[01-03],web[01-09] (12): ok: true\n", "sum: 3", "(exit code 3: incomplete)", "records hold").
+	u.run("demo", "--once").exits(0).prints("12 minions", "$ dominion call '*' test.ping\ndb[01-03],web[01-09] (12): ok: true\n", "sum: 3", "(exit status 3: incomplete)", "records verified").
 		tells("web01: disk is full", "nosuch: unknown name")
 	nothing("after demo --once")
 

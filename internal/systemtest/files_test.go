@@ -222,7 +222,7 @@ func testFilesFromAbove(t *testing.T, binary string) {
 		t.Fatal(err)
 	}
 	// getfile asks again only when it has not taken the bytes.
-	wait.Until(t, "the sub-overlord has refused the bytes twice", func() bool { return strings.Count(dc.Said(), "not those of the digest") >= 2 })
+	wait.Until(t, "the sub-overlord has refused the bytes twice", func() bool { return strings.Count(dc.Said(), "not match the digest") >= 2 })
 	_ = cmd.Process.Kill() // it may have given up
 	if err := cmd.Wait(); err == nil || fleettest.Exists(filepath.Join(cmd.Dir, "lies")) {
 		t.Error("a node took other bytes for the digest")

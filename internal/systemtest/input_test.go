@@ -135,7 +135,7 @@ func testBadState(t *testing.T, binary string) {
 	// The name is fixed by the first start; it need not be said again.
 	s.overlord.stop()
 	s.root.run("overlord", "--state", s.state, "--name", "other", "--listen", s.address, "--config", s.config).
-		exits(1).tells(`name: this overlord is "overlord"`, `it cannot become "other"`)
+		exits(1).tells(`name: this overlord has been "overlord"`, `it cannot become "other"`)
 	s.unnamed = true
 	s.up()
 	s.await(1)
@@ -145,12 +145,12 @@ func testBadState(t *testing.T, binary string) {
 	alice.run("call", "m01", "test.ping").exits(0)
 	policy := filepath.Join("overlord", "policy.yaml")
 	s.write(policy, "- {operators: alice, methods: 'test.*', targets: '*'}\n")
-	s.hangup(`"msg":"configuration read again"`)
+	s.hangup(`"msg":"configuration reloaded"`)
 	alice.run("run", "m01", "--", "true").exits(1).tells("denied", "alice", "command.run")
 	alice.run("call", "m01", "test.ping").exits(0)
 
 	s.write(policy, "- {operators: alice, methods: 'test.*', target: '*'}\n")
-	s.hangup("what was in force stays")
+	s.hangup("the old one stays in use")
 	alice.run("run", "m01", "--", "true").exits(1).tells("denied")
 	alice.run("call", "m01", "test.ping").exits(0)
 	alice.run("token", "create", "--name", "x").exits(1).tells("denied")

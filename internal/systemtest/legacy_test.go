@@ -103,7 +103,7 @@ func testOldProtocol(t *testing.T, binary string) {
 
 	config(server, "all")
 	s.overlord.signal(syscall.SIGHUP)
-	s.overlord.awaitSaid("configuration read again")
+	s.overlord.awaitSaid("configuration reloaded")
 	if r := old(t.TempDir(), "", "init", "nodeid="+mac2); string(r.Output) != "n0001 is done\n" {
 		t.Errorf("approved by a rule: %q, %q", r.Wire, r.Output)
 	}

@@ -93,7 +93,7 @@ func processModule(t *testing.T, s *site) {
 	pid := fmt.Sprint(victim.Process.Pid)
 	s.root.run("call", "m01", "process.tree", "pid="+pid).exits(0).prints("sleep 4242")
 	s.root.run("call", "m01", "process.match", "name=sleep", "command=4242$", "dry_run=true", "--yes-count", "1").exits(0).prints("signalled: 1")
-	s.root.run("call", "m01", "process.kill", pid, "start=1", "--yes-count", "1").exits(3).tells("it is another one")
+	s.root.run("call", "m01", "process.kill", pid, "start=1", "--yes-count", "1").exits(3).tells("the pid was reused")
 	s.root.run("call", "m01", "process.kill", pid, fmt.Sprintf("start=%d", found.Processes[0].Start), "--yes-count", "1").exits(0).prints("changed: true")
 	if err := <-ended; err == nil || !strings.Contains(err.Error(), "terminated") {
 		t.Errorf("it ended with %v", err)

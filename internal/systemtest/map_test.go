@@ -119,7 +119,7 @@ func testMap(t *testing.T, binary string) {
 	dc1.await(1)
 	top.root.run("map", "build", "-a").exits(0).tells("dc1/rack1: connection lost").prints("1 silent")
 	top.wantMap("appended", wholeMap)
-	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the map before", "rack1-[1,2] (2): not heard of, from the map before")
+	top.root.run("map", "show").exits(0).prints("rack1: silent, connection lost", "; 2 machines, from the previous map", "rack1-[1,2] (2): not asked, from the previous map")
 	top.root.run("map", "build").exits(0)
 	top.wantMap("a fresh one", strings.Replace(wholeMap, "rack1:\n        rack1-1: {}\n        rack1-2: {}\n", "rack1: {}\n", 1))
 	top.root.run("map", "build", "-o").exits(0)
@@ -170,7 +170,7 @@ func testOldMap(t *testing.T, binary string) {
 	dc1.overlord.freeze()
 	c := top.root.start("map", "build", "-v")
 	c.awaitPrints("asking dc1")
-	top.root.run("map", "build").exits(1).tells("the map is being built at this moment")
+	top.root.run("map", "build").exits(1).tells("the map is being built")
 	c.signal(syscall.SIGINT)
 	c.exits(130)
 	top.wantMap("after an interrupt", before)
@@ -204,10 +204,10 @@ func testMapConflict(t *testing.T, binary string) {
 	dc2.named("web2")
 	dc1.await(1)
 	dc2.await(2)
-	top.root.run("map", "build").exits(0).tells("web1 is not routed, machines with different keys bear the name: dc1/web1 sha256:")
+	top.root.run("map", "build").exits(0).tells("web1 is not routed, machines with different keys share the name: dc1/web1 sha256:")
 	top.wantMap("a conflict", "---\ndc1: {}\ndc2:\n    web2: {}\n")
-	top.root.run("map", "show").exits(0).prints("Not routed, as machines with different keys bear the name:\n  web1: dc1/web1 sha256:")
-	top.root.run("map", "route", "web1").exits(0).prints("web1: not routed, machines with different keys bear the name: by dc1, by dc2")
+	top.root.run("map", "show").exits(0).prints("Not routed, because machines with different keys share the name:\n  web1: dc1/web1 sha256:")
+	top.root.run("map", "route", "web1").exits(0).prints("web1: not routed, machines with different keys share the name: by dc1, by dc2")
 
 	// As Func's command, from the host of the overlord.
 	fm := *top.root

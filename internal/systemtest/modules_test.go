@@ -187,7 +187,7 @@ func testModulePush(t *testing.T, binary string) {
 	s.root.run("module", "list", "m01").exits(0).prints("offered", "sha256:")
 	bad := s.write("bad.sh", "#!/bin/sh\necho oh\n")
 	s.root.run("module", "push", "m01", bad).exits(3).tells("module bad is not installed", `it begins with "oh"`)
-	s.root.run("module", "push", "m01", bad, "--name", "test").exits(3).tells("the agent has a module")
+	s.root.run("module", "push", "m01", bad, "--name", "test").exits(3).tells("the agent has a built-in module")
 	s.root.run("module", "push", "m01", "hello", "--dir", s.dir).exits(2).tells("hello")
 	for _, name := range []string{"m01", "m04"} {
 		if left, _ := os.ReadDir(dirs[name]); len(left) != map[string]int{"m01": 1, "m04": 0}[name] {

@@ -58,7 +58,7 @@ func (u *user) followEvents() *command {
 	u.hang = 1000 * hang
 	c := u.start("events", "*,nosuch", "--follow")
 	u.hang = 0
-	c.awaitTells("nobody knows nosuch")
+	c.awaitTells("no machine is named nosuch")
 	return c
 }
 

@@ -57,7 +57,7 @@ func testPostgresStopped(t *testing.T, binary string) {
 	if code := s.overlord.code(); code != 1 {
 		t.Errorf("an overlord without its database ends with %d; want 1", code)
 	}
-	s.overlord.awaitSaid("it does not answer; start it, or mend the way to it")
+	s.overlord.awaitSaid("it does not answer; start it, or fix the connection")
 	server.Start()
 	s.up()
 	s.accounted(running.exits(0).account(five...).Job, "answered", five...)

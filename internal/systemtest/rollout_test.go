@@ -24,7 +24,7 @@ func testRollout(t *testing.T, binary string) {
 	s.overlord.kill()
 	s.up()
 	l.release()
-	a := c.exits(3).tells("the roll-out stopped in stage 2 of 3: 2 failed and 1 tolerated: m[02-03]").account(twelve...)
+	a := c.exits(3).tells("the rollout stopped in stage 2 of 3: 2 failed and 1 tolerated: m[02-03]").account(twelve...)
 	if a.Counts.Answered != 1 || a.Counts.Failed != 2 || a.Counts.Skipped != 9 {
 		t.Errorf("counts %+v; want 1 answered, 2 failed and 9 skipped", a.Counts)
 	}
@@ -35,7 +35,7 @@ func testRollout(t *testing.T, binary string) {
 	// Between two stages, held up by somebody.
 	rests := s.ledger("rests")
 	c = s.root.start("run", "*", "--batch", "6", "--confirm", "-o", "json", "--shell", "--", rests.command(0))
-	c.awaitTells("waits for a word")
+	c.awaitTells("waits for confirmation")
 	job := s.newest()
 	s.root.run("job", "pause", job).exits(0).prints("paused by root")
 	for range 2 {

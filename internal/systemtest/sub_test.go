@@ -177,7 +177,7 @@ func testSubOverlordRefused(t *testing.T, binary string) {
 	if code := used.overlord.code(); code != 1 {
 		t.Errorf("--parent on a used state directory: exit code %d; want 1", code)
 	}
-	used.overlord.awaitSaid("--parent is for a fresh one")
+	used.overlord.awaitSaid("--parent needs a fresh one")
 	mid.overlord.stop()
 	mid.launch("--parent", top.address, "--pin", "sha256:"+strings.Repeat("ab", 32))
 	if code := mid.overlord.code(); code != 1 {

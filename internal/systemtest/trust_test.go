@@ -120,7 +120,7 @@ func testEnrolment(t *testing.T, binary string) {
 	}
 	s.root.run("cert", "pending").exits(0).prints("hand", fingerprint)
 	s.root.run("call", "hand", "test.ping").exits(3).tells("hand: unknown name")
-	s.root.run("cert", "sign", "nobody").exits(1).tells(`dominion cert sign: no request for "nobody" waits; list those that do with: dominion cert pending`)
+	s.root.run("cert", "sign", "nobody").exits(1).tells(`dominion cert sign: no request for "nobody" is waiting; list the requests with: dominion cert pending`)
 	s.root.run("cert", "sign", "hand", "--fingerprint", "sha256:"+strings.Repeat("0", 64)).exits(1)
 	s.root.run("cert", "sign", "hand").exits(0).prints("signed hand")
 	s.root.run("cert", "reject", "no").exits(0).prints("rejected no")
@@ -141,7 +141,7 @@ func testEnrolment(t *testing.T, binary string) {
 	wrong.awaitSaid(`it enrols \"db*\", not \"w4\"`)
 	network.awaitSaid("it may not be used from 127.0.0.1")
 	pin := s.minion("w6", "--pin", "sha256:"+strings.Repeat("ab", 32))
-	pin.awaitSaid("is no overlord of this fleet")
+	pin.awaitSaid("is not an overlord of this fleet")
 	noSecrets(t, once, late, other, far)
 
 	no.awaitSaid("rejected")
@@ -174,7 +174,7 @@ func testOperator(t *testing.T, binary string) {
 	address := []string{"--overlord", s.address}
 
 	wrongPin := append([]string{"login", "--pin", "sha256:" + strings.Repeat("ab", 32), "--token-file", file, "alice"}, address...)
-	alice.run(wrongPin...).exits(1).tells("is no overlord of this fleet", "is the pin right")
+	alice.run(wrongPin...).exits(1).tells("is not an overlord of this fleet", "is the pin right")
 	login := append([]string{"login", "--pin", s.pin, "--token-file", file}, address...)
 	mallory.run(append(login, "mallory")...).exits(1).tells("mallory")
 	alice.run(append(login, "alice")...).exits(0)

@@ -95,7 +95,7 @@ func testTwoOverlords(t *testing.T, binary string) {
 	m := a.minion("m01", "--overlord", b.address, "--overlord", c.address)
 	a.await(1)
 	b.await(1)
-	m.awaitSaid("is no overlord of this fleet")
+	m.awaitSaid("is not an overlord of this fleet")
 	for _, s := range []*site{a, b} {
 		s.root.run("call", "m01", "test.ping").exits(0).prints("m01: ok: true")
 		s.root.run("call", "m01", "test.ping").exits(0)

@@ -135,7 +135,7 @@ func testResultsStay(t *testing.T) {
 		}
 	}
 	has("at first")
-	const kept = "nothing removed because of its age: the clock is in doubt"
+	const kept = "nothing pruned by age: the clock may be wrong"
 	s.clock.Wrong(400 * day)
 	s.overlord.awaitSaid("the clock jumped", kept)
 	has("by a wrong clock")
@@ -148,7 +148,7 @@ func testResultsStay(t *testing.T) {
 	s.takeOrders("m01")
 	has("by the right clock")
 	s.clock.Pass(101 * day)
-	s.overlord.awaitSaid("removed what is not kept any more")
+	s.overlord.awaitSaid("pruned old data")
 }
 
 // An order that waits for a machine goes on waiting when the clock is ahead for seconds.

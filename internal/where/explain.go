@@ -38,8 +38,8 @@ func (l *Language) explain(p *provider, text string, issues *cel.Issues) string 
 	}
 	if what, ok := strings.CutPrefix(msg, "undeclared reference to '"); ok && !strings.Contains(text, what[:max(strings.IndexByte(what, '\''), 0)]+"(") {
 		what, _, _ = strings.Cut(what, "'")
-		msg = fmt.Sprintf("there is no %q; there are %s, and a text stands in quotes", what, l.words.all)
-		if l.words.noun != "figure" && (what == "state" || what == "connected") {
+		msg = fmt.Sprintf("there is no %q; there are %s, and a text needs quotes", what, l.words.all)
+		if l.words.noun != "metric" && (what == "state" || what == "connected") {
 			msg += "; for machines that are away: dominion minions --away, or --state lost"
 		}
 	}

@@ -38,7 +38,7 @@ func NewFigures(fields []module.Field) *Figures {
 		f.top.fields[one], f.top.order = v, append(f.top.order, one)
 		l.vars = append(l.vars, cel.Variable(one, v.celType()))
 	}
-	l.words = words{noun: "figure", all: strings.Join(f.top.order, ", ")}
+	l.words = words{noun: "metric", all: strings.Join(f.top.order, ", ")}
 	f.language = l
 	return f
 }

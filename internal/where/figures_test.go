@@ -55,7 +55,7 @@ func TestFiguresRefuse(t *testing.T) {
 	l := where.NewFigures(figures)
 	for text, want := range map[string]string{
 		"":                        `disk["/"].percent > 90`,
-		"cpu.usr > 1":             "there is no figure cpu.usr; near: cpu.user",
+		"cpu.usr > 1":             "there is no metric cpu.usr; near: cpu.user",
 		"facts.os == 'x'":         "there are cpu, disk, uptime",
 		"cpu.user":                "its value is a number",
 		`disk["/"].percent > "a"`: "does not work on",

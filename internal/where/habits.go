@@ -22,7 +22,7 @@ func habit(text string) string {
 	if what := input.Pasted(code); strings.Contains(what, "quote") {
 		return "there is " + what + "; write straight quotes"
 	} else if what != "" {
-		return "there is " + what + "; type it anew"
+		return "there is " + what + "; retype it"
 	}
 	for _, h := range [][2]string{
 		{`["']`, "a quote is not closed"},
@@ -35,7 +35,7 @@ func habit(text string) string {
 		{`(?i)\bnot\b`, "for not write !(...)"},
 		{`(?i)\s-[gl][te]\s|=[<>]`, "to compare write <, <=, > or >="},
 		{`(?i)\bis\b|===|(^|[^=!<>])=([^=]|$)|\s-eq\s`, "for equal write =="},
-		{`(?i)\bin\s*[({]`, `a list stands in square brackets: name in ["a", "b"]`},
+		{`(?i)\bin\s*[({]`, `a list needs square brackets: name in ["a", "b"]`},
 		{`\b(True|False|TRUE|FALSE|IN)\b`, "write true, false and in in lower case"},
 		{`\.(startswith|endswith)\(`, "write startsWith and endsWith with a capital W"},
 		{`\blen\(`, "for len write size"},
@@ -55,7 +55,7 @@ func plainMessage(msg string) string {
 		if strings.Contains(msg, "input '<EOF>'") || strings.Contains(msg, "at '<EOF>'") {
 			return "it ends too early; a value or a closing bracket is missing"
 		}
-		return "this cannot stand here; a text needs quotes, and conditions are joined by && or ||"
+		return "this is not allowed here; a text needs quotes, and conditions are joined by && or ||"
 	}
 	if rest, ok := strings.CutPrefix(msg, "found no matching overload for '"); ok {
 		op, operands, _ := strings.Cut(rest, "' applied to '")

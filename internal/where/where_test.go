@@ -99,7 +99,7 @@ func TestCompileRefuses(t *testing.T) {
 		{`facts.disks.exists(d, d.mout == "/")`, "there is no fact facts.disks.mout; near: facts.disks.mount"},
 		{`has(facts.colour)`, "there is no fact facts.colour"},
 		{`fact.os == "x"`, `there is no "fact"; there are facts, groups and name`},
-		{`facts.os == debian`, `there is no "debian"; there are facts, groups and name, and a text stands in quotes`},
+		{`facts.os == debian`, `there is no "debian"; there are facts, groups and name, and a text needs quotes`},
 		{`facts.os == "a" and name == "b"`, "write &&"},
 		{`facts.os == "and" OR name == "b"`, "write ||"},
 		{`facts.os = "a"`, "write =="},

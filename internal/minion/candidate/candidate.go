@@ -118,7 +118,7 @@ func (c *Candidate) Take(ctx context.Context, in session.ClusterArgs, pull Pull)
 	case c.taking <- struct{}{}:
 		defer func() { <-c.taking }()
 	case <-ctx.Done():
-		return c.report(fmt.Errorf("another announcement is being dealt with: %w", context.Cause(ctx)))
+		return c.report(fmt.Errorf("another announcement is in progress: %w", context.Cause(ctx)))
 	}
 	var err error
 	if len(in.Header) > 0 {
@@ -136,7 +136,7 @@ func (c *Candidate) tell(err error) {
 		c.said = err.Error()
 	}
 	if err != nil && c.said != said {
-		c.log.Error("cluster data not taken", "error", err)
+		c.log.Error("cluster data not accepted", "error", err)
 	}
 }
 
@@ -184,7 +184,7 @@ func (c *Candidate) take(ctx context.Context, in session.ClusterArgs, pull Pull)
 		return c.refresh(in.Header, came)
 	}
 	if len(in.Key) > cluster.MaxKey || cluster.KeyDigest(in.Key) != came.KeyDigest {
-		return fmt.Errorf("%w: the key that came is not the one that the header names", cluster.ErrSnapshot)
+		return fmt.Errorf("%w: the received key does not match the header", cluster.ErrSnapshot)
 	}
 	packed, err := fetch(ctx, &came.Header, pull)
 	if err != nil {
@@ -234,15 +234,15 @@ func checkSuccessor(have, came *cluster.Signed, file string) error {
 	switch {
 	case have == nil:
 	case have.Cluster != came.Cluster:
-		return fmt.Errorf("this machine keeps data of cluster %s and takes none of cluster %s; if that is what it shall do, stop its agent, remove %s and start it again",
+		return fmt.Errorf("this machine keeps data of cluster %s and refuses those of cluster %s; to switch, stop its agent, remove %s and start it again",
 			have.Cluster, came.Cluster, file)
 	case have.Signer != came.Signer:
-		return fmt.Errorf("this machine keeps cluster data signed by overlord/%s and takes none signed by overlord/%s; if that is what it shall do, stop its agent, remove %s and start it again",
+		return fmt.Errorf("this machine keeps cluster data signed by overlord/%s and refuses those signed by overlord/%s; to switch, stop its agent, remove %s and start it again",
 			have.Signer, came.Signer, file)
 	case came.Serial < have.Serial:
 		return fmt.Errorf("serial %d of the cluster data is older than %d, which this machine has", came.Serial, have.Serial)
 	case came.Serial == have.Serial && !have.Same(&came.Header):
-		return fmt.Errorf("two versions of the cluster data have the serial %d: this machine has another than came, and keeps it", came.Serial)
+		return fmt.Errorf("two versions of the cluster data have the serial %d; this machine keeps its own", came.Serial)
 	}
 	return nil
 }
@@ -257,7 +257,7 @@ func (c *Candidate) use(header []byte, came *cluster.Signed, data *confd.Cluster
 	} else {
 		c.setServer(c.newServer(key), data)
 	}
-	c.log.Info("cluster data taken", "serial", came.Serial, "overlord", came.Signer, "nodes", data.Nodes(), "cluster", came.Cluster)
+	c.log.Info("cluster data accepted", "serial", came.Serial, "overlord", came.Signer, "nodes", data.Nodes(), "cluster", came.Cluster)
 }
 
 func (c *Candidate) newServer(key []byte) *confd.Server {
@@ -284,7 +284,7 @@ func (c *Candidate) drop(header []byte, came *cluster.Signed) error {
 	c.setServer(nil, nil)
 	c.mu.Unlock()
 	if was {
-		c.log.Info("no candidate any more: cluster data and key dropped", "serial", came.Serial, "overlord", came.Signer)
+		c.log.Info("no longer a candidate: cluster data and key dropped", "serial", came.Serial, "overlord", came.Signer)
 	}
 	if err := c.clean(); err != nil {
 		c.log.Error("cluster data and key not removed from the disk; the next start tries again", "error", err)

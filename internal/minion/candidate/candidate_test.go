@@ -107,8 +107,8 @@ func TestRefuses(t *testing.T) {
 		{"older", w.version(4), plain, w.pull, "serial 4 of the cluster data is older than 5"},
 		{"fork", w.version(5).change(func(v *version) { v.Candidates = append(v.Candidates, "n9") }), plain, w.pull, "two versions of the cluster data have the serial 5"},
 		{"fork by key", w.version(5).change(func(v *version) { v.key, v.KeyDigest = keyTwo, cluster.KeyDigest(keyTwo) }), plain, w.pull, "two versions"},
-		{"another cluster", w.of(w.first.Bytes(), 6, "another"), plain, w.pull, "takes none of cluster another"},
-		{"another overlord", w.version(6).change(func(v *version) { v.signer = "dc1" }), plain, w.pull, "takes none signed by overlord/dc1"},
+		{"another cluster", w.of(w.first.Bytes(), 6, "another"), plain, w.pull, "refuses those of cluster another"},
+		{"another overlord", w.version(6).change(func(v *version) { v.signer = "dc1" }), plain, w.pull, "refuses those signed by overlord/dc1"},
 		{"an overlord that is none of this machine's", w.version(6).change(func(v *version) { v.signer = "stranger" }), plain, w.pull, "not enrolled with overlord/stranger"},
 		{"another fleet", fleet.version(6), plain, fleet.pull, "certificate not trusted"},
 		{"signed by a machine", w.version(6), func(v *version) session.ClusterArgs {
@@ -121,8 +121,8 @@ func TestRefuses(t *testing.T) {
 			a.Header = bytes.Replace(a.Header, []byte("c1"), []byte("c2"), 1)
 			return a
 		}, w.pull, "bad cluster snapshot"},
-		{"another key", w.version(6).change(func(v *version) { v.key = keyTwo }), plain, w.pull, "the key that came is not the one"},
-		{"no key", w.version(6).change(func(v *version) { v.key = nil }), plain, w.pull, "the key that came is not the one"},
+		{"another key", w.version(6).change(func(v *version) { v.key = keyTwo }), plain, w.pull, "the received key does not match"},
+		{"no key", w.version(6).change(func(v *version) { v.key = nil }), plain, w.pull, "the received key does not match"},
 		{"other data", w.version(6), plain, func(ctx context.Context, digest []byte, offset int64) ([]byte, error) {
 			b, err := w.pull(ctx, digest, offset)
 			b = slices.Clone(b)

@@ -151,7 +151,7 @@ func (c *Candidate) load() {
 // would accept an answer.
 func (c *Candidate) unusable(what string, err error, key []byte) {
 	c.broken = fmt.Sprintf("the cluster data on the disk of this machine cannot be used (%s): %v", what, err)
-	c.log.Error("cluster data on the disk cannot be used; the overlord is to bring them anew", "what", what, "error", err)
+	c.log.Error("cluster data on the disk cannot be used; waiting for the overlord to send them again", "what", what, "error", err)
 	if key == nil || c.opt.Listen == Off {
 		return
 	}

@@ -92,7 +92,7 @@ func (j *Journal) Ready() error {
 		late++
 	}
 	if late > 0 {
-		j.opt.Log.Info("journal is written again: calls run again", "late_records", late)
+		j.opt.Log.Info("journal is writable again: calls run again", "late_records", late)
 	}
 	return nil
 }
@@ -196,7 +196,7 @@ func (j *Journal) synced(f *os.File) error {
 }
 
 func (j *Journal) breakDown(cause error) error {
-	err := call.Errorf(call.Unavailable, "the disk under this machine's journal lost data (%v); restart the agent once the disk is in order", cause)
+	err := call.Errorf(call.Unavailable, "the disk with this machine's journal lost data (%v); repair the disk, then restart the agent", cause)
 	j.opt.Log.Error("journal stopped", "error", cause)
 	j.mu.Lock()
 	j.broken = err

@@ -26,7 +26,7 @@ func (j *Journal) compact() {
 	j.retrySize = 0
 	if err := j.rewrite(); err != nil {
 		j.retrySize = size + smallFile // do not retry at once
-		j.opt.Log.Warn("journal not written anew; the old file stays in use", "error", err)
+		j.opt.Log.Warn("journal not compacted; the old file stays in use", "error", err)
 	}
 }
 

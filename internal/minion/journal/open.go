@@ -211,7 +211,7 @@ func (j *Journal) settle() {
 	}
 	j.forget(now)
 	if unknown > 0 {
-		j.opt.Log.Warn("jobs ran when this machine, or its agent, went down: how they ended is unknown", "jobs", unknown)
+		j.opt.Log.Warn("jobs were running when this machine, or its agent, went down: their outcome is unknown", "jobs", unknown)
 	}
 }
 
@@ -250,6 +250,6 @@ func (j *Journal) setAside(damage *damageError) error {
 		return err
 	}
 	j.opt.Log.Error("journal damaged and set aside: what ran here before is not known", "error", damage, "file", name)
-	j.notes = append(j.notes, fmt.Sprintf("%v; it is kept as %s and a new journal begun", damage, name))
+	j.notes = append(j.notes, fmt.Sprintf("%v; it is kept as %s, and a new journal was started", damage, name))
 	return j.begin()
 }

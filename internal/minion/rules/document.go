@@ -109,7 +109,7 @@ func (s Signed) Open(trust *pki.Trust) (o Opened, err error) {
 		return o, fmt.Errorf("read the rules: %w", err)
 	}
 	if name, err := target.GroupName(o.Group); o.Group != Everybody && (err != nil || name != o.Group) {
-		return o, fmt.Errorf("%.80q is no group", o.Group)
+		return o, fmt.Errorf("%.80q is not a group", o.Group)
 	}
 	o.Signed = s
 	return o, nil

@@ -159,7 +159,7 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 	if r.Level.Value != "" {
 		l, err := event.ParseLevel(r.Level.Value)
 		if err != nil || l != event.Warning && l != event.Critical || r.When.Value == "" {
-			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q: it is warning or critical, and for when alone", r.Level.Value))
+			return nil, wrong(r.Level.Line, "level", fmt.Errorf("%q: use warning or critical; it applies only to when", r.Level.Value))
 		}
 		out.level = l
 	}
@@ -170,7 +170,7 @@ func (r *Rule) compile(figures *where.Figures) (*rule, error) {
 		}
 	}
 	if out.every < leastEvery || out.every > mostEvery || out.hold > mostEvery {
-		return nil, wrong(r.Name.Line, "every", fmt.Errorf("rule %s: every is %s to %s, for at most %s", out.name, leastEvery, mostEvery, mostEvery))
+		return nil, wrong(r.Name.Line, "every", fmt.Errorf("rule %s: every must be %s to %s, and for at most %s", out.name, leastEvery, mostEvery, mostEvery))
 	}
 	return out, nil
 }

@@ -53,7 +53,7 @@ func TestCompile(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		`- {when: "uptime > 1"}`:                                                "line:2: key \"name\"",
-		`- {name: a b, when: "uptime > 1"}`:                                     "no name of a rule",
+		`- {name: a b, when: "uptime > 1"}`:                                     "not a rule name",
 		`- {name: a}`:                                                           "either conditions, when or critical, or a check",
 		`- {name: a, when: "uptime > 1", check: check_x}`:                       "either",
 		`- {name: a, check: ../x}`:                                              "not the name of a plugin",
@@ -66,7 +66,7 @@ func TestCompile(t *testing.T) {
 		`- {name: a, check: "check_x 'a b'"}`:                                   "f:2: key \"check\": no shell reads it",
 		"- {name: a, when: \"uptime > 1\"}\n- {name: a, when: \"uptime > 2\"}":  "there are two rules",
 		strings.Repeat("- {name: a, when: \"uptime > 1\"}\n", MaxRules+1):       "more than 64",
-		"- {name: a, when: \"uptime > 1\"}\n- name: b\n  when: cpu.usr > 1\n":   `line:4: key "when": there is no figure cpu.usr; near: cpu.user`,
+		"- {name: a, when: \"uptime > 1\"}\n- name: b\n  when: cpu.usr > 1\n":   `line:4: key "when": there is no metric cpu.usr; near: cpu.user`,
 		"- {name: a, when: \"uptime > 1\"}\n- {name: b, wen: \"uptime > 1\"}\n": `f:3: key "wen"`,
 	} {
 		if _, err := parse(t, text); err == nil || !strings.Contains(err.Error(), want) {
@@ -225,7 +225,7 @@ func TestWatcher(t *testing.T) {
 	for name, want := range map[string]string{
 		"up": "warning: it runs;", "it": "critical: bad;ok: fine again;", "quiet": "",
 		"gone": `unknown: disk["/no/where"].percent > 1: no such key: /no/where; disk:/no/where: no file system that has a size is mounted there, or it does not answer;`,
-		"none": "unknown: there is no plugin check_none in " + dir + "; check.list shows those there are;",
+		"none": "unknown: there is no plugin check_none in " + dir + "; check.list shows the plugins;",
 	} {
 		if found[name] != want {
 			t.Errorf("events of %s: %q; want %q", name, found[name], want)

@@ -76,7 +76,7 @@ func (s *Spool) keep() {
 		err = s.save(b)
 	}
 	if err != nil {
-		s.log.Warn("events are kept in memory alone", "error", err)
+		s.log.Warn("events are kept only in memory", "error", err)
 	}
 }
 

@@ -105,7 +105,7 @@ func (r *rule) judge(ctx context.Context, m *metric.Sampler) (finding, error) {
 	}
 	doc, err := json.Marshal(sample)
 	if err != nil {
-		return finding{}, fmt.Errorf("encode figures: %w", err)
+		return finding{}, fmt.Errorf("encode metrics: %w", err)
 	}
 	var out finding
 	var text, causes string

@@ -50,7 +50,7 @@ func New(co *core.Core, m *methods.Catalogue) *Control {
 func (ac *Control) callerOf(r *http.Request) (caller.Caller, error) {
 	if l, ok := r.Context().Value(serving.ConnKey{}).(serving.LocalConn); ok {
 		if l.UID != 0 && l.UID != ac.uid {
-			return caller.Caller{}, call.Errorf(call.Denied, "the socket is for root")
+			return caller.Caller{}, call.Errorf(call.Denied, "only root may use the socket")
 		}
 		id := pki.Identity{Role: pki.Operator, Name: caller.Root}
 		return caller.Caller{Identity: id, Local: true, Cert: ac.Keys.Operator.Load()}, nil

@@ -48,9 +48,9 @@ func (ac *Control) LoadPolicy() error {
 	switch {
 	case p != nil:
 	case ac.Config.Policy != "":
-		return fmt.Errorf("policy %s: there is no such file; without policy: in the configuration it may be missing", path)
+		return fmt.Errorf("policy %s: there is no such file; to run without one, remove policy: from the configuration", path)
 	case ac.Policy() != nil:
-		return fmt.Errorf("policy %s is gone; without it everything would be allowed, which takes a restart", path)
+		return fmt.Errorf("policy %s is gone; to run without a policy, which allows everything, restart the overlord", path)
 	}
 	if p != nil {
 		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.PolicyLiveGroup)

@@ -205,7 +205,7 @@ func (r *request) BeginVerify() (done func(), err error) {
 		return func() {}, nil
 	}
 	if !r.share.verifies.CompareAndSwap(false, true) {
-		return nil, call.Errorf(call.Busy, "operator %q has the audit log verified already; try again when that has ended", r.operator)
+		return nil, call.Errorf(call.Busy, "operator %q is already verifying the audit log; try again when that has ended", r.operator)
 	}
 	return func() { r.share.verifies.Store(false) }, nil
 }

@@ -39,7 +39,7 @@ func (ac *Control) VerifyOrder(s call.Signed) (pki.Identity, error) {
 		return pki.Identity{}, err
 	}
 	if v.Identity.Role != pki.Operator {
-		return v.Identity, call.Errorf(call.Denied, "%s is no operator", v.Identity)
+		return v.Identity, call.Errorf(call.Denied, "%s is not an operator", v.Identity)
 	}
 	pub, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok {

@@ -12,7 +12,7 @@ const renewPause = time.Minute
 func (cm *Manager) CheckClock(ctx context.Context) {
 	now, sure := cm.Clock.Look()
 	if by := cm.Clock.Jumped(); by != 0 {
-		cm.Log.Warn("the clock jumped, or this overlord was down for long: should the clock be wrong, set it right; for a day nothing is removed because of its age, no results, records or events, and no entry of the revocation list",
+		cm.Log.Warn("the clock jumped, or this overlord was down for a long time; check the clock. For a day, no results, records, events or revocations are removed because of their age",
 			"by", by.Round(time.Second).String(), "clock", now.UTC().Format(time.RFC3339))
 		cm.MarkClock(ctx)
 		cm.unlisted.Store(true)
@@ -49,7 +49,7 @@ func (cm *Manager) Relist(ctx context.Context) {
 	}
 	if err := cm.Registrar.Relist(ctx); err != nil && ctx.Err() == nil {
 		cm.unlisted.Store(true)
-		cm.Log.Warn("revocation list not compared with the store; it is tried again", "error", err)
+		cm.Log.Warn("revocation list not compared with the store; trying again", "error", err)
 	}
 }
 

@@ -36,7 +36,7 @@ type endKind struct {
 // endKinds returns the kinds by the name that the API and the events use.
 func endKinds() map[string]endKind {
 	return map[string]endKind{
-		"root":           {"the root", "without it no certificate of this fleet is believed"},
+		"root":           {"the root", "without it no certificate of this fleet is trusted"},
 		"issuing-ca":     {"the issuing CA", "without it this overlord's machines are refused"},
 		"overlord":       {"the overlord's certificate", "without it machines and operators refuse this overlord"},
 		"local-operator": {"root's operator certificate", "without it root gives no orders on this host"},
@@ -75,7 +75,7 @@ func (cm *Manager) CheckExpiries(ctx context.Context, now time.Time) {
 		return
 	}
 	if err := cm.raiseEndEvents(ctx, cm.ends.Load().late, now); err != nil && ctx.Err() == nil {
-		cm.Log.Warn("no events of certificates that end", "error", err)
+		cm.Log.Warn("events about expiring certificates not raised", "error", err)
 	}
 }
 
@@ -85,7 +85,7 @@ func (cm *Manager) ReadEnds(ctx context.Context, now time.Time) bool {
 	e, err := cm.findEnds(ctx, now)
 	if err != nil {
 		if ctx.Err() == nil {
-			cm.Log.Warn("the ends of certificates are not known", "error", err)
+			cm.Log.Warn("the expiry dates of certificates are not known", "error", err)
 		}
 		return false
 	}

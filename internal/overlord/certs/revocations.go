@@ -161,7 +161,7 @@ type listSent struct{ cm *Manager }
 // Result implements session.Waiter.
 func (w listSent) Result(s *session.Session, _ uint64, body []byte) {
 	if why := fleet.ResultError(body); why != "" {
-		w.cm.Log.Error("a minion does not take the revocation list", "machine", s.Peer().Name, "why", why)
+		w.cm.Log.Error("a minion does not accept the revocation list", "machine", s.Peer().Name, "why", why)
 	}
 }
 

@@ -26,7 +26,7 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	role, asked := cmp.Or(pki.Role(r.Msg.Role), pki.Minion), cmp.Or(r.Msg.DryRunName, r.Msg.Name)
 	name, err := input.Name(asked)
 	if err != nil || !role.Valid() {
-		return nil, call.Errorf(call.Invalid, "%q of role %q is no identity", asked, role)
+		return nil, call.Errorf(call.Invalid, "%q of role %q is not an identity", asked, role)
 	}
 	id, serial := pki.Identity{Role: role, Name: name}, strings.ToLower(r.Msg.Serial)
 	c, err := cm.Access.Admit(ctx, policy.CertRevoke, id.String())

@@ -90,7 +90,7 @@ func (k *Keeper) applyPB(ctx context.Context, c change) (*connect.Response[apipb
 	if v != nil {
 		out.Serial = v.serial
 		if v.doc.Master() == "" && len(v.candidates) > 0 {
-			out.Note = "there is no master: until there is one, candidates answer questions for it, and for roles, with an error; dominion cluster set-master NODE"
+			out.Note = "there is no master, so candidates answer queries for the master and for roles with an error; set one with: dominion cluster set-master NODE"
 		}
 	}
 	return connect.NewResponse(out), nil

@@ -41,7 +41,7 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 	}
 	v := c.k.current()
 	if v == nil || !slices.Contains(v.candidates, name) {
-		return nil, call.Errorf(call.Denied, "%s is no candidate", name)
+		return nil, call.Errorf(call.Denied, "%s is not a candidate", name)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,7 @@ func (c *candidates) piece(name string, args []byte) (*session.ClusterDataResult
 	size := int64(len(v.data))
 	switch {
 	case !bytes.Equal(in.Digest, c.digest[:]):
-		return nil, call.Errorf(call.NotFound, "these data are not those in force, which have serial %d", v.serial)
+		return nil, call.Errorf(call.NotFound, "these data are not the current ones, which have serial %d", v.serial)
 	case in.Offset < 0 || in.Offset >= size:
 		return nil, call.Errorf(call.Invalid, "offset %d of %d bytes", in.Offset, size)
 	}

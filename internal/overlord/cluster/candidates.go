@@ -261,7 +261,7 @@ func (c *candidates) announceOnce(v *version, s *session.Session, name string, h
 	c.mu.Unlock()
 	switch {
 	case reason != "" && reason != was && serves:
-		c.k.Log.Warn("a candidate does not serve the cluster data in force; it is told again", "machine", name, "serial", v.serial, "why", reason)
+		c.k.Log.Warn("a candidate does not serve the current cluster data; announcing them again", "machine", name, "serial", v.serial, "why", reason)
 	case done && serves:
 		c.k.Log.Info("cluster data served", "machine", name, "serial", v.serial, "listen", r.Listen, "took", time.Since(began).String())
 	}
@@ -296,11 +296,11 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 	}
 	seen, err := cluster.Verify(c.k.Trust, r.Header, time.Time{})
 	if err != nil {
-		return nil, truncate.Bytes("it shows a header that does not hold: "+err.Error(), 1000)
+		return nil, truncate.Bytes("it shows a header that does not verify: "+err.Error(), 1000)
 	}
 	mine, err := cluster.Verify(c.k.Trust, v.header, time.Time{})
 	if err != nil {
-		return seen, truncate.Bytes("our own header does not hold: "+err.Error(), 1000)
+		return seen, truncate.Bytes("our own header does not verify: "+err.Error(), 1000)
 	}
 	switch {
 	case !v.sameOrigin(seen, mine.Signer):
@@ -310,7 +310,7 @@ func (c *candidates) checkAnswer(v *version, r *session.ClusterResult, name stri
 	case seen.Serial > mine.Serial:
 		return seen, c.raiseAboveCandidate(name, seen, "")
 	case seen.Serial == mine.Serial && !seen.Same(&mine.Header):
-		c.k.Log.Error("two versions of the cluster data have one serial: the store is an older copy; a newer version takes the place of both", "machine", name, "serial", seen.Serial)
+		c.k.Log.Error("two versions of the cluster data have one serial: the store is an older copy; a newer version replaces both", "machine", name, "serial", seen.Serial)
 		return seen, c.raiseAboveCandidate(name, seen, "with other content ")
 	}
 	return seen, reason

@@ -102,7 +102,7 @@ func (k *Keeper) Load(ctx context.Context) error {
 	k.newest = row.Serial
 	v, signer, err := k.open(row, key)
 	if err != nil {
-		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a back-up, or give other data with: dominion cluster import --replace FILE", err)))
+		k.problem.Store(new(fmt.Sprintf("the stored cluster data cannot be used: %v; restore a backup, or give other data with: dominion cluster import --replace FILE", err)))
 		k.Log.Error("stored cluster data cannot be used", "serial", row.Serial, "error", err)
 		if h, err := cluster.Verify(k.Trust, row.Header, time.Time{}); err == nil && h.KeyDigest == cluster.KeyDigest(key) {
 			k.spare = key // clients and candidates still use it

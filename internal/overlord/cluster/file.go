@@ -121,10 +121,10 @@ func (k *Keeper) Import(ctx context.Context, r *connect.Request[apipb.ClusterImp
 		detail: fmt.Sprintf("cluster %s, %d nodes, serial %d in the file", doc.UUID(), len(doc.Nodes()), doc.Serial()),
 		make: func(v *version) (*cluster.Document, error) {
 			if v != nil && !r.Msg.Replace {
-				return nil, call.Errorf(call.Conflict, "there is a cluster, %q, with serial %d; dominion cluster import --replace FILE puts the file in its place", v.doc.Name(), v.serial)
+				return nil, call.Errorf(call.Conflict, "a cluster, %q, already exists with serial %d; to replace it: dominion cluster import --replace FILE", v.doc.Name(), v.serial)
 			}
 			if v != nil && v.doc.UUID() != doc.UUID() {
-				note = "the file is of another cluster: candidates that hold data of the one that was here refuse it, and say which file to remove"
+				note = "the file belongs to another cluster: candidates that hold the old cluster's data refuse it, and name the file to remove"
 			}
 			return doc.Apply(time.Now(), k.inventory(), cluster.Raise(k.newest))
 		},

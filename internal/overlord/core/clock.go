@@ -25,7 +25,7 @@ func (co *Core) OpenClock(ctx context.Context) error {
 		err = json.Unmarshal([]byte(text), &mark)
 	}
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
-		return fmt.Errorf("read what is known of the clock: %w", err)
+		return fmt.Errorf("read the saved state of the clock: %w", err)
 	}
 	co.Clock = wallclock.New(wallclock.Of(time.Now), mark)
 	return nil
@@ -42,6 +42,6 @@ func (co *Core) MarkClock(ctx context.Context) {
 		err = co.Storage.DB.Update(ctx, func(tx *store.Tx) error { return tx.SetMeta(ctx, metaClock, string(text)) })
 	}
 	if err != nil && ctx.Err() == nil {
-		co.Log.Debug("not stored what is known of the clock; it is tried again", "error", err)
+		co.Log.Debug("state of the clock not stored; trying again", "error", err)
 	}
 }

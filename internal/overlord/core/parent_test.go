@@ -26,8 +26,8 @@ func TestOpenParent(t *testing.T) {
 	}{
 		{name: "an overlord of its own", cfg: settings.Config{}},
 		{name: "a fresh directory", cfg: at("a:1", noPin), want: "a:1"},
-		{name: "an old root", before: statedir.RootKey, cfg: at("a:1", noPin), err: "--parent is for a fresh one"},
-		{name: "half an old root", before: statedir.RootCert, cfg: at("a:1", noPin), err: "--parent is for a fresh one"},
+		{name: "an old root", before: statedir.RootKey, cfg: at("a:1", noPin), err: "--parent needs a fresh one"},
+		{name: "half an old root", before: statedir.RootCert, cfg: at("a:1", noPin), err: "--parent needs a fresh one"},
 		{name: "an old store", before: statedir.Store, cfg: at("a:1", noPin), err: "store.db"},
 		{name: "an old log key", before: statedir.LogKey, cfg: at("a:1", noPin), err: "log.key"},
 		{name: "started again without flags", first: new(at("a:1", noPin)), cfg: settings.Config{}, want: "a:1"},

@@ -57,7 +57,7 @@ func (ek *Keeper) Events(ctx context.Context, r *connect.Request[apipb.EventsReq
 		case <-ctx.Done():
 			return nil
 		case <-ek.Stopping:
-			return call.Errorf(call.Unavailable, "the overlord stops")
+			return call.Errorf(call.Unavailable, "the overlord is stopping")
 		case <-tick.C:
 			if err := out.Send(&apipb.EventsResponse{}); err != nil {
 				return err

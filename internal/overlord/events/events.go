@@ -55,7 +55,7 @@ func New(co *core.Core, tr *targets.Resolver) *Keeper {
 	ek := &Keeper{
 		Core: co, targets: tr, fresh: make(chan struct{}),
 		hooksFailed: co.Counter("dominion_event_hooks_failed_total", "Events for which a hook failed."),
-		hooksLate:   co.Counter("dominion_event_hooks_skipped_total", "Events that no hook was told of, since they waited too long."),
+		hooksLate:   co.Counter("dominion_event_hooks_skipped_total", "Events that waited too long and reached no hook."),
 	}
 	co.Metrics.MustRegister(collector{ek})
 	return ek
@@ -136,7 +136,7 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 		feed, at, _ := strings.Cut(known, " ")
 		if next = 0; feed == in.Feed {
 			if next, err = strconv.ParseInt(at, 10, 64); err != nil {
-				return fmt.Errorf("read how far the events of %s came: %w", peer.Name, err)
+				return fmt.Errorf("read the position in the events of %s: %w", peer.Name, err)
 			}
 		} else if err := tx.CloseEvents(ctx, peer.Name); err != nil { // a new feed reports the current state afresh
 			return err

@@ -52,7 +52,7 @@ func (ek *Keeper) RunHooks(ctx context.Context) {
 		}
 		var again <-chan time.Time
 		if err != nil {
-			ek.Log.Error("hooks of events wait for the store", "error", err)
+			ek.Log.Error("event hooks are waiting for the store", "error", err)
 			again = time.After(hookRetry)
 		}
 		select {
@@ -125,7 +125,7 @@ func (ek *Keeper) runHooksFor(ctx context.Context, rows []store.Event) {
 			}
 			if err != nil {
 				ek.hooksFailed.Inc()
-				ek.Log.Warn("hook of an event failed", "machine", r.Machine, "event", r.Name, "id", r.ID, "error", err)
+				ek.Log.Warn("event hook failed", "machine", r.Machine, "event", r.Name, "id", r.ID, "error", err)
 			}
 		})
 	}
@@ -154,9 +154,9 @@ func (ek *Keeper) WarnOfStrayHooks() {
 	points := append(enrol.HookPoints(), pointEvent)
 	files, err := ek.Hooks.Strays(points...)
 	if err != nil {
-		ek.Log.Warn("hooks not looked at", "error", err)
+		ek.Log.Warn("hooks not checked", "error", err)
 	}
 	if len(files) > 0 {
-		ek.Log.Warn("programs that never run: they are at no point of hooks", "programs", len(files), "such_as", files[0], "points", points)
+		ek.Log.Warn("programs that never run: they are not in the directory of a hook point", "programs", len(files), "such_as", files[0], "points", points)
 	}
 }

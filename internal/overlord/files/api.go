@@ -63,7 +63,7 @@ func (sv *Service) writeAnswer(w http.ResponseWriter, r *http.Request, out any, 
 	if err != nil {
 		e, internal := apierr.ToPeer(err)
 		if internal {
-			sv.Log.Error("file not taken", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
+			sv.Log.Error("file not accepted", "path", truncate.Bytes(r.URL.Path, 100), "error", err)
 		}
 		status, out = http.StatusConflict, fileError{Code: uint32(call.CodeOf(err)), Detail: e.Message()}
 	}
@@ -134,7 +134,7 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 	}
 	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
 	if errors.Is(err, blob.ErrNoRoom) { // Busy would make the client send it all again
-		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some room there, or see blobs in overlord.yaml", call.DetailOf(err))
+		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some space there, or see blobs in overlord.yaml", call.DetailOf(err))
 	}
 	return haveFile{Have: n}, err
 }

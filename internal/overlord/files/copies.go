@@ -106,7 +106,7 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 	if sv.Parent == nil {
 		r, err := sv.Blobs.Open(d)
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, call.Errorf(call.NotFound, "%s is not here any more; give the order again", d)
+			return nil, call.Errorf(call.NotFound, "%s is no longer here; give the order again", d)
 		}
 		return r, err
 	}

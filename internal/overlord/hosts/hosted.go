@@ -140,7 +140,7 @@ func (hs *Host) WarnOfPolicy() {
 
 func (hs *Host) logPolicy(warnings []string) {
 	for _, w := range warnings {
-		hs.Log.Warn("the policy gives more than it says", "warning", w)
+		hs.Log.Warn("the policy grants more than it seems to", "warning", w)
 	}
 }
 
@@ -171,7 +171,7 @@ func hostWarnings(p *policy.Policy, table *module.Table, known, likely []string)
 					continue
 				}
 				told[g.Line] = true
-				out = append(out, fmt.Sprintf("policy line %d lets %s %s on the host of an overlord (%s%s) and take its keys, for example by %s; if that is not meant, take the host out of the line's targets",
+				out = append(out, fmt.Sprintf("policy line %d lets %s %s on the host of an overlord (%s%s) and take its keys, for example by %s; if that is not intended, remove the host from the line's targets",
 					g.Line, g.Operators, power, where, truncate.Bytes(target.Fold(g.Machines), 200), strings.Join(g.Methods[:min(3, len(g.Methods))], ", ")))
 			}
 		}

@@ -96,7 +96,7 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	case hs.Config.Store == "" || hs.Parent != nil:
 		return call.Errorf(call.Invalid, "overlord/%s has its store to itself; several hosts need one in a PostgreSQL database, and no parent", hs.Config.Name)
 	case r.Method != http.MethodPost || r.TLS == nil:
-		return call.Errorf(call.Denied, "it takes a token")
+		return call.Errorf(call.Denied, "it needs a token")
 	case len(r.TLS.PeerCertificates) > 0:
 		v, err := hs.Trust.Verify(r.TLS.PeerCertificates, hostTime(r.TLS.PeerCertificates[0]))
 		if err == nil {
@@ -109,7 +109,7 @@ func (hs *Host) mayJoin(r *http.Request) error {
 	}
 	token := serving.Bearer(r)
 	if token == "" {
-		return call.Errorf(call.Denied, "it takes a token")
+		return call.Errorf(call.Denied, "it needs a token")
 	}
 	source, err := netip.ParseAddrPort(r.RemoteAddr)
 	if err != nil {
@@ -143,7 +143,7 @@ func (hs *Host) joinHost(ctx context.Context) (*joined, error) {
 			from.Address = hs.Config.Join
 		}
 		if err := from.fetch(ctx, hs.Dir, ""); err != nil {
-			hs.Log.Info("no newer keys from the other host; going on with those at hand", "address", from.Address, "error", err)
+			hs.Log.Info("no newer keys from the other host; keeping the current ones", "address", from.Address, "error", err)
 		}
 		return from, nil
 	case !errors.Is(err, fs.ErrNotExist):
@@ -173,7 +173,7 @@ func (j joined) fetchWithToken(ctx context.Context, o *Host) error {
 		return err
 	}
 	if token == "" {
-		return fmt.Errorf("join: it takes a token; on the other host: dominion token create --role overlord --name NAME, with its own NAME")
+		return fmt.Errorf("join: it needs a token; on the other host: dominion token create --role overlord --name NAME, with its own NAME")
 	}
 	for said := ""; ; {
 		err := j.fetch(ctx, o.Dir, token)
@@ -283,7 +283,7 @@ func ownCertificate(dir *pki.Dir) (tls.Certificate, error) {
 func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 	var files map[string][]byte
 	if err := json.Unmarshal(answer, &files); err != nil {
-		return fmt.Errorf("read what the other host gives: %w", err)
+		return fmt.Errorf("read the other host's answer: %w", err)
 	}
 	root, err := pki.ParseCerts(files[statedir.RootCert])
 	if err != nil || pki.Pin(root[0]) != pin {
@@ -299,7 +299,7 @@ func saveKeys(dir *pki.Dir, pin string, answer []byte) error {
 		return fmt.Errorf("the other host gives an issuing CA that cannot be read: %w", err)
 	}
 	if olderThanLocal(dir, came[0], time.Now()) {
-		return errors.New("the other host gives keys that are to be renewed, and those at hand are not; is its clock wrong?")
+		return errors.New("the other host's keys are due for renewal, and this host's are not; is its clock wrong?")
 	}
 	for _, name := range sharedFiles() {
 		b, there := files[name]

@@ -167,7 +167,7 @@ func (r *standbyServer) open() {
 	r.hs.Background.Go(func() { _ = split.Run(ctx) }) // returns when the last session that began here has ended
 	r.over.Go(func() error { _ = api.Serve(split.HTTP()); return nil })
 	if err := r.hs.Dir.WriteFile(statedir.Address, []byte(r.port.Addr().String()+"\n")); err != nil {
-		r.hs.Log.Warn("standing by without telling the address", "error", err)
+		r.hs.Log.Warn("standing by without publishing the address", "error", err)
 	}
 	if sock, err := r.hs.ListenSocket(); err == nil {
 		r.over.Go(func() error { _ = api.Serve(sock); return nil })
@@ -239,7 +239,7 @@ func (r *standbyServer) parkConn(conn *tls.Conn) {
 		_ = r.countParked(id.Name, -1)
 	}
 	if err != nil {
-		r.hs.Log.Debug("a machine waits no more", "from", conn.RemoteAddr().String(), "error", err)
+		r.hs.Log.Debug("a machine stopped waiting", "from", conn.RemoteAddr().String(), "error", err)
 		return
 	}
 	if err := r.hs.access.VerifyMinion(conn.ConnectionState()); err != nil {

@@ -47,7 +47,7 @@ func (jm *Manager) Call(ctx context.Context, r *connect.Request[apipb.CallReques
 // acceptOrder starts an order, in stages if rules is set, and streams its events.
 func (jm *Manager) acceptOrder(ctx context.Context, req *apipb.CallRequest, rules *rollout.Rules, out *connect.ServerStream[apipb.CallEvent]) error {
 	if problem := jm.Storage.AuditProblem(); problem != "" {
-		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; dominion audit verify says more", problem)
+		return call.Errorf(call.AuditRefused, "the audit log is damaged, so no order is taken: %s; for details: dominion audit verify", problem)
 	}
 	open := access.RequestFrom(ctx)
 	done, err := open.Acquire(ctx)
@@ -168,7 +168,7 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 }
 
 // ErrStopping ends a watch when the overlord stops and leaves the job open.
-var ErrStopping = call.Errorf(call.Unavailable, "the overlord stops; the job goes on when it is back")
+var ErrStopping = call.Errorf(call.Unavailable, "the overlord is stopping; the job goes on when it is back")
 
 // abandons reports whether the overlord is stopping and does not wait for that job.
 func (jm *Manager) abandons(r *Running) bool {
@@ -253,7 +253,7 @@ func (jm *Manager) Find(ctx context.Context, text string) (*Running, store.Job, 
 		case err != nil || !j.Closed.IsZero():
 			return nil, j, err
 		case attempt == 20:
-			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, cmp.Or(jm.Storage.AuditProblem(), "for the overlord to begin with it"))
+			return nil, j, call.Errorf(call.Unavailable, "job %s is open and waits: %s", id, cmp.Or(jm.Storage.AuditProblem(), "for the overlord to start it"))
 		}
 		if await.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, j, ctx.Err()

@@ -230,7 +230,7 @@ func (jm *Manager) plan(ctx context.Context, req *apipb.CallRequest, rules *roll
 		return nil, call.Errorf(call.Invalid, "unknown: %v", err)
 	}
 	if req.TimeoutMs > uint64(math.MaxInt64/time.Millisecond) {
-		return nil, call.Errorf(call.Invalid, "a time-out of %d ms is longer than can be counted", req.TimeoutMs)
+		return nil, call.Errorf(call.Invalid, "a timeout of %d ms is too long", req.TimeoutMs)
 	}
 	whom, scope, err := jm.routes.ScopeOf(req)
 	if err != nil {
@@ -281,7 +281,7 @@ func (jm *Manager) checkConfirmed(e module.Effect, order *call.Order) *call.Erro
 	if !grave || order.Confirmed == order.Count {
 		return nil
 	}
-	return call.Errorf(call.Unconfirmed, "%s (its effect: %s) on %d machines needs their number confirmed", order.Method, e, order.Count)
+	return call.Errorf(call.Unconfirmed, "%s (its effect: %s) on %d machines needs confirmation", order.Method, e, order.Count)
 }
 
 // begin starts a job for an operator. The job outlives the request and runs until it or the overlord ends.

@@ -78,7 +78,7 @@ func (r *Running) Delegate(ctx context.Context, hop string, d *fleetpb.Delegate,
 		return call.Errorf(call.NoSession, "%s", r.jm.Fleet.WhyAway(hop))
 	}
 	if s.Peer().Role != pki.Overlord {
-		return call.Errorf(call.Denied, "it is no overlord, so nothing is behind it")
+		return call.Errorf(call.Denied, "it is not an overlord, so no machines are behind it")
 	}
 	if err := cmp.Or(r.awaitTime(ctx, s, withdraw), r.jm.Fleet.CloneError(hop)); err != nil {
 		return err

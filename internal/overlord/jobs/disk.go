@@ -23,5 +23,5 @@ func (jm *Manager) DiskWarning() string {
 	if jm.spareForOutputs() > 2*maxResult {
 		return ""
 	}
-	return "the disk under the store is nearly full, so large outputs of jobs are not kept; make room there"
+	return "the disk with the store is nearly full, so large outputs of jobs are not kept; free some space there"
 }

@@ -38,7 +38,7 @@ func (t *groupReader) next(in *bufio.Reader) (job.HopResults, error) {
 			}
 		}
 		if t.names += max(len(g.At)+len(g.Others), 1); t.names > most+maxSurplus {
-			return g, fmt.Errorf("%w: it tells of more machines than the order is for", errEvent)
+			return g, fmt.Errorf("%w: it reports more machines than the order has", errEvent)
 		}
 		if ev.GetResults() != nil {
 			return g, nil

@@ -38,7 +38,7 @@ func (jm *Manager) LoadOpen(ctx context.Context) error {
 		if err != nil {
 			jm.Log.Error("open job cannot go on", "job", j.ID.String(), "error", err)
 			if err := jm.closeUnreadable(ctx, j, err); err != nil { // one bad row must not keep the overlord from starting
-				jm.Log.Error("nor can it be closed; that is tried again at the next start", "job", j.ID.String(), "error", err)
+				jm.Log.Error("it cannot be closed either; trying again at the next start", "job", j.ID.String(), "error", err)
 			}
 			continue
 		}
@@ -119,7 +119,7 @@ func (jm *Manager) resume(ctx context.Context, j store.Job) (*Running, error) {
 func restoreRoutes(req *job.Request, stored []byte) error {
 	d := new(fleetpb.Delegate)
 	if err := proto.Unmarshal(stored, d); err != nil {
-		return call.Errorf(call.Internal, "the ways of the job cannot be read: %v", err)
+		return call.Errorf(call.Internal, "the routes of the job cannot be read: %v", err)
 	}
 	if d.Names != "" {
 		all, err := target.Unfold(d.Names)

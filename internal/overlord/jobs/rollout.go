@@ -72,7 +72,7 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 		}
 	}
 	if len(keys) == 0 {
-		return nil, call.Errorf(call.Invalid, "--order-by %s: that is known of none of the machines; dominion minions show and dominion group list tell what is", by)
+		return nil, call.Errorf(call.Invalid, "--order-by %s: no machine of the target has this fact or group; see: dominion modules facts.all, dominion group list", by)
 	}
 	return keys, nil
 }
@@ -183,11 +183,11 @@ func (jm *Manager) goOn(ctx context.Context, c caller.Caller, run *Running, now 
 	switch now.Step {
 	case rollout.Ask, rollout.Paused:
 		if confirmed = now.Stage + 1; stage != 0 && stage != confirmed {
-			return call.Errorf(call.Conflict, "job %s waits before stage %d, not %d; somebody else let it go on", id, confirmed, stage)
+			return call.Errorf(call.Conflict, "job %s waits before stage %d, not %d; somebody else resumed it", id, confirmed, stage)
 		}
 	default:
 		if now.PausedBy == "" {
-			return call.Errorf(call.Conflict, "nothing holds job %s up: see it with: dominion job show %[1]s", id)
+			return call.Errorf(call.Conflict, "job %s is not waiting; see: dominion job show %[1]s", id)
 		}
 	}
 	if err := jm.Storage.SteerRollout(ctx, c, "job.resume", id, "", confirmed); err != nil {

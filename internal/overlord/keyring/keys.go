@@ -117,7 +117,7 @@ func (k *Keys) readPair(keyFile, certFile string) (crypto.Signer, *x509.Certific
 	kb, err := k.dir.ReadFile(keyFile)
 	cb, cerr := k.dir.ReadFile(certFile)
 	if missing := errors.Is(err, fs.ErrNotExist); missing != errors.Is(cerr, fs.ErrNotExist) {
-		return nil, nil, fmt.Errorf("%w: one of %s and %s is missing; restore it from back-up", errHalf, keyFile, certFile)
+		return nil, nil, fmt.Errorf("%w: one of %s and %s is missing; restore it from backup", errHalf, keyFile, certFile)
 	}
 	if err = errors.Join(err, cerr); err != nil {
 		return nil, nil, err
@@ -174,7 +174,7 @@ func (k *Keys) loadLogKey() error {
 	}
 	ed, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return fmt.Errorf("read %s: a %T is no Ed25519 key", statedir.LogKey, key)
+		return fmt.Errorf("read %s: a %T is not an Ed25519 key", statedir.LogKey, key)
 	}
 	k.LogKey = ed
 	return nil

@@ -58,7 +58,7 @@ func (k *Keys) loadSubCerts() error {
 		}
 	}
 	if !k.Sub.TLS.PublicKey.Equal(leaf[0].PublicKey) || !k.Sub.Issuing.PublicKey.Equal(issuing[0].PublicKey) {
-		return fmt.Errorf("%s or %s does not belong to its key; restore it from back-up", statedir.TLSCert, statedir.IssuingCert)
+		return fmt.Errorf("%s or %s does not belong to its key; restore it from backup", statedir.TLSCert, statedir.IssuingCert)
 	}
 	if err := pki.VerifyIssuing(root[0], issuing[0]); err != nil {
 		return fmt.Errorf("read %s: %w", statedir.IssuingCert, err)
@@ -125,9 +125,9 @@ func (k *Keys) CheckNewer(g pki.OverlordGrant, now time.Time) error {
 	due := firstDue(leaf, issuing, now, pki.RenewAt)
 	switch {
 	case before(g.Leaf, leaf) || before(g.Issuing, issuing):
-		return errors.New("the certificates that came end before those at hand")
+		return errors.New("the received certificates expire before the current ones")
 	case !now.Before(due) && !firstDue(g.Leaf, g.Issuing, now, pki.RenewAt).After(due):
-		return errors.New("the certificates that came are no fresher than those at hand")
+		return errors.New("the received certificates are not newer than the current ones")
 	}
 	return nil
 }

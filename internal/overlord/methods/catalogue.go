@@ -111,7 +111,7 @@ func (c *Catalogue) Arrived(s *session.Session) {
 			if err == nil {
 				return
 			}
-			c.Log.Warn("what a machine offers is not known", "machine", s.Peer().Name, "error", err)
+			c.Log.Warn("a machine's methods are not known", "machine", s.Peer().Name, "error", err)
 			if !errors.Is(err, errOfferLate) && call.CodeOf(err) != call.Busy {
 				return
 			}
@@ -219,7 +219,7 @@ func (c *Catalogue) pullOffer(ctx context.Context, s *session.Session, d offerDi
 		return call.Errorf(call.Invalid, "its offer cannot be read: %v", err)
 	}
 	if sha256.Sum256(r.Offer) != d {
-		return call.Errorf(call.Invalid, "its offer is not the one that it told of")
+		return call.Errorf(call.Invalid, "its offer is not the one that it announced")
 	}
 	parsed, err := module.ParseOffer(r.Offer)
 	if err != nil {

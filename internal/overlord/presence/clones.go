@@ -22,7 +22,7 @@ const (
 // So two sessions that keep answering belong to two agents. Both then stay open, so that the machines do
 // not keep evicting each other.
 func (w *Watcher) RetireSession(old, newer *session.Session) {
-	defer old.Close(call.Conflict, "a newer session of this machine takes its place")
+	defer old.Close(call.Conflict, "a newer session of this machine replaces it")
 	ctx, stop := context.WithTimeout(w.Life, cloneProbe)
 	defer stop()
 	key := pki.FingerprintOf(newer.PeerCert())

@@ -78,7 +78,7 @@ func (w *Watcher) CheckRefusals() {
 	now := time.Now()
 	most := w.Fleet.RefusedByMost(now)
 	if err := w.raiseFleetRefusal(w.Life, most); err != nil {
-		w.Log.Warn("event about refused orders not stored; that is tried again", "error", err)
+		w.Log.Warn("event about refused orders not stored; trying again", "error", err)
 	}
 	var news []store.Event
 	for i, s := range asked {
@@ -92,7 +92,7 @@ func (w *Watcher) CheckRefusals() {
 		return
 	}
 	if err := w.events.Raise(w.Life, news); err != nil {
-		w.Log.Warn("events about refused orders not stored; that is tried again", "error", err)
+		w.Log.Warn("events about refused orders not stored; trying again", "error", err)
 		return
 	}
 	for _, e := range news {

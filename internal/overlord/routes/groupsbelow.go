@@ -116,7 +116,7 @@ func (rt *Router) askGroups(ctx context.Context, hops []string, args session.Gro
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				rt.Log.Warn("a sub-overlord did not say who is in its groups", "machine", hop, "error", err)
+				rt.Log.Warn("a sub-overlord did not report the members of its groups", "machine", hop, "error", err)
 				silent = append(silent, hop)
 				return nil
 			}
@@ -154,16 +154,16 @@ func decodeGroups(b []byte) (session.GroupsResult, error) {
 
 func checkGroups(r session.GroupsResult, depth int) error {
 	if depth > call.MaxHops {
-		return fmt.Errorf("%w: more than %d overlords below each other", errGroups, call.MaxHops)
+		return fmt.Errorf("%w: more than %d levels of overlords", errGroups, call.MaxHops)
 	}
 	for name := range r.Groups {
 		if low, err := target.GroupRef(name); err != nil || low != name {
-			return fmt.Errorf("%w: %.80q is no group", errGroups, name)
+			return fmt.Errorf("%w: %.80q is not a group", errGroups, name)
 		}
 	}
 	for hop, below := range r.Below {
 		if low, err := call.ParseName(hop); err != nil || low != hop {
-			return fmt.Errorf("%w: %.80q is no overlord", errGroups, hop)
+			return fmt.Errorf("%w: %.80q is not an overlord", errGroups, hop)
 		}
 		if err := checkGroups(below, depth+1); err != nil {
 			return err
@@ -251,7 +251,7 @@ func (g *groupsFinder) take(asked []string, at delegation.Path, r session.Groups
 		err = g.takeMatch(at, r.Match, room)
 	}
 	if err != nil {
-		g.rt.Log.Warn("a sub-overlord did not say who is in its groups", "machine", at.String(), "error", err)
+		g.rt.Log.Warn("a sub-overlord did not report the members of its groups", "machine", at.String(), "error", err)
 		g.mute[at[len(at)-1]] = true
 	}
 	for _, hop := range slices.Sorted(maps.Keys(r.Below)) {

@@ -88,7 +88,7 @@ func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRe
 		return err
 	}
 	if !rt.building.TryLock() {
-		return call.Errorf(call.Conflict, "the map is being built at this moment; ask again when that is done")
+		return call.Errorf(call.Conflict, "the map is being built; try again when that is done")
 	}
 	defer rt.building.Unlock()
 	b := &mapBuild{rt: rt, req: r.Msg, out: out}
@@ -100,7 +100,7 @@ func (rt *Router) Build(ctx context.Context, r *connect.Request[apipb.BuildMapRe
 		go func() { // ends with the build
 			select {
 			case <-rt.Stopping:
-				cancel(call.Errorf(call.Unavailable, "the overlord stops; the map stays as it was"))
+				cancel(call.Errorf(call.Unavailable, "the overlord is stopping; the map stays as it was"))
 			case <-over:
 			}
 		}()
@@ -151,7 +151,7 @@ func (b *mapBuild) run(ctx context.Context, c caller.Caller) (*apipb.FleetMap, e
 	}
 	pb := apimap.Encode(m, conflicts...)
 	for _, conflict := range pb.Conflicts {
-		b.say(false, "%s is the name of machines with different keys, and is not routed", conflict.Name)
+		b.say(false, "machines with different keys share the name %s, so it is not routed", conflict.Name)
 	}
 	return pb, b.finish(ctx, c, m, pb)
 }
@@ -261,6 +261,6 @@ func (rt *Router) LoadStoredMap(ctx context.Context) error {
 	if here, err := rt.readBuildFindings(); err == nil && here.GetBuiltMs() == built.GetBuiltMs() {
 		return nil // same build; keep any later edits to the file
 	}
-	rt.Log.Info("the map is that of another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
+	rt.Log.Info("the map comes from another host of this overlord", "built", time.UnixMilli(built.GetBuiltMs()).UTC().Format(time.RFC3339))
 	return rt.writeMap(m, built.GetMap(), found)
 }

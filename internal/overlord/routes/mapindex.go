@@ -80,7 +80,7 @@ func (rt *Router) fleetIndex() (*delegation.Index, error) {
 }
 
 func errNoMap() error {
-	return call.Errorf(call.NotFound, "this overlord has no map of what is below it yet; make one with: dominion map build")
+	return call.Errorf(call.NotFound, "this overlord has no map yet; make one with: dominion map build")
 }
 
 // indexOf returns the index of a map that came with a request, or fleetIndex if text is empty.
@@ -168,7 +168,7 @@ func (rt *Router) readBuildFindings() (*apipb.MapResponse, error) {
 		return out, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read what the map's building found: %w", err)
+		return nil, fmt.Errorf("read the findings of the map's build: %w", err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, maxMapFound))
@@ -176,7 +176,7 @@ func (rt *Router) readBuildFindings() (*apipb.MapResponse, error) {
 		err = proto.Unmarshal(b, out)
 	}
 	if err != nil {
-		return nil, call.Errorf(call.Failed, "read %s: %v; build the map anew: dominion map build", rt.mapFoundPath(), err)
+		return nil, call.Errorf(call.Failed, "read %s: %v; rebuild the map: dominion map build", rt.mapFoundPath(), err)
 	}
 	return out, nil
 }

@@ -113,7 +113,7 @@ func (rt *Router) mapFrom(ctx context.Context, in session.MapArgs) (session.MapR
 		return session.MapResult{}, call.Errorf(call.Invalid, "path: %v", err)
 	}
 	if !rt.Fleet.IsSub(hop) {
-		return session.MapResult{}, call.Errorf(call.NotFound, "%s is no sub-overlord of overlord/%s", hop, rt.Config.Name)
+		return session.MapResult{}, call.Errorf(call.NotFound, "%s is not a sub-overlord of overlord/%s", hop, rt.Config.Name)
 	}
 	if rt.Fleet.Session(hop) == nil {
 		return session.MapResult{}, call.Errorf(call.NoSession, "%s has no session with overlord/%s: %s", hop, rt.Config.Name, truncate.Bytes(rt.Fleet.WhyAway(hop), maxWhy))

@@ -93,7 +93,7 @@ func TestMatchBelow(t *testing.T) {
 		{args: `{"where":"\"none\" in groups"}`},
 		{args: `{"where":"facts.nosuch == 1"}`, problem: "there is no fact"},
 		{args: `{"where":"\"top\" in groups", "members":{"top":"web*"}}`, problem: "members"},
-		{args: `{"where":"\"no such\" in groups"}`, problem: "blank"},
+		{args: `{"where":"\"no such\" in groups"}`, problem: "a space"},
 		{args: `{"where":"\"a\" in groups || \"b\" in groups", "members":{"a":"a[1-700000]", "b":"b[1-700000]"}}`, problem: "are more than"},
 	} {
 		got, err := o.GroupsBelow(t.Context(), []byte(tt.args))

@@ -14,7 +14,7 @@ import (
 func (rt *Router) ScopeBelow(req *fleetpb.Delegate, count int) (job.Whom, *job.Scope, error) {
 	ways, err := proto.Marshal(&fleetpb.Delegate{Reach: req.Reach, Via: req.Via})
 	if err != nil {
-		return job.Whom{}, nil, call.Errorf(call.Invalid, "the ways cannot be read: %v", err)
+		return job.Whom{}, nil, call.Errorf(call.Invalid, "the routes cannot be read: %v", err)
 	}
 	return rt.scopes.of(scopeKey{names: req.Names, reach: string(ways)}, func() (job.Whom, error) {
 		names, err := target.Unfold(req.Names)

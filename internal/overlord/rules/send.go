@@ -136,7 +136,7 @@ type rulesSent struct{ k *Keeper }
 // Result implements session.Waiter.
 func (w rulesSent) Result(s *session.Session, _ uint64, body []byte) {
 	if why := fleet.ResultError(body); why != "" {
-		w.k.Log.Warn("a minion does not take its rules", "machine", s.Peer().Name, "why", why)
+		w.k.Log.Warn("a minion does not accept its rules", "machine", s.Peer().Name, "why", why)
 	}
 }
 

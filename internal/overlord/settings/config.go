@@ -258,7 +258,7 @@ func (c Config) WithDefaults() (Config, error) {
 		return c, err
 	}
 	if host, _, _ := net.SplitHostPort(c.MetricsListen); c.MetricsListen != "" && !loopback(host) {
-		return c, fmt.Errorf("metrics_listen: %q is not a loopback address; elsewhere /metrics is on the API, for operators", c.MetricsListen)
+		return c, fmt.Errorf("metrics_listen: %q is not a loopback address; from elsewhere, operators can read /metrics on the API", c.MetricsListen)
 	}
 	c.Names = slices.Clone(c.Names)
 	for i, n := range c.Names {
@@ -316,7 +316,7 @@ func (c *Config) checkParent() error {
 		key, to = "join", &c.Join
 	case c.Parent == "":
 		if c.Pin != "" || c.TokenFile != "" {
-			return fmt.Errorf("pin, token_file: they are for an overlord with a parent, or one that joins another; give its address too")
+			return fmt.Errorf("pin, token_file: they need parent or join; give that address too")
 		}
 		return nil
 	}
@@ -373,7 +373,7 @@ func loopback(host string) bool {
 // and the audit log is signed with it.
 func (c *Config) KeepName(first string) error {
 	if first != "" && first != c.Name && !c.hostNamed {
-		return fmt.Errorf("name: this overlord is %q since its first start and its minions believe no other; it cannot become %q", first, c.Name)
+		return fmt.Errorf("name: this overlord has been %q since its first start, and its minions accept no other name; it cannot become %q", first, c.Name)
 	}
 	c.Name = cmp.Or(first, c.Name)
 	return nil

@@ -25,8 +25,8 @@ func TestSettleParent(t *testing.T) {
 		{Config{Parent: "top", Pin: "x"}, "pin: not a pin"},
 		{Config{Parent: "a b", Pin: noPin}, "is not host:port"},
 		{Config{Parent: ":7", Pin: noPin}, "is not host:port"},
-		{Config{Pin: noPin}, "give its address too"},
-		{Config{TokenFile: "f"}, "give its address too"},
+		{Config{Pin: noPin}, "give that address too"},
+		{Config{TokenFile: "f"}, "give that address too"},
 		{Config{Confd: minion.Confd{Listen: "a b"}}, "confd: listen:"},
 	} {
 		c := tt.cfg

@@ -172,7 +172,7 @@ func (c *ProvisionConfig) ApprovalRules() ([]provision.Rule, error) {
 	out := make([]provision.Rule, len(c.Approve))
 	for i, r := range c.Approve {
 		if r == (ApproveRule{}) {
-			return nil, fmt.Errorf("provision.approve: rule %d is empty; to approve every node say approve: all", i+1)
+			return nil, fmt.Errorf("provision.approve: rule %d is empty; to approve every node, write approve: all", i+1)
 		}
 		if _, err := path.Match(strings.ToUpper(r.MAC), ""); err != nil {
 			return nil, fmt.Errorf("provision.approve: rule %d: mac: %q is not a glob", i+1, r.MAC)
@@ -226,7 +226,7 @@ func realPath(p string) (string, error) {
 		return real, err
 	}
 	if _, lerr := os.Lstat(p); lerr == nil {
-		return "", fmt.Errorf("%s is a symbolic link that leads nowhere", p)
+		return "", fmt.Errorf("%s is a dangling symbolic link", p)
 	}
 	up, err := realPath(filepath.Dir(p))
 	return filepath.Join(up, filepath.Base(p)), err

@@ -25,7 +25,7 @@ func TestProvisionConfig(t *testing.T) {
 		"provision: {legacy_listen: '98765'}":                         "provision.legacy_listen: ",
 		"provision: {names: node}":                                    "provision.names: ",
 		"provision: {approve: some}":                                  `overlord.yaml:1: key "approve": "some" is neither all`,
-		"provision: {approve: [{}]}":                                  "to approve every node say approve: all",
+		"provision: {approve: [{}]}":                                  "to approve every node, write approve: all",
 		"provision: {approve: [{mac: '52:[54'}]}":                     "is not a glob",
 		"provision: {approve: [{network: 10.0.0.1}]}":                 "is not a network",
 		"provision:\n  approve:\n    - {mac: '*'}\n    - {nets: x}\n": `overlord.yaml:4: key "nets": unknown`,

@@ -45,7 +45,7 @@ func (c *RetentionConfig) check() error {
 	case limited && results == 0:
 		return errors.New("retention: the audit log vouches for results, so it can't be limited while results are kept for ever")
 	case c.Audit > 0 && time.Duration(c.Audit) < results:
-		return fmt.Errorf("retention: audit: %s is less than the %s of results, which need the records that vouch for them", time.Duration(c.Audit), results)
+		return fmt.Errorf("retention: audit: %s is less than the %s of results; results need their audit records", time.Duration(c.Audit), results)
 	}
 	return nil
 }

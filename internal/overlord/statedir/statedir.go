@@ -37,10 +37,10 @@ func RequireFresh(dir *pki.Dir, flag string) error {
 	for _, name := range []string{RootKey, RootCert, IssuingKey, TLSKey, TLSCert, LogKey, Store} {
 		switch _, err := dir.Root().Stat(name); {
 		case err == nil:
-			return fmt.Errorf("%[1]s: the state directory %[2]s holds an overlord of its own already (%[3]s); --%[1]s is for a fresh one: give another with --state, or start without --%[1]s",
+			return fmt.Errorf("%[1]s: the state directory %[2]s already holds an overlord (%[3]s); --%[1]s needs a fresh one: give another with --state, or start without --%[1]s",
 				flag, dir.Path(), name)
 		case !errors.Is(err, fs.ErrNotExist):
-			return fmt.Errorf("look into the state directory: %w", err)
+			return fmt.Errorf("read the state directory: %w", err)
 		}
 	}
 	return nil

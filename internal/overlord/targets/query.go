@@ -239,7 +239,7 @@ func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[strin
 // cannot be evaluated. members holds the groups that the condition names.
 func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (fit, unjudged []string, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
-		call.Errorf(call.TooMany, "--where: judging %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
+		call.Errorf(call.TooMany, "--where: checking %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
 	defer cancel()
 	groups, err := tr.groupsByMachine(ctx, cond, names, members)
 	if err != nil {

@@ -161,7 +161,7 @@ func (l *Link) takeDelegated(ctx context.Context, parent string, p *job.Plan, ca
 		r, j, err := l.Jobs.Find(ctx, p.ID.String())
 		switch {
 		case err == nil && !jobs.IsFromParent(r, j):
-			return nil, j, nil, call.Errorf(call.Conflict, "the order was given to overlord/%s itself, and is no affair of overlord/%s", l.Config.Name, parent)
+			return nil, j, nil, call.Errorf(call.Conflict, "the order was given to overlord/%s itself, and does not concern overlord/%s", l.Config.Name, parent)
 		case r != nil && slices.Equal(r.Run.Plan.Machines(), p.Machines()), r == nil && err == nil && j.Names == folded:
 			return r, j, nil, nil
 		case err == nil: // the order also came by another route, for other machines

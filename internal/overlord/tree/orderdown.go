@@ -101,7 +101,7 @@ func decodeOrder(b []byte) (*fleetpb.Delegate, error) {
 
 var (
 	errTooMany    = errors.New("more sub-overlords than there can be")
-	errUnreadable = errors.New("it is no message")
+	errUnreadable = errors.New("it is not a message")
 )
 
 // Fields of an order that take much more memory when decoded than on the wire.
@@ -170,11 +170,11 @@ func eachMessage(b []byte, f func(field protowire.Number, part []byte) error) er
 // checkWay checks the route that an order came by, and that it is addressed to this overlord.
 func (l *Link) checkWay(parent string, req *fleetpb.Delegate) error {
 	if len(req.Via) == 0 || len(req.Via) > call.MaxHops || slices.Contains(req.Via, l.Config.Name) {
-		return call.Errorf(call.Invalid, "the order came through %d overlords, or in a circle", len(req.Via))
+		return call.Errorf(call.Invalid, "the order came through %d overlords, or in a loop", len(req.Via))
 	}
 	for _, name := range req.Via {
 		if n, err := call.ParseName(name); err != nil || n != name {
-			return call.Errorf(call.Invalid, "the order came through %.80q, which is no overlord's name", name)
+			return call.Errorf(call.Invalid, "the order came through %.80q, which is not an overlord's name", name)
 		}
 	}
 	if last := req.Via[len(req.Via)-1]; last != parent {

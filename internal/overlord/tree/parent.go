@@ -25,7 +25,7 @@ func (l *Link) subRequest() (pki.OverlordRequest, error) {
 // Enrol gets this sub-overlord's certificates from its parent, unless it has them. It has no timeout.
 func (l *Link) Enrol(ctx context.Context) error {
 	if len(l.Config.Names) > 0 {
-		l.Log.Warn("the certificate of a sub-overlord has its name alone; names: of the configuration do nothing", "name", l.Config.Name)
+		l.Log.Warn("the certificate of a sub-overlord has only its name; names: in the configuration is ignored", "name", l.Config.Name)
 	}
 	if l.Keys.RootCert == nil {
 		if err := l.enrolWithParent(ctx); err != nil {

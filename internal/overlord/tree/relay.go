@@ -59,7 +59,7 @@ func (p *relayLimit) take(now time.Time, most float64) bool {
 func (l *Link) mayRelay(peer string) error {
 	now := time.Now()
 	if !l.Fleet.AllowRequest(peer, now) || !l.relayed.take(now, passBelow) {
-		return call.Errorf(call.Busy, "too much is passed on by overlord/%s at this moment", l.Config.Name)
+		return call.Errorf(call.Busy, "overlord/%s is relaying too much at the moment", l.Config.Name)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ func (l *Link) GrantRelay() func(context.Context, enrol.Request) (enrol.Decision
 // relay passes a request on to the parent. GrantBelow has already counted one that came over a session.
 func (l *Link) relay(ctx context.Context, req enrol.Request) (enrol.Decision, error) {
 	if len(req.Via) == 0 && !req.Renew && !l.relayed.take(time.Now(), passStrangers) {
-		return enrol.Decision{}, call.Errorf(call.Busy, "too many overlords ask for certificates through this one at this moment")
+		return enrol.Decision{}, call.Errorf(call.Busy, "too many overlords ask for certificates through this one at the moment")
 	}
 	from := req.From
 	if len(req.Via) == 0 {
@@ -95,7 +95,7 @@ func (l *Link) askGrant(ctx context.Context, args session.GrantArgs) (enrol.Deci
 	var out session.GrantResult
 	if err := l.Parent.Agent.Ask(ctx, session.MethodGrant, args, &out); err != nil {
 		if call.CodeOf(err) == call.NoSession {
-			return enrol.Decision{}, call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at this moment; the root's key is above it", l.Config.Name, l.Parent.Name)
+			return enrol.Decision{}, call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment; the root's key is above it", l.Config.Name, l.Parent.Name)
 		}
 		return enrol.Decision{}, err
 	}
@@ -127,7 +127,7 @@ func (l *Link) GrantBelow(ctx context.Context, s *session.Session, args []byte) 
 	}
 	via := append(slices.Clone(in.Via), peer.Name)
 	if len(via) > session.MaxVia || slices.Contains(via, l.Config.Name) {
-		return nil, call.Errorf(call.Invalid, "the request went through %d overlords, or in a circle", len(via))
+		return nil, call.Errorf(call.Invalid, "the request went through %d overlords, or in a loop", len(via))
 	}
 	if in.Renew && len(in.Via) == 0 && ownRequest(peer, in.CSR) {
 		via = nil

@@ -62,7 +62,7 @@ func (l *Link) askRecover(ctx context.Context, args session.RecoverArgs) (out se
 	defer cancel()
 	err = l.Parent.Agent.Ask(ctx, session.MethodRecover, args, &out)
 	if call.CodeOf(err) == call.NoSession {
-		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at this moment, and the root's key, which explains a restored log, is above it", l.Config.Name, l.Parent.Name)
+		err = call.Errorf(call.Unavailable, "overlord/%s has no session with its parent overlord/%s at the moment, and the root's key, which explains a restored log, is above it", l.Config.Name, l.Parent.Name)
 	}
 	return out, err
 }

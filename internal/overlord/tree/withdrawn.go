@@ -30,12 +30,12 @@ func (l *Link) cancelEndedOrders() {
 		err := l.Parent.Agent.Ask(ctx, session.MethodOrders, args, &out)
 		cancel()
 		if err != nil { // the next session asks again; an older parent lacks the method
-			l.Log.Debug("not known which orders are over", "parent", l.Parent.Name, "error", err)
+			l.Log.Debug("unknown which orders have ended", "parent", l.Parent.Name, "error", err)
 			return
 		}
 		for _, r := range page {
 			if slices.Contains(out.Over, r.Run.Plan.Order.Job.String()) {
-				l.Log.Info("order withdrawn: it is over at the parent", "job", r.Run.Plan.ID.String(), "parent", l.Parent.Name)
+				l.Log.Info("order withdrawn: it has ended at the parent", "job", r.Run.Plan.ID.String(), "parent", l.Parent.Name)
 				l.Jobs.Withdraw(r, l.Parent.Name)
 			}
 		}

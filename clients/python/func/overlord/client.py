@@ -234,7 +234,7 @@ def _poll(
     while True:
         code, values = overlord.job_status(job_id)
         if code == jobthing.JOB_ID_LOST_IN_SPACE:
-            raise Func_Client_Exception(f"nobody knows the job {job_id}")
+            raise Func_Client_Exception(f"there is no job {job_id}")
         if partial_func and (fresh := {name: value for name, value in values.items() if name not in seen}):
             partial_func(fresh)
         seen = values
