@@ -40,6 +40,7 @@ type App struct {
 	Context  string
 	Output   string
 	csv      bool // Output is json, and the document is written as CSV
+	quiet    bool // --quiet: machines that answered are not shown
 }
 
 // NewApp returns one run of a program, with its standard streams and its environment.
@@ -163,5 +164,5 @@ func (a *App) checkWords(cmd *cobra.Command, args []string) error {
 	if err := checkPastedWords(args, cmd.ArgsLenAtDash()); err != nil {
 		return cmd.FlagErrorFunc()(cmd, err)
 	}
-	return a.checkOutput()
+	return cmp.Or(a.checkQuiet(cmd), a.checkOutput())
 }

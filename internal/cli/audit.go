@@ -16,13 +16,15 @@ import (
 )
 
 func (a *App) auditCmd() *cobra.Command {
-	return ParentCommand("audit", "Read and verify who did what",
-		`Every order, denial, enrolment, revocation and group of results is a record of a
-Merkle log that cannot be rewritten unnoticed: its signed checkpoints are kept by
-the overlord outside its database, by every minion, and by everyone who runs
-audit verify.`,
-		`  dominion audit list --limit 20
+	return ParentCommand("audit", "Read and verify the audit log",
+		`The audit log records every order, result, denial, enrolment and revocation. It
+is a Merkle tree, so any change shows. The overlord, every minion and everyone
+who runs audit verify keep its signed checkpoints.`,
+		`  # Show the newest records
+  dominion audit list --limit 20
+  # Show one record
   dominion audit show 17
+  # Check the log against the machines' own logs
   dominion audit verify --fleet`,
 		a.auditListCmd(), a.auditShowCmd(), a.auditVerifyCmd(), a.auditRedactCmd(), a.auditRecoverCmd())
 }
@@ -33,16 +35,23 @@ func (a *App) auditListCmd() *cobra.Command {
 	var cursor string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the records",
-		Long: `List shows the newest records, or from an index on with --from. -o json and jsonl
-are a complete export: "leaf" holds the bytes that the log hashes, in base64. Records
-whose content is not kept any more are one line together.
+		Long: `List shows the newest records, or those from an index on with --from. Records
+whose content has been removed are summed up in one line.
 
---follow prints records as they come, and waits for an overlord that restarts. With
---cursor it begins at the first record, or behind the last one that it printed before.`,
-		Example: `  dominion audit list --limit 20
+-o json and -o jsonl are a complete export. The key "leaf" holds the hashed
+bytes, in base64.
+
+--follow prints new records, and reconnects if the overlord restarts. With
+--cursor it starts after the last record that it printed, or at the first one.`,
+		Example: `  # Show the newest records
+  dominion audit list --limit 20
+  # Find out who restarted web7
   dominion audit list --machine web7 --grep reboot
+  # Show what alice did to services this week
   dominion audit list --operator alice --method service --since 7d
+  # Feed a log collector
   dominion audit list --follow --cursor /var/lib/audit.cursor -o jsonl
+  # Export the whole log
   dominion audit list --from 0 --limit 0 -o jsonl > audit.jsonl`,
 		Args: Args(0, 0, "flags only"),
 	}
@@ -69,14 +78,14 @@ whose content is not kept any more are one line together.
 		return a.auditList(ctx, conn, req)
 	})
 	f := cmd.Flags()
-	f.Uint64Var(&req.From, "from", 0, "begin at the record with this `INDEX`")
-	f.Uint64Var(&req.Limit, "limit", 50, "at most `N` records; 0: all")
+	f.Uint64Var(&req.From, "from", 0, "start at the record with this `INDEX` (default: show the newest)")
+	f.Uint64Var(&req.Limit, "limit", 50, "show at most `N` records; 0: all")
 	f.StringVar(&req.Action, "action", "", "only this `ACTION`, such as order, results, denied, enrolled")
-	f.StringVar(&req.Actor, "actor", "", "only what this `ACTOR` did, such as operator/alice")
-	f.StringVar(&req.Subject, "subject", "", "only what is about this `SUBJECT`: a job, a machine, a token")
-	f.StringVar(&search.operator, "operator", "", "only what the operator `NAME` did")
-	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with records as they come, until Ctrl-C")
-	f.StringVar(&cursor, "cursor", "", "with --follow: `FILE` that keeps the index of the next record")
+	f.StringVar(&req.Actor, "actor", "", "only records of this `ACTOR`, such as operator/alice")
+	f.StringVar(&req.Subject, "subject", "", "only records about this `SUBJECT`: a job, a machine or a token")
+	f.StringVar(&search.operator, "operator", "", "only records of the operator `NAME`")
+	f.BoolVarP(&req.Follow, "follow", "f", false, "print new records as they come, until Ctrl-C")
+	f.StringVar(&cursor, "cursor", "", "with --follow: keep the index of the next record in `FILE`")
 	refuseRepeats(f, "action", "actor", "subject", "operator")
 	a.CompleteFlag(cmd, "operator", operatorNames)
 	search.register(a, cmd)
@@ -116,9 +125,12 @@ func (a *App) auditList(ctx context.Context, conn *client.Conn, req *apipb.Audit
 
 func (a *App) auditShowCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "show INDEX | JOB", Short: "Show one record, or all of a job",
-		Example: "  dominion audit show 17\n  dominion audit show 0199f1a2-7c3e-7def-8123-456789abcdef",
-		Args:    Args(1, 1, "a record's index or a job's id"),
+		Use: "show INDEX | JOB", Short: "Show one record, or all records of a job",
+		Example: `  # Show record 17
+  dominion audit show 17
+  # Show all records of a job
+  dominion audit show 0199f1a2-7c3e-7def-8123-456789abcdef`,
+		Args: Args(1, 1, "a record's index or a job's id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req := &apipb.AuditListRequest{}
 			if id, err := call.ParseJobID(words[0]); err == nil {
@@ -206,19 +218,23 @@ func (a *App) auditRecoverCmd() *cobra.Command {
 		file    string
 	)
 	cmd := &cobra.Command{
-		Use: "recover", Short: "Accept a log that was restored from a back-up",
-		Long: `Recover is for after an honest restore of the overlord's store from a back-up:
-minions have seen a longer log and refuse the overlord until it is explained.
+		Use: "recover", Short: "Accept a log that was restored from a backup",
+		Long: `Run recover after you have restored the overlord's store from a backup. Minions
+have seen a longer log, and refuse the overlord's orders until then.
 
-It appends a statement, signed by the root key, that names the checkpoint which
-is given up and begins a new epoch; it stays in the log for ever. Only root on the
-overlord's host may do it. Without --confirm it only says what would be given up.
+It adds a permanent statement, signed by the root key, that names the abandoned
+checkpoint and starts a new epoch. Only root on the overlord's host may run it.
+Without --confirm it only shows what would be abandoned.
 
-The log of a sub-overlord is explained by the overlord that holds the root's key, to
-which the request is passed up: that takes a token made there with
-dominion token create --role overlord --name NAME, given in a file or DOMINION_TOKEN.`,
-		Example: "  dominion audit recover\n  dominion audit recover --confirm\n  dominion audit recover --confirm --token-file token",
-		Args:    Args(0, 0, "flags only"),
+A sub-overlord also needs a token from the overlord that holds the root key:
+  dominion token create --role overlord --name NAME`,
+		Example: `  # Show what would be abandoned
+  dominion audit recover
+  # Accept the restored log
+  dominion audit recover --confirm
+  # Do the same on a sub-overlord
+  dominion audit recover --confirm --token-file token`,
+		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		req := &apipb.AuditRecoverRequest{Confirm: confirm}
@@ -238,27 +254,28 @@ dominion token create --role overlord --name NAME, given in a file or DOMINION_T
 				"epoch": m.GetEpoch(), "abandoned_size": m.GetAbandonedSize(), "restored_size": m.GetRestoredSize(), "done": m.GetDone(),
 			})
 		}
-		what := fmt.Sprintf("checkpoint of %d records, given up for the log of %d records that is here: epoch %d",
+		what := fmt.Sprintf("checkpoint of %d records abandoned for the restored log of %d records: epoch %d",
 			m.GetAbandonedSize(), m.GetRestoredSize(), m.GetEpoch())
 		if m.GetDone() {
 			return a.Text("recovered: %s\n", what)
 		}
 		return a.Text("would be recovered: %s\nto do it: dominion audit recover --confirm\n", what)
 	})
-	cmd.Flags().BoolVar(&confirm, "confirm", false, "do it")
-	cmd.Flags().StringVar(&file, "token-file", "", "`FILE` with a token of role overlord, or - for standard input (or DOMINION_TOKEN); at a sub-overlord")
+	cmd.Flags().BoolVar(&confirm, "confirm", false, "write the statement")
+	cmd.Flags().StringVar(&file, "token-file", "", "on a sub-overlord: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
 	return cmd
 }
 
 func (a *App) auditRedactCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "redact INDEX | JOB",
-		Short: "Remove an order's readable line that holds a secret",
+		Short: "Remove a leaked secret from an order's record",
 		Long: `Redact removes the readable line and the comment of an order from this overlord, and
 records that. The log still verifies. Machines, sub-overlords and backups keep their
 copies, so change the secret too.`,
-		Example: "  dominion audit redact 17",
-		Args:    Args(1, 1, "a record's index or a job's id"),
+		Example: `  # Remove the line of record 17
+  dominion audit redact 17`,
+		Args: Args(1, 1, "a record's index or a job's id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			index, err := strconv.ParseUint(words[0], 10, 63)
 			if err != nil {

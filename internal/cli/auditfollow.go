@@ -24,7 +24,7 @@ type auditFollower struct {
 
 func (a *App) auditFollow(ctx context.Context, req *apipb.AuditListRequest, cursor string) (err error) {
 	if a.Output == outJSON {
-		return Usagef("-o json and csv are one document, which never ends here; use -o jsonl")
+		return Usagef("--follow never ends, so it cannot print one document; use -o jsonl")
 	}
 	f := &auditFollower{follower: follower{a: a, name: "dominion audit list"}, req: req}
 	if cursor != "" {
@@ -37,7 +37,7 @@ func (a *App) auditFollow(ctx context.Context, req *apipb.AuditListRequest, curs
 			req.From, err = strconv.ParseUint(text, 10, 63)
 		}
 		if err != nil {
-			return Usagef("--cursor %s holds no index of a record; name a new file", cursor)
+			return Usagef("--cursor %s does not hold a record's index; name a new file", cursor)
 		}
 		req.Newest = false
 	}

@@ -15,35 +15,30 @@ import (
 	"dominion/module"
 )
 
-const callLong = `Call orders one method of every machine that TARGET names, and shows equal
-answers once, with all machines that gave them.
+const callLong = `Call runs a method on machines. Equal answers are shown once, with their
+machines. Lists of objects become tables.
 
-A word is the value of the method's next field, unless it begins with the name
-of one of its fields and "=". The arguments are checked before anything is sent;
-dominion modules MODULE.METHOD shows what a method takes.
-
-` + fieldFilesHelp + `
+Give arguments as name=value, or as plain values in the order of the method's
+fields. dominion modules lists the methods, and the fields of one method. For a
+field of type bytes and for a secret field, name=@FILE reads a local file,
+name=@- reads standard input, and name=@@x means @x.
 
 ` + targetHelp + `
 
-` + viewHelp + `
-
-Ctrl-C cancels what has not started and waits for the rest; twice leaves at once.
-When the connection to the overlord breaks the job goes on there, and so does
-this command as soon as it can; dominion job watch shows a job again.
-
-A method that destroys, or changes many machines (more than 100 unless the
-overlord is configured otherwise), wants the number of machines typed on a
-terminal, and --yes-count N elsewhere.
+` + confirmHelp + `
 
 ` + rolloutHelp + `
 
-With --delegate TARGET names machines of the map (dominion map), below any number of
-sub-overlords, and no others; groups are those of all overlords in it.
+Ctrl-C cancels the job and waits for its end; a second Ctrl-C exits at once.
+If the connection breaks, the job continues and this command reconnects.
 
-With -o jsonl each machine is one line, {"machine", "status", "reason",
-"result"}, and the counts go to standard error; with -o json all is one
-document, {"job", "method", "counts", "results"}.`
+-o jsonl prints {"machine", "status", "reason", "result"} for each machine.
+-o json prints one document, {"job", "method", "counts", "results"}.
+For the statuses, see: dominion help statuses`
+
+const confirmHelp = `You must confirm the number of machines for a destructive method, and for a
+change on more than 100 machines (guard in overlord.yaml). Type the number, or
+give --yes-count N.`
 
 func (a *App) callCmd() *cobra.Command {
 	var (
@@ -55,21 +50,22 @@ func (a *App) callCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "call TARGET MODULE.METHOD [VALUE | name=value]...",
-		Short: "Call a method on machines",
+		Short: "Call a method on machines, such as service.restart",
 		Long:  callLong,
-		Example: `  dominion call '*' test.ping
-  dominion call 'web[01-20]' test.echo 'hello there'
-  dominion call '@db' test.add a=1 b=2 -o jsonl
-  dominion call 'web*' -x web07 test.sleep 10 --timeout 5s
-  dominion call web1 backups.prune dir=/srv/backup keep=7 --live
+		Example: `  # Check that all machines take orders
+  dominion call '*' test.ping
+  # Show a service's state
+  dominion call 'web[01-20]' service.status nginx
+  # Find file systems that are over 90% full
   dominion call '*' disk.usage over=90
-  dominion call '@web' service.restart nginx --batch 10% --max-failures 1 --comment 'ticket 123'
-  dominion call '*' test.ping --wait-for 24h --async
-  dominion call --delegate 'web*' test.ping
-  dominion call '*' facts.all --where 'facts.os == "debian" && facts.memory_gb >= 64'
-  dominion call '*' test.ping --sample 10% --seed 7
-  dominion call '*' test.ping --rerun 0c52a1
-  echo '{"text": "from a file"}' | dominion call web1 test.echo --args -`,
+  # Restart a tenth of a group at a time
+  dominion call '@web' service.restart nginx --batch 10% --comment 'ticket 123'
+  # Include machines that return within a day
+  dominion call '*' package.upgrade openssl --wait-for 24h --async
+  # Get JSON from the Debian machines
+  dominion call '*' facts.all --where 'facts.os == "debian"' -o jsonl
+  # Read the arguments from a file
+  dominion call web1 test.echo --args @args.json`,
 		Args:              Args(2, -1, "a target and a method"),
 		ValidArgsFunction: a.completeCall,
 	}
@@ -95,12 +91,12 @@ func (a *App) callCmd() *cobra.Command {
 			})
 		})
 	})
-	flags.register(cmd, "how long the method may run, a `DURATION`; 0: no limit (default: the method's own)")
+	flags.register(cmd, "stop the method after `DURATION`; 0: no limit (default: the method's own)")
 	how.register(cmd)
 	how.stages.register(cmd)
 	view.register(cmd)
-	cmd.Flags().BoolVar(&live, "live", false, "show on standard error what the method writes while it runs")
-	cmd.Flags().StringVar(&raw, "args", "", "all arguments at once: `JSON`, @FILE, or - for standard input")
+	cmd.Flags().BoolVar(&live, "live", false, "show the method's output on standard error while it runs")
+	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	return cmd
 }
 

@@ -46,20 +46,27 @@ func certDocOf(c *apipb.Cert) certDoc {
 
 func (a *App) certCmd() *cobra.Command {
 	return ParentCommand("cert", "Sign, list and revoke certificates",
-		`A machine that has no token asks for its certificate and waits. Compare the
-fingerprint that cert pending shows with the one the machine prints, then sign.`,
-		`  dominion cert pending
+		`A machine without a token requests a certificate and waits. Compare the
+fingerprint in cert pending with the one that the machine prints, then sign.`,
+		`  # List the waiting machines
+  dominion cert pending
+  # Admit one
   dominion cert sign web1
+  # Lock it out again
   dominion cert revoke web1 --reason 'disk sold'`,
 		a.certPendingCmd(), a.certSignCmd(), a.certRejectCmd(), a.certListCmd(), a.certRevokeCmd())
 }
 
 func (a *App) certPendingCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "pending [NAME]", Short: "List the requests that wait",
-		Long:    "Pending lists the requests that wait for a signature, at most 7 days; NAME may be a glob.",
-		Example: "  dominion cert pending\n  dominion cert pending 'web*' -o json",
-		Args:    Args(0, 1, "at most one name"),
+		Use: "pending [NAME]", Short: "List the waiting certificate requests",
+		Long: `Pending lists the requests that wait for a signature. A request is kept for 7
+days. NAME may be a glob.`,
+		Example: `  # List all requests
+  dominion cert pending
+  # List some as JSON
+  dominion cert pending 'web*' -o json`,
+		Args: Args(0, 1, "at most one name"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req := &apipb.CertsRequest{PendingOnly: true}
 			if len(words) == 1 {
@@ -98,16 +105,20 @@ func (a *App) certSignCmd() *cobra.Command {
 		replace     bool
 	)
 	cmd := &cobra.Command{
-		Use: "sign NAME", Short: "Grant what a machine asked for",
-		Long: `Sign grants the certificate that NAME asked for; NAME may be a glob. When
-several keys ask for one name, --fingerprint tells which. A name that is in use
-needs --replace, which revokes the certificate it has now.
+		Use: "sign NAME", Short: "Sign a certificate request",
+		Long: `Sign grants the certificate that NAME requested. NAME may be a glob. If several
+keys request one name, choose with --fingerprint. If the name is in use,
+--replace revokes its current certificate.
 
-Operators and overlords are signed one at a time, as operator/NAME or
-overlord/NAME together with the fingerprint.`,
-		Example: `  dominion cert sign web1
+Sign operators and overlords one at a time, as operator/NAME or overlord/NAME,
+and give the fingerprint.`,
+		Example: `  # Admit a machine
+  dominion cert sign web1
+  # Admit all that match
   dominion cert sign 'web*'
+  # Admit a reinstalled machine
   dominion cert sign web1 --replace --fingerprint sha256:…
+  # Admit a sub-overlord
   dominion cert sign overlord/dc1 --fingerprint sha256:…`,
 		Args: Args(1, 1, "a name or a glob"),
 	}
@@ -122,8 +133,8 @@ overlord/NAME together with the fingerprint.`,
 		}
 		return a.names("signed", words[0], "request of", resp.Msg.GetSigned())
 	})
-	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "`FINGERPRINT` of the key that is meant, as cert pending shows it")
-	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the certificate that the name has now")
+	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "only the key with this `FINGERPRINT`, as cert pending shows it")
+	cmd.Flags().BoolVar(&replace, "replace", false, "revoke the name's current certificate")
 	return cmd
 }
 
@@ -146,10 +157,12 @@ func (a *App) names(done, asked, what string, names []string) error {
 func (a *App) certRejectCmd() *cobra.Command {
 	var fingerprint string
 	cmd := &cobra.Command{
-		Use: "reject NAME", Short: "Refuse what a machine asked for",
-		Long:    "Reject refuses the request of NAME, which may be a glob; the same key is told so when it asks again.",
-		Example: "  dominion cert reject web9",
-		Args:    Args(1, 1, "a name or a glob"),
+		Use: "reject NAME", Short: "Reject a certificate request",
+		Long: `Reject refuses the request of NAME, which may be a glob. The same key is refused
+when it asks again.`,
+		Example: `  # Turn a machine away
+  dominion cert reject web9`,
+		Args: Args(1, 1, "a name or a glob"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		resp, err := conn.Admin.RejectCert(ctx, connect.NewRequest(&apipb.RejectCertRequest{Name: words[0], Fingerprint: fingerprint}))
@@ -158,16 +171,19 @@ func (a *App) certRejectCmd() *cobra.Command {
 		}
 		return a.names("rejected", words[0], "request of", resp.Msg.GetRejected())
 	})
-	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "`FINGERPRINT` of the key that is meant, as cert pending shows it")
+	cmd.Flags().StringVar(&fingerprint, "fingerprint", "", "only the key with this `FINGERPRINT`, as cert pending shows it")
 	return cmd
 }
 
 func (a *App) certListCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [NAME]", Short: "List the certificates",
-		Long:    "List shows all certificates that were granted, revoked ones included; NAME may be a glob.",
-		Example: "  dominion cert list 'web*'\n  dominion cert list -o jsonl",
-		Args:    Args(0, 1, "at most one name"),
+		Long: "List shows all granted certificates, including revoked ones. NAME may be a glob.",
+		Example: `  # List the certificates of some machines
+  dominion cert list 'web*'
+  # List all as JSON lines
+  dominion cert list -o jsonl`,
+		Args: Args(0, 1, "at most one name"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			req := &apipb.CertsRequest{}
 			if len(words) == 1 {

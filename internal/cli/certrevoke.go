@@ -40,19 +40,27 @@ type revocationDoc struct {
 func (a *App) certRevokeCmd() *cobra.Command {
 	req, dry := &apipb.RevokeCertRequest{}, false
 	cmd := &cobra.Command{
-		Use: "revoke NAME", Short: "Lock a machine, an operator or a sub-overlord out",
+		Use: "revoke [ROLE/]NAME", Short: "Lock out a machine, an operator or a sub-overlord",
 		Long: `Revoke ends the certificates of NAME and lists what ends with them: sessions,
 open streams, waiting orders, tokens made for NAME or by NAME, the approval of
-its node, and the machines below a sub-overlord. Commands that already run go
-on; stop them with dominion job cancel.
+its node, and the machines below a sub-overlord. Running commands continue; stop
+them with dominion job cancel.
 
-A machine stays in the fleet until you remove it with this command, even if its
-certificates end while it is off.`,
-		Example: `  dominion cert revoke web1 --reason 'disk sold'
-  dominion cert revoke alice --role operator --dry-run`,
+A machine stays in the fleet until you revoke or remove it, even if its
+certificates expire while it is off.`,
+		Example: `  # Lock out a machine
+  dominion cert revoke web1 --reason 'disk sold'
+  # See what revoking an operator would end
+  dominion cert revoke operator/alice --dry-run`,
 		Args: Args(1, 1, "a name"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if role, name, ok := strings.Cut(words[0], "/"); ok {
+			if cmd.Flags().Changed("role") && role != req.Role {
+				return Usagef("%s and --role %s name different roles", words[0], req.Role)
+			}
+			req.Role, words[0] = role, name
+		}
 		if req.Name = words[0]; dry {
 			req.Name, req.DryRunName = "", words[0]
 		}
@@ -66,10 +74,10 @@ certificates end while it is off.`,
 		}
 		return a.showRevocation(words[0], dry, resp.Msg)
 	})
-	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator, overlord")
+	cmd.Flags().StringVar(&req.Role, "role", "minion", "`ROLE` of the certificate: minion, operator or overlord")
 	cmd.Flags().StringVar(&req.Serial, "serial", "", "only the certificate with this `SERIAL`, in hex")
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "`TEXT` kept in the list and the audit log")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what would end")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "record `TEXT` in the revocation list and the audit log")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would end")
 	return cmd
 }
 

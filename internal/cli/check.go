@@ -27,14 +27,17 @@ func (a *App) checkCmd() *cobra.Command {
 	var way DelegateFlags
 	cmd := &cobra.Command{
 		Use:   "check [FLAGS] MACHINE PLUGIN [ARGUMENT]...",
-		Short: "Run a Nagios plugin on a machine, as a plugin",
-		Long: `Check runs a plugin on one machine. Its text and exit status are the plugin's: 0 ok,
-1 warning, 2 critical, 3 unknown. If the plugin gives no answer, it prints UNKNOWN
-and the reason, and ends with 3. So Nagios or Icinga can call it in place of check_nrpe.
+		Short: "Run a Nagios plugin on a machine",
+		Long: `Check runs a plugin on one machine, and passes on its text and exit status: 0
+ok, 1 warning, 2 critical, 3 unknown. If there is no answer, it prints UNKNOWN
+and the reason. Nagios or Icinga can call it in place of check_nrpe.
 
-All words behind PLUGIN go to the plugin. Give the monitoring server a key for this
-alone: dominion operator add nagios --only check.run`,
-		Example: "  dominion check web1 check_load -w 4 -c 8\n  dominion check --timeout 20s db1 check_disk -w 10% -c 5%",
+All words after PLUGIN go to the plugin. Give the monitoring server a key that
+can do nothing else: dominion operator add nagios --only check.run`,
+		Example: `  # Check the load
+  dominion check web1 check_load -w 4 -c 8
+  # Check the disks, with a shorter timeout
+  dominion check --timeout 20s db1 check_disk -w 10% -c 5%`,
 
 		Args:              cobra.ArbitraryArgs, // a mistake is UNKNOWN; exit status 2 would mean critical
 		ValidArgsFunction: a.CompleteTarget,
@@ -61,7 +64,7 @@ alone: dominion operator add nagios --only check.run`,
 		return cmp.Or(err, QuietExit(int(min(uint(answer.Exit), pluginUnknown))))
 	})
 	cmd.Flags().SetInterspersed(false)
-	cmd.Flags().DurationVar(&opt.Timeout, "timeout", 30*time.Second, "how long the plugin may run, a `DURATION`")
+	cmd.Flags().DurationVarP(&opt.Timeout, "timeout", "t", 30*time.Second, "stop the plugin after `DURATION`")
 	cmd.Flags().BoolVar(&opt.Private, "private", false, "keep the plugin's arguments out of jobs and logs")
 	way.Register(cmd)
 	return cmd

@@ -247,7 +247,7 @@ func (c *comparison) compareFuncCall(index int64, r *audit.Record) {
 	own, err := c.hashOf(l, r.GetMinionIndex())
 	c.err = errors.Join(c.err, err)
 	if own != audit.LeafHash(r.GetMinionLeaf()) {
-		c.differ(logPlace{overlordLog, index}, "%s: record %d has a call on its func face, and its own log has something else in that place (%d)", name, index, r.GetMinionIndex())
+		c.differ(logPlace{overlordLog, index}, "%s: record %d has a call on its Func interface, and its own log has something else in that place (%d)", name, index, r.GetMinionIndex())
 	}
 }
 
@@ -285,7 +285,7 @@ func (c *comparison) result(at logPlace, job call.JobID, name string, code call.
 	case said != code:
 		c.differ(at, "%s ended job %s with %q, and the overlord records %q", name, job, said, code)
 	case digestOf(t.rec.GetOutputSha256()) != output:
-		c.differ(at, "%s answered job %s with another result than the overlord records", name, job)
+		c.differ(at, "%s answered job %s with a different result than the overlord records", name, job)
 	}
 }
 

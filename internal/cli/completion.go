@@ -22,18 +22,21 @@ var (
 func (a *App) completionCmd() *cobra.Command {
 	script := func(shell, example, text string) *cobra.Command {
 		return &cobra.Command{
-			Use: shell, Short: "Print the script for " + shell, Example: example, Args: Args(0, 0, "nothing"),
+			Use: shell, Short: "Print the script for " + shell, Example: "  # Set up completion for " + shell + "\n  " + example, Args: Args(0, 0, "nothing"),
 			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Write([]byte(text)) }),
 		}
 	}
-	return ParentCommand("completion", "Make a shell complete words",
-		`Completion prints the script with which a shell completes commands, flags, names of
-machines and groups, modules, methods and their arguments. Names and methods are
-asked of the overlord while you wait, for at most 2 s.`,
-		`  dominion completion bash >/etc/bash_completion.d/dominion
+	return ParentCommand("completion", "Set up completion for a shell",
+		`Completion prints a script for your shell. It completes commands, flags,
+machines, groups, methods and their arguments. For names and methods it asks the
+overlord, and waits at most 2 s.`,
+		`  # Install it for bash
+  dominion completion bash >/etc/bash_completion.d/dominion
+  # Load it into this zsh
   source <(dominion completion zsh)
+  # Load it into this fish
   dominion completion fish | source`,
-		script("bash", "  source <(dominion completion bash)", bashScript),
-		script("zsh", "  dominion completion zsh >/usr/share/zsh/vendor-completions/_dominion", zshScript),
-		script("fish", "  dominion completion fish >~/.config/fish/completions/dominion.fish", fishScript))
+		script("bash", "source <(dominion completion bash)", bashScript),
+		script("zsh", "dominion completion zsh >/usr/share/zsh/vendor-completions/_dominion", zshScript),
+		script("fish", "dominion completion fish >~/.config/fish/completions/dominion.fish", fishScript))
 }

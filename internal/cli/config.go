@@ -17,21 +17,25 @@ import (
 
 func (a *App) configCmd() *cobra.Command {
 	return ParentCommand("config", "Check configuration files", "Config checks the configuration files of the daemons.",
-		"  dominion config check", a.configCheckCmd())
+		`  # Check this machine's files
+  dominion config check`, a.configCheckCmd())
 }
 
 func (a *App) configCheckCmd() *cobra.Command {
 	var kind string
 	cmd := &cobra.Command{
-		Use: "check [FILE]...", Short: "Say what is wrong in a configuration file, with line and key",
-		Long: `Check reads configuration files as the daemons do, and starts nothing. Without
-FILE it checks /etc/dominion/overlord.yaml and /etc/dominion/minion.yaml, those
-that are there. What a file is for is told by its name, or by --kind.
+		Use: "check [FILE]...", Short: "Find mistakes in a configuration file",
+		Long: `Check reads configuration files as the daemons do, and names the line and key of
+a mistake. It starts nothing. Without FILE it checks overlord.yaml and
+minion.yaml in /etc/dominion, if they exist.
 
-For an overlord it also reads the policy, and warns of lines that let an operator
-become root on the host of an overlord.`,
-		Example: "  dominion config check\n  dominion config check --kind minion new.yaml",
-		Args:    Args(0, -1, "files"),
+For an overlord it also reads the policy, and warns of lines that let an
+operator become root on the host of an overlord.`,
+		Example: `  # Check this machine's files
+  dominion config check
+  # Check a draft
+  dominion config check --kind minion new.yaml`,
+		Args: Args(0, -1, "files"),
 	}
 	cmd.RunE = a.Action(func(_ context.Context, _ *cobra.Command, files []string) error {
 		usual := len(files) == 0
@@ -52,11 +56,11 @@ become root on the host of an overlord.`,
 			}
 		}
 		if !found {
-			return a.Text("there is neither %s nor %s: the daemons take their flags alone\n", files[0], files[1])
+			return a.Text("there is neither %s nor %s: the daemons use only their flags\n", files[0], files[1])
 		}
 		return nil
 	})
-	cmd.Flags().StringVar(&kind, "kind", "", "`KIND` of the files: overlord or minion")
+	cmd.Flags().StringVar(&kind, "kind", "", "`KIND` of the files: overlord or minion (default: by the file's name)")
 	return cmd
 }
 
@@ -69,7 +73,7 @@ func (a *App) checkConfig(kind, file string) error {
 		case strings.Contains(base, "minion"):
 			kind = "minion"
 		default:
-			return Usagef("%s: its name does not tell what it is for; add --kind overlord or --kind minion", file)
+			return Usagef("%s: its name does not show its kind; add --kind overlord or --kind minion", file)
 		}
 	}
 	switch kind {

@@ -19,24 +19,20 @@ import (
 	"dominion/module"
 )
 
-const copyLong = `Copy writes a file, or what is in a directory, to every machine that TARGET names.
-PATH is absolute and the name that it gets there; with a slash at its end it is the
-directory that it goes into. A directory is made if it is missing, the one above it
-must exist, and what else is in it stays.
+const copyLong = `Copy writes a file, or the content of a directory, to machines. PATH is
+absolute. If it ends with a slash, the source goes into that directory. A
+missing directory is created, but its parent must exist. Nothing is deleted.
 
-The file is read once and sent to the overlord, from where each machine gets what it
-lacks, at its own pace; below sub-overlords it travels once to each of them. A machine
-writes it beside its place and renames it when its SHA-256 is right, so nobody sees a
-part of it. What breaks off goes on where it was, also when the command is given again.
+The file is uploaded to the overlord once, and each machine fetches it from
+there. It appears under its name only when its SHA-256 is right. An interrupted
+copy resumes, also when you repeat the command.
 
-A file is left alone when the machine's has the same size and time, or the same bytes;
-with --checksum the bytes alone decide. Times and holes are kept, symbolic links are
-copied as links. --dry-run and --diff show the lines, modes and owners that change.
+A file is skipped if it has the same size and time, or the same content. Times,
+holes and symbolic links are kept.
 
-An existing file or directory keeps its mode and owner. A new one gets the mode that it
-has here, without setuid and setgid, and belongs to the agent's user. --mode and
---owner=USER:GROUP set others; --owner alone gives everything the owner and the mode that
-it has here. The top directory stays as it is if it exists.`
+An existing file or directory keeps its mode and owner. A new one gets the
+source's mode, without setuid and setgid, and belongs to the agent's user.
+--mode and --owner change that, except for an existing top directory.`
 
 func (a *App) copyCmd() *cobra.Command {
 	var (
@@ -48,10 +44,15 @@ func (a *App) copyCmd() *cobra.Command {
 		Use:   "copy FILE|DIR TARGET:PATH",
 		Short: "Copy a file or a directory to machines",
 		Long:  copyLong,
-		Example: `  dominion copy nginx.conf '@web:/etc/nginx/'
+		Example: `  # Copy a file into a directory
+  dominion copy nginx.conf '@web:/etc/nginx/'
+  # See what would change
   dominion copy motd '*:/etc/motd' --dry-run
+  # Set mode and owner
   dominion copy app.env '@web:/etc/app/' --diff --mode 0640 --owner=root:app
+  # Copy a directory, and compare by content
   dominion copy site 'web[01-20]:/srv/www/site' --checksum
+  # Include machines below sub-overlords
   dominion copy --delegate image.qcow2 'hv*:/var/lib/images/'`,
 		Args: copyWords,
 	}
@@ -82,7 +83,7 @@ func (a *App) copyCmd() *cobra.Command {
 		}
 		return explainOldAgents(err)
 	})
-	flags.register(cmd, "how long a machine may take, a `DURATION` (default: no limit)")
+	flags.register(cmd, "give up on a machine after `DURATION` (default: no limit)")
 	how.register(cmd)
 	how.stages.register(cmd)
 	own.register(cmd)

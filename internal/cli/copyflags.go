@@ -21,10 +21,10 @@ type copyFlags struct {
 
 func (f *copyFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.checksum, "checksum", false, "compare files by their bytes, not by size and time")
+	fl.BoolVar(&f.checksum, "checksum", false, "compare files by content, not by size and time")
 	fl.BoolVar(&f.diff, "diff", false, "show what changes, as --dry-run does")
-	fl.StringVar(&f.mode, "mode", "", "give all files this `MODE`, such as 0644; source: the modes that they have here")
-	fl.StringVar(&f.owner, "owner", "", "with =`USER:GROUP`, =USER or =:GROUP: set the owner; alone: owner, group and mode as here")
+	fl.StringVar(&f.mode, "mode", "", "set this `MODE` on all files, such as 0644; source means the source's modes")
+	fl.StringVar(&f.owner, "owner", "", "set the owner to `USER:GROUP`, USER or :GROUP; without a value, copy the source's owner, group and mode")
 	fl.Lookup("owner").NoOptDefVal = "true"
 }
 
@@ -55,7 +55,7 @@ func (f *copyFlags) set(cmd *cobra.Command, c *copying) error {
 // copyWords checks the number of words. "--owner USER" leaves one too many.
 func copyWords(cmd *cobra.Command, words []string) error {
 	if len(words) == 3 && cmd.Flags().Lookup("owner").Value.String() == "true" {
-		return Usagef("one word too many; --owner takes its value after an equals sign: --owner=USER:GROUP")
+		return Usagef("unexpected argument; --owner takes its value after an equals sign: --owner=USER:GROUP")
 	}
 	return Args(2, 2, "a file or a directory, and TARGET:PATH")(cmd, words)
 }

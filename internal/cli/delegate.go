@@ -25,8 +25,8 @@ type DelegateFlags struct {
 // Register adds --delegate and --map to cmd.
 func (f *DelegateFlags) Register(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.on, "delegate", false,
-		"by the map, to machines below sub-overlords too; --delegate=false: not so (default: what the overlord's configuration says)")
-	cmd.Flags().StringVar(&f.File, "map", "", "by the map in `FILE` on this machine; implies --delegate")
+		"also reach machines below sub-overlords, by the map (default: delegate in overlord.yaml)")
+	cmd.Flags().StringVar(&f.File, "map", "", "use the map in the local `FILE`; implies --delegate")
 }
 
 // Way records whether the command line asks for routing by the map.
@@ -77,17 +77,17 @@ func (v *JobView) resolved(r client.Resolved) {
 		v.tell("%s", hint)
 	}
 	if len(r.Silent) > 0 {
-		v.tell("%s did not say who is in the groups there: machines may be missing", target.Fold(r.Silent))
+		v.tell("%s did not report the members of its groups: machines may be missing", target.Fold(r.Silent))
 	}
 	if len(r.Conflicts) > 0 {
-		v.tell("not reached, since machines with different keys bear the name: %s; dominion map show tells where they are", target.Fold(r.Conflicts))
+		v.tell("not reached, because machines with different keys share the name: %s; see: dominion map show", target.Fold(r.Conflicts))
 	}
 }
 
 // unmatched adds a hint to the error for a target that matches no machine in the map.
 func (v *JobView) unmatched(err error) error {
 	if e, ok := errors.AsType[*call.Error](err); ok && v.mapped && e.Code == call.NoMatch {
-		return ExitWith(ExitNoMatch, e.Detail+"; it has: dominion map show")
+		return ExitWith(ExitNoMatch, e.Detail+"; see: dominion map show")
 	}
 	return err
 }

@@ -84,7 +84,7 @@ func TestDelegate(t *testing.T) {
 			"silent overlords", false,
 			[]string{"call", "--delegate", "@web", "fake.look"},
 			exitOK, "web[1,2] (2): ok: true\n",
-			"dominion call: dc[2,3] did not say who is in the groups there: machines may be missing\n", true, true, "",
+			"dominion call: dc[2,3] did not report the members of its groups: machines may be missing\n", true, true, "",
 		},
 		{
 			"a conflict and a stranger", false,
@@ -92,9 +92,9 @@ func TestDelegate(t *testing.T) {
 			ExitIncomplete, "web1: ok: true\n",
 			"2 of 3 minions unreachable: web9,x: unknown name: it is not in the map", true, true, "",
 		},
-		{"the conflict", false, []string{"call", "--delegate", "web1,web9,x", "fake.look", "-o", "jsonl"}, ExitIncomplete, "", "bear the name: web9; dominion map show", true, true, ""},
-		{"nobody", false, []string{"call", "--delegate", "rack*", "fake.look"}, ExitNoMatch, "", `no machine of the map matches "rack*"; it has: dominion map show`, false, false, ""},
-		{"nobody, dry", false, []string{"call", "--delegate", "rack*", "fake.look", "--dry-run"}, ExitNoMatch, "", `it has: dominion map show`, false, false, ""},
+		{"the conflict", false, []string{"call", "--delegate", "web1,web9,x", "fake.look", "-o", "jsonl"}, ExitIncomplete, "", "share the name: web9; see: dominion map show", true, true, ""},
+		{"nobody", false, []string{"call", "--delegate", "rack*", "fake.look"}, ExitNoMatch, "", `no machine of the map matches "rack*"; see: dominion map show`, false, false, ""},
+		{"nobody, dry", false, []string{"call", "--delegate", "rack*", "fake.look", "--dry-run"}, ExitNoMatch, "", `see: dominion map show`, false, false, ""},
 		{
 			"dry", false,
 			[]string{"call", "--map", file, "web*", "fake.look", "--dry-run"},
@@ -106,7 +106,7 @@ func TestDelegate(t *testing.T) {
 			[]string{"call", "--map", file, "web1,web9,x", "fake.erase", "--dry-run", "-o", "jsonl"},
 			exitOK,
 			`{"method":"fake.erase","effect":"destroy","count":1,"machines":["web1"],"unknown":["x"],"guarded":true,"conflicts":["web9"],"ways":[{"hops":["dc1"],"machines":["web1"]}]}` + "\n",
-			"bear the name: web9; dominion map show", false, false, "",
+			"share the name: web9; see: dominion map show", false, false, "",
 		},
 		{"a ping", false, []string{"ping", "--delegate", "web*"}, ExitUsage, "", "unknown flag", false, false, ""},
 	} {

@@ -34,13 +34,15 @@ func (a *App) demoCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Show a whole fleet on this machine",
-		Long: `Demo starts an overlord and minions as processes of their own in a temporary
-directory, on ports of the loopback that the system chooses, enrols them with a
-token, makes a few calls before your eyes, and says what to try in another
-terminal. Ctrl-C ends every process and removes the directory.`,
-		Example: "  dominion demo\n  dominion demo --minions 3",
-		Args:    Args(0, 0, "flags only"),
+		Short: "Try a whole fleet on this machine",
+		Long: `Demo starts an overlord and minions in a temporary directory, on free loopback
+ports. It runs a few commands, and suggests more for another terminal. Ctrl-C
+stops all processes and removes the directory.`,
+		Example: `  # Start twelve minions
+  dominion demo
+  # Start only three
+  dominion demo --minions 3`,
+		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if minions < 1 || minions > 500 {
@@ -50,8 +52,8 @@ terminal. Ctrl-C ends every process and removes the directory.`,
 		defer stop()
 		return a.demo(ctx, minions, once)
 	})
-	cmd.Flags().IntVar(&minions, "minions", 12, "how `MANY` minions")
-	cmd.Flags().BoolVar(&once, "once", false, "end after the tour")
+	cmd.Flags().IntVar(&minions, "minions", 12, "start `N` minions, at most 500")
+	cmd.Flags().BoolVar(&once, "once", false, "exit after the tour")
 	return cmd
 }
 
@@ -315,7 +317,7 @@ func (d *demo) poll(ctx context.Context, what string, so func() (bool, error)) e
 // childError reports that a daemon of the demo has exited.
 type childError struct{ c *child }
 
-func (e *childError) Error() string { return e.c.name + " ended by itself" }
+func (e *childError) Error() string { return e.c.name + " exited unexpectedly" }
 
 // explain adds the tail of the log of the child that err concerns; by default that is the overlord.
 func (d *demo) explain(err error) error {

@@ -17,12 +17,12 @@ func (d *demo) tour(ctx context.Context) error {
 		why  string
 		args []string
 	}{
-		{"A sign of life from every session: no order, no job.", []string{"ping", "*"}},
+		{"Check which machines answer. This needs no order and no job.", []string{"ping", "*"}},
 		{"A method: the order is signed for exactly these machines. Equal answers are shown once.", []string{"call", "*", "test.ping"}},
 		{"Typed arguments, checked before anything is sent.", []string{"call", "web*", "test.add", "a=1", "b=2"}},
 		{"A command on every machine, without a shell.", []string{"run", "*", "--fold", "--", "uname", "-r"}},
-		{"What fails is listed with its reason, and the exit code says so.", []string{"call", "web01,nosuch", "test.fail", "disk is full"}},
-		{"Who did what: every record, and every checkpoint, verified.", []string{"audit", "verify"}},
+		{"Failures are listed with their reasons, and set the exit status.", []string{"call", "web01,nosuch", "test.fail", "disk is full"}},
+		{"Verify every record and checkpoint of the audit log.", []string{"audit", "verify"}},
 	} {
 		if err := d.show(ctx, s.why, s.args); err != nil {
 			return err
@@ -46,7 +46,7 @@ func (d *demo) show(ctx context.Context, why string, args []string) error {
 		return errInterrupted
 	}
 	if ee, ok := errors.AsType[*exec.ExitError](err); ok && ee.ExitCode() == ExitIncomplete {
-		return d.say("(exit code %d: incomplete)\n", ExitIncomplete)
+		return d.say("(exit status %d: incomplete)\n", ExitIncomplete)
 	}
 	if err != nil {
 		return fmt.Errorf("dominion %s: %w", shellLine(args), err)

@@ -23,15 +23,17 @@ func (a *App) eventsCmd() *cobra.Command {
 		since string
 	)
 	cmd := &cobra.Command{
-		Use: "events [TARGET]", Short: "Show what went wrong: machines that are away, rules that are not ok",
-		Long: `Machines watch themselves by rules (dominion rule, or events in minion.yaml) and tell the
-overlord when the state of one has changed: ok, warning, unknown, critical. Events
-shows the newest of these, the oldest of them first, and with --open how things stand
-now: every rule that is not ok.
+		Use: "events [TARGET]", Short: "Show problems, such as machines that are away",
+		Long: `Events shows the newest events, in order of time. A machine raises an event when
+one of its rules changes state: ok, warning, unknown or critical. The overlord
+raises one when a machine is away. To make rules, see: dominion rule
 
-Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET names any of them.`,
-		Example: `  dominion events --open
+Machines below sub-overlords appear as SUB-OVERLORD/MACHINE.`,
+		Example: `  # Show what is wrong now
+  dominion events --open
+  # Show the last hour's critical events
   dominion events 'web*' --since 1h --level critical
+  # Follow new events
   dominion events --follow -o jsonl`,
 		Args:              Args(0, 1, "at most one target"),
 		ValidArgsFunction: a.CompleteTarget,
@@ -55,16 +57,16 @@ Machines below sub-overlords are shown too, as SUB-OVERLORD/MACHINE. TARGET name
 			req.SinceMs = t.UnixMilli()
 		}
 		if a.Output == outJSON && req.Follow {
-			return Usagef("-o json and csv are one document, which never ends here; use -o jsonl")
+			return Usagef("--follow never ends, so it cannot print one document; use -o jsonl")
 		}
 		return a.events(ctx, &req)
 	})
 	f := cmd.Flags()
-	f.StringVar(&level, "level", "", "only what is at least so bad, a `LEVEL`: warning, unknown, critical")
-	f.StringVar(&since, "since", "0", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05; 0: all that is kept")
-	f.BoolVar(&req.Open, "open", false, "only rules that are not ok now")
-	f.BoolVarP(&req.Follow, "follow", "f", false, "go on with events as they come, until Ctrl-C")
-	f.Uint64Var(&req.Limit, "limit", 100, "the newest `N` events, at most 10000")
+	f.StringVar(&level, "level", "", "only events of at least this `LEVEL`: warning, unknown or critical")
+	f.StringVar(&since, "since", "0", "only events since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: all that are kept)")
+	f.BoolVar(&req.Open, "open", false, "only problems that still exist")
+	f.BoolVarP(&req.Follow, "follow", "f", false, "print new events as they come, until Ctrl-C")
+	f.Uint64Var(&req.Limit, "limit", 100, "show the newest `N` events, at most 10000")
 	ExcludeFlag(f, &req.Exclude, "machines")
 	if err := cmd.RegisterFlagCompletionFunc("level", cobra.FixedCompletions(event.Levels()[1:], cobra.ShellCompDirectiveNoFileComp)); err != nil {
 		panic(err) // a bug: the flag does not exist
@@ -162,7 +164,7 @@ func (v *eventView) take(m *apipb.EventsResponse) error {
 		}
 	}
 	if m.GetUnknown() != "" && !v.listed {
-		v.a.Note("dominion events: nobody knows %s", m.GetUnknown())
+		v.a.Note("dominion events: no machine is named %s", m.GetUnknown())
 	}
 	if m.GetListed() && !v.listed {
 		v.listed = true

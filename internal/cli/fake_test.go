@@ -242,8 +242,8 @@ func TestDryRun(t *testing.T) {
 		words string
 		sent  int
 	}{
-		{"a destroy on one machine", []string{"web1", "fake.erase"}, ExitUsage, "fake.erase (destroy) on 1 minion needs their number confirmed: add --yes-count 1; nothing was sent", 0},
-		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, exitOK, "would call fake.erase (destroy) on 1 minion: web1\nit has to be confirmed: --yes-count 1\n", 0},
+		{"a destroy on one machine", []string{"web1", "fake.erase"}, ExitUsage, "fake.erase (destroy) on 1 minion needs confirmation: add --yes-count 1; nothing was sent", 0},
+		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, exitOK, "would call fake.erase (destroy) on 1 minion: web1\nit needs confirmation: --yes-count 1\n", 0},
 		{"confirmed", []string{"web*", "fake.wipe", "/srv", "--yes-count", "2"}, exitOK, "ok: true", 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -293,7 +293,7 @@ func TestBrokenConnection(t *testing.T) {
 			"it gives up", taken, gone,
 			[]string{"call", "web*", "fake.look"},
 			ExitFailed, "web1: ok: true\n",
-			[]string{note, "lost sight of it after 1 of 2 machines, it may go on: gave up after 300ms", "see it again with: dominion job watch "},
+			[]string{note, "lost track of it after 1 of 2 machines; it may still be running: gave up after 300ms", "see it again with: dominion job watch "},
 		},
 		{
 			"before the order was taken", func(*apipb.CallRequest, func(*apipb.CallEvent) error) error { cut(); return nil }, rest,
@@ -388,7 +388,7 @@ func (f *fakeOverlord) typed(t *testing.T, text string, args ...string) (code in
 	a := NewApp(new(Program), term.TTY, term.TTY, term.TTY, func(string) string { return "" })
 	ended := make(chan int, 1)
 	go func() { ended <- a.main(t.Context(), append([]string{"--state", f.state}, args...)) }()
-	wait.Until(t, "the question is shown", func() bool { return len(ended) > 0 || strings.Contains(term.Screen(), "to go on: ") })
+	wait.Until(t, "the question is shown", func() bool { return len(ended) > 0 || strings.Contains(term.Screen(), "to continue: ") })
 	term.Type(text)
 	code = <-ended
 	return code, term.Close()

@@ -22,16 +22,16 @@ import (
 	"dominion/target"
 )
 
-const fetchLong = `Fetch writes a file, or the files of a directory, of every machine that TARGET names
-to DIR/MACHINE/PATH. A file gets its name when its SHA-256 is right. What broke off, of
-files of 1 MiB and more, goes on where it was when the command is given again.
+const fetchLong = `Fetch copies a file or a directory from machines to DIR/MACHINE/PATH. A file
+appears under its name only when its SHA-256 is right. If you repeat an
+interrupted fetch, files of 1 MiB and more resume.
 
-A file that grows arrives as it was when its turn came. A file that is truncated or
-overwritten meanwhile is read again. Files in /proc and /sys are read to their end. A file
-that cannot be read is named at the end, and the other files arrive.
+A growing file arrives with the size that it had when its turn came. A file that
+is truncated or overwritten meanwhile is read again. Files in /proc and /sys are
+read to their end. An unreadable file is reported, and the others arrive.
 
-Permissions, times and holes are kept, owners are not. Links and devices are left out,
-and named.`
+Permissions, times and holes are kept; owners are not. Links and devices are
+skipped and reported.`
 
 func (a *App) fetchCmd() *cobra.Command {
 	var (
@@ -42,8 +42,11 @@ func (a *App) fetchCmd() *cobra.Command {
 		Use:   "fetch TARGET:PATH DIR",
 		Short: "Fetch a file or a directory from machines",
 		Long:  fetchLong,
-		Example: `  dominion fetch '*:/etc/os-release' releases
+		Example: `  # Collect one file from every machine
+  dominion fetch '*:/etc/os-release' releases
+  # Collect a directory
   dominion fetch 'db[1-3]:/var/log/postgresql' logs
+  # Include machines below sub-overlords
   dominion fetch --delegate 'hv*:/etc/libvirt/qemu' backup`,
 		Args: Args(2, 2, "TARGET:PATH and a directory"),
 	}
@@ -56,7 +59,7 @@ func (a *App) fetchCmd() *cobra.Command {
 			return err
 		}
 		if how.async || how.dryRun {
-			return Usagef("files that are fetched need somebody who takes them; leave out --async and --dry-run")
+			return Usagef("this command must stay to receive the files; leave out --async and --dry-run")
 		}
 		where, from, err := targetPath(words[0])
 		if err != nil {
@@ -81,8 +84,9 @@ func (a *App) fetchCmd() *cobra.Command {
 		})
 		return f.verdict(explainOldAgents(err))
 	})
-	flags.register(cmd, "how long a machine may take, a `DURATION` (default: no limit)")
+	flags.register(cmd, "give up on a machine after `DURATION` (default: no limit)")
 	how.register(cmd)
+	cmd.Flags().Lookup("async").Hidden, cmd.Flags().Lookup("dry-run").Hidden = true, true // they are refused
 	return cmd
 }
 
@@ -194,7 +198,7 @@ func (f *Fetching) verdict(err error) error {
 	for _, why := range slices.Sorted(maps.Keys(reasons)) {
 		list, n = append(list, target.Fold(reasons[why])+": "+why), n+len(reasons[why])
 	}
-	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s did not arrive whole: %s; give the command again to go on", Plural(n, "minion"), strings.Join(list, "; ")))
+	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s are incomplete: %s; repeat the command to resume", Plural(n, "minion"), strings.Join(list, "; ")))
 }
 
 // rate returns "1.2 GiB, 80.0 MiB/s".

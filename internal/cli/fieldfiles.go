@@ -12,9 +12,6 @@ import (
 	"dominion/module"
 )
 
-const fieldFilesHelp = `For a field of type bytes and for a secret field, name=@FILE reads the value from
-a file here, name=@- from standard input, and name=@@x gives @x.`
-
 // parseWords builds the arguments of the view's method.
 func (v *JobView) parseWords(ctx context.Context, words []string) ([]byte, error) {
 	versions, err := v.conn.Versions(ctx, v.method)

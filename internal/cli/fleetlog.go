@@ -93,7 +93,7 @@ func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 	}
 	v, err := trust.Verify(chain, time.Now())
 	if err != nil {
-		return nil, fmt.Errorf("its certificate does not hold: %w", err)
+		return nil, fmt.Errorf("its certificate does not verify: %w", err)
 	}
 	key, ok := v.Leaf.PublicKey.(*ecdsa.PublicKey)
 	want := pki.Identity{Role: pki.Minion, Name: m.GetName()}
@@ -101,7 +101,7 @@ func minionKey(trust *pki.Trust, m *apipb.Minion) (*ecdsa.PublicKey, error) {
 		want.Role = pki.Overlord
 	}
 	if v.Identity != want || !ok {
-		return nil, fmt.Errorf("the certificate shown for it is of %s", v.Identity)
+		return nil, fmt.Errorf("the certificate shown for it belongs to %s", v.Identity)
 	}
 	return key, nil
 }
@@ -185,7 +185,7 @@ func (l *minionLog) take(r call.Result) error {
 		return fmt.Errorf("its log lost records while it was read: record %d follows %d", page.From, l.next)
 	}
 	if err := page.Check(&l.tree); err != nil {
-		return fmt.Errorf("its log does not hold: %w", err)
+		return fmt.Errorf("its log does not verify: %w", err)
 	}
 	if !l.started {
 		l.started, l.first = true, page.From
@@ -196,9 +196,9 @@ func (l *minionLog) take(r call.Result) error {
 	l.next = l.tree.Size()
 	switch {
 	case l.next == head.Size && l.tree.Root() != head.Root:
-		return fmt.Errorf("its log does not hold: the %d records have another root than the signed one", head.Size)
+		return fmt.Errorf("its log does not verify: the %d records have another root than the signed one", head.Size)
 	case l.next > head.Size, l.next < head.Size && len(page.Leaves) == 0:
-		return fmt.Errorf("its log does not hold: %d records under a signed head of %d", l.next, head.Size)
+		return fmt.Errorf("its log does not verify: %d records under a signed head of %d", l.next, head.Size)
 	}
 	l.done = l.next == head.Size
 	if !l.done && l.records >= maxLog {

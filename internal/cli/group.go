@@ -27,21 +27,25 @@ func groupDocOf(g *apipb.Group) groupDoc {
 }
 
 func (a *App) groupCmd() *cobra.Command {
-	return ParentCommand("group", "Name sets of machines",
-		`Groups are sets of machines with a name, kept by the overlord; a target names
-the members of one as @NAME, or those that match a pattern as @NAME:PATTERN.
-Members are minions and nodes alike, and may be neither yet. A node's primary group,
-which chooses its node scripts, is one of those that it is a member of: it is set
-with dominion node set TARGET group=NAME. A program on the overlord's host may know
-more groups: dominion group list --sources.`,
-		`  dominion group set web 'web[01-20]'
+	return ParentCommand("group", "Manage groups of machines",
+		`A group is a named set of machines that the overlord keeps. In a target, @NAME
+means its members, and @NAME:PATTERN those that match.
+
+Members can be minions, nodes, or names that have not enrolled yet. A node's
+primary group chooses its node scripts; set it with dominion node set. Programs
+on the overlord's host can provide more groups; see dominion group list.`,
+		`  # Make a group
+  dominion group set web 'web[01-20]'
+  # Add two machines
   dominion group add web web21,web22
+  # Make a group that includes future machines
   dominion group set db 'db*' --live
+  # Use a group
   dominion ping @web`,
 		a.groupListCmd(), a.groupShowCmd(),
-		a.groupChangeCmd("set", "Make a group of exactly these machines", apipb.SetGroupRequest_REPLACE),
+		a.groupChangeCmd("set", "Create a group, or replace its members", apipb.SetGroupRequest_REPLACE),
 		a.groupChangeCmd("add", "Add machines to a group", apipb.SetGroupRequest_ADD),
-		a.groupChangeCmd("remove", "Take machines out of a group", apipb.SetGroupRequest_REMOVE),
+		a.groupChangeCmd("remove", "Remove machines from a group", apipb.SetGroupRequest_REMOVE),
 		a.groupDeleteCmd())
 }
 
@@ -61,11 +65,14 @@ func (a *App) groupListCmd() *cobra.Command {
 	var sources bool
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the groups",
-		Long: `List shows the groups that the overlord keeps. With --sources it shows the programs
-in /etc/dominion/groups.d on the overlord's host instead, which know who is in groups
-of theirs, named @SOURCE/GROUP in a target; and why one cannot be used.`,
-		Example: "  dominion group list -o json\n  dominion group list --sources",
-		Args:    Args(0, 0, "nothing"),
+		Long: `List shows the groups that the overlord keeps. With --sources it shows the
+programs in /etc/dominion/groups.d on the overlord's host, with their groups and
+problems. In a target, these groups are named @SOURCE/GROUP.`,
+		Example: `  # List the groups as JSON
+  dominion group list -o json
+  # List the groups that programs provide
+  dominion group list --sources`,
+		Args: Args(0, 0, "nothing"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		if sources {
@@ -73,7 +80,7 @@ of theirs, named @SOURCE/GROUP in a target; and why one cannot be used.`,
 		}
 		return a.showGroups(ctx, conn, "")
 	})
-	cmd.Flags().BoolVar(&sources, "sources", false, "show the programs that know groups, and theirs")
+	cmd.Flags().BoolVar(&sources, "sources", false, "list the programs that provide groups")
 	return cmd
 }
 
@@ -105,7 +112,10 @@ func (a *App) showSources(ctx context.Context, conn *client.Conn) error {
 
 func (a *App) groupShowCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "show NAME", Short: "Show one group", Example: "  dominion group show web\n  dominion group show batch/idle",
+		Use: "show NAME", Short: "Show one group", Example: `  # Show a group
+  dominion group show web
+  # Show a group from a program
+  dominion group show batch/idle`,
 		Args: Args(1, 1, "a group's name"), ValidArgsFunction: a.completeGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			return a.showGroups(ctx, conn, GroupName(words[0]))
@@ -139,8 +149,8 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	cmd := &cobra.Command{
 		Use:     use + " NAME MEMBERS",
 		Short:   short,
-		Long:    short + ". MEMBERS is an expression of names, ranges and globs, such as web[01-20],db*.",
-		Example: "  dominion group " + use + " web 'web[01-20],web30'",
+		Long:    short + ".\nMEMBERS consists of names, ranges and globs, such as web[01-20],db*.",
+		Example: "  # " + short + "\n  dominion group " + use + " web 'web[01-20],web30'",
 		Args:    Args(2, 2, "a group's name and its members"),
 
 		ValidArgsFunction: a.completeGroup,
@@ -159,7 +169,7 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 				a.Note("dominion group %s: not enrolled: %s", use, unknown)
 			}
 			if adds && !req.Live && strings.ContainsAny(req.Members, "*?") {
-				a.Note("dominion group %s: %s, fixed; those that enrol later are not in it: group set --live", use, Plural(int(g.GetCount()), "machine"))
+				a.Note("dominion group %s: %s, fixed; to include machines that enrol later, use group set --live", use, Plural(int(g.GetCount()), "machine"))
 			}
 			if req.Where != "" {
 				a.Note("dominion group set: machines report their own facts, so a line of the policy that names @%s allows nothing", g.GetName())
@@ -169,16 +179,17 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	}
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
-		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts fit this `CONDITION`")
+		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts meet `CONDITION`")
 	}
 	return cmd
 }
 
 func (a *App) groupDeleteCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "delete NAME", Short: "Forget a group", Long: "Delete forgets a group. Its machines stay what they are.",
-		Example: "  dominion group delete web",
-		Args:    Args(1, 1, "a group's name"), ValidArgsFunction: a.completeGroup,
+		Use: "delete NAME", Short: "Delete a group", Long: "Delete removes a group. Its machines stay enrolled.",
+		Example: `  # Delete a group
+  dominion group delete web`,
+		Args: Args(1, 1, "a group's name"), ValidArgsFunction: a.completeGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			name := GroupName(words[0])
 			if _, err := conn.Fleet.DeleteGroup(ctx, connect.NewRequest(&apipb.DeleteGroupRequest{Name: name})); err != nil || a.Output == OutText {

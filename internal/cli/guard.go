@@ -36,15 +36,16 @@ type orderFlags struct {
 
 func (f *orderFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.async, "async", false, "print the job's id as soon as the overlord has the order, and leave")
-	fl.DurationVar(&f.waitFor, "wait-for", 0, "machines that are away get it if they are back within this `DURATION`, at most 168h")
-	fl.IntVar(&f.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
-	fl.BoolVar(&f.dryRun, "dry-run", false, "let the method only say what it would do, or else show whom it would touch")
-	fl.StringVar(&f.comment, "comment", "", "`TEXT` that stands beside the order in jobs and logs, such as a ticket")
+	fl.BoolVar(&f.async, "async", false, "print the job's id and return, without waiting for results")
+	fl.DurationVar(&f.waitFor, "wait-for", 0, "wait up to `DURATION` for machines that are away, at most 7d (default: do not wait)")
+	fl.IntVar(&f.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
+	fl.BoolVar(&f.dryRun, "dry-run", false, "show what would change; if the method cannot, list the machines and send nothing")
+	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
 	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
-	fl.StringVar(&f.at, "at", "", "start at this `TIME` of your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h")
+	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h (default: now)")
 	f.delegate.Register(cmd)
-	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "168h"}, cobra.ShellCompDirectiveNoFileComp))
+	quietFlag(cmd)
+	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "7d"}, cobra.ShellCompDirectiveNoFileComp))
 	if err != nil {
 		panic(err) // a bug: the flag does not exist
 	}
@@ -55,7 +56,7 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 	given := cmd.Flags().Changed
 	switch {
 	case given("wait-for") && (f.waitFor < time.Second || f.waitFor > call.MaxLife):
-		return Usagef("--wait-for %s: give a duration from 1s to %gh", f.waitFor, call.MaxLife.Hours())
+		return Usagef("--wait-for %s: give a duration from 1s to %s", shortDuration(f.waitFor), shortDuration(call.MaxLife))
 	case given("yes-count") && f.yesCount <= 0:
 		return Usagef("--yes-count %d: give a number of machines", f.yesCount)
 	case f.async && f.dryRun:
@@ -87,10 +88,10 @@ func (v *JobView) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 		return n, nil // a dry run changes nothing
 	}
 	if !v.App.InTerm || !v.App.ErrTerm {
-		return 0, Usagef("%s (%s) on %s needs their number confirmed: add --yes-count %d; nothing was sent", g.Method, g.Effect, Plural(n, "minion"), n)
+		return 0, Usagef("%s (%s) on %s needs confirmation: add --yes-count %d; nothing was sent", g.Method, g.Effect, Plural(n, "minion"), n)
 	}
 	v.tell("%s (%s) on %s: %s", g.Method, g.Effect, Plural(n, "minion"), target.Fold(g.Names))
-	fmt.Fprint(v.App.Stderr, "Type the number of machines to go on: ")
+	fmt.Fprint(v.App.Stderr, "Type the number of machines to continue: ")
 	line, err := readTerminal(ctx, int(v.App.Stdin.Fd()))
 	if err != nil {
 		return 0, err
@@ -126,7 +127,7 @@ func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 		case errors.Is(err, unix.EINTR) || err == nil && n == 0:
 			continue
 		case err != nil:
-			return "", fmt.Errorf("read what is typed: %w", err)
+			return "", fmt.Errorf("read the answer: %w", err)
 		}
 		buf := make([]byte, 1)
 		n, err = unix.Read(fd, buf)
@@ -134,7 +135,7 @@ func ReadTyped(ctx context.Context, fd, most int) (string, error) {
 		case errors.Is(err, unix.EINTR), errors.Is(err, unix.EAGAIN):
 			continue
 		case err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, unix.EIO):
-			return "", fmt.Errorf("read what is typed: %w", err)
+			return "", fmt.Errorf("read the answer: %w", err)
 		case n <= 0:
 			return string(line), io.EOF
 		case buf[0] == '\n':
@@ -206,7 +207,7 @@ func (v *JobView) preview(ctx context.Context, c *client.Client, s module.Schema
 		return err
 	}
 	if d.Count == 0 {
-		return ExitWith(ExitNoMatch, "nobody would be touched")
+		return ExitWith(ExitNoMatch, "no machine would get the order")
 	}
 	return nil
 }
@@ -231,7 +232,7 @@ func (v *JobView) showPreview(d previewDoc) error {
 		}
 	}
 	if d.Guarded {
-		return v.App.Text("it has to be confirmed: --yes-count %d\n", d.Count)
+		return v.App.Text("it needs confirmation: --yes-count %d\n", d.Count)
 	}
 	return nil
 }

@@ -37,17 +37,23 @@ type hooks struct {
 
 func (a *App) hookCmd() *cobra.Command {
 	h := &hooks{a: a}
-	cmd := ParentCommand("hook", "Be told of events by mail or webhook", `The overlord runs the programs in /etc/dominion/hooks.d/event for each event: a machine
-is away or back, or a rule has changed its state. These commands write ready ones
-there. Run them as root on each host of the overlord; no restart is needed.`,
-		`  sudo dominion hook add mail oncall@example.org --smtp mail.example.org
+	cmd := ParentCommand("hook", "Send events by mail or webhook", `The overlord runs the programs in /etc/dominion/hooks.d/event for each event: a
+machine is away or back, or a rule has changed state. These commands write such
+programs. Run them as root on each host of the overlord. No restart is needed.`,
+		`  # Send events by mail
+  sudo dominion hook add mail oncall@example.org --smtp mail.example.org
+  # Post them to the URL in a file
   sudo dominion hook add webhook @url.txt
+  # Send a test mail
   sudo dominion hook test mail`,
 		h.addCmd(),
-		&cobra.Command{Use: "list", Short: "List the hooks of events", Example: "  sudo dominion hook list", Args: Args(0, 0, "nothing"), RunE: h.do(h.list)},
-		&cobra.Command{Use: "test NAME", Short: "Send a test event", Example: "  sudo dominion hook test mail", Args: Args(1, 1, "a hook's name"), RunE: h.do(h.test)},
-		&cobra.Command{Use: "remove NAME", Short: "Remove a hook", Example: "  sudo dominion hook remove mail", Args: Args(1, 1, "a hook's name"), RunE: h.do(h.remove)},
-		&cobra.Command{Use: "send FILE", Short: "Deliver the event on standard input", Example: "  dominion hook send \"$0\"", Hidden: true, Args: Args(1, 1, "a hook's file"), RunE: a.Action(h.send)})
+		&cobra.Command{Use: "list", Short: "List the event hooks", Example: `  # List the hooks
+  sudo dominion hook list`, Args: Args(0, 0, "nothing"), RunE: h.do(h.list)},
+		&cobra.Command{Use: "test NAME", Short: "Send a test event", Example: `  # Test the hook named mail
+  sudo dominion hook test mail`, Args: Args(1, 1, "a hook's name"), RunE: h.do(h.test)},
+		&cobra.Command{Use: "remove NAME", Short: "Remove a hook", Example: `  # Remove the hook named mail
+  sudo dominion hook remove mail`, Args: Args(1, 1, "a hook's name"), RunE: h.do(h.remove)},
+		&cobra.Command{Use: "send FILE", Short: "Deliver the event on standard input", Example: "  # The line in a hook's file\n  dominion hook send \"$0\"", Hidden: true, Args: Args(1, 1, "a hook's file"), RunE: a.Action(h.send)})
 	cmd.PersistentFlags().StringVar(&h.config, "config", "", "the overlord's configuration `FILE` (default "+settings.DefaultConfig+")")
 	return cmd
 }
@@ -73,11 +79,14 @@ func (h *hooks) addCmd() *cobra.Command {
 	var to notify.Hook
 	var name, passwordFile string
 	cmd := &cobra.Command{
-		Use:   "add mail ADDRESS... | add webhook URL",
-		Short: "Add a hook, or replace the one of that name",
+		Use:   "add mail ADDRESS... | webhook URL",
+		Short: "Add or replace a hook",
 		Long: `Mail goes through an SMTP server, with TLS if it offers that. A webhook gets a POST of
 {"text": …, "event": {…}}. Write a secret URL into a file and give @FILE.`,
-		Example:   "  sudo dominion hook add mail oncall@example.org --smtp mail.example.org:587 --user dominion --password-file pw\n  sudo dominion hook add webhook @url.txt --name chat",
+		Example: `  # Send mail through a server that needs a login
+  sudo dominion hook add mail ops@example.org --user ops --password-file pw
+  # Post to a chat
+  sudo dominion hook add webhook @url.txt --name chat`,
 		Args:      Args(2, -1, "mail and addresses, or webhook and a URL"),
 		ValidArgs: []string{"mail", "webhook"},
 		RunE: h.do(func(_ context.Context, dir string, words []string) (err error) {
@@ -104,9 +113,9 @@ func (h *hooks) addCmd() *cobra.Command {
 	fl := cmd.Flags()
 	fl.StringVar(&name, "name", "", "`NAME` of the hook (default: mail or webhook)")
 	fl.StringVar(&to.SMTP, "smtp", "localhost:25", "`HOST[:PORT]` of the mail server")
-	fl.StringVar(&to.From, "from", "", "`ADDRESS` of the sender (default: dominion@ this host)")
-	fl.StringVar(&to.User, "user", "", "`NAME` to log in with at the mail server")
-	fl.StringVar(&passwordFile, "password-file", "", "`FILE` with its password, or - for standard input")
+	fl.StringVar(&to.From, "from", "", "sender's `ADDRESS` (default: dominion@ and this host's name)")
+	fl.StringVar(&to.User, "user", "", "log in at the mail server as `USER`")
+	fl.StringVar(&passwordFile, "password-file", "", "read the mail password from `FILE`; - is standard input")
 	return cmd
 }
 

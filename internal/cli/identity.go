@@ -13,16 +13,18 @@ import (
 )
 
 func (a *App) minionResetCmd() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:   "reset",
-		Short: "Delete this machine's identity, before you make an image of it",
-		Long: `Reset deletes the key, certificates, journal and own log of the stopped agent, so that
-it enrols anew at its next start. The fleet's root and the machine's policy stay.
+		Short: "Delete this machine's identity before you image it",
+		Long: `Reset deletes the key, certificates, journal and log of the stopped agent. The
+agent then enrols again at its next start. The fleet's root and the machine's
+policy stay.
 
-On a clone with systemd, one command does this and enrols it:
-sudo dominion setup minion --new-identity --name NEW-NAME`,
-		Example: "  sudo dominion minion reset",
-		Args:    Args(0, 0, "flags only"),
+On a clone with systemd, one command does this and enrols the machine:
+  sudo dominion setup minion --new-identity --name NEW-NAME`,
+		Example: `  # Prepare a machine for an image
+  sudo dominion minion reset`,
+		Args: Args(0, 0, "flags only"),
 		RunE: a.Action(func(context.Context, *cobra.Command, []string) error {
 			cfg, _, err := LoadConfig("", minion.DefaultConfig, minion.LoadConfig)
 			if err != nil {
@@ -42,11 +44,13 @@ sudo dominion setup minion --new-identity --name NEW-NAME`,
 			return a.Text("%s has no identity now; the agent enrols at its next start\n", state)
 		}),
 	}
+	cmd.Flags().StringVar(&a.state, "state", "", "state `DIR` of the agent (or DOMINION_STATE; default /var/lib/dominion/minion)")
+	return cmd
 }
 
 func resetIdentity(state string) (former string, err error) {
 	if former, err = minion.ResetIdentity(state); errors.Is(err, pki.ErrLocked) {
-		err = errors.New("the agent runs; stop it, then run this again")
+		err = errors.New("the agent is running; stop it, then run this again")
 	}
 	return former, err
 }

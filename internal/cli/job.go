@@ -16,15 +16,20 @@ import (
 const recentJobs = 1000 // jobs per page of a list
 
 func (a *App) jobCmd() *cobra.Command {
-	return ParentCommand("job", "See who ran what on which machine, and steer jobs",
-		`A job is an order being carried out; it outlives the command that gave the order,
-and a restart of the overlord. These commands take the job's id, or enough of its
-beginning or end, at least 6 characters, to tell it from other recent jobs.`,
-		`  dominion call '*' test.ping --wait-for 24h --async
+	return ParentCommand("job", "List, follow and cancel jobs",
+		`A job is an order being carried out. It continues when your command ends, and
+after a restart of the overlord.
+
+An ID is the job's whole id, or at least 6 characters of either end.`,
+		`  # List the jobs that are still open
   dominion job list --open
+  # Follow a job
   dominion job watch 0c52a1
+  # Get its results as JSON lines
   dominion job results 0c52a1 -o jsonl
+  # Stop it
   dominion job cancel 0c52a1
+  # Repeat it where it did not succeed
   dominion job rerun 0c52a1`,
 		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd())
 }
@@ -140,9 +145,16 @@ func (a *App) jobListCmd() *cobra.Command {
 	var search searchFlags
 	cmd := &cobra.Command{
 		Use:  "list [TARGET]...",
-		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had.", Short: "List the jobs, the newest first",
-		Example: "  dominion job list web7\n  dominion job list web7 --grep 'reboot|shutdown'   # who restarted web7\n  dominion job list --open\n  dominion job list --operator alice --limit 0 -o jsonl",
-		Args:    cobra.ArbitraryArgs,
+		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had.", Short: "List the jobs, newest first",
+		Example: `  # List what was run on web7
+  dominion job list web7
+  # Find out who restarted it
+  dominion job list web7 --grep 'reboot|shutdown'
+  # List the jobs that are still open
+  dominion job list --open
+  # Export all jobs of one operator
+  dominion job list --operator alice --limit 0 -o jsonl`,
+		Args: cobra.ArbitraryArgs,
 
 		ValidArgsFunction: a.CompleteTarget,
 	}
@@ -171,7 +183,7 @@ func (a *App) jobListCmd() *cobra.Command {
 	fl := cmd.Flags()
 	fl.BoolVar(&f.Open, "open", false, "only jobs that are not closed")
 	fl.StringVar(&f.Operator, "operator", "", "only jobs of the operator `NAME`")
-	fl.IntVar(&f.Limit, "limit", 50, "at most `N` jobs; 0: all")
+	fl.IntVar(&f.Limit, "limit", 50, "show at most `N` jobs; 0: all")
 	refuseRepeats(fl, "operator")
 	a.CompleteFlag(cmd, "operator", operatorNames)
 	search.register(a, cmd)
@@ -218,7 +230,8 @@ func ShortTarget(s string) string {
 func (a *App) jobShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show ID", Short: "Show everything about a job",
-		Example:           "  dominion job show 0c52a1",
+		Example: `  # Show a job, and what to do next
+  dominion job show 0c52a1`,
 		Args:              Args(1, 1, "a job's id"),
 		ValidArgsFunction: a.completeJob,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -261,19 +274,19 @@ func jobTable(i *client.JobInfo) Table {
 	}
 	expires := stampOf(d.Expires)
 	if d.Waits {
-		expires += ", machines that are back before get it"
+		expires += ", machines that return before then get it"
 	}
 	add("expires", expires)
 	add("cancelled", stampOf(d.Cancelled))
 	add("closed", stampOf(d.Closed))
 	if i.Timeout > 0 {
-		add("time-out", i.Timeout.String())
+		add("timeout", i.Timeout.String())
 	}
 	if i.Rollout != nil {
 		t = append(t, stageRows(i.Rollout)...)
 	}
 	if i.Dropped {
-		add("outputs", "removed, to make room")
+		add("outputs", "removed to free space")
 	}
 	add("audit record", fmt.Sprint(i.Record))
 	add("next", d.Next)

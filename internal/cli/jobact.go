@@ -20,27 +20,34 @@ import (
 func (a *App) jobWatchCmd() *cobra.Command {
 	return a.viewCmd(client.WatchOptions{}, &cobra.Command{
 		Use: "watch ID", Short: "Follow a job to its end",
-		Long: `Watch shows a job as call does, from its first result on, and ends with the exit
-code of the job. Ctrl-C only leaves: the job goes on. Live output is not shown.`,
-		Example: "  dominion job watch 0c52a1\n  dominion job watch 0c52a1 -o jsonl",
+		Long: `Watch shows a job as call does, from its first result on, and ends with the
+job's exit status. It shows no live output. Ctrl-C does not cancel the job.`,
+		Example: `  # Follow a job
+  dominion job watch 0c52a1
+  # Follow it as JSON lines
+  dominion job watch 0c52a1 -o jsonl`,
 	})
 }
 
 func (a *App) jobResultsCmd() *cobra.Command {
 	return a.viewCmd(client.WatchOptions{Now: true}, &cobra.Command{
-		Use: "results ID", Short: "Show the results of a job that there are now",
-		Long: `Results shows what is stored of a job now, in the forms of call: with -o jsonl one
-line per machine, with -o json one document. Of a job that is open the machines
-still awaited have the status "awaited", and the exit code is 3.
-
-` + viewHelp,
-		Example: "  dominion job results 0c52a1\n  dominion job results 0c52a1 -o jsonl\n  dominion job results 0c52a1 --diff",
+		Use: "results ID", Short: "Show the stored results of a job",
+		Long: `Results shows the results that are stored now, in the formats of call. If the
+job is open, machines without a result have the status "awaited", and the exit
+status is 3.`,
+		Example: `  # Show the results
+  dominion job results 0c52a1
+  # Print one JSON line for each machine
+  dominion job results 0c52a1 -o jsonl
+  # Show only how the answers differ
+  dominion job results 0c52a1 --diff`,
 	})
 }
 
 // viewCmd fills in a command that shows an existing job.
 func (a *App) viewCmd(opt client.WatchOptions, cmd *cobra.Command) *cobra.Command {
 	var view viewFlags
+	var follow bool
 	cmd.Args, cmd.ValidArgsFunction = Args(1, 1, "a job's id"), a.completeJob
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if err := view.check(a, cmd); err != nil {
@@ -48,9 +55,13 @@ func (a *App) viewCmd(opt client.WatchOptions, cmd *cobra.Command) *cobra.Comman
 		}
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 		defer stop()
+		opt.Now = opt.Now && !follow
 		return a.viewJob(ctx, cmd.CommandPath(), words[0], view, opt)
 	})
 	view.register(cmd)
+	if opt.Now {
+		cmd.Flags().BoolVarP(&follow, "follow", "f", false, "wait for the remaining results, as job watch does")
+	}
 	return cmd
 }
 
@@ -80,7 +91,7 @@ func (a *App) viewJob(ctx context.Context, name, word string, view viewFlags, op
 	defer job.Close()
 	err = v.read(ctx, job)
 	if info.Dropped {
-		v.tell("the outputs of this job were removed, to make room")
+		v.tell("the outputs of this job were removed to free space")
 	}
 	return err
 }
@@ -98,9 +109,13 @@ func (a *App) jobCancelCmd() *cobra.Command {
 	var noWait bool
 	cmd := &cobra.Command{
 		Use: "cancel ID", Short: "Stop a job",
-		Long: `Cancel withdraws what has not started of a job, tells what runs to end, and waits
-until the job is closed. What runs may still end well; job results says so.`,
-		Example:           "  dominion job cancel 0c52a1\n  dominion job cancel 0c52a1 --no-wait",
+		Long: `Cancel withdraws the calls that have not started, stops the running ones, and
+waits until the job is closed. A running call may still succeed; see dominion
+job results.`,
+		Example: `  # Stop a job and wait for its end
+  dominion job cancel 0c52a1
+  # Stop it and return at once
+  dominion job cancel 0c52a1 --no-wait`,
 		Args:              Args(1, 1, "a job's id"),
 		ValidArgsFunction: a.completeJob,
 	}
@@ -117,7 +132,7 @@ until the job is closed. What runs may still end well; job results says so.`,
 			return err
 		}
 		if !info.Open() {
-			return call.Errorf(call.NotFound, "job %s is closed since %s; nothing of it runs", info.ID, Stamp(info.Closed.UnixMilli()))
+			return call.Errorf(call.NotFound, "job %s was closed at %s; nothing is running", info.ID, Stamp(info.Closed.UnixMilli()))
 		}
 		return v.cancelJob(ctx, &info, noWait)
 	})
@@ -192,14 +207,17 @@ func (a *App) jobRerunCmd() *cobra.Command {
 		raw     string
 	)
 	cmd := &cobra.Command{
-		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Order a job again where it was not answered",
-		Long: `Rerun gives a new order, of the same method, for the machines of a closed job that
-did not answer it: those that failed, were unreachable or skipped. A job keeps no
-arguments: give them again, as for call, and the command of a run after --. Only
-a job that had none needs none.
-It goes by the map if that job did (the overlord's own, unless --map names one), or as --delegate says.`,
-		Example: `  dominion job rerun 0c52a1
+		Use: "rerun ID [VALUE | name=value]... [-- COMMAND...]", Short: "Repeat a job where it did not succeed",
+		Long: `Rerun orders the method of a closed job again, for the machines that failed,
+were unreachable or were skipped.
+
+A closed job keeps no arguments. Give them again as for call, or give the
+command of a run after --. The new order uses the map if the job did.`,
+		Example: `  # Repeat a job that had no arguments
+  dominion job rerun 0c52a1
+  # Repeat a call, and wait for machines that are away
   dominion job rerun 0c52a1 name=chronyd --wait-for 24h
+  # Repeat a command
   dominion job rerun 0c52a1 -- systemctl restart chronyd`,
 		Args:              Args(1, -1, "a job's id"),
 		ValidArgsFunction: a.completeRerun,
@@ -222,8 +240,8 @@ It goes by the map if that job did (the overlord's own, unless --map names one),
 		}
 		return r.v.follow(ctx, func(ctx context.Context) (*client.Job, error) { return r.start(ctx, words[0]) })
 	})
-	cmd.Flags().DurationVar(&timeout, "timeout", 0, "how long the method may run, a `DURATION`; 0: no limit (default: that of the job)")
-	cmd.Flags().StringVar(&raw, "args", "", "all arguments at once: `JSON`, @FILE, or - for standard input")
+	cmd.Flags().DurationVarP(&timeout, "timeout", "t", 0, "stop the method after `DURATION`; 0: no limit (default: the job's timeout)")
+	cmd.Flags().StringVar(&raw, "args", "", "give all arguments as `JSON`, as @FILE, or as - for standard input")
 	how.register(cmd)
 	how.stages.register(cmd)
 	return cmd
@@ -300,9 +318,9 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case len(r.words) == 0 && r.raw == "" && !info.Bare:
 		return Usagef("the arguments of a job are not kept; give them again: dominion job rerun %s name=value ...; dominion modules %s shows them", info.ID, info.Method)
 	case r.mixed:
-		return Usagef("%q is one word too many before --", r.words[0])
+		return Usagef("unexpected argument %q before --", r.words[0])
 	case r.command && !shell:
-		return Usagef("%s is no command; leave out --", info.Method)
+		return Usagef("%s is not a command; leave out --", info.Method)
 	}
 	return nil
 }

@@ -24,7 +24,11 @@ type jobFlags struct {
 
 func (f *jobFlags) register(cmd *cobra.Command, timeout string) {
 	f.targetFlags.register(cmd)
-	cmd.Flags().DurationVar(&f.timeout, "timeout", 0, timeout)
+	short := "t"
+	if cmd.Name() == "run" { // as with ssh, -t asks for a terminal there
+		short = ""
+	}
+	cmd.Flags().DurationVarP(&f.timeout, "timeout", short, 0, timeout)
 }
 
 // options validates the flags. An explicit --timeout 0 means no limit.
@@ -99,7 +103,7 @@ func (v *JobView) follow(ctx context.Context, start func(context.Context) (*clie
 	in.quiet.Store(v.live != nil || v.aside != nil || v.raw)
 	in.Follow(job)
 	v.tellStart(ctx, job)
-	if job.UsesGroups && v.App.Output == OutText {
+	if job.UsesGroups && v.App.Output == OutText && !v.App.quiet {
 		v.tell("%q names %s", v.target, Plural(job.Targeted(), "minion"))
 	}
 	if v.async && !job.ID.IsZero() {
@@ -169,7 +173,7 @@ func (v *JobView) read(ctx context.Context, job *client.Job) error {
 func (v *JobView) explainBreak(ctx context.Context, job *client.Job, err error) error {
 	switch je, ok := errors.AsType[*client.JobError](err); {
 	case ctx.Err() != nil && v.watching:
-		return ExitWith(exitInterrupted, fmt.Sprintf("left; the job goes on; cancel it with: dominion job cancel %s", job.ID))
+		return ExitWith(exitInterrupted, fmt.Sprintf("stopped watching; the job goes on; cancel it with: dominion job cancel %s", job.ID))
 	case ctx.Err() != nil && !job.Accepted():
 		return InterruptedOr(ctx, &client.JobError{ID: job.ID, What: client.Ordering, Err: err})
 	case ctx.Err() != nil:
@@ -365,7 +369,7 @@ func (v *JobView) show(groups []*client.Group) error {
 	for _, g := range v.late {
 		late.Add(g)
 	}
-	text := "late, after the job had given them up:\n"
+	text := "late results, after the job had stopped waiting:\n"
 	for _, g := range late.Groups() {
 		text += renderGroup(g, v.body, v.App.painter())
 	}

@@ -32,15 +32,17 @@ const (
 func (a *App) linksCmd() *cobra.Command {
 	var dry bool
 	cmd := &cobra.Command{
-		Use: "links DIR", Short: "Make links with the names of older programs",
-		Long: `Links makes a symbolic link to this program in DIR for each name of a program of
-Func, certmaster and Perceus that it answers to; called by that name it has the
-options and the output of that program.
+		Use: "links DIR", Short: "Link the names of Func and Perceus to this program",
+		Long: `Links creates symbolic links in DIR for the programs of Func, certmaster and
+Perceus. Called by such a name, dominion has that program's options and output.
 
-What is there already and is no link to this program stays, and makes the exit
-code 1. A link is relative when it and the program are below the same directory of /.`,
-		Example: "  dominion links /usr/local/sbin\n  dominion links /usr/local/sbin --dry-run -o json",
-		Args:    Args(1, 1, "a directory"),
+An existing file is left alone, and the exit status is then 1. A link is
+relative if it is in the same top-level directory as the program.`,
+		Example: `  # Create the links
+  dominion links /usr/local/sbin
+  # See what would be created
+  dominion links /usr/local/sbin --dry-run -o json`,
+		Args: Args(1, 1, "a directory"),
 	}
 	cmd.RunE = a.Action(func(_ context.Context, _ *cobra.Command, words []string) error {
 		docs, err := a.makeLinks(words[0], dry)
@@ -62,7 +64,7 @@ code 1. A link is relative when it and the program are below the same directory 
 		}
 		return nil
 	})
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what would be done")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be done")
 	cmd.ValidArgsFunction = func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	}
@@ -82,7 +84,7 @@ func (a *App) makeLinks(dir string, dry bool) ([]linkDoc, error) {
 		return nil, fmt.Errorf("make links: %w", err)
 	}
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-		return nil, Usagef("%s is no directory", dir)
+		return nil, Usagef("%s is not a directory", dir)
 	}
 	var docs []linkDoc
 	for _, n := range a.Program.Names {

@@ -23,23 +23,24 @@ func (a *App) loginCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "login --overlord ADDR --pin PIN NAME",
-		Short: "Become an operator on this machine",
-		Long: `Login makes a key on this machine, gets the certificate of operator NAME for it,
-and keeps both in ~/.config/dominion/CONTEXT (CONTEXT is --name, or else NAME).
-From then on every command finds the overlord through that context.
+		Short: "Log in as an operator from this machine",
+		Long: `Login creates a key on this machine and gets the certificate of operator NAME.
+It saves both as a context in ~/.config/dominion. All commands then use that
+context to reach the overlord.
 
-The token is what dominion operator add printed; give it in a file, or in
-DOMINION_TOKEN. Without a token login waits until dominion cert sign NAME; it can
-be interrupted and started again meanwhile.
+dominion operator add prints the token. Without a token, login waits for
+dominion cert sign; you can interrupt it and run it again.
 
-The pin is what dominion pin prints on the overlord's host. The server must be
-an overlord directly under that root; nothing is trusted on first use.`,
-		Example: `  dominion login --overlord dc1.example.org --pin sha256:… --token-file alice.token alice
-  DOMINION_TOKEN=… dominion login --overlord 10.0.0.1:51235 --pin sha256:… --name lab alice`,
+dominion pin, on the overlord's host, prints the pin: the fingerprint of the
+fleet's root. The server must be an overlord directly under that root.`,
+		Example: `  # Log in with a token
+  dominion login --overlord dc1 --pin sha256:… --token-file alice.token alice
+  # Log in to a second fleet, and wait for a signature
+  dominion login --overlord 10.0.0.1:51235 --pin sha256:… --context lab alice`,
 		Args: Args(1, 1, "the operator's name"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
-		oc, err := a.loginContext(words[0], pin, name)
+		oc, err := a.loginContext(words[0], pin, cmp.Or(name, a.Context))
 		if err != nil {
 			return err
 		}
@@ -56,9 +57,12 @@ an overlord directly under that root; nothing is trusted on first use.`,
 	})
 	f := cmd.Flags()
 	f.StringVar(&pin, "pin", "", "`PIN` of the fleet's root, sha256:…")
-	f.StringVar(&tokenFile, "token-file", "", "`FILE` with the token, or - for standard input (or DOMINION_TOKEN)")
-	f.StringVar(&name, "name", "", "call the context `CONTEXT` (default: the operator's name)")
-	f.DurationVar(&wait, "wait", 0, "give up after this `DURATION` (default: never)")
+	f.StringVar(&tokenFile, "token-file", "", "read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
+	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of the overlord, HOST[:PORT]; commas separate its hosts")
+	f.StringVar(&a.Context, "context", "", "`NAME` of the new context (default: the operator's name)")
+	f.StringVar(&name, "name", "", "the released name of --context")
+	f.Lookup("name").Hidden = true
+	f.DurationVar(&wait, "wait", 0, "give up after `DURATION` (default: never)")
 	return cmd
 }
 
@@ -66,7 +70,7 @@ an overlord directly under that root; nothing is trusted on first use.`,
 func (a *App) loginContext(operator, pin, name string) (*client.Context, error) {
 	id, err := input.Name(operator)
 	if err != nil {
-		return nil, Usagef("%q is no name for an operator: use letters, digits, hyphens and dots", operator)
+		return nil, Usagef("%q is not a valid operator name: use letters, digits, hyphens and dots", operator)
 	}
 	if a.Overlord == "" {
 		return nil, Usagef("give the overlord's address with --overlord HOST:PORT")
@@ -84,7 +88,7 @@ func (a *App) loginContext(operator, pin, name string) (*client.Context, error) 
 	name = cmp.Or(name, id)
 	parsed, err := input.Name(name)
 	if err != nil {
-		return nil, Usagef("--name %q: use letters, digits, hyphens and dots", name)
+		return nil, Usagef("--context %q: use letters, digits, hyphens and dots", name)
 	}
 	return &client.Context{Name: parsed, Overlord: addr, Pin: pin, Operator: id}, nil
 }
@@ -112,7 +116,7 @@ func (a *App) login(ctx context.Context, cmd string, oc *client.Context, token s
 		return err
 	}
 	leaf := granted.Chain[0]
-	a.Note("%s: operator %s at %s, certificate until %s, renewed by itself while in use; context %s is the current one",
+	a.Note("%s: operator %s at %s, certificate until %s, renewed automatically while in use; context %s is the current one",
 		cmd, oc.Operator, oc.Overlord, leaf.NotAfter.UTC().Format(time.RFC3339), oc.Name)
 	return nil
 }

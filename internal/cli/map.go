@@ -14,13 +14,15 @@ import (
 )
 
 func (a *App) mapCmd() *cobra.Command {
-	return ParentCommand("map", "Find out and show what is below sub-overlords",
+	return ParentCommand("map", "Find and show the tree of overlords",
 		`The map is the tree of sub-overlords and machines below an overlord. Orders with
---delegate find their way by it; a machine that is not in it is not reached by
-them. It is the file map in the overlord's state directory, in the form of Func's
-func-build-map.`,
-		`  dominion map build
+--delegate reach only the machines in it. It is the file map in the overlord's
+state directory, in the format of func-build-map.`,
+		`  # Find all sub-overlords and machines
+  dominion map build
+  # Show the tree
   dominion map show
+  # Show how orders reach some machines
   dominion map route 'web*'`,
 		a.mapBuildCmd(), a.mapShowCmd(), a.mapRouteCmd(), a.mapDiffCmd())
 }
@@ -55,10 +57,15 @@ type MapBuildFlags struct {
 func (f *MapBuildFlags) On(cmd *cobra.Command) {
 	f.timeout = Seconds(delegation.DefaultTimeout)
 	fl := cmd.Flags()
-	fl.BoolVarP(&f.Append, "append", "a", false, "keep what only the old map knows")
-	fl.BoolVarP(&f.onlyAlive, "onlyalive", "o", false, "leave out what does not answer, at every level")
-	fl.BoolVarP(&f.Verbose, "verbose", "v", false, "say what is asked, what answers, what is merged, and where the map is written")
-	fl.VarP(&f.timeout, "timeout", "t", "how long each overlord may take to answer, in `SECONDS`")
+	fl.BoolVarP(&f.Append, "append", "a", false, "keep the entries that only the old map has")
+	short := "o"
+	if cmd.Name() == "build" { // help does not offer -o, which is --output in all other commands of dominion
+		fl.BoolVarP(&f.onlyAlive, "only-alive", short, false, "the same as --onlyalive")
+		fl.Lookup("only-alive").Hidden, short = true, ""
+	}
+	fl.BoolVarP(&f.onlyAlive, "onlyalive", short, false, "leave out machines and sub-overlords that do not answer")
+	fl.BoolVarP(&f.Verbose, "verbose", "v", false, "show each step")
+	fl.VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's answer")
 }
 
 // BuildMap has the overlord build its map; with -v each step goes to standard output.
@@ -120,21 +127,23 @@ func (a *App) mapBuildCmd() *cobra.Command {
 	var f MapBuildFlags
 	cmd := &cobra.Command{
 		Use:   "build",
-		Short: "Ask all sub-overlords who is below them, and write the map",
-		Long: `Build asks every sub-overlord below, at every level and at the same time, for its
-machines, and writes the map. The new file takes the old one's place as a whole;
-a build that does not come to its end leaves the old one. A sub-overlord that
-does not answer costs only its own time-out, and is in the map with nobody below
-it; -a keeps what was known to be there, -o leaves the silent out. With both, what
-answers is added to the old map.
+		Short: "Ask all sub-overlords for their machines, and write the map",
+		Long: `Build asks all sub-overlords for their machines and replaces the map. An
+interrupted build leaves the old map.
 
-Two machines of one name with different keys are in conflict: they are named, and
-not routed. So is a sub-overlord that stands below itself, which is cut.
+A sub-overlord that does not answer appears without machines. --append keeps its
+machines from the old map, and --onlyalive leaves it out. With both, the answers
+are added to the old map.
 
-With --map the file is one of this machine, for use with --map of other commands.
-Here -o is --onlyalive; --output has no short form.`,
-		Example: `  dominion map build
+A name that two machines with different keys share is reported and not routed. A
+sub-overlord that appears below itself is cut off.
+
+--output has no short form here.`,
+		Example: `  # Rebuild the map
+  dominion map build
+  # Keep the machines of silent sub-overlords
   dominion map build --append --verbose
+  # Write a local map of the machines that answer
   dominion map build --onlyalive --timeout 10 --map ./map`,
 		Args: Args(0, 0, "flags only"),
 	}
@@ -149,13 +158,13 @@ Here -o is --onlyalive; --output has no short form.`,
 			a.Note("%s: %s: %s", cmd.CommandPath(), d.Path, d.Problem)
 		}
 		for _, c := range m.Conflicts {
-			a.Note("%s: %s is not routed, machines with different keys bear the name: %s", cmd.CommandPath(), c.Name, strings.Join(c.Places, ", "))
+			a.Note("%s: %s is not routed, machines with different keys share the name: %s", cmd.CommandPath(), c.Name, strings.Join(c.Places, ", "))
 		}
 		for _, c := range s.Cut {
 			a.Note("%s: %s", cmd.CommandPath(), c)
 		}
 		if s.Machines == 0 {
-			a.Note("%s: nobody is below this overlord; machines and sub-overlords that enrol with it will be", cmd.CommandPath())
+			a.Note("%s: no machine or sub-overlord has enrolled with this overlord yet", cmd.CommandPath())
 		}
 		if a.Output != OutText {
 			return a.Document(s)
@@ -163,9 +172,9 @@ Here -o is --onlyalive; --output has no short form.`,
 		return a.Text("%s\n", mapHeadline(m))
 	})
 	f.On(cmd)
-	cmd.Flags().StringVar(&f.file, "map", "", "write the map to `FILE` on this machine instead of the overlord's state directory")
+	cmd.Flags().StringVar(&f.file, "map", "", "write the map to the local `FILE` (default: the overlord's state directory)")
 	// Redefine --output without -o, which means --onlyalive here.
-	cmd.Flags().StringVar(&a.Output, "output", OutText, "output as `FORMAT`: text, json, jsonl")
+	cmd.Flags().StringVar(&a.Output, "output", OutText, "print as `FORMAT`: text, json or jsonl")
 	completeOutput(cmd)
 	return cmd
 }
@@ -203,7 +212,7 @@ func (a *App) loadMap(ctx context.Context, file string) (client.FleetMap, error)
 }
 
 func mapFileFlag(cmd *cobra.Command, file *string) {
-	cmd.Flags().StringVar(file, "map", "", "`FILE` of this machine instead of the overlord's map")
+	cmd.Flags().StringVar(file, "map", "", "read the local `FILE` (default: the overlord's map)")
 }
 
 func (a *App) mapShowCmd() *cobra.Command {
@@ -211,12 +220,14 @@ func (a *App) mapShowCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Show the map as a tree",
-		Long: `Show draws the map: each overlord with the number of machines below it, and its
-machines, those that are alike on one line. Who was silent when the map was built
-is shown with the reason. Names of several machines, which are not routed, and
-what was cut out come below the tree.`,
-		Example: `  dominion map show
+		Long: `Show draws each overlord with its machines. Machines that did not answer when
+the map was built appear with the reason. Shared names and removed entries
+follow the tree.`,
+		Example: `  # Show the overlord's map
+  dominion map show
+  # Show a local map
   dominion map show --map ./map
+  # Print it as JSON
   dominion map show -o json`,
 		Args: Args(0, 0, "flags only"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {

@@ -21,12 +21,13 @@ func (a *App) mapRouteCmd() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
 		Use:   "route TARGET",
-		Short: "Show the way that orders take to machines",
-		Long: `Route shows by which sub-overlords an order with --delegate reaches the machines
-that TARGET names, and what other ways the map knows: those are taken when the
-session with the first overlord of the way is lost. The way with the fewest
-overlords counts, and of equally short ones the first by name.`,
-		Example: `  dominion map route web1
+		Short: "Show the routes that orders take to machines",
+		Long: `Route shows through which sub-overlords an order with --delegate reaches each
+machine. The shortest route wins, then the first by name. The other routes are
+used if the session with the route's first overlord is lost.`,
+		Example: `  # Show the route to one machine
+  dominion map route web1
+  # Show all routes of a local map
   dominion map route '*' --map ./map`,
 		Args:              Args(1, 1, "a target"),
 		ValidArgsFunction: a.completeOnMap,
@@ -52,13 +53,13 @@ overlords counts, and of equally short ones the first by name.`,
 				return Usagef("%v", err)
 			}
 			if len(res.Names)+len(res.Unknown) == 0 {
-				return ExitWith(ExitNoMatch, fmt.Sprintf("no machine of the map matches %q; it has: dominion map show", words[0]))
+				return ExitWith(ExitNoMatch, fmt.Sprintf("no machine of the map matches %q; see: dominion map show", words[0]))
 			}
 			if err := a.showRoutes(routesOf(ix, res.Names)); err != nil {
 				return err
 			}
 			if len(res.Unknown) > 0 {
-				return ExitWith(ExitIncomplete, fmt.Sprintf("the map does not know %s; build it anew with: dominion map build", target.Fold(res.Unknown)))
+				return ExitWith(ExitIncomplete, fmt.Sprintf("the map does not contain %s; rebuild it with: dominion map build", target.Fold(res.Unknown)))
 			}
 			return nil
 		}),
@@ -172,7 +173,7 @@ func wayText(d routeDoc) string {
 	}
 	switch {
 	case d.Conflict:
-		return "not routed, machines with different keys bear the name: " + strings.Join(others, ", ")
+		return "not routed, machines with different keys share the name: " + strings.Join(others, ", ")
 	case len(others) > 0:
 		return hopsText(d.Route) + "; also " + strings.Join(others, ", ")
 	}
@@ -191,13 +192,14 @@ func (a *App) mapDiffCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff [FILE]",
 		Short: "Show what a fresh build would change",
-		Long: `Diff asks all sub-overlords as map build does, writes nothing, and shows what
-would change against the map: "+" a new place, "-" one that is gone, ">" a machine
-that moved. With FILE that map is compared instead of a fresh one.
+		Long: `Diff asks all sub-overlords as map build does, and writes nothing. It marks new
+entries with +, missing ones with - and moved machines with >. With FILE it
+compares that map instead of a fresh one.
 
-Nothing is shown and the exit code is 0 when there is no difference; with one it
-is 1, as with diff.`,
-		Example: `  dominion map diff
+As with diff, the exit status is 0 without differences and 1 with some.`,
+		Example: `  # Compare the map with the fleet
+  dominion map diff
+  # Compare it with a local map
   dominion map diff ./map`,
 		Args: Args(0, 1, "a map's file or nothing"),
 	}
@@ -233,7 +235,7 @@ is 1, as with diff.`,
 		}
 		return nil
 	})
-	cmd.Flags().VarP(&f.timeout, "timeout", "t", "how long each overlord may take to answer, in `SECONDS`")
+	cmd.Flags().VarP(&f.timeout, "timeout", "t", "wait `SECONDS` for each overlord's answer")
 	return cmd
 }
 

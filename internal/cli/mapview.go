@@ -100,10 +100,10 @@ func renderMap(m client.FleetMap) string {
 	b.WriteByte('\n')
 	drawBelow(&b, &m.Self, "", m.Built.IsZero())
 	if names := duplicateNames(m); len(names) > 0 {
-		fmt.Fprintf(&b, "\nKnown at several places, with their ways in dominion map route:\n  %s\n", FoldedNames(names))
+		fmt.Fprintf(&b, "\nFound in several places; see dominion map route:\n  %s\n", FoldedNames(names))
 	}
 	if len(m.Conflicts) > 0 {
-		b.WriteString("\nNot routed, as machines with different keys bear the name:\n")
+		b.WriteString("\nNot routed, because machines with different keys share the name:\n")
 		for _, c := range m.Conflicts {
 			fmt.Fprintf(&b, "  %s: %s\n", EscapeLine(c.Name), EscapeLine(strings.Join(c.Places, ", ")))
 		}
@@ -171,14 +171,14 @@ func overlordLine(n *delegation.Node, plain bool) string {
 	s := Plural(places, "machine")
 	switch {
 	case n.Life == delegation.Silent:
-		s = "silent, " + cmp.Or(n.Problem, "for a reason unknown")
+		s = "silent, " + cmp.Or(n.Problem, "for an unknown reason")
 		if places > 0 {
-			s += fmt.Sprintf("; %s, from the map before", Plural(places, "machine"))
+			s += fmt.Sprintf("; %s, from the previous map", Plural(places, "machine"))
 		}
 	case n.Problem != "":
 		s += "; " + n.Problem
 	case n.Life == delegation.Unasked && !plain:
-		s += "; not heard of, from the map before"
+		s += "; not asked, from the previous map"
 	default:
 		if _, silent := countBelow(n); silent > 0 {
 			s += fmt.Sprintf(", %d silent", silent)
@@ -211,11 +211,11 @@ func leafLines(nodes []delegation.Node, plain bool) []string {
 		state := ""
 		switch {
 		case n.Life == delegation.Silent:
-			state = "silent, " + cmp.Or(n.Problem, "for a reason unknown")
+			state = "silent, " + cmp.Or(n.Problem, "for an unknown reason")
 		case n.Problem != "":
 			state = n.Problem
 		case n.Life == delegation.Unasked && !plain:
-			state = "not heard of, from the map before"
+			state = "not asked, from the previous map"
 		}
 		byState[state] = append(byState[state], n.Name)
 	}

@@ -68,7 +68,7 @@ func TestRenderMap(t *testing.T) {
 └── b: 2 machines
     └── web[1,2] (2)
 
-Known at several places, with their ways in dominion map route:
+Found in several places; see dominion map route:
   web[1,2] (2)
 `},
 		{"all that there is", big, `top: 16 machines, 6 overlords among them, 3 levels; 4 silent; built 2026-11-21 15:00:00Z
@@ -76,17 +76,17 @@ Known at several places, with their ways in dominion map route:
 │   ├── rack1: 5 machines, 3 silent
 │   │   ├── web[1,2] (2)
 │   │   ├── web[3,4] (2): silent, gone\x1b[2J
-│   │   └── web5: silent, for a reason unknown
+│   │   └── web5: silent, for an unknown reason
 │   ├── rack2: 0 machines
 │   └── mail1
-├── dc2: silent, no answer within 1m0s; 2 machines, from the map before
-│   └── old[1,2] (2): not heard of, from the map before
+├── dc2: silent, no answer within 1m0s; 2 machines, from the previous map
+│   └── old[1,2] (2): not asked, from the previous map
 ├── dc3: 0 machines; not asked: a map has at most 64 levels
-├── dc4: 1 machine; not heard of, from the map before
-│   └── db1: not heard of, from the map before
+├── dc4: 1 machine; not asked, from the previous map
+│   └── db1: not asked, from the previous map
 └── top-1
 
-Not routed, as machines with different keys bear the name:
+Not routed, because machines with different keys share the name:
   web1: dc1/rack1/web1 sha256:aa, dc9/web1 sha256:bb
 
 Left out:
@@ -116,7 +116,7 @@ func TestRoutes(t *testing.T) {
 	for _, d := range routesOf(m.Index(), []string{"mail1", "web1", "web2", "web3"}) {
 		got = append(got, d.Machine+" "+wayText(d))
 	}
-	want := []string{"mail1 direct", "web1 by a; also by b/c", "web2 by a; also by b/c", "web3 not routed, machines with different keys bear the name: by a"}
+	want := []string{"mail1 direct", "web1 by a; also by b/c", "web2 by a; also by b/c", "web3 not routed, machines with different keys share the name: by a"}
 	if strings.Join(got, "\n") != strings.Join(want, "\n") {
 		t.Errorf("routes %q; want %q", got, want)
 	}

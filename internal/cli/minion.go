@@ -23,19 +23,22 @@ func (a *App) minionCmd() *cobra.Command {
 	var f MinionFlags
 	cmd := &cobra.Command{
 		Use:   "minion --overlord ADDR... --pin PIN",
-		Short: "Run the agent of this machine",
-		Long: `Minion makes this machine's key, asks the overlord for a certificate, keeps a
-session with every overlord named, and carries out signed orders.
+		Short: "Run the agent in the foreground",
+		Long: `Minion is the agent. It creates this machine's key, gets a certificate, keeps a
+session with each overlord, and carries out signed orders. To run it as a
+service, see: dominion setup minion
 
-It enrols at once with a join token (--token-file, or DOMINION_TOKEN), or waits
-for dominion cert sign. The pin is what dominion pin prints on the overlord's
-host. Everything can be in /etc/dominion/minion.yaml instead; flags win.
+With a join token it enrols at once. Without one it waits for dominion cert
+sign. Flags override /etc/dominion/minion.yaml.
 
-SIGHUP reads the policy, the access lists of the Func face and the log level
-again, and has modules of the site that are disabled tried again. SIGTERM lets
-running calls finish for up to 30 s; a second one ends at once.`,
-		Example: `  dominion minion --overlord dc1.example.org --pin sha256:… --token-file /run/token
-  dominion minion --overlord dc1:51235 --overlord dc2:51235 --pin sha256:… --name web1
+SIGHUP reloads the policy, Func's access lists and the log level, and retries
+disabled custom modules. SIGTERM gives running calls 30 s to finish; a second
+one exits at once.`,
+		Example: `  # Enrol with a token
+  dominion minion --overlord dc1 --pin sha256:… --token-file /run/token
+  # Connect to two overlords
+  dominion minion --overlord dc1 --overlord dc2 --pin sha256:… --name web1
+  # Also let the overlord connect to this machine
   dominion minion --listen :51234 --overlord dc1 --pin sha256:…`,
 		Args: Args(0, 0, "flags only"),
 	}
@@ -48,13 +51,13 @@ running calls finish for up to 30 s; a second one ends at once.`,
 func (f *MinionFlags) Register(a *App, cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.StringArrayVar(&f.overlords, "overlord", nil, "`ADDR` of an overlord; may be repeated")
-	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root, sha256:…")
+	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root; dominion pin prints it on the overlord")
 	fl.StringVar(&f.Name, "name", "", "`NAME` of this machine (default: its host name)")
-	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a join token, or - for standard input (or DOMINION_TOKEN)")
-	fl.StringVar(&f.listen, "listen", "", "let overlords dial this machine at `ADDR`, such as :51234")
-	fl.StringVar(&f.Config, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml, if it is there)")
+	fl.StringVar(&f.tokenFile, "token-file", "", "read the join token from `FILE`; - is standard input (or DOMINION_TOKEN)")
+	fl.StringVar(&f.listen, "listen", "", "accept connections from overlords on `ADDR`, such as :51234 (default: no port)")
+	fl.StringVar(&f.Config, "config", "", "configuration `FILE` (default /etc/dominion/minion.yaml, if it exists)")
 	cmd.AddCommand(a.minionResetCmd())
-	fl.StringVar(&f.logLevel, "log-level", "", "`LEVEL`: debug, info, warn, error")
+	fl.StringVar(&f.logLevel, "log-level", "", "log from this `LEVEL` up: debug, info, warn or error (default info)")
 	fl.StringVar(&a.state, "state", "", "state `DIR` (or DOMINION_STATE; default /var/lib/dominion/minion)")
 }
 
@@ -133,7 +136,7 @@ func (a *App) runMinion(ctx context.Context, cfg minion.Config, path string) err
 			l, err = again.Level()
 		}
 		if err != nil {
-			log.Error("configuration could not be read again", "error", err)
+			log.Error("configuration not reloaded", "error", err)
 			return
 		}
 		level.Set(l)

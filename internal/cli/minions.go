@@ -54,26 +54,26 @@ func (a *App) minionsCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "minions [TARGET]",
 		Short: "List the machines, see who is away, remove one",
-		Long: `Minions lists the machines that TARGET names, all when it is left out: whether
-each is connected and since when, when it was last seen, its agent's version and
-its address.
+		Long: `Minions lists the enrolled machines with their state, agent version and address.
+A minion is the agent on a machine. Without TARGET, it lists all.
 
---fields chooses the columns: ` + strings.Join(minionFields(), ", ") + `,
-and any fact, such as facts.os or facts.cpu.count; dominion modules facts.all
-lists them. --sort FIELD sorts by one of these, --sort -FIELD the other way; machines
-without it come last.
-
-With --facts the inventory is shown too; -o json and jsonl always carry it then.
+--fields and --sort take name, state, since, last_seen, version, address, note,
+dial_address, fingerprint, cert_expires, facts_at, overlord, groups, and facts
+such as facts.os. For all facts, see: dominion modules facts.all
 
 ` + targetHelp,
-		Example: `  dominion minions
+		Example: `  # List all machines
+  dominion minions
+  # List those that are away
   dominion minions --away
+  # Export an inventory
   dominion minions --fields name,groups,facts.os,facts.memory_gb -o csv
+  # Remove a machine
   dominion minions remove db1
-  dominion minions 'web*' -x web07 --sort -last_seen
-  dominion minions --where 'facts.os == "debian"' --fields name,state,facts.memory_gb --sort -facts.memory_gb
-  dominion minions '@db' --facts -o jsonl
-  dominion minions set db1 address=db1.example.org:51234`,
+  # List the Debian machines, largest first
+  dominion minions --where 'facts.os == "debian"' --sort -facts.memory_gb
+  # Print all facts of a group
+  dominion minions '@db' --facts -o jsonl`,
 		Args:              Args(0, 1, "at most one target"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
@@ -87,7 +87,7 @@ With --facts the inventory is shown too; -o json and jsonl always carry it then.
 		return a.minions(ctx, cmd, &v)
 	})
 	v.register(cmd)
-	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, lost, cloned; any other value is the overlord's state directory")
+	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, away, lost or cloned; any other value is the overlord's state directory")
 	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd())
 	return cmd
 }
@@ -118,7 +118,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 		return err
 	}
 	if u := resp.Msg.GetUnknown(); u != "" {
-		a.Note("%s: nobody knows %s", name, u)
+		a.Note("%s: no machine is named %s", name, u)
 	}
 	switch {
 	case len(docs) == 0 && v.target != "" && resp.Msg.GetUnknown() == "":
@@ -132,10 +132,12 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 func (a *App) minionsSetCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "set NAME address=[HOST:PORT]",
-		Short: "Set what the overlord knows of a machine",
-		Long: `Set gives the address at which the overlord dials a minion that listens
-(dominion minion --listen). An empty address means that the minion dials.`,
-		Example: `  dominion minions set db1 address=db1.example.org:51234
+		Short: "Set the address at which the overlord dials a machine",
+		Long: `Set gives the overlord the address of a minion that listens (dominion minion
+--listen). An empty address means that the minion connects to the overlord.`,
+		Example: `  # Let the overlord dial db1
+  dominion minions set db1 address=db1.example.org:51234
+  # Stop dialling it
   dominion minions set db1 address=`,
 		Args:              Args(2, 2, "a minion's name and address=HOST:PORT"),
 		ValidArgsFunction: a.CompleteTarget,

@@ -36,10 +36,10 @@ type minionsView struct {
 func (v *minionsView) register(cmd *cobra.Command) {
 	v.targetFlags.register(cmd)
 	fl := cmd.Flags()
-	fl.BoolVar(&v.away, "away", false, "only machines without a session")
-	fl.BoolVar(&v.facts, "facts", false, "show what is known about each machine")
-	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas")
-	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`, or the other way by -FIELD (default: name)")
+	fl.BoolVar(&v.away, "away", false, "only machines that are not connected")
+	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
+	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas (default: name to note)")
+	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`; -FIELD reverses (default name)")
 	for flag, f := range map[string]cobra.CompletionFunc{"fields": completeFields, "sort": completeSort} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
 			panic(err) // a bug: the flag does not exist

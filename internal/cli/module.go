@@ -18,15 +18,18 @@ import (
 const maxModule = 480 << 10
 
 func (a *App) moduleCmd() *cobra.Command {
-	return ParentCommand("module", "Put modules of your own on machines",
-		`Module installs, removes and lists the modules of a site's own: programs in any
-language that describe themselves and are run for each call
-(docs/writing-modules.md). dominion modules shows what can be called.
+	return ParentCommand("module", "Install your own modules on machines",
+		`Module installs, removes and lists custom modules. These are programs in any
+language that describe their methods; see docs/writing-modules.md. To list all
+methods that you can call, use dominion modules.
 
-Install and remove are orders: signed, on the audit log, and refused by machines
-whose minion.yaml does not say modules_push: true.`,
-		`  dominion module push '@web' ./disk_health.py
+A machine accepts push and remove only if its minion.yaml has modules_push:
+true.`,
+		`  # Install a module on a group
+  dominion module push '@web' ./disk_health.py
+  # See which custom modules the group has
   dominion module list '@web'
+  # Remove one
   dominion module remove web1 disk_health`,
 		a.modulePushCmd(), a.moduleRemoveCmd(), a.moduleListCmd())
 }
@@ -35,16 +38,18 @@ func (a *App) modulePushCmd() *cobra.Command {
 	var dir, name string
 	cmd := a.moduleOrder(&cobra.Command{
 		Use:   "push TARGET NAME|FILE",
-		Short: "Install a module on machines, or replace it",
-		Long: fmt.Sprintf(`Push sends a program to machines, which have it describe itself in a place apart,
-and put it into their directory of modules only when it can be used. It is there
-for the next call. A module that is there already, as the same bytes, is left.
+		Short: "Install or replace a module on machines",
+		Long: fmt.Sprintf(`Push sends a program to machines. Each machine checks the program's description,
+and installs it only if it is valid. The next call can use it.
 
-FILE has a slash or a dot in it; the module's name is its base name without the
-ending. NAME alone is the file of that name in --dir, so that one host can keep the
-modules of all. A program may have %d KiB; for a larger one use dominion copy.`, maxModule>>10),
-		Example: `  dominion module push '*' ./disk_health.py
+FILE contains a slash or a dot, and the module gets its base name without the
+extension. A plain NAME is a file in --dir. The limit is %d KiB; for a larger
+program use dominion copy.`, maxModule>>10),
+		Example: `  # Install a local file
+  dominion module push '*' ./disk_health.py
+  # See what a module from --dir would change
   dominion module push '@db' backup_check --dry-run
+  # Install a file under another name
   dominion module push web1 /tmp/new.sh --name disk_health`,
 		Args: Args(2, 2, "a target, and a module's name or file"),
 	}, "module.install", func(words []string) (map[string]any, error) {
@@ -61,8 +66,8 @@ modules of all. A program may have %d KiB; for a larger one use dominion copy.`,
 		}
 		return map[string]any{"name": name, "content": module.Bytes(b), "digest": site.DigestOf(b)}, nil
 	})
-	cmd.Flags().StringVar(&dir, "dir", site.DefaultDir, "`DIRECTORY` of this host where NAME is")
-	cmd.Flags().StringVar(&name, "name", "", "`NAME` of the module, when it is not the file's")
+	cmd.Flags().StringVar(&dir, "dir", site.DefaultDir, "local `DIR` that contains NAME")
+	cmd.Flags().StringVar(&name, "name", "", "`NAME` of the module (default: the file's name)")
 	return cmd
 }
 
@@ -70,9 +75,11 @@ func (a *App) moduleRemoveCmd() *cobra.Command {
 	return a.moduleOrder(&cobra.Command{
 		Use:   "remove TARGET NAME",
 		Short: "Remove a module from machines",
-		Long: `Remove deletes a file from the machines' directory of modules. It destroys: the
-number of machines has to be confirmed. Calls that run go on.`,
-		Example: `  dominion module remove web1 disk_health --yes-count 1
+		Long: `Remove deletes a module from the machines. You must confirm the number of
+machines. Running calls continue.`,
+		Example: `  # Remove a module from one machine
+  dominion module remove web1 disk_health --yes-count 1
+  # See where it would be removed
   dominion module remove '*' disk_health --dry-run`,
 		Args: Args(2, 2, "a target and a module's name"),
 	}, "module.remove", func(words []string) (map[string]any, error) { return map[string]any{"name": words[1]}, nil })
@@ -81,10 +88,12 @@ number of machines has to be confirmed. Calls that run go on.`,
 func (a *App) moduleListCmd() *cobra.Command {
 	return a.moduleOrder(&cobra.Command{
 		Use:   "list TARGET",
-		Short: "List the modules of the site that machines have",
-		Long: `List asks machines what is in their directory of modules: versions, digests, and
-why some are disabled.`,
-		Example: `  dominion module list '*'
+		Short: "List the custom modules of machines",
+		Long: `List shows the custom modules of each machine, with versions and digests. It
+gives the reason if a module is disabled.`,
+		Example: `  # List them on all machines
+  dominion module list '*'
+  # Print those of one machine as JSON
   dominion module list web1 -o json`,
 		Args: Args(1, 1, "a target"),
 	}, "module.list", func([]string) (map[string]any, error) { return map[string]any{}, nil })
@@ -121,7 +130,7 @@ func (a *App) moduleOrder(cmd *cobra.Command, method string, arguments func(word
 			return v.order(ctx, opt, func(module.Schema) ([]byte, error) { return raw, nil })
 		})
 	})
-	flags.register(cmd, "how long it may take on a machine, a `DURATION`; 0: no limit")
+	flags.register(cmd, "give up on a machine after `DURATION`; 0: no limit (default 1m)")
 	how.register(cmd)
 	how.stages.register(cmd)
 	return cmd

@@ -19,17 +19,20 @@ func (a *App) modulesCmd() *cobra.Command {
 	var disabled bool
 	cmd := &cobra.Command{
 		Use:   "modules [MODULE | MODULE.METHOD]",
-		Short: "Show what can be called",
-		Long: `Modules lists the methods that minions offer; with MODULE.METHOD it shows what
-the method takes and gives. -o json and jsonl carry the whole schemas.
+		Short: "List the methods that you can call",
+		Long: `Modules lists the methods that minions offer. With MODULE.METHOD it shows the
+method's arguments and result. -o json and -o jsonl print the whole schemas.
 
-Machines may have modules of their site beside those that come with the agent,
-and in different versions. The list shows the version that most machines have;
-MODULE.METHOD shows which machines have which. Modules that are disabled on some
-machine are listed at the end, with the reason.`,
-		Example: `  dominion modules
-  dominion modules test
+Machines can have different versions of a custom module. The list shows the most
+common one, and MODULE.METHOD shows all. Disabled modules come last, with the
+reason. To install your own modules, use dominion module.`,
+		Example: `  # List all methods
+  dominion modules
+  # List those of one module
+  dominion modules service
+  # Show the fields of a method
   dominion modules command.run
+  # See why modules are disabled
   dominion modules --disabled`,
 		Args:              Args(0, 1, "at most one module or method"),
 		ValidArgsFunction: a.completeModule,
@@ -53,7 +56,7 @@ machine are listed at the end, with the reason.`,
 			return a.showModules(cat, name)
 		}),
 	}
-	cmd.Flags().BoolVar(&disabled, "disabled", false, "list only modules of sites that are disabled, and why")
+	cmd.Flags().BoolVar(&disabled, "disabled", false, "list only disabled modules, with the reason")
 	return cmd
 }
 
@@ -127,7 +130,7 @@ func renderVersions(versions []client.OfferedMethod) string {
 func renderSchema(s module.Schema) string {
 	var b strings.Builder
 	b.WriteString(EscapeLine(s.Name) + "  " + EscapeLine(s.Doc) + "\n\n")
-	rows := Table{{"effect", string(s.Effect)}, {"time-out", s.Timeout}}
+	rows := Table{{"effect", string(s.Effect)}, {"timeout", s.Timeout}}
 	if s.Timeout == "0s" {
 		rows[1][1] = "none"
 	}

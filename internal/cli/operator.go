@@ -14,10 +14,12 @@ import (
 )
 
 func (a *App) operatorCmd() *cobra.Command {
-	return ParentCommand("operator", "Let people and programs give orders",
-		`An operator has a key and a certificate of its own and signs every order with it.
-operator add makes a token; with it the operator runs dominion login.`,
-		`  dominion operator add alice > alice.token
+	return ParentCommand("operator", "Manage the people and programs that give orders",
+		`An operator signs every order with a personal key. operator add creates a token,
+and the operator uses it with dominion login.`,
+		`  # Create a token for alice
+  dominion operator add alice > alice.token
+  # List the operators
   dominion operator list`,
 		a.operatorAddCmd(), a.operatorListCmd(), a.operatorRemoveCmd())
 }
@@ -26,21 +28,22 @@ func (a *App) operatorAddCmd() *cobra.Command {
 	var life time.Duration
 	var only string
 	cmd := &cobra.Command{
-		Use: "add NAME", Short: "Make an enrolment token for an operator",
-		Long: `Add prints a token alone on standard output; it is kept nowhere and shown only
-once. On the operator's own machine:
-
+		Use: "add NAME", Short: "Create a login token for an operator",
+		Long: `Add prints a token once; it is not stored. On the operator's own machine, run:
   dominion login --overlord HOST:51235 --pin PIN --token-file FILE NAME
 
---only makes a key for a program. It may call that method and see its own jobs, and
-nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
-		Example: "  dominion operator add alice > alice.token\n  dominion operator add ci --for 24h --only service.reload",
-		Args:    Args(1, 1, "the operator's name"),
+--only makes a key for a program. It may call that method and see its own jobs,
+and nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
+		Example: `  # Create a token for alice
+  dominion operator add alice > alice.token
+  # Create one for a program that may only reload services
+  dominion operator add ci --ttl 24h --only service.reload`,
+		Args: Args(1, 1, "the operator's name"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		name, err := input.Name(words[0])
 		if err != nil {
-			return Usagef("%q is no name for an operator: use letters, digits, hyphens and dots", words[0])
+			return Usagef("%q is not a valid operator name: use letters, digits, hyphens and dots", words[0])
 		}
 		if cmd.Flags().Changed("only") {
 			if _, err := conn.Schema(ctx, only); err != nil {
@@ -63,13 +66,14 @@ nothing else. The limit becomes a part of its name: NAME.only.METHOD.`,
 		return a.newToken(resp.Msg.GetToken(), resp.Msg.GetInfo())
 	})
 	cmd.Flags().StringVar(&only, "only", "", "limit the key to this `METHOD`")
-	cmd.Flags().DurationVar(&life, "for", time.Hour, "how long the token is good for, a `DURATION`")
+	TTLFlag(cmd, &life, time.Hour)
 	return cmd
 }
 
 func (a *App) operatorListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the operators' certificates", Example: "  dominion operator list -o json",
+		Use: "list", Short: "List the operators' certificates", Example: `  # List them as JSON
+  dominion operator list -o json`,
 		Args: Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			resp, err := conn.Admin.Operators(ctx, connect.NewRequest(&apipb.OperatorsRequest{}))

@@ -28,36 +28,39 @@ func (a *App) overlordCmd() *cobra.Command {
 	var f overlordFlags
 	cmd := &cobra.Command{
 		Use:   "overlord",
-		Short: "Run the daemon that holds the fleet",
-		Long: `Overlord holds the sessions of minions, carries out orders, keeps results and the
-audit log, and grants certificates. The first start makes its state directory
-with the fleet's root key: back it up.
+		Short: "Run the server in the foreground",
+		Long: `Overlord is the server. It holds the minions' sessions, carries out orders,
+grants certificates, and keeps results and the audit log. To run it as a
+service, see: dominion setup overlord
 
-With --parent it becomes a sub-overlord instead: it makes its keys, asks the
-overlord at ADDR for its certificates (at once with a token of role overlord, or
-it waits for dominion cert sign overlord/NAME there), and keeps a session with it
-as a machine of that fleet. Its own machines enrol with it. Later starts need
---parent no more.
+The first start creates the state directory with the fleet's root key. Back it
+up. Flags override /etc/dominion/overlord.yaml.
 
-With --store the state is in a PostgreSQL database, and several hosts may run the same
-overlord: one is active, the others take over within seconds. A further one begins with
---join, and a token for the overlord's own name (docs/standby.md).
+--parent makes it a sub-overlord, with which its own machines enrol. It gets its
+certificates with a token of role overlord, or waits for dominion cert sign
+overlord/NAME. Later starts do not need the flag.
 
-Everything can be in /etc/dominion/overlord.yaml instead; flags win.
-SIGHUP reads the policy, the autosign rules, the rules that approve nodes
-(provision.approve) and the log level again. SIGTERM lets running calls finish
-for up to 30 s; a second one ends at once.`,
-		Example: `  dominion overlord
-  dominion overlord --name dc1.example.org --listen :51235 --autosign 'web*'
+--store keeps the state in PostgreSQL. Further hosts can then --join with a
+token for the overlord's own name. One host is active, and the others take over
+within seconds; see docs/standby.md.
+
+SIGHUP reloads the policy, autosign, provision.approve and the log level.
+SIGTERM gives running calls 30 s to finish; a second one exits at once.`,
+		Example: `  # Enrol matching machines without a token
+  dominion overlord --name dc1.example.org --autosign 'web*'
+  # Run below another overlord
   dominion overlord --parent top.example.org --pin sha256:… --token-file token
+  # Keep the state in PostgreSQL
   dominion overlord --store postgres://dominion@db1,db2/dominion
-  dominion overlord --store postgres://dominion@db1,db2/dominion --join dc1a --pin sha256:… --token-file token
+  # Add a standby host
+  dominion overlord --store postgres://db1/dominion --join dc1a --pin sha256:…
+  # Try it without root
   dominion overlord --state ./state --listen 127.0.0.1:0`,
 		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if a.Overlord != "" || a.Context != "" {
-			return Usagef("--overlord and --context are for commands that speak to an overlord; this one runs it")
+			return Usagef("--overlord and --context are for commands that connect to an overlord; this one runs it")
 		}
 		if os.Getpid() == 1 {
 			return runAsInit()
@@ -84,15 +87,15 @@ for up to 30 s; a second one ends at once.`,
 	})
 	fl := cmd.Flags()
 	fl.StringVar(&f.name, "name", "", "`NAME` of this overlord (default: the host name; fixed by the first start)")
-	fl.StringVar(&f.listen, "listen", "", "`ADDR` of sessions and API (default :51235; port 0: any, see STATE/address)")
-	fl.StringVar(&f.store, "store", "", "`URL` of a PostgreSQL database, postgres://USER@HOST/DATABASE (default: STATE/store.db; its password: PGPASSFILE)")
-	fl.StringArrayVar(&f.autosign, "autosign", nil, "sign minions whose name matches `PATTERN` at once; may be repeated")
-	fl.StringVar(&f.parent, "parent", "", "run below the overlord at `ADDR` (of several hosts: ADDR,ADDR); on a fresh state directory")
-	fl.StringVar(&f.join, "join", "", "be another host of the overlord at `ADDR`, which has the same --store; on a fresh state directory")
-	fl.StringVar(&f.pin, "pin", "", "`PIN` of the fleet's root, sha256:…; with --parent and --join")
-	fl.StringVar(&f.tokenFile, "token-file", "", "`FILE` with a token of role overlord, or - for standard input (or DOMINION_TOKEN); with --parent and --join")
-	fl.StringVar(&f.config, "config", "", "configuration `FILE` (default /etc/dominion/overlord.yaml, if it is there)")
-	fl.StringVar(&f.logLevel, "log-level", "", "`LEVEL`: debug, info, warn, error")
+	fl.StringVar(&f.listen, "listen", "", "listen for machines and operators on `ADDR`; with port 0, see STATE/address (default :51235)")
+	fl.StringVar(&f.store, "store", "", "`URL` of a PostgreSQL database; put its password into PGPASSFILE (default: SQLite in STATE/store.db)")
+	fl.StringArrayVar(&f.autosign, "autosign", nil, "enrol minions whose names match `PATTERN` without a token; may be repeated")
+	fl.StringVar(&f.parent, "parent", "", "run below the overlord at `ADDR`, or ADDR,ADDR for several hosts; needs a new state directory")
+	fl.StringVar(&f.join, "join", "", "be a standby host of the overlord at `ADDR`; needs the same --store and a new state directory")
+	fl.StringVar(&f.pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root")
+	fl.StringVar(&f.tokenFile, "token-file", "", "with --parent or --join: read the token from `FILE`; - is standard input (or DOMINION_TOKEN)")
+	fl.StringVar(&f.config, "config", "", "configuration `FILE` (default /etc/dominion/overlord.yaml, if it exists)")
+	fl.StringVar(&f.logLevel, "log-level", "", "log from this `LEVEL` up: debug, info, warn or error (default info)")
 	return cmd
 }
 
@@ -139,7 +142,7 @@ func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 	cfg.Reload = hup.out
 	log := a.DaemonLog(cfg.Level, cfg.LogFormat)
 	if err := tuning.UseBatchScheduling(); err != nil {
-		log.Warn("going on without", "error", err)
+		log.Warn("batch scheduling not available", "error", err)
 	}
 	go tuning.RareCollections(ctx)
 	return overlord.Run(ctx, cfg, log)

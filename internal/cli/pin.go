@@ -20,12 +20,15 @@ import (
 func (a *App) pinCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "pin",
-		Short: "Print the pin of the fleet's root",
-		Long: `Pin prints the digest of the root's public key, sha256:…, which minions and
-operators are given together with the overlord's address. On the overlord's host
-it is read from the state directory, whether or not the overlord runs.`,
-		Example: "  dominion pin\n  dominion pin --overlord dc1.example.org",
-		Args:    Args(0, 0, "nothing"),
+		Short: "Print the pin: the fingerprint of the fleet's root",
+		Long: `Pin prints the digest of the root's public key, sha256:…. Minions and operators
+need it to recognise the overlord. On the overlord's host it works even if the
+overlord is not running.`,
+		Example: `  # Print it on the overlord's host
+  dominion pin
+  # Ask a remote overlord
+  dominion pin --overlord dc1.example.org`,
+		Args: Args(0, 0, "nothing"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 			pin, err := a.pin(ctx)
 			if err != nil {

@@ -22,16 +22,20 @@ func (a *App) pingCmd() *cobra.Command {
 	var flags jobFlags
 	cmd := &cobra.Command{
 		Use:   "ping TARGET",
-		Short: "Ask machines for a sign of life",
-		Long: `Ping asks the session of every machine that TARGET names for a sign of life: no
-order is signed, no job is made, no method runs (test.ping is a method).
+		Short: "Check which machines answer",
+		Long: `Ping checks the session of each machine, and shows the round-trip time from the
+overlord. It signs no order and creates no job. To test orders too, call the
+method test.ping.
 
-The times are between overlord and minion. With -o jsonl each machine is one
-line, {"machine", "status", "reason", "result": {"rtt_ms"}}, and the counts go
-to standard error.`,
-		Example: `  dominion ping '*'
-  dominion ping 'web[01-20]' --timeout 1s
-  dominion ping '@db' -o jsonl
+-o jsonl prints {"machine", "status", "reason", "result": {"rtt_ms"}} for each
+machine.`,
+		Example: `  # Check all machines
+  dominion ping '*'
+  # Wait only a second
+  dominion ping 'web[01-20]' -t 1s
+  # Print only those that do not answer
+  dominion ping '@db' -q
+  # Check the Debian machines of a group
   dominion ping '*' --where '"web" in groups && facts.os == "debian"'`,
 		Args:              Args(1, 1, "one target"),
 		ValidArgsFunction: a.CompleteTarget,
@@ -42,7 +46,7 @@ to standard error.`,
 			return err
 		}
 		if opt.Timeout < 0 {
-			return Usagef("--timeout 0: a ping needs an end; give a duration such as 5s")
+			return Usagef("--timeout 0: a ping needs a timeout; give a duration such as 5s")
 		}
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 		defer stop()
@@ -51,7 +55,8 @@ to standard error.`,
 		}
 		return nil
 	})
-	flags.register(cmd, "how long to wait for answers, a `DURATION` (default 5s)")
+	flags.register(cmd, "wait `DURATION` for answers (default 5s)")
+	quietFlag(cmd)
 	return cmd
 }
 
@@ -138,7 +143,7 @@ func (v *pingView) end(name string, c call.Counts) error {
 	case outJSONL:
 		v.a.Note("%s: %s", name, countsLine(c))
 	default:
-		if len(v.alive) > 0 {
+		if len(v.alive) > 0 && !v.a.quiet {
 			if err := v.a.Text("%s", pingLine(v.alive, v.took)); err != nil {
 				return err
 			}

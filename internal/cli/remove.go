@@ -20,8 +20,8 @@ import (
 func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Context, *client.Conn, string, *apipb.RevokeCertResponse) error) *cobra.Command {
 	req, dry := &apipb.RevokeCertRequest{Role: string(role), Forget: true}, false
 	cmd.Use, cmd.Args = "remove NAME", Args(1, 1, "one name")
-	cmd.Flags().StringVar(&req.Reason, "reason", "removed", "`TEXT` for the revocation list and the audit log")
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only say what the revocation would end")
+	cmd.Flags().StringVar(&req.Reason, "reason", "removed", "record `TEXT` in the revocation list and the audit log")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what the revocation would end")
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		name, err := input.Name(words[0])
 		if err != nil {
@@ -57,13 +57,15 @@ func (a *App) removeCmd(cmd *cobra.Command, role pki.Role, rest func(context.Con
 
 func (a *App) minionsRemoveCmd() *cobra.Command {
 	return a.removeCmd(&cobra.Command{
-		Short: "Remove a machine for good",
-		Long: `Remove revokes the machine's certificates and tokens, takes it out of its groups, ends
-its events, and deletes its facts and its node. Its jobs and audit records stay.
+		Short: "Remove a machine permanently",
+		Long: `Remove revokes the machine's certificates and tokens, takes it out of its
+groups, closes its events, and deletes its facts and its node. Its jobs and
+audit records stay.
 
 To give its name and groups to a new machine, use this instead:
-dominion token create --name NAME --replace --install`,
-		Example: "  dominion minions remove db1 --reason 'sold'",
+  dominion token create --name NAME --replace --install`,
+		Example: `  # Remove a machine
+  dominion minions remove db1 --reason 'sold'`,
 
 		ValidArgsFunction: a.CompleteTarget,
 	}, pki.Minion, func(ctx context.Context, conn *client.Conn, name string, _ *apipb.RevokeCertResponse) error {
@@ -81,10 +83,13 @@ dominion token create --name NAME --replace --install`,
 
 func (a *App) operatorRemoveCmd() *cobra.Command {
 	return a.removeCmd(&cobra.Command{
-		Short: "Remove an operator for good",
-		Long: `Remove revokes all keys and tokens of the operator, cancels the operator's open jobs,
+		Short: "Remove an operator permanently",
+		Long: `Remove revokes the operator's keys and tokens, cancels the operator's open jobs,
 and ends the rules that the operator signed. It does not edit the policy file.`,
-		Example: "  dominion operator remove alice --dry-run\n  dominion operator remove alice",
+		Example: `  # See what would end
+  dominion operator remove alice --dry-run
+  # Remove the operator
+  dominion operator remove alice`,
 	}, pki.Operator, func(ctx context.Context, conn *client.Conn, name string, ended *apipb.RevokeCertResponse) (failed error) {
 		for _, job := range ended.GetJobs() {
 			if _, err := conn.Fleet.Cancel(ctx, connect.NewRequest(&apipb.CancelRequest{Job: job})); err == nil {

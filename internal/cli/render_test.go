@@ -224,8 +224,8 @@ func TestVerdict(t *testing.T) {
 		{"not found", ran(call.Errorf(call.NotFound, "no token")), ExitFailed, "no token"},
 		{"without detail", ran(&call.Error{Code: call.Unavailable}), ExitFailed, "ask: unavailable"},
 		{
-			"lost", ran(&client.JobError{What: "lost sight of it", Err: call.Errorf(call.Unavailable, "closed")}), ExitFailed,
-			"ask: job 00000000-0000-0000-0000-000000000000: lost sight of it: closed",
+			"lost", ran(&client.JobError{What: "lost track of it", Err: call.Errorf(call.Unavailable, "closed")}), ExitFailed,
+			"ask: job 00000000-0000-0000-0000-000000000000: lost track of it: closed",
 		},
 		{"interrupted", ran(errInterrupted), exitInterrupted, "interrupted"},
 		{"incomplete", ran(ExitWith(ExitIncomplete, "")), ExitIncomplete, ""},

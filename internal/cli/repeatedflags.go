@@ -17,7 +17,7 @@ type singleValue struct {
 
 func (v *singleValue) Set(value string) error {
 	if v.given && value != v.String() {
-		return fmt.Errorf("the option takes one value, and has %q already", v.String())
+		return fmt.Errorf("the option takes one value and is already set to %q", v.String())
 	}
 	v.given = true
 	return v.Value.Set(value)

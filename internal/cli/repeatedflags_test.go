@@ -21,14 +21,14 @@ func TestRepeatedExclude(t *testing.T) {
 func TestRepeatedFiltersAreRefused(t *testing.T) {
 	f := newFake(t, "web1")
 	for line, want := range map[string]string{
-		"call web1 fake.look --where true --where false": `has "true" already`,
-		"call web1 fake.look --sample 1 --sample 2":      `has "1" already`,
+		"call web1 fake.look --where true --where false": `is already set to "true"`,
+		"call web1 fake.look --sample 1 --sample 2":      `is already set to "1"`,
 		"call web1 fake.look -x a -x b!c":                "give one target",
-		"job list --operator a --operator b":             `has "a" already`,
-		"job list --method a --method b":                 `has "a" already`,
-		"audit list --operator a --operator b":           `has "a" already`,
-		"audit list --grep a --grep b":                   `has "a" already`,
-		"audit list --action a --action b":               `has "a" already`,
+		"job list --operator a --operator b":             `is already set to "a"`,
+		"job list --method a --method b":                 `is already set to "a"`,
+		"audit list --operator a --operator b":           `is already set to "a"`,
+		"audit list --grep a --grep b":                   `is already set to "a"`,
+		"audit list --action a --action b":               `is already set to "a"`,
 	} {
 		if code, _, errs := f.at(t, nil, strings.Fields(line)...); code != ExitUsage || !strings.Contains(errs, want) {
 			t.Errorf("%s: exit status %d, said %q; want %d, %q", line, code, errs, ExitUsage, want)

@@ -15,11 +15,7 @@ import (
 	"dominion/rollout"
 )
 
-const rolloutHelp = `With --canary 1,10%,100%, which says where stages end, or --batch 5, which says how large
-they are, a stage begins when every machine of the one before has its result. A failure is
-a machine that failed or was not reached; with --ignore-unreachable, one that failed.
---max-failures N tolerates N of all machines (2%: rounded down; default 0). With one more
-nothing else is started, what runs goes on, and the machines left out count as skipped.`
+const rolloutHelp = `--canary and --batch run the order in stages; see: dominion help rollouts`
 
 // rolloutFlags are the flags of orders that can run in stages.
 type rolloutFlags struct {
@@ -29,13 +25,13 @@ type rolloutFlags struct {
 
 func (f *rolloutFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringVar(&f.canary, "canary", "", "go in stages that end at these `SHARES` of all machines: 1,10%,100%")
-	fl.StringVar(&f.batch, "batch", "", "go in stages of `N` machines, or of 10% of them")
-	fl.StringVar(&f.most, "max-failures", "", "stages: go on until more than `N` machines, or 5% of them, have failed (default 0)")
-	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "stages: a machine that is not reached is no failure")
-	fl.DurationVar(&f.rules.Pause, "pause", 0, "stages: wait for a `DURATION` between two of them")
-	fl.BoolVar(&f.rules.Confirm, "confirm", false, "stages: ask before each but the first, or wait for dominion job resume")
-	fl.StringVar(&f.orderBy, "order-by", "", "stages: one `KEY` after the other, in no stage two: group, group=rack*, or facts.os")
+	fl.StringVar(&f.canary, "canary", "", "end the stages at `SHARES` of all machines, such as 1,10%,100%")
+	fl.StringVar(&f.batch, "batch", "", "put `N` machines in each stage, or a share such as 10%")
+	fl.StringVar(&f.most, "max-failures", "", "stop when more than `N` machines have failed, or a share such as 5% (default 0)")
+	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
+	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
+	fl.BoolVar(&f.rules.Confirm, "confirm", false, "ask before each further stage, or wait for dominion job resume")
+	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack* or a fact such as facts.os")
 	for flag, words := range map[string][]string{
 		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts."},
 	} {
@@ -126,7 +122,7 @@ func stageText(now *rollout.Progress) string {
 	case rollout.Rest:
 		return over + next + " and begins at " + now.Until.Local().Format(time.TimeOnly)
 	case rollout.Ask:
-		return over + next + " and waits for a word"
+		return over + next + " and waits for confirmation"
 	case rollout.Paused:
 		return over + next + " and is paused by " + now.PausedBy
 	case rollout.Stopped:
@@ -144,7 +140,7 @@ func failuresText(now *rollout.Progress) string {
 // ask prompts for the next stage on a terminal. Elsewhere it prints the command that resumes the job.
 func (v *JobView) ask(ctx context.Context, job *client.Job, now *rollout.Progress) {
 	if !v.App.InTerm || !v.App.ErrTerm {
-		v.tell("go on with: dominion job resume %s", job.ID)
+		v.tell("continue with: dominion job resume %s", job.ID)
 		return
 	}
 	ctx, v.question = context.WithCancel(ctx)
@@ -161,7 +157,7 @@ func (v *JobView) answer(ctx context.Context, job *client.Job, stage int) error 
 	for {
 		line, err := ReadTyped(ctx, int(v.App.Stdin.Fd()), MaxTyped)
 		if errors.Is(err, io.EOF) { // a terminal that is gone would answer so for ever
-			return fmt.Errorf("no answer; go on with: dominion job resume %s", job.ID)
+			return fmt.Errorf("no answer; continue with: dominion job resume %s", job.ID)
 		}
 		if err != nil {
 			return err
@@ -180,11 +176,12 @@ func (v *JobView) answer(ctx context.Context, job *client.Job, stage int) error 
 
 func (a *App) jobPauseCmd() *cobra.Command {
 	return a.steerCmd(&cobra.Command{
-		Use: "pause ID", Short: "Keep the next stage of a job from beginning",
-		Long: `Pause holds up a job that goes over its machines in stages (--canary, --batch): the
-stage that runs goes on, and the next one waits for dominion job resume, until the order
-expires a day after it was given. A job without stages can only be cancelled.`,
-		Example: "  dominion job pause 0c52a1",
+		Use: "pause ID", Short: "Hold the next stage of a rollout",
+		Long: `Pause lets the current stage of a rollout finish. The next stage waits for
+dominion job resume, until the order expires after 24 hours. A job without
+stages can only be cancelled.`,
+		Example: `  # Hold a rollout
+  dominion job pause 0c52a1`,
 	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
 		return conn.PauseJob(ctx, job.ID)
 	})
@@ -193,17 +190,20 @@ expires a day after it was given. A job without stages can only be cancelled.`,
 func (a *App) jobResumeCmd() *cobra.Command {
 	stage := 0
 	cmd := a.steerCmd(&cobra.Command{
-		Use: "resume ID", Short: "Let a paused job go on, or confirm its next stage",
-		Long: `Resume lets a job go on that was paused, or that waits for a word before its next
-stage (--confirm). With --stage N it does so only if N is the stage that waits.`,
-		Example: "  dominion job resume 0c52a1\n  dominion job resume 0c52a1 --stage 2",
+		Use: "resume ID", Short: "Continue a paused rollout, or confirm its next stage",
+		Long: `Resume continues a rollout that was paused, or that waits for confirmation of
+its next stage (--confirm).`,
+		Example: `  # Continue a rollout
+  dominion job resume 0c52a1
+  # Confirm stage 2, and no other
+  dominion job resume 0c52a1 --stage 2`,
 	}, func(ctx context.Context, conn *client.Conn, job *client.JobInfo) (rollout.Progress, error) {
 		if stage < 0 {
 			return rollout.Progress{}, Usagef("--stage %d: give the number of a stage", stage)
 		}
 		return conn.ResumeJob(ctx, job.ID, stage)
 	})
-	cmd.Flags().IntVar(&stage, "stage", 0, "only if stage `N` is the one that waits")
+	cmd.Flags().IntVar(&stage, "stage", 0, "resume only if stage `N` is the next one")
 	return cmd
 }
 

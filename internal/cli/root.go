@@ -12,6 +12,8 @@ const (
 	GroupFleet   = "fleet"
 	GroupTrust   = "trust"
 	GroupDaemons = "daemons"
+	GroupBoot    = "boot"
+	GroupCluster = "cluster"
 )
 
 // InGroup puts commands into a group of dominion --help, and returns them.
@@ -24,24 +26,28 @@ func InGroup(group string, cmds ...*cobra.Command) []*cobra.Command {
 
 // Root builds the command tree. It keeps no global state.
 func (a *App) Root() *cobra.Command {
+	var version bool
 	root := &cobra.Command{
 		Use:   "dominion",
 		Short: "Run a fleet of Linux machines",
-		Long: `Dominion runs a fleet of Linux machines: it enrols them, gives them signed
-orders, shows their answers as they come, and keeps an audit trail that can be
-verified.
-
-Exit codes: 0 done, 1 failed, 2 usage, 3 incomplete (some or all machines failed
-or did not answer), 4 no machine matched, 130 interrupted.`,
-		Example: `  dominion demo
+		Long: `Dominion runs a fleet of Linux machines. The server is called overlord, and the
+agent on each machine minion. You give signed orders, and an audit log records
+them.`,
+		Example: `  # Try a whole fleet on this machine
+  dominion demo
+  # Set up the server
   sudo dominion setup overlord
-  dominion ping '*'
-  dominion call 'web[01-20]' test.ping
+  # Restart a service on twenty machines
+  dominion call 'web[01-20]' service.restart nginx
+  # Run a command on a group
   dominion run '@web' -- uname -r`,
-		Args:          cobra.NoArgs,
+		Args:          noWords,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if version {
+				return a.printVersion()
+			}
 			if err := cmd.Help(); err != nil {
 				return err
 			}
@@ -52,14 +58,19 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	root.SetOut(a.Stdout)
 	root.SetErr(a.Stderr)
 	root.CompletionOptions.DisableDefaultCmd = true
+	root.SetHelpFunc(a.help)
+	root.SetHelpCommand(a.helpCmd())
+	root.Flags().BoolVar(&version, "version", false, "print the version")
 	a.EndpointFlags(root)
-	root.PersistentFlags().StringVarP(&a.Output, "output", "o", "text", "output as `FORMAT`: text, json, jsonl, csv")
+	root.PersistentFlags().StringVarP(&a.Output, "output", "o", "text", "print as `FORMAT`: text, json, jsonl or csv")
 	a.complete(root)
 	root.AddGroup(
-		&cobra.Group{ID: groupOrders, Title: "Orders:"},
-		&cobra.Group{ID: GroupFleet, Title: "The fleet:"},
-		&cobra.Group{ID: GroupTrust, Title: "Trust:"},
-		&cobra.Group{ID: GroupDaemons, Title: "Daemons:"},
+		&cobra.Group{ID: groupOrders, Title: "More orders:"},
+		&cobra.Group{ID: GroupFleet, Title: "Fleet and monitoring:"},
+		&cobra.Group{ID: GroupTrust, Title: "Access and audit:"},
+		&cobra.Group{ID: GroupDaemons, Title: "Server and agent:"},
+		&cobra.Group{ID: GroupBoot, Title: "Network boot:"},
+		&cobra.Group{ID: GroupCluster, Title: "Cluster facts (Ganeti's confd):"},
 	)
 	root.AddCommand(InGroup(groupOrders, a.callCmd(), a.runCmd(), a.scriptCmd(), a.copyCmd(), a.fetchCmd(), a.pingCmd(), a.checkCmd(), a.jobCmd())...)
 	root.AddCommand(InGroup(GroupFleet, a.minionsCmd(), a.eventsCmd(), a.ruleCmd(), a.hookCmd(), a.watchCmd(), a.modulesCmd(), a.moduleCmd(), a.groupCmd(), a.mapCmd(), a.statusCmd())...)
@@ -70,6 +81,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 		root.AddCommand(part(a)...)
 	}
 	a.completeTargetFlags(root)
+	hideIgnoredFlags(root)
 	return root
 }
 
@@ -77,26 +89,29 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 func (a *App) EndpointFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	f.StringVar(&a.state, "state", "", "state `DIR` of the overlord on this host (or DOMINION_STATE; default /var/lib/dominion/overlord)")
-	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of an overlord elsewhere, with an operator's context")
-	f.StringVar(&a.Context, "context", "", "`NAME` of the operator's context (or DOMINION_CONTEXT; default: the current one)")
+	f.StringVar(&a.Overlord, "overlord", "", "`ADDR` of a remote overlord, after dominion login")
+	f.StringVar(&a.Context, "context", "", "`NAME` of the login to use (or DOMINION_CONTEXT; default: the current one)")
 }
 
 // ParentCommand returns a command that only holds subcommands. Running it alone is a usage error.
 func ParentCommand(use, short, long, example string, children ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Long: long, Example: example,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return fmt.Errorf("there is no %q; see: %s --help", args[0], cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: noWords,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return Usagef("say what to do; see: %s --help", cmd.CommandPath())
+			return Usagef("give a command; see: %s --help", cmd.CommandPath())
 		},
 	}
 	c.AddCommand(children...)
 	return c
+}
+
+// noWords refuses any argument of a command that only holds subcommands.
+func noWords(cmd *cobra.Command, words []string) error {
+	if len(words) > 0 {
+		return unknownCommand(cmd, words[0], false)
+	}
+	return nil
 }
 
 // Args checks the number of arguments; a negative most means no limit. what describes them in errors.
@@ -106,7 +121,7 @@ func Args(least, most int, what string) cobra.PositionalArgs {
 		case len(words) < least:
 			return fmt.Errorf("give %s; see: %s --help", what, cmd.CommandPath())
 		case most >= 0 && len(words) > most:
-			return fmt.Errorf("%q is one word too many, wanted is %s; see: %s --help", words[most], what, cmd.CommandPath())
+			return fmt.Errorf("unexpected argument %q (expected: %s); see: %s --help", words[most], what, cmd.CommandPath())
 		}
 		return nil
 	}

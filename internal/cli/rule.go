@@ -18,12 +18,14 @@ import (
 )
 
 func (a *App) ruleCmd() *cobra.Command {
-	return ParentCommand("rule", "Raise an event when a disk fills up, or another figure is wrong", `The overlord keeps rules for a group, or for '*', and gives them to its machines at
-once. A machine raises an event when the state of a rule changes. A machine that is
-away raises one without any rule. To be told of events: dominion hook add.
+	return ParentCommand("rule", "Raise events from metrics, such as a full disk", `The overlord keeps rules for a group, or for '*', and sends them to its machines
+at once. A machine raises an event when a rule changes state. A machine that is
+away needs no rule. To get alerts, see: dominion hook add
 
-You sign all rules of a group with each change. They end if you are revoked.`,
-		`  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
+With each change you sign all rules of the group. They end if you are revoked.`,
+		`  # Warn of disks that are over 90% full
+  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
+  # List the rules
   dominion rule list`,
 		a.ruleSetCmd(), a.ruleListCmd(), a.ruleRemoveCmd(), a.ruleSignCmd())
 }
@@ -105,12 +107,14 @@ func (a *App) ruleSetCmd() *cobra.Command {
 	var r rules.Shared
 	cmd := &cobra.Command{
 		Use:   "set GROUP NAME --when CONDITION",
-		Short: "Add a rule, or replace the one of that name",
-		Long: `A CONDITION is written in CEL over the figures that dominion call MACHINE metric.read
-shows. Of two rules with one name, the one in a machine's minion.yaml wins, and then
-that of a group over that of '*'.`,
-		Example: `  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
-  dominion rule set @db memory --when 'memory.percent > 90' --critical 'memory.percent > 97' --for 5m`,
+		Short: "Add or replace a rule",
+		Long: `A CONDITION is written in CEL, over the metrics that the method metric.read
+shows. If rules share a name, the one in a machine's minion.yaml wins, then that
+of a group, then that of '*'.`,
+		Example: `  # Warn of disks that are over 90% full
+  dominion rule set '*' disk-full --when 'disk.exists(d, disk[d].percent > 90)'
+  # Raise a critical event after five minutes
+  dominion rule set @db memory --critical 'memory.percent > 97' --for 5m`,
 		Args: Args(2, 2, "a group or '*', and the rule's name"),
 
 		ValidArgsFunction: a.completeGroup,
@@ -125,20 +129,21 @@ that of a group over that of '*'.`,
 		}),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&r.When, "when", "", "`CONDITION` of a warning")
-	fl.StringVar(&r.Critical, "critical", "", "`CONDITION` of a critical event")
-	fl.DurationVar(&r.For, "for", 0, "how long it must hold before there is an event, a `DURATION`")
-	fl.DurationVar(&r.Every, "every", 30*time.Second, "`DURATION` between two looks")
+	fl.StringVar(&r.When, "when", "", "raise a warning if `CONDITION` is true")
+	fl.StringVar(&r.Critical, "critical", "", "raise a critical event if `CONDITION` is true")
+	fl.DurationVar(&r.For, "for", 0, "raise the event only after the condition has held for `DURATION` (default: at once)")
+	fl.DurationVar(&r.Every, "every", 30*time.Second, "check the rule every `DURATION`")
 	fl.StringVar(&r.Text, "text", "", "`TEXT` of the event")
 	return cmd
 }
 
 func (a *App) ruleRemoveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:     "remove GROUP NAME",
-		Short:   "Remove a rule, and end its events",
-		Example: "  dominion rule remove @db memory",
-		Args:    Args(2, 2, "a group or '*', and the rule's name"),
+		Use:   "remove GROUP NAME",
+		Short: "Remove a rule and close its events",
+		Example: `  # Remove a rule of a group
+  dominion rule remove @db memory`,
+		Args: Args(2, 2, "a group or '*', and the rule's name"),
 
 		ValidArgsFunction: a.completeGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -155,10 +160,11 @@ func (a *App) ruleRemoveCmd() *cobra.Command {
 
 func (a *App) ruleSignCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:     "sign GROUP",
-		Short:   "Take over the rules that another operator signed",
-		Example: "  dominion rule sign @db",
-		Args:    Args(1, 1, "a group or '*'"),
+		Use:   "sign GROUP",
+		Short: "Take over the rules that another operator signed",
+		Example: `  # Sign a group's rules yourself
+  dominion rule sign @db`,
+		Args: Args(1, 1, "a group or '*'"),
 
 		ValidArgsFunction: a.completeGroup,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -169,11 +175,12 @@ func (a *App) ruleSignCmd() *cobra.Command {
 
 func (a *App) ruleListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use:     "list [GROUP]",
-		Short:   "List the rules that the overlord keeps",
-		Example: "  dominion rule list",
-		Args:    Args(0, 1, "at most one group"),
-		RunE:    a.WithConn(a.listRules),
+		Use:   "list [GROUP]",
+		Short: "List the rules that the overlord keeps",
+		Example: `  # List all rules
+  dominion rule list`,
+		Args: Args(0, 1, "at most one group"),
+		RunE: a.WithConn(a.listRules),
 
 		ValidArgsFunction: a.completeGroup,
 	}

@@ -35,31 +35,21 @@ type runFlags struct {
 	script *scriptFile // if set, it runs in place of a command
 }
 
-const runLong = `Run starts a command on every machine that TARGET names, without a shell unless
---shell asks for it, and shows what it writes.
+const runLong = `Run starts a command on machines and shows its output. It uses no shell, unless
+you give --shell. A machine has failed if the exit status is not 0.
 
-On a terminal each line is shown as it is written, after its machine's name; a
-line longer than 4096 bytes is broken. Elsewhere, and with --fold, equal outputs
-are shown once at the end, with all machines that gave them; then at most 1 MiB
-per machine is kept. --raw passes the bytes of a single machine on unchanged;
-everything else is shown with control characters and terminal escapes made
-visible.
+On a terminal, each line appears as it is written, after the machine's name.
+Elsewhere, and with --fold, equal outputs are shown once at the end; at most
+1 MiB is kept of each machine. Control characters are escaped, except with
+--raw.
 
-With --diff only the most frequent output is shown in full, and of others what differs
-from it; --sort name shows outputs in the order of their machines' names.
+` + targetHelp + `
 
-A command that ends with another status than 0 has failed on that machine. Live
-output and --at have no time limit; folded, the command may run for 60 s unless --timeout
-says otherwise.
+You must confirm the number of machines if it is over 100 (guard in
+overlord.yaml). Type the number, or give --yes-count N.
 
-A change on many machines (more than 100 unless the overlord is configured
-otherwise) wants their number typed on a terminal, and --yes-count N elsewhere.
-
-With --delegate TARGET names machines of the map (dominion map), below any number of
-sub-overlords, and no others; groups are those of all overlords in it.
-
-With -o json or jsonl the result of each machine is {"exit", "stdout", "stderr"};
-output that is not UTF-8 is in "stdout_base64" instead.`
+In JSON, the result of a machine is {"exit", "stdout", "stderr"}. Output that
+is not UTF-8 is in "stdout_base64".`
 
 func (a *App) runCmd() *cobra.Command {
 	var (
@@ -71,20 +61,26 @@ func (a *App) runCmd() *cobra.Command {
 		Use:   "run TARGET -- COMMAND [ARGUMENT]...",
 		Short: "Run a command on machines",
 		Long:  runLong,
-		Example: `  dominion run '*' -- uname -r
+		Example: `  # Show the kernel of every machine
+  dominion run '*' -- uname -r
+  # Use a shell
   dominion run 'web*' --shell -- 'systemctl is-failed nginx || true'
+  # Follow a log until Ctrl-C
   dominion run 'web*' -- journalctl -fu nginx
-  dominion run 'web*' --at 23:00 --comment 'ticket 123' -- systemctl restart nginx
+  # Run it tonight
+  dominion run 'web*' --at 23:00 -- systemctl restart nginx
+  # Save the exact output of one machine
   dominion run db1 --raw -- pg_dump shop > shop.sql
+  # Compare a file across a group
   dominion run '@web' --diff -- cat /etc/ssh/sshd_config
-  dominion run '*' --hosts-from broken.txt -- systemctl --failed
-  dominion run '@web' --fold --stdin site.conf -- tee /etc/nginx/conf.d/site.conf`,
+  # Send a local file as standard input
+  dominion run '@web' --stdin site.conf -- tee /etc/nginx/conf.d/site.conf`,
 		Args:              Args(2, -1, "a target, --, and a command"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		if n := cmd.ArgsLenAtDash(); n > 1 {
-			return Usagef("%q is one word too many before --; join targets with a comma", words[1])
+			return Usagef("unexpected argument %q before --; join targets with a comma", words[1])
 		} else if n == 0 {
 			return Usagef("give a target before --")
 		}
@@ -97,21 +93,21 @@ func (a *App) runCmd() *cobra.Command {
 		return fmt.Errorf("%w; write -- before the command", err)
 	})
 	f.register(cmd, &flags, &how)
-	cmd.Flags().BoolVar(&f.shell, "shell", false, "give COMMAND to /bin/sh")
+	cmd.Flags().BoolVar(&f.shell, "shell", false, "run COMMAND with /bin/sh")
 	return cmd
 }
 
 // register adds the flags that run and script share.
 func (f *runFlags) register(cmd *cobra.Command, flags *jobFlags, how *orderFlags) {
-	flags.register(cmd, "how long the command may run, a `DURATION`; 0: no limit")
+	flags.register(cmd, "stop the command after `DURATION`; 0: no limit (default 1m; no limit with live output or --at)")
 	how.register(cmd)
 	how.stages.register(cmd)
 	f.view.register(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&f.dir, "dir", "", "working `DIRECTORY`")
-	fl.StringVar(&f.user, "user", "", "run as `USER`")
-	fl.StringArrayVar(&f.env, "env", nil, "set an environment variable, `KEY=VALUE`, or KEY to pass yours on; may be repeated")
-	fl.StringVar(&f.stdin, "stdin", "", "`FILE`, or - for our own, as standard input of the command; at most 400 KiB")
+	fl.StringVar(&f.dir, "dir", "", "run in the working directory `DIR` (default /)")
+	fl.StringVar(&f.user, "user", "", "run as `USER`, a name or uid (default: the agent's user)")
+	fl.StringArrayVar(&f.env, "env", nil, "set the variable `KEY=VALUE`; KEY alone passes your own value; may be repeated")
+	fl.StringVar(&f.stdin, "stdin", "", "send `FILE` as standard input, at most 400 KiB; - is your own standard input")
 	fl.BoolVar(&f.fold, "fold", false, "show equal outputs once, at the end (default when not on a terminal)")
 	fl.BoolVar(&f.raw, "raw", false, "pass the output of a single machine on unchanged")
 }
@@ -127,10 +123,10 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	if err := f.view.check(a, cmd); err != nil {
 		return err
 	}
-	fold := f.fold || !cmd.Flags().Changed("fold") && (!a.OutTerm || f.view != viewFlags{})
+	fold := f.fold || a.quiet || !cmd.Flags().Changed("fold") && (!a.OutTerm || f.view != viewFlags{})
 	switch {
 	case a.Output != OutText && (f.raw || cmd.Flags().Changed("fold")):
-		return Usagef("-o %s is never folded nor raw; leave out --fold and --raw", a.Output)
+		return Usagef("-o %s is neither folded nor raw; leave out --fold and --raw", a.Output)
 	case !fold && f.view != viewFlags{}:
 		return Usagef("--diff and --sort are for folded output; leave out --fold=false")
 	case f.raw && f.view != viewFlags{}:
@@ -138,7 +134,7 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	case f.raw && f.fold:
 		return Usagef("--raw and --fold exclude each other")
 	case f.raw && how.async:
-		return Usagef("--raw needs somebody who reads; leave out --async")
+		return Usagef("--raw needs a reader; leave out --async")
 	case f.raw && opt.Limit == 0:
 		opt.Limit = 1 // the bytes of several machines would mix
 	case f.raw && opt.Limit > 1:

@@ -30,14 +30,17 @@ func (a *App) scriptCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "script FILE TARGET [-- ARGUMENT...]",
 		Short: "Run a local script on machines",
-		Long: `Script runs FILE, or standard input for -, on every machine that TARGET names, and
-shows its output as dominion run does. The machine deletes its copy afterwards.
+		Long: `Script runs FILE on machines, and shows its output as dominion run does. - is
+standard input. Each machine deletes its copy afterwards.
 
-The script's #! line names its interpreter. Without one, .py, .pl, .rb and .bash
-choose it, and /bin/sh reads all others. DOS line ends and a byte-order mark are
-removed. A script has at most 16 MiB; logs show its name, arguments and digest.`,
-		Example: `  dominion script cleanup.sh 'web*' -- --days 30
-  dominion script report.py '@db' --user postgres --timeout 10m`,
+The script's #! line names its interpreter. Without one, the extensions .py,
+.pl, .rb and .bash choose it, and /bin/sh runs all others. DOS line ends and a
+byte-order mark are removed. A script has at most 16 MiB. Logs show its name,
+arguments and digest.`,
+		Example: `  # Run a script with arguments
+  dominion script cleanup.sh 'web*' -- --days 30
+  # Run one as another user
+  dominion script report.py '@db' --user postgres -t 10m`,
 		Args: Args(2, -1, "a file and a target"),
 		ValidArgsFunction: func(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
 			if len(words) == 0 {
@@ -60,7 +63,7 @@ removed. A script has at most 16 MiB; logs show its name, arguments and digest.`
 		return a.run(ctx, cmd, &flags, &how, &f, words[1:])
 	})
 	f.register(cmd, &flags, &how)
-	cmd.Flags().StringVar(&interpreter, "interpreter", "", "`PROGRAM` and options that read the script, such as 'bash -e'")
+	cmd.Flags().StringVar(&interpreter, "interpreter", "", "run the script with `PROGRAM`, such as 'bash -e' (default: by #! or the extension)")
 	return cmd
 }
 
@@ -77,7 +80,7 @@ func newScriptFile(file string, content []byte, interpreter string) (*scriptFile
 	case len(content) == 0:
 		return nil, errors.New("is empty")
 	case bytes.IndexByte(first, 0) >= 0:
-		return nil, errors.New("is no text; for a program use dominion copy, then dominion run")
+		return nil, errors.New("is not text; for a program use dominion copy, then dominion run")
 	case bytes.HasSuffix(first, []byte("\r")):
 		content = bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
 	}

@@ -18,10 +18,10 @@ type searchFlags struct {
 
 func (f *searchFlags) register(a *App, cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.StringArrayVar(&f.machines, "machine", nil, "only what concerns a machine of `TARGET`, such as web7 or 'web*'; may be repeated")
+	fl.StringArrayVar(&f.machines, "machine", nil, "only entries about machines of `TARGET`, such as web7 or 'web*'; may be repeated")
 	fl.StringVar(&f.method, "method", "", "only this `METHOD` or module, or a glob such as 'service.re*'")
-	fl.StringVar(&f.since, "since", "", "only since this `TIME`: 2h, 7d, 04:00, 2027-01-05")
-	fl.StringVar(&f.grep, "grep", "", "only if the command or comment matches this `REGEXP`, in any case")
+	fl.StringVar(&f.since, "since", "", "only entries since `TIME`: 2h, 7d, 04:00, 2027-01-05 (default: any time)")
+	fl.StringVar(&f.grep, "grep", "", "only entries whose command or comment matches `REGEXP`, ignoring case")
 	refuseRepeats(fl, "method", "grep")
 	if err := cmd.RegisterFlagCompletionFunc("machine", a.CompleteTarget); err != nil {
 		panic(err) // a bug: the flag does not exist

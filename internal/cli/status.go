@@ -90,14 +90,18 @@ type parentDoc struct {
 func (a *App) statusCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
-		Short: "Say how the overlord is",
-		Long: `Status shows the overlord's counts and its problems. Its exit status is 3 if the
-store takes no writes, the audit log is damaged, or half of the connected machines
-refuse every order (dominion minions says why). ENDING lists certificates that
-should have been renewed. If the overlord provisions, status also shows how many
-nodes wait for approval, and how many boots somebody else claimed.`,
-		Example: "  dominion status\n  dominion status -o json",
-		Args:    Args(0, 0, "nothing"),
+		Short: "Show the overlord's health",
+		Long: `Status shows the overlord's counts and problems. ENDING marks certificates that
+should have been renewed.
+
+The exit status is 3 if the store cannot be written, the audit log is damaged,
+or half of the connected machines refuse every order. dominion minions shows
+their reasons.`,
+		Example: `  # Show the health
+  dominion status
+  # Print it for a monitoring script
+  dominion status -o json`,
+		Args: Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
 			if err != nil {
@@ -156,7 +160,7 @@ func statusTable(d statusDoc) Table {
 		t = append(t, []string{"nodes", d.Nodes.String()})
 	}
 	if d.Delegate {
-		t = append(t, []string{"orders", "by the map, to machines below sub-overlords too; --delegate=false: not so"})
+		t = append(t, []string{"orders", "by the map, to machines below sub-overlords too; --delegate=false turns that off"})
 	}
 	if p := d.Parent; p != nil {
 		state := "not connected"

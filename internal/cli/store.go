@@ -13,8 +13,10 @@ import (
 
 func (a *App) storeCmd() *cobra.Command {
 	return ParentCommand("store", "Move the overlord's store to another database",
-		"Store is about the database that the overlord keeps its state in: a file in its state\ndirectory, or a database of a PostgreSQL server.",
-		"  dominion store copy --to postgres://dominion@db1/dominion", a.storeCopyCmd())
+		`The store is the overlord's database. It is an SQLite file in the state
+directory, or a PostgreSQL database.`,
+		`  # Move from SQLite to PostgreSQL
+  dominion store copy --to postgres://dominion@db1/dominion`, a.storeCopyCmd())
 }
 
 // copiedDoc is the JSON outcome of store copy.
@@ -27,23 +29,24 @@ type copiedDoc struct {
 func (a *App) storeCopyCmd() *cobra.Command {
 	var from, to string
 	cmd := &cobra.Command{
-		Use: "copy", Short: "Copy the store to another database, while the overlord is stopped",
-		Long: `Copy copies all that an overlord has stored, from its state directory to the database
---to, which has to be empty; or back, from the database --from to the state directory.
-The overlord must not run. The audit log is verified in the new place. Copy can be
-broken off and begun again: there is all of it in the end, or nothing. The old store
-stays as it is.
+		Use: "copy", Short: "Copy the store while the overlord is stopped",
+		Long: `Copy copies the store into an empty database, and verifies the audit log there.
+Stop the overlord first. The old store is not changed. An interrupted copy
+leaves nothing behind, so you can repeat it.
 
-Afterwards start the overlord with store: URL in its configuration (or --store URL),
-or without it when the store is in the state directory again.`,
-		Example: `  dominion store copy --to postgres://dominion@db1/dominion
+Afterwards set store: URL in overlord.yaml. If you copied back to SQLite, remove
+that key.`,
+		Example: `  # Move from SQLite to PostgreSQL
+  dominion store copy --to postgres://dominion@db1/dominion
+  # Move back to SQLite
   dominion store copy --from postgres://dominion@db1/dominion
-  dominion store copy --from postgres://db1/dominion --to postgres://db2/dominion`,
+  # Move to another server
+  dominion store copy --from postgres://db1/fleet --to postgres://db2/fleet`,
 		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if from == "" && to == "" {
-			return Usagef("say where to copy it with --to URL, or with --from URL from where")
+			return Usagef("give --to URL, --from URL, or both")
 		}
 		for flag, url := range map[string]string{"--from": from, "--to": to} {
 			if url == "" {
@@ -76,7 +79,7 @@ func (a *App) storeCopy(ctx context.Context, from, to string) error {
 	if to == "" {
 		next = "start the overlord without store: in its configuration, and without --store"
 	}
-	return a.Text("%d rows of %d tables copied, %d records of the audit log hold; now %s\n", did.Rows, did.Tables, did.Log.Size, next)
+	return a.Text("%d rows of %d tables copied, %d audit records verified; now %s\n", did.Rows, did.Tables, did.Log.Size, next)
 }
 
 // StateDir returns the overlord's state directory on this host.

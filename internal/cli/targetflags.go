@@ -12,9 +12,8 @@ import (
 	"dominion/target"
 )
 
-const targetHelp = `TARGET: name, glob web*, range web[01-20,30], @group, @group:web1*, or @source/group
-of a program at the overlord; joined by "," (or), "&" (and), "!" (but not), from left
-to right. --where, --hosts-from, --rerun and --sample each leave fewer of its machines.`
+const targetHelp = `TARGET is a name, a glob web*, a range web[01-20] or a @group. For more forms,
+see: dominion help targets`
 
 const MaxHosts = 16 << 20 // bytes of --hosts-from
 
@@ -32,12 +31,13 @@ type targetFlags struct {
 func (f *targetFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	ExcludeFlag(fl, &f.exclude, "machines")
-	fl.IntVar(&f.limit, "limit", 0, "refuse more than `N` machines")
-	fl.StringVar(&f.where, "where", "", "only machines that fit `CONDITION`, in CEL over facts, groups and name: 'facts.memory_gb >= 64'")
-	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines that `FILE` names, or - for standard input: names and ranges")
-	fl.StringVar(&f.rerun, "rerun", "", "only machines that did not answer the closed `JOB`: failed, unreachable, skipped")
-	fl.StringVar(&f.sample, "sample", "", "only some of the machines: `N` of them, or 10%")
-	fl.Uint64Var(&f.seed, "seed", 0, "the `NUMBER` that decides which are in the sample (default: by chance, and told)")
+	fl.IntVar(&f.limit, "max-machines", 0, "fail if more than `N` machines match (default: no limit)")
+	OldFlagName(cmd, "limit", "max-machines")
+	fl.StringVar(&f.where, "where", "", "only machines that meet `CONDITION`, such as 'facts.memory_gb >= 64'")
+	fl.StringVar(&f.hostsFrom, "hosts-from", "", "only machines listed in `FILE`; - is standard input")
+	fl.StringVar(&f.rerun, "rerun", "", "only machines that failed, were unreachable or were skipped in `JOB`")
+	fl.StringVar(&f.sample, "sample", "", "only `N` random machines, or a share such as 10%")
+	fl.Uint64Var(&f.seed, "seed", 0, "draw the sample with seed `N` (default: random, and printed)")
 	refuseRepeats(fl, "where", "hosts-from", "rerun", "sample")
 }
 
@@ -46,14 +46,14 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 	given := cmd.Flags().Changed
 	o.Exclude, o.Limit, o.Where, o.Rerun = f.exclude, f.limit, f.where, f.rerun
 	switch {
-	case f.limit < 0 || f.limit == 0 && given("limit"):
-		return Usagef("--limit %d: give a number of machines", f.limit)
+	case f.limit < 0 || f.limit == 0 && given("max-machines"):
+		return Usagef("--max-machines %d: give a number of machines", f.limit)
 	case given("where") && strings.TrimSpace(f.where) == "":
 		return Usagef(`--where: give a condition, such as 'facts.os == "debian"'`)
 	case given("rerun") && f.rerun == "":
 		return Usagef("--rerun: give a job's id; list them with: dominion job list")
 	case given("seed") && f.sample == "":
-		return Usagef("--seed %d: it is for --sample", f.seed)
+		return Usagef("--seed %d: it needs --sample", f.seed)
 	}
 	if given("hosts-from") {
 		names, err := readHosts(cmd, f.hostsFrom)
@@ -79,7 +79,7 @@ func (f *targetFlags) set(cmd *cobra.Command, o *client.Options) error {
 
 // narrow reports whether a flag other than --exclude narrows the target.
 func (f *targetFlags) narrow(cmd *cobra.Command) bool {
-	for _, name := range []string{"limit", "where", "hosts-from", "rerun", "sample"} {
+	for _, name := range []string{"max-machines", "where", "hosts-from", "rerun", "sample"} {
 		if cmd.Flags().Changed(name) {
 			return true
 		}
@@ -116,9 +116,9 @@ func readHosts(cmd *cobra.Command, file string) ([]string, error) {
 // tellResolved names the machines that --where could not judge, and describes a sample.
 func tellResolved(tell func(format string, args ...any), o *client.Options, r client.Resolved) {
 	if n := len(r.Unjudged); n > 0 {
-		tell("left out, since --where cannot be judged without their facts: %s", FoldedNames(r.Unjudged))
+		tell("left out, because they lack facts that --where needs: %s", FoldedNames(r.Unjudged))
 	}
 	if r.Drawn > 0 {
-		tell("a sample of %d of %s; the same again: --sample %s --seed %d", len(r.Names), Plural(r.Drawn, "minion"), o.Sample, o.Sample.Seed)
+		tell("a sample of %d of %s; to repeat it: --sample %s --seed %d", len(r.Names), Plural(r.Drawn, "minion"), o.Sample, o.Sample.Seed)
 	}
 }

@@ -86,7 +86,7 @@ func parseAt(text string, now time.Time) (t time.Time, err error) {
 		return t, fmt.Errorf("%w; or count from now, as in +2h", err)
 	}
 	if !t.After(now) {
-		return t, fmt.Errorf("that time is over; it is %s", localStamp(now))
+		return t, fmt.Errorf("that time has passed; it is %s", localStamp(now))
 	}
 	return t, nil
 }
@@ -113,7 +113,7 @@ func (v *JobView) tellStart(ctx context.Context, job *client.Job) {
 	}
 	v.tell("starts at %s on %s; cancel it with: dominion job cancel %s", localStamp(v.at), Plural(len(job.Names), "minion"), job.ID)
 	if len(job.Unknown) > 0 {
-		v.tell("nobody knows %s", target.Fold(job.Unknown))
+		v.tell("no machine is named %s", target.Fold(job.Unknown))
 	}
 	if info, err := v.conn.Job(ctx, job.ID); err == nil && info.Held != "" {
 		v.tell("the overlord holds the order for %s and must run then; stages, live output and old agents need that", info.Held)

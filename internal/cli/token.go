@@ -39,20 +39,24 @@ func tokenDocOf(secret string, t *apipb.Token) tokenDoc {
 }
 
 func (a *App) tokenCmd() *cobra.Command {
-	return ParentCommand("token", "Make tokens with which machines enrol",
-		`A join token lets machines enrol without a signature by hand: give it to them in
-a file, with dominion minion --token-file.`,
-		`  dominion token create --name 'web*' --uses 10 --for 1h --to token
+	return ParentCommand("token", "Manage the tokens with which machines enrol",
+		`A join token lets machines enrol without a manual signature. Give it to them in
+a file (dominion setup minion --token-file), or use the install line.`,
+		`  # Let ten web servers enrol within an hour
+  dominion token create --name 'web*' --uses 10 --ttl 1h --to token
+  # Print the line that adds machines
   dominion token create --install
+  # List the tokens
   dominion token list
+  # Revoke one
   dominion token revoke 1a2b3c4d`,
 		a.tokenCreateCmd(), a.tokenListCmd(), a.tokenRevokeCmd())
 }
 
-// LifeMs validates the value of --for and returns it in milliseconds.
+// LifeMs validates the value of --ttl and returns it in milliseconds.
 func LifeMs(d time.Duration) (uint64, error) {
 	if d < time.Millisecond {
-		return 0, Usagef("--for %s: give a duration such as 1h", d)
+		return 0, Usagef("--ttl %s: give a duration such as 1h", d)
 	}
 	return uint64(d.Milliseconds()), nil
 }
@@ -67,7 +71,8 @@ func (a *App) newToken(secret string, info *apipb.Token) error {
 
 func (a *App) tokenListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list", Short: "List the tokens", Example: "  dominion token list -o json",
+		Use: "list", Short: "List the tokens", Example: `  # List them as JSON
+  dominion token list -o json`,
 		Args: Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
@@ -100,9 +105,10 @@ func tokenRow(t tokenDoc) []string {
 
 func (a *App) tokenRevokeCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "revoke ID", Short: "Take a token back", Long: "Revoke ends a token. What was enrolled with it stays enrolled.",
-		Example: "  dominion token revoke 1a2b3c4d",
-		Args:    Args(1, 1, "the id that token list shows"),
+		Use: "revoke ID", Short: "Revoke a token", Long: "Revoke ends a token. Machines that enrolled with it stay enrolled.",
+		Example: `  # Revoke a token by its id
+  dominion token revoke 1a2b3c4d`,
+		Args: Args(1, 1, "the id that token list shows"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			_, err := conn.Admin.RevokeToken(ctx, connect.NewRequest(&apipb.RevokeTokenRequest{Id: words[0]}))
 			return err

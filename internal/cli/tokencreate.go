@@ -36,18 +36,23 @@ type tokenCreate struct {
 func (a *App) tokenCreateCmd() *cobra.Command {
 	c := &tokenCreate{a: a}
 	cmd := &cobra.Command{
-		Use: "create --name NAME | --install", Short: "Make a join token, or the line that adds machines",
-		Long: `Create prints the token alone on standard output; it is kept nowhere and shown
-only once. It enrols minions whose names match --name; with --role overlord one
-overlord of exactly that name, on the overlord that holds the root's key.
+		Use: "create --name NAME | --install", Short: "Create a join token, or the line that adds machines",
+		Long: `Create prints a token once; it is not stored. The token enrols minions whose
+names match --name. With --role overlord it enrols one overlord of exactly that
+name; create it on the overlord that holds the root key.
 
---install prints a line with the token instead. Pasted on a machine, it installs and
-enrols the agent. --cloud-init prints user data that does the same. Both default to
-any name, 100 machines and 24 hours.`,
-		Example: `  dominion token create --install
+--install prints a line instead, which installs and enrols the agent when you
+paste it on a machine. --cloud-init prints user data that does the same. Both
+default to any name, 100 machines and 24 hours.`,
+		Example: `  # Print the line that adds machines
+  dominion token create --install
+  # Write user data for cloud-init
   dominion token create --cloud-init --name 'web*' --to user-data
-  dominion token create --name 'web*' --uses 10 --for 1h --to token
+  # Let ten web servers enrol within an hour
+  dominion token create --name 'web*' --uses 10 --ttl 1h --to token
+  # Let a reinstalled machine keep its name
   dominion token create --name web1 --replace --network 10.0.0.0/8
+  # Admit a sub-overlord
   dominion token create --role overlord --name dc1 --to token`,
 		Args: Args(0, 0, "flags only"),
 	}
@@ -58,15 +63,15 @@ any name, 100 machines and 24 hours.`,
 		return c.run(ctx, conn)
 	})
 	f := cmd.Flags()
-	f.StringVar(&c.req.Name, "name", "", "`NAME` or glob of the machines it may enrol")
-	f.Uint64Var(&c.req.Uses, "uses", 1, "how `MANY` machines it enrols")
-	f.DurationVar(&c.life, "for", time.Hour, "how long it is good for, a `DURATION`")
-	f.StringVar(&c.req.Role, "role", "minion", "`ROLE` it grants: minion or overlord")
-	f.BoolVar(&c.req.Replace, "replace", false, "revoke the certificate that the name has now")
-	f.StringSliceVar(&c.req.Networks, "network", nil, "only from this `CIDR`; may be repeated")
+	f.StringVar(&c.req.Name, "name", "", "`NAME` or glob of the machines that may enrol")
+	f.Uint64Var(&c.req.Uses, "uses", 1, "let `N` machines enrol")
+	TTLFlag(cmd, &c.life, time.Hour)
+	f.StringVar(&c.req.Role, "role", "minion", "`ROLE` to grant: minion or overlord")
+	f.BoolVar(&c.req.Replace, "replace", false, "let the new machine replace the name's current certificate")
+	f.StringSliceVar(&c.req.Networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
 	f.BoolVar(&c.line, "install", false, "print the line that installs and enrols a machine")
-	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that does the same")
-	f.StringVar(&c.to, "to", "", "write it to `FILE`, which only you can read")
+	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that installs and enrols a machine")
+	f.StringVar(&c.to, "to", "", "write to `FILE`, readable only by you (default: standard output)")
 	return cmd
 }
 
@@ -80,7 +85,7 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 		if !given("uses") {
 			c.req.Uses = installUses
 		}
-		if !given("for") {
+		if !given("ttl") {
 			c.life = installLife
 		}
 	}

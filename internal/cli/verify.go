@@ -16,22 +16,23 @@ func (a *App) auditVerifyCmd() *cobra.Command {
 	var fleet bool
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Check that nothing was changed or removed",
-		Long: `Verify lets the overlord check every record, every stored result and its
-checkpoints, and names the first record that does not hold. Then it checks
-itself that the newest checkpoint is signed by a key which the root certified,
-and that it continues the one seen the last time verify ran here.
+		Long: `Verify has the overlord check every record, stored result and checkpoint, and
+names the first bad record. It then checks locally that the newest checkpoint is
+signed by a certified key, and continues the one that it saw last time.
 
-With --fleet it reads the whole log, computes its root itself, asks every minion
-for its own signed log, and reports what a minion ran and the overlord's log does
-not know, and the other way round. That is best run from an operator's own
-machine, not from the overlord's.`,
-		Example: "  dominion audit verify\n  dominion audit verify --fleet --overlord dc1.example.org",
-		Args:    Args(0, 0, "flags only"),
+--fleet also reads the whole log, computes its root, and compares it with each
+minion's own signed log. Run that on an operator's machine, not on the
+overlord's host.`,
+		Example: `  # Check the overlord's log
+  dominion audit verify
+  # Compare it with the machines' logs
+  dominion audit verify --fleet --overlord dc1.example.org`,
+		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		return a.auditVerify(ctx, conn, fleet)
 	})
-	cmd.Flags().BoolVar(&fleet, "fleet", false, "compare with what the minions signed")
+	cmd.Flags().BoolVar(&fleet, "fleet", false, "also compare with the minions' signed logs")
 	return cmd
 }
 
@@ -128,9 +129,9 @@ func (a *App) verdict(doc verifyDoc) error {
 	}
 	switch {
 	case doc.Index != nil:
-		return ExitWith(ExitFailed, fmt.Sprintf("record %d does not hold: %s", *doc.Index, doc.Problem))
+		return ExitWith(ExitFailed, fmt.Sprintf("record %d does not verify: %s", *doc.Index, doc.Problem))
 	case doc.Problem != "":
-		return ExitWith(ExitFailed, "the audit log does not hold: "+doc.Problem)
+		return ExitWith(ExitFailed, "the audit log does not verify: "+doc.Problem)
 	case doc.Head != "":
 		return ExitWith(ExitFailed, "the overlord's checkpoint is refused: "+doc.Head)
 	case !doc.OK:
@@ -142,7 +143,7 @@ func (a *App) verdict(doc verifyDoc) error {
 	}
 	pruned := ""
 	if doc.Pruned > 0 {
-		pruned = fmt.Sprintf(", %d of them as hashes alone", doc.Pruned)
+		pruned = fmt.Sprintf(", %d of them only as hashes", doc.Pruned)
 	}
-	return a.Text("%d records hold%s; checkpoint of log %s, epoch %d, %d records, %s\n", doc.Records, pruned, doc.LogID, doc.Epoch, doc.Size, seen)
+	return a.Text("%d records verified%s; checkpoint of log %s, epoch %d, %d records, %s\n", doc.Records, pruned, doc.LogID, doc.Epoch, doc.Size, seen)
 }

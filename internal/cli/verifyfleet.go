@@ -99,7 +99,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 		m := stream.Msg()
 		index := tree.Size()
 		if m.GetIndex() != uint64(index) {
-			return ExitWith(ExitFailed, fmt.Sprintf("the overlord's log does not hold: record %d is missing", index))
+			return ExitWith(ExitFailed, fmt.Sprintf("the overlord's log does not verify: record %d is missing", index))
 		}
 		if h := m.GetLeafHash(); len(m.GetBody()) == 0 && len(h) == len(audit.Hash{}) {
 			hashes, emptied = tree.Append(hashes[:0], audit.Hash(h)), index+1
@@ -107,7 +107,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 		}
 		r, err := audit.Decode(m.GetBody())
 		if err != nil {
-			return ExitWith(ExitFailed, fmt.Sprintf("record %d does not hold: %v", index, err))
+			return ExitWith(ExitFailed, fmt.Sprintf("record %d does not verify: %v", index, err))
 		}
 		below = max(below, int64(min(r.GetPruned().GetRecords(), uint64(index))))
 		hashes = tree.Append(hashes[:0], audit.LeafHash(m.GetBody()))
@@ -118,7 +118,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 	}
 	if tree.Size() != head.Size || tree.Root() != head.Root {
 		return ExitWith(ExitFailed, fmt.Sprintf(
-			"the overlord's log does not hold: its %d records are not the %d that its checkpoint signs", tree.Size(), head.Size))
+			"the overlord's log does not verify: its %d records are not the %d that its checkpoint signs", tree.Size(), head.Size))
 	}
 	if emptied > below {
 		// Content removed during the read is logged after head, in a record that is not verified yet.
@@ -127,7 +127,7 @@ func readLog(ctx context.Context, conn *client.Conn, head audit.Checkpoint, take
 		} else if d != nil && d.Index >= uint64(head.Size) {
 			return call.Errorf(call.Busy, "the content of old records was removed meanwhile; verify again")
 		}
-		return ExitWith(ExitFailed, fmt.Sprintf("record %d does not hold: its content was removed, and no record says so", emptied-1))
+		return ExitWith(ExitFailed, fmt.Sprintf("record %d does not verify: its content was removed, and no record says so", emptied-1))
 	}
 	return nil
 }

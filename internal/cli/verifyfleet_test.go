@@ -122,7 +122,7 @@ func TestComparison(t *testing.T) {
 		}, "web1 ran test.ping by operator alice in job"},
 		{"another method", func(c *fleetCase) { c.told.Method = "command.run" }, "has another order there"},
 		{"other arguments", func(c *fleetCase) { c.told.ArgsDigest = []byte("x") }, "has another order there"},
-		{"another output", func(c *fleetCase) { c.results.OutputSha256 = []byte("other") }, "another result"},
+		{"another output", func(c *fleetCase) { c.results.OutputSha256 = []byte("other") }, "a different result"},
 		{"another code", func(c *fleetCase) { c.told.Code = uint32(call.Failed) }, `ended job`},
 		{"an invented answer", func(c *fleetCase) { c.told = nil }, "its own log does not have that job"},
 		{"an answer older than the log", func(c *fleetCase) {

@@ -30,13 +30,19 @@ func BuildVersion(linked string) string {
 
 func (a *App) versionCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "version", Short: "Print the version of this program", Example: "  dominion version -o json",
+		Use: "version", Short: "Print the version of this program", Example: `  # Print the version as JSON
+  dominion version -o json`,
 		Args: Args(0, 0, "nothing"),
-		RunE: a.Action(func(context.Context, *cobra.Command, []string) error {
-			if a.Output != OutText {
-				return a.Document(map[string]string{"version": a.Program.Version, "go": runtime.Version(), "platform": runtime.GOOS + "/" + runtime.GOARCH})
-			}
-			return a.Text("dominion %s %s %s/%s\n", a.Program.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
-		}),
+		RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.printVersion() }),
 	}
+}
+
+func (a *App) printVersion() error {
+	if err := a.checkOutput(); err != nil {
+		return err
+	}
+	if a.Output != OutText {
+		return a.Document(map[string]string{"version": a.Program.Version, "go": runtime.Version(), "platform": runtime.GOOS + "/" + runtime.GOARCH})
+	}
+	return a.Text("dominion %s %s %s/%s\n", a.Program.Version, runtime.Version(), runtime.GOOS, runtime.GOARCH)
 }

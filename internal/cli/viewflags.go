@@ -17,15 +17,11 @@ type viewFlags struct {
 	sort string
 }
 
-const viewHelp = `Equal answers are shown once, the most frequent first; with --diff all others only as
-what differs from it. Answers that are lists of objects are shown as one table. --sort name
-shows answers in the order of their machines' names (with -o jsonl, too: then nothing
-is shown before the end), --sort COLUMN or -COLUMN sorts the rows of tables.`
-
 func (f *viewFlags) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
-	fl.BoolVar(&f.diff, "diff", false, "show the most frequent answer, and of others what differs from it")
-	fl.StringVar(&f.sort, "sort", "", "sort by `KEY`: name, size (how many machines; the default), or a column of a table, COLUMN or -COLUMN")
+	quietFlag(cmd)
+	fl.BoolVar(&f.diff, "diff", false, "show the most frequent answer in full, and only the differences of the others")
+	fl.StringVar(&f.sort, "sort", "", "sort by `KEY`: name, size (number of machines) or a column; -KEY reverses (default size)")
 }
 
 // check rejects invalid flags and combinations.
@@ -71,9 +67,12 @@ func withOutput(groups []*client.Group) []*client.Group {
 
 // folded shows all results at the end: as one table, as differences, or group by group.
 func (v *JobView) folded(all []*client.Group) error {
+	if v.App.quiet {
+		all = slices.DeleteFunc(slices.Clone(all), func(g *client.Group) bool { return g.Status == call.Answered })
+	}
 	groups := v.forPeople(withOutput(all))
 	if len(groups) == 0 && len(withOutput(all)) > 0 {
-		return v.App.Text("nobody that answered has such a file system\n")
+		return v.App.Text("no machine that answered has such a file system\n")
 	}
 	p := v.App.painter()
 	column, down := v.view.column()

@@ -40,20 +40,23 @@ type watchFlags struct {
 func (a *App) watchCmd() *cobra.Command {
 	var f watchFlags
 	cmd := &cobra.Command{
-		Use: "watch TARGET [FIGURE]...", Short: "Show live how busy machines are, and how full",
-		Long: `Watch shows figures of machines as they change: on a terminal one row for each
-machine, drawn anew in its place; elsewhere, and with -o jsonl or csv, a line for each
-machine and time. Ctrl-C ends it, on the machines too.
+		Use: "watch TARGET [METRIC]...", Short: "Show CPU, memory and disk use live",
+		Long: `Watch shows metrics of machines until Ctrl-C. On a terminal it redraws one row
+for each machine. Elsewhere, and with -o jsonl or csv, it prints one line for
+each machine and sample.
 
-A FIGURE is cpu, load, memory, swap, disk, network, processes or uptime, with a file
-system or an interface behind a colon, and a part behind a point: cpu.iowait, disk:/srv,
-disk:/.free_bytes, network:eth0.sent_bytes. Without one it is the part that matters
-most; disk and network alone are the highest of all. dominion modules metric.read
-lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
-		Example: `  dominion watch 'web*'
+A METRIC is cpu, load, memory, swap, disk, network, processes or uptime. The
+default is cpu, memory, load and disk. Add a file system or an interface after a
+colon, and a part after a dot: cpu.iowait, disk:/srv, disk:/.free_bytes,
+network:eth0.sent_bytes. disk and network alone show the highest value. For the
+parts, see: dominion modules metric.read`,
+		Example: `  # Watch the web servers
+  dominion watch 'web*'
+  # Choose the metrics, and sort by one
   dominion watch '@db' cpu.iowait load disk:/srv --sort disk:/srv
+  # Take one sample as JSON lines
   dominion watch '*' memory --count 1 -o jsonl`,
-		Args:              Args(1, -1, "a target, and figures"),
+		Args:              Args(1, -1, "a target, and metrics"),
 		ValidArgsFunction: a.completeWatch,
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
@@ -66,11 +69,11 @@ lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
 	f.targetFlags.register(cmd)
 	f.delegate.Register(cmd)
 	fl := cmd.Flags()
-	fl.DurationVar(&f.interval, "interval", 2*time.Second, "`DURATION` between two looks")
-	fl.IntVar(&f.count, "count", 0, "end after `N` looks")
-	fl.StringVar(&f.sort, "sort", "", "sort by `FIGURE`, the highest first, or the other way by -FIGURE (default: by name)")
-	fl.Float64Var(&f.warn, "warn", 80, "from how many `PERCENT` on a figure is yellow")
-	fl.Float64Var(&f.critical, "critical", 90, "from how many `PERCENT` on a figure is red")
+	fl.DurationVar(&f.interval, "interval", 2*time.Second, "take a sample every `DURATION`")
+	fl.IntVar(&f.count, "count", 0, "stop after `N` samples (default: at Ctrl-C)")
+	fl.StringVar(&f.sort, "sort", "", "sort by `METRIC`, highest first; -METRIC reverses (default name)")
+	fl.Float64Var(&f.warn, "warn", 80, "show values from `PERCENT` up in yellow")
+	fl.Float64Var(&f.critical, "critical", 90, "show values from `PERCENT` up in red")
 	return cmd
 }
 
@@ -78,11 +81,11 @@ lists the parts. Without any FIGURE they are cpu, memory, load and disk.`,
 func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*watchView, error) {
 	switch {
 	case a.Output == outJSON && !a.csv:
-		return nil, Usagef("-o json is one document, and this has no end; use -o jsonl or -o csv")
+		return nil, Usagef("watch never ends, so it cannot print one document; use -o jsonl or -o csv")
 	case f.interval < 200*time.Millisecond || f.interval > time.Hour:
 		return nil, Usagef("--interval %s: give 200ms to 1h", f.interval)
 	case f.count < 0 || f.count == 0 && cmd.Flags().Changed("count"):
-		return nil, Usagef("--count %d: give a number of looks", f.count)
+		return nil, Usagef("--count %d: give a number of samples", f.count)
 	}
 	figures := words[1:]
 	if len(figures) == 0 {
@@ -209,7 +212,7 @@ func (v *watchView) withdraw(ctx context.Context, cancel func(context.Context) (
 	last, done := context.WithTimeout(context.WithoutCancel(ctx), cancelLimit)
 	defer done()
 	if _, err := cancel(last); err != nil && call.CodeOf(err) != call.NotFound {
-		v.a.Note("%s: the machines go on for up to %s: %v", v.name, watchLife, err)
+		v.a.Note("%s: the machines keep sampling for up to %s: %v", v.name, watchLife, err)
 	}
 	return errInterrupted
 }
@@ -293,5 +296,5 @@ func (v *watchView) verdict() error {
 	if silent == 0 {
 		return nil
 	}
-	return ExitWith(ExitIncomplete, fmt.Sprintf("%d of %s showed nothing, or not to the end", silent, Plural(len(v.rows), "minion")))
+	return ExitWith(ExitIncomplete, fmt.Sprintf("%d of %s sent no samples, or stopped early", silent, Plural(len(v.rows), "minion")))
 }

@@ -69,7 +69,7 @@ func readFigure(word string) (figure, error) {
 		if base, _, cut := strings.Cut(word, "."); cut && len(parts[base]) > 0 {
 			return f, Usagef("%s has no part %q; it has %s", base, word[len(base)+1:], strings.Join(parts[base], ", "))
 		}
-		return f, Usagef("%q is no figure; there are %s, disk:/MOUNT and network:INTERFACE", word, strings.Join(metric.Names(), ", "))
+		return f, Usagef("%q is not a metric; there are %s, disk:/MOUNT and network:INTERFACE", word, strings.Join(metric.Names(), ", "))
 	}
 	if f.part == "" && len(known) > 0 {
 		if f.part = usualPart(f.kind); f.part == "" {

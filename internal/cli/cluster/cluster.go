@@ -13,18 +13,23 @@ import (
 )
 
 func (a *app) clusterCmd() *cobra.Command {
-	return cli.ParentCommand("cluster", "Keep the data that candidates answer confd queries from",
-		`The cluster data are what candidates answer confd queries from: nodes, their
-roles and addresses, instances and disks. The nodes are the machines of this
-overlord. Every change makes a version with a higher serial, which is signed and
-sent to the candidates; they serve it when no overlord is alive, too.
+	return cli.ParentCommand("cluster", "Manage Ganeti cluster data for confd",
+		`Master candidates answer confd queries from the cluster data: nodes, roles,
+addresses, instances and disks. The nodes are the machines of this overlord.
+Each change creates a signed version with a higher serial. The candidates get
+it, and serve it even while no overlord runs.
 
 NODE is a node's name, or its beginning up to a dot.`,
-		`  dominion cluster set-master web1
+		`  # Create a cluster
+  dominion cluster set-master web1
+  # Choose three candidates
   dominion cluster candidate add web1 web2 web3
+  # Check them
   dominion cluster show
-  dominion cluster key show > hmac.key
-  dominion confd query master --peers 192.0.2.1,192.0.2.2,192.0.2.3 --key hmac.key`,
+  # Save the key
+  (umask 077; dominion cluster key show > hmac.key)
+  # Ask the candidates for the master
+  dominion confd query master --peers web1,web2,web3 --key hmac.key`,
 		a.clusterShowCmd(), a.clusterMasterCmd(), a.clusterCandidateCmd(), a.clusterNodeCmd(), a.clusterInstanceCmd(),
 		a.clusterImportCmd(), a.clusterExportCmd(), a.clusterKeyCmd())
 }
@@ -63,10 +68,11 @@ func (a *app) changing(f func(ctx context.Context, conn *client.Conn, words []st
 func (a *app) clusterMasterCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "set-master NODE", Short: "Make a node the master",
-		Long: `Set-master makes a node the one that candidates name as the master. It becomes a
-candidate, too. Where there is no cluster yet this makes one.`,
-		Example: "  dominion cluster set-master web1",
-		Args:    cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, nil),
+		Long: `Set-master makes a node the master, and also a candidate. It creates the cluster
+if there is none.`,
+		Example: `  # Make web1 the master
+  dominion cluster set-master web1`,
+		Args: cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, nil),
 		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 			return conn.Cluster.SetMaster(ctx, connect.NewRequest(&apipb.ClusterSetMasterRequest{Node: words[0]}))
 		}),
@@ -74,11 +80,14 @@ candidate, too. Where there is no cluster yet this makes one.`,
 }
 
 func (a *app) clusterCandidateCmd() *cobra.Command {
-	return cli.ParentCommand("candidate", "Say which nodes hold and serve the data",
-		`Candidates are the nodes that hold the cluster data and answer for them. Three or
-more make a quorum that bears the loss of one. With the first one the key is made
-that answers are signed with.`,
-		"  dominion cluster candidate add web1 web2 web3\n  dominion cluster candidate remove web3",
+	return cli.ParentCommand("candidate", "Choose the nodes that serve the data",
+		`Master candidates hold the cluster data and answer queries. With three or more,
+a quorum survives the loss of one. Adding the first candidate creates the key
+that signs the answers.`,
+		`  # Add three candidates
+  dominion cluster candidate add web1 web2 web3
+  # Remove one
+  dominion cluster candidate remove web3`,
 		a.clusterCandidatesCmd("add NODE…", "Make nodes candidates", "dominion cluster candidate add web1 web2 web3", false),
 		a.clusterCandidatesCmd("remove NODE…", "Make candidates regular nodes", "dominion cluster candidate remove web3", true))
 }
@@ -86,10 +95,10 @@ that answers are signed with.`,
 func (a *app) clusterCandidatesCmd(use, short, example string, remove bool) *cobra.Command {
 	long := short + ". They get the data at once, or when they connect."
 	if remove {
-		long = short + ". They drop the data and the key when they hear of it. Who kept a copy of the key still has it: see dominion cluster key rotate."
+		long = short + ".\nThey delete the data and the key. A copy of the key stays valid until you run\ndominion cluster key rotate."
 	}
 	return &cobra.Command{
-		Use: use, Short: short, Long: long, Example: "  " + example,
+		Use: use, Short: short, Long: long, Example: "  # " + short + "\n  " + example,
 		Args: cli.Args(1, 512, "from 1 to 512 nodes"), ValidArgsFunction: a.completeNodes(512, func(n *apipb.ClusterNode) bool { return n.GetCandidate() == remove }),
 		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 			return conn.Cluster.SetCandidates(ctx, connect.NewRequest(&apipb.ClusterSetCandidatesRequest{Nodes: words, Remove: remove}))
@@ -98,9 +107,10 @@ func (a *app) clusterCandidatesCmd(use, short, example string, remove bool) *cob
 }
 
 func (a *app) clusterNodeCmd() *cobra.Command {
-	return cli.ParentCommand("node", "Change what the cluster data say of a node",
-		"Nodes are the machines of this overlord, and those of an imported file.",
-		"  dominion cluster node set web1 --primary 192.0.2.1",
+	return cli.ParentCommand("node", "Change or remove a node",
+		"The nodes are the machines of this overlord, and those of an imported file.",
+		`  # Set a node's address
+  dominion cluster node set web1 --primary 192.0.2.1`,
 		a.clusterNodeSetCmd(), a.clusterNodeRemoveCmd())
 }
 
@@ -108,21 +118,21 @@ func (a *app) clusterNodeSetCmd() *cobra.Command {
 	var primary, secondary, role string
 	cmd := &cobra.Command{
 		Use: "set NODE [--primary IP] [--secondary IP] [--role ROLE]", Short: "Set a node's addresses and its role",
-		Long: `Set gives a node the addresses that are told of it. An address that is set stays;
-with "auto" the primary one is where the machine connects from, and the secondary
-one is the primary one. Both are so unless set, but for nodes of an imported file,
-whose addresses count as set.
+		Long: `Set changes the addresses that queries return for a node. With "auto", the
+primary address is the one that the machine connects from, and the secondary
+address equals the primary. That is the default, except for imported nodes.
 
-A node that is drained or offline is no candidate; regular ends that, and its being
-a candidate, too.`,
-		Example: `  dominion cluster node set web1 --primary 192.0.2.1 --secondary 198.51.100.1
+Each role that you can set here ends the node's time as a candidate.`,
+		Example: `  # Set both addresses
+  dominion cluster node set web1 --primary 192.0.2.1 --secondary 198.51.100.1
+  # Take a node out of use
   dominion cluster node set web7 --role offline`,
 		Args: cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, nil),
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&primary, "primary", "", "`IP` address that others reach it by, or auto")
+	fl.StringVar(&primary, "primary", "", "the node's primary `IP` address, or auto")
 	fl.StringVar(&secondary, "secondary", "", "`IP` address for traffic between nodes, or auto")
-	fl.StringVar(&role, "role", "", "`ROLE`: regular, drained, offline")
+	fl.StringVar(&role, "role", "", "`ROLE` of the node: regular, drained or offline")
 	completeFlag(cmd, "role", "regular", "drained", "offline")
 	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 		req := &apipb.ClusterSetNodeRequest{Node: words[0]}
@@ -145,10 +155,12 @@ a candidate, too.`,
 
 func (a *app) clusterNodeRemoveCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NODE", Short: "Remove a node that is no machine of this overlord",
-		Long:    "Remove takes a node out that came with an imported file and is not enrolled. One that has instances stays.",
-		Example: "  dominion cluster node remove old1.example.org",
-		Args:    cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, func(n *apipb.ClusterNode) bool { return !n.GetEnrolled() }),
+		Use: "remove NODE", Short: "Remove an imported node",
+		Long: `Remove deletes an imported node that is not enrolled. It refuses a node that has
+instances.`,
+		Example: `  # Remove a node
+  dominion cluster node remove old1.example.org`,
+		Args: cli.Args(1, 1, "a node"), ValidArgsFunction: a.completeNodes(1, func(n *apipb.ClusterNode) bool { return !n.GetEnrolled() }),
 		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 			return conn.Cluster.RemoveNode(ctx, connect.NewRequest(&apipb.ClusterRemoveNodeRequest{Node: words[0]}))
 		}),

@@ -21,22 +21,24 @@ func (a *app) clusterImportCmd() *cobra.Command {
 		key string
 	)
 	cmd := &cobra.Command{
-		Use: "import FILE", Short: "Take the cluster data from a Ganeti config.data",
-		Long: `Import makes FILE, a config.data of Ganeti 3.0, the cluster data; - is the standard
-input. Everything in it stays as it is: its nodes keep their addresses and roles,
-whether or not they are machines of this overlord, and machines that have no node get
-one. The serial goes on above that of the file.
+		Use: "import FILE", Short: "Import a Ganeti config.data",
+		Long: `Import reads the cluster data from a config.data of Ganeti 3.0; - is standard
+input. Its nodes keep their addresses and roles, whether or not they are
+enrolled. Enrolled machines without a node get one. The serial continues above
+that of the file.
 
-With --key the HMAC key is that of a file, such as Ganeti's hmac.key, so that clients
-which have it go on; all its bytes count.
+--key imports an HMAC key, such as Ganeti's hmac.key, so that existing clients
+keep working. Every byte of that file counts.
 
-A cluster that is there is replaced only with --replace. Candidates that hold data of
-a cluster with another UUID refuse the new one, and say which file to remove there.`,
-		Example: `  dominion cluster import /var/lib/ganeti/config.data --key /var/lib/ganeti/hmac.key
-  dominion cluster import --replace back-up.data`,
+An existing cluster needs --replace. Candidates that hold a cluster with another
+UUID refuse the new one, and name the file to remove.`,
+		Example: `  # Import a cluster with its key
+  dominion cluster import config.data --key hmac.key
+  # Restore an export
+  dominion cluster import --replace backup.data`,
 		Args: cli.Args(1, 1, "a file"),
 	}
-	cmd.Flags().BoolVar(&opt.Replace, "replace", false, "replace the cluster that is there")
+	cmd.Flags().BoolVar(&opt.Replace, "replace", false, "replace the existing cluster")
 	cmd.Flags().StringVar(&key, "key", "", "`FILE` with the HMAC key")
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 		config, err := a.readConfig(words[0])
@@ -94,11 +96,12 @@ func readClusterKey(path string) ([]byte, error) {
 func (a *app) clusterExportCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "export", Short: "Print the cluster data as a Ganeti config.data",
-		Long: `Export prints the version in force as Ganeti's own daemon could serve it, with
-DRBD secrets and private parameters of operating systems where it has any: keep it
-as you keep the key. It needs cluster.export in the policy, and is on the audit log.`,
-		Example: "  dominion cluster export > config.data",
-		Args:    cli.Args(0, 0, "nothing"),
+		Long: `Export prints the current version in a form that Ganeti's daemon can serve. It
+includes DRBD secrets and private OS parameters, so protect it like the key. It
+needs the right cluster.export, and the audit log records it.`,
+		Example: `  # Save the cluster data
+  dominion cluster export > config.data`,
+		Args: cli.Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			config, _, err := conn.ExportCluster(ctx)
 			if err != nil {
@@ -110,21 +113,25 @@ as you keep the key. It needs cluster.export in the policy, and is on the audit 
 }
 
 func (a *app) clusterKeyCmd() *cobra.Command {
-	return cli.ParentCommand("key", "Show or change the key that answers are signed with",
-		`The HMAC key signs queries and answers. Candidates have it; whoever asks needs it.
-Who has it can ask, and can forge answers of any candidate whose address he can take.`,
-		"  dominion cluster key show > hmac.key\n  dominion cluster key rotate",
+	return cli.ParentCommand("key", "Show or change the HMAC key",
+		`The HMAC key signs queries and answers, so candidates and clients need it.
+Anyone who has the key and can take a candidate's address can forge answers.`,
+		`  # Save the key
+  (umask 077; dominion cluster key show > hmac.key)
+  # Replace it
+  dominion cluster key rotate`,
 		a.clusterKeyShowCmd(), a.clusterKeyRotateCmd())
 }
 
 func (a *app) clusterKeyShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the key",
-		Long: `Show prints exactly the bytes of the key, whatever --output says, for a file that
-dominion confd query --key and Ganeti's programs read. It needs cluster.key.show in
-the policy, and is on the audit log.`,
-		Example: "  (umask 077; dominion cluster key show > hmac.key)",
-		Args:    cli.Args(0, 0, "nothing"),
+		Long: `Show prints the exact bytes of the key, regardless of --output. dominion confd
+query and Ganeti's programs read such a file. It needs the right
+cluster.key.show, and the audit log records it.`,
+		Example: `  # Save the key in a private file
+  (umask 077; dominion cluster key show > hmac.key)`,
+		Args: cli.Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			key, err := conn.ClusterKey(ctx)
 			if err != nil {
@@ -138,14 +145,17 @@ the policy, and is on the audit log.`,
 func (a *app) clusterKeyRotateCmd() *cobra.Command {
 	var file string
 	cmd := &cobra.Command{
-		Use: "rotate", Short: "Give the candidates another key",
-		Long: `Rotate makes another key, or takes that of --key, and gives it to the candidates with
-a new version. Whoever asks needs it from then on: a candidate that is away answers by
-the old one until it is back. It needs cluster.key.rotate in the policy.`,
-		Example: "  dominion cluster key rotate\n  dominion cluster key rotate --key /var/lib/ganeti/hmac.key",
-		Args:    cli.Args(0, 0, "flags only"),
+		Use: "rotate", Short: "Replace the key",
+		Long: `Rotate sends the candidates a new key, which all clients need from then on. A
+candidate that is away uses the old key until it returns. It needs the right
+cluster.key.rotate.`,
+		Example: `  # Use a new random key
+  dominion cluster key rotate
+  # Use Ganeti's key
+  dominion cluster key rotate --key /var/lib/ganeti/hmac.key`,
+		Args: cli.Args(0, 0, "flags only"),
 	}
-	cmd.Flags().StringVar(&file, "key", "", "`FILE` with the key; without it one is made")
+	cmd.Flags().StringVar(&file, "key", "", "`FILE` with the new key (default: a random key)")
 	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, _ []string) (*connect.Response[apipb.ClusterChanged], error) {
 		req := &apipb.ClusterRotateKeyRequest{}
 		if file != "" {

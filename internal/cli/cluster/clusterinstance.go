@@ -3,7 +3,10 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -33,17 +36,22 @@ type nicDoc struct {
 }
 
 func (a *app) clusterInstanceCmd() *cobra.Command {
-	return cli.ParentCommand("instance", "Keep the instances of the cluster data",
-		`Instances are virtual machines on the nodes. What is kept of them is what confd
-queries are answered from: nodes, addresses, disks. Nothing is started or moved by it.`,
-		`  dominion cluster instance add www --primary web1 --secondary web2 --ip 203.0.113.10 --disk 20G
+	return cli.ParentCommand("instance", "Manage the instances in the cluster data",
+		`Instances are virtual machines on the nodes. These commands record their nodes,
+addresses and disks for confd queries. They start and move nothing.`,
+		`  # Record a mirrored instance
+  dominion cluster instance add www --primary web1 --secondary web2 --disk 20G
+  # List the instances
   dominion cluster instance list`,
 		a.instanceListCmd(), a.instanceChangeCmd("add"), a.instanceChangeCmd("set"), a.instanceRemoveCmd())
 }
 
 func (a *app) instanceListCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "list [NAME]", Short: "List the instances", Example: "  dominion cluster instance list\n  dominion cluster instance list www -o json",
+		Use: "list [NAME]", Short: "List the instances", Example: `  # List all instances
+  dominion cluster instance list
+  # Print one as JSON
+  dominion cluster instance list www -o json`,
 		Args: cli.Args(0, 1, "at most one instance"), ValidArgsFunction: a.completeInstances,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			docs, err := instances(ctx, conn, words)
@@ -162,39 +170,44 @@ func (a *app) instanceChangeCmd(use string) *cobra.Command {
 	var f instanceFlags
 	add := use == "add"
 	cmd := &cobra.Command{
-		Use: "add NAME --primary NODE [--secondary NODE] [--state STATE] [--ip IP [--link LINK]]… [--disk SIZE]…", Short: "Add an instance",
-		Long: `Add adds an instance, up unless --state says otherwise. With a secondary node its
-disks are DRBD's, with minors and ports chosen here. A link that is not told is the
-cluster's default one.`,
-		Example: `  dominion cluster instance add www --primary web1 --ip 203.0.113.10
-  dominion cluster instance add db --primary web1 --secondary web2 --ip 203.0.113.20 --link br1 --disk 20G --disk 1T`,
+		Use: "add NAME --primary NODE [--ip IP]… [--disk SIZE]…", Short: "Add an instance",
+		Long: `Add records an instance. With a secondary node it gets DRBD disks, whose minors
+and ports are chosen for you.`,
+		Example: `  # Record an instance with an address
+  dominion cluster instance add www --primary web1 --ip 203.0.113.10
+  # Record a mirrored one with two disks
+  dominion cluster instance add db --primary n1 --secondary n2 --disk 20G --disk 1T`,
 		Args: cli.Args(1, 1, "a name for the instance"), ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	if !add {
-		cmd.Use, cmd.Short = "set NAME [--primary NODE] [--secondary NODE] [--state STATE] [--ip IP [--link LINK]]… [--disk SIZE]…", "Change an instance"
-		cmd.Long = `Set changes what is told of it. --ip and --disk replace all interfaces and all disks;
-disks that stay what they were keep their minors. With the secondary node as --primary
-the two nodes change places. An empty --secondary makes the disks local ones.`
-		cmd.Example = "  dominion cluster instance set www --primary web2\n  dominion cluster instance set www --state down"
+		cmd.Use, cmd.Short = "set NAME [--primary NODE] [--ip IP]… [--disk SIZE]…", "Change an instance"
+		cmd.Long = `Set changes an instance. --ip and --disk replace all interfaces and all disks;
+unchanged disks keep their minors. If --primary names the secondary node, the
+two nodes swap. An empty --secondary makes the disks local.`
+		cmd.Example = `  # Record a move to web2
+  dominion cluster instance set www --primary web2
+  # Mark it as down
+  dominion cluster instance set www --admin-state down`
 		cmd.Args, cmd.ValidArgsFunction = cli.Args(1, 1, "an instance"), a.completeInstances
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&f.primary, "primary", "", "`NODE` that it runs on")
-	fl.StringVar(&f.secondary, "secondary", "", "`NODE` that its disks are mirrored to")
-	fl.StringVar(&f.state, "state", "", "`STATE`: up, down, offline")
+	fl.StringVar(&f.primary, "primary", "", "`NODE` that runs the instance")
+	fl.StringVar(&f.secondary, "secondary", "", "`NODE` that mirrors its disks")
+	fl.StringVar(&f.state, "admin-state", "", "`STATE` of the instance: up, down or offline (default for a new one: up)")
 	fl.Var(&nicFlag{f: &f}, "ip", "`IP` of an interface; may be repeated")
-	fl.Var(&nicFlag{f: &f, link: true}, "link", "`LINK` of the interface whose --ip stands beside it")
+	fl.Var(&nicFlag{f: &f, link: true}, "link", "`LINK` of the --ip next to it (default: the cluster's)")
 	fl.StringArrayVar(&f.disks, "disk", nil, "`SIZE` of a disk, such as 512M, 20G or 1T; may be repeated")
 	if !add {
-		fl.BoolVar(&f.noNICs, "no-ip", false, "it has no interfaces any more")
-		fl.BoolVar(&f.noDisks, "no-disk", false, "it has no disks any more")
+		fl.BoolVar(&f.noNICs, "no-ip", false, "remove all interfaces")
+		fl.BoolVar(&f.noDisks, "no-disk", false, "remove all disks")
 	}
-	completeFlag(cmd, "state", "up", "down", "offline")
+	completeFlag(cmd, "admin-state", "up", "down", "offline")
 	for _, name := range []string{"primary", "secondary"} {
 		if err := cmd.RegisterFlagCompletionFunc(name, a.completeFlagNode); err != nil {
 			panic(err) // a bug: the flag does not exist
 		}
 	}
+	cmd.PreRunE = takeOldState
 	cmd.RunE = a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 		req, err := f.request(words[0], fl.Changed)
 		switch {
@@ -210,6 +223,16 @@ the two nodes change places. An empty --secondary makes the disks local ones.`
 	return cmd
 }
 
+// takeOldState reads --state as the release did, as --admin-state, unless it names a state directory.
+func takeOldState(cmd *cobra.Command, _ []string) error {
+	global := cmd.Flag("state")
+	value := global.Value.String()
+	if _, err := os.Stat(filepath.Join(value, "overlord.sock")); err == nil || !global.Changed || strings.Contains(value, "/") {
+		return nil
+	}
+	return errors.Join(global.Value.Set(""), cmd.Flags().Set("admin-state", value))
+}
+
 func (a *app) completeFlagNode(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	return a.completeNodes(1, nil)(cmd, nil, word)
 }
@@ -218,7 +241,7 @@ func (a *app) completeFlagNode(cmd *cobra.Command, _ []string, word string) ([]s
 func (f *instanceFlags) request(name string, given func(flag string) bool) (*apipb.ClusterInstanceRequest, error) {
 	r := &apipb.ClusterInstanceRequest{Name: name, Nics: f.nics, SetNics: len(f.nics) > 0 || f.noNICs, SetDisks: len(f.disks) > 0 || f.noDisks}
 	if f.noNICs && len(f.nics) > 0 || f.noDisks && len(f.disks) > 0 {
-		return nil, cli.Usagef("--no-ip and --no-disk stand alone")
+		return nil, cli.Usagef("--no-ip excludes --ip, and --no-disk excludes --disk")
 	}
 	if f.link != "" {
 		return nil, cli.Usagef("--link %q: give it with the --ip that is on that link", f.link)
@@ -227,7 +250,7 @@ func (f *instanceFlags) request(name string, given func(flag string) bool) (*api
 		name  string
 		value *string
 		to    **string
-	}{{"primary", &f.primary, &r.Primary}, {"secondary", &f.secondary, &r.Secondary}, {"state", &f.state, &r.State}} {
+	}{{"primary", &f.primary, &r.Primary}, {"secondary", &f.secondary, &r.Secondary}, {"admin-state", &f.state, &r.State}} {
 		if given(x.name) {
 			*x.to = x.value
 		}
@@ -235,7 +258,7 @@ func (f *instanceFlags) request(name string, given func(flag string) bool) (*api
 	for _, s := range f.disks {
 		size, err := cluster.ParseSize(s)
 		if err != nil {
-			return nil, cli.Usagef("--disk %q: a number of MiB, or one such as 20G or 1T", s)
+			return nil, cli.Usagef("--disk %q: give a number of MiB, or a size such as 20G or 1T", s)
 		}
 		r.Disks = append(r.Disks, size)
 	}
@@ -245,9 +268,11 @@ func (f *instanceFlags) request(name string, given func(flag string) bool) (*api
 func (a *app) instanceRemoveCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "remove NAME", Short: "Remove an instance with its disks",
-		Long:    "Remove takes an instance and its disks out of the cluster data. Nothing on the nodes changes.",
-		Example: "  dominion cluster instance remove www",
-		Args:    cli.Args(1, 1, "an instance"), ValidArgsFunction: a.completeInstances,
+		Long: `Remove deletes an instance and its disks from the cluster data. Nothing changes
+on the nodes.`,
+		Example: `  # Remove an instance
+  dominion cluster instance remove www`,
+		Args: cli.Args(1, 1, "an instance"), ValidArgsFunction: a.completeInstances,
 		RunE: a.changing(func(ctx context.Context, conn *client.Conn, words []string) (*connect.Response[apipb.ClusterChanged], error) {
 			return conn.Cluster.RemoveInstance(ctx, connect.NewRequest(&apipb.ClusterRemoveInstanceRequest{Name: words[0]}))
 		}),

@@ -80,15 +80,16 @@ func clusterDocOf(m *apipb.ClusterShowResponse) clusterDoc {
 func (a *app) clusterShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Show the cluster, its candidates and its nodes",
-		Long: `Show tells the master and the serial of the version in force, then for each candidate
-what it last said: current, behind (it holds an older version), away (it has no
-session; it may serve what it holds) or refuses, with the serial and the age of what
-it holds and the address at which it answers. Then it lists the nodes; one that is not
-enrolled came with an imported file.
+		Long: `Show prints the master, the current serial, the candidates and the nodes. A
+candidate is current, behind (it has an older version), away (it has no session,
+but may still answer) or refuses. A node that is not enrolled was imported.
 
-The exit code is 3 when a candidate refuses, or the stored data cannot be used.`,
-		Example: "  dominion cluster show\n  dominion cluster show -o json",
-		Args:    cli.Args(0, 0, "nothing"),
+The exit status is 3 if a candidate refuses, or the stored data cannot be used.`,
+		Example: `  # Show the cluster
+  dominion cluster show
+  # Print it as JSON
+  dominion cluster show -o json`,
+		Args: cli.Args(0, 0, "nothing"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			resp, err := conn.Cluster.Show(ctx, connect.NewRequest(&apipb.ClusterShowRequest{}))
 			if err != nil {

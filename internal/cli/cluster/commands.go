@@ -13,5 +13,5 @@ type app struct{ *cli.App }
 // Commands returns the commands of this package.
 func Commands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return cli.InGroup(cli.GroupFleet, a.clusterCmd(), a.confdCmd())
+	return cli.InGroup(cli.GroupCluster, a.clusterCmd(), a.confdCmd())
 }

@@ -22,12 +22,14 @@ import (
 )
 
 func (a *app) confdCmd() *cobra.Command {
-	return cli.ParentCommand("confd", "Serve and ask facts about the cluster",
-		`Confd is Ganeti's protocol for facts about a cluster: one signed UDP datagram
-asks, one answers. Several candidates are asked, and what enough of them agree on
-is believed. Whoever has the key can ask, and can forge answers.`,
-		`  dominion confd serve --config-data /var/lib/ganeti/config.data --key /var/lib/ganeti/hmac.key
-  dominion confd query master --peers 192.0.2.1,192.0.2.2,192.0.2.3 --key hmac.key`,
+	return cli.ParentCommand("confd", "Serve and query cluster facts",
+		`Confd is Ganeti's protocol for facts about a cluster. A query and its answer are
+each one signed UDP datagram. The client asks several master candidates and
+accepts the answer of a quorum. Anyone with the key can ask, and forge answers.`,
+		`  # Serve Ganeti's own file
+  dominion confd serve --config-data config.data --key hmac.key
+  # Ask three candidates for the master
+  dominion confd query master --peers mc1,mc2,mc3 --key hmac.key`,
 		a.confdServeCmd(), a.confdQueryCmd())
 }
 
@@ -42,14 +44,15 @@ func (a *app) confdServeCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve --config-data FILE --key FILE",
 		Short: "Answer confd queries from a Ganeti cluster's file",
-		Long: `Serve answers from FILE, a config.data as Ganeti 3.0 writes it, and reads it again
-when it is replaced or rewritten. A new version that is broken does not replace
-good data: the log says so. Without data every query is answered with an error
-that tells why.
+		Long: `Serve answers queries from a config.data of Ganeti 3.0, and reloads the file
+when it changes. If the new version is broken, it logs that and keeps the old
+data. Without data, it answers each query with an error.
 
-The key is read once. All its bytes count, a line end too.`,
-		Example: `  dominion confd serve --config-data /var/lib/ganeti/config.data --key /var/lib/ganeti/hmac.key
-  dominion confd serve --config-data config.data --key hmac.key --listen 192.0.2.1:1814`,
+The key is read once. Every byte counts, including a final newline.`,
+		Example: `  # Serve Ganeti's own file
+  dominion confd serve --config-data /var/lib/ganeti/config.data --key hmac.key
+  # Listen on one address
+  dominion confd serve --config-data config.data --key key --listen 192.0.2.1`,
 		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
@@ -73,9 +76,10 @@ The key is read once. All its bytes count, a line end too.`,
 	fl := cmd.Flags()
 	fl.StringVar(&f.data, "config-data", "", "`FILE` with the cluster data")
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
-	fl.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", confd.DefaultPort), "UDP `ADDR` to answer on")
-	fl.IntVar(&f.limit, "limit", 0, "`BYTES` per second that a source may get beyond what it sends; -1: no limit (default 4 MiB, none for loopback)")
-	fl.StringVar(&f.level, "log-level", "info", "`LEVEL`: debug, info, warn, error")
+	fl.StringVar(&f.listen, "listen", fmt.Sprintf(":%d", confd.DefaultPort), "listen on the UDP address `ADDR`")
+	fl.IntVar(&f.limit, "rate", 0, "send a source at most `BYTES` per second more than it sends; -1: no limit (default 4 MiB; no limit for loopback)")
+	cli.OldFlagName(cmd, "limit", "rate")
+	fl.StringVar(&f.level, "log-level", "info", "log from this `LEVEL` up: debug, info, warn or error")
 	return cmd
 }
 

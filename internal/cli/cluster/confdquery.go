@@ -39,50 +39,52 @@ func (f *queryFlags) onLink() *string {
 
 func (a *app) confdQueryCmd() *cobra.Command {
 	f := &queryFlags{}
-	cmd := cli.ParentCommand("query", "Ask candidates a fact about the cluster",
-		`Query asks candidates and shows what enough of them agree on: all of fewer than
-three, all but one of fewer than five, otherwise half of them and one. Candidates
-that are silent are asked again, and others in their place.
+	cmd := cli.ParentCommand("query", "Ask the candidates for a fact about the cluster",
+		`Query asks candidates and shows the answer of a quorum. One or two must all
+agree. Of three or four, all but one must agree; of more, a majority. Silent
+candidates are asked again, and others in their place.
 
-Exit codes: 0 a quorum answered, 1 nobody answered or the quorum's answer is an
-error, 3 there were answers but no quorum. -o json tells what each peer said.`,
-		`  dominion confd query node-role web1.example.org --peers 192.0.2.1,192.0.2.2,192.0.2.3 --key hmac.key
+The exit status is 0 if a quorum answered, and 3 if the answers have no quorum.
+It is 1 if nobody answered, or the answer is an error.`,
+		`  # Ask for a node's role
+  dominion confd query node-role web1.example.org --peers mc1,mc2,mc3 --key key
+  # Show what each peer answered
   dominion confd query master --peers 192.0.2.1 --key hmac.key -o json`,
-		a.queryWith(f, "node-role NAME", "Role of a node: master, candidate, offline, drained or regular", "node-role web1.example.org",
+		a.queryWith(f, "node-role NAME", "Show a node's role, such as master or drained", "node-role web1.example.org",
 			func(w []string) query { return query{confd.NodeRole(w[0]).Request, showRole} }),
-		a.linked(f, a.queryWith(f, "pip-by-instance-ip IP…", "Primary address of the node that an instance runs on", "pip-by-instance-ip 203.0.113.10",
+		a.linked(f, a.queryWith(f, "pip-by-instance-ip IP…", "Show the primary address of an instance's node", "pip-by-instance-ip 203.0.113.10",
 			f.pipByInstanceIP)),
-		a.queryWith(f, "master", "Name of the master node", "master",
+		a.queryWith(f, "master", "Show the name of the master node", "master",
 			func([]string) query { return query{confd.Master().Request, showText} }),
-		a.queryWith(f, "master-fields", "Name, cluster address and primary address of the master", "master-fields",
+		a.queryWith(f, "master-fields", "Show the master's name and addresses", "master-fields",
 			func([]string) query {
 				return query{confd.MasterFields(confd.FieldName, confd.FieldIP, confd.FieldMasterPip).Request, showTexts}
 			}),
-		a.queryWith(f, "node-pips", "Primary addresses of all nodes", "node-pips",
+		a.queryWith(f, "node-pips", "List the primary addresses of all nodes", "node-pips",
 			func([]string) query { return query{confd.NodePips().Request, showTexts} }),
-		a.queryWith(f, "candidate-pips", "Primary addresses of the master candidates", "candidate-pips",
+		a.queryWith(f, "candidate-pips", "List the primary addresses of the candidates", "candidate-pips",
 			func([]string) query { return query{confd.CandidatePips().Request, showTexts} }),
-		a.linked(f, a.queryWith(f, "instance-ips", "Addresses of instances on a link", "instance-ips",
+		a.linked(f, a.queryWith(f, "instance-ips", "List the addresses of the instances on a link", "instance-ips",
 			func([]string) query { return query{confd.InstanceIPs(f.onLink()).Request, showTexts} })),
-		a.queryWith(f, "node-drbd NAME", "DRBD minors of a node", "node-drbd web1.example.org",
+		a.queryWith(f, "node-drbd NAME", "List the DRBD minors of a node", "node-drbd web1.example.org",
 			func(w []string) query { return query{confd.NodeDRBD(w[0]).Request, showMinors} }),
-		a.queryWith(f, "node-instances NAME", "Instances of a node", "node-instances web1.example.org",
+		a.queryWith(f, "node-instances NAME", "List the instances of a node", "node-instances web1.example.org",
 			func(w []string) query { return query{confd.NodeInstances(w[0]).Request, showInstances} }),
-		a.queryWith(f, "instance-disks NAME", "Disks of an instance", "instance-disks mail.example.org",
+		a.queryWith(f, "instance-disks NAME", "List the disks of an instance", "instance-disks mail.example.org",
 			func(w []string) query { return query{confd.InstanceDisks(w[0]).Request, showDisks} }),
-		a.queryWith(f, "config PATH", "A part of the configuration, as JSON", "config /cluster/cluster_name",
+		a.queryWith(f, "config PATH", "Show a part of the configuration as JSON", "config /cluster/cluster_name",
 			func(w []string) query { return query{confd.Config(w[0]).Request, showJSON} }),
-		a.queryWith(f, "collectors", "State of the data collectors", "collectors",
+		a.queryWith(f, "collectors", "Show the state of the data collectors", "collectors",
 			func([]string) query { return query{confd.Collectors().Request, showJSON} }),
-		a.queryWith(f, "ping", "Version of the configuration's format: a sign of life", "ping",
+		a.queryWith(f, "ping", "Check that the candidates answer", "ping",
 			func([]string) query { return query{confd.Ping().Request, showJSON} }),
 	)
 	fl := cmd.PersistentFlags()
-	fl.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of candidates, with commas between them")
+	fl.StringSliceVar(&f.peers, "peers", nil, "`ADDRESSES` of the candidates, separated by commas")
 	fl.IntVar(&f.port, "port", 0, "UDP `PORT` of the candidates (default: that of ganeti-confd in /etc/services, or 1814)")
 	fl.StringVar(&f.key, "key", "", "`FILE` with the HMAC key")
-	fl.IntVar(&f.coverage, "coverage", 0, "how many candidates to ask: a `NUMBER`, -1 for all (default: at most 6)")
-	fl.DurationVar(&f.timeout, "timeout", confd.ExpireTimeout, "how long to wait for a quorum, a `DURATION` of at most 10s")
+	fl.IntVar(&f.coverage, "coverage", 0, "ask `N` candidates; -1: all (default: at most 6)")
+	fl.DurationVarP(&f.timeout, "timeout", "t", confd.ExpireTimeout, "wait `DURATION` for a quorum, at most 10s")
 	return cmd
 }
 
@@ -96,7 +98,7 @@ type query struct {
 // first. If the last word ends in …, that argument may be repeated.
 func (a *app) queryWith(f *queryFlags, use, short, example string, make func(words []string) query) *cobra.Command {
 	words := strings.Fields(use)[1:]
-	least, most, what := len(words), len(words), "no words"
+	least, most, what := len(words), len(words), "nothing"
 	if least > 0 {
 		what = strings.Join(words, " ")
 		if strings.HasSuffix(what, "…") {
@@ -104,7 +106,7 @@ func (a *app) queryWith(f *queryFlags, use, short, example string, make func(wor
 		}
 	}
 	return &cobra.Command{
-		Use: use, Short: short, Example: "  dominion confd query " + example + " --peers 192.0.2.1,192.0.2.2,192.0.2.3 --key hmac.key",
+		Use: use, Short: short, Example: "  # Ask three candidates\n  dominion confd query " + example + " --peers mc1,mc2,mc3 --key hmac.key",
 		Args: cli.Args(least, most, what), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 			return a.confdQuery(ctx, f, make(words))

@@ -46,23 +46,29 @@ func (l *funcLine) callCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "call [options] MODULE METHOD [ARG...]",
 		Short: "Call a method",
-		Long: `Call runs a method on all machines, at the same time, and prints what they gave by
-their names, as a Python literal unless another format is chosen. Every ARG is a text.
-A machine that failed or did not answer gives ['REMOTE_ERROR', TYPE, MESSAGE, TRACE].
+		Long: `Call runs a method on all machines at once. It prints their answers by name, as
+a Python literal unless you choose another format. Every ARG is a string. A
+machine that failed or did not answer gives ['REMOTE_ERROR', TYPE, MESSAGE,
+TRACE].
 
-With -a each machine's answer is printed as it comes, as ('HOST', ANSWER), but with -a -d
-all of them at the end, as without -a. -a -n prints the job's id alone, and -s ID what is
-known of it, as (CODE, ANSWERS): 1 it is done, 3 some machines have yet to answer, 2 nobody
-knows it. Methods that force_async names in ` + funcForced + ` are called
-as with -a, if that file is there.
+-a prints each answer as it comes, as ('HOST', ANSWER); -a -d prints all at the
+end. -a -n prints only the job's id. -s ID prints (CODE, ANSWERS): 1 means done,
+3 still running, and 2 unknown. -a is implied for the methods that force_async
+lists in ` + funcForced + `.
 
---filter runs the method only where facts match: terms apart by commas, of which each is
-NAME=VALUE, also with < > <= >=, or 'TEXT in NAME', and 'TEXT ini NAME' for any case. All
-have to hold; with --filteror one is enough. Other machines are not in the answer.`,
-		Example: `  func '*' call command run 'df -h /'
+--filter runs the method only where facts match. Separate terms by commas. A
+term is NAME=VALUE (also < > <= >=), 'TEXT in NAME', or 'TEXT ini NAME' to
+ignore case. All terms must match; with --filteror one is enough. Other machines
+are not in the answer.`,
+		Example: `  # Run a command
+  func '*' call command run 'df -h /'
+  # Get JSON
   func 'web*' call -j service status nginx
+  # Start a job in the background
   func '*' call -a -n command run 'apt-get -y upgrade'
+  # Ask for its state
   func '*' call -s 01939d0e-7bb1-7c7e-a353-6c1e1d1b2c3d
+  # Call only Debian machines
   func '*' call --filter 'debian ini os' command run uptime`,
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: l.completeCall,
@@ -80,16 +86,16 @@ have to hold; with --filteror one is enough. Other machines are not in the answe
 	fl.BoolVar(&c.raw, "raw", false, "print a Python literal on one line")
 	fl.BoolVarP(&c.basic, "basic", "b", false, "the same as --raw")
 	fl.BoolVarP(&c.json, "json", "j", false, "print JSON")
-	fl.BoolVarP(&c.pickle, "pickle", "p", false, "refused: who reads a pickle runs what is in it")
-	fl.IntVarP(&c.forks, "forks", "f", 1, "accepted, whatever `N` is; all machines are called at the same time")
+	fl.BoolVarP(&c.pickle, "pickle", "p", false, "refused: reading a pickle can run code")
+	fl.IntVarP(&c.forks, "forks", "f", 1, "ignored, for any `N`: all machines are called at once")
 	fl.BoolVarP(&c.async, "async", "a", false, "print each answer as it comes")
-	fl.BoolVarP(&c.noPoll, "nopoll", "n", false, "with -a: print the job's id and leave")
+	fl.BoolVarP(&c.noPoll, "nopoll", "n", false, "with -a: print the job's id and exit")
 	fl.BoolVar(&c.sort, "sort", false, "with -a: wait for all, and print them by name")
-	fl.BoolVarP(&c.status, "jobstatus", "s", false, "tell what is known of a job, whose id is the only word")
-	fl.BoolVarP(&c.delegate, "delegate", "d", false, "by the map, to machines below sub-overlords too")
-	fl.BoolVarP(&c.logs, "logpoll", "l", false, "with -a: show what the method writes while it runs, and the answers after that")
-	fl.StringVarP(&c.logOne, "logone", "o", "", "refused: what a method writes on `HOST` is shown while it runs, with -a -l")
-	fl.StringVarP(&c.progress, "progress", "r", "", "wait for `HOST` to end a job, whose id is the only word")
+	fl.BoolVarP(&c.status, "jobstatus", "s", false, "show the state of the job whose id is the only argument")
+	fl.BoolVarP(&c.delegate, "delegate", "d", false, "also reach machines below sub-overlords, by the map")
+	fl.BoolVarP(&c.logs, "logpoll", "l", false, "with -a: show the method's output while it runs, then the answers")
+	fl.StringVarP(&c.logOne, "logone", "o", "", "refused: to see the output on `HOST`, use -a -l")
+	fl.StringVarP(&c.progress, "progress", "r", "", "wait until `HOST` has finished the job whose id is the only argument")
 	fl.StringVar(&c.filter, "filter", "", "only where all facts of `EXPR` match")
 	fl.StringVar(&c.filterOr, "filteror", "", "only where one fact of `EXPR` matches")
 	selectors(fl, "filter", "filteror")
@@ -158,9 +164,9 @@ func isListSeparator(r rune) bool { return r == ',' || unicode.IsSpace(r) }
 func (c *funcCall) settle(words []string) error {
 	switch {
 	case c.pickle:
-		return cli.Usagef("there are no pickles any more: who reads one runs what is in it; take --json")
+		return cli.Usagef("pickles are not supported, because reading one can run code; use --json")
 	case c.logOne != "":
-		return cli.Usagef("-o %s: what a method writes is not kept; it is shown while it runs: call -a -l", c.logOne)
+		return cli.Usagef("-o %s: a method's output is not kept; to see it while the method runs, use call -a -l", c.logOne)
 	case c.filter != "" && c.filterOr != "":
 		return cli.Usagef("--filter and --filteror exclude each other")
 	case (c.status || c.progress != "") && len(words) != 1:
@@ -300,7 +306,7 @@ func (c *funcCall) jobStatus(ctx context.Context, conn *client.Conn, word string
 		if err := c.print(c.format, python.Tuple{code, 0}); err != nil {
 			return err
 		}
-		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("nobody knows a job %s; list them with: dominion job list", word))
+		return cli.ExitWith(cli.ExitFailed, fmt.Sprintf("there is no job %s; list them with: dominion job list", word))
 	}
 	if err := c.print(c.format, python.Tuple{code, values}); err != nil {
 		return err

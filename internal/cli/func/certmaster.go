@@ -31,17 +31,22 @@ func (a *app) certmasterRoot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   certmasterCA + " OPTION [HOST...]",
 		Short: "Sign, clean and list certificates",
-		Long: `Do with the options of certmaster's command what dominion cert does. HOST is a
-name or a glob.
+		Long: `This is dominion cert with the options of certmaster-ca. HOST is a name or a
+glob.
 
-Sign grants what a machine asked for. A glob leaves alone a name that another key
-uses or used. Clean revokes the certificates of a machine, which may then ask with a
-new key (remove its state directory for that) and is to be signed by its name. Of a
-machine that has none it rejects the request; it can still be signed by name.
+--sign grants a machine's request. A glob skips names that another key uses or
+has used.
 
-The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
-		Example: `  certmaster-ca --list
+--clean revokes a machine's certificates. To enrol it again, remove its state
+directory and sign it by name. If the machine has no certificate, --clean
+rejects its request; you can still sign it by name.
+
+The hashes are those for Func's access lists (acl_dir in minion.yaml).`,
+		Example: `  # List the waiting machines
+  certmaster-ca --list
+  # Sign some
   certmaster-ca --sign web1 'db*'
+  # List the names for access lists
   certmaster-ca --list-cert-hash`,
 		Version: a.Program.Version,
 		Args:    cobra.ArbitraryArgs,
@@ -55,10 +60,10 @@ The hashes are those of access lists of Func (acl_dir in minion.yaml).`,
 		on               bool
 	}{
 		{name: "list", short: "l", doc: "list the machines that wait for a signature", run: c.list},
-		{name: "sign", short: "s", doc: "grant what HOST... asked for", run: c.sign, need: "Need hostnames to sign"},
+		{name: "sign", short: "s", doc: "sign the requests of HOST...", run: c.sign, need: "Need hostnames to sign"},
 		{name: "clean", short: "c", doc: "revoke or reject HOST...", run: c.clean, need: "Need hostname(s) to clean up"},
 		{name: "list-signed", doc: "list the machines that have a certificate", run: c.listSigned},
-		{name: "list-cert-hash", doc: "list them as access lists name them", run: c.listHashes},
+		{name: "list-cert-hash", doc: "list the machines as access lists name them", run: c.listHashes},
 	}
 	for i := range actions {
 		cmd.Flags().BoolVarP(&actions[i].on, actions[i].name, actions[i].short, false, actions[i].doc)

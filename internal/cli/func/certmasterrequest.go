@@ -21,14 +21,16 @@ func (a *app) requestRoot() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   certmasterRequest,
 		Short: "Ask for this machine's certificate",
-		Long: `Ask for the certificate of this machine's agent as /etc/dominion/minion.yaml says,
-wait until it is signed, and end when it is there; at once when it was there before.
-Before you sign, compare the fingerprint that it shows with that of dominion cert
-pending on the overlord.
+		Long: `Request the certificate of this machine's agent, as configured in
+/etc/dominion/minion.yaml, and wait until it is signed. Before you sign, compare
+the fingerprint with that in dominion cert pending.
 
-The agent, dominion minion, does the same by itself: this is for scripts that enrol a
-machine before its agent runs.`,
-		Example: "  certmaster-request\n  certmaster-request --hostname web1.example.org",
+The agent does this by itself. Use this program in scripts that enrol a machine
+before its agent starts.`,
+		Example: `  # Request a certificate
+  certmaster-request
+  # Request one for another name
+  certmaster-request --hostname web1.example.org`,
 		Version: a.Program.Version,
 		Args:    cli.Args(0, 0, "flags only"),
 	}
@@ -61,7 +63,7 @@ func (a *app) request(ctx context.Context, cfg minion.Config, hostname string) e
 	log := slog.New(slog.NewTextHandler(a.Stderr, &slog.HandlerOptions{Level: level}))
 	err = minion.Enrol(ctx, cfg, log)
 	if errors.Is(err, pki.ErrLocked) {
-		return fmt.Errorf("the agent of this machine runs, and asks by itself; is its request signed? see certmaster-ca --list on the overlord")
+		return fmt.Errorf("the agent of this machine is running, and asks by itself; is its request signed? see certmaster-ca --list on the overlord")
 	}
 	if err == nil && hostname != "" && !strings.EqualFold(hostname, configured) {
 		a.Note("the agent has to have this name, too: give name: %s in its configuration", hostname)

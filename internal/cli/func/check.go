@@ -39,14 +39,17 @@ type funcCheck struct {
 func (l *funcLine) checkCmd() *cobra.Command {
 	c := &funcCheck{funcLine: l}
 	cmd := &cobra.Command{
-		Use: "check -c | -m", Short: "Look for what is wrong with an overlord or a machine",
-		Long: `Check prints a line for each thing that is wrong. With -c it asks the overlord how it is,
-and all machines for a sign of life. With -m it looks at the agent of this machine: whether
-it runs, its certificate, the way to its overlords, and their clocks.
+		Use: "check -c | -m", Short: "Find problems of an overlord or a machine",
+		Long: `Check prints one line for each problem. -c checks the overlord's health and
+pings all machines. -m checks this machine's agent: whether it runs, its
+certificate, the connection to its overlords, and their clocks.
 
-The exit code is 1 when something is wrong.`,
-		Example: "  func '*' check -c\n  func '*' check -m -v",
-		Args:    cli.Args(0, 0, "options only"),
+The exit status is 1 if there is a problem.`,
+		Example: `  # Check the overlord
+  func '*' check -c
+  # Check this machine, and show all findings
+  func '*' check -m -v`,
+		Args: cli.Args(0, 0, "options only"),
 	}
 	cmd.RunE = l.a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if err := l.check(); err != nil {
@@ -57,8 +60,8 @@ The exit code is 1 when something is wrong.`,
 	fl := cmd.Flags()
 	fl.BoolVarP(&c.overlord, "certmaster", "c", false, "check the overlord")
 	fl.BoolVarP(&c.minion, "minion", "m", false, "check this machine's agent")
-	fl.BoolVarP(&c.verbose, "verbose", "v", false, "say what is well, too")
-	fl.StringVar(&c.agent, "agent-state", "", "state `DIR` of the agent (default: as /etc/dominion/minion.yaml has it, or "+minion.DefaultState+")")
+	fl.BoolVarP(&c.verbose, "verbose", "v", false, "also show the checks that passed")
+	fl.StringVar(&c.agent, "agent-state", "", "state `DIR` of the agent (default: from /etc/dominion/minion.yaml, or "+minion.DefaultState+")")
 	return cmd
 }
 
@@ -222,7 +225,7 @@ func (c *funcCheck) running(state string) {
 	case err != nil:
 		c.reportProblem("%v", err)
 	default:
-		c.reportProblem("the agent does not run: start it with: dominion minion")
+		c.reportProblem("the agent is not running: start it with: dominion minion")
 	}
 }
 
@@ -249,7 +252,7 @@ func (c *funcCheck) certificates(state string) *pki.Trust {
 		case now.After(leaf.NotAfter):
 			c.reportProblem("the certificate of %s from overlord %s expired at %s: the agent has to enrol again", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
 		case now.Before(leaf.NotBefore):
-			c.reportProblem("the certificate from overlord %s holds from %s on: this clock is behind", of, cli.Stamp(leaf.NotBefore.UnixMilli()))
+			c.reportProblem("the certificate from overlord %s is valid only from %s: this clock is behind", of, cli.Stamp(leaf.NotBefore.UnixMilli()))
 		default:
 			c.reportOK("certificate of %s from overlord %s, until %s", leaf.Subject.CommonName, of, cli.Stamp(leaf.NotAfter.UnixMilli()))
 		}

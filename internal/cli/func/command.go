@@ -28,13 +28,16 @@ func (a *app) funcCommandRoot() *cobra.Command {
 	cmd, t := a.funcToolRoot(&cobra.Command{
 		Use:   funcCommand + " COMMAND...",
 		Short: "Run a command on machines",
-		Long: `Run a command with a shell on machines and print what it wrote, by machine. Options
-may stand behind the command's words, so quote a command that has some.` + toolHelp + `
-So does a command that is not found. Any other exit status is shown with --returncodes.
+		Long: `Run a command with a shell on machines, and print its output by machine. Options
+may follow the command, so quote a command that has its own options.` + toolHelp + `
+It is also 3 if the command is not found. --returncodes shows other statuses.
 
 ` + funcGuardHelp,
-		Example: "  func-command uptime\n  func-command --host '@web' -1 --returncodes 'systemctl is-active nginx'",
-		Args:    cli.Args(1, -1, "a command"),
+		Example: `  # Run a command on all machines
+  func-command uptime
+  # Print one line for each, with the exit status
+  func-command --host '@web' -1 --returncodes 'systemctl is-active nginx'`,
+		Args: cli.Args(1, -1, "a command"),
 	}, 300, func(ctx context.Context, t *funcTool, words []string) error {
 		return c.run(ctx, t, strings.Join(words, " "))
 	})
@@ -42,7 +45,7 @@ So does a command that is not found. Any other exit status is shown with --retur
 	fl := cmd.Flags()
 	fl.BoolVar(&c.codes, "returncodes", false, "print exit statuses, too")
 	fl.BoolVarP(&c.oneLine, "oneline", "1", false, "print one line for each machine")
-	fl.StringVarP(&c.dir, "output-to-dir", "o", "", "write what each machine gave to a file in `DIR`, HOST.output")
+	fl.StringVarP(&c.dir, "output-to-dir", "o", "", "write each machine's output to `DIR`/HOST.output")
 	return cmd
 }
 

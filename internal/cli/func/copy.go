@@ -25,11 +25,12 @@ func (l *funcLine) copyfileCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "copyfile -f FILE --remotepath PATH", Short: "Copy a file to machines",
-		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It prints
-nothing, and names machines where that failed on standard error. A file of the same size
-and time is left alone; with --force its bytes are compared.`,
-		Example: "  func 'web*' copyfile -f nginx.conf --remotepath /etc/nginx/nginx.conf",
-		Args:    cli.Args(0, 0, "options only"),
+		Long: `Copyfile writes FILE to PATH on all machines, with its permissions and owner. It
+reports only failures, on standard error. A file with the same size and time is
+skipped; --force compares its content.`,
+		Example: `  # Copy a file to the web servers
+  func 'web*' copyfile -f nginx.conf --remotepath /etc/nginx/nginx.conf`,
+		Args: cli.Args(0, 0, "options only"),
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, _ []string) error {
 		if file == "" || !path.IsAbs(remote) {
@@ -44,7 +45,7 @@ and time is left alone; with --force its bytes are compared.`,
 			return err
 		}
 		if !info.Mode().IsRegular() {
-			return cli.Usagef("%s is no file; dominion copy copies directories", file)
+			return cli.Usagef("%s is not a file; dominion copy copies directories", file)
 		}
 		sent, err := conn.Send(ctx, file, client.SendOptions{Owner: true, Reconnect: l.a.Reconnect})
 		if err != nil {
@@ -72,7 +73,7 @@ and time is left alone; with --force its bytes are compared.`,
 	fl := cmd.Flags()
 	fl.StringVarP(&file, "file", "f", "", "the `FILE` to copy")
 	fl.StringVar(&remote, "remotepath", "", "its `PATH` on the machines")
-	fl.BoolVar(&force, "force", false, "compare bytes, too")
+	fl.BoolVar(&force, "force", false, "also compare the content")
 	fl.BoolP("verbose", "v", false, "accepted")
 	l.mayDelegate(cmd)
 	return cmd
@@ -82,11 +83,11 @@ func (l *funcLine) getfileCmd() *cobra.Command {
 	var dir, remote string
 	cmd := &cobra.Command{
 		Use: "getfile -l DIR -r PATH", Short: "Fetch a file from machines",
-		Long: `Getfile writes the file PATH of each machine to DIR/MACHINE, under the last part of its
-name. It prints nothing, and names machines whose file did not arrive whole on standard
-error.`,
-		Example: "  func 'web*' getfile -l logs -r /var/log/nginx/error.log",
-		Args:    cli.Args(0, 0, "options only"),
+		Long: `Getfile copies the file PATH of each machine into DIR/MACHINE. It reports only
+failures, on standard error.`,
+		Example: `  # Collect a log file
+  func 'web*' getfile -l logs -r /var/log/nginx/error.log`,
+		Args: cli.Args(0, 0, "options only"),
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, _ []string) error {
 		if dir == "" || !path.IsAbs(remote) || path.Clean(remote) == "/" {
@@ -101,7 +102,7 @@ error.`,
 		return l.fetch(ctx, conn, in, f)
 	})
 	fl := cmd.Flags()
-	fl.StringVarP(&dir, "localdir", "l", "", "the `DIR` that files go to; it is made")
+	fl.StringVarP(&dir, "localdir", "l", "", "local `DIR` for the files; it is created if needed")
 	fl.StringVarP(&remote, "remotesource", "r", "", "the file's `PATH` on the machines")
 	fl.BoolP("verbose", "v", false, "accepted")
 	l.mayDelegate(cmd)

@@ -33,15 +33,14 @@ func (a *app) funcCreateRoot() *cobra.Command {
 	var m newModule
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcCreateModule,
-		Short: "Write the beginning of a module of the site",
-		Long: `Ask for a module's name, what it does, who wrote it, and its methods until an answer
-is empty; then write a program with that name into this directory. It is a module as
-it is: put it into /etc/dominion/modules.d of a machine, or send it with
-dominion module push. Its methods say that they do nothing yet.
+		Short: "Write the skeleton of a custom module",
+		Long: `Ask for a module's name, description, author and methods, and write a program of
+that name into the current directory. Its methods do nothing yet. Put it into
+/etc/dominion/modules.d on a machine, or use dominion module push.
 
-With any of --name, --description, --author, --email and --method nothing is asked.`,
-		Example: "  func-create-module\n" +
-			"  func-create-module --lang sh --name raid --description 'State of our RAID controllers' --method status --method rebuild",
+With --name, --description, --author, --email or --method, nothing is asked.`,
+		Example: "  # Answer questions\n  func-create-module\n" +
+			"  # Write a shell module without questions\n  func-create-module --lang sh --name raid --method status --method rebuild",
 		Args: cli.Args(0, 0, "flags only"),
 	})
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, _ []string) error {
@@ -58,9 +57,9 @@ With any of --name, --description, --author, --email and --method nothing is ask
 	})
 	fl := cmd.Flags()
 	fl.StringVar(&m.name, "name", "", "the module's `NAME`")
-	fl.StringVar(&m.doc, "description", "", "what it does, a `LINE`")
-	fl.StringVar(&m.author, "author", "", "`NAME` of who wrote it")
-	fl.StringVar(&m.email, "email", "", "`ADDRESS` of who wrote it")
+	fl.StringVar(&m.doc, "description", "", "one `LINE` that describes the module")
+	fl.StringVar(&m.author, "author", "", "the author's `NAME`")
+	fl.StringVar(&m.email, "email", "", "the author's mail `ADDRESS`")
 	fl.StringArrayVar(&m.methods, "method", nil, "`NAME` of a method; may be repeated")
 	fl.StringVar(&m.lang, "lang", "python", "`LANGUAGE` of the program: python, sh")
 	return cmd
@@ -80,7 +79,7 @@ func (a *app) askModule(ctx context.Context, m *newModule) (err error) {
 			answer = strings.TrimSpace(answer)
 			if errors.Is(err, io.EOF) {
 				if err = nil; answer == "" {
-					err = cli.Usagef("the input ended where %s was to be answered", what)
+					err = cli.Usagef("the input ended before the answer to %s", what)
 				}
 			}
 			if err != nil {
@@ -147,7 +146,7 @@ func (a *app) createModule(m *newModule) error {
 	name := moduleName(m.name)
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o700) //nolint:gosec // it is a program
 	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s is there already; remove it first, if it is not needed", name)
+		return fmt.Errorf("%s already exists; remove it first, if it is not needed", name)
 	}
 	if err != nil {
 		return fmt.Errorf("write the module: %w", err)
@@ -221,7 +220,7 @@ const pythonForm = `#!/usr/bin/python3
 # {{.D.Name}}: {{.D.Doc}}
 {{with .Author}}# Written by {{.}}.
 {{end}}#
-# A module of a site's own for Dominion. DESCRIPTION says what its methods take, answer
+# A custom module for Dominion. DESCRIPTION says what its methods take, answer
 # and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
 import json
 import sys
@@ -252,7 +251,7 @@ const shellForm = `#!/bin/sh
 # {{.D.Name}}: {{.D.Doc}}
 {{with .Author}}# Written by {{.}}.
 {{end}}#
-# A module of a site's own for Dominion. describe says what its methods take, answer
+# A custom module for Dominion. describe says what its methods take, answer
 # and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
 set -eu
 

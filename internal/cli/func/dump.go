@@ -21,10 +21,10 @@ import (
 
 func (l *funcLine) dumpCmd() *cobra.Command {
 	return &cobra.Command{
-		Use: "dump_config", Short: "Print what is known of the overlord and of ourselves",
-		Long: `Dump_config prints where the overlord is, with which key and certificate orders are signed,
-the modules that can be called, and the map.`,
-		Example: "  func '*' dump_config",
+		Use: "dump_config", Short: "Print the client's configuration",
+		Long: `Dump_config prints the overlord's address, the key and certificate that sign
+orders, the modules, and the map.`,
+		Example: "  # Show where orders go\n  func '*' dump_config",
 		Args:    cli.Args(0, 0, "nothing"),
 		RunE: l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
 			resp, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))

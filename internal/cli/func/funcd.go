@@ -24,12 +24,15 @@ func (a *app) funcdRoot() *cobra.Command {
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcdName,
 		Short: "Run the agent of this machine",
-		Long: `Run the agent of this machine, as dominion minion does, with the same options and
-/etc/dominion/minion.yaml. Programs written for Func reach it when func: {enabled: true}
-is there.
+		Long: `Run the agent as dominion minion does, with the same options and
+/etc/dominion/minion.yaml. Programs written for Func can reach it if that file
+has func: {enabled: true}.
 
-It stays in the foreground: what starts it at boot is dominion-minion.service.`,
-		Example: "  funcd --list-modules\n  funcd --info",
+It stays in the foreground. dominion-minion.service starts the agent at boot.`,
+		Example: `  # List this machine's modules
+  funcd --list-modules
+  # Show its configuration
+  funcd --info`,
 		Args: func(cmd *cobra.Command, words []string) error {
 			if len(words) == 1 && words[0] == "daemon" {
 				daemon = true
@@ -41,7 +44,7 @@ It stays in the foreground: what starts it at boot is dominion-minion.service.`,
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		switch {
 		case daemon:
-			return cli.Usagef("it does not go into the background; use: systemctl start dominion-minion")
+			return cli.Usagef("the agent stays in the foreground; use: systemctl start dominion-minion")
 		case list || info:
 			return a.aboutMinion(ctx, &f, info)
 		}

@@ -18,12 +18,15 @@ func (l *funcLine) grepCmd() *cobra.Command {
 		mapped  bool
 	)
 	cmd := &cobra.Command{
-		Use: "grep [-m MODULE]... WORD", Short: "Find a word in what modules know",
-		Long: `Grep asks modules where WORD is in what they know, whatever its case, and prints a machine's
-name and what a module found there, for each. Without -m it asks all modules that can
-search, and prints only those that found something.`,
-		Example: "  func '*' grep nginx\n  func 'web*' grep -m process -m service nginx",
-		Args:    cli.Args(1, 1, "one word"),
+		Use: "grep [-m MODULE]... WORD", Short: "Search the data of modules for a word",
+		Long: `Grep asks modules to search their data for WORD, ignoring case. It prints each
+machine's name and the matches. Without -m it asks all modules that can search,
+and prints only those with matches.`,
+		Example: `  # Search all modules
+  func '*' grep nginx
+  # Search two modules
+  func 'web*' grep -m process -m service nginx`,
+		Args: cli.Args(1, 1, "one word"),
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, words []string) error {
 		has, err := l.values(ctx, conn, in, mapped, "system.inventory")
@@ -71,9 +74,9 @@ search, and prints only those that found something.`,
 		return funcVerdict(sortedOnce(failed), len(has))
 	})
 	fl := cmd.Flags()
-	fl.StringArrayVarP(&modules, "modules", "m", nil, "ask `MODULE`; may be given again")
+	fl.StringArrayVarP(&modules, "modules", "m", nil, "search `MODULE`; may be repeated")
 	fl.BoolP("verbose", "v", false, "accepted")
-	fl.BoolP("async", "a", false, "accepted; all machines are asked at the same time")
+	fl.BoolP("async", "a", false, "ignored: all machines are asked at once")
 	fl.BoolVarP(&mapped, "delegate", "d", false, "by the map, to machines below sub-overlords too")
 	return cmd
 }

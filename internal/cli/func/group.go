@@ -42,13 +42,20 @@ func (a *app) funcGroupCmd(use string) *cobra.Command {
 	g := &funcGroup{a: a}
 	cmd := &cobra.Command{
 		Use: use + " ACTION", Short: "Make, change and list groups",
-		Long: `Group does one thing with the groups of the overlord, which are those of dominion group.
+		Long: `Group lists or changes the overlord's groups, the same as dominion group does.
+Give one action.
 
-MEMBERS is @GROUP:MACHINES, and several of these behind semicolons; MACHINES are names and
-patterns, '@web:web1,web2;@db:db*', or all when they are left out. GROUPS is a pattern of
-names. The options have short names, too: --ag --rg --lg --la --ah --rh --lh --e.`,
-		Example: "  func-group --ag web\n  func-group --ah '@web:web*' --exclude web7\n  func-group --lh @web",
-		Args:    cli.Args(0, 0, "options only"),
+MEMBERS is @GROUP:MACHINES; separate several by semicolons, as in
+'@web:web1,web2;@db:db*'. Without MACHINES it means all. GROUPS is a pattern of
+names. The options also have short names: --ag --rg --lg --la --ah --rh --lh
+--e.`,
+		Example: `  # Create a group
+  func-group --ag web
+  # Add machines
+  func-group --ah '@web:web*' --exclude web7
+  # List its machines
+  func-group --lh @web`,
+		Args: cli.Args(0, 0, "options only"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error { return g.run(ctx, conn) })
 	fl := cmd.Flags()
@@ -67,9 +74,9 @@ names. The options have short names, too: --ag --rg --lg --la --ah --rh --lh --e
 	fl.StringVar(&g.listGroup, "list_group", "", "list the names of `GROUPS`")
 	fl.BoolVar(&g.listAll, "list_all", false, "list all groups with their machines")
 	fl.StringVar(&g.addHost, "add_host", "", "add `MEMBERS`")
-	fl.StringVar(&g.removeHost, "remove_host", "", "take `MEMBERS` out")
+	fl.StringVar(&g.removeHost, "remove_host", "", "remove `MEMBERS` from their groups")
 	fl.StringVar(&g.listHosts, "list_hosts", "", "list `MEMBERS`")
-	fl.Var(&g.exclude, "exclude", "but not the machines, or groups, of `TARGET`")
+	fl.Var(&g.exclude, "exclude", "leave out the machines or groups of `TARGET`")
 	selectors(fl, "add_host", "remove_host", "remove_group")
 	return cmd
 }
@@ -106,7 +113,7 @@ func (g *funcGroup) run(ctx context.Context, conn *client.Conn) error {
 		do = append(do, func() error { return g.all(groups) })
 	}
 	if len(do) != 1 {
-		return cli.Usagef("say one thing to do; see --help")
+		return cli.Usagef("give one action; see --help")
 	}
 	return do[0]()
 }

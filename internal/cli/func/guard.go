@@ -13,12 +13,11 @@ import (
 // funcUpTo is the environment variable for --up-to, for scripts that cannot be changed.
 const funcUpTo = "DOMINION_FUNC_UP_TO"
 
-const funcGuardHelp = `A method that changes more machines than the overlord's guard allows (100 unless it is
-configured otherwise), or that destroys, wants their number confirmed, as with dominion.
-Machines whose names are all written out, 'web1;web2', are confirmed by that. For others
-a terminal is asked; a script says --yes-count N, or --up-to N, which any number up to N
-satisfies. ` + funcUpTo + `=N in the environment does the same for scripts
-that cannot be changed.`
+const funcGuardHelp = `You must confirm the number of machines for a destructive method, and for a
+change on more than 100 machines (guard in overlord.yaml). A target of plain
+names, such as 'web1;web2', needs no confirmation. Otherwise type the number, or
+give --yes-count N or --up-to N. For scripts that cannot be changed,
+set ` + funcUpTo + "=N in the environment."
 
 // funcConfirm confirms the number of machines of a guarded order. It accepts a target of plain names, or
 // at most upTo machines. Otherwise the user must type the number.
@@ -39,7 +38,7 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		v := &cli.JobView{App: a.App, Name: name, Bar: a.Bar()}
 		return v.Confirm(ctx, g)
 	}
-	return 0, cli.Usagef("%s (%s) on %s needs their number confirmed: add --yes-count %d, or --up-to N for at most N, before the machines, or set %s=N; nothing was sent",
+	return 0, cli.Usagef("%s (%s) on %s needs confirmation: add --yes-count %d, or --up-to N for at most N, before the machines, or set %s=N; nothing was sent",
 		g.Method, g.Effect, cli.Plural(n, "minion"), n, funcUpTo)
 }
 

@@ -29,9 +29,10 @@ import (
 )
 
 func (a *app) importCmd() *cobra.Command {
-	return cli.ParentCommand("import", "Take over what an older program knows",
-		"Import reads the files of an older program, and takes over what can be.",
-		"  dominion import func /mnt/old --dry-run", a.importFuncCmd())
+	return cli.ParentCommand("import", "Import data from Func",
+		"Import reads the files of an older program and converts them.",
+		`  # See what would be imported
+  dominion import func /mnt/old --dry-run`, a.importFuncCmd())
 }
 
 // funcImport is one run of dominion import func.
@@ -53,33 +54,31 @@ type funcImport struct {
 func (a *app) importFuncCmd() *cobra.Command {
 	f := &funcImport{a: a}
 	cmd := &cobra.Command{
-		Use: "func DIR", Short: "Take over machines, groups and access lists of an overlord of Func",
-		Long: `Func takes over what the overlord of Func whose / was copied to DIR knew. Nothing
-there is changed, and the old fleet goes on.
+		Use: "func DIR", Short: "Import the machines, groups and access lists of Func",
+		Long: `This command imports an overlord of Func. DIR is a copy of its root directory.
+Nothing in DIR changes, and the old fleet keeps working.
 
-Machines: the names that certmaster had signed. Their certificates are worth nothing
-here, so each machine enrols anew. --token FILE makes one join token for exactly the
-names that have not enrolled yet, with as many uses, and writes it to FILE; in json the
-names are there as an autosign rule takes them. --only GLOB moves a part of the fleet.
+Machines: each name that certmaster signed must enrol again. --token writes one
+join token for the names that have not enrolled yet.
 
-Groups: option host of etc/func/groups; a glob stands for the machines that match it
-now. A group that is here already stays, unless --replace is given.
+Groups come from etc/func/groups. A glob means the machines that match now. The
+machines in hosts_down.lst become the group func-hosts-down, which Func's
+commands skip. Existing groups and an existing map stay, unless you give
+--replace.
 
-The map: it becomes this overlord's, unless that has one and --replace is not given.
+Access lists: --acl-out writes them for func.acl_dir in minion.yaml, with the
+machines' new CN-HASH. Read them before you use them.
 
-Machines in hosts_down.lst become the group func-hosts-down, which Func's commands
-do not call.
-
-Access lists: --acl-out DIR writes them for func: {acl_dir: …} in minion.yaml, with the
-CN-HASH that machines have here; read them before you use them.
-
-To move a fleet: try --dry-run; make the token; with Func itself copy program,
-minion.yaml and token to the machines and start the agents; then dominion minions
-shows who has come. docs/func.md tells what old programs find.`,
-		Example: `  dominion import func /mnt/old --dry-run
-  dominion import func /mnt/old --only 'web*' --token /root/join --for 48h
+To move a fleet, try --dry-run and then create the token. Use Func to copy the
+program, minion.yaml and the token to the machines, and to start the agents.
+dominion minions shows which have enrolled. See also docs/func.md.`,
+		Example: `  # See what would be imported
+  dominion import func /mnt/old --dry-run
+  # Move the web servers first
+  dominion import func /mnt/old --only 'web*' --token /root/join --ttl 48h
+  # Convert this host's access lists
   dominion import func / --acl-out /root/acls`,
-		Args: cli.Args(1, 1, "the directory that / of the old overlord was copied to"),
+		Args: cli.Args(1, 1, "the copy of the old overlord's root directory"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		f.from.root = words[0]
@@ -89,15 +88,15 @@ shows who has come. docs/func.md tells what old programs find.`,
 		return nil, cobra.ShellCompDirectiveFilterDirs
 	}
 	fl := cmd.Flags()
-	fl.BoolVar(&f.dry, "dry-run", false, "only say what would be done; also without an overlord")
-	fl.BoolVar(&f.replace, "replace", false, "replace groups and files that are there")
+	fl.BoolVar(&f.dry, "dry-run", false, "only show what would be done; works without an overlord")
+	fl.BoolVar(&f.replace, "replace", false, "replace existing groups and files")
 	fl.StringVar(&f.only, "only", "", "only machines whose names match `GLOB`")
 	selectors(fl, "only")
 	fl.StringVar(&f.token, "token", "", "make a join token for the machines and write it to `FILE`")
-	fl.DurationVar(&f.life, "for", 7*24*time.Hour, "how long the token is good for, a `DURATION`")
-	fl.StringSliceVar(&f.networks, "network", nil, "the token is good only from this `CIDR`; may be repeated")
+	cli.TTLFlag(cmd, &f.life, 7*24*time.Hour)
+	fl.StringSliceVar(&f.networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
 	fl.StringVar(&f.aclOut, "acl-out", "", "write access lists to `DIR`")
-	fl.StringVar(&f.from.certs, "certs", "", "`DIR` of certificates (default: where certmaster.conf says)")
+	fl.StringVar(&f.from.certs, "certs", "", "`DIR` of certificates (default: from certmaster.conf)")
 	fl.StringVar(&f.from.groups, "groups", "", "`FILE` with groups (default DIR/etc/func/groups)")
 	fl.StringVar(&f.from.acls, "acls", "", "`DIR` of access lists (default DIR/etc/func/minion-acl.d)")
 	fl.StringVar(&f.from.delegation, "map", "", "`FILE` with the map (default DIR/var/lib/func/map)")
@@ -122,7 +121,7 @@ func (f *funcImport) run(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		f.a.Note("dominion import func: what the overlord has is not looked at: %v", err)
+		f.a.Note("dominion import func: not compared with the overlord: %v", err)
 	}
 	steps := []func(context.Context, *oldFunc) error{f.machines, f.groups, f.acls, f.takeMap}
 	for _, step := range steps {
@@ -266,7 +265,7 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 		return err
 	}
 	if _, err := os.Lstat(f.token); err == nil && !f.replace {
-		return fmt.Errorf("%s is there already, and holds no token for these machines; remove it, or name another file", f.token)
+		return fmt.Errorf("%s already exists, and holds no token for these machines; remove it, or name another file", f.token)
 	}
 	draft, err := os.CreateTemp(filepath.Dir(f.token), ".token-*")
 	if err != nil {
@@ -294,7 +293,7 @@ func (f *funcImport) makeToken(ctx context.Context, names string, uses int) erro
 func (f *funcImport) acls(_ context.Context, old *oldFunc) error {
 	if f.aclOut == "" || len(old.acls) == 0 {
 		for _, l := range old.acls {
-			f.did("acl", l.name, didFind, "%s; --acl-out DIR writes them for here", cli.Plural(l.lines, "line"))
+			f.did("acl", l.name, didFind, "%s; --acl-out DIR converts them", cli.Plural(l.lines, "line"))
 		}
 		return nil
 	}

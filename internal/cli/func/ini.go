@@ -43,13 +43,13 @@ func readINI(text []byte) (options []iniOption, problems []iniProblem) {
 			open = false
 			if section = name; !ok || name == "" {
 				section = ""
-				bad("it is no section; write [NAME]")
+				bad("it is not a section; write [NAME]")
 			}
 		default:
 			at := strings.IndexAny(line, "=:")
 			key := strings.ToLower(strings.TrimSpace(line[:max(at, 0)]))
 			if open = key != "" && section != ""; !open {
-				bad("it is no KEY = VALUE in a section")
+				bad("it is not KEY = VALUE in a section")
 				continue
 			}
 			options = append(options, iniOption{section, key, strings.TrimSpace(uncommented(line[at+1:])), n})

@@ -45,17 +45,20 @@ func (a *app) inventoryRoot() *cobra.Command {
 	v := &inventory{funcTool: &funcTool{a: a, name: funcInventory, timeout: ownTimeout}, format: funccall.Pretty}
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcInventory,
-		Short: "Keep what machines tell of themselves, with its history",
-		Long: `Call methods without arguments on all machines, write each answer to a file,
-TREE/HOST/MODULE/METHOD, and commit what changed with git.
+		Short: "Save the machines' inventory, with its history",
+		Long: `Call methods without arguments on all machines, write each answer to
+TREE/HOST/MODULE/METHOD, and commit the changes with git.
 
-Only methods that change nothing are called. Files of machines that are not enrolled any
-more are removed, and those of methods that a machine has no more. A machine that does
-not answer keeps its files, is named on standard error, and makes the exit code 3.
+Only methods that change nothing are called. The files of removed machines and
+methods are deleted. A machine that does not answer keeps its files and is named
+on standard error; the exit status is then 3.
 
-TREE is new or empty at first; one of Func's own is taken over.`,
-		Example: "  func-inventory\n  func-inventory -s 'web*' -M rpms,service -t /srv/inventory --json",
-		Args:    cli.Args(0, 0, "options only"),
+TREE must be new, empty, or an inventory of Func.`,
+		Example: `  # Update the whole inventory
+  func-inventory
+  # Save two modules of the web servers as JSON
+  func-inventory -s 'web*' -M rpms,service -t /srv/inventory --json`,
+		Args: cli.Args(0, 0, "options only"),
 	})
 	a.EndpointFlags(cmd)
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
@@ -69,10 +72,10 @@ TREE is new or empty at first; one of Func's own is taken over.`,
 		return v.run(ctx)
 	})
 	fl := cmd.Flags()
-	fl.BoolVarP(&v.verbose, "verbose", "v", false, "tell each step")
+	fl.BoolVarP(&v.verbose, "verbose", "v", false, "show each step")
 	fl.StringVarP(&v.spec, "server-spec", "s", "*", "the machines of `TARGET`")
-	fl.StringVarP(&v.methods, "methods", "m", "inventory", "`METHODS` to call, apart by commas; all: every one that changes nothing")
-	fl.StringVarP(&v.modules, "modules", "M", "all", "only those of `MODULES`, apart by commas")
+	fl.StringVarP(&v.methods, "methods", "m", "inventory", "`METHODS` to call, separated by commas; all: every method that changes nothing")
+	fl.StringVarP(&v.modules, "modules", "M", "all", "only methods of `MODULES`, separated by commas")
 	fl.StringVarP(&v.tree, "tree", "t", "/var/lib/func/inventory/", "`DIR` of the files")
 	fl.BoolVarP(&v.noGit, "no-git", "n", false, "keep no history")
 	fl.BoolVarP(&xml, "xmlrpc", "x", false, "write answers as XML-RPC")

@@ -71,7 +71,7 @@ func (v *inventory) claim(ctx context.Context) error {
 	if len(list) > 0 {
 		last, err := v.git(ctx, "log", "-1", "--format=%s")
 		if err != nil || !strings.HasPrefix(last, inventoryCommit) {
-			return cli.Usagef("%s has files and is no inventory: give a directory that is empty; if it is one, make the file %s there", v.tree, inventoryMark)
+			return cli.Usagef("%s is neither empty nor an inventory: give an empty directory; if it is an inventory, create the file %s there", v.tree, inventoryMark)
 		}
 	}
 	return v.root.WriteFile(inventoryMark, []byte("func-inventory removes what is not its own from this directory.\n"), 0o600)

@@ -39,18 +39,20 @@ func (a *app) funcLineRoot() *cobra.Command {
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcName + " [options] TARGET COMMAND",
 		Short: "The commands of Func",
-		Long: `Func does what the command of that name did, with its words, options and output, for
-the machines of an overlord. Options stand before the words that they belong to.
+		Long: `Func has the arguments, options and output of Func's command line, and works on
+the machines of an overlord. Options come before the words that they apply to.
 
-TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'. Members of the group
-` + hostsDownGroup + ` are not called.
+TARGET names machines: 'web*', 'web1;db1', '@group', '@group:web*'. Members of
+the group ` + hostsDownGroup + ` are not called.
 
-The exit codes are those of dominion: 0 done, 1 failed, 2 usage, 3 incomplete (some or
-all machines failed or did not answer), 4 no machine matched, 130 interrupted.
+The exit statuses are those of dominion; see: dominion help statuses
 
 ` + funcGuardHelp,
-		Example: `  func '*' ping
+		Example: `  # Check which machines answer
+  func '*' ping
+  # Run a command
   func 'web*' call command run uptime
+  # Get JSON from a group, except one machine
   func -e web3 '@web' call -j service status nginx`,
 		Args:             cobra.ArbitraryArgs,
 		TraverseChildren: true, // subcommands reuse the letters of the root's options
@@ -59,7 +61,7 @@ all machines failed or did not answer), 4 no machine matched, 130 interrupted.
 			case l.target == "" && len(words) == 0:
 				return cli.Usagef("give machines and a command, such as: func '*' ping; see: func --help")
 			case len(words) == 0:
-				return cli.Usagef("say what to do with %s; see: func --help", l.target)
+				return cli.Usagef("give a command for %s; see: func --help", l.target)
 			}
 			return cli.Usagef("unknown command %q; see: func --help", words[0])
 		},
@@ -82,12 +84,12 @@ func (l *funcLine) register(cmd *cobra.Command) {
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
 	fl.StringVar(&l.target, "target", "", "the machines")
-	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "how many `SECONDS` a machine may take (default: as the method has it)")
+	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "give up on a machine after `SECONDS` (default: the method's own timeout)")
 	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`; may be repeated")
-	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read: --state and --context say where the overlord is")
+	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read; --state and --context name the overlord")
 	fl.Bool("version", false, "print the version") // keeps cobra from adding -v
-	fl.IntVar(&l.yesCount, "yes-count", 0, "go on without asking if exactly `N` machines are meant")
-	fl.IntVar(&l.upTo, "up-to", 0, "go on without asking if at most `N` machines are meant (or "+funcUpTo+")")
+	fl.IntVar(&l.yesCount, "yes-count", 0, "do not ask for confirmation if exactly `N` machines match")
+	fl.IntVar(&l.upTo, "up-to", 0, "do not ask for confirmation if at most `N` machines match (or "+funcUpTo+")")
 	if err := fl.MarkHidden("target"); err != nil {
 		panic(err) // a bug: the flag does not exist
 	}
@@ -215,7 +217,7 @@ func (l *funcLine) options(ctx context.Context, conn *client.Conn, mapped bool) 
 		Delegate: mapped || l.delegates == cli.WayByMap, MapFile: l.way.File, Confirmed: l.yesCount, Confirm: l.confirm,
 		OnResolve: func(r client.Resolved) {
 			if len(r.Silent) > 0 {
-				l.tell("%s did not say who is in the groups there: machines may be missing", target.Fold(r.Silent))
+				l.tell("%s did not report the members of its groups: machines may be missing", target.Fold(r.Silent))
 			}
 		},
 	}

@@ -29,11 +29,11 @@ func (a *app) funcRoot() *cobra.Command {
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcBuildMap,
 		Short: "Build the delegation map",
-		Long: `Ask all sub-overlords below this overlord for their machines and write the map,
-as dominion map build does, and a copy of it where Func keeps its own. With
---append that copy keeps the machines that only it knows.`,
-		Example: `  func-build-map --append --verbose`,
-		Args:    cli.Args(0, 0, "flags only"),
+		Long: `Build the map as dominion map build does, and write a copy where Func keeps its
+own. With --append, the copy keeps the machines that only it has.`,
+		Example: `  # Rebuild the map, and keep its old entries
+  func-build-map --append --verbose`,
+		Args: cli.Args(0, 0, "flags only"),
 	})
 	f.On(cmd)
 	cmd.Flags().StringVar(&copy, "copy", funcMapFile, "write the copy to `FILE`")

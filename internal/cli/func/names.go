@@ -39,5 +39,5 @@ func wrapRoot(root func(*app) *cobra.Command) func(*cli.App) *cobra.Command {
 
 // Commands returns dominion import.
 func Commands(a *cli.App) []*cobra.Command {
-	return cli.InGroup(cli.GroupTrust, (&app{a}).importCmd())
+	return []*cobra.Command{(&app{a}).importCmd()}
 }

@@ -30,7 +30,7 @@ func (o *oldFunc) readACLs(s rootedPath) error {
 		}
 		l := o.translate(n+".acl", text)
 		if _, err := funcd.ParseACL(l.text); err != nil { // only its size can still be wrong
-			o.leave("acl", l.name, "%v; make several of it", err)
+			o.leave("acl", l.name, "%v; split it", err)
 			continue
 		}
 		o.acls = append(o.acls, l)
@@ -82,7 +82,7 @@ var (
 func (o *oldFunc) identity(who string) (now, why string) {
 	switch {
 	case who[0] == '#', strings.Contains(who, "/"): // a # after a blank was no comment in Func; here a / marks a role
-		return "", "no machine is called so"
+		return "", "no machine has this name"
 	case oldCA().MatchString(who):
 		return "", "this is the old overlord itself; func: {overlord_override: true} in minion.yaml lets the overlords of a machine call everything"
 	case strings.ContainsAny(who, "*?["):
@@ -97,14 +97,14 @@ func (o *oldFunc) identity(who string) (now, why string) {
 	m := oldIdentity().FindStringSubmatch(who)
 	switch {
 	case m == nil:
-		return "", "it is no CN-HASH"
+		return "", "it is not a CN-HASH"
 	case len(o.machines) == 0:
-		return "", "there are no certificates to tell who it is"
+		return "", "there are no certificates to identify it"
 	}
 	if _, had := slices.BinarySearch(o.machines, m[1]); !had {
 		return "", fmt.Sprintf("no machine %s had a certificate", m[1])
 	}
-	return "", fmt.Sprintf("the certificate of %s has another hash, so Func let nobody in by this", m[1])
+	return "", fmt.Sprintf("the certificate of %s has another hash, so this line admitted nobody in Func", m[1])
 }
 
 // pattern is identity for a pattern. A pattern is kept only if it does not depend on hashes.
@@ -115,7 +115,7 @@ func (o *oldFunc) pattern(who string) (now, why string) {
 		hashed = hashed || funcd.Match(who, caller) != funcd.Match(who, hash)
 	}
 	if hashed {
-		return "", "the pattern holds hashes, and they are others here; end it with -*"
+		return "", "the pattern contains hashes, which differ here; end it with -*"
 	}
 	return who, ""
 }

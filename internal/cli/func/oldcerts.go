@@ -107,7 +107,7 @@ func (o *oldFunc) readCerts(s rootedPath, ending string) error {
 			continue
 		}
 		if was, had := o.spelt[name]; had && was != n {
-			o.leave("machines", n, "capitals make no other name here: it is %s", name)
+			o.leave("machines", n, "names ignore case here: it becomes %s", name)
 		}
 		o.spelt[name] = n
 		o.machines = append(o.machines, name)

@@ -107,7 +107,7 @@ func (s rootedPath) read(below string) ([]byte, error) {
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err != nil || !info.Mode().IsRegular() {
-		return nil, errors.Join(err, errors.New("it is no regular file"))
+		return nil, errors.Join(err, errors.New("it is not a regular file"))
 	}
 	b, err := cli.ReadLimited(f, maxOldFile)
 	if err != nil {
@@ -142,7 +142,7 @@ type oldPart struct {
 // it, that is an error.
 func readOldFunc(p oldPlaces) (*oldFunc, error) {
 	if info, err := os.Stat(p.root); err != nil || !info.IsDir() {
-		return nil, cli.Usagef("%s is no directory", p.root)
+		return nil, cli.Usagef("%s is not a directory", p.root)
 	}
 	o, site := newOldFunc(), p.site()
 	certs := func(s rootedPath) error { return o.readCerts(s, site.ending) }
@@ -170,10 +170,10 @@ func readOldFunc(p oldPlaces) (*oldFunc, error) {
 		}
 	}
 	if !o.found {
-		return nil, cli.Usagef("%s has nothing of an overlord of Func: no certificates in %s, no etc/func/groups, no etc/func/minion-acl.d", p.root, site.certs[0])
+		return nil, cli.Usagef("%s has no files of a Func overlord: no certificates in %s, no etc/func/groups, no etc/func/minion-acl.d", p.root, site.certs[0])
 	}
 	if o.more > 0 {
-		o.left = append(o.left, importDoc{"more", cli.Plural(o.more, "thing"), didLeave, "mend some of those above to see them"})
+		o.left = append(o.left, importDoc{"more", cli.Plural(o.more, "thing"), didLeave, "fix some of those above to see them"})
 	}
 	return o, nil
 }
@@ -206,7 +206,7 @@ func (o *oldFunc) take(p oldPlaces, part oldPart) error {
 	case part.flag == "":
 		o.leave(part.what, s.path, "%v", why)
 	default:
-		o.leave(part.what, s.path, "%v; say with %s where it is", why, part.flag)
+		o.leave(part.what, s.path, "%v; give its location with %s", why, part.flag)
 	}
 	return nil
 }

@@ -269,10 +269,10 @@ func TestHostileOldFiles(t *testing.T) {
 		t.Errorf("machines (-want +got):\n%s", d)
 	}
 	for name, why := range map[string]string{
-		"db8": "path escapes from parent", "db9": "no such file", "folder": "it is no regular file", "fifo": "it is no regular file", "huge": "more than 8388608 bytes",
+		"db8": "path escapes from parent", "db9": "no such file", "folder": "it is not a regular file", "fifo": "it is not a regular file", "huge": "more than 8388608 bytes",
 		"rubbish": "it holds no certificate", "copy": `it is the certificate of "db1.example.org"; if there is such a machine: dominion token create --name copy`,
-		"db1.example.org": "capitals make no other name here", "\x1b[2J": "enrol it by another name", "a b": "nobody had signed its request",
-		"link.acl": "path escapes from parent", "folder.acl": "it is no regular file", "many.acl": "make several of it",
+		"db1.example.org": "names ignore case here", "\x1b[2J": "enrol it by another name", "a b": "nobody had signed its request",
+		"link.acl": "path escapes from parent", "folder.acl": "it is not a regular file", "many.acl": "split it",
 		at("var/lib/func/map"): `"_x" is not a machine name`, "rubbish.acl: line 7": "bad line",
 	} {
 		if got := o.leftOut(name); !strings.Contains(got, why) {
@@ -285,7 +285,7 @@ func TestHostileOldFiles(t *testing.T) {
 
 	// So are whole parts.
 	for name, spoil := range map[string]func(string) error{
-		"it is no regular file":    func(f string) error { return syscall.Mkfifo(f, 0o600) },
+		"it is not a regular file": func(f string) error { return syscall.Mkfifo(f, 0o600) },
 		"path escapes from parent": func(f string) error { return os.Symlink("/etc/passwd", f) },
 		"more than 8388608 bytes": func(f string) error {
 			if err := os.WriteFile(f, nil, 0o600); err != nil {
@@ -302,7 +302,7 @@ func TestHostileOldFiles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := o.leftOut(at("etc/func/groups")); got != name+"; say with --groups where it is" || len(o.machines) != len(want) {
+		if got := o.leftOut(at("etc/func/groups")); got != name+"; give its location with --groups" || len(o.machines) != len(want) {
 			t.Errorf("%d machines; groups are left out with %q; want %q", len(o.machines), got, name)
 		}
 		if _, err := readOldFunc(oldPlaces{root: dir, groups: at("etc/func/groups")}); name != "path escapes from parent" && (err == nil || !strings.HasSuffix(err.Error(), name)) {
@@ -314,7 +314,7 @@ func TestHostileOldFiles(t *testing.T) {
 	if o, err = readOldFunc(oldPlaces{root: dir}); err != nil {
 		t.Fatal(err)
 	}
-	if got := o.leftOut(at(oldsite.Signed)); got != "path escapes from parent; say with --certs where it is" {
+	if got := o.leftOut(at(oldsite.Signed)); got != "path escapes from parent; give its location with --certs" {
 		t.Errorf("a directory that leads out is left out with %q", got)
 	}
 }

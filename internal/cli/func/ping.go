@@ -15,11 +15,14 @@ import (
 func (l *funcLine) pingCmd() *cobra.Command {
 	var verbose bool
 	cmd := &cobra.Command{
-		Use: "ping", Short: "Ask machines for a sign of life",
-		Long: `Ping prints a line for each machine: [ ok ... ] HOST, or [ FAILED ] HOST. It waits for 5
-seconds unless -t says otherwise.`,
-		Example: "  func '*' ping\n  func -t 1 -e 'db*' '*' ping",
-		Args:    cli.Args(0, 0, "nothing"),
+		Use: "ping", Short: "Check which machines answer",
+		Long: `Ping prints one line for each machine: [ ok ... ] HOST, or [ FAILED ] HOST. It
+waits 5 seconds, unless you give -t.`,
+		Example: `  # Check all machines
+  func '*' ping
+  # Wait one second, and leave out the databases
+  func -t 1 -e 'db*' '*' ping`,
+		Args: cli.Args(0, 0, "nothing"),
 	}
 	cmd.RunE = l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		opt, err := l.options(ctx, conn, false)
@@ -62,16 +65,20 @@ seconds unless -t says otherwise.`,
 		}
 		return nil
 	})
-	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "say why one failed")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the reason of each failure")
 	return cmd
 }
 
 func (l *funcLine) listCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "list_minions", Short: "List machines",
-		Long:    "List_minions prints the names of the machines, one on each line, whether they are there or not.",
-		Example: "  func '*' list_minions\n  func '@web' list_minions",
-		Args:    cli.Args(0, 0, "nothing"),
+		Long: `List_minions prints the names of the machines, one on each line, whether or not
+they are connected.`,
+		Example: `  # List all machines
+  func '*' list_minions
+  # List a group
+  func '@web' list_minions`,
+		Args: cli.Args(0, 0, "nothing"),
 	}
 	cmd.RunE = l.do(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		l.down.ignore = true
@@ -93,7 +100,7 @@ func (l *funcLine) listCmd() *cobra.Command {
 			}
 		}
 		if len(r.Unknown) > 0 {
-			return cli.ExitWith(cli.ExitIncomplete, "nobody knows "+cli.FoldedNames(r.Unknown))
+			return cli.ExitWith(cli.ExitIncomplete, "no machine is named "+cli.FoldedNames(r.Unknown))
 		}
 		return nil
 	})

@@ -13,23 +13,27 @@ import (
 )
 
 func (l *funcLine) showCmd() *cobra.Command {
-	cmd := cli.ParentCommand("show", "Show something of machines", "Show shows what machines are made of.", "  func '*' show hardware", l.hardwareCmd())
+	cmd := cli.ParentCommand("show", "Show details of machines", "Show prints the hardware of machines.", `  # Show the hardware of all machines
+  func '*' show hardware`, l.hardwareCmd())
 	fl := cmd.Flags()
 	fl.SetInterspersed(false)
 	fl.BoolP("verbose", "v", false, "accepted")
-	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "as -t before the machines, in `SECONDS`")
-	fl.VarP(&l.exclude, "exclude", "e", "as -e before the machines: leave out those of `TARGET`")
-	fl.StringVarP(&l.conf, "conf", "c", "", "accepted; `FILE` is not read")
+	fl.Float64VarP(&l.seconds, "timeout", "t", 0, "give up on a machine after `SECONDS`, as func -t does")
+	fl.VarP(&l.exclude, "exclude", "e", "leave out the machines of `TARGET`, as func -e does")
+	fl.StringVarP(&l.conf, "conf", "c", "", "ignored: `FILE` is not read")
 	return cmd
 }
 
 func (l *funcLine) hardwareCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "hardware [KEY...]", Short: "Show the hardware of machines",
-		Long: `Hardware prints, for each machine, its name and what hardware.info gives, or of that only
-the values of each KEY, one on each line.`,
-		Example: "  func '*' show hardware\n  func 'web*' show hardware systemMemory cpuModel",
-		Args:    cobra.ArbitraryArgs,
+		Long: `Hardware prints each machine's name and the answer of hardware.info. With KEYs
+it prints only their values, one on each line.`,
+		Example: `  # Show everything
+  func '*' show hardware
+  # Show two values
+  func 'web*' show hardware systemMemory cpuModel`,
+		Args: cobra.ArbitraryArgs,
 	}
 	cmd.RunE = l.order(func(ctx context.Context, conn *client.Conn, in *cli.Interrupts, keys []string) error {
 		values, err := l.values(ctx, conn, in, false, "hardware.info")

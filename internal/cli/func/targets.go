@@ -56,7 +56,7 @@ func (s *selector) Set(value string) error {
 	case strings.TrimSpace(value) == "":
 		return errEmptySelector
 	case s.given && value != s.String():
-		return fmt.Errorf("the option takes one value, and has %q already", s.String())
+		return fmt.Errorf("the option takes one value and is already set to %q", s.String())
 	}
 	s.given = true
 	return s.Value.Set(value)

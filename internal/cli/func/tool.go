@@ -56,7 +56,7 @@ const ownTimeout = -1
 // toolHelp is appended to the help of these programs.
 const toolHelp = `
 
-Machines that give no answer are named on standard error, and make the exit code 3.`
+Silent machines are named on standard error, and the exit status is then 3.`
 
 // funcToolRoot builds the root command of such a program, with the options that they all share and the
 // endpoint flags. timeout is the default of --timeout, in seconds.
@@ -66,12 +66,12 @@ func (a *app) funcToolRoot(cmd *cobra.Command, timeout int, run func(ctx context
 	a.EndpointFlags(cmd)
 	fl := cmd.Flags()
 	fl.StringArrayVar(&t.hosts, "host", nil, "ask the machines of `TARGET`; may be repeated (default: all)")
-	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask those that `FILE` names, or - for standard input: one TARGET on a line")
+	fl.StringVar(&t.hostsFrom, "hosts-from-file", "", "ask the machines listed in `FILE`, one TARGET on each line; - is standard input")
 	selectors(fl, "hosts-from-file")
-	fl.IntVar(&t.timeout, "timeout", timeout, "how long it may take, in `SECONDS`; 0: no limit")
-	fl.IntVar(&t.forks, "forks", 40, "taken as ever; machines are always asked at the same time")
-	fl.String("outputpath", "", "taken as ever; nothing is written to `DIR`")
-	fl.BoolVarP(&t.delegate, "delegate", "d", false, "by the map, to machines below sub-overlords too (default: what the overlord's configuration says)")
+	fl.IntVar(&t.timeout, "timeout", timeout, "give up after `SECONDS`; 0: no limit")
+	fl.IntVar(&t.forks, "forks", 40, "ignored, for any `N`: all machines are asked at once")
+	fl.String("outputpath", "", "ignored: nothing is written to `DIR`")
+	fl.BoolVarP(&t.delegate, "delegate", "d", false, "also reach machines below sub-overlords, by the map (default: delegate in overlord.yaml)")
 	fl.BoolVar(&t.no, "no-delegate", false, "only machines directly below the overlord")
 	cmd.MarkFlagsMutuallyExclusive("delegate", "no-delegate")
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {

@@ -25,10 +25,13 @@ func (a *app) downHostsRoot() *cobra.Command {
 	cmd, _ := a.funcToolRoot(&cobra.Command{
 		Use:   funcDownHosts,
 		Short: "List machines that do not answer",
-		Long: `Call test.ping and print the names of machines that do not answer it, one on a line.
-The exit code is 0 also when there are some.`,
-		Example: "  func-down-hosts\n  func-down-hosts --host 'web*' --timeout 3",
-		Args:    cli.Args(0, 0, "options only"),
+		Long: `Call test.ping, and print each machine that does not answer on its own line. The
+exit status is 0 even if there are such machines.`,
+		Example: `  # List all silent machines
+  func-down-hosts
+  # Check the web servers for three seconds
+  func-down-hosts --host 'web*' --timeout 3`,
+		Args: cli.Args(0, 0, "options only"),
 	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
 		t.down.ignore = true
 		target, err := t.target()
@@ -56,12 +59,14 @@ func (a *app) funcGrepRoot() *cobra.Command {
 	var options string
 	cmd, t := a.funcToolRoot(&cobra.Command{
 		Use:   funcGrep + " PATTERN PATH...",
-		Short: "Search in files of machines",
-		Long: `Run /bin/grep on machines and print each line that it gives behind the machine's name.
-A PATH may have *, ? and [a-z], which the machine expands; nothing else in it, in the
-PATTERN or in the options means anything to a shell.` + toolHelp,
-		Example: "  func-grep root /etc/passwd\n  func-grep --grep-options '-i -l' 'permit root' '/etc/ssh/*.conf'",
-		Args:    cli.Args(2, -1, "a pattern and a path"),
+		Short: "Search files on machines",
+		Long: `Run /bin/grep on machines, and print each line after the machine's name. The
+machine expands *, ? and [a-z] in a PATH. No shell interprets anything else.` + toolHelp,
+		Example: `  # Search one file
+  func-grep root /etc/passwd
+  # Pass options to grep
+  func-grep --grep-options '-i -l' 'permit root' '/etc/ssh/*.conf'`,
+		Args: cli.Args(2, -1, "a pattern and a path"),
 	}, 300, func(ctx context.Context, t *funcTool, words []string) error {
 		command := grepCommand(options, words[0], words[1:])
 		if err := t.line("%s", command); err != nil {
@@ -74,7 +79,7 @@ PATTERN or in the options means anything to a shell.` + toolHelp,
 		return t.grepped(values)
 	})
 	t.reads = true
-	cmd.Flags().StringVar(&options, "grep-options", "-n", "`OPTIONS` of grep, apart by blanks")
+	cmd.Flags().StringVar(&options, "grep-options", "-n", "`OPTIONS` for grep, separated by spaces")
 	return cmd
 }
 
@@ -146,11 +151,13 @@ func special(r rune) bool {
 
 func (a *app) findUserRoot() *cobra.Command {
 	cmd, _ := a.funcToolRoot(&cobra.Command{
-		Use:     funcFindUser + " NAME",
-		Short:   "Find processes of a user",
-		Long:    `Print what process.grep finds for a name, each line behind the machine's name, but none with "func" in it.` + toolHelp,
-		Example: "  func-find-user alice --host 'login*'",
-		Args:    cli.Args(1, 1, "a user's name"),
+		Use:   funcFindUser + " NAME",
+		Short: "Find processes of a user",
+		Long: `Print the processes that process.grep finds for a name, each after the machine's
+name. Lines that contain "func" are left out.` + toolHelp,
+		Example: `  # Find alice's processes on the login machines
+  func-find-user alice --host 'login*'`,
+		Args: cli.Args(1, 1, "a user's name"),
 	}, 300, func(ctx context.Context, t *funcTool, words []string) error {
 		values, err := t.call(ctx, "process.grep", words[0])
 		if err != nil {
@@ -199,10 +206,11 @@ func wordsIn(v any) []string {
 
 func (a *app) psCompareRoot() *cobra.Command {
 	cmd, _ := a.funcToolRoot(&cobra.Command{
-		Use:     funcPsCompare + " HOST1 HOST2",
-		Short:   "Compare the processes of two machines",
-		Long:    `Print the commands of processes that run on one of two machines and not on the other.` + toolHelp,
-		Example: "  func-ps-compare web1 web2",
+		Use:   funcPsCompare + " HOST1 HOST2",
+		Short: "Compare the processes of two machines",
+		Long:  "Print the commands that run on only one of two machines." + toolHelp,
+		Example: `  # Compare two machines
+  func-ps-compare web1 web2`,
 		Args: func(_ *cobra.Command, words []string) error {
 			if len(words) != 2 {
 				return cli.Usagef("Must specify exactly two hosts to compare")
@@ -264,10 +272,11 @@ func (a *app) listVMsRoot() *cobra.Command {
 	cmd, _ := a.funcToolRoot(&cobra.Command{
 		Use:   funcListVMs,
 		Short: "List virtual machines",
-		Long: `Print HOST:VM:STATE:AUTOSTART for the virtual machines of all machines that have the
-module virt, which is among the examples for modules of a site's own.` + toolHelp,
-		Example: "  func-list-vms-per-host --host 'kvm*'",
-		Args:    cli.Args(0, 0, "options only"),
+		Long: `Print HOST:VM:STATE:AUTOSTART for each virtual machine. The hosts need the
+custom module virt from examples/modules.` + toolHelp,
+		Example: `  # List the guests of some hosts
+  func-list-vms-per-host --host 'kvm*'`,
+		Args: cli.Args(0, 0, "options only"),
 	}, 30, func(ctx context.Context, t *funcTool, _ []string) error {
 		modules, err := t.call(ctx, "system.list_modules")
 		if err != nil {
@@ -337,10 +346,11 @@ func textOrUnknown(v any) string {
 func (a *app) myNameRoot() *cobra.Command {
 	cmd, t := a.funcToolRoot(&cobra.Command{
 		Use:   funcMyName,
-		Short: "Find machines that have another name than their certificate",
-		Long: `Ask machines for their full host name and print those whose certificate has another.` +
+		Short: "Find machines whose host name differs from their certificate",
+		Long: `Ask machines for their full host name, and print those whose certificate has
+another name.` +
 			toolHelp,
-		Example: "  func-whatsmyname",
+		Example: "  # Check all machines\n  func-whatsmyname",
 		Args:    cli.Args(0, 0, "options only"),
 	}, 10, func(ctx context.Context, t *funcTool, _ []string) error {
 		values, err := t.call(ctx, "command.run", "/bin/hostname -f")

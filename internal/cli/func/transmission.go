@@ -139,7 +139,7 @@ func refuseRepeatedKeys(text []byte) error {
 			return err
 		}
 		if seen[key] {
-			return fmt.Errorf("the key %.60q is there twice", key)
+			return fmt.Errorf("the key %.60q appears twice", key)
 		}
 		seen[key] = true
 		if err := d.Decode(new(json.RawMessage)); err != nil {

@@ -66,7 +66,7 @@ func TestParseTransmission(t *testing.T) {
 	} {
 		wantTransmission(t, doc, funccall.YAML, want)
 	}
-	wantTransmission(t, `{"clients": "a", "method": "m", "clients": "*"}`, funccall.JSON, `the key "clients" is there twice`)
+	wantTransmission(t, `{"clients": "a", "method": "m", "clients": "*"}`, funccall.JSON, `the key "clients" appears twice`)
 }
 
 func wantTransmission(t *testing.T, doc string, format funccall.Format, want string) {

@@ -25,29 +25,32 @@ func (a *app) transmitRoot() *cobra.Command {
 	)
 	cmd := a.toolRoot(&cobra.Command{
 		Use:   funcTransmit,
-		Short: "Call a method as a document says",
-		Long: `Read one document of JSON or YAML from standard input, call the method that it names,
-and write one document, with the answer of each machine by its name. The keys:
+		Short: "Call a method that a JSON or YAML document describes",
+		Long: `Read one JSON or YAML document from standard input, and call the method that it
+names. Write one document with the answer of each machine. The keys are:
 
-    clients     machines: a TARGET, or a list of them; without this key, all
-    module      the method's module
-    method      its name
-    parameters  its arguments, a list; a single one may stand alone
-    async       true: do not wait; the answer is the job's id
-    nforks      accepted; all machines are called at the same time
+  clients     a TARGET, or a list of them; without this key, all machines
+  module      the method's module
+  method      the method's name
+  parameters  a list of arguments, or a single argument
+  async       true: do not wait, and answer with the job's id
+  nforks      ignored: all machines are called at once
 
 Any other key is refused, and so is an empty clients.
 
-Without a module the method is one of Func's client: job_status, with a job's id, gives
-[CODE, ANSWERS] (1: it is done, 3: some machines have yet to answer, 2: nobody knows it),
-open_job_ids the codes of all jobs of the last hour, and list_minions names.
+Without a module, the method is one of Func's client. job_status takes a job's
+id and returns [CODE, ANSWERS]: 1 means done, 3 still running, and 2 unknown.
+open_job_ids returns the codes of the last hour's jobs, and list_minions the
+names.
 
-What keeps the method from being called is told by a document, too:
-{"error": 1, "name": …, "message": …, "info": {}}. The exit codes are those of dominion;
-3 says that some machines gave an error, which is in the answer.
+If the method cannot be called, the document is {"error": 1, "name": …,
+"message": …, "info": {}}. The exit statuses are those of dominion. 3 means that
+the answer contains errors of some machines.
 
 ` + funcGuardHelp,
-		Example: `  echo '{"clients": "web*", "module": "command", "method": "run", "parameters": ["uptime"]}' | func-transmit
+		Example: `  # Run a command
+  echo '{module: command, method: run, parameters: uptime}' | func-transmit --yaml
+  # Ask for the state of a job
   echo '{method: job_status, parameters: 0c52a1}' | func-transmit --yaml`,
 		Args: cli.Args(0, 0, "options only"),
 	})
@@ -72,7 +75,7 @@ What keeps the method from being called is told by a document, too:
 		}
 		return nil
 	})
-	cmd.Flags().BoolVarP(&json, "json", "j", false, "JSON, the default")
+	cmd.Flags().BoolVarP(&json, "json", "j", false, "read and write JSON, which is the default")
 	cmd.Flags().BoolVarP(&yaml, "yaml", "y", false, "YAML")
 	t.confirms(cmd)
 	t.addClientFlags(cmd)

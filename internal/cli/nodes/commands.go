@@ -2,8 +2,6 @@
 package nodes
 
 import (
-	"slices"
-
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
@@ -16,9 +14,7 @@ type app struct{ *cli.App }
 // Commands returns the commands of this package.
 func Commands(base *cli.App) []*cobra.Command {
 	a := &app{base}
-	return slices.Concat(
-		cli.InGroup(cli.GroupFleet, a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd()),
-		cli.InGroup(cli.GroupDaemons, a.provisiondCmd()))
+	return cli.InGroup(cli.GroupBoot, a.nodeCmd(), a.nodescriptCmd(), a.vnfsCmd(), a.bootCmd(), a.provisiondCmd())
 }
 
 // Names returns the programs that run on a node.

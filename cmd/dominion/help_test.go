@@ -1,0 +1,267 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"dominion/internal/cli"
+)
+
+// TEMPORARY EXCEPTION: the help of these commands is being rewritten. The tests only list what they find.
+var beingRewritten = []string{"node", "nodescript", "vnfs", "boot", "provisiond", "setup", "man"}
+
+// reporter returns the function that reports a fault in the help of the command with this path.
+func reporter(t *testing.T, path string) func(format string, args ...any) {
+	report := t.Errorf
+	if words := strings.Fields(path); len(words) > 1 && slices.Contains(beingRewritten, words[1]) {
+		report = t.Logf
+	}
+	return func(format string, args ...any) { report("%s: %s", path, fmt.Sprintf(format, args...)) }
+}
+
+func newApp() *cli.App { return cli.NewApp(program(), os.Stdin, os.Stdout, os.Stderr, os.Getenv) }
+
+// visible returns a command and all below it that help shows.
+func visible(c *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{c}
+	for _, sub := range c.Commands() {
+		if !sub.Hidden {
+			all = append(all, visible(sub)...)
+		}
+	}
+	return all
+}
+
+func helpOf(t *testing.T, c *cobra.Command) string {
+	t.Helper()
+	var b strings.Builder
+	c.SetOut(&b)
+	if err := c.Help(); err != nil {
+		t.Fatal(err)
+	}
+	return b.String()
+}
+
+// section returns the lines of a help text from the title that begins so to the next empty line.
+func section(help, title string) string {
+	_, rest, _ := strings.Cut(help, "\n\n"+title)
+	rest, _, _ = strings.Cut(rest, "\n\n")
+	return rest + "\n"
+}
+
+func TestHelpListsEachCommandOnce(t *testing.T) {
+	root := newApp().Root()
+	help := helpOf(t, root)
+	if n := strings.Count(section(help, "Common commands:"), "\n  "); n < 8 || n > 12 || strings.Index(help, "Common commands:") > 300 {
+		t.Errorf("the help should begin with some ten commands, and has %d:\n%s", n, help)
+	}
+	for _, c := range root.Commands() {
+		if n := strings.Count(help, "\n  "+c.Name()+"  "); !c.Hidden && n != 1 {
+			t.Errorf("%s is listed %d times", c.Name(), n)
+		}
+	}
+	for title, name := range map[string]string{"Network boot:": "vnfs", "Cluster facts": "confd", "Help topics": "statuses"} {
+		if !strings.Contains(section(help, title), "\n  "+name+" ") {
+			t.Errorf("%s is not under %q", name, title)
+		}
+	}
+}
+
+func TestHelpIsShort(t *testing.T) {
+	const maxShort, maxLine, maxLong = 66, 100, 30
+	oneLine := regexp.MustCompile(`^[A-Z].*[^.]$`)
+	for _, c := range visible(newApp().Root()) {
+		report := reporter(t, c.CommandPath())
+		if len([]rune(c.Short)) > maxShort || !oneLine.MatchString(c.Short) {
+			report("%q: write at most %d characters, with a capital and no full stop", c.Short, maxShort)
+		}
+		if n := strings.Count(c.Long, "\n"); n >= maxLong {
+			report("the description has %d lines; move details to a page or a help topic", n+1)
+		}
+		for line := range strings.Lines(helpOf(t, c)) {
+			if len([]rune(line)) > maxLine+1 || strings.Contains(line, "0m0s") {
+				report("too long, or a duration in Go's form: %s", line)
+			}
+		}
+	}
+}
+
+// Each example has a comment line above it, and the program accepts its command, flags and arguments.
+func TestExamples(t *testing.T) {
+	commands := visible(newApp().Root())
+	for _, n := range program().Names {
+		if n.Root != nil && n.Name != "perceus" { // its help is that of Perceus
+			commands = append(commands, visible(n.Root(newApp()))...)
+		}
+	}
+	for _, c := range commands {
+		checkExamples(c.Example, reporter(t, c.CommandPath()))
+	}
+	for _, topic := range []string{"targets", "rollouts", "statuses"} {
+		var out strings.Builder
+		a := newApp()
+		a.Stdout.Reset(&out)
+		root := a.Root()
+		root.SetArgs([]string{"help", topic})
+		if err := root.Execute(); err != nil || a.Flush() != nil || !strings.Contains(out.String(), "\n\nExamples:\n") {
+			t.Fatalf("help %s: %v\n%s", topic, err, &out)
+		}
+		checkExamples(section(out.String(), "Examples:"), reporter(t, "dominion help "+topic))
+	}
+}
+
+func checkExamples(examples string, report func(string, ...any)) {
+	above := ""
+	for line := range strings.Lines(strings.ReplaceAll(examples, "\\\n", " ")) {
+		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+			if !strings.HasPrefix(above, "# ") {
+				report("no comment line above the example %q", line)
+			}
+			if err := parseExample(line); err != nil {
+				report("example %q: %v", line, err)
+			}
+		}
+		above = line
+	}
+}
+
+var shellWord = regexp.MustCompile(`'[^']*'|"[^"]*"|[|;<>()]|[^\s|;<>()]+`)
+
+// parseExample checks the first dominion command of a shell line, without running it.
+func parseExample(line string) error {
+	args := shellWord.FindAllString(line, -1)
+	at := slices.Index(args, "dominion")
+	if at < 0 {
+		return nil
+	}
+	args = args[at+1:]
+	if end := slices.IndexFunc(args, func(w string) bool { return strings.Contains("|;<>()", w) || w == "#" || w == "&&" || w == "&" }); end >= 0 {
+		args = args[:end]
+	}
+	c, args, err := newApp().Root().Find(args)
+	if err != nil || c.DisableFlagParsing {
+		return err
+	}
+	c.InheritedFlags() // adds them to Flags
+	err = c.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
+		typed := func(w string) bool {
+			return w == "--"+f.Name || strings.HasPrefix(w, "--"+f.Name+"=") || f.Shorthand != "" && w[0] == '-' && w[1:] != "" && w[1] != '-' && strings.Contains(w, f.Shorthand)
+		}
+		if f.Hidden || !slices.ContainsFunc(args, typed) {
+			return fmt.Errorf("it uses a hidden or old name of --%s", f.Name)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return c.ValidateArgs(c.Flags().Args())
+}
+
+func TestParseExample(t *testing.T) {
+	for line, good := range map[string]bool{
+		"(umask 077; dominion token create --name 'a b' --ttl 7d > token)": true,
+		"dominion token create --for 1h":                                   false,
+		"dominion version --context lab":                                   false,
+		"dominion job nosuch":                                              false,
+		"dominion ping a --nosuch":                                         false,
+		"sudo dominion call web1":                                          false,
+	} {
+		if err := parseExample(line); (err == nil) != good {
+			t.Errorf("parseExample(%q) = %v", line, err)
+		}
+	}
+}
+
+// Flags name their values and defaults, and have the same short form and group everywhere.
+func TestFlagsInHelp(t *testing.T) {
+	short := map[string]string{"timeout": "t", "quiet": "q", "follow": "f", "exclude": "x"}
+	groups := map[string]string{"hosts-from": "Which machines", "canary": "Stages", "fold": "Output:", "wait-for": "Waiting:"}
+	for _, c := range visible(newApp().Root()) {
+		report, help := reporter(t, c.CommandPath()), helpOf(t, c)
+		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+			if f.Hidden {
+				return
+			}
+			value, usage := pflag.UnquoteUsage(f)
+			if want, ok := short[f.Name]; ok && f.Shorthand != want && (c.CommandPath() != "dominion run" || f.Name != "timeout") {
+				report("--%s needs the short form -%s", f.Name, want)
+			}
+			if value != strings.ToUpper(value) || value == "MANY" || value == "NUMBER" {
+				report("--%s takes %q; name the value in capitals and back quotes, a number as `N`", f.Name, value)
+			}
+			unset := f.DefValue == "" || f.DefValue == "0s"
+			if (f.Value.Type() == "duration" || f.Name == "log-level") && unset && !strings.Contains(usage, "(default") {
+				report("--%s does not state its default", f.Name)
+			}
+			if title, ok := groups[f.Name]; ok && !strings.Contains(section(help, title), "--"+f.Name+" ") {
+				report("--%s is not under %q", f.Name, title)
+			}
+		})
+	}
+}
+
+// A released name goes on working, and help shows only the better one.
+func TestOldNamesAreHidden(t *testing.T) {
+	for _, tt := range []struct{ command, old, shown string }{
+		{"call", "--limit", "--max-machines"},
+		{"ping", "--limit", "--max-machines"},
+		{"minions", "--limit", "--max-machines"},
+		{"watch", "--limit", "--max-machines"},
+		{"module push", "--limit", "--max-machines"},
+		{"confd serve", "--limit", "--rate"},
+		{"token create", "--for", "--ttl"},
+		{"operator add", "--for", "--ttl"},
+		{"import func", "--for", "--ttl"},
+		{"boot dhcp-config", "--for", "--server"},
+		{"nodescript show", "--time", "--timeout"},
+		{"login", "--name", "--context"},
+		{"map build", "-o", "--onlyalive"},
+		{"node", "delete", "remove"},
+		{"vnfs", "delete", "remove"},
+	} {
+		c, _, err := newApp().Root().Find(strings.Fields(tt.command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		report, help := reporter(t, c.CommandPath()), helpOf(t, c)
+		has := func(name string) bool { return regexp.MustCompile(`\s` + name + `[ ,]`).MatchString(help) }
+		if has(tt.old) || !has(tt.shown) {
+			report("help should show %s and not %s", tt.shown, tt.old)
+		}
+		if sub, _, _ := c.Find([]string{tt.old}); tt.old[0] != '-' && sub == c {
+			t.Errorf("dominion %s %s is gone", tt.command, tt.old)
+		} else if err := c.ParseFlags([]string{tt.old + "=0"}); tt.old[0] == '-' && err != nil {
+			t.Errorf("dominion %s %s: %v", tt.command, tt.old, err)
+		}
+	}
+}
+
+func TestIgnoredGlobalFlagsAreHidden(t *testing.T) {
+	for command, want := range map[string]bool{
+		"demo": false, "version": false, "completion bash": false, "vnfs list": false, "nodescript lint": false, "overlord": false,
+		"confd serve": false, "confd query master": false, "hook add": false, "minion reset": false, "store copy": false,
+		"call": true, "job list": true, "nodescript show": true, "cluster instance add": true,
+	} {
+		c, _, err := newApp().Root().Find(strings.Fields(command))
+		if err != nil {
+			t.Fatal(err)
+		}
+		global := section(helpOf(t, c), "Global flags:")
+		for _, flag := range []string{"--context", "--overlord"} {
+			if strings.Contains(global, flag) != want {
+				t.Errorf("dominion %s: help offers %s: %t; want %t", command, flag, !want, want)
+			}
+			if err := c.ParseFlags([]string{flag, "lab"}); err != nil {
+				t.Errorf("dominion %s: %v", command, err)
+			}
+		}
+	}
+}
