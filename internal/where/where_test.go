@@ -100,7 +100,7 @@ func TestCompileRefuses(t *testing.T) {
 		{`facts.disks.exists(d, d.mout == "/")`, "there is no fact facts.disks.mout; near: facts.disks.mount"},
 		{`has(facts.colour)`, "there is no fact facts.colour"},
 		{`fact.os == "x"`, `there is no "fact"; there are facts, groups and name`},
-		{`facts.os == debian`, `there is no "debian"; there are facts, groups and name, and a text stands in quotes`},
+		{`facts.os == debian`, `there is no "debian"; there are facts, groups and name, and a text needs quotes`},
 		{`name.matches("^web\d+")`, `write \\d for \d`},
 		{`matches(name, '\\d\.org')`, `write \\. for \.`},
 		{`name.matches(r"\d") and true`, "write &&"},
