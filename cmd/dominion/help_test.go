@@ -1,29 +1,27 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"dominion/internal/cli"
+	"dominion/internal/minion"
+	"dominion/module"
 )
-
-// TEMPORARY EXCEPTION: the help of these commands is being rewritten. The tests only list what they find.
-var beingRewritten = []string{"node", "nodescript", "vnfs", "boot", "provisiond", "setup", "man"}
 
 // reporter returns the function that reports a fault in the help of the command with this path.
 func reporter(t *testing.T, path string) func(format string, args ...any) {
-	report := t.Errorf
-	if words := strings.Fields(path); len(words) > 1 && slices.Contains(beingRewritten, words[1]) {
-		report = t.Logf
-	}
-	return func(format string, args ...any) { report("%s: %s", path, fmt.Sprintf(format, args...)) }
+	return func(format string, args ...any) { t.Errorf("%s: %s", path, fmt.Sprintf(format, args...)) }
 }
 
 func newApp() *cli.App { return cli.NewApp(program(), os.Stdin, os.Stdout, os.Stderr, os.Getenv) }
@@ -136,10 +134,46 @@ var shellWord = regexp.MustCompile(`'[^']*'|"[^"]*"|[|;<>()]|[^\s|;<>()]+`)
 
 // parseExample checks the first dominion command of a shell line, without running it.
 func parseExample(line string) error {
+	c, err := parseCommand(line)
+	if c == nil || err != nil {
+		return err
+	}
+	if err := c.ValidateArgs(c.Flags().Args()); err != nil || c.CommandPath() != "dominion call" {
+		return err
+	}
+	return checkCall(c.Flags().Args()[1], c.Flags().Args()[2:], strings.Contains(line, "--args"))
+}
+
+var builtIn = sync.OnceValues(func() (*module.Table, error) { return module.NewTable(minion.Modules(nil, nil)) })
+
+// checkCall checks the method of a built-in module, and its arguments unless a file or the shell provides them.
+func checkCall(method string, words []string, byFlag bool) error {
+	table, err := builtIn()
+	if err != nil {
+		return err
+	}
+	name, _, _ := strings.Cut(method, ".")
+	schemas := slices.DeleteFunc(table.Schemas(), func(s module.Schema) bool { return !strings.HasPrefix(s.Name, name+".") })
+	at := slices.IndexFunc(schemas, func(s module.Schema) bool { return s.Name == method })
+	switch {
+	case len(schemas) > 0 && at < 0:
+		return fmt.Errorf("there is no method %s", method)
+	case at < 0 || byFlag || slices.ContainsFunc(words, func(w string) bool { return strings.Contains(w, "=@") || strings.Contains(w, "$") }):
+		return nil
+	}
+	for i := range words {
+		words[i] = strings.Trim(words[i], `'"`)
+	}
+	_, err = module.ParseArgs(schemas[at], words)
+	return err
+}
+
+// parseCommand returns the first dominion command of a shell line with its flags parsed, or nil.
+func parseCommand(line string) (*cobra.Command, error) {
 	args := shellWord.FindAllString(line, -1)
 	at := slices.Index(args, "dominion")
-	if at < 0 {
-		return nil
+	if at < 0 || at > 0 && !strings.Contains("|;( sudo exec {", args[at-1]) && !strings.HasSuffix(args[at-1], "$") && !strings.Contains(args[at-1], "=") && args[at-1] != "&&" {
+		return nil, nil
 	}
 	args = args[at+1:]
 	if end := slices.IndexFunc(args, func(w string) bool { return strings.Contains("|;<>()", w) || w == "#" || w == "&&" || w == "&" }); end >= 0 {
@@ -147,8 +181,9 @@ func parseExample(line string) error {
 	}
 	c, args, err := newApp().Root().Find(args)
 	if err != nil || c.DisableFlagParsing {
-		return err
+		return nil, err
 	}
+	c.InitDefaultHelpFlag()
 	c.InheritedFlags() // adds them to Flags
 	err = c.Flags().ParseAll(args, func(f *pflag.Flag, _ string) error {
 		typed := func(w string) bool {
@@ -159,10 +194,7 @@ func parseExample(line string) error {
 		}
 		return nil
 	})
-	if err != nil {
-		return err
-	}
-	return c.ValidateArgs(c.Flags().Args())
+	return c, err
 }
 
 func TestParseExample(t *testing.T) {
@@ -170,6 +202,8 @@ func TestParseExample(t *testing.T) {
 		"(umask 077; dominion token create --name 'a b' --ttl 7d > token)": true,
 		"dominion token create --for 1h":                                   false,
 		"dominion version --context lab":                                   false,
+		"dominion call web1 service.restrat nginx":                         false,
+		"dominion call web1 disk.usage over=much":                          false,
 		"dominion job nosuch":                                              false,
 		"dominion ping a --nosuch":                                         false,
 		"sudo dominion call web1":                                          false,
@@ -261,6 +295,38 @@ func TestIgnoredGlobalFlagsAreHidden(t *testing.T) {
 			}
 			if err := c.ParseFlags([]string{flag, "lab"}); err != nil {
 				t.Errorf("dominion %s: %v", command, err)
+			}
+		}
+	}
+}
+
+// The program accepts the commands of the manual. A command within a sentence may lack its arguments.
+func TestCommandsOfTheManual(t *testing.T) {
+	pages, err := filepath.Glob("../../docs/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("pages: %v, %v", pages, err)
+	}
+	inline := regexp.MustCompile("`((?:sudo )?dominion [^`]*)`")
+	for _, page := range append(pages, "../../README.md", "../../examples/README.md") {
+		b, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := strings.ReplaceAll(string(b), "\\\n", " ")
+		for line := range strings.Lines(text) {
+			if strings.HasPrefix(line, "    ") && !strings.Contains(line, "`") {
+				if err := parseExample(line); err != nil {
+					t.Errorf("%s: %s: %v", page, strings.TrimSpace(line), err)
+				}
+			}
+		}
+		for _, m := range inline.FindAllStringSubmatch(text, -1) {
+			c, err := parseCommand(m[1])
+			if c != nil && err == nil && c.HasSubCommands() && !strings.Contains(m[1], "help") {
+				err = c.ValidateArgs(c.Flags().Args())
+			}
+			if _, lacksValue := errors.AsType[*pflag.ValueRequiredError](err); err != nil && !lacksValue {
+				t.Errorf("%s: %s: %v", page, m[0], err)
 			}
 		}
 	}

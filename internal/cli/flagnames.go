@@ -88,7 +88,7 @@ func (a *App) checkQuiet(cmd *cobra.Command) error {
 	if a.Output != OutText {
 		return Usagef("--quiet is for text; leave out -o %s", a.Output)
 	}
-	for _, name := range []string{"raw", "live", "diff", "dry-run"} {
+	for _, name := range []string{"raw", "live", "diff", "dry-run", "tty"} {
 		if on(name) {
 			return Usagef("--quiet and --%s exclude each other", name)
 		}

@@ -92,7 +92,7 @@ func (a *App) installCmd() *cobra.Command {
 	fl.BoolVar(&f.replace, "replace", false, "for reinstalled machines: revoke the certificate that the name has now")
 	fl.IntVar(&f.parallel, "parallel", 32, "work on `N` machines at a time")
 	fl.DurationVar(&f.connectTimeout, "connect-timeout", 20*time.Second, "give up a login after this `DURATION`")
-	fl.DurationVar(&f.timeout, "timeout", 10*time.Minute, "give up the installation on a machine after this `DURATION`")
+	fl.DurationVarP(&f.timeout, "timeout", "t", 10*time.Minute, "give up the installation on a machine after this `DURATION`")
 	fl.BoolVar(&f.dryRun, "dry-run", false, "list the machines with their addresses and groups, and connect to nothing")
 	refuseRepeats(fl, "inventory")
 	return cmd

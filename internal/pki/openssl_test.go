@@ -31,7 +31,7 @@ func TestDocumentedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	dir, ran := t.TempDir(), 0
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(strings.ReplaceAll(string(text), "\\\n", "")) {
 		for part := range strings.SplitSeq(strings.TrimSpace(line), " | openssl ") {
 			if !strings.HasPrefix(line, "    openssl ") {
 				break

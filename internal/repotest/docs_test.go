@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"unicode/utf8"
 )
 
 // The pages for developers name no file or folder that has moved.
@@ -23,6 +24,34 @@ func TestPagesNameRealPaths(t *testing.T) {
 			if found, _ := filepath.Glob(filepath.Join(top, string(m[1]))); len(found) == 0 {
 				t.Errorf("%s names %s, which is not there", page, m[1])
 			}
+		}
+	}
+}
+
+// The table of internal packages names each of them, and no folder that has moved.
+func TestArchitectureNamesTheFolders(t *testing.T) {
+	text, err := os.ReadFile(top + "/docs/architecture.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, table, _ := strings.Cut(string(text), "below `internal`:")
+	named := map[string]bool{}
+	for _, row := range regexp.MustCompile(`(?m)^\| ([^|]*) \|`).FindAllStringSubmatch(table, -1) {
+		for _, m := range regexp.MustCompile("`([^`]*)`").FindAllStringSubmatch(row[1], -1) {
+			first, _, _ := strings.Cut(m[1], "/")
+			named[first] = true
+			if _, err := os.Stat(top + "/internal/" + m[1]); err != nil {
+				t.Error(err)
+			}
+		}
+	}
+	folders, err := os.ReadDir(top + "/internal")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range folders {
+		if !named[f.Name()] {
+			t.Errorf("docs/architecture.md lacks internal/%s", f.Name())
 		}
 	}
 }
@@ -49,5 +78,28 @@ func TestPageListsEveryMetric(t *testing.T) {
 	slices.Sort(declared)
 	if !slices.Equal(listed, declared) {
 		t.Errorf("docs/monitoring.md lists\n%s\nand the overlord has\n%s", listed, declared)
+	}
+}
+
+// Pages fit a terminal and a sitting. Those of modules are generated, and have wide tables.
+func TestPagesAreSmall(t *testing.T) {
+	const maxLine, maxLines = 120, 250
+	for _, pattern := range []string{"/*.md", "/docs/*.md", "/docs/protocol/*.md"} {
+		pages, _ := filepath.Glob(top + pattern) // the patterns are valid
+		for _, page := range pages {
+			text, err := os.ReadFile(page)
+			if err != nil {
+				t.Fatal(err)
+			}
+			lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
+			if len(lines) > maxLines {
+				t.Errorf("%s has %d lines; split it", page, len(lines))
+			}
+			for i, line := range lines {
+				if n := utf8.RuneCountInString(line); n > maxLine {
+					t.Errorf("%s:%d has %d characters", page, i+1, n)
+				}
+			}
+		}
 	}
 }

@@ -31,12 +31,6 @@ const oldWordsForPerceus = `the old program|(nodes?|machines?|programs?|protocol
 // timeoutCode matches the result code time-out as a page quotes it. The code is a value in JSON, so it stays.
 var timeoutCode = regexp.MustCompile("`time-out`|time-out: ")
 
-// TEMPORARY EXCEPTION: these files are being rewritten. The test only lists what it finds in them.
-var beingRewritten = []string{
-	"internal/provision/", "internal/overlord/nodes/", "internal/cli/nodes/", "internal/cli/perceus/", "internal/cli/setup",
-	"docs/boot.md", "docs/nodescript.md", "docs/perceus.md", "docs/provisioning.md", "docs/vnfs.md", "docs/protocol/provision.md",
-}
-
 // wordFinder finds the refused words in a text.
 type wordFinder struct {
 	all     *regexp.Regexp
@@ -100,12 +94,8 @@ func TestUsersReadNoOldWords(t *testing.T) {
 		}
 	}
 	for path, text := range texts {
-		report := t.Errorf
-		if slices.ContainsFunc(beingRewritten, func(prefix string) bool { return strings.HasPrefix(path, prefix) }) {
-			report = t.Logf
-		}
 		for _, finding := range f.find(text) {
-			report("%s: %s", path, finding)
+			t.Errorf("%s: %s", path, finding)
 		}
 	}
 }
