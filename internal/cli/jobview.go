@@ -62,6 +62,8 @@ type JobView struct {
 	rolling  *rollout.Progress // the last rollout state shown; nil without stages
 	question func()            // cancels the open prompt; nil if there is none
 
+	reshape func(*client.Group) // if set, changes each group before it is shown
+
 	conn    *client.Conn // nil until the order is made
 	Bar     *Progress
 	folder  client.Folder
@@ -273,6 +275,9 @@ func (v *JobView) output(o *client.Output) error {
 }
 
 func (v *JobView) group(g *client.Group) error {
+	if v.reshape != nil {
+		v.reshape(g)
+	}
 	if v.method == "agent.log" {
 		g.Output = withEntries(g.Output, v.App.Output == OutText || v.App.csv)
 	}

@@ -63,17 +63,22 @@ func (a *App) StartMinion(ctx context.Context, f *MinionFlags) error {
 	if os.Getpid() == 1 {
 		return runAsInit()
 	}
-	cfg, path, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
-	if err != nil {
-		return err
-	}
-	if err := a.MinionConfig(&cfg, f); err != nil {
-		return err
-	}
-	if err := cfg.Check(); err != nil {
-		return Usagef("%v", err)
-	}
-	return a.runMinion(ctx, cfg, path)
+	return a.runAgent(ctx, func() (minion.Config, string, error) {
+		cfg, path, err := LoadConfig(f.Config, minion.DefaultConfig, minion.LoadConfig)
+		if err != nil {
+			return cfg, path, err
+		}
+		if err := a.MinionConfig(&cfg, f); err != nil {
+			return cfg, path, err
+		}
+		if f.tokenFile == "-" {
+			f.tokenFile = "" // a failed upgrade reads the configuration again
+		}
+		if err := cfg.Check(); err != nil {
+			return cfg, path, Usagef("%v", err)
+		}
+		return cfg, path, nil
+	})
 }
 
 // runAsInit runs the command again below process 1, and ends with its exit status.

@@ -66,6 +66,7 @@ or did not answer), 4 no machine matched, 130 interrupted.`,
 	root.AddCommand(InGroup(GroupTrust, a.certCmd(), a.tokenCmd(), a.operatorCmd(), a.loginCmd(), a.pinCmd(), a.auditCmd())...)
 	root.AddCommand(InGroup(GroupDaemons, a.setupCmd(), a.overlordCmd(), a.minionCmd(), a.demoCmd(), a.configCmd(), a.storeCmd())...)
 	root.AddCommand(a.versionCmd(), a.linksCmd(), a.manCmd(), a.completionCmd())
+	root.AddCommand(append(InGroup(GroupFleet, a.upgradeCmd()), a.upgradeStepCmd())...)
 	for _, part := range a.Program.Parts {
 		root.AddCommand(part(a)...)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -42,6 +43,8 @@ type statusDoc struct {
 	AwayNames    string     `json:"away_names,omitempty"`   // folded; at most 10
 	Cloned       string     `json:"cloned_names,omitempty"` // folded
 	refusingDoc
+
+	Versions []versionDoc `json:"versions,omitempty"` // of the agents
 }
 
 // endDoc is the JSON form of a certificate's expiry.
@@ -112,6 +115,7 @@ nodes wait for approval, and how many boots somebody else claimed.`,
 				Delegate: s.GetDelegate(), Policy: s.GetPolicyWarnings(),
 				Away: s.GetAway(), AwayNames: s.GetAwayNames(), Cloned: s.GetClonedNames(), refusingDoc: refusingDoc{s.GetRefusing(), s.GetRefusingNames()},
 			}
+			d.Versions = agentVersions(ctx, conn)
 			if p := s.GetParent(); p != nil {
 				d.Parent = &parentDoc{Name: p.GetName(), Address: p.GetAddress(), Connected: p.GetConnected(), Since: JSONTime(p.GetSinceMs())}
 			}
@@ -149,6 +153,7 @@ func statusTable(d statusDoc) Table {
 		{"revocations", "list " + n(d.Revocations)},
 		{"pin", d.Pin},
 	}
+	t = slices.Insert(t, 3, versionRows(d.Versions)...)
 	if d.Started != nil {
 		t = append(t, []string{"started", Stamp(d.Started.UnixMilli())})
 	}

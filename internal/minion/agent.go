@@ -81,6 +81,8 @@ type Options struct {
 	MaxRunning int
 	// MaxQueued bounds the calls that wait; zero: 1,024.
 	MaxQueued int
+
+	upgrader *upgrader // nil: the agent has no daemon
 }
 
 // An Agent carries out orders for one machine. It has no goroutine or timer of its own. Sessions run on
@@ -102,6 +104,7 @@ type Agent struct {
 	forward      forwardLog    // may be nil
 	forwardEvery time.Duration // pause between two calls that forward records or events
 	feed         Feed          // may be nil
+	upgrader     *upgrader     // may be nil
 
 	// The daemon sets these before the first session.
 	schedule  *schedule    // nil: the overlord holds timed orders
@@ -149,6 +152,7 @@ func New(opt Options) (*Agent, error) {
 		replica:      opt.Replica,
 		forward:      opt.Forward,
 		feed:         opt.Events,
+		upgrader:     opt.upgrader,
 		forwardEvery: forwardEvery,
 		drainLimit:   cancelTime,
 	}

@@ -37,6 +37,8 @@ type parts struct {
 	fleet  oldmodules.Fleet // the machines below an embedded agent
 	table  func() *module.Table
 	facts  func() []funcd.Fact
+
+	upgrader *upgrader
 }
 
 func modules(p parts) []module.Module {
@@ -47,10 +49,10 @@ func modules(p parts) []module.Module {
 	}
 	return append(slices.Clone(Builtin), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
-		Methods: []module.Method{
+		Methods: append([]module.Method{
 			module.Func("version", "Tells the agent's version.", module.Read, m.version, module.MethodOptions{}),
 			module.Func("log", "Shows this machine's own log of what it ran, signed by its key.", module.Read, m.log, module.MethodOptions{}),
-		},
+		}, p.upgrader.methods()...),
 	})
 }
 

@@ -97,6 +97,10 @@ type Config struct {
 	Token string `yaml:"-"`
 	// Version of the agent, shown by agent.version and in HELLO. Empty: "devel".
 	Version string `yaml:"-"`
+	// Upgrades allows agent.upgrade. The caller of Run then handles ErrUpgrade.
+	Upgrades bool `yaml:"-"`
+	// Trial is the job of the upgrade that has this program on trial. Empty: it is not on trial.
+	Trial string `yaml:"-"`
 	// Reload, when not nil, makes Run read the policy again on each signal.
 	Reload <-chan os.Signal `yaml:"-"`
 	// Status, when not nil, gets a status line when a session begins or ends.

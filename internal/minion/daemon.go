@@ -59,6 +59,8 @@ type daemon struct {
 	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
 	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
 
+	upgrader upgrader
+
 	track    *track.Tracker
 	site     *site.Set         // the site's own modules
 	again    chan struct{}     // capacity 1: retry the site's disabled modules
@@ -93,6 +95,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 	}
 	run.HideDescriptors()
 	d := newDaemon(s, log)
+	d.upgrader.allowed, d.upgrader.trial = cfg.Upgrades, cfg.Trial
 	if err := d.open(); err != nil { //nolint:contextcheck // a call that an earlier process left is ended for its sake, not for ctx's
 		return errors.Join(err, d.close())
 	}
@@ -100,12 +103,14 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 		log.Debug("commands get no cgroup of their own", "error", err)
 	}
 	d.agent.status = cfg.Status
-	err = d.run(ctx, cfg.Reload, cfg.Ready)
+	err = d.upgrader.runDaemon(ctx, cfg)
 	return errors.Join(err, d.close())
 }
 
 func newDaemon(s settings, log *slog.Logger) *daemon {
-	return &daemon{cfg: s, log: log, ask: enrol.Ask, clock: session.NewClock(0, 0), wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
+	d := &daemon{cfg: s, log: log, ask: enrol.Ask, clock: session.NewClock(0, 0), wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
+	d.upgrader.d = d
+	return d
 }
 
 // open reads the state directory and creates any missing parts.
@@ -135,11 +140,11 @@ func (d *daemon) openLogAndJournal() error {
 	if err != nil {
 		return err
 	}
-	d.own, err = audit.OpenFileLog(filepath.Join(d.cfg.state, "log"), audit.FileLogOptions{SetAside: true, Log: d.log})
+	d.own, err = audit.OpenFileLog(filepath.Join(d.cfg.state, "log"), audit.FileLogOptions{SetAside: !d.upgrader.onTrial(), Log: d.log})
 	if err != nil {
 		return err
 	}
-	d.jobs, err = journal.Open(filepath.Join(d.cfg.state, "journal"), journal.Options{Now: d.cfg.now, Log: d.log})
+	d.jobs, err = journal.Open(filepath.Join(d.cfg.state, "journal"), journal.Options{Now: d.cfg.now, Log: d.log, Strict: d.upgrader.onTrial()})
 	if err != nil {
 		return err
 	}
@@ -149,7 +154,7 @@ func (d *daemon) openLogAndJournal() error {
 // modules returns the modules that come with the agent.
 func (d *daemon) modules() []module.Module {
 	return modules(parts{
-		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir,
+		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir, upgrader: &d.upgrader,
 		table: func() *module.Table { return d.agent.verifier.table() }, facts: func() []funcd.Fact { return d.agent.funcFacts() },
 	})
 }
@@ -182,7 +187,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		Name: d.cfg.name, Trust: d.trust, Table: table, Overlords: d.enrolledWith(), Policy: pol, Own: d.own, Journal: d.jobs,
 		Save: d.dir.WriteFile, Saved: saved, Credit: session.NewPool(0), Heartbeat: d.clock, Log: d.log,
 		Version: d.cfg.version, Now: d.cfg.now, MaxRunning: d.cfg.running, MaxQueued: d.cfg.queued, OnRevocations: d.newList, Host: d.host,
-		Replica: d.replica, Forward: d.forwards(), Events: d.feed,
+		Replica: d.replica, Forward: d.forwards(), Events: d.feed, upgrader: &d.upgrader,
 	})
 	if err != nil {
 		return err

@@ -98,6 +98,9 @@ func (a *Agent) saveNotes() error {
 // m. The method derives the result from its note. Without a note the result is Unknown. resume returns nil
 // if the job is still running.
 func (a *Agent) resume(lost journal.Lost, m *auditpb.MinionRecord) *fleetpb.Result {
+	if r, ok := a.upgrader.lostCommand(lost); ok {
+		return r
+	}
 	l := &a.later
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -18,14 +18,14 @@ const (
 
 // powers names each built-in method, except for most of module func.
 var powers = map[Power]string{ //nolint:gosec // user.password is the name of a method
-	Root: `check.run command.run command.script command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
+	Root: `agent.upgrade check.run command.run command.script command.shell copy.put file.append file.block file.chmod file.chown file.download file.link
 		file.mkdir file.remove file.write group.add group.join group.modify module.install mount.fstab_add mount.mount
 		package.install sysctl.set user.add user.key_add user.modify user.password user.unlock`,
 	Secrets: `copy.get file.read func.filetracker_grep func.filetracker_inventory func.getfile_getchunk log.tail track.add track.check`,
 	Disturb: `group.leave group.remove module.remove mount.fstab_remove mount.umount package.remove package.upgrade process.kill
 		process.match reboot.cancel reboot.now service.daemon_reload service.disable service.enable service.reload service.restart service.start
 		service.stop sysctl.forget track.accept track.remove user.key_remove user.lock user.remove`,
-	Look: `agent.log agent.version check.list cron.list disk.devices disk.usage facts.all file.checksum file.list file.stat
+	Look: `agent.log agent.program agent.version check.list cron.list disk.devices disk.usage facts.all file.checksum file.list file.stat
 		group.list hardware.devices hardware.info log.journal metric.read metric.watch module.list mount.fstab mount.list
 		network.addresses network.check network.ping network.ports network.resolve network.routes package.installed
 		package.list package.pending package.verify process.list process.memory process.tree reboot.status service.list

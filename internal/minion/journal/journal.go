@@ -34,6 +34,8 @@ type Options struct {
 	Results int64
 	// Sync bounds how many journals wait for their disk at a time; nil: no bound.
 	Sync Limiter
+	// Strict makes Open fail on a file that it cannot read to the end, instead of repairing the file.
+	Strict bool
 	// Now returns this machine's time; nil: time.Now.
 	Now func() time.Time
 	Log *slog.Logger // nil: silent

@@ -54,7 +54,7 @@ func Open(path string, opt Options) (*Journal, error) {
 	j := &Journal{opt: opt, dir: dir, sync: datasync, turn: make(chan struct{}, 1)}
 	j.watch() // no entries yet; settle calls it again
 	err = j.load()
-	if damage, ok := errors.AsType[*damageError](err); ok {
+	if damage, ok := errors.AsType[*damageError](err); ok && !opt.Strict {
 		err = j.setAside(damage)
 	}
 	if err != nil {
@@ -100,6 +100,9 @@ func (j *Journal) load() error {
 	end, bad, err := scan(f, size, h.id, j.replay)
 	if err != nil {
 		return err
+	}
+	if bad != nil && j.opt.Strict {
+		return &damageError{offset: end, what: bad.Error()}
 	}
 	doubtful := bad != nil && lastFrameComplete(f, end, size)
 	if bad != nil {

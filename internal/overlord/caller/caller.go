@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/upgrade"
 )
 
 // Caller is the authenticated operator behind a request.
@@ -63,7 +64,7 @@ func (c Caller) MayUse(path string) error {
 		"FleetService/Watch", "FleetService/Jobs", "FleetService/Cancel", "HistoryService/LateResults", "AdminService/RenewOperator":
 		return nil
 	}
-	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript) {
+	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript || method == upgrade.MethodUpgrade) {
 		return nil
 	}
 	return call.Errorf(call.Denied, "operator %q may only call %s", c.Name, method)

@@ -17,6 +17,7 @@ import (
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/serving"
 	"dominion/internal/truncate"
+	"dominion/internal/upgrade"
 )
 
 // uploadPatience is the idle timeout of an upload.
@@ -45,7 +46,8 @@ func (sv *Service) Handler() http.Handler {
 // maySend returns an error unless the caller may copy files to, or run scripts on, at least one machine.
 func (sv *Service) maySend(r *http.Request) error {
 	c := caller.From(r.Context())
-	if c.Local || sv.access.Policy().Somewhere(c.Name, copy.MethodPut) || sv.access.Policy().Somewhere(c.Name, command.MethodScript) {
+	if c.Local || sv.access.Policy().Somewhere(c.Name, copy.MethodPut) || sv.access.Policy().Somewhere(c.Name, command.MethodScript) ||
+		sv.access.Policy().Somewhere(c.Name, upgrade.MethodUpgrade) {
 		return nil
 	}
 	sv.access.AuditDenied(r.Context(), c, copy.MethodPut, "", "policy, for sending a file")

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/modules/copy"
 	"dominion/internal/pki"
 	"dominion/internal/session"
+	"dominion/internal/upgrade"
 )
 
 // Copy is a set of files that an order's machines may read: a manifest and the files that it lists.
@@ -180,7 +181,7 @@ func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]int64, err
 // blobOf returns the file that an order's arguments name: a manifest, or a large script.
 func blobOf(p *job.Plan) (digest string, size int64) {
 	switch p.Order.Method {
-	case copy.MethodPut:
+	case copy.MethodPut, upgrade.MethodUpgrade: // both name a manifest in the same fields
 		var in copy.PutIn
 		if json.Unmarshal(p.Args, &in) == nil {
 			return in.Manifest, in.ManifestSize

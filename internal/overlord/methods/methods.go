@@ -10,6 +10,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/job"
+	"dominion/internal/upgrade"
 	"dominion/module"
 )
 
@@ -105,7 +106,7 @@ func (c *Catalogue) Modules(name string) (*apipb.ModulesResponse, error) {
 
 // SetPlanTraits sets the plan's Read and Restarts from the method.
 func (m Method) SetPlanTraits(p *job.Plan) {
-	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes()
+	p.Read, p.Restarts = m.Effect() == module.Read, m.builtin.Resumes() || upgrade.IsReplaceCommand(p.Order.Method, p.Args)
 }
 
 // LineOf returns the readable line of an order. It masks a field that is secret in any version.

@@ -1,0 +1,138 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/modules/command"
+	"dominion/internal/modules/copy"
+	"dominion/internal/upgrade"
+)
+
+// describeScript prints the machine's architecture, and the agent's arguments.
+const describeScript = `uname -m; tr '\0' '\n' </proc/$PPID/cmdline | grep -x -e minion -e overlord | head -n 1`
+
+func (u *upgrading) remoteDir() string { return path.Join(u.uploadDir, "dominion-upgrade") }
+
+// copyToReleased copies the programs to the machines, and returns the arguments of the command.run that
+// installs them. It is the way for agents without agent.upgrade.
+func (u *upgrading) copyToReleased(ctx context.Context, opt client.Options) (any, error) {
+	u.v.method, u.v.reshape = upgrade.MethodRun, unwrapCommand
+	programs, watchdogs := make(map[string]blob.Digest), make(map[string]blob.Digest)
+	var machines map[string][]string
+	if !u.v.dry {
+		var err error
+		if machines, err = u.byArchitecture(ctx, opt); err != nil {
+			return nil, err
+		}
+	}
+	own, _ := u.ownPrograms()
+	for _, arch := range slices.Sorted(maps.Keys(machines)) {
+		if u.programs[arch] == "" {
+			u.v.tell("no program for the %s of %s; name one with --program", arch, FoldedNames(machines[arch]))
+			continue
+		}
+		dir, err := os.MkdirTemp(u.temp, "")
+		if err == nil {
+			programs[arch], err = upgrade.CopyTo(dir, u.programs[arch])
+		}
+		watchdogs[arch] = programs[arch]
+		if err == nil && cmp.Or(own[arch], u.programs[arch]) != u.programs[arch] {
+			watchdogs[arch], err = upgrade.CopyTo(dir, own[arch])
+		}
+		if err != nil {
+			return nil, fmt.Errorf("read the program for %s: %w", arch, err)
+		}
+		if err := u.copyDir(ctx, opt, dir, machines[arch]); err != nil {
+			return nil, err
+		}
+	}
+	return map[string]any{"argv": upgrade.ReplaceCommand(u.remoteDir(), u.waitIdle, programs, watchdogs)}, nil
+}
+
+// byArchitecture returns the machines that answer, by architecture. It leaves out sub-overlords.
+func (u *upgrading) byArchitecture(ctx context.Context, opt client.Options) (map[string][]string, error) {
+	groups, err := u.ask(ctx, opt, u.names, time.Minute, upgrade.MethodRun, map[string]any{"argv": []string{"sh", "-c", describeScript}})
+	if err != nil {
+		return nil, fmt.Errorf("agents of the first release are upgraded by command.run: %w", err)
+	}
+	machines := make(map[string][]string)
+	for _, g := range groups {
+		var r command.Result
+		if g.Code != call.OK || json.Unmarshal(g.Output, &r) != nil || r.Stdout == nil {
+			continue // the upgrade itself reports these machines
+		}
+		name, role, _ := strings.Cut(strings.TrimSpace(*r.Stdout), "\n")
+		if role == "overlord" {
+			u.leaveOut(g.Names)
+			continue
+		}
+		arch := upgrade.Architecture(name)
+		machines[arch] = append(machines[arch], g.Names...)
+	}
+	return machines, nil
+}
+
+// copyDir copies a local directory to the machines' upload directory.
+func (u *upgrading) copyDir(ctx context.Context, opt client.Options, dir string, names []string) error {
+	sent, err := u.send(ctx, dir)
+	if err != nil {
+		return err
+	}
+	u.v.Bar.text("copying the program to " + Plural(len(names), "minion"))
+	u.copied = append(u.copied, names...)
+	in := copy.PutIn{Path: u.remoteDir(), Manifest: sent.Manifest.String(), ManifestSize: sent.ManifestSize, Checksum: true}
+	groups, err := u.ask(ctx, opt, names, opt.Timeout, copy.MethodPut, in)
+	if err != nil {
+		return fmt.Errorf("agents of the first release get the program by copy.put: %w", err)
+	}
+	for _, g := range groups {
+		if g.Code != call.OK {
+			u.v.tell("not copied to %s: %s", FoldedNames(g.Names), Reason(g.Code, g.Detail))
+		}
+	}
+	return nil
+}
+
+// removeCopies removes the upload from the machines, unless the job may still need it. outcome is the
+// error of the upgrade.
+func (u *upgrading) removeCopies(ctx context.Context, opt client.Options, outcome error) {
+	if len(u.copied) == 0 {
+		return
+	}
+	var err error
+	if !u.v.async && jobIsOver(outcome) {
+		if u.v.conn, err = u.v.App.Dial(ctx); err == nil {
+			defer u.v.closeConn()
+			if _, err = u.ask(ctx, opt, u.copied, time.Minute, upgrade.MethodRun, map[string]any{"argv": []string{"rm", "-rf", u.remoteDir()}}); err == nil {
+				return
+			}
+		}
+	}
+	u.v.tell("the upload stays in %s on the machines; you can remove it when the job has closed", u.remoteDir())
+}
+
+// unwrapCommand turns the result of the command.run into the result that agent.upgrade would have.
+func unwrapCommand(g *client.Group) {
+	var r command.Result
+	if json.Unmarshal(g.Output, &r) != nil {
+		return
+	}
+	if g.Output = nil; r.Stdout != nil && json.Valid([]byte(*r.Stdout)) {
+		g.Output = []byte(strings.TrimSpace(*r.Stdout))
+	}
+	if g.Code == call.Failed && r.Stderr != nil && *r.Stderr != "" {
+		g.Detail = strings.TrimPrefix(strings.TrimSpace(*r.Stderr), "dominion "+upgrade.StepCommand+" replace: ")
+	}
+}

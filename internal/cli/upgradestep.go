@@ -1,0 +1,99 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/blob"
+	"dominion/internal/config"
+	"dominion/internal/minion"
+	"dominion/internal/upgrade"
+)
+
+// upgradeStepCmd returns the commands that an upgrade runs on machines.
+func (a *App) upgradeStepCmd() *cobra.Command {
+	const example = "  dominion " + upgrade.StepCommand + " version"
+	cmd := ParentCommand(upgrade.StepCommand, "Run a step of dominion upgrade", "An upgrade runs these commands on each machine.", example,
+		&cobra.Command{
+			Use: "version", Short: "Print the version alone", Example: example, Hidden: true, Args: Args(0, 0, "nothing"),
+			RunE: a.Action(func(context.Context, *cobra.Command, []string) error { return a.Text("%s\n", a.Program.Version) }),
+		},
+		&cobra.Command{
+			Use: "replace FILE WAIT", Short: "Upgrade the agent that runs this command", Hidden: true, Args: Args(2, 2, "a file and a duration"),
+			Example: "  dominion " + upgrade.StepCommand + " replace DIR/SHA256 5m", RunE: a.Action(a.replaceAgent),
+		})
+	cmd.Hidden = true
+	return cmd
+}
+
+func (a *App) replaceAgent(ctx context.Context, _ *cobra.Command, words []string) error {
+	want, err := blob.ParseDigest("sha256:" + filepath.Base(words[0]))
+	if err != nil {
+		return Usagef("%s is not named after its SHA-256", words[0])
+	}
+	patience, err := time.ParseDuration(words[1])
+	if err != nil {
+		return Usagef("%v", err)
+	}
+	result, err := upgrade.Replace(ctx, words[0], want, patience)
+	switch {
+	case err != nil:
+		return ExitWith(ExitFailed, err.Error()+"; nothing was changed")
+	case result.Changed:
+		return nil // the agent that read the output is gone
+	}
+	return json.NewEncoder(a.Stdout).Encode(result)
+}
+
+// runAgent runs the agent in its part of an upgrade, if it has one. configure reads the configuration.
+func (a *App) runAgent(ctx context.Context, configure func() (cfg minion.Config, path string, err error)) error {
+	mode := a.Getenv(upgrade.Variable)
+	upgrade.ReapInherited()
+	for {
+		if mode == "" {
+			if stopped, err := a.watchUpgrade(ctx); stopped || err != nil {
+				return err
+			}
+		}
+		cfg, path, err := configure()
+		if err != nil {
+			return err
+		}
+		if mode == upgrade.ModeCheck {
+			settings, err := minion.UpgradeSettings(cfg)
+			if err != nil {
+				return err
+			}
+			return json.NewEncoder(a.Stdout).Encode(settings)
+		}
+		cfg.Upgrades, cfg.Trial = true, strings.TrimPrefix(mode, upgrade.ModeTrial)
+		if err := a.runMinion(ctx, cfg, path); !errors.Is(err, minion.ErrUpgrade) {
+			return err
+		}
+	}
+}
+
+// watchUpgrade runs the trial of a new program, if one is pending. It reports whether a signal ended it.
+func (a *App) watchUpgrade(ctx context.Context) (stopped bool, err error) {
+	self, unknown := upgrade.ProcessOf(os.Getpid())
+	if unknown != nil || !upgrade.Pending(self) { // without /proc no upgrade can have begun
+		return false, nil
+	}
+	ctx, stop := DaemonContext(ctx)
+	defer stop()
+	hup := watchHangups(func() {})
+	defer hup.stop()
+	err = upgrade.Watch(ctx, self, upgrade.WatchOptions{
+		Log:    func(format string) *slog.Logger { return a.DaemonLog(new(slog.LevelVar), config.LogFormat(format)) },
+		Stderr: a.Stderr, Reload: hup.out, Answer: minion.AnswerUpgrade,
+	})
+	return ctx.Err() != nil, err
+}

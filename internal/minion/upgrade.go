@@ -1,0 +1,176 @@
+package minion
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/blob"
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/modules/copy"
+	"dominion/internal/upgrade"
+	"dominion/module"
+)
+
+// ErrUpgrade is the error of Run when the agent has stopped for the trial of a new program. The caller
+// goes on with upgrade.Watch.
+var ErrUpgrade = errors.New("the agent has stopped for an upgrade")
+
+const idleEvery = 100 * time.Millisecond
+
+// upgrader is the agent's part in an upgrade. See internal/upgrade/DESIGN.md.
+type upgrader struct {
+	d       *daemon
+	allowed bool                    // the caller of Run handles ErrUpgrade
+	trial   string                  // the job whose new program this process is; empty: it is not on trial
+	stop    context.CancelCauseFunc // stops the daemon
+}
+
+func (u *upgrader) methods() []module.Method {
+	return []module.Method{
+		module.Func("program", "Describes the agent's program, and its last upgrade.", module.Read, u.program, module.MethodOptions{}),
+		module.Func("upgrade", "Tries a new program, and installs it if it connects; dominion upgrade makes the arguments.", module.Change, u.upgrade,
+			module.MethodOptions{Timeout: 30 * time.Minute, Resume: u.resume}),
+	}
+}
+
+func (u *upgrader) program(_ context.Context, env *module.Env, _ versionIn) (upgrade.Program, error) {
+	self, err := upgrade.ProcessOf(os.Getpid())
+	if err != nil {
+		return upgrade.Program{}, err
+	}
+	d, err := self.Digest()
+	out := upgrade.Program{Version: env.Version, Architecture: runtime.GOARCH, Path: self.Program, Digest: d.String()}
+	if u != nil {
+		out.Overlord, out.Failure = u.d.host != nil, upgrade.LastOutcome(u.d.cfg.state).Error
+	}
+	return out, err
+}
+
+// wanted returns the digest of the program that an order names for this machine.
+func (u *upgrader) wanted(env *module.Env, in upgrade.Input) (blob.Digest, error) {
+	switch {
+	case u != nil && u.d.host != nil:
+		return blob.Digest{}, upgrade.ErrOverlord
+	case u == nil || !u.allowed || env.Keep == nil:
+		return blob.Digest{}, errors.New("this agent runs inside another program, and cannot replace it")
+	case u.trial != "":
+		return blob.Digest{}, upgrade.ErrBusy
+	case in.Programs[runtime.GOARCH] == "":
+		return blob.Digest{}, fmt.Errorf("the order has programs for %s only; add one for %s with --program",
+			strings.Join(slices.Sorted(maps.Keys(in.Programs)), " and "), runtime.GOARCH)
+	}
+	return blob.ParseDigest(in.Programs[runtime.GOARCH])
+}
+
+func (u *upgrader) upgrade(ctx context.Context, env *module.Env, in upgrade.Input) (none upgrade.Result, _ error) {
+	want, err := u.wanted(env, in)
+	if err != nil {
+		return none, err
+	}
+	self, err := upgrade.ProcessOf(os.Getpid())
+	if err != nil {
+		return none, err
+	}
+	running, err := self.Digest()
+	if err != nil {
+		return none, err
+	}
+	if running == want || in.DryRun {
+		return upgrade.Result{Changed: running != want, Version: env.Version}, nil
+	}
+	if err := upgrade.LastOutcome(u.d.cfg.state).CheckOrder(env.Job); err != nil {
+		return none, err
+	}
+	trial, err := upgrade.Prepare(ctx, self, want, func(w io.Writer) error { return copy.Fetch(ctx, env, in.Manifest, in.ManifestSize, want, w) })
+	if err != nil {
+		return none, call.Errorf(call.Failed, "%v; nothing was changed", err)
+	}
+	if err := u.begin(ctx, env, trial, running, in.WaitIdle); err != nil {
+		trial.Discard()
+		return none, call.Errorf(call.Failed, "%v; nothing was changed", err)
+	}
+	u.stop(ErrUpgrade)
+	return none, module.ErrLater
+}
+
+// begin waits until the upgrade is the only job, and then makes the trial pending.
+func (u *upgrader) begin(ctx context.Context, env *module.Env, trial *upgrade.Trial, running blob.Digest, patience time.Duration) error {
+	settings, err := trial.Settings(ctx)
+	if err != nil {
+		return err
+	}
+	pool := &u.d.agent.workers
+	if err := pool.stopWhenIdle(ctx, env.Job, patience); err != nil {
+		return err
+	}
+	if err = env.Keep(nil); err == nil {
+		err = trial.Begin(env.Job, settings, env.Version, running)
+	}
+	if err != nil {
+		pool.reopen()
+	}
+	return err
+}
+
+// resume answers an upgrade once its trial is over.
+func (u *upgrader) resume(_ context.Context, env *module.Env, _ []byte) (any, error) {
+	if u.trial == env.Job.String() {
+		return nil, module.ErrLater
+	}
+	if o := upgrade.LastOutcome(u.d.cfg.state); o.Job == env.Job.String() {
+		return o.Result()
+	}
+	return nil, call.Errorf(call.Failed, "the upgrade was interrupted; the agent runs version %s", cmp.Or(env.Version, "devel"))
+}
+
+var errUpgrading = call.Errorf(call.Unavailable, "this machine's agent restarts for an upgrade")
+
+// stopIfIdle refuses further calls if only the given job runs, and reports whether it did. With
+// ignoreReads, calls that only read may run too.
+func (c *workerPool) stopIfIdle(job call.JobID, ignoreReads bool) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, w := range slices.AppendSeq(slices.Clone(c.waiting), maps.Keys(c.active)) {
+		if w.verdict.order.Job != job && (!ignoreReads || w.verdict.method.Effect() != module.Read) {
+			return false
+		}
+	}
+	c.stopped = cmp.Or(c.stopped, error(errUpgrading))
+	return true
+}
+
+// stopWhenIdle waits until stopIfIdle succeeds. After patience, only calls that change something are a
+// reason to fail.
+func (c *workerPool) stopWhenIdle(ctx context.Context, job call.JobID, patience time.Duration) error {
+	for began := time.Now(); ; {
+		late := time.Since(began) >= patience
+		if c.stopIfIdle(job, late) {
+			return nil
+		}
+		if late {
+			return upgrade.StillBusy(patience)
+		}
+		if err := await.Sleep(ctx, idleEvery); err != nil {
+			return err
+		}
+	}
+}
+
+// reopen undoes stopIfIdle.
+func (c *workerPool) reopen() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if errors.Is(c.stopped, errUpgrading) {
+		c.stopped = nil
+	}
+}

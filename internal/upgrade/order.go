@@ -1,0 +1,66 @@
+package upgrade
+
+import (
+	"bytes"
+	"encoding/hex"
+	"maps"
+	"slices"
+	"time"
+
+	"dominion/blob"
+)
+
+// The methods of an upgrade.
+const (
+	MethodUpgrade = "agent.upgrade"
+	MethodProgram = "agent.program"
+	MethodRun     = "command.run" // stands in for both on agents of the first release
+)
+
+// MaxProgram limits the size of a program, in bytes.
+const MaxProgram = 1 << 30
+
+// Input is the input of agent.upgrade.
+type Input struct {
+	Programs     map[string]string `json:"programs" doc:"digest of the new program, by architecture: amd64, arm64" required:"true" min:"1" max:"32"`
+	Manifest     string            `json:"manifest" doc:"digest of the manifest that lists the programs" required:"true" pattern:"sha256:[0-9a-f]{64}"`
+	ManifestSize int64             `json:"manifest_size" doc:"bytes of the manifest" required:"true" min:"1" max:"65536"`
+	WaitIdle     time.Duration     `json:"wait_idle" doc:"how long to wait for other jobs to end" default:"5m" min:"0s" max:"24h"`
+	DryRun       bool              `json:"dry_run" doc:"only say whether the program would change"`
+}
+
+// Program is the output of agent.program.
+type Program struct {
+	Version      string `json:"version" doc:"version of the agent"`
+	Architecture string `json:"architecture" doc:"amd64 or arm64"`
+	Path         string `json:"path" doc:"where the program is installed"`
+	Digest       string `json:"digest" doc:"digest of the running program"`
+	Overlord     bool   `json:"overlord,omitempty" doc:"the agent is part of a sub-overlord"`
+	Failure      string `json:"failure,omitempty" doc:"why the last upgrade returned to this program"`
+}
+
+// FileName returns the name under which a program is uploaded.
+func FileName(d blob.Digest) string { return hex.EncodeToString(d[:]) }
+
+// replaceScript runs Replace, in whichever of the signed programs was copied to this machine.
+const replaceScript = `d=$1 w=$2; shift 2
+for p; do
+	[ -O "$d" ] && [ -f "$d/${p%:*}" ] && [ "$(sha256sum <"$d/${p%:*}")" = "${p%:*}  -" ] &&
+		exec "$d/${p%:*}" ` + StepCommand + ` replace "$d/${p#*:}" "$w"
+done
+echo "the program of this order is not in $d; run dominion upgrade again" >&2; exit 1`
+
+// ReplaceCommand returns the argv of the command.run that upgrades an agent of the first release. By
+// architecture, programs has the new program and watchdogs the one that installs it. All are in dir.
+func ReplaceCommand(dir string, patience time.Duration, programs, watchdogs map[string]blob.Digest) []string {
+	argv := []string{"sh", "-c", replaceScript, "sh", dir, patience.String()}
+	for _, arch := range slices.Sorted(maps.Keys(programs)) {
+		argv = append(argv, FileName(watchdogs[arch])+":"+FileName(programs[arch]))
+	}
+	return argv
+}
+
+// IsReplaceCommand reports whether an order runs a ReplaceCommand, and so takes the agent down.
+func IsReplaceCommand(method string, args []byte) bool {
+	return method == MethodRun && bytes.Contains(args, []byte(" "+StepCommand+" replace "))
+}
