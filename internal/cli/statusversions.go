@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"slices"
 
@@ -10,6 +11,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
 	"dominion/internal/truncate"
 	"dominion/target"
 )
@@ -29,6 +32,9 @@ type versionDoc struct {
 // agentVersions returns the versions of the agents, the most common first. It returns none to an operator
 // who may not list the machines.
 func agentVersions(ctx context.Context, conn *client.Conn) (out []versionDoc) {
+	if isLimited(conn) {
+		return nil // the refusal would go on the audit log
+	}
 	resp, err := conn.Fleet.Minions(ctx, connect.NewRequest(&apipb.MinionsRequest{}))
 	if err != nil {
 		return nil
@@ -44,6 +50,18 @@ func agentVersions(ctx context.Context, conn *client.Conn) (out []versionDoc) {
 	}
 	slices.SortFunc(out, func(x, y versionDoc) int { return cmp.Or(y.Count-x.Count, cmp.Compare(x.Version, y.Version)) })
 	return out
+}
+
+// isLimited reports whether the operator may only call one method.
+func isLimited(conn *client.Conn) bool {
+	_, der, _ := conn.Signer() // without a certificate the next line fails
+	cert, err := x509.ParseCertificate(der)
+	if err != nil {
+		return false
+	}
+	id, _ := pki.IdentityOf(cert) // an empty name has no limit
+	_, limited := policy.Limit(id.Name)
+	return limited
 }
 
 func versionRows(versions []versionDoc) (t Table) {

@@ -121,7 +121,9 @@ func AnswerUpgrade(state string, o upgrade.Outcome) (err error) {
 			continue
 		}
 		r := commandResult(o)
-		record := &auditpb.MinionRecord{TimeMs: time.Now().UnixMilli(), Job: lost.Job[:], Method: lost.Method, Overlord: lost.Overlord, Code: r.Code, Detail: r.Detail}
+		record := &auditpb.MinionRecord{ // the digest of the arguments is lost, so it vouches for no result
+			TimeMs: time.Now().UnixMilli(), Job: lost.Job[:], Method: lost.Method, Overlord: lost.Overlord, Code: uint32(call.Unknown), Detail: r.Detail,
+		}
 		if _, err := d.own.Append(record); err != nil {
 			return err
 		}
