@@ -60,7 +60,7 @@ func TestUpgradePage(t *testing.T) {
 	server.run(survived + "; sudo dominion run old -- test ! -e /usr/local/lib/dominion-upgrade")
 	old.run("systemctl is-active dominion-minion; dominion help upgrade")
 
-	line := server.line("sudo dominion token create --install --address 192.0.2.1")
+	line := server.line("sudo dominion token create --install")
 	add(t, n, "deb", deb).run("sudo dpkg -i " + deb + "; " + line)
 	add(t, n, "rpm", rpm()).run("sudo rpm -i --nodeps " + rpm() + "; " + line)
 	add(t, n, "tar", tarball).run("sudo tar -C /usr/local --strip-components=1 --no-overwrite-dir -xf " + tarball + "; " + line)
