@@ -51,6 +51,7 @@ type upgrading struct {
 	programs  upgrade.Programs
 	temp      string   // holds the copies that are uploaded
 	confirmed bool     // the user has confirmed the number of machines
+	filtered  bool     // names has fewer machines than the target alone
 	names     []string // the machines to upgrade, sorted
 	copied    []string // the machines that were sent a copy.put
 }
@@ -163,8 +164,11 @@ func (u *upgrading) order(ctx context.Context, opt *client.Options) (job *client
 	if len(u.names)+len(unknown) == 0 {
 		return nil, ExitWith(ExitNoMatch, "the target names only sub-overlords")
 	}
-	last := u.narrow(*opt, u.names)
-	last.Among = slices.Concat(u.names, unknown)
+	last := *opt
+	if u.filtered { // otherwise the job shows the target as it was given
+		last = u.narrow(last, u.names)
+		last.Among = slices.Concat(u.names, unknown)
+	}
 	return v.order(ctx, last, func(module.Schema) ([]byte, error) { return marshalPlain(arguments) })
 }
 
@@ -189,7 +193,8 @@ func (u *upgrading) resolve(ctx context.Context, opt *client.Options) (unknown [
 		}
 	}
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
-	opt.Where, opt.Rerun, opt.Sample, opt.Limit = "", "", client.Sample{}, 0
+	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0
+	opt.Where, opt.Rerun, opt.Sample = "", "", client.Sample{}
 	return slices.Concat(r.Unknown, r.Conflicts), nil
 }
 
@@ -244,6 +249,7 @@ func (u *upgrading) askAgents(ctx context.Context, opt client.Options) (released
 
 func (u *upgrading) leaveOut(overlords []string) {
 	u.v.tell("left out, because a sub-overlord is upgraded on its host: %s", FoldedNames(overlords))
+	u.filtered = true
 	u.names = slices.DeleteFunc(slices.Clone(u.names), func(n string) bool { return slices.Contains(overlords, n) })
 }
 

@@ -20,7 +20,7 @@ import (
 	"dominion/internal/upgrade"
 )
 
-// describeScript prints the machine's architecture, and the agent's arguments.
+// describeScript prints the machine's architecture, and whether the agent runs as minion or overlord.
 const describeScript = `uname -m; tr '\0' '\n' </proc/$PPID/cmdline | grep -x -e minion -e overlord | head -n 1`
 
 func (u *upgrading) remoteDir() string { return path.Join(u.uploadDir, "dominion-upgrade") }

@@ -133,7 +133,7 @@ func (u *upgrader) resume(_ context.Context, env *module.Env, _ []byte) (any, er
 	return nil, call.Errorf(call.Failed, "the upgrade was interrupted; the agent runs version %s", cmp.Or(env.Version, "devel"))
 }
 
-var errUpgrading = call.Errorf(call.Unavailable, "this machine's agent restarts for an upgrade")
+var errUpgrading = &call.Error{Code: call.Unavailable, Detail: "this machine's agent restarts for an upgrade"}
 
 // stopIfIdle refuses further calls if only the given job runs, and reports whether it did. With
 // ignoreReads, calls that only read may run too.

@@ -317,6 +317,8 @@ func TestFleetUpgradeRefused(t *testing.T) {
 	s.await(2)
 	s.upgrade("*").exits(0).tells("left out", "low").account("m01")
 	s.upgrade("low").exits(4)
+	s.upgrade("*", "--where", `name == "m01"`, "--yes-count", "1").exits(0).account("m01")
+	s.upgrade("m01", "--yes-count", "2").exits(2)
 	s.upgrade("m01,nosuch").exits(3).account("m01", "nosuch")
 }
 
