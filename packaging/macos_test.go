@@ -8,12 +8,12 @@ import (
 	"testing"
 )
 
-// The archive for macOS has a program for that system, and no daemon's files. No test runs it.
+// The archive for macOS has a program for that system, those for upgrades, and no daemon's files. No test runs it.
 func TestMacArchive(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	here(t, "tar -C "+dir+" --strip-components=1 -xvf "+built(t, "dominion-*-darwin-"+runtime.GOARCH+".tar.gz")+
-		"; cd "+dir+"; test ! -e lib; test ! -e bin/provisiond; test -x bin/dominion; grep purego share/doc/dominion/THIRD-PARTY-LICENCES",
+		"; cd "+dir+"; test ! -e lib/systemd; test -x lib/dominion/dominion-linux-"+runtime.GOARCH+"; test ! -e bin/provisiond; test -x bin/dominion; grep purego share/doc/dominion/THIRD-PARTY-LICENCES",
 		"/man1/dominion-install.1.gz", "/_dominion", "/LICENSE")
 	f, err := macho.Open(dir + "/bin/dominion")
 	if err != nil {

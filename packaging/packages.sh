@@ -60,6 +60,9 @@ for ARCH; do
 	archive "$name"
 	mac=dominion-$PACKAGE_VERSION-darwin-$ARCH
 	install -D -t "$work/$mac/bin" "bin/darwin-$ARCH/dominion"
+	for other; do # dominion upgrade sends these
+		install -D "bin/linux-$other/dominion" "$work/$mac/lib/dominion/dominion-linux-$other"
+	done
 	mv "$work/$name/share" "$work/$mac/"
 	archive "$mac"
 done

@@ -94,8 +94,8 @@ func (a *App) statusCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the overlord's health",
-		Long: `Status shows the overlord's counts and problems. ENDING marks certificates that
-should have been renewed.
+		Long: `Status shows the overlord's counts and problems, and the agents' versions.
+ENDING marks certificates that should have been renewed.
 
 The exit status is 3 if the store cannot be written, the audit log is damaged,
 or half of the connected machines refuse every order. dominion minions shows
