@@ -42,6 +42,7 @@ const installExample = `  # As the user admin, with sudo
 
   # See what an inventory says, then install one of its groups
   dominion install --inventory hosts.ini --dry-run
+  # Install one of its groups
   dominion install --inventory hosts.ini @web
 
   # New machines behind a jump host

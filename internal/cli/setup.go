@@ -17,7 +17,9 @@ what is already there, so you can run it again.
 
 Begin with the overlord (server). It prints the line that sets up the minion (agent)
 on each machine.`,
-		`  sudo dominion setup overlord
+		`  # Set up the server
+  sudo dominion setup overlord
+  # Enrol this machine
   sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token`,
 		a.setupOverlordCmd(), a.setupMinionCmd())
 }

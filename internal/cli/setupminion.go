@@ -31,7 +31,7 @@ runs it for you. Run again, it changes nothing.
 
 Without a token, or if the name is taken, the agent waits for dominion cert sign on
 the overlord, and the exit status is 3.`,
-		Example: "  sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token",
+		Example: "  # Enrol this machine\n  sudo dominion setup minion --overlord dc1.example.org --pin sha256:… --token-file token",
 		Args:    Args(0, 0, "flags only"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 			s, err := a.beginSetup("minion")

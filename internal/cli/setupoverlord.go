@@ -48,8 +48,11 @@ func (a *App) setupOverlordCmd() *cobra.Command {
 and prints the line that adds machines. Run again, it changes nothing.
 
 Each flag becomes a key of the file. Setup never replaces a key that the file has.`,
-		Example: `  sudo dominion setup overlord
+		Example: `  # Set up the server
+  sudo dominion setup overlord
+  # Choose the address that machines get
   sudo dominion setup overlord --address dc1.example.org
+  # Set up a sub-overlord
   sudo dominion setup overlord --parent top.example.org --pin sha256:… --token-file token`,
 		Args: Args(0, 0, "flags only"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {

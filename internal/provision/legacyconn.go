@@ -82,7 +82,7 @@ func (l *legacyServer) message(ctx context.Context, c *legacyConn, req LegacyReq
 		}
 		var ok bool
 		if n, ok, err = v.NodeOf(a.hwaddr); err == nil && (!ok || n.held()) {
-			err = denied(a.hwaddr, "log: no node that is approved has this hardware address")
+			err = denied(a.hwaddr, "log: no approved node has this MAC address")
 		}
 		return err
 	})

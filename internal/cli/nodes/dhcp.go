@@ -45,7 +45,8 @@ network that contains it, as do repeated values of --files and --tftp.
 --hosts replaces the overlord's nodes. Its file has lines of MAC[,MAC] NAME [ADDRESS],
 or any format of dominion node import.`,
 		Example: `  # dnsmasq, for BIOS and UEFI machines
-  dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 --tftp-root /srv/tftp
+  dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 \
+    --tftp-root /srv/tftp
 
   # Kea, with a second subnet behind a relay
   dominion boot dhcp-config --server kea --files 10.1.0.1:51237 \

@@ -22,11 +22,16 @@ func (a *app) nodeCmd() *cobra.Command {
 addresses. A new machine becomes a node at its first boot, and waits for approval.
 
 TARGET takes names, globs, ranges and groups, as for minions, or one MAC address.`,
-		`  dominion node list
+		`  # List all nodes
+  dominion node list
+  # Let a range of nodes boot
   dominion node approve 'n[0000-0015]'
+  # Choose their image and group
   dominion node set 'n*' vnfs=debian13 group=web
-  dominion node power cycle n0003         # restart it through its BMC
-  dominion node watch                     # follow the boots`,
+  # Restart a node through its BMC
+  dominion node power cycle n0003
+  # Follow the boots
+  dominion node watch`,
 		a.nodeAddCmd(), a.nodeApproveCmd(), a.nodeRemoveCmd("remove"), oldRemove, a.nodeListCmd(), a.nodeReplaceCmd(), a.nodeSetCmd(), a.nodeShowCmd(),
 		a.nodeStatusCmd(), a.nodeSummaryCmd(), a.nodeImportCmd(),
 		a.nodePowerCmd(), a.nodeRetryCmd(), a.nodeWatchCmd())
@@ -60,9 +65,12 @@ List the MAC addresses of all network cards that may boot.
 
 A MAC address may have colons, dashes, Cisco's dots, no separators, or PXE's 01- in
 front.`,
-		Example: `  dominion node add 52:54:00:12:34:56
+		Example: `  # With an automatic name
+  dominion node add 52:54:00:12:34:56
+  # With name, group and image
   dominion node add 52:54:00:12:34:56 web1 --group web --vnfs debian13
-  dominion node add 52:54:00:12:34:56,52:54:00:12:34:57 db1   # two cards`,
+  # With two network cards
+  dominion node add 52:54:00:12:34:56,52:54:00:12:34:57 db1`,
 		Args: cli.Args(1, 2, "a MAC address and an optional name"),
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -99,7 +107,7 @@ and may enrol as minions.
 Approve also releases a node that is held because a second IP address asked for its
 boot. The running boot ends, and the next machine that asks gets the node. Check both
 addresses with "dominion node status" first.`,
-		Example: "  dominion node approve n0007\n  dominion node approve 'n[0000-0015]'",
+		Example: "  # Let one node boot\n  dominion node approve n0007\n  # Let a range of nodes boot\n  dominion node approve 'n[0000-0015]'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.ApproveNodes(ctx, connect.NewRequest(&apipb.ApproveNodesRequest{Target: words[0]}))
@@ -121,7 +129,7 @@ func (a *app) nodeRemoveCmd(name string) *cobra.Command {
 		Long: `Remove deletes nodes with their settings, and ends their boots. A machine that boots
 again becomes a new node. Its minion stays in the fleet; to remove both, run
 "dominion minions remove".`,
-		Example: "  dominion node " + name + " n0007",
+		Example: "  # Remove one node\n  dominion node " + name + " n0007",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			resp, err := conn.Nodes.DeleteNodes(ctx, connect.NewRequest(&apipb.DeleteNodesRequest{Target: words[0]}))
@@ -151,7 +159,9 @@ addresses and the BMC of that node, which is removed.
 
 A node whose scripts installed it to disk is installed again at its next boot. After
 changing only a network card, use "dominion node set NODE mac=..." instead.`,
-		Example: `  dominion node replace n0003 n0017      # the new machine has booted as n0017
+		Example: `  # The new machine has booted as n0017
+  dominion node replace n0003 n0017
+  # By the MAC addresses of the new machine
   dominion node replace n0003 52:54:00:12:34:56,52:54:00:12:34:57`,
 		Args: cli.Args(2, 2, "a node, and another node or MAC addresses"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
@@ -174,7 +184,7 @@ func (a *app) nodeRetryCmd() *cobra.Command {
 		Long: `A node stops after three failed boots in a row; "dominion node status" shows why.
 Retry lets the stopped nodes of TARGET boot again, and leaves all others alone.
 A node that waits in iPXE continues within 15 seconds.`,
-		Example: "  dominion node retry n0007\n  dominion node retry '*'      # after you have fixed a script",
+		Example: "  # Let one node try again\n  dominion node retry n0007\n  # After you have fixed a script\n  dominion node retry '*'",
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			found, err := findNodes(ctx, conn, words[0], "")

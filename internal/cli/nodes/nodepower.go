@@ -33,10 +33,14 @@ Give each node its BMC first. These are the forms of the address:
 
 A Redfish certificate must come from a CA that the overlord's host trusts, or be
 pinned with bmc_pin=. The exit status is 3 if a node failed or is unknown.`,
-		`  dominion node set n0003 bmc=ipmi://10.2.0.3 bmc_user=admin bmc_password=@-
+		`  # Store the address and login of a node's BMC
+  dominion node set n0003 bmc=ipmi://10.2.0.3 bmc_user=admin bmc_password=@-
+  # Show which nodes are on
   dominion node power status '*'
-  dominion node power cycle n0003                # asks first
-  dominion node power off @rack4 --yes-count 40  # in a script`,
+  # Restart a node through its BMC
+  dominion node power cycle n0003
+  # Switch a rack off, in a script
+  dominion node power off @rack4 --yes-count 40`,
 		a.powerActionCmd("status", "Show whether nodes are on or off", "Status asks each node's BMC whether the machine is on."),
 		a.powerActionCmd("on", "Switch nodes on", "On switches nodes on, and waits until their BMCs confirm it. For many nodes, you must\nconfirm their number."),
 		a.powerActionCmd("off", "Cut the power of nodes", "Off cuts the power of nodes, and waits until their BMCs confirm it."+cuts),
@@ -56,7 +60,7 @@ func (a *app) powerActionCmd(action, short, long string) *cobra.Command {
 	p := &powerRun{app: a, action: action}
 	cmd := &cobra.Command{
 		Use: action + " TARGET", Short: short, Long: long,
-		Example: fmt.Sprintf("  dominion node power %s n0003\n  dominion node power %[1]s @rack4 -x n0007 -o json", action),
+		Example: fmt.Sprintf("  # One node\n  dominion node power %s n0003\n  # A rack without one node, as JSON\n  dominion node power %[1]s @rack4 -x n0007 -o json", action),
 		Args:    cli.Args(1, 1, "a target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(p.run),
 	}

@@ -42,9 +42,13 @@ func (a *app) nodeSetCmd() *cobra.Command {
   bmc_pin=SHA256      the fingerprint of a Redfish BMC's certificate
 
 A single key and its value may also be two words.`,
-		Example: `  dominion node set '@web' vnfs=debian13 debug=1
-  dominion node set n0003 boot=provision      # install it once more
+		Example: `  # Choose a group's image
+  dominion node set '@web' vnfs=debian13 debug=1
+  # Install a node once more
+  dominion node set n0003 boot=provision
+  # Give it two network cards
   dominion node set n0003 mac=52:54:00:12:34:56,52:54:00:12:34:57
+  # Store the BMCs of many nodes
   dominion node set 'n*' 'bmc=ipmi://{name}-bmc' bmc_user=admin bmc_password=@-`,
 		Args: cli.Args(2, -1, "a target and KEY=VALUE"), ValidArgsFunction: a.completeNodeSet,
 		RunE: a.WithConn(a.setNodes),

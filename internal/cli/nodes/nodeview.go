@@ -170,7 +170,7 @@ func (a *app) nodeViewCmd(use, short, long string, show func([]nodeInfo) error) 
 	var exclude string
 	cmd := &cobra.Command{
 		Use: use + " [TARGET]", Short: short, Long: long,
-		Example: "  dominion node " + use + "\n  dominion node " + use + " 'n[0000-0015]' -o json",
+		Example: "  # All nodes\n  dominion node " + use + "\n  # A range, as JSON\n  dominion node " + use + " 'n[0000-0015]' -o json",
 		Args:    cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.completeNode,
 	}
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {

@@ -37,9 +37,12 @@ a pipe and -o jsonl get one line for each change. These are the stages:
 
 A boot ends as finished, installed, failed or stopped, and stays for ten minutes.
 Bytes count when the overlord has sent them.`,
-		Example: `  dominion node watch
+		Example: `  # Follow the boots
+  dominion node watch
+  # Log the boots of a rack
   dominion node watch @rack4 -o jsonl >boots.log
-  dominion node watch --once              # print the table and exit`,
+  # Print the table and exit
+  dominion node watch --once`,
 		Args: cli.Args(0, 1, "at most one target"), ValidArgsFunction: a.completeNode,
 		RunE: a.WithConn(w.run),
 	}

@@ -13,16 +13,19 @@ import (
 func (a *app) provisiondCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "provisiond [options] SERVER[,SERVER...] STATE [ARG...]",
-		Short: "Ask for this node's script in a state, and run it",
-		Long: `Provisiond asks an overlord for the script of this node in a state, and runs it
-when it arrived whole. It takes the options of the provisiond of Perceus and has
-its exit codes, not those of dominion: the script's own; 255 when no server gave
-one; 1 for wrong usage. See: dominion provisiond -h
+		Short: "Fetch and run this node's script",
+		Long: `Provisiond fetches this node's script for a state from an overlord, and runs it.
+It takes the options of Perceus's provisiond; dominion provisiond -h lists them.
 
-In state init it shows the nonce of the boot (dominion.nonce= on the kernel's
-command line), in every other state the certificate of this machine's minion.`,
-		Example: `  dominion provisiond dc1 ready
+In the state init, the node identifies itself by dominion.nonce= of the kernel's
+command line. In other states it uses the certificate of its minion.
+
+The exit status is the script's, 255 if no server sent one, or 1 for wrong usage.`,
+		Example: `  # Run this node's ready script once
+  dominion provisiond dc1 ready
+  # Run it every 5 minutes, from either server
   dominion provisiond -i 300 dc1,dc2 ready
+  # In an initramfs; the kernel's command line names the server
   dominion provisiond -v - init`,
 		Args:               cobra.ArbitraryArgs, // provisiond parses its own arguments
 		DisableFlagParsing: true,

@@ -22,8 +22,11 @@ func (a *app) vnfsCmd() *cobra.Command {
 		`A VNFS capsule is an image for nodes: a root file system, and optionally a kernel, an
 initramfs and node scripts. Each capsule is the directory STATEDIR/vnfs/NAME. Run these
 commands on the overlord's host; the overlord need not be running.`,
-		`  dominion vnfs import /srv/chroots/debian13
+		`  # Make an image from a chroot
+  dominion vnfs import /srv/chroots/debian13
+  # List the images
   dominion vnfs list
+  # Copy an image
   dominion vnfs clone debian13 debian13-test`,
 		a.vnfsImportCmd(), a.vnfsExportCmd(), a.vnfsListCmd(), a.vnfsCloneCmd(), a.vnfsUnpackCmd(), a.vnfsRemoveCmd())
 }
@@ -206,7 +209,7 @@ func (a *app) vnfsExportCmd() *cobra.Command {
 		Long: `Export writes a capsule to FILE, NAME.tar.zst when it is left out, "-" for standard
 output. It is compressed as its ending says: .tar, .tar.gz or .tgz, else zstd. A
 FILE that is there is not written over.`,
-		Example: "  dominion vnfs export debian13\n  dominion vnfs export debian13 - | ssh other dominion vnfs import - debian13",
+		Example: "  # Write debian13.tar.zst\n  dominion vnfs export debian13\n  # Copy it to another overlord\n  dominion vnfs export debian13 - | ssh other dominion vnfs import - debian13",
 		Args:    cli.Args(1, 2, "a capsule and a file"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {
@@ -268,7 +271,7 @@ func (a *app) vnfsListCmd() *cobra.Command {
 	var f StatedirFlag
 	cmd := &cobra.Command{
 		Use: "list", Short: "List the capsules",
-		Example: "  dominion vnfs list\n  dominion vnfs list -o json",
+		Example: "  # List the images\n  dominion vnfs list\n  # For a script\n  dominion vnfs list -o json",
 		Args:    cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(_ context.Context, s *vnfs.Store, _ []string) error {
@@ -303,7 +306,7 @@ func (a *app) vnfsCloneCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clone NAME NEW", Short: "Copy a capsule",
 		Long:    "Clone copies a capsule with its node scripts, so that a change can be tried on a few nodes.",
-		Example: "  dominion vnfs clone debian13 debian13-test",
+		Example: "  # Copy an image\n  dominion vnfs clone debian13 debian13-test",
 		Args:    cli.Args(2, 2, "a capsule and a new name"),
 	}
 	cmd.RunE = a.vnfsDo(&f, func(ctx context.Context, s *vnfs.Store, words []string) error {

@@ -29,9 +29,11 @@ func (a *app) vnfsUnpackCmd() *cobra.Command {
 		Long: `Unpack writes the root file system of a capsule into DIR, which must be new or empty.
 Then it compares every file with the capsule's manifest. A node runs the same code.
 Run it as root, so that it can restore owners, devices and capabilities.`,
-		Example: `  # Change an image, and import the result under a new name
+		Example: `  # Unpack an image
   dominion vnfs unpack debian13 /srv/chroots/work
+  # Change it
   chroot /srv/chroots/work apt-get install -y chrony
+  # Import the result under a new name
   dominion vnfs import /srv/chroots/work debian13-2`,
 		Args: cli.Args(2, 2, "a capsule and a directory"),
 	}

@@ -60,7 +60,7 @@ const (
 func ImportCommand(a *cli.App) *cobra.Command {
 	s := &siteImport{a: a}
 	cmd := &cobra.Command{
-		Use: "perceus DIR NODES", Short: "Take over the nodes, groups, capsules and scripts of a Perceus master",
+		Use: "perceus DIR NODES", Short: "Import the nodes, groups, capsules and scripts of Perceus",
 		Long: `Perceus copies a site to the overlord on this host. DIR is the old state directory,
 or a copy of the old master's /. NODES is a file with the output of "perceus node
 show", or - for standard input. DIR is not changed, and the import is safe to repeat.
@@ -76,6 +76,7 @@ and so finds those that fail. Some modules of Perceus change files when they run
 
   # On the overlord's host: look first, then import
   dominion import perceus /mnt/old/var/lib/perceus nodes.txt --dry-run
+  # Import it
   dominion import perceus /mnt/old/var/lib/perceus nodes.txt`,
 		Args: cli.Args(2, 2, `the state directory of Perceus, and a file with the output of "perceus node show"`),
 	}

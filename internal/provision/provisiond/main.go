@@ -211,7 +211,7 @@ func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 	}
 	found, err := p.hwaddrs()
 	if err != nil && first == "" {
-		return nil, fmt.Errorf("find the hardware addresses: %w", err)
+		return nil, fmt.Errorf("find the MAC addresses: %w", err)
 	}
 	for _, a := range found {
 		if a != first && len(all) < maxHWAddrs {
@@ -219,7 +219,7 @@ func (p *program) addresses(args []string, k kernelArgs) ([]string, error) {
 		}
 	}
 	if len(all) == 0 {
-		return nil, errors.New("no network interface has a hardware address; give nodeid=MAC")
+		return nil, errors.New("no network interface has a MAC address; give nodeid=MAC")
 	}
 	return all, nil
 }
