@@ -40,6 +40,9 @@ linters:
         - (*dominion/audit.FileLog).Close
         - (*dominion/internal/store.DB).Close
         - (*dominion/client.Job).Close
+        - (*dominion/client.Stream).Close
+        - (*dominion/internal/session.Duplex).Close
+        - (*net.TCPConn).Close
         - (*dominion/internal/func/funccall.Job).Close
         - (*dominion/client.Pings).Close
         - (*dominion/confd.Client).Close

@@ -76,6 +76,8 @@ type Conn struct {
 	transports *transports
 	client     *http.Client // for plain HTTP requests
 	base       string       // base URL of those requests
+	// dialHTTP1 opens another connection, which a stream can take over.
+	dialHTTP1 func(context.Context) (net.Conn, error)
 
 	timeouts *timeouts // not changed once the connection is used
 
@@ -157,7 +159,10 @@ func openSocket(state string) *Conn {
 		},
 		DisableCompression: true,
 	}
-	return newConn(tr, "http://overlord", errorMapper{where: path}, func(c *Conn) { c.state = state })
+	return newConn(tr, "http://overlord", errorMapper{where: path}, func(c *Conn) {
+		c.state = state
+		c.dialHTTP1 = func(ctx context.Context) (net.Conn, error) { return tr.DialContext(ctx, "", "") }
+	})
 }
 
 func socketError(path string, err error) error {
@@ -197,13 +202,15 @@ func openContext(oc *Context) (*Conn, error) {
 		HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingWait},
 	}
 	first, _, several := strings.Cut(oc.Overlord, ",")
-	alert := func(ctx context.Context) error { return readAlert(ctx, first, cfg) }
+	active := func() string { return first }
 	if several {
 		h := newHosts(oc.Overlord, cfg)
-		tr.DialTLSContext, alert = h.dial, func(ctx context.Context) error { return readAlert(ctx, h.addrs[h.good.Load()], cfg) }
+		tr.DialTLSContext, active = h.dial, func() string { return h.addrs[h.good.Load()] }
 	}
+	alert := func(ctx context.Context) error { return readAlert(ctx, active(), cfg) }
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
+		c.dialHTTP1 = func(ctx context.Context) (net.Conn, error) { return dialBatched(ctx, active(), cfg) }
 	}), nil
 }
 
@@ -255,6 +262,14 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 
 // Where returns the overlord's socket path or address, for messages.
 func (c *Conn) Where() string { return c.where }
+
+// ContextName returns the name of the operator's context, or "" on the overlord's socket.
+func (c *Conn) ContextName() string {
+	if c.context == nil {
+		return ""
+	}
+	return c.context.Name
+}
 
 // Local reports whether the overlord is on this host and reached by its socket.
 func (c *Conn) Local() bool { return c.state != "" }

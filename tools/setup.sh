@@ -48,6 +48,9 @@ command -v ssh-keygen >/dev/null 2>&1 || need="$need openssh-client"
 command -v dnf >/dev/null 2>&1 || need="$need dnf"
 command -v rpmbuild >/dev/null 2>&1 || need="$need rpm"
 command -v createrepo_c >/dev/null 2>&1 || need="$need createrepo-c"
+# Programs that are tried through tunnels and on terminals.
+[ -x /usr/sbin/sshd ] || need="$need openssh-server"
+for p in rsync vim less tmux sudo asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 # What the modules in examples/ are tried with.
 command -v nft >/dev/null 2>&1 || need="$need nftables"
 command -v snmpget >/dev/null 2>&1 || need="$need snmp"

@@ -84,6 +84,14 @@ func (rt *Routes) hopOf(i int) string {
 	return ""
 }
 
+// NextHop returns the sub-overlord that a machine's call goes through, or else the machine.
+func (r *Run) NextHop(machine string) string {
+	if i, ok := r.Plan.index(machine); ok && r.Routes.isDelegated(i) {
+		return r.Routes.hopOf(i)
+	}
+	return machine
+}
+
 // Through reports whether a machine's call goes through that sub-overlord.
 func (rt *Routes) Through(machine, hop string) bool {
 	i, ok := rt.run.Plan.index(machine)

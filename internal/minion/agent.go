@@ -113,6 +113,7 @@ type Agent struct {
 	verifier verifier
 	states   jobStates
 	workers  workerPool
+	streams  streams
 	own      recorder
 	heads    heads
 	later    later
@@ -188,6 +189,7 @@ func (a *Agent) Name() string { return a.name }
 func (a *Agent) SetPolicy(p *policy.Policy) {
 	a.verifier.setPolicy(p)
 	a.shared.review()
+	a.reviewStreams()
 }
 
 // SetTable replaces the table of methods. Accepted calls keep the method that they have.
@@ -337,6 +339,7 @@ func (a *Agent) Drain(ctx context.Context) {
 	a.mu.Lock()
 	a.leaving = true
 	a.mu.Unlock()
+	a.reviewStreams()
 	for _, l := range a.allLinks() {
 		_ = l.session.Goaway(call.Unavailable, "this machine's agent shuts down", 0) // fails only if the session is over
 	}

@@ -14,6 +14,8 @@ import (
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/site"
 	"dominion/internal/modules/track"
+	"dominion/internal/modules/tunnel"
+	"dominion/internal/stream"
 	"dominion/module"
 )
 
@@ -37,15 +39,21 @@ type parts struct {
 	fleet  oldmodules.Fleet // the machines below an embedded agent
 	table  func() *module.Table
 	facts  func() []funcd.Fact
+
+	serve stream.Server
 }
 
 func modules(p parts) []module.Module {
 	m := &agentModule{own: p.own, key: p.key}
+	if p.serve == nil {
+		p.serve = func(context.Context, *module.Env, stream.Target) error { return errNeedsStream }
+	}
 	old, err := funcd.Orders(oldmodules.All(p.fleet), p.table, p.facts)
 	if err != nil {
 		panic(err) // a bug in the table of modules
 	}
-	return append(slices.Clone(Builtin), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
+	streams := []module.Module{tunnel.Module(p.serve)}
+	return append(slices.Concat(Builtin, streams), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: []module.Method{
 			module.Func("version", "Tells the agent's version.", module.Read, m.version, module.MethodOptions{}),

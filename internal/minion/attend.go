@@ -54,7 +54,7 @@ func (d *daemon) serveAcrossRenewals(accept, work context.Context, addr, overlor
 			retry.Reset()
 			again.Reset(0)
 		case <-again.C:
-			if d.busy(overlord) && time.Since(since) < quietLimit {
+			if d.busy(overlord) && time.Since(since) < d.agent.streams.quietLimit() {
 				again.Reset(quietLook)
 				continue
 			}

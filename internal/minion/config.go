@@ -68,6 +68,9 @@ type Config struct {
 	// Limit of calls that wait, up to 100,000; further ones are refused as busy.
 	// Default: `1024`. Example: `100`.
 	MaxQueued int `yaml:"max_queued"`
+	// Limit of open terminals and tunnels, up to `max_running`. Each counts as a running call.
+	// Default: half of `max_running`. Example: `4`.
+	MaxStreams int `yaml:"max_streams"`
 
 	// Absolute path of your own modules. Only root and the agent's user may have write access to it and its
 	// parents. See docs/writing-modules.md.
@@ -181,6 +184,7 @@ type settings struct {
 	level         slog.Level
 	running       int
 	queued        int
+	streams       int
 	modulesDir    string
 	modulesPush   bool
 	modulesMemory uint64 // bytes
@@ -257,7 +261,7 @@ func (c Config) check() (settings, error) {
 	if s.queued, err = bound("max_queued", c.MaxQueued, defaultQueued, 100_000); err != nil {
 		return settings{}, err
 	}
-	if err := s.setModules(c); err != nil {
+	if err := cmp.Or(s.setStreams(c), s.setModules(c)); err != nil {
 		return settings{}, err
 	}
 	if s.rules, err = rules.Compile(c.Events); err != nil {

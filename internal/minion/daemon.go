@@ -32,6 +32,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/session"
+	"dominion/internal/stream"
 	"dominion/module"
 )
 
@@ -151,6 +152,9 @@ func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir,
 		table: func() *module.Table { return d.agent.verifier.table() }, facts: func() []funcd.Fact { return d.agent.funcFacts() },
+		serve: func(ctx context.Context, env *module.Env, to stream.Target) error {
+			return d.agent.serveStream(ctx, env, to)
+		},
 	})
 }
 
@@ -188,6 +192,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 		return err
 	}
 	d.agent.features, d.agent.former = []string{session.FeatureAt, session.FeatureRules}, d.formerName()
+	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {
 		d.agent.quietFeed = d.cfg.rules.Len() == 0
 		d.openSharedRules()

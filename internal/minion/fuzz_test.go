@@ -25,7 +25,7 @@ func FuzzSessionMethods(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, method uint8, args []byte) {
 		l := &link{agent: a, peer: "dc1"}
-		_, err := l.answer(&fleetpb.Call{Method: methods[int(method)%len(methods)], Args: args})
+		_, err := l.answer(1, &fleetpb.Call{Method: methods[int(method)%len(methods)], Args: args})
 		if err != nil {
 			if _, ok := errors.AsType[*call.Error](err); !ok {
 				t.Fatalf("error %v has no code", err)

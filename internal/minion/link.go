@@ -385,7 +385,7 @@ func (l *link) answerSessionCall(id uint64, c *fleetpb.Call, size int) {
 		l.answers <- struct{}{} // Reply ends with the session at the latest
 		defer func() { <-l.answers }()
 	}
-	out, err := l.answer(c)
+	out, err := l.answer(id, c)
 	l.mu.Lock()
 	l.asked -= size
 	l.mu.Unlock()
@@ -399,9 +399,11 @@ func (l *link) answerSessionCall(id uint64, c *fleetpb.Call, size int) {
 	_ = l.session.Reply(id, r) // fails only if the session is over
 }
 
-func (l *link) answer(c *fleetpb.Call) (any, error) {
+func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 	a := l.agent
 	switch c.Method {
+	case session.MethodAttach:
+		return struct{}{}, l.attach(id, c)
 	case session.MethodFacts:
 		doc, _ := a.currentFacts()
 		if doc == nil {

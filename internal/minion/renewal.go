@@ -62,7 +62,7 @@ func (d *daemon) interrupts(overlord string, busy map[string]time.Time) bool {
 		if busy[overlord].IsZero() {
 			busy[overlord] = time.Now()
 		}
-		if time.Since(busy[overlord]) < quietLimit {
+		if time.Since(busy[overlord]) < d.agent.streams.quietLimit() {
 			return true
 		}
 	}

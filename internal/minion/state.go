@@ -111,6 +111,7 @@ func (a *Agent) takeRevocations(signed []byte) (uint64, error) {
 		return before.Number(), nil
 	}
 	a.verifier.setRevoked(list)
+	a.reviewStreams()
 	for _, l := range a.allLinks() {
 		if reason, revoked := list.Revoked(l.session.PeerCert()); revoked {
 			a.log.Warn("session cut: the overlord's certificate was revoked", "overlord", l.peer, "reason", reason)

@@ -28,6 +28,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/provision/wire"
 	"dominion/internal/session"
+	"dominion/internal/stream"
 )
 
 // routeByCaller lets only operators through to h. The exceptions check their callers themselves: enrolment, which
@@ -121,6 +122,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewHistoryServiceHandler(o.jobs, opts...))
 	mux.Handle("GET /metrics", o.metricsHandler())
 	mux.Handle(serving.PathFiles, o.files.Handler())
+	mux.Handle(stream.Path, o.streams.Handler())
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
 	p.SetHTTP2(true)

@@ -30,6 +30,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
+	"dominion/internal/overlord/streams"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/overlord/tree"
 	"dominion/internal/pki"
@@ -47,6 +48,7 @@ type Overlord struct {
 	rules    *rules.Keeper
 	files    *files.Service
 	jobs     *jobs.Manager
+	streams  *streams.Service
 	presence *presence.Watcher
 	cluster  *cluster.Keeper
 	nodes    *nodes.Service
@@ -68,6 +70,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.rules = rules.New(co, o.access, o.targets)
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
+	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs)

@@ -15,6 +15,10 @@ import (
 
 // handOver passes a stream that the peer opened to the call that awaits it, or to the Handler.
 func (s *Session) handOver(w Waiter, st *Stream) {
+	if st.name == downStream { // it belongs to a call of the peer, whose id may equal one of ours
+		s.openedDown(st)
+		return
+	}
 	switch w := w.(type) {
 	case *callWaiter:
 		if st.Name() == resultStream {

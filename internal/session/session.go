@@ -131,7 +131,8 @@ type Session struct {
 	waiters    map[uint64]waiting
 	inbound    map[uint64]struct{} // unanswered calls of the peer
 	streams    map[uint64]*Stream
-	calls      uint64 // ids used by Call
+	attaching  map[uint64]chan<- *Stream // by the peer's call; see AcceptAttach
+	calls      uint64                    // ids used by Call
 	nextStream uint64
 	lastStream uint64 // id of the peer's newest stream
 

@@ -40,15 +40,16 @@ type Stream struct {
 	done   chan struct{} // closed at the end
 	turn   *list.Element // in the pool's queue; guarded by the pool's mutex
 
-	mu       sync.Mutex // guards the fields below
-	err      error      // why it ended; io.EOF if orderly
-	credit   int        // bytes that may still be sent or received
-	stop     func() bool
-	accepted bool
-	window   int // receiver: held from the pool
-	consumed int // read and not yet granted again
-	chunks   []chunk
-	released bool // the window went back to the pool
+	mu        sync.Mutex // guards the fields below
+	err       error      // why it ended; io.EOF if orderly
+	credit    int        // bytes that may still be sent or received
+	stop      func() bool
+	accepted  bool
+	window    int // receiver: held from the pool
+	maxWindow int // limit of window, and of a sender's credit
+	consumed  int // read and not yet granted again
+	chunks    []chunk
+	released  bool // the window went back to the pool
 }
 
 // chunk is a pooled frame buffer with bytes not yet read.
@@ -58,7 +59,7 @@ type chunk struct {
 }
 
 func newStream(s *Session, id, callID uint64, name string, sender bool) *Stream {
-	return &Stream{s: s, id: id, callID: callID, name: name, sender: sender, wake: make(chan struct{}, 1), done: make(chan struct{})}
+	return &Stream{s: s, id: id, callID: callID, name: name, sender: sender, maxWindow: MaxWindow, wake: make(chan struct{}, 1), done: make(chan struct{})}
 }
 
 // ID returns the stream's id in the session. It is odd if the dialling side opened the stream.
@@ -224,7 +225,7 @@ func (s *Session) onCredit(id uint64, body []byte) error {
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if !st.sender || m.Bytes == 0 || m.Bytes > MaxWindow || st.credit+int(m.Bytes) > MaxWindow {
+	if !st.sender || m.Bytes == 0 || m.Bytes > MaxDuplexWindow || st.credit+int(m.Bytes) > st.maxWindow {
 		return fmt.Errorf("%w: CREDIT of %d bytes for stream %d", ErrProtocol, m.Bytes, id)
 	}
 	st.credit += int(m.Bytes)
@@ -332,7 +333,7 @@ func (st *Stream) creditToGrant(n int) int {
 	grant := st.consumed
 	st.consumed = 0
 	// The reader waits for the sender: a larger window lets it send more at once.
-	if len(st.chunks) == 0 && st.window < MaxWindow && st.s.pool.grow(st.window) {
+	if len(st.chunks) == 0 && 2*st.window <= st.maxWindow && st.s.pool.grow(st.window) {
 		grant += st.window
 		st.window *= 2
 	}
@@ -359,13 +360,16 @@ func (st *Stream) release(held int) {
 // Write implements io.Writer. It sends p as credit arrives, and waits while the socket is full. The error
 // is a *StreamError if the peer closed the stream, the cause of Open's context, ErrStreamClosed, or a
 // *call.Error if the session ended.
-func (st *Stream) Write(p []byte) (int, error) {
+func (st *Stream) Write(p []byte) (int, error) { return st.write(p, dataChunk) }
+
+// write is Write with at most piece bytes for each system call.
+func (st *Stream) write(p []byte, piece int) (int, error) {
 	if !st.sender {
 		return 0, errors.New("write to a stream that the peer opened")
 	}
 	written := 0
 	for written < len(p) {
-		n, err := st.spend(min(len(p)-written, dataChunk))
+		n, err := st.spend(min(len(p)-written, piece))
 		if err != nil {
 			return written, err
 		}
@@ -404,7 +408,7 @@ func (st *Stream) sendData(p []byte) error {
 	select {
 	case <-tokens:
 		defer st.s.wire.giveRoom()
-		return st.s.write(TypeData, st.id, p)
+		return st.s.writeData(st.id, p)
 	case <-st.done:
 		st.mu.Lock()
 		defer st.mu.Unlock()

@@ -1,10 +1,12 @@
 package session
 
 import (
+	"bufio"
 	"errors"
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -31,11 +33,15 @@ type wire struct {
 	dialled bool // this side opened the connection
 	gate    *gate
 
+	duplexes atomic.Int32  // open on this session
+	ahead    *bufio.Reader // see readAhead; belongs to the reader
+
 	mu       sync.Mutex // guards the fields below
 	live     bool       // queue was called
 	draining bool       // the goroutine runs
 	finished bool       // FIN follows the last byte
 	err      error      // why nothing can be written any more
+	held     *[]byte    // collects the writes during writeData
 	backlog  []byte     // not yet taken by the goroutine
 	waiting  int        // bytes in backlog, plus those that the goroutine has taken but not written
 	limit    int
@@ -84,6 +90,9 @@ func (w *wire) Read(p []byte) (int, error) {
 	if w.gate != nil {
 		return w.gate.read(w.Conn, p)
 	}
+	if w.ahead != nil || w.duplexes.Load() > 0 {
+		return w.readAhead(p)
+	}
 	return w.Conn.Read(p)
 }
 
@@ -94,8 +103,16 @@ func (w *wire) Write(p []byte) (int, error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	return w.writeLocked(p)
+}
+
+func (w *wire) writeLocked(p []byte) (int, error) {
 	if w.err != nil {
 		return 0, w.err
+	}
+	if w.held != nil {
+		*w.held = append(*w.held, p...)
+		return len(p), nil
 	}
 	n := 0
 	if !w.draining && w.raw != nil {
@@ -191,7 +208,7 @@ func (w *wire) drainPiece(p []byte) (int, error) {
 }
 
 // tokens returns the channel that holds the right to write DATA. The holder returns the token with
-// giveRoom, so that all streams together queue at most softQueue plus one chunk.
+// giveRoom, so that all streams together queue at most softQueue plus one chunk or batch.
 func (w *wire) tokens() chan struct{} {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -239,6 +256,7 @@ func (w *wire) cause() error {
 func (w *wire) finish() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.releaseHeld()
 	w.finished = true
 	if !w.draining && w.err == nil {
 		w.closeWrite()

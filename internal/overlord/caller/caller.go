@@ -12,6 +12,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
+	"dominion/internal/stream"
 )
 
 // Caller is the authenticated operator behind a request.
@@ -64,6 +65,9 @@ func (c Caller) MayUse(path string) error {
 		return nil
 	}
 	if strings.HasPrefix(path, serving.PathFiles) && (method == copy.MethodPut || method == command.MethodScript) {
+		return nil
+	}
+	if strings.HasPrefix(path, stream.Path) && stream.Opens(method) {
 		return nil
 	}
 	return call.Errorf(call.Denied, "operator %q may only call %s", c.Name, method)

@@ -20,6 +20,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/private"
 	"dominion/internal/session"
+	"dominion/internal/stream"
 	"dominion/internal/truncate"
 	"dominion/module"
 	"dominion/rollout"
@@ -197,6 +198,9 @@ func (r *Running) pass(out *apipb.Output) {
 // WatcherLeft drops all further live output. Call it at most once.
 func (r *Running) WatcherLeft() { close(r.gone) }
 
+// Unwatched is closed when the operator or the parent that sent the order no longer watches the job.
+func (r *Running) Unwatched() <-chan struct{} { return r.gone }
+
 // endStreams refuses new streams and ends those that are still open, whether or not their machine has
 // answered. Data that has already arrived is still forwarded.
 func (r *Running) endStreams() {
@@ -344,9 +348,9 @@ func (r *Running) forget() {
 	}
 }
 
-// busy reports whether the process should wait for the job before it ends.
+// busy reports whether the process should wait for the job before it ends. Terminals and tunnels are cut.
 func (r *Running) busy() bool {
-	return r.Run.Busy(func(machine string) bool { return r.jm.Fleet.Session(machine) != nil })
+	return !stream.Opens(r.Run.Plan.Order.Method) && r.Run.Busy(func(machine string) bool { return r.jm.Fleet.Session(machine) != nil })
 }
 
 // FilesOf returns the files that the open jobs of an order let a peer read.

@@ -8,6 +8,7 @@ import (
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/policy"
+	"dominion/internal/stream"
 )
 
 // An order can wait for days. So the overlord checks revocation and policy again before each send, and for
@@ -54,7 +55,7 @@ func (r *Running) mayStart(machine string) error {
 
 // review ends the waiting calls that are no longer allowed. It cancels the whole job if such a call waits
 // behind a sub-overlord, which takes an order for all its machines or none, or if a forbidden machine
-// already holds a timed order.
+// already holds a timed order. It also cancels a terminal or tunnel.
 func (r *Running) review() {
 	denied, why := r.forbidden()
 	if len(denied) == 0 {
@@ -63,7 +64,7 @@ func (r *Running) review() {
 	p := r.Run.Plan
 	carried := r.Run.Refuse(denied, why.Code, why.Detail) && (p.Wait || p.Rollout != nil)
 	delivered := p.Order.Early(time.Now()) && slices.ContainsFunc(denied, r.Run.Awaits)
-	if (carried || delivered) && !r.Run.Cancelled() {
+	if (carried || delivered || stream.Opens(p.Order.Method)) && !r.Run.Cancelled() {
 		r.jm.Log.Warn("job cancelled", "job", p.ID.String(), "why", why.Detail)
 		r.jm.Withdraw(r, r.jm.Config.Name)
 	}

@@ -91,6 +91,8 @@ type Config struct {
 	Hooks HooksConfig `yaml:"hooks"`
 	// Machines that are away. See docs/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
+	// Limits of terminals and tunnels. See docs/shell.md.
+	Streams StreamsConfig `yaml:"streams"`
 
 	// Address of the overlord above; separate several hosts by commas. It makes this a sub-overlord, and needs
 	// `pin` and a fresh state directory.
@@ -275,6 +277,9 @@ func (c Config) WithDefaults() (Config, error) {
 		}
 	}
 	if err := c.Retention.check(); err != nil {
+		return c, err
+	}
+	if err := c.Streams.applyDefaults(); err != nil {
 		return c, err
 	}
 	if err := c.checkParent(); err != nil {

@@ -1,0 +1,225 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/await"
+	"dominion/internal/pki"
+	"dominion/internal/stream"
+)
+
+const (
+	openTime   = 2 * time.Minute // for a stream to open
+	resultTime = 5 * time.Second // for the job's result, which says why a stream broke
+	leaveTime  = 2 * time.Second // for the job to end after Close
+)
+
+// StreamOptions configure OpenStream.
+type StreamOptions struct {
+	Columns, Rows uint16 // the first size of a terminal
+	// Dir keeps the keys of machines and the checkpoints of audit logs; empty: ContextsDir().
+	Dir string
+	// OnNewKey receives a message for the user when a machine's key is seen for the first time, or has
+	// changed, and an audit log vouches for it. The message is not escaped. It may be nil.
+	OnNewKey func(message string)
+}
+
+// Stream is a terminal or tunnel, encrypted and authenticated from the operator to the machine. One
+// goroutine may call Read and Wait while others write.
+type Stream struct {
+	Machine  string
+	Job      call.JobID
+	Recorded bool // the machine records the output
+
+	inner  *stream.Operator
+	cut    context.CancelFunc // closes the carrier, and stops watching the job
+	closed atomic.Bool
+
+	waiting chan struct{} // capacity 1: the machine waits for the stream
+	over    chan struct{} // closed when the job has ended, or is no longer watched
+	failure error         // of the job; set before over is closed
+}
+
+// OpenStream orders a method that opens a stream, such as "tunnel.connect" with {"port": 22}, and returns
+// once the machine has begun. The target must be a single machine. ctx bounds only the opening. The caller
+// must close the stream.
+//
+// It remembers each machine's key. A new key needs proof that its certificate is on an audit log; without
+// one the error has the code Denied, and the machine starts nothing.
+func (c *Client) OpenStream(ctx context.Context, method string, args any, opt StreamOptions) (*Stream, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, openTime, call.Errorf(call.Timeout, "the stream did not open within %s", openTime))
+	defer cancel()
+	life, cut := context.WithCancel(context.WithoutCancel(ctx))
+	keep := context.AfterFunc(ctx, cut)
+	one := *c
+	one.opt.Limit, one.opt.Stream, one.opt.Reconnect = 1, true, -1
+	job, err := one.Call(life, method, args)
+	if err != nil {
+		cut()
+		if call.CodeOf(err) == call.NotFound && stream.Opens(method) && !c.conn.knows(ctx, method) {
+			err = call.Errorf(call.Unavailable, "the overlord's program is too old for terminals and tunnels; upgrade it first")
+		}
+		return nil, orCause(ctx, err)
+	}
+	s := &Stream{Job: job.ID, cut: cut, waiting: make(chan struct{}, 1), over: make(chan struct{})}
+	if len(job.Names) > 0 {
+		s.Machine = job.Names[0]
+	}
+	go s.watch(job) // ends with cut at the latest
+	if err = s.open(life, c.conn, opt); err == nil && keep() {
+		return s, nil
+	}
+	if err = orCause(ctx, err); !await.Closed(s.over) || ctx.Err() != nil { // the machine may still wait
+		last, stop := context.WithTimeout(context.WithoutCancel(ctx), leaveTime)
+		defer stop()
+		_, _ = job.Cancel(last) // otherwise the machine gives up by itself
+	}
+	cut()
+	<-s.over
+	return nil, err
+}
+
+func orCause(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// knows reports whether the overlord has a method.
+func (c *Conn) knows(ctx context.Context, method string) bool {
+	_, err := c.Schema(ctx, method)
+	return call.CodeOf(err) != call.NotFound
+}
+
+// watch follows the job. The machine's first live output says that it waits for the stream.
+func (s *Stream) watch(job *Job) {
+	defer s.cut()
+	defer close(s.over)
+	defer job.Close()
+	for e, err := range job.Events() {
+		if err != nil && s.failure == nil {
+			s.failure = err
+		}
+		switch e := e.(type) {
+		case *Output:
+			await.Notify(s.waiting)
+		case *Group:
+			if e.Code != call.OK && (s.Machine == "" || slices.Contains(e.Names, s.Machine)) {
+				s.failure = failureOf(e)
+			}
+		}
+	}
+}
+
+func failureOf(g *Group) error {
+	e := &call.Error{Code: g.Code, Detail: g.Detail}
+	if len(g.Names) > 0 {
+		e.Node = g.Names[0]
+	}
+	if g.Code == call.NotFound { // the machine lacks the method
+		e.Code, e.Detail = call.Unavailable, "the agent of "+e.Node+" is too old for terminals and tunnels; upgrade it first"
+	}
+	return e
+}
+
+// open connects to the machine once it waits. The carrier closes when life ends.
+func (s *Stream) open(life context.Context, c *Conn, opt StreamOptions) error {
+	select {
+	case <-s.waiting:
+	case <-s.over:
+		return s.explain(stream.ErrCut)
+	}
+	key, cert, err := c.Signer()
+	if err != nil {
+		return err
+	}
+	root, err := c.Root()
+	if err != nil {
+		return err
+	}
+	trust, err := pki.NewTrust(root)
+	if err != nil {
+		return err
+	}
+	carrier, err := c.dialStream(life, s.Job)
+	if err != nil {
+		return s.explain(err)
+	}
+	inner, leaf, err := stream.Dial(life, carrier, s.Job, tls.Certificate{Certificate: [][]byte{cert}, PrivateKey: key}, trust, s.Machine)
+	if err == nil {
+		err = c.checkMachineKey(life, machineKey{job: s.Job, name: s.Machine, leaf: leaf, root: root}, opt)
+	}
+	if err == nil {
+		s.inner = inner
+		s.Recorded, err = inner.Start(stream.Size{Columns: opt.Columns, Rows: opt.Rows})
+	}
+	return s.explain(err)
+}
+
+// explain replaces the error of a cut stream with the job's, which has the reason.
+func (s *Stream) explain(err error) error {
+	switch {
+	case !errors.Is(err, stream.ErrCut) && !errors.Is(err, context.Canceled):
+		return err
+	case s.closed.Load():
+		return net.ErrClosed
+	}
+	late := time.NewTimer(resultTime)
+	defer late.Stop()
+	select {
+	case <-s.over:
+		if s.failure != nil {
+			return s.failure
+		}
+	case <-late.C:
+	}
+	return call.Errorf(call.Unavailable, "the connection to %s was lost", s.Machine)
+}
+
+// Read returns the machine's output. It returns io.EOF only if the machine itself has ended the output, so
+// nobody on the way can cut it unnoticed.
+func (s *Stream) Read(p []byte) (int, error) {
+	n, err := s.inner.Read(p)
+	return n, s.explain(err)
+}
+
+// Write sends input. It blocks while the machine does not read.
+func (s *Stream) Write(p []byte) (int, error) {
+	n, err := s.inner.Write(p)
+	return n, s.explain(err)
+}
+
+// CloseWrite ends the input of a tunnel. The output goes on.
+func (s *Stream) CloseWrite() error { return s.explain(s.inner.CloseWrite()) }
+
+// Resize changes the size of a terminal.
+func (s *Stream) Resize(columns, rows uint16) error {
+	return s.explain(s.inner.Resize(stream.Size{Columns: columns, Rows: rows}))
+}
+
+// Wait returns the exit status of a terminal's program. For a tunnel it returns 0 once the input has ended
+// and is delivered, and 1 if the machine's TCP connection broke. Call it once, after the end of the output.
+func (s *Stream) Wait() (int, error) {
+	status, err := s.inner.Wait()
+	return status, s.explain(err)
+}
+
+// Close ends the stream and its job, and drops undelivered input. A terminal's program gets SIGHUP. Close
+// waits up to 2 s for the job's end, and never fails.
+func (s *Stream) Close() error {
+	if !s.closed.Swap(true) {
+		late := time.AfterFunc(leaveTime, s.cut)
+		defer late.Stop()
+		_ = s.inner.Leave() // without it the job ends as failed
+	}
+	<-s.over
+	return nil
+}

@@ -1,0 +1,78 @@
+package client
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+
+	"dominion/call"
+	"dominion/internal/batch"
+	"dominion/internal/stream"
+)
+
+// dialStream opens a new connection to the overlord, and turns it into the carrier of a job's stream. The
+// connection closes when life ends.
+func (c *Conn) dialStream(life context.Context, job call.JobID) (net.Conn, error) {
+	req, err := http.NewRequestWithContext(life, http.MethodGet, c.base+stream.Path+job.String(), nil)
+	if err != nil {
+		return nil, fmt.Errorf("ask for the stream: %w", err)
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", stream.Protocol)
+	conn, err := c.dialHTTP1(life)
+	if err != nil {
+		return nil, fmt.Errorf("connect to the overlord at %s: %w", c.where, err)
+	}
+	context.AfterFunc(life, func() { conn.Close() })
+	var resp *http.Response
+	if err = req.Write(conn); err == nil {
+		// The buffer loses nothing: the operator speaks first in the stream.
+		resp, err = http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxAnswer)), req)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %v", stream.ErrCut, err)
+	}
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusSwitchingProtocols {
+		return nil, c.refusalOf(resp)
+	}
+	return conn, nil
+}
+
+// dialBatched opens a TLS connection for HTTP/1.1.
+func dialBatched(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialWait)
+	defer cancel()
+	tcp, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	cfg = cfg.Clone()
+	cfg.NextProtos = []string{"http/1.1"}
+	below := &batch.Conn{Conn: tcp}
+	conn := batch.TLS{Conn: tls.Client(below, cfg), Below: below}
+	if err := conn.HandshakeContext(ctx); err != nil {
+		tcp.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// refusalOf returns the error in the answer to a request about a stream.
+func (c *Conn) refusalOf(resp *http.Response) error {
+	b, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer)) // a part of the text is enough
+	var e struct {
+		Code   call.Code `json:"code"`
+		Detail string    `json:"detail"`
+	}
+	if json.Unmarshal(b, &e) != nil || e.Code == call.OK {
+		return call.Errorf(call.Denied, "the overlord at %s answers %s: %.300s", c.where, resp.Status, strings.TrimSpace(string(b)))
+	}
+	return &call.Error{Code: e.Code, Detail: e.Detail}
+}

@@ -1,0 +1,167 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/client"
+	"dominion/internal/stream"
+)
+
+// quietInput is how long connect waits for more input after the machine's port has ended its output.
+const quietInput = 500 * time.Millisecond
+
+func (a *App) connectCmd() *cobra.Command {
+	var flags streamFlags
+	cmd := &cobra.Command{
+		Use: "connect MACHINE[:PORT]", Short: "Join standard input and output to a TCP port of a machine",
+		Long: `Connect joins standard input and output to a TCP port on the loopback address of
+MACHINE. The default port is 22. The machine needs no open port, and the overlord
+cannot read the bytes.
+
+It is made for ssh's ProxyCommand: see dominion ssh-config. The policy must allow
+the method tunnel.connect.`,
+		Example: `  # ssh, without a configuration
+  ssh -o ProxyCommand='dominion connect %h:%p' web1
+
+  # ask a service that listens only on localhost
+  printf 'PING\r\n' | dominion connect cache1:6379`,
+		Args:              Args(1, 1, "MACHINE or MACHINE:PORT"),
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		if !strings.Contains(words[0], ":") {
+			words[0] += ":22"
+		}
+		machine, port, err := parseRemote(words[0])
+		if err != nil {
+			return err
+		}
+		o, err := flags.order(cmd, machine, stream.MethodTunnel)
+		if err != nil {
+			return err
+		}
+		return a.connect(ctx, cmd, o, port)
+	})
+	flags.register(cmd)
+	return cmd
+}
+
+// parseRemote reads MACHINE:PORT.
+func parseRemote(word string) (machine string, port int, err error) {
+	machine, number, _ := strings.Cut(word, ":")
+	if machine, err = parseMachine(machine); err == nil {
+		port, err = parsePort(number, 1)
+	}
+	return machine, port, err
+}
+
+func (a *App) connect(ctx context.Context, cmd *cobra.Command, o streamOrder, port int) error {
+	if err := a.textOnly(cmd); err != nil {
+		return err
+	}
+	// ssh ends its ProxyCommand with SIGHUP, and closes the pipes.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
+	defer stop()
+	defer surviveBrokenPipes()()
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	s, err := a.openStream(ctx, cmd, conn, o, map[string]int{"port": port}, 0, 0)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	defer context.AfterFunc(ctx, func() { s.Close() })()
+	outputOver := make(chan struct{})
+	err = joinTunnel(s, &untilQuiet{from: a.Stdin, after: outputOver}, flushWriter{a}, func() { close(outputOver) })
+	if ctx.Err() != nil || errors.Is(err, syscall.EPIPE) {
+		a.Stdout.Reset(io.Discard) // nobody reads any more
+		return QuietExit(ExitFailed)
+	}
+	return err
+}
+
+// joinTunnel copies in to a tunnel and its output to out, and returns when both have ended. It calls
+// outputOver after the last output. The goroutine that reads in may outlive it; close in to end that.
+func joinTunnel(s *client.Stream, in io.Reader, out io.Writer, outputOver func()) error {
+	inputFailed := make(chan error, 1)
+	go func() {
+		err := copyInput(s, in)
+		if err == nil {
+			_ = s.CloseWrite() // if the stream is broken, Read or Wait says why
+			return
+		}
+		inputFailed <- err
+		s.Close()
+	}()
+	_, err := io.CopyBuffer(struct{ io.Writer }{out}, s, make([]byte, stream.MaxData)) // a net.Conn would choose a smaller buffer
+	status := 0
+	if err == nil {
+		outputOver()
+		status, err = s.Wait()
+	}
+	if len(inputFailed) > 0 {
+		return fmt.Errorf("read the input: %w", <-inputFailed)
+	}
+	if status != 0 {
+		return fmt.Errorf("the server on %s has reset the connection", s.Machine)
+	}
+	return err
+}
+
+// copyInput copies in to the stream. It returns only errors of in: the stream's reader reports the others.
+func copyInput(s *client.Stream, in io.Reader) error {
+	buf := make([]byte, stream.MaxData)
+	for {
+		n, err := in.Read(buf)
+		if _, broken := s.Write(buf[:n]); broken != nil || errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// untilQuiet is a reader that also ends when after is closed and no input has come for quietInput. Standard
+// input has no deadlines, so a goroutine reads it.
+type untilQuiet struct {
+	from  io.Reader
+	after <-chan struct{}
+	buf   []byte
+}
+
+func (u *untilQuiet) Read(p []byte) (int, error) {
+	if len(u.buf) < len(p) {
+		u.buf = make([]byte, len(p))
+	}
+	var n int
+	buf, done := u.buf[:len(p)], make(chan error, 1)
+	go func() { // if it is abandoned, it ends with the program
+		var err error
+		n, err = u.from.Read(buf)
+		done <- err
+	}()
+	var quiet <-chan time.Time
+	for after := u.after; ; after = nil {
+		select {
+		case err := <-done:
+			return copy(p, buf[:n]), err
+		case <-after:
+			quiet = time.After(quietInput)
+		case <-quiet:
+			return 0, io.EOF
+		}
+	}
+}

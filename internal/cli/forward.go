@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/input"
+	"dominion/internal/stream"
+)
+
+// forwarding is one argument of dominion forward, and its JSON form.
+type forwarding struct {
+	Listen  string `json:"listen"`
+	Machine string `json:"machine"`
+	Port    int    `json:"port"`
+
+	listener net.Listener
+	dialer   *streamDialer
+}
+
+func (a *App) forwardCmd() *cobra.Command {
+	var flags streamFlags
+	cmd := &cobra.Command{
+		Use: "forward [ADDRESS:]LOCAL:MACHINE:PORT...", Short: "Forward local TCP ports to ports of machines",
+		Long: `Forward listens on the port LOCAL, and joins each connection to PORT on the loopback
+address of MACHINE, as ssh -L does. It runs until Ctrl-C. The overlord cannot read
+the bytes.
+
+It listens on 127.0.0.1 unless you give an ADDRESS. Everybody who can connect there
+uses your rights. With LOCAL 0 the kernel chooses a port.
+
+Each connection is an order of the method tunnel.connect, and is on the audit log.`,
+		Example: `  # the database of db1 on localhost:15432
+  dominion forward 15432:db1:5432
+
+  # two ports at once
+  dominion forward 8080:web1:80 9090:mon1:9090`,
+		Args:              Args(1, -1, "LOCAL:MACHINE:PORT"),
+		ValidArgsFunction: cobra.NoFileCompletions,
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		var all []*forwarding
+		for _, word := range words {
+			f, err := parseForwarding(word)
+			if err != nil {
+				return err
+			}
+			all = append(all, f)
+		}
+		return a.forward(ctx, cmd, &flags, all)
+	})
+	flags.register(cmd)
+	return cmd
+}
+
+func parseForwarding(word string) (*forwarding, error) {
+	parts := strings.Split(word, ":")
+	n := len(parts)
+	if n < 3 {
+		return nil, Usagef("%q: write LOCAL:MACHINE:PORT, such as 8080:web1:80", word)
+	}
+	local, err := parsePort(parts[n-3], 0)
+	if err != nil {
+		return nil, err
+	}
+	f, host := new(forwarding), strings.Join(parts[:n-3], ":")
+	if host == "" { // never all addresses by accident
+		host = "127.0.0.1"
+	}
+	if f.Listen, err = input.Listen(host+":"+strconv.Itoa(local), ""); err != nil {
+		return nil, Usagef("%q: %v", word, err)
+	}
+	f.Machine, f.Port, err = parseRemote(strings.Join(parts[n-2:], ":"))
+	return f, err
+}
+
+func (a *App) forward(ctx context.Context, cmd *cobra.Command, flags *streamFlags, all []*forwarding) error {
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	note := a.notes(cmd)
+	for _, f := range all {
+		o, err := flags.order(cmd, f.Machine, stream.MethodTunnel)
+		if err == nil {
+			err = f.listen(ctx, conn, o, note)
+		}
+		if err != nil {
+			return err
+		}
+		defer f.listener.Close()
+	}
+	err = List(a, "forwards", all, []string{"LISTEN", "MACHINE", "PORT"}, func(f *forwarding) []string {
+		return []string{f.Listen, f.Machine, strconv.Itoa(f.Port)}
+	})
+	if err == nil {
+		err = a.Flush()
+	}
+	if err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	for _, f := range all {
+		g.Go(func() error { return f.serve(ctx) })
+	}
+	return g.Wait()
+}
+
+// listen checks that the machine is known, and opens the local port.
+func (f *forwarding) listen(ctx context.Context, conn *client.Conn, o streamOrder, note func(string)) (err error) {
+	if f.dialer, err = o.dialer(ctx, conn, note); err != nil {
+		return err
+	}
+	r, err := f.dialer.client.Resolve(ctx)
+	if err != nil {
+		return err
+	}
+	if len(r.Names) == 0 {
+		return call.Errorf(call.NoMatch, "no minion is called %q", f.Machine)
+	}
+	if f.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.Listen); err != nil {
+		return err
+	}
+	f.Listen = f.listener.Addr().String()
+	return nil
+}
+
+// serve forwards connections until ctx ends. It reports a connection that fails, and goes on.
+func (f *forwarding) serve(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	context.AfterFunc(ctx, func() { f.listener.Close() })
+	for {
+		local, err := f.listener.Accept()
+		if err != nil {
+			return err
+		}
+		wg.Go(func() {
+			defer local.Close()
+			tcp := local.(*net.TCPConn)
+			if err := f.join(ctx, tcp); err != nil {
+				_ = tcp.SetLinger(0) // a reset tells the client that data may be missing
+				if ctx.Err() == nil {
+					f.dialer.note(fmt.Sprintf("%s:%d: %s", f.Machine, f.Port, call.DetailOf(err)))
+				}
+			}
+		})
+	}
+}
+
+func (f *forwarding) join(ctx context.Context, local *net.TCPConn) error {
+	s, err := f.dialer.open(ctx, map[string]int{"port": f.Port}, 0, 0)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	defer context.AfterFunc(ctx, func() { _ = local.SetWriteDeadline(time.Now()); s.Close() })()
+	return joinTunnel(s, local, local, func() { _ = local.CloseWrite() }) // fails only if the client has left
+}

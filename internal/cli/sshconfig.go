@@ -1,0 +1,144 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+)
+
+const hostsPerLine = 50
+
+func (a *App) sshConfigCmd() *cobra.Command {
+	var delegate DelegateFlags
+	cmd := &cobra.Command{
+		Use: "ssh-config [TARGET]", Short: "Print a configuration that lets ssh reach machines by name",
+		Long: `Ssh-config prints a configuration for OpenSSH. With it, ssh, scp, rsync, git and
+Ansible reach the machines of TARGET by name, through dominion connect. The default
+TARGET is all machines. Run it again when you have added machines.
+
+sshd on the machine still checks your ssh key, and needs to listen only on localhost.`,
+		Example: `  dominion ssh-config > ~/.ssh/dominion.conf
+  # then make this the first line of ~/.ssh/config: Include dominion.conf
+  ssh web1
+  rsync -a site/ web1:/srv/site/
+
+  # also the machines below sub-overlords
+  dominion ssh-config --delegate > ~/.ssh/dominion.conf`,
+		Args:              Args(0, 1, "at most one target"),
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		var opt client.Options
+		way, err := delegate.Set(cmd, &opt)
+		if err == nil {
+			err = a.textOnly(cmd)
+		}
+		if err != nil {
+			return err
+		}
+		return a.sshConfig(ctx, append(words, "*")[0], way, opt)
+	})
+	delegate.Register(cmd)
+	return cmd
+}
+
+func (a *App) sshConfig(ctx context.Context, expr string, way Way, opt client.Options) error {
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	if err := way.Decide(ctx, conn, &opt); err != nil {
+		return err
+	}
+	c, err := conn.Target(expr, opt)
+	if err != nil {
+		return err
+	}
+	r, err := c.Resolve(ctx)
+	if err != nil {
+		return err
+	}
+	for _, hint := range r.Hints {
+		a.Note("dominion ssh-config: %s", hint)
+	}
+	if len(r.Unknown) > 0 {
+		return call.Errorf(call.NoMatch, "no minion is called %s", FoldedNames(r.Unknown))
+	}
+	proxy, err := a.proxyCommand(conn, way, opt)
+	if err != nil {
+		return err
+	}
+	text, err := sshConfigText(r.Names, proxy)
+	if err != nil {
+		return err
+	}
+	return a.Write([]byte(text))
+}
+
+// proxyCommand returns the words that run dominion connect with this command's overlord and route, from
+// any directory and environment.
+func (a *App) proxyCommand(conn *client.Conn, way Way, opt client.Options) (words []string, err error) {
+	program, err := exec.LookPath(os.Args[0]) // a link in PATH outlives an upgrade; the file behind it may not
+	if err != nil || filepath.Base(program) != "dominion" {
+		program, err = os.Executable()
+	}
+	absolute := func(path string) string {
+		if err == nil {
+			path, err = filepath.Abs(path)
+		}
+		return path
+	}
+	words = []string{absolute(program), "connect"}
+	if conn.Local() {
+		words = append(words, "--state", absolute(filepath.Dir(conn.Where())))
+	} else {
+		words = append(words, "--context", conn.ContextName())
+	}
+	if a.Overlord != "" {
+		words = append(words, "--overlord", a.Overlord)
+	}
+	if opt.MapFile != "" {
+		words = append(words, "--map", absolute(opt.MapFile))
+	} else if way != WayUndecided {
+		words = append(words, fmt.Sprintf("--delegate=%t", opt.Delegate))
+	}
+	return words, err
+}
+
+// sshConfigText writes ssh_config(5). ssh gives the command to a shell, and the names come from the overlord.
+func sshConfigText(names, proxy []string) (string, error) {
+	for _, name := range names {
+		if _, err := call.ParseName(name); err != nil {
+			return "", fmt.Errorf("the overlord's list of machines: %w", err)
+		}
+	}
+	command := ""
+	for _, word := range proxy {
+		if strings.ContainsFunc(word, unicode.IsControl) {
+			return "", fmt.Errorf("%q has a control character, which ssh's configuration cannot hold", word)
+		}
+		if strings.ContainsFunc(word, func(r rune) bool {
+			return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("/._-=:,", r)
+		}) {
+			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+		command += strings.ReplaceAll(word, "%", "%%") + " "
+	}
+	var b strings.Builder
+	b.WriteString("# Written by dominion ssh-config. Dominion checks each machine's key, so ssh may accept a new host key.\n")
+	for some := range slices.Chunk(names, hostsPerLine) {
+		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n    StrictHostKeyChecking accept-new\n", strings.Join(some, " "), command)
+	}
+	return b.String(), nil
+}

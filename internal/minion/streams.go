@@ -1,0 +1,186 @@
+package minion
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/session"
+	"dominion/internal/stream"
+	"dominion/module"
+)
+
+const (
+	attachTime = 30 * time.Second // for the operator's program to connect
+	// streamQuietLimit replaces quietLimit while a stream is open, because a new session would cut it.
+	streamQuietLimit = 24 * time.Hour
+)
+
+var errNeedsStream = &call.Error{Code: call.Invalid, Detail: "this method needs a stream: use dominion shell, connect, forward or job replay"}
+
+// streams holds the calls that have a terminal or tunnel, or wait for their operator.
+type streams struct {
+	max         int
+	certificate func(overlord string) (*tls.Certificate, error) // the machine's own
+
+	mu   sync.Mutex
+	open map[*work]chan attachRequest
+}
+
+// attachRequest is an overlord's session.attach, handed to the call that waits for it.
+type attachRequest struct {
+	accept func() (*session.Duplex, error)
+	done   chan error // capacity 1; gets the error of accept
+}
+
+func (s *streams) add(w *work) (<-chan attachRequest, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.open) >= s.max {
+		return nil, call.Errorf(call.Busy, "this machine has reached its limit of %d terminals and tunnels (max_streams)", s.max)
+	}
+	if s.open == nil {
+		s.open = make(map[*work]chan attachRequest)
+	}
+	s.open[w] = make(chan attachRequest)
+	return s.open[w], nil
+}
+
+func (s *streams) remove(w *work) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.open, w)
+}
+
+func (s *streams) all() []*work {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Collect(maps.Keys(s.open))
+}
+
+// requestsOf returns the channel of a job that came by l, or nil.
+func (s *streams) requestsOf(l *link, job string) chan<- attachRequest {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for w, requests := range s.open {
+		if w.link == l && w.verdict.order.Job.String() == job {
+			return requests
+		}
+	}
+	return nil
+}
+
+// quietLimit returns how long the session with a renewed certificate waits for pending calls.
+func (s *streams) quietLimit() time.Duration {
+	if len(s.all()) > 0 {
+		return streamQuietLimit
+	}
+	return quietLimit
+}
+
+// serveStream implements stream.Server. The call has passed all checks of an order.
+func (a *Agent) serveStream(ctx context.Context, env *module.Env, to stream.Target) error {
+	w := a.workers.find(env.Job)
+	if w == nil || w.link == nil || env.Stdout == nil {
+		return errNeedsStream
+	}
+	cert, err := a.streams.certificate(w.overlord)
+	if err != nil {
+		return err
+	}
+	requests, err := a.streams.add(w)
+	if err != nil {
+		return err
+	}
+	defer a.streams.remove(w)
+	a.reviewStreams()
+	// Nobody can revoke a certificate that has expired.
+	ctx, cancel := context.WithTimeoutCause(ctx, w.verdict.cert.NotAfter.Add(call.Tolerance).Sub(a.now()), errors.New("the operator's certificate has expired"))
+	defer cancel()
+	carrier, err := awaitOperator(ctx, env.Stdout, requests)
+	if err != nil {
+		return err
+	}
+	ctx, stop := carrier.Context(ctx) // the endpoint may block the goroutine that reads the carrier
+	defer stop()
+	err = stream.Serve(ctx, carrier, env.Job, *cert, w.verdict.cert, to)
+	if e, ok := errors.AsType[*session.StreamError](carrier.Err()); ok && (errors.Is(err, stream.ErrCut) || errors.Is(err, e)) {
+		return call.Errorf(call.Failed, "the stream was cut: %s", e.Reason)
+	}
+	if err != nil { // the code of a lost session would say that the call never ran
+		return call.Errorf(call.Failed, "%s", call.DetailOf(err))
+	}
+	return nil
+}
+
+// awaitOperator tells the operator's program by live output that it can connect, and waits for it.
+func awaitOperator(ctx context.Context, live io.Writer, requests <-chan attachRequest) (*session.Duplex, error) {
+	_, _ = io.WriteString(live, "waiting for the operator's stream\n") // live output never fails
+	late := time.NewTimer(attachTime)
+	defer late.Stop()
+	select {
+	case r := <-requests:
+		carrier, err := r.accept()
+		if r.done <- err; err != nil {
+			return nil, call.Errorf(call.Failed, "%s", call.DetailOf(err))
+		}
+		return carrier, nil
+	case <-late.C:
+		return nil, call.Errorf(call.Failed, "no stream came within %s; use dominion shell, connect, forward or job replay", attachTime)
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// attach answers session.attach. The stream is for a call on this machine, or for a machine below its
+// overlord.
+func (l *link) attach(id uint64, c *fleetpb.Call) error {
+	var in session.AttachArgs
+	if err := decodeArgs(c.Args, &in); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(l.ctx, attachTime)
+	defer cancel()
+	accept := func() (*session.Duplex, error) { return l.session.AcceptAttach(ctx, id, in.Window) }
+	requests := l.agent.streams.requestsOf(l, in.Job)
+	if requests != nil {
+		r := attachRequest{accept: accept, done: make(chan error, 1)}
+		select {
+		case requests <- r:
+			return <-r.done
+		case <-l.session.Done():
+		case <-ctx.Done():
+		}
+	}
+	return call.Errorf(call.Denied, "no call of that job waits for a stream on this machine")
+}
+
+// reviewStreams ends the streams that may not go on. Other calls finish once they have started, but a
+// stream lets its operator do new things.
+func (a *Agent) reviewStreams() {
+	for _, w := range a.streams.all() {
+		if err := a.streamForbidden(w.verdict); err != nil {
+			a.workers.withdraw(w, err)
+		}
+	}
+}
+
+func (a *Agent) streamForbidden(d verdict) error {
+	a.mu.Lock()
+	leaving := a.leaving
+	a.mu.Unlock()
+	if leaving {
+		return call.Errorf(call.Cancelled, "this machine's agent shuts down")
+	}
+	if reason, revoked := a.verifier.revocations().Revoked(d.cert); revoked {
+		return call.Errorf(call.Revoked, "the certificate of operator/%s was revoked: %s", d.operator, reason)
+	}
+	return a.verifier.allowed(d.operator, d.order.Method)
+}

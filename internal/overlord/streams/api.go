@@ -1,0 +1,89 @@
+package streams
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+
+	"dominion/api/apierr"
+	"dominion/call"
+	"dominion/internal/job"
+	"dominion/internal/overlord/access"
+	"dominion/internal/overlord/caller"
+	"dominion/internal/session"
+	"dominion/internal/stream"
+)
+
+// maxQuestion limits a request for a proof of enrolment, in bytes. It has up to 64 checkpoints.
+const maxQuestion = 256 << 10
+
+// Handler returns the HTTP routes of streams. The caller must put them behind operator authentication.
+func (sv *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	handle := func(pattern string, f func(http.ResponseWriter, *http.Request, route) error) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			operator := caller.From(r.Context()).Name
+			rt, err := sv.routeOf(r.PathValue("job"), func(p *job.Plan) bool { return !p.Part && p.Operator == operator })
+			if err == nil {
+				err = f(w, r, rt)
+			}
+			if err != nil {
+				sv.refuse(w, err)
+			}
+		})
+	}
+	handle("GET "+stream.Path+"{job}", sv.serveStream)
+	handle("POST "+stream.Path+"{job}/enrolment", sv.serveEnrolment)
+	return mux
+}
+
+func (sv *Service) refuse(w http.ResponseWriter, err error) {
+	e, internal := apierr.ToPeer(err)
+	if internal {
+		sv.Log.Error("request for a stream failed", "error", err)
+	}
+	answer(w, http.StatusConflict, map[string]any{"code": uint32(call.CodeOf(err)), "detail": e.Message()})
+}
+
+func answer(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client has left
+}
+
+// serveStream takes the connection over from HTTP, and carries the stream on it.
+func (sv *Service) serveStream(w http.ResponseWriter, r *http.Request, rt route) error {
+	if r.ProtoMajor != 1 || r.Header.Get("Upgrade") != stream.Protocol {
+		return call.Errorf(call.Invalid, "a stream needs HTTP/1.1 with the header Upgrade: %s", stream.Protocol)
+	}
+	below, err := sv.attach(r.Context(), rt, int(sv.Config.Streams.Window))
+	if err != nil {
+		return err
+	}
+	conn, _, err := http.NewResponseController(w).Hijack()
+	if err != nil {
+		sv.detach(rt, below, errOperatorGone)
+		return err
+	}
+	// After an error, the relay's first read fails too.
+	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+stream.Protocol+"\r\n\r\n")
+	sv.relay(r.Context(), rt, session.Batched(conn), below)
+	return nil
+}
+
+func (sv *Service) serveEnrolment(w http.ResponseWriter, r *http.Request, rt route) error {
+	var in session.EnrolmentArgs
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxQuestion)).Decode(&in); err != nil {
+		return call.Errorf(call.Invalid, "the request: %v", err)
+	}
+	done, err := access.RequestFrom(r.Context()).Acquire(r.Context())
+	if err != nil {
+		return err
+	}
+	out, err := sv.enrolment(r.Context(), rt, in)
+	done()
+	if err == nil {
+		answer(w, http.StatusOK, out)
+	}
+	return err
+}

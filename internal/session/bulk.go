@@ -1,0 +1,76 @@
+package session
+
+import (
+	"bufio"
+	"crypto/tls"
+	"net"
+	"slices"
+	"sync"
+
+	"dominion/internal/batch"
+)
+
+// A session that has a Duplex reads and writes many TLS records with one system call. Other sessions have
+// no buffers for that.
+
+// Batched returns a connection from Listener.HTTP as a batch.TLS, and any other unchanged. Nobody else may
+// use conn any more.
+func Batched(conn net.Conn) net.Conn {
+	t, ok := conn.(*tls.Conn)
+	if !ok {
+		return conn
+	}
+	w, ok := t.NetConn().(*wire)
+	if !ok {
+		return conn
+	}
+	below := &batch.Conn{Conn: w.Conn}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.Conn = below
+	return batch.TLS{Conn: t, Below: below}
+}
+
+// readAhead reads through a buffer while the session has a Duplex, and drops the buffer afterwards.
+func (w *wire) readAhead(p []byte) (int, error) {
+	switch wanted := w.duplexes.Load() > 0; {
+	case wanted && w.ahead == nil:
+		w.ahead = bufio.NewReaderSize(w.Conn, batch.Size)
+	case !wanted && (w.ahead == nil || w.ahead.Buffered() == 0):
+		w.ahead = nil
+		return w.Conn.Read(p)
+	}
+	return w.ahead.Read(p)
+}
+
+var heldPool = sync.Pool{New: func() any { return new([]byte) }}
+
+// writeData sends p as DATA frames with one write. The caller holds the wire's token for DATA. Frames of
+// other goroutines join the batch.
+func (s *Session) writeData(id uint64, p []byte) (err error) {
+	if len(p) <= dataChunk {
+		return s.write(TypeData, id, p)
+	}
+	w, held := s.wire, heldPool.Get().(*[]byte)
+	defer heldPool.Put(held)
+	w.mu.Lock()
+	*held, w.held = (*held)[:0], held
+	w.mu.Unlock()
+	for part := range slices.Chunk(p, dataChunk) {
+		if err = s.write(TypeData, id, part); err != nil {
+			break
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.releaseHeld()
+	return err
+}
+
+// releaseHeld writes the held bytes. The caller holds w.mu.
+func (w *wire) releaseHeld() {
+	if held := w.held; held != nil {
+		w.held = nil
+		_, _ = w.writeLocked(*held) // an error closes the connection, which ends the session
+	}
+}

@@ -1,0 +1,64 @@
+package stream
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"testing"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+// silent is an Endpoint whose output ends when it is closed.
+type silent struct{ closed chan struct{} }
+
+func (s silent) Read([]byte) (int, error) { <-s.closed; return 0, io.EOF }
+func (silent) Wait() byte                 { return 0 }
+func (silent) Input([]byte)               {}
+func (silent) EndInput()                  {}
+func (silent) Resize(Size)                {}
+func (s silent) Close()                   { close(s.closed) }
+
+// halfOpen is a carrier that still takes bytes after Close.
+type halfOpen struct{ net.Conn }
+
+func (h halfOpen) Close() error { return h.SetReadDeadline(time.Now()) }
+
+// An overlord must not get the machine to confirm the end of an output that was cut.
+func TestCutOutputHasNoEnd(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	root, err := pki.NewRoot(time.Now())
+	check(err)
+	trust, err := pki.NewTrust(root.Cert)
+	check(err)
+	key, err := pki.NewKey()
+	check(err)
+	leaf, err := root.Sign(pki.Template{Identity: pki.Identity{Role: pki.Overlord, Name: "dc1"}, PublicKey: key.Public()}, time.Now())
+	check(err)
+	cert, job := tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}, call.NewJobID(time.Now())
+
+	near, far := net.Pipe()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		defer far.Close()
+		_ = Serve(ctx, halfOpen{far}, job, cert, leaf, Target{Open: func(Size) (Endpoint, error) { return silent{make(chan struct{})}, nil }})
+	}()
+	o, _, err := Dial(t.Context(), near, job, cert, trust, "dc1")
+	check(err)
+	_, err = o.Start(Size{})
+	check(err)
+	cancel()
+	if _, err := io.ReadAll(o); !errors.Is(err, ErrCut) {
+		t.Errorf("the operator reads %v; want ErrCut", err)
+	}
+}

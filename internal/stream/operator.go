@@ -1,0 +1,88 @@
+package stream
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"time"
+
+	"dominion/call"
+	"dominion/internal/pki"
+)
+
+// Operator is the operator's end of a stream. One goroutine may call Read and Wait while others send.
+// Closing the carrier ends all of them.
+type Operator struct {
+	conn
+	rest  []byte // of the last DATA frame
+	ended bool   // the machine has sent END
+}
+
+// Dial makes the handshake with a machine, and returns the machine's certificate. The certificate is
+// valid and has the machine's name, but an overlord may have made it: check its key before you call Start.
+func Dial(ctx context.Context, rw io.ReadWriteCloser, job call.JobID, own tls.Certificate, trust *pki.Trust, machine string) (*Operator, *x509.Certificate, error) {
+	cfg := tlsConfig(job, own, func(cs tls.ConnectionState) error {
+		v, err := trust.Verify(cs.PeerCertificates, time.Now())
+		if err == nil && (v.Identity.Name != machine || v.Identity.Role == pki.Operator) { // a sub-overlord is a machine too
+			err = fmt.Errorf("%s answers in place of the machine %s", v.Identity, machine)
+		}
+		return err
+	})
+	o := new(Operator)
+	if err := o.handshake(ctx, tls.Client, rw, cfg); err != nil {
+		return nil, nil, err
+	}
+	return o, o.tls.ConnectionState().PeerCertificates[0], nil
+}
+
+// Start lets the machine carry out the order, and waits until it has begun. It reports whether the machine
+// records its output.
+func (o *Operator) Start(size Size) (recorded bool, err error) {
+	if err := o.send(frameStart, size.encode()); err != nil {
+		return false, err
+	}
+	body, err := o.expect(frameReady)
+	return err == nil && body[0] == 1, err
+}
+
+// Read returns the machine's output. It returns io.EOF only if the machine itself has ended the output.
+func (o *Operator) Read(p []byte) (int, error) {
+	for len(o.rest) == 0 {
+		if o.ended {
+			return 0, io.EOF
+		}
+		switch t, body, err := o.receive(); {
+		case err != nil:
+			return 0, err
+		case t == frameData:
+			o.rest = body
+		case t == frameEnd:
+			o.ended = true
+		default:
+			return 0, unexpected(t)
+		}
+	}
+	n := copy(p, o.rest)
+	o.rest = o.rest[n:]
+	return n, nil
+}
+
+// Wait returns the exit status. Call it once, after Read has returned io.EOF.
+func (o *Operator) Wait() (int, error) {
+	body, err := o.expect(frameExit)
+	if err != nil {
+		return 0, err
+	}
+	return int(body[0]), nil
+}
+
+// CloseWrite ends the input.
+func (o *Operator) CloseWrite() error { return o.send(frameEnd, nil) }
+
+// Resize changes the size of the terminal.
+func (o *Operator) Resize(size Size) error { return o.send(frameResize, size.encode()) }
+
+// Leave asks the machine to end the call. Without it, the call fails when the carrier closes.
+func (o *Operator) Leave() error { return o.send(frameLeave, nil) }
