@@ -66,6 +66,7 @@ func (a *App) runCmd() *cobra.Command {
 		flags jobFlags
 		how   orderFlags
 		f     runFlags
+		tty   ttyFlags
 	)
 	cmd := &cobra.Command{
 		Use:   "run TARGET -- COMMAND [ARGUMENT]...",
@@ -88,8 +89,11 @@ func (a *App) runCmd() *cobra.Command {
 		} else if n == 0 {
 			return Usagef("give a target before --")
 		}
+		if tty.on {
+			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, words)
+		}
 		if a.InTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
-			return Usagef("this gives no terminal, so %s would end at once; run commands with --shell -- 'a; b', or a file with dominion script", words[1])
+			return Usagef("this gives no terminal, so %s would end at once; use dominion shell or -t, run commands with --shell -- 'a; b', or a file with dominion script", words[1])
 		}
 		return a.run(ctx, cmd, &flags, &how, &f, words)
 	})
@@ -97,6 +101,7 @@ func (a *App) runCmd() *cobra.Command {
 		return fmt.Errorf("%w; write -- before the command", err)
 	})
 	f.register(cmd, &flags, &how)
+	tty.register(cmd)
 	cmd.Flags().BoolVar(&f.shell, "shell", false, "give COMMAND to /bin/sh")
 	return cmd
 }

@@ -1,9 +1,32 @@
 package cli
 
 import (
+	"errors"
+	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
+
+func TestEscapeReader(t *testing.T) {
+	for _, tt := range []struct {
+		typed, sent string
+		leaves      bool
+	}{
+		{"~.x", "", true},
+		{"ls\r~.", "ls\r", true},
+		{"cd ~.\r", "cd ~.\r", false},
+		{"~~.\r", "~.\r", false},
+		{"~/bin/x\r~\r~.", "~/bin/x\r~\r", true},
+	} {
+		for _, from := range []io.Reader{strings.NewReader(tt.typed), iotest.OneByteReader(strings.NewReader(tt.typed))} {
+			sent, err := io.ReadAll(&escapeReader{from: from})
+			if string(sent) != tt.sent || errors.Is(err, errEscaped) != tt.leaves {
+				t.Errorf("typing %q sends %q, %v; want %q, leaving: %t", tt.typed, sent, err, tt.sent, tt.leaves)
+			}
+		}
+	}
+}
 
 func TestParseForwarding(t *testing.T) {
 	for word, listen := range map[string]string{

@@ -13,6 +13,7 @@ import (
 	oldmodules "dominion/internal/func/funcd/modules"
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/site"
+	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
 	"dominion/internal/modules/tunnel"
 	"dominion/internal/stream"
@@ -52,7 +53,7 @@ func modules(p parts) []module.Module {
 	if err != nil {
 		panic(err) // a bug in the table of modules
 	}
-	streams := []module.Module{tunnel.Module(p.serve)}
+	streams := []module.Module{tunnel.Module(p.serve), terminal.Module(p.serve)}
 	return append(slices.Concat(Builtin, streams), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: []module.Method{

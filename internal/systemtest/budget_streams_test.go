@@ -5,6 +5,7 @@ package systemtest_test
 import (
 	"io"
 	"net"
+	"os/exec"
 	"testing"
 	"time"
 
@@ -99,4 +100,27 @@ func TestBudgetsForward(t *testing.T) {
 	transfer(t, forward, 8, 8)
 	close(over)
 	within(t, "an order meanwhile, against idle plus 10 ms, median", <-busy, idle+10*time.Millisecond)
+}
+
+// TestBudgetsKeystroke: a key's way from the command's input to a program on the machine, and back.
+func TestBudgetsKeystroke(t *testing.T) {
+	s := startSite(t, program.Today(t), 1)
+	cmd := exec.CommandContext(t.Context(), s.binary, "run", "-t", "m01", "--shell", "--", "stty raw -echo; printf x; exec cat")
+	cmd.Env = s.login("alice").env
+	in, _ := cmd.StdinPipe()
+	out, _ := cmd.StdoutPipe()
+	noError(t, cmd.Start())
+	t.Cleanup(func() { cmd.Wait() })
+	key := []byte{0}
+	out.Read(key)
+	var took []time.Duration
+	for range 500 {
+		began := time.Now()
+		in.Write(key)
+		_, err := out.Read(key)
+		noError(t, err)
+		took = append(took, time.Since(began))
+		time.Sleep(2 * time.Millisecond) // as between keys, all processes fall asleep
+	}
+	within(t, "a key and its echo, median of 500", median(took), time.Millisecond)
 }

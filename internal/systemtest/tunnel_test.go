@@ -163,6 +163,7 @@ func testTunnelRights(t *testing.T, binary string) {
 	s.minion("m01")
 	s.await(1)
 	alice, bob, remote := s.login("alice"), s.login("bob"), "m01:"+echoServer(t)
+	alice.run("shell", "m01").exits(255).tells("may not call terminal.open")
 	s.login("ci.only.tunnel.connect").run("connect", remote).exits(0).prints("hello")
 
 	hers, his := alice.hold(remote), bob.hold(remote)

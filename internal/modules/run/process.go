@@ -252,12 +252,7 @@ func (p *process) result(ctx context.Context, stopped bool) (*Result, error) {
 	if state == nil {
 		return r, fmt.Errorf("wait for %s: its status is lost", p.cmd.Path)
 	}
-	status := state.Sys().(syscall.WaitStatus)
-	r.Exit = status.ExitStatus()
-	if status.Signaled() {
-		r.Exit = 128 + int(status.Signal())
-		r.Signal = unix.SignalName(status.Signal())
-	}
+	r.Exit, r.Signal = exitOf(state)
 	switch {
 	case stopped:
 		return r, fmt.Errorf("stopped, %s: %w", r.how(), context.Cause(ctx))
@@ -265,4 +260,13 @@ func (p *process) result(ctx context.Context, stopped bool) (*Result, error) {
 		return r, &ExitError{Result: r}
 	}
 	return r, nil
+}
+
+// exitOf returns the exit status and the signal of a process that has ended, as in Result.
+func exitOf(state *os.ProcessState) (exit int, signal string) {
+	status := state.Sys().(syscall.WaitStatus)
+	if status.Signaled() {
+		return 128 + int(status.Signal()), unix.SignalName(status.Signal())
+	}
+	return status.ExitStatus(), ""
 }

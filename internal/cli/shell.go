@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"dominion/call"
+	"dominion/internal/lazyregexp"
+	"dominion/internal/stream"
+)
+
+// exitNoTerminal is the exit status for a terminal that did not open or was cut, as with ssh. The lower
+// ones belong to the program on the machine.
+const exitNoTerminal = 255
+
+func (a *App) shellCmd() *cobra.Command {
+	var (
+		flags streamFlags
+		f     runFlags
+	)
+	cmd := &cobra.Command{
+		Use: "shell MACHINE", Short: "Open a login shell on a machine",
+		Long: `Shell opens a login shell on MACHINE, as the agent's user unless you give --user. The
+machine needs no sshd and no open port, and the overlord cannot read the terminal.
+
+Type exit to leave. If the terminal hangs, type Enter, then ~ and a dot. A lost
+connection ends the shell; run tmux there for work that must go on.
+
+The exit status is the shell's, or 255 if the terminal did not open or was cut. The
+policy must allow the method terminal.open. For a single program, use dominion run -t.`,
+		Example: `  dominion shell web1
+
+  # as another user, with a reason for the audit log
+  dominion shell db1 --user postgres --comment 'ticket 123'
+
+  # a machine below a sub-overlord
+  dominion shell web7 --delegate`,
+		Args: func(cmd *cobra.Command, words []string) error {
+			if len(words) > 1 {
+				return errors.New("give only a machine; for a program use: dominion run -t MACHINE -- COMMAND")
+			}
+			return Args(1, 1, "a machine")(cmd, words)
+		},
+		ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.RawAction(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		machine, err := parseMachine(words[0])
+		if err != nil {
+			return err
+		}
+		o, err := flags.order(cmd, machine, stream.MethodTerminal)
+		if err != nil {
+			return err
+		}
+		return a.terminal(ctx, cmd, o, f, nil)
+	})
+	flags.register(cmd)
+	fl := cmd.Flags()
+	fl.StringVar(&f.user, "user", "", "log in as `USER`")
+	fl.StringVar(&f.dir, "dir", "", "start in `DIRECTORY` (default: the user's home)")
+	fl.StringArrayVar(&f.env, "env", nil, "set an environment variable, `KEY=VALUE`, or KEY to pass yours on; may be repeated")
+	return cmd
+}
+
+// ttyFlags are the flags of dominion run -t.
+type ttyFlags struct{ on bool }
+
+func (f *ttyFlags) register(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&f.on, "tty", "t", false, "run COMMAND on a terminal of a single machine, and end with its exit status")
+}
+
+// ttyCompatible lists the flags of dominion run that go with -t.
+const ttyCompatible = "tty shell dir user env timeout comment private delegate map exclude limit where hosts-from rerun sample seed state overlord context output"
+
+// runOnTerminal is dominion run -t.
+func (a *App) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how *orderFlags, f *runFlags, words []string) error {
+	var err error
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if !slices.Contains(strings.Fields(ttyCompatible), flag.Name) {
+			err = Usagef("-t opens a terminal on one machine, now; leave out --%s", flag.Name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	o := streamOrder{target: words[0], method: stream.MethodTerminal}
+	if o.opt, err = flags.options(cmd); err == nil {
+		err = how.set(cmd, &o.opt)
+	}
+	if err != nil {
+		return err
+	}
+	o.way = how.way
+	argv := words[1:]
+	if f.shell {
+		argv = []string{"/bin/sh", "-c", strings.Join(argv, " ")}
+	}
+	return a.terminal(ctx, cmd, o, *f, argv)
+}
+
+var termName = lazyregexp.New(`^[A-Za-z0-9._+-]{1,128}$`)
+
+// terminalArguments returns the arguments of terminal.open. It shares most of them with command.run.
+func (a *App) terminalArguments(f runFlags, argv []string) (map[string]any, error) {
+	f.shell = false
+	_, raw, err := f.arguments(nil, argv)
+	if err != nil {
+		return nil, err
+	}
+	var args map[string]any
+	if err := json.Unmarshal(raw, &args); err != nil {
+		return nil, err
+	}
+	if len(argv) == 0 {
+		delete(args, "argv")
+	}
+	if name := a.Getenv("TERM"); termName().MatchString(name) {
+		args["term"] = name
+	}
+	return args, nil
+}
+
+// terminal runs a program on a terminal of the machine. Without argv it is the login shell.
+func (a *App) terminal(ctx context.Context, cmd *cobra.Command, o streamOrder, f runFlags, argv []string) error {
+	if err := a.textOnly(cmd); err != nil {
+		return err
+	}
+	args, err := a.terminalArguments(f, argv)
+	if err != nil {
+		return err
+	}
+	status, err := a.runTerminal(ctx, cmd, o, args)
+	if err == nil && status != 0 {
+		return QuietExit(status)
+	}
+	if err == nil {
+		return nil
+	}
+	code, text := Verdict(Ran(err))
+	switch {
+	case call.CodeOf(err) == call.TooMany:
+		return Usagef("a terminal needs a single machine: %s", text)
+	case code == ExitUsage:
+		return err
+	}
+	return ExitWith(exitNoTerminal, text)
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"dominion/client"
+	"dominion/internal/await"
+)
+
+// eofEvery is the interval at which Ctrl-D is typed after the end of a piped input. Once is not enough: a
+// terminal forgets it when a program changes the terminal's mode.
+const eofEvery = 500 * time.Millisecond
+
+var errEscaped = errors.New("you have closed the terminal")
+
+// terminalSize returns the size of the user's terminal, or zeros.
+func (a *App) terminalSize() (columns, rows uint16) {
+	for _, f := range []*os.File{a.Stdin, os.Stdout} {
+		if w, h, err := term.GetSize(int(f.Fd())); err == nil {
+			return uint16(w), uint16(h)
+		}
+	}
+	return 0, 0
+}
+
+// runTerminal joins the user's terminal to one on the machine, and returns the program's exit status.
+func (a *App) runTerminal(ctx context.Context, cmd *cobra.Command, o streamOrder, args any) (int, error) {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // so that the terminal is restored
+	defer stop()
+	defer surviveBrokenPipes()()
+	resized := make(chan os.Signal, 1)
+	signal.Notify(resized, syscall.SIGWINCH)
+	defer signal.Stop(resized)
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer conn.Close()
+	columns, rows := a.terminalSize()
+	s, err := a.openStream(ctx, cmd, conn, o, args, columns, rows)
+	if err != nil {
+		return 0, err
+	}
+	defer s.Close()
+	if a.InTerm {
+		before, err := term.MakeRaw(int(a.Stdin.Fd()))
+		if err != nil {
+			return 0, fmt.Errorf("prepare the terminal: %w", err)
+		}
+		defer term.Restore(int(a.Stdin.Fd()), before) //nolint:errcheck // it fails only if the terminal is gone
+	}
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	context.AfterFunc(ctx, func() { s.Close() })
+	go func() { end(a.sendKeys(ctx, s)) }() // it may be blocked on standard input until the program ends
+	go a.sendSizes(ctx, s, resized)
+	status := 0
+	if _, err = io.Copy(flushWriter{a}, s); err == nil {
+		status, err = s.Wait()
+	}
+	if err != nil && a.OutTerm {
+		_ = a.Write([]byte("\r\n")) // the message needs a line of its own
+		_ = a.Flush()
+	}
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return status, err
+}
+
+func (a *App) sendSizes(ctx context.Context, s *client.Stream, resized <-chan os.Signal) {
+	for {
+		select {
+		case <-resized:
+			if columns, rows := a.terminalSize(); columns > 0 {
+				_ = s.Resize(columns, rows) // the stream's reader reports errors
+			}
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// sendKeys sends standard input until ctx ends or the user types the escape.
+func (a *App) sendKeys(ctx context.Context, s *client.Stream) error {
+	var in io.Reader = a.Stdin
+	if a.InTerm {
+		in = &escapeReader{from: a.Stdin}
+	}
+	if err := copyInput(s, in); err != nil {
+		return err
+	}
+	for range await.Ticks(ctx, eofEvery) {
+		_, _ = s.Write([]byte{'\x04'}) // the stream's reader reports errors
+	}
+	return nil
+}
+
+// escapeReader passes keys on, and returns errEscaped for "~." at the start of a line. "~~" there is one
+// tilde.
+type escapeReader struct {
+	from    io.Reader
+	midLine bool
+	tilde   bool // a tilde at the start of a line is held back
+}
+
+// Read needs room for two bytes in p, because a tilde that was held back may come with the next key.
+func (e *escapeReader) Read(p []byte) (int, error) {
+	n, err := e.from.Read(p[1:])
+	out := p[:0]
+	for _, key := range p[1 : 1+n] {
+		switch {
+		case e.tilde && key == '.':
+			return len(out), errEscaped
+		case e.tilde && key != '~':
+			out = append(out, '~')
+		case !e.tilde && !e.midLine && key == '~':
+			e.tilde = true
+			continue
+		}
+		out = append(out, key)
+		e.tilde, e.midLine = false, key != '\r' && key != '\n'
+	}
+	return len(out), err
+}

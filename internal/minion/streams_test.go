@@ -1,0 +1,133 @@
+package minion
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/api/fleetpb"
+	"dominion/call"
+	"dominion/internal/fleettest/wait"
+	"dominion/internal/pki"
+	"dominion/internal/policy"
+	"dominion/internal/session"
+	"dominion/internal/stream"
+	"dominion/module"
+)
+
+// terminalTest is an agent behind an overlord that checks nothing and cuts nothing.
+type terminalTest struct {
+	t     *testing.T
+	f     *fleet
+	agent *Agent
+	peer  *peer
+	mark  string // the terminal's program creates this file
+}
+
+func newTerminalTest(t *testing.T) *terminalTest {
+	x := &terminalTest{t: t, f: newFleet(t), mark: filepath.Join(t.TempDir(), "ran")}
+	serve := func(ctx context.Context, env *module.Env, to stream.Target) error {
+		return x.agent.serveStream(ctx, env, to)
+	}
+	x.agent = newAgent(t, x.f, func(opt *Options) { opt.Table = must[*module.Table](t)(module.NewTable(modules(parts{serve: serve}))) })
+	cert := x.f.minion(t, "web1")
+	x.agent.streams.max = 1
+	x.agent.streams.certificate = func(string) (*tls.Certificate, error) { return &cert, nil }
+	x.peer = attach(t, x.agent, newOverlord(t, x.f).listen())
+	return x
+}
+
+func (x *terminalTest) order(d draft) *fleetpb.Call {
+	args := must[[]byte](x.t)(json.Marshal(map[string]any{"argv": []string{"sh", "-c", `: >"$0"; echo ready; exec cat`, x.mark}}))
+	d.method, d.args, d.stream = stream.MethodTerminal, string(args), true
+	return x.f.call(x.t, d)
+}
+
+// open sends alice's order, and attaches with a key and for a job of the test's choice; zero: the order's.
+func (x *terminalTest) open(key operatorKey, claimed call.JobID) (*pending, *stream.Operator, error) {
+	t, job := x.t, call.NewJobID(time.Now())
+	c := x.peer.start(x.order(draft{job: job}))
+	wait.Until(t, "the call waits for its stream", func() bool { return len(x.agent.streams.all()) == 1 })
+	carrier := must[*session.Duplex](t)(x.peer.s.Attach(t.Context(), session.AttachArgs{Job: job.String(), Window: session.MaxWindow}))
+	t.Cleanup(func() { carrier.Close() })
+	if claimed.IsZero() {
+		claimed = job
+	}
+	o, _, err := stream.Dial(t.Context(), carrier, claimed, tls.Certificate{Certificate: [][]byte{key.cert.Raw}, PrivateKey: key.key}, x.f.trust, "web1")
+	if err == nil {
+		_, err = o.Start(stream.Size{})
+	}
+	return c, o, err
+}
+
+func (x *terminalTest) revoke(key operatorKey) {
+	list := must[[]byte](x.t)(pki.SignRevocations(x.f.root, pki.NewRevocations().Add(time.Now(), pki.Revoke(key.cert, "left"))))
+	must[uint64](x.t)(x.agent.takeRevocations(list))
+}
+
+func TestTerminalRefused(t *testing.T) {
+	t.Parallel()
+	x := newTerminalTest(t)
+	for _, tt := range []struct {
+		name, says string
+		key        operatorKey
+		job        call.JobID
+	}{
+		{name: "another operator's key", key: x.f.operator(t, "bob"), says: "not the one that signed the order"},
+		{name: "another key of the same operator", key: x.f.operator(t, "alice"), says: "not the one that signed the order"},
+		{name: "her certificate without her key", key: operatorKey{x.f.operator(t, "bob").key, x.f.alice.cert}, says: "signature"},
+		{name: "her stream of another order", key: x.f.alice, job: call.NewJobID(time.Now()), says: "application protocol"},
+	} {
+		c, _, err := x.open(tt.key, tt.job)
+		if r := c.wait(); err == nil || call.Code(r.Code) != call.Failed || !strings.Contains(r.Detail, tt.says) {
+			t.Errorf("%s: the operator sees %v, and the result is %v; want a refusal with %q", tt.name, err, r, tt.says)
+		}
+	}
+	wantCode(t, x.peer.do(x.order(draft{issued: time.Now().Add(-2 * time.Hour)})), call.Expired)
+	without := x.order(draft{})
+	without.Stream = false
+	wantCode(t, x.peer.do(without), call.Invalid)
+	x.revoke(x.f.alice)
+	wantCode(t, x.peer.do(x.order(draft{})), call.Revoked)
+	if _, err := x.peer.s.Attach(t.Context(), session.AttachArgs{Job: call.NewJobID(time.Now()).String()}); call.CodeOf(err) != call.Denied {
+		t.Errorf("a stream without an order: %v; want it denied", err)
+	}
+	if _, err := os.Stat(x.mark); err == nil {
+		t.Error("the program ran")
+	}
+}
+
+// The machine itself ends an open terminal, whatever the overlord does.
+func TestTerminalEnded(t *testing.T) {
+	t.Parallel()
+	for code, end := range map[call.Code]func(*terminalTest){
+		call.Revoked: func(x *terminalTest) { x.revoke(x.f.alice) },
+		call.Denied: func(x *terminalTest) {
+			x.agent.SetPolicy(must[*policy.Policy](x.t)(policy.Parse([]byte(`[{operators: alice, methods: "tunnel.*", targets: "*"}]`))))
+		},
+		call.Cancelled: func(x *terminalTest) { x.agent.Drain(x.t.Context()) },
+	} {
+		t.Run(code.String(), func(t *testing.T) {
+			t.Parallel()
+			x := newTerminalTest(t)
+			c, o, err := x.open(x.f.alice, call.JobID{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			must[int](t)(io.ReadFull(o, make([]byte, len("ready"))))
+			wantCode(t, x.peer.do(x.order(draft{})), call.Busy)
+			end(x)
+			r := c.wait()
+			wantCode(t, r, code)
+			if !strings.Contains(string(r.Output), "SIGHUP") {
+				t.Errorf("output = %s; want the program ended by SIGHUP", r.Output)
+			}
+		})
+	}
+}
