@@ -26,7 +26,7 @@ beginning or end, at least 6 characters, to tell it from other recent jobs.`,
   dominion job results 0c52a1 -o jsonl
   dominion job cancel 0c52a1
   dominion job rerun 0c52a1`,
-		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd())
+		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd(), a.jobReplayCmd())
 }
 
 // jobRow is the JSON form of a job in a list.

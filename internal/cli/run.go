@@ -89,8 +89,8 @@ func (a *App) runCmd() *cobra.Command {
 		} else if n == 0 {
 			return Usagef("give a target before --")
 		}
-		if tty.on {
-			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, words)
+		if tty.on || tty.record {
+			return a.runOnTerminal(ctx, cmd, &flags, &how, &f, tty, words)
 		}
 		if a.InTerm && len(words) == 2 && f.stdin == "" && slices.Contains([]string{"sh", "bash", "dash", "zsh", "ksh", "fish"}, path.Base(words[1])) {
 			return Usagef("this gives no terminal, so %s would end at once; use dominion shell or -t, run commands with --shell -- 'a; b', or a file with dominion script", words[1])

@@ -19,10 +19,13 @@ import (
 // ones belong to the program on the machine.
 const exitNoTerminal = 255
 
+const recordHelp = "record the output on the machine, for dominion job replay"
+
 func (a *App) shellCmd() *cobra.Command {
 	var (
-		flags streamFlags
-		f     runFlags
+		flags  streamFlags
+		f      runFlags
+		record bool
 	)
 	cmd := &cobra.Command{
 		Use: "shell MACHINE", Short: "Open a login shell on a machine",
@@ -36,8 +39,8 @@ The exit status is the shell's, or 255 if the terminal did not open or was cut. 
 policy must allow the method terminal.open. For a single program, use dominion run -t.`,
 		Example: `  dominion shell web1
 
-  # as another user, with a reason for the audit log
-  dominion shell db1 --user postgres --comment 'ticket 123'
+  # as another user, recorded, with a reason for the audit log
+  dominion shell db1 --user postgres --record --comment 'ticket 123'
 
   # a machine below a sub-overlord
   dominion shell web7 --delegate`,
@@ -58,28 +61,33 @@ policy must allow the method terminal.open. For a single program, use dominion r
 		if err != nil {
 			return err
 		}
-		return a.terminal(ctx, cmd, o, f, nil)
+		return a.terminal(ctx, cmd, o, f, nil, record)
 	})
 	flags.register(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.user, "user", "", "log in as `USER`")
 	fl.StringVar(&f.dir, "dir", "", "start in `DIRECTORY` (default: the user's home)")
 	fl.StringArrayVar(&f.env, "env", nil, "set an environment variable, `KEY=VALUE`, or KEY to pass yours on; may be repeated")
+	fl.BoolVar(&record, "record", false, recordHelp)
 	return cmd
 }
 
 // ttyFlags are the flags of dominion run -t.
-type ttyFlags struct{ on bool }
+type ttyFlags struct{ on, record bool }
 
 func (f *ttyFlags) register(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&f.on, "tty", "t", false, "run COMMAND on a terminal of a single machine, and end with its exit status")
+	cmd.Flags().BoolVar(&f.record, "record", false, "with -t: "+recordHelp)
 }
 
 // ttyCompatible lists the flags of dominion run that go with -t.
-const ttyCompatible = "tty shell dir user env timeout comment private delegate map exclude limit where hosts-from rerun sample seed state overlord context output"
+const ttyCompatible = "tty record shell dir user env timeout comment private delegate map exclude limit where hosts-from rerun sample seed state overlord context output"
 
 // runOnTerminal is dominion run -t.
-func (a *App) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how *orderFlags, f *runFlags, words []string) error {
+func (a *App) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how *orderFlags, f *runFlags, tty ttyFlags, words []string) error {
+	if !tty.on {
+		return Usagef("--record is for a terminal; add -t")
+	}
 	var err error
 	cmd.Flags().Visit(func(flag *pflag.Flag) {
 		if !slices.Contains(strings.Fields(ttyCompatible), flag.Name) {
@@ -101,13 +109,13 @@ func (a *App) runOnTerminal(ctx context.Context, cmd *cobra.Command, flags *jobF
 	if f.shell {
 		argv = []string{"/bin/sh", "-c", strings.Join(argv, " ")}
 	}
-	return a.terminal(ctx, cmd, o, *f, argv)
+	return a.terminal(ctx, cmd, o, *f, argv, tty.record)
 }
 
 var termName = lazyregexp.New(`^[A-Za-z0-9._+-]{1,128}$`)
 
 // terminalArguments returns the arguments of terminal.open. It shares most of them with command.run.
-func (a *App) terminalArguments(f runFlags, argv []string) (map[string]any, error) {
+func (a *App) terminalArguments(f runFlags, argv []string, record bool) (map[string]any, error) {
 	f.shell = false
 	_, raw, err := f.arguments(nil, argv)
 	if err != nil {
@@ -123,15 +131,18 @@ func (a *App) terminalArguments(f runFlags, argv []string) (map[string]any, erro
 	if name := a.Getenv("TERM"); termName().MatchString(name) {
 		args["term"] = name
 	}
+	if record {
+		args["record"] = true
+	}
 	return args, nil
 }
 
 // terminal runs a program on a terminal of the machine. Without argv it is the login shell.
-func (a *App) terminal(ctx context.Context, cmd *cobra.Command, o streamOrder, f runFlags, argv []string) error {
+func (a *App) terminal(ctx context.Context, cmd *cobra.Command, o streamOrder, f runFlags, argv []string, record bool) error {
 	if err := a.textOnly(cmd); err != nil {
 		return err
 	}
-	args, err := a.terminalArguments(f, argv)
+	args, err := a.terminalArguments(f, argv, record)
 	if err != nil {
 		return err
 	}

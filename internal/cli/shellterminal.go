@@ -52,6 +52,9 @@ func (a *App) runTerminal(ctx context.Context, cmd *cobra.Command, o streamOrder
 		return 0, err
 	}
 	defer s.Close()
+	if s.Recorded {
+		a.Note("%s: %s records this terminal; to see it: dominion job replay %s", cmd.CommandPath(), s.Machine, s.Job)
+	}
 	if a.InTerm {
 		before, err := term.MakeRaw(int(a.Stdin.Fd()))
 		if err != nil {

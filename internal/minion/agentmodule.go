@@ -41,7 +41,8 @@ type parts struct {
 	table  func() *module.Table
 	facts  func() []funcd.Fact
 
-	serve stream.Server
+	serve      stream.Server
+	recordings *terminal.Recordings
 }
 
 func modules(p parts) []module.Module {
@@ -53,7 +54,7 @@ func modules(p parts) []module.Module {
 	if err != nil {
 		panic(err) // a bug in the table of modules
 	}
-	streams := []module.Module{tunnel.Module(p.serve), terminal.Module(p.serve)}
+	streams := []module.Module{tunnel.Module(p.serve), terminal.Module(p.serve, p.recordings)}
 	return append(slices.Concat(Builtin, streams), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: []module.Method{

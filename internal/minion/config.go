@@ -71,6 +71,8 @@ type Config struct {
 	// Limit of open terminals and tunnels, up to `max_running`. Each counts as a running call.
 	// Default: half of `max_running`. Example: `4`.
 	MaxStreams int `yaml:"max_streams"`
+	// Recordings of terminals. See docs/shell.md.
+	Terminal Terminal `yaml:"terminal"`
 
 	// Absolute path of your own modules. Only root and the agent's user may have write access to it and its
 	// parents. See docs/writing-modules.md.
@@ -185,6 +187,7 @@ type settings struct {
 	running       int
 	queued        int
 	streams       int
+	terminal      Terminal
 	modulesDir    string
 	modulesPush   bool
 	modulesMemory uint64 // bytes

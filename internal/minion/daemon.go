@@ -28,6 +28,7 @@ import (
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/run"
 	"dominion/internal/modules/site"
+	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
@@ -59,6 +60,8 @@ type daemon struct {
 	clock   *session.Clock
 	wake    chan struct{} // capacity 1: a session has begun, so a renewal can be tried
 	refused atomic.Uint64 // incoming handshakes in which the peer rejected our certificate
+
+	recordings *terminal.Recordings
 
 	track    *track.Tracker
 	site     *site.Set         // the site's own modules
@@ -152,6 +155,7 @@ func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checksDir,
 		table: func() *module.Table { return d.agent.verifier.table() }, facts: func() []funcd.Fact { return d.agent.funcFacts() },
+		recordings: d.recordings,
 		serve: func(ctx context.Context, env *module.Env, to stream.Target) error {
 			return d.agent.serveStream(ctx, env, to)
 		},
@@ -161,6 +165,7 @@ func (d *daemon) modules() []module.Module {
 func (d *daemon) makeAgent(pol *policy.Policy) error {
 	d.openSite()
 	d.track = track.New(d.dir)
+	d.recordings = terminal.NewRecordings(d.dir, d.cfg.terminal.settings(), d.cfg.now, d.log)
 	table, err := module.NewTable(d.modules())
 	if err != nil {
 		return fmt.Errorf("make table of modules: %w", err)
@@ -356,6 +361,7 @@ func (d *daemon) startStates(ctx context.Context, g *errgroup.Group) {
 	g.Go(d.siteModules(ctx))
 	d.agent.schedule.load()
 	g.Go(func() error { d.agent.schedule.run(ctx); return nil })
+	g.Go(func() error { d.recordings.Run(ctx); return nil })
 	d.reserveRoom()
 	g.Go(func() error {
 		for await.Sleep(ctx, roomEvery) == nil {

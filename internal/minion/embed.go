@@ -38,6 +38,7 @@ type Embed struct {
 	Events        Feed             // of the machines below; nil: none are passed up
 	Fleet         oldmodules.Fleet // for methods with Func's shapes; nil: no machines below
 	Confd         Confd            // as in Config
+	Terminal      Terminal         // as in Config
 	ModulesDir    string           // as in Config, like the next two
 	ModulesPush   bool
 	ModulesMemory int
@@ -57,7 +58,7 @@ type Embedded struct {
 // NewEmbedded opens the agent's state. It has no session until Run.
 func NewEmbedded(e Embed) (*Embedded, error) {
 	c := Config{
-		Name: e.Name, State: e.State, Overlords: e.Addresses, Confd: e.Confd, Version: e.Version,
+		Name: e.Name, State: e.State, Overlords: e.Addresses, Confd: e.Confd, Terminal: e.Terminal, Version: e.Version,
 		ModulesDir: e.ModulesDir, ModulesPush: e.ModulesPush, ModulesMemory: e.ModulesMemory,
 	}
 	s, err := c.check()

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -29,6 +30,7 @@ func TestFleetTerminals(t *testing.T) {
 	binary := program.Today(t)
 	for name, test := range map[string]func(*testing.T, string){
 		"Shell": testShell, "RunOnTerminal": testRunOnTerminal, "Programs": testTerminalPrograms, "Fifty": testFiftyTerminals,
+		"Recording": testRecording,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -176,9 +178,11 @@ func testTerminalPrograms(t *testing.T, binary string) {
 	sh.types(tmux + "new 'echo inside$((1+1)); read x'\r").shows("inside2").types("\x02").types("c").shows("1:").types("\r~.").exits(255)
 	s.root.loginShell().types(tmux + "attach -t :0\r").shows("inside2").types("\x02d").shows("detached")
 
-	sudo := s.root.onTerminal("shell", "m01", "--user", "termtest").shows("$ ").types("sudo id\r").shows("password for termtest")
+	sudo := s.root.onTerminal("shell", "m01", "--user", "termtest", "--record").shows("$ ").types("sudo id\r").shows("password for termtest")
 	sudo.types("sesame\r").shows("uid=0(root)").shows("$ ").types("exit\r").exits(0)
-
+	if c := s.root.run("job", "replay", recordedJob(sudo.Screen())).exits(0).prints("uid=0(root)"); strings.Contains(c.out.String(), "sesame") {
+		t.Error("the recording has the password")
+	}
 }
 
 func testFiftyTerminals(t *testing.T, binary string) {
@@ -201,4 +205,51 @@ func testFiftyTerminals(t *testing.T, binary string) {
 			t.Fatal("a terminal that was cut ends as if in order")
 		}
 	}
+}
+
+// recordedJob finds the job's id in the note about a recording.
+func recordedJob(told string) string {
+	return regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f-]{27}`).FindString(told)
+}
+
+func testRecording(t *testing.T, binary string) {
+	s := startSite(t, binary, 1)
+	s.minion("m02", "--config", s.write("always.yaml", "terminal: {record: always, keep_size: 40K}"))
+	s.minion("m03", "--config", s.write("never.yaml", "terminal: {record: never}"))
+	s.await(3)
+	term := s.root.onTerminal("run", "-t", "m02", "--shell", "--", `stty -echo; echo ready; read x; printf '\033[1mgrüße%s\033]52;c;eA==\a\n' ${#x}`)
+	term.shows("m02 records this terminal").shows("ready").types("sesame\r").exits(0)
+	job := recordedJob(term.Screen())
+	s.root.run("job", "replay", job).exits(0).prints("ready\r\n\x1b[1mgrüße6\r\n")
+	s.root.onTerminal("job", "replay", job, "--speed", "10").shows("grüße6\r").exits(0)
+	s.root.run("job", "replay", job, "--to", "saved.cast").exits(0).silent()
+	saved, err := os.ReadFile(filepath.Join(s.dir, "saved.cast"))
+	noError(t, err)
+	if !strings.HasPrefix(string(saved), `{"version":2,"width":60,"height":25,`) || strings.Contains(string(saved), "sesame") {
+		t.Errorf("the recording lacks its header, or has the keys that were typed:\n%s", saved)
+	}
+	s.root.run("job", "results", job, "-o", "json").exits(0).prints(fmt.Sprintf("%x", sha256.Sum256(saved)), "size_bytes", "started", "ended")
+	if _, err := exec.LookPath("asciinema"); err == nil && night.On() {
+		player := *s.root
+		player.binary = "asciinema"
+		player.onTerminal("play", "saved.cast").shows("grüße6")
+	}
+
+	file := filepath.Join(s.dir, "m02", "recordings", job+".cast")
+	noError(t, os.WriteFile(file, []byte(strings.Replace(string(saved), "ready", "reedy", 1)), 0o600))
+	s.root.run("job", "replay", job).exits(1).silent().tells("was changed")
+	noError(t, os.Remove(file))
+	s.root.run("job", "replay", job, "--to", "saved.cast").exits(1).tells("has no recording")
+	if kept, _ := os.ReadFile(filepath.Join(s.dir, "saved.cast")); string(kept) != string(saved) {
+		t.Error("a replay that failed has changed the file of --to")
+	}
+	s.root.run("run", "-t", "m02", "--", "yes").exits(255).tells("keep_size")
+	s.root.run("shell", "m03", "--record").exits(255).tells("records no terminals")
+	s.root.run("run", "-t", "m01", "--", "true").exits(0)
+	var last []client.JobInfo
+	s.until("the job is closed", func() bool {
+		last, _ = s.conn.Jobs(t.Context(), client.JobFilter{Limit: 1})
+		return !last[0].Open()
+	})
+	s.root.run("job", "replay", last[0].ID.String()).exits(1).tells("was not recorded")
 }

@@ -15,33 +15,41 @@ import (
 
 // OpenIn is the input of open.
 type OpenIn struct {
-	Argv []string          `json:"argv" doc:"the program and its arguments; the user's login shell when left out" max:"8192"`
-	User string            `json:"user" doc:"user to run as, by name or number; the agent's when left out" max:"256"`
-	Dir  string            `json:"dir" doc:"working directory; when left out, the home for a login shell, else /" pattern:"/.*" max:"4095"`
-	Env  map[string]string `json:"env" doc:"environment variables, as for command.run" max:"1024" secret:"true"`
-	Term string            `json:"term" doc:"the value of TERM" default:"dumb" pattern:"[A-Za-z0-9._+-]+" max:"128"`
+	Argv   []string          `json:"argv" doc:"the program and its arguments; the user's login shell when left out" max:"8192"`
+	User   string            `json:"user" doc:"user to run as, by name or number; the agent's when left out" max:"256"`
+	Dir    string            `json:"dir" doc:"working directory; when left out, the home for a login shell, else /" pattern:"/.*" max:"4095"`
+	Env    map[string]string `json:"env" doc:"environment variables, as for command.run" max:"1024" secret:"true"`
+	Term   string            `json:"term" doc:"the value of TERM" default:"dumb" pattern:"[A-Za-z0-9._+-]+" max:"128"`
+	Record bool              `json:"record" doc:"record the output, unless the machine forbids it"`
 }
 
 // OpenOut is the output of open.
 type OpenOut struct {
-	Exit   int    `json:"exit" doc:"the exit status; 128 and the signal's number for a program that was killed"`
-	Signal string `json:"signal,omitempty" doc:"the signal that killed it, such as SIGHUP"`
+	Exit      int               `json:"exit" doc:"the exit status; 128 and the signal's number for a program that was killed"`
+	Signal    string            `json:"signal,omitempty" doc:"the signal that killed it, such as SIGHUP"`
+	Recording *stream.Recording `json:"recording,omitempty" doc:"the recording, which stays on the machine"`
 }
 
 type terminals struct {
-	serve stream.Server
+	serve      stream.Server
+	recordings *Recordings
 }
 
-// Module returns the module.
-func Module(serve stream.Server) module.Module {
-	m := terminals{serve}
+// Module returns the module. With nil recordings, the machine records nothing.
+func Module(serve stream.Server, recordings *Recordings) module.Module {
+	m := terminals{serve, cmp.Or(recordings, &Recordings{settings: Settings{Policy: Never}})}
 	endless := module.MethodOptions{Timeout: -1}
 	return module.Module{Name: "terminal", Doc: "Interactive terminals, and their recordings.", Methods: []module.Method{
 		module.Func("open", "Joins a stream to a program on a terminal; dominion shell and dominion run -t call it.", module.Change, m.open, endless),
+		module.Func("replay", "Sends a recording through a stream; dominion job replay calls it.", module.Read, m.replay, endless),
 	}}
 }
 
 func (m terminals) open(ctx context.Context, env *module.Env, in OpenIn) (out OpenOut, err error) {
+	recorded, err := m.recordings.decide(in.Record)
+	if err != nil {
+		return out, err
+	}
 	vars := map[string]string{"TERM": in.Term}
 	maps.Copy(vars, in.Env)
 	c, err := command.ForTerminal(ctx, env, in.Argv, command.Options{User: in.User, Dir: in.Dir, Env: vars})
@@ -49,8 +57,13 @@ func (m terminals) open(ctx context.Context, env *module.Env, in OpenIn) (out Op
 		return out, err
 	}
 	var s session
-	err = m.serve(ctx, env, stream.Target{Open: func(size stream.Size) (_ stream.Endpoint, err error) {
+	err = m.serve(ctx, env, stream.Target{Recorded: recorded, Open: func(size stream.Size) (_ stream.Endpoint, err error) {
 		size = stream.Size{Columns: cmp.Or(size.Columns, 80), Rows: cmp.Or(size.Rows, 24)}
+		if recorded {
+			if s.recorder, err = m.recordings.create(env.Job, size, in.Term); err != nil {
+				return nil, err
+			}
+		}
 		s.program, err = run.System.StartTerminal(c, size.Columns, size.Rows)
 		return &s, err
 	}})
@@ -58,15 +71,30 @@ func (m terminals) open(ctx context.Context, env *module.Env, in OpenIn) (out Op
 		out.Exit, out.Signal = s.program.Wait()
 		s.program.Release(ctx)
 	}
+	if s.recorder != nil {
+		var failed error
+		out.Recording, failed = s.recorder.finish()
+		err = cmp.Or(err, failed)
+	}
 	return out, err
 }
 
 // session is the stream.Endpoint of a terminal.
 type session struct {
-	program *run.Terminal
+	program  *run.Terminal
+	recorder *recorder // nil: it is not recorded
 }
 
-func (s *session) Read(p []byte) (int, error) { return s.program.Read(p) }
+// Read records the output before the operator sees it. So a recording that fails ends the terminal.
+func (s *session) Read(p []byte) (int, error) {
+	n, err := s.program.Read(p)
+	if s.recorder != nil && n > 0 {
+		if err := s.recorder.output(p[:n]); err != nil {
+			return 0, err
+		}
+	}
+	return n, err
+}
 
 func (s *session) Input(p []byte) { _, _ = s.program.Write(p) } // fails only if the program has exited
 
@@ -74,6 +102,9 @@ func (s *session) Input(p []byte) { _, _ = s.program.Write(p) } // fails only if
 func (s *session) EndInput() {}
 
 func (s *session) Resize(size stream.Size) {
+	if s.recorder != nil {
+		s.recorder.resize(size)
+	}
 	s.program.Resize(size.Columns, size.Rows)
 }
 

@@ -1,0 +1,211 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/asciicast"
+	"dominion/internal/await"
+	"dominion/internal/stream"
+)
+
+// maxUnverified limits a recording whose size the job does not have, in bytes.
+const maxUnverified = 4 << 30
+
+type replayFlags struct {
+	to       string
+	speed    float64
+	maxPause time.Duration
+}
+
+func (a *App) jobReplayCmd() *cobra.Command {
+	var f replayFlags
+	cmd := &cobra.Command{
+		Use: "replay ID", Short: "Play the recording of a terminal, or save it for asciinema",
+		Long: `Replay fetches the recording of a job of dominion shell or dominion run -t from its
+machine, and compares it with the digest in the job's result. The overlord cannot
+read it. The policy must allow the method terminal.replay.
+
+On a terminal it plays at the original pace; elsewhere it prints all output at once.
+It shows only text, colours and cursor movements. --to saves the unchanged file.`,
+		Example: `  # find the recorded terminals of a machine, and play one
+  dominion job list --machine web1 --method terminal.open
+  dominion job replay 0c52a1 --speed 2
+
+  # save it for asciinema
+  dominion job replay 0c52a1 --to web1.cast`,
+		Args:              Args(1, 1, "a job's id"),
+		ValidArgsFunction: a.completeJob,
+	}
+	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
+		switch {
+		case !(f.speed >= 0.01): // NaN too
+			return Usagef("--speed %v: give a factor of at least 0.01, such as 2 or 0.5", f.speed)
+		case cmd.Flags().Changed("to") && f.to == "":
+			return Usagef("--to: give a file, or - for standard output")
+		}
+		if f.to == "-" && a.OutTerm {
+			return Usagef("--to - would write unfiltered bytes to your terminal; redirect the output, or leave out --to")
+		}
+		if err := a.textOnly(cmd); err != nil {
+			return err
+		}
+		return a.replay(ctx, cmd, words[0], f)
+	})
+	fl := cmd.Flags()
+	fl.StringVar(&f.to, "to", "", "write the recording to `FILE` in asciicast v2, or - for standard output")
+	fl.Float64Var(&f.speed, "speed", 1, "play faster by this `FACTOR`")
+	fl.DurationVar(&f.maxPause, "max-pause", 2*time.Second, "shorten longer pauses to this `DURATION`")
+	return cmd
+}
+
+func (a *App) replay(ctx context.Context, cmd *cobra.Command, word string, f replayFlags) error {
+	dir, saved := "", f.to != "" && f.to != "-"
+	if saved {
+		if info, err := os.Stat(f.to); err == nil && !info.Mode().IsRegular() {
+			return Usagef("--to %s: give a regular file, or - for standard output", f.to)
+		}
+		dir = filepath.Dir(f.to)
+	}
+	spool, err := os.CreateTemp(dir, ".dominion-replay-*") // nothing is shown before the digest is checked
+	if err != nil {
+		return fmt.Errorf("write the recording: %w", err)
+	}
+	defer spool.Close()
+	if saved {
+		defer os.Remove(spool.Name()) //nolint:errcheck // it is gone after the rename
+	} else if err := os.Remove(spool.Name()); err != nil {
+		return err
+	}
+	if err := a.fetchRecording(ctx, cmd, word, spool); err != nil {
+		return err
+	}
+	if saved {
+		if err := spool.Sync(); err != nil {
+			return err
+		}
+		return os.Rename(spool.Name(), f.to)
+	}
+	if _, err := spool.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	if f.to == "-" {
+		_, err = io.Copy(a.Stdout, spool)
+		return err
+	}
+	return a.play(ctx, spool, f)
+}
+
+// fetchRecording writes the recording of a job to w, and checks it against the job's result.
+func (a *App) fetchRecording(ctx context.Context, cmd *cobra.Command, word string, w io.Writer) error {
+	conn, err := a.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	info, err := conn.FindJob(ctx, word)
+	if err != nil {
+		return err
+	}
+	machine, want, err := recordingOf(ctx, conn, info)
+	if err != nil {
+		return err
+	}
+	o := streamOrder{target: machine, method: stream.MethodReplay, way: WayDirect, opt: client.Options{Delegate: info.Delegate}}
+	s, err := a.openStream(ctx, cmd, conn, o, map[string]string{"job": info.ID.String()}, 0, 0)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	defer context.AfterFunc(ctx, func() { s.Close() })()
+	digest, most := sha256.New(), int64(maxUnverified)
+	if want != nil {
+		most = want.Size
+	}
+	n, err := io.Copy(io.MultiWriter(w, digest), io.LimitReader(s, most+1))
+	switch {
+	case err != nil:
+		return err
+	case want != nil && hex.EncodeToString(digest.Sum(nil)) != want.SHA256:
+		return fmt.Errorf("the recording on %s was changed: it does not have the SHA-256 in the job's result, %s", machine, want.SHA256)
+	case n > most:
+		return fmt.Errorf("the recording on %s has more than %s", machine, BytesText(most))
+	case want == nil:
+		a.Note("%s: this recording is not verified: the job has no digest of it, because the terminal is still open or its result was lost", cmd.CommandPath())
+	}
+	return nil
+}
+
+// recordingOf returns a job's machine, and its recording as the result describes it. The recording is nil
+// if the job has no result from the machine.
+func recordingOf(ctx context.Context, conn *client.Conn, info client.JobInfo) (machine string, _ *stream.Recording, err error) {
+	if info.Method != stream.MethodTerminal {
+		return "", nil, fmt.Errorf("job %s is no terminal but %s; see its output with: dominion job results %[1]s", info.ID, info.Method)
+	}
+	job, err := conn.Watch(ctx, info.ID, client.WatchOptions{Now: true})
+	if err != nil {
+		return "", nil, err
+	}
+	defer job.Close()
+	groups, err := job.Groups()
+	if err != nil {
+		return "", nil, err
+	}
+	late, err := conn.LateResults(ctx, &info)
+	if err != nil {
+		return "", nil, err
+	}
+	if len(job.Names) != 1 {
+		return "", nil, errors.New("the job opened no terminal")
+	}
+	for _, g := range append(groups, late...) {
+		var out struct{ Recording *stream.Recording }
+		switch {
+		case json.Unmarshal(g.Output, &out) != nil:
+		case out.Recording != nil:
+			return job.Names[0], out.Recording, nil
+		case g.Code == call.OK:
+			return "", nil, fmt.Errorf("job %s was not recorded; use --record, or terminal.record: always in minion.yaml", info.ID)
+		}
+	}
+	return job.Names[0], nil, nil
+}
+
+// play shows a recording, at its own pace on a terminal.
+func (a *App) play(ctx context.Context, r io.Reader, f replayFlags) error {
+	var (
+		filter asciicast.Filter
+		last   time.Duration
+	)
+	if a.OutTerm {
+		defer func() { _ = a.Write([]byte(filter.Reset())) }() // the last flush reports any error
+	}
+	due := time.Now()
+	for out, err := range asciicast.Read(r) {
+		if err != nil {
+			return err
+		}
+		if a.OutTerm {
+			due = due.Add(min(time.Duration(float64(min(max(out.At-last, 0), 24*time.Hour))/f.speed), f.maxPause))
+			last = out.At
+			err = cmp.Or(a.Flush(), await.Sleep(ctx, time.Until(due)))
+		}
+		if err := cmp.Or(err, ctx.Err(), a.Write(filter.Append(nil, out.Text))); err != nil {
+			return err
+		}
+	}
+	return nil
+}
