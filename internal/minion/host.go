@@ -14,13 +14,15 @@ import (
 
 // Host is the overlord in whose process an agent is embedded. It answers the parent's calls.
 type Host interface {
-	// Answer carries out session.map, .groups, .late or .rules. An error is answered with
+	// Answer carries out session.map, .groups, .late, .rules or .enrolment. An error is answered with
 	// its code.
 	Answer(ctx context.Context, method string, args []byte) (result any, err error)
 	// Delegate carries out an order that the parent passes on. It returns when every machine of the order
 	// has a stored result. ctx ends with the session, or with cause ErrWithdrawn when the parent withdraws
 	// the order. The parent still awaits the answer in that case.
 	Delegate(ctx context.Context, d Delegation) *fleetpb.Result
+	// Attach passes a stream on towards a machine below. It calls accept for the parent's end of it.
+	Attach(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error
 	// Opened is called when a session with the parent has begun. It must not block.
 	Opened()
 }

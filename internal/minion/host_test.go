@@ -28,6 +28,10 @@ func (h *steered) Answer(context.Context, string, []byte) (any, error) { return 
 
 func (h *steered) Opened() {}
 
+func (h *steered) Attach(context.Context, session.AttachArgs, func() (*session.Duplex, error)) error {
+	return errors.ErrUnsupported
+}
+
 func (h *steered) Delegate(ctx context.Context, d Delegation) *fleetpb.Result {
 	defer h.ended.Add(1)
 	h.begun <- d

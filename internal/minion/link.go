@@ -445,7 +445,7 @@ func (l *link) answer(id uint64, c *fleetpb.Call) (any, error) {
 			return struct{}{}, a.shared.take(l.peer, c.Args)
 		}
 		fallthrough
-	case session.MethodMap, session.MethodGroups, session.MethodLate:
+	case session.MethodMap, session.MethodGroups, session.MethodLate, session.MethodEnrolment:
 		if a.host == nil {
 			break
 		}

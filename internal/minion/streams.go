@@ -150,6 +150,9 @@ func (l *link) attach(id uint64, c *fleetpb.Call) error {
 	defer cancel()
 	accept := func() (*session.Duplex, error) { return l.session.AcceptAttach(ctx, id, in.Window) }
 	requests := l.agent.streams.requestsOf(l, in.Job)
+	if requests == nil && l.agent.host != nil {
+		return l.agent.host.Attach(ctx, in, accept)
+	}
 	if requests != nil {
 		r := attachRequest{accept: accept, done: make(chan error, 1)}
 		select {

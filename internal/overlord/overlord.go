@@ -76,7 +76,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.nodes = nodes.New(co, o.access, o.targets, o.files, o.jobs)
 	o.hosts = hosts.New(co, o.access, m, o.routes, o.serveSession)
 	o.certs = certs.New(co, certs.Parts{Access: o.access, Cluster: o.cluster, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
-	o.tree = tree.New(co, tree.Parts{Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules})
+	o.tree = tree.New(co, tree.Parts{Access: o.access, Certs: o.certs, Events: o.events, Hosts: o.hosts, Jobs: o.jobs, Methods: m, Routes: o.routes, Rules: o.rules, Streams: o.streams})
 
 	// The only calls from a part to a later one.
 	o.targets.OnGroupChange = o.jobs.Review

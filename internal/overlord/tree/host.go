@@ -25,6 +25,8 @@ func (h parentHandler) Answer(ctx context.Context, method string, args []byte) (
 		return h.l.Jobs.LateForParent(ctx, args)
 	case session.MethodRules:
 		return struct{}{}, h.l.Rules.Inherit(ctx, args)
+	case session.MethodEnrolment:
+		return h.l.Streams.EnrolmentForParent(ctx, args)
 	case session.MethodGroups:
 		return h.l.Routes.GroupsBelow(ctx, args)
 	}
@@ -61,6 +63,11 @@ func (h parentHandler) Enrolled(ctx context.Context) ([]string, error) {
 // Delegate implements minion.Host.
 func (h parentHandler) Delegate(ctx context.Context, d minion.Delegation) *fleetpb.Result {
 	return h.l.delegated(ctx, d)
+}
+
+// Attach implements minion.Host.
+func (h parentHandler) Attach(ctx context.Context, in session.AttachArgs, accept func() (*session.Duplex, error)) error {
+	return h.l.Streams.AttachForParent(ctx, in, accept)
 }
 
 // Opened implements minion.Host.

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/routes"
 	"dominion/internal/overlord/rules"
+	"dominion/internal/overlord/streams"
 )
 
 // Link connects this overlord to its parent, and passes the requests of sub-overlords on to it.
@@ -42,6 +43,7 @@ type Parts struct {
 	Methods *methods.Catalogue
 	Routes  *routes.Router
 	Rules   *rules.Keeper
+	Streams *streams.Service
 }
 
 // New returns a Link. An overlord without a parent needs one too.
