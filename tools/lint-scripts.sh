@@ -1,5 +1,5 @@
 #!/bin/sh
-# lint-scripts.sh: checks the Python package, and the shell scripts that users run. Debian 12 has
+# lint-scripts.sh: checks the Python code, and the shell scripts that users run. Debian 12 has
 # no ruff, so micromamba fetches it from conda-forge.
 set -eu
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dominion
@@ -13,7 +13,11 @@ check() {
 	if command -v "$1" >/dev/null; then "$@"; else echo "lint: SKIPPED: $1 is not installed"; fi
 }
 check shellcheck packaging/*.sh internal/install/install.sh tools/progress.sh tools/fresh-root.sh "$0"
-cd clients/python
-check ruff check --no-cache
-check ruff format --no-cache --diff
-check mypy --cache-dir "$cache/mypy"
+for dir in clients/python contrib/ansible; do
+	(
+		cd $dir
+		check ruff check --no-cache
+		check ruff format --no-cache --diff
+		check mypy --cache-dir "$cache/mypy/$dir"
+	)
+done

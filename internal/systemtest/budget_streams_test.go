@@ -124,3 +124,10 @@ func TestBudgetsKeystroke(t *testing.T) {
 	}
 	within(t, "a key and its echo, median of 500", median(took), time.Millisecond)
 }
+
+// TestBudgetsPlaybook: 30 tasks on 20 machines. The same ssh runs inside the tunnel, so the tunnel cannot be
+// faster; two equal runs differ by a few percent.
+func TestBudgetsPlaybook(t *testing.T) {
+	plain, tunnel := comparePlaybook(t, 20)
+	within(t, "a playbook through ssh-config, against plain ssh plus 5%", tunnel, plain+plain/20)
+}

@@ -1,0 +1,89 @@
+"""An inventory plugin for Ansible: the machines, groups and facts of a Dominion overlord."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from typing import Any
+
+from ansible.errors import AnsibleParserError
+from ansible.plugins.inventory import BaseInventoryPlugin, Constructable
+from ansible.utils.unsafe_proxy import wrap_var
+
+DOCUMENTATION = """
+name: dominion
+short_description: Machines, groups and facts of a Dominion overlord
+description:
+  - Runs C(dominion minions) with your login.
+  - The name of the inventory file must end in C(dominion.yml) or C(dominion.yaml).
+  - Each host has the variables C(dominion_facts) and C(dominion_connected).
+extends_documentation_fragment: [constructed]
+options:
+  plugin:
+    description: The name of this plugin.
+    required: true
+    choices: [dominion]
+  target:
+    description: The machines, as a Dominion target.
+    type: str
+    default: "*"
+  where:
+    description: A condition on the facts, as for C(--where).
+    type: str
+  context:
+    description: The operator's context, as for C(--context).
+    type: str
+  program:
+    description: The path of the dominion program.
+    type: str
+    default: dominion
+"""
+
+EXAMPLES = """
+# fleet.dominion.yml
+plugin: dominion
+target: "@web,@db"
+keyed_groups:
+  - {key: dominion_facts.os, prefix: os}
+"""
+
+
+class InventoryModule(BaseInventoryPlugin, Constructable):
+    """Fills Ansible's inventory from the output of the dominion program."""
+
+    NAME = "dominion"
+
+    def verify_file(self, path: str) -> bool:
+        return bool(super().verify_file(path)) and path.endswith(("dominion.yml", "dominion.yaml"))
+
+    def parse(self, inventory: Any, loader: Any, path: str, cache: bool = True) -> None:
+        super().parse(inventory, loader, path, cache)
+        self._read_config_data(path)
+        groups = {row["name"]: row["groups"] for row in self._minions("--fields=name,groups")}
+        for row in self._minions("--facts"):
+            self._add(row, groups.get(row["name"], []))
+
+    def _minions(self, columns: str) -> list[dict[str, Any]]:
+        argv = [self.get_option("program"), "minions", "--output=jsonl", columns]
+        argv += [f"--{name}={self.get_option(name)}" for name in ("where", "context") if self.get_option(name)]
+        argv += ["--", self.get_option("target")]
+        try:
+            done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+        except OSError as error:
+            raise AnsibleParserError(f"run {argv[0]}: {error.strerror}; install it, or set program") from error
+        if done.returncode != 0:
+            raise AnsibleParserError(done.stderr.decode(errors="replace").strip())
+        return [json.loads(line) for line in done.stdout.splitlines()]
+
+    def _add(self, row: dict[str, Any], groups: list[str]) -> None:
+        host = self.inventory.add_host(row["name"])
+        for group in groups:
+            self.inventory.add_child(self.inventory.add_group(self._sanitize_group_name(group)), host)
+        # A machine writes its own facts. Without wrap_var, Ansible would run templates in them on this computer.
+        variables = {"dominion_facts": wrap_var(row.get("facts", {})), "dominion_connected": row["connected"]}
+        for name, value in variables.items():
+            self.inventory.set_variable(host, name, value)
+        strict = self.get_option("strict")
+        self._set_composite_vars(self.get_option("compose"), variables, host, strict=strict)
+        self._add_host_to_composed_groups(self.get_option("groups"), variables, host, strict=strict)
+        self._add_host_to_keyed_groups(self.get_option("keyed_groups"), variables, host, strict=strict)

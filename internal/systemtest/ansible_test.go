@@ -1,0 +1,95 @@
+//go:build fleet
+
+package systemtest_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/program"
+)
+
+// ansible returns a shell of an operator who has the inventory plugin, ControlPersist and pipelining.
+func (s *site) ansible(u *user) *user {
+	needPrograms(s.t, "ansible-playbook")
+	sockets, err := os.MkdirTemp("", "cp") // a socket's path must be short
+	noError(s.t, err)
+	s.t.Cleanup(func() { os.RemoveAll(sockets) })
+	config := s.write("ansible.cfg", fmt.Sprintf("[defaults]\ninventory_plugins = %s/contrib/ansible\ninventory = %[2]s/fleet.dominion.yml\nforks = 20\n"+
+		"interpreter_python = /usr/bin/python3\nremote_tmp = %[2]s/remote-tmp\ntimeout = 120\n[inventory]\nunparsed_is_failed = true\n"+
+		"[ssh_connection]\npipelining = true\ncontrol_path_dir = %s\n", program.Source(s.t), s.dir, sockets))
+	s.write("fleet.dominion.yml", "plugin: dominion\n")
+	sh := u.shell()
+	sh.env, sh.hang = append(sh.env, "ANSIBLE_CONFIG="+config, "LC_ALL=C.UTF-8", "PYTHONDONTWRITEBYTECODE=1"), 20*time.Minute
+	return sh
+}
+
+func TestFleetAnsibleInventory(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	s := startSite(t, program.Today(t), 3)
+	s.root.run("group", "set", "web-front", "m01,m02").exits(0)
+	s.until("the facts are there", func() bool { return strings.Contains(s.root.run("minions", "m01", "-o", "json", "--facts").out.String(), "cpu") })
+	sh := s.ansible(s.login("alice"))
+	s.write("fleet.dominion.yml", "plugin: dominion\ntarget: 'm*!m02'\n"+
+		"groups: {linux: dominion_facts.cpu.count > 0}\n")
+	var got struct {
+		Web   struct{ Hosts []string } `json:"web_front"`
+		Linux struct{ Hosts []string }
+	}
+	list := sh.run("-c", "ansible-inventory --list").exits(0)
+	noError(t, json.Unmarshal(list.out.Bytes(), &got))
+	if !slices.Equal(got.Web.Hosts, []string{"m01"}) || !slices.Contains(got.Linux.Hosts, "m01") || strings.Contains(list.out.String(), `"m02"`) {
+		t.Errorf("the inventory is %s", list.out)
+	}
+	s.write("fleet.dominion.yml", "plugin: dominion\ncontext: nosuch\n")
+	sh.run("-c", "ansible-inventory --list").exits(1).tells("nosuch")
+
+	// A machine's facts are its own claims, and Ansible must not run a template in them.
+	liar := s.write("liar", "#!/bin/sh\necho '"+`{"name":"m01","connected":true,"groups":[],"facts":{"os":"{{ 6 * 7 }}"}}`+"'\n")
+	noError(t, os.Chmod(liar, 0o700))
+	s.write("fleet.dominion.yml", "plugin: dominion\nprogram: "+liar+"\ncompose: {copied: dominion_facts.os}\n")
+	sh.run("-c", "ansible m01 -c local -m debug -a 'msg=<{{dominion_facts.os}}|{{copied}}>'").exits(0).prints("<{{ 6 * 7 }}|{{ 6 * 7 }}>")
+}
+
+func TestFleetAnsiblePlaybook(t *testing.T) {
+	night.Only(t)
+	t.Parallel()
+	comparePlaybook(t, 2)
+}
+
+// comparePlaybook runs testdata/playbook.yml over plain ssh and through ssh-config, wants the same changes
+// and recap, and returns both times. The machines share one sshd, and each has a directory of its own.
+func comparePlaybook(t *testing.T, machines int) (plain, tunnel time.Duration) {
+	s := startSite(t, program.Today(t), machines)
+	alice := s.login("alice")
+	sh, login := s.ansible(alice), s.sshd()+" HostName 127.0.0.1\n"
+	s.write("plain.conf", login+" StrictHostKeyChecking accept-new\n")
+	s.write("tunnel.conf", alice.run("ssh-config").exits(0).out.String()+login)
+	playbook, err := filepath.Abs("testdata/playbook.yml")
+	noError(t, err)
+	play := func(way string) (recap string, took time.Duration) {
+		c := sh.run("-c", fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[1]s-%%%%n' `+
+			`ansible-playbook -e base=$PWD/%[1]s %s`, way, playbook)).exits(0)
+		_, recap, _ = strings.Cut(c.out.String(), "PLAY RECAP")
+		return recap, c.took
+	}
+	want, plain := play("plain")
+	got, tunnel := play("tunnel")
+	if got != want || strings.Count(got, "ok=30 ") != machines {
+		t.Errorf("the recap is%s\nand over plain ssh%s", got, want)
+	}
+	sh.run("-c", `list() { (cd $1; find . -printf '%p %y %m %l\n' | sort); }; diff -r plain tunnel && [ "$(list plain)" = "$(list tunnel)" ]`).exits(0)
+	for _, machine := range []string{"m01", fmt.Sprintf("m%02d", machines)} {
+		s.root.run("audit", "list", "--machine", machine, "--method", "tunnel.connect").exits(0).prints("operator/alice")
+	}
+	t.Logf("%d machines: %s over plain ssh, %s through Dominion", machines, plain.Round(time.Millisecond), tunnel.Round(time.Millisecond))
+	return plain, tunnel
+}
