@@ -31,7 +31,7 @@ An ID is the job's whole id, or at least 6 characters of either end.`,
   dominion job cancel 0c52a1
   # Repeat it where it did not succeed
   dominion job rerun 0c52a1`,
-		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd())
+		a.jobListCmd(), a.jobShowCmd(), a.jobWatchCmd(), a.jobResultsCmd(), a.jobPauseCmd(), a.jobResumeCmd(), a.jobCancelCmd(), a.jobRerunCmd(), a.jobReplayCmd())
 }
 
 // jobRow is the JSON form of a job in a list.

@@ -13,7 +13,10 @@ import (
 	oldmodules "dominion/internal/func/funcd/modules"
 	"dominion/internal/modules/check"
 	"dominion/internal/modules/site"
+	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
+	"dominion/internal/modules/tunnel"
+	"dominion/internal/stream"
 	"dominion/module"
 )
 
@@ -39,15 +42,22 @@ type parts struct {
 	facts  func() []funcd.Fact
 
 	upgrader *upgrader
+
+	serve      stream.Server
+	recordings *terminal.Recordings
 }
 
 func modules(p parts) []module.Module {
 	m := &agentModule{own: p.own, key: p.key}
+	if p.serve == nil {
+		p.serve = func(context.Context, *module.Env, stream.Target) error { return errNeedsStream }
+	}
 	old, err := funcd.Orders(oldmodules.All(p.fleet), p.table, p.facts)
 	if err != nil {
 		panic(err) // a bug in the table of modules
 	}
-	return append(slices.Clone(Builtin), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
+	streams := []module.Module{tunnel.Module(p.serve), terminal.Module(p.serve, p.recordings)}
+	return append(slices.Concat(Builtin, streams), old, p.site.Module(), p.track.Module(), check.Plugins{Dir: p.checks}.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: append([]module.Method{
 			module.Func("version", "Shows the agent's version.", module.Read, m.version, module.MethodOptions{}),

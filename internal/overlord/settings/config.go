@@ -91,6 +91,8 @@ type Config struct {
 	Hooks HooksConfig `yaml:"hooks"`
 	// Machines that are away. See docs/monitoring.md.
 	Presence PresenceConfig `yaml:"presence"`
+	// Limits of terminals and tunnels. See docs/shell.md.
+	Streams StreamsConfig `yaml:"streams"`
 
 	// Address of the overlord above; separate several hosts by commas. It makes this a sub-overlord, and needs
 	// `pin` and a fresh state directory.
@@ -110,6 +112,8 @@ type Config struct {
 
 	// As in minion.yaml, for the agent inside a sub-overlord.
 	Confd minion.Confd `yaml:"confd"`
+	// As in minion.yaml, for the agent inside a sub-overlord.
+	Terminal minion.Terminal `yaml:"terminal"`
 	// How long the store keeps jobs and audit records. See docs/backup.md.
 	Retention RetentionConfig `yaml:"retention"`
 	// The cache of copied files in `STATE/blobs`. See docs/files.md.
@@ -275,6 +279,9 @@ func (c Config) WithDefaults() (Config, error) {
 		}
 	}
 	if err := c.Retention.check(); err != nil {
+		return c, err
+	}
+	if err := cmp.Or(c.Streams.applyDefaults(), c.Terminal.Check()); err != nil {
 		return c, err
 	}
 	if err := c.checkParent(); err != nil {
