@@ -61,9 +61,7 @@ command -v rpmbuild >/dev/null 2>&1 || need="$need rpm"
 command -v createrepo_c >/dev/null 2>&1 || need="$need createrepo-c"
 command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || need="$need ipmitool openipmi" # a simulated BMC
 # Programs that are tried through tunnels and on terminals.
-[ -x /usr/sbin/sshd ] || need="$need openssh-server"
-for p in rsync vim less tmux sudo asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
-command -v ansible-playbook >/dev/null 2>&1 || need="$need ansible-core"
+for p in rsync vim less tmux asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 # What the modules in examples/ are tried with.
 command -v nft >/dev/null 2>&1 || need="$need nftables"
 command -v snmpget >/dev/null 2>&1 || need="$need snmp"

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"dominion/internal/await"
+	"dominion/internal/linux"
 )
 
 // child is one run of the new program.
@@ -73,4 +74,12 @@ func (c *child) stop() {
 		_ = syscall.Kill(-c.cmd.Process.Pid, syscall.SIGKILL)
 		<-c.ended
 	}
+}
+
+// childAttributes makes a program on trial end with its watchdog. In a process group of its own, it does
+// not get a terminal's Ctrl-C twice.
+func childAttributes() *syscall.SysProcAttr {
+	attr := &syscall.SysProcAttr{Setpgid: true}
+	linux.DieWithParent(attr)
+	return attr
 }

@@ -71,7 +71,7 @@ func (b *builder) entries(n *yaml.Node, depth int, f func(key string, value *yam
 	case n.Kind == yaml.SequenceNode:
 		return atLine(n.Line, errors.New("this is a list; write each name as a key, such as web1: without a dash"))
 	case n.Kind != yaml.MappingNode:
-		return atLine(n.Line, errors.New("this is a text; write each name as a key on its own line, such as web1:"))
+		return atLine(n.Line, errors.New("this is a text; write each name as a key on its own line, such as \"web1:\""))
 	}
 	for i := 0; i < len(n.Content); i += 2 {
 		if n.Content[i].ShortTag() != "!!merge" {

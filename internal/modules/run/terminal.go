@@ -2,7 +2,6 @@ package run
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -48,46 +47,6 @@ func (t Runner) StartTerminal(c Command, columns, rows uint16) (*Terminal, error
 		_ = master.SetReadDeadline(time.Now().Add(p.Idle))
 	}()
 	return term, nil
-}
-
-// openTerminal opens both sides of a pseudo-terminal (pts(4)). The tty belongs to the user, if there is one.
-func openTerminal(user *syscall.Credential) (master, tty *os.File, err error) {
-	const flags = unix.O_RDWR | unix.O_NOCTTY | unix.O_CLOEXEC
-	m, err := unix.Open("/dev/ptmx", flags|unix.O_NONBLOCK, 0)
-	if err != nil {
-		return nil, nil, fmt.Errorf("/dev/ptmx: %w", err)
-	}
-	var number uint32
-	s := -1
-	if err = unix.IoctlSetPointerInt(m, unix.TIOCSPTLCK, 0); err == nil {
-		number, err = unix.IoctlGetUint32(m, unix.TIOCGPTN)
-	}
-	name := fmt.Sprintf("/dev/pts/%d", number)
-	if err == nil {
-		s, err = unix.Open(name, flags, 0)
-	}
-	if err == nil {
-		err = prepareTTY(s, user)
-	}
-	master, tty = os.NewFile(uintptr(m), "/dev/ptmx"), os.NewFile(uintptr(s), name)
-	if err != nil {
-		master.Close()
-		tty.Close() // nil if it did not open, which Close tolerates
-		return nil, nil, err
-	}
-	return master, tty, nil
-}
-
-func prepareTTY(fd int, user *syscall.Credential) error {
-	modes, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	if err != nil {
-		return err
-	}
-	modes.Iflag |= unix.IUTF8 // backspace erases a whole character
-	if err := unix.IoctlSetTermios(fd, unix.TCSETS, modes); err != nil || user == nil {
-		return err
-	}
-	return unix.Fchown(fd, int(user.Uid), -1)
 }
 
 // Read returns the terminal's output, and io.EOF once the program has exited and its output is read. It

@@ -62,7 +62,7 @@ type redfish struct {
 func newRedfish(c Controller) *redfish {
 	conf := &tls.Config{MinVersion: tls.VersionTLS12}
 	if c.Pin != "" {
-		conf.InsecureSkipVerify = true //nolint:gosec // VerifyConnection compares the certificate with the pin
+		conf.InsecureSkipVerify = true // VerifyConnection compares the certificate with the pin
 		conf.VerifyConnection = func(cs tls.ConnectionState) error {
 			if pin := pinOf(cs.PeerCertificates[0]); pin != c.Pin {
 				return &UntrustedError{Pin: pin, Changed: true}

@@ -63,7 +63,7 @@ func readScript(ctx context.Context, resp *http.Response) (*script, error) {
 		return nil, fmt.Errorf("%w: %v", errNotWhole, err)
 	}
 	text := make([]byte, resp.ContentLength)
-	body := newStallReader(resp.Body, idleTime)
+	body := newStallReader(resp.Body)
 	defer body.stop()
 	n, err := io.ReadFull(body, text)
 	if err != nil {
@@ -82,7 +82,7 @@ func (l *link) askJoin(ctx context.Context, server string) ([]byte, error) {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	body := newStallReader(resp.Body, idleTime)
+	body := newStallReader(resp.Body)
 	defer body.stop()
 	b, err := io.ReadAll(io.LimitReader(body, maxAnswer+1))
 	if err != nil {
@@ -148,19 +148,18 @@ func (l *link) result(ctx context.Context, s *script, r ran) error {
 
 // stallReader reads a body with an idle timeout.
 type stallReader struct {
-	r    io.ReadCloser
-	idle time.Duration
-	t    *time.Timer
+	r io.ReadCloser
+	t *time.Timer
 }
 
-func newStallReader(r io.ReadCloser, idle time.Duration) *stallReader {
-	return &stallReader{r: r, idle: idle, t: time.AfterFunc(idle, func() { _ = r.Close() })}
+func newStallReader(r io.ReadCloser) *stallReader {
+	return &stallReader{r: r, t: time.AfterFunc(idleTime, func() { _ = r.Close() })}
 }
 
 func (p *stallReader) Read(b []byte) (int, error) {
 	n, err := p.r.Read(b)
-	if !p.t.Reset(p.idle) && err != nil && !errors.Is(err, io.EOF) {
-		err = fmt.Errorf("nothing came for %s", p.idle)
+	if !p.t.Reset(idleTime) && err != nil && !errors.Is(err, io.EOF) {
+		err = fmt.Errorf("nothing came for %s", idleTime)
 	}
 	return n, err
 }

@@ -242,7 +242,7 @@ func (f *fetcher) rest(ctx context.Context, file *os.File, sum hash.Hash, r remo
 	if _, err := file.Seek(have, io.SeekStart); err != nil {
 		return 0, err
 	}
-	body := newStallReader(resp.Body, idleTime)
+	body := newStallReader(resp.Body)
 	defer body.stop()
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.MultiWriter(file, sum)}, io.LimitReader(body, r.size-have), make([]byte, 128<<10))
 	if err == nil && n < r.size-have {

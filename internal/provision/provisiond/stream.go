@@ -86,7 +86,7 @@ func (d *download) resume(ctx context.Context, f *fetcher) error {
 	if want := fmt.Sprintf("bytes %d-%d/%d", d.have, d.remote.size-1, d.remote.size); d.have > 0 && resp.Header.Get("Content-Range") != want {
 		return fmt.Errorf("the server sent the range %.80q in place of %q", resp.Header.Get("Content-Range"), want)
 	}
-	body := newStallReader(resp.Body, idleTime)
+	body := newStallReader(resp.Body)
 	defer body.stop()
 	_, err = io.CopyBuffer(d, io.LimitReader(body, d.remote.size-d.have), make([]byte, 128<<10))
 	if err == nil && d.have < d.remote.size {

@@ -73,7 +73,7 @@ func installBeside(t *testing.T, base string, open Opener) {
 		t.Fatal(err)
 	}
 	look := func() (seen string) {
-		filepath.Walk(base, func(name string, info fs.FileInfo, err error) error {
+		filepath.Walk(base, func(name string, info fs.FileInfo, _ error) error {
 			if name == base+"/target" {
 				return fs.SkipDir
 			}

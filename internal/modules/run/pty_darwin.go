@@ -1,0 +1,11 @@
+package run
+
+import (
+	"errors"
+	"os"
+	"syscall"
+)
+
+func openTerminal(*syscall.Credential) (master, tty *os.File, err error) {
+	return nil, nil, errors.ErrUnsupported
+}
