@@ -112,9 +112,10 @@ func readConfig(data []byte, previous *value) (value, error) {
 	if !ok || !sc.end() {
 		return value{}, fmt.Errorf("%w: malformed JSON near byte %d", ErrConfig, min(sc.i, len(data)))
 	}
+	version := v.member("version")
 	v, err := schema.config(v)
 	if err != nil {
-		return value{}, fmt.Errorf("%w: %w", ErrConfig, err)
+		return value{}, fmt.Errorf("%w: %w", ErrConfig, explainVersion(version, err))
 	}
 	return v, nil
 }

@@ -174,18 +174,24 @@ func TestParseConfigRefuses(t *testing.T) {
 		b    []byte
 		want string
 	}{
-		"empty":          {nil, "begin with an object"},
-		"array":          {[]byte("[]"), "begin with an object"},
-		"blank":          {append([]byte(" "), labConfig(t)...), "begin with an object"},
-		"cut":            {labConfig(t)[:1000], "malformed JSON"},
-		"more":           {append(labConfig(t), "{}"...), "malformed JSON"},
-		"deep":           {[]byte(`{"a":` + strings.Repeat("[", 10000)), "malformed JSON"},
-		"not UTF-8":      {[]byte("{\"a\":\"\xff\"}"), "malformed JSON"},
-		"missing":        {changed(t, func(c map[string]any) { delete(c, "filters") }), "filters is missing"},
-		"unknown":        {changed(t, func(c map[string]any) { in(c, "nodes", alpha)["surprise"] = 1 }), `nodes: ` + alpha + `: unknown member "surprise"`},
-		"a wrong type":   {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = 1 }), "cluster: master_ip: 1 is no string"},
-		"null":           {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = nil }), "master_ip: null is no string"},
-		"a wrong word":   {changed(t, func(c map[string]any) { in(c, "cluster")["enabled_hypervisors"] = []string{"k v m"} }), `"k v m" is no word`},
+		"empty":        {nil, "begin with an object"},
+		"array":        {[]byte("[]"), "begin with an object"},
+		"blank":        {append([]byte(" "), labConfig(t)...), "begin with an object"},
+		"cut":          {labConfig(t)[:1000], "malformed JSON"},
+		"more":         {append(labConfig(t), "{}"...), "malformed JSON"},
+		"deep":         {[]byte(`{"a":` + strings.Repeat("[", 10000)), "malformed JSON"},
+		"not UTF-8":    {[]byte("{\"a\":\"\xff\"}"), "malformed JSON"},
+		"missing":      {changed(t, func(c map[string]any) { delete(c, "filters") }), "filters is missing"},
+		"unknown":      {changed(t, func(c map[string]any) { in(c, "nodes", alpha)["surprise"] = 1 }), `nodes: ` + alpha + `: unknown member "surprise"`},
+		"a wrong type": {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = 1 }), "cluster: master_ip: 1 is no string"},
+		"null":         {changed(t, func(c map[string]any) { in(c, "cluster")["master_ip"] = nil }), "master_ip: null is no string"},
+		"a wrong word": {changed(t, func(c map[string]any) { in(c, "cluster")["enabled_hypervisors"] = []string{"k v m"} }), `"k v m" is no word`},
+		"Ganeti 2.15": {changed(t, func(c map[string]any) {
+			c["version"] = 2150000
+			delete(in(c, "cluster"), "ssh_key_type")
+		}), "from Ganeti 2.15; convert its directory to 3.0 with: /usr/lib/ganeti/tools/cfgupgrade --path DIR (cluster: ssh_key_type is missing)"},
+		"Ganeti 2.7":     {[]byte(`{"nodes":{"a":{}},"version":2070000}`), "from Ganeti 2.7;"},
+		"Ganeti 3.1":     {[]byte(`{"version":3010000}`), "from Ganeti 3.1,"},
 		"too big":        {make([]byte, MaxConfig+1), "more than"},
 		"absurd numbers": {[]byte(`{"version":1e999999999}`), "1e999999999 is no"},
 	} {

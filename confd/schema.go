@@ -4,12 +4,27 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // These tables describe Ganeti 3.0's configuration: each object's members and their types, in the order in
 // which its daemon writes them. They come from the daemon itself, which lists the allowed members when it
 // meets an unknown one.
+
+// explainVersion adds the likely cause to an error about the configuration of another Ganeti than 3.0.
+// Ganeti writes version 2.15 as 2150000.
+func explainVersion(version string, err error) error {
+	n, _ := strconv.Atoi(version) // zero if it is no number
+	major, minor := n/1_000_000, n/10_000%100
+	switch {
+	case major == 2:
+		return fmt.Errorf("the file is from Ganeti 2.%d; convert its directory to 3.0 with: /usr/lib/ganeti/tools/cfgupgrade --path DIR (%w)", minor, err)
+	case major > 3 || major == 3 && minor > 0:
+		return fmt.Errorf("the file is from Ganeti %d.%d, and only the format of 3.0 is known (%w)", major, minor, err)
+	}
+	return err
+}
 
 func must(name string, s shape) member { return member{name: name, shape: s} }
 
