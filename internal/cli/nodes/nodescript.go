@@ -20,15 +20,19 @@ import (
 )
 
 func (a *app) nodescriptCmd() *cobra.Command {
-	return cli.ParentCommand("nodescript", "Show and check what nodes run while they are provisioned",
-		`Node scripts are programs below STATEDIR/nodescripts that run on the overlord's
-host; what they print is what a node runs. These commands read that directory.
-They need no overlord that runs; explain and show ask it for what it knows of the
-node, if it is there and --statedir is not given. Flags win.`,
-		`  dominion nodescript install
-  dominion nodescript explain n0001 init --vnfs debian13
-  dominion nodescript show n0001 init --vnfs debian13
-  dominion nodescript lint`,
+	return cli.ParentCommand("nodescript", "Show and check the scripts that provision nodes",
+		`A node script is a program in STATEDIR/nodescripts. The overlord runs it, and the
+node runs its output as a shell script.
+
+These commands work without a running overlord. If one runs and you give no
+--statedir, explain and show take the node's settings from it. Flags override them.`,
+		`  # Write the standard scripts, then check all scripts.
+  dominion nodescript install
+  dominion nodescript lint
+
+  # List the scripts of a node, then print the result.
+  dominion nodescript explain n0001 init
+  dominion nodescript show n0001 init`,
 		a.nodescriptExplainCmd(), a.nodescriptShowCmd(), a.nodescriptLintCmd(), a.nodescriptInstallCmd())
 }
 
@@ -44,16 +48,16 @@ func (f *nodeFlags) on(cmd *cobra.Command) {
 	f.StatedirFlag.on(cmd)
 	fl := cmd.Flags()
 	fl.StringVar(&f.node.Group, "group", "", "the node's `GROUP`")
-	fl.StringVar(&f.node.VNFS, "vnfs", "", "the node's `VNFS` capsule")
+	fl.StringVar(&f.node.VNFS, "vnfs", "", "`NAME` of the node's capsule (image)")
 	fl.BoolVar(&f.node.Enabled, "enabled", true, "whether the node is enabled")
 	fl.IntVar(&f.node.Debug, "debug", 0, "the node's debug `LEVEL`, 0 to 9")
-	fl.StringVar(&f.node.Addr, "ip", "", "the node's `ADDR`")
-	fl.StringVar(&f.node.ID, "id", "", "the node's MAC `ADDR`")
+	fl.StringVar(&f.node.Addr, "ip", "", "the node's IP `ADDRESS`")
+	fl.StringVar(&f.node.ID, "id", "", "the node's MAC `ADDRESS`")
 	rulesFlag(cmd, &f.rules)
 }
 
 func rulesFlag(cmd *cobra.Command, rules *string) {
-	cmd.Flags().StringVar(rules, "rules", "documented", "the `RULES`: documented or perceus-1.9.3")
+	cmd.Flags().StringVar(rules, "rules", "documented", "`RULES` that select the scripts: documented or perceus-1.9.3")
 	complete := cobra.FixedCompletions([]string{"documented", "perceus-1.9.3"}, cobra.ShellCompDirectiveNoFileComp)
 	if err := cmd.RegisterFlagCompletionFunc("rules", complete); err != nil {
 		panic(err) // a bug: the flag does not exist
@@ -135,12 +139,15 @@ func (d candidateDoc) what() string {
 func (a *app) nodescriptExplainCmd() *cobra.Command {
 	var f nodeFlags
 	cmd := &cobra.Command{
-		Use: "explain NODE STATE", Short: "Say of each script what becomes of it, and why",
-		Long: `Explain lists the files in the folders that count for a node in a state, in the
-order in which they run: what runs, what is tied with another of its name, what is
-overridden, what is not executable. Nothing is run.`,
-		Example: "  dominion nodescript explain n0001 init --vnfs debian13 --group web\n  dominion nodescript explain n0001 ready --rules perceus-1.9.3",
-		Args:    cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
+		Use: "explain NODE STATE", Short: "List the scripts of a node in the order in which they run",
+		Long: `Explain lists the scripts that apply to a node in a state, such as init or ready.
+It also lists the files that do not run, with the reason. It runs nothing.`,
+		Example: `  # Which scripts provision n0001?
+  dominion nodescript explain n0001 init
+
+  # Which would, with another image and group?
+  dominion nodescript explain n0001 init --vnfs debian13 --group web`,
+		Args: cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		n, state, rules, err := f.read(ctx, a, cmd, words)
@@ -192,11 +199,18 @@ func (a *app) nodescriptShowCmd() *cobra.Command {
 	var f showFlags
 	cmd := &cobra.Command{
 		Use: "show NODE STATE", Short: "Print the script that a node would get",
-		Long: `Show runs the scripts that count for a node in a state, here and now, as whoever
-calls it, and prints what the node would get. The node is not told. When a script
-fails, what is printed is what the node would get then, and the exit code is 1.`,
-		Example: "  dominion nodescript show n0001 init --vnfs debian13 --group web\n  dominion nodescript show n0001 ready --rules perceus-1.9.3 --wire",
-		Args:    cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
+		Long: `Show runs a node's scripts on this host, as you, and prints their joined output.
+The node is not contacted. If a script fails, show prints the error script that
+the node would get, and exits with status 1.`,
+		Example: `  # Print the script that provisions n0001.
+  dominion nodescript show n0001 init
+
+  # Check its syntax.
+  dominion nodescript show n0001 init | sh -n
+
+  # Print the bytes that Perceus would send.
+  dominion nodescript show n0001 ready --rules perceus-1.9.3 --wire`,
+		Args: cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, cmd *cobra.Command, words []string) error {
 		n, state, rules, err := f.read(ctx, a, cmd, words)
@@ -232,13 +246,13 @@ fails, what is printed is what the node would get then, and the exit code is 1.`
 	})
 	f.on(cmd)
 	fl := cmd.Flags()
-	fl.StringVar(&f.onFailure, "on-failure", "", "`WHAT` a failure does: stop or ignore (default: as the rules say)")
-	fl.StringVar(&f.shell, "shell", "", "`PATH` of the shell for scripts that say #!/bin/sh (default /bin/sh)")
-	fl.StringVar(&f.transfer.Method, "method", "http", "how nodes get files: the `METHOD` http or nfs")
-	fl.StringVar(&f.transfer.Master, "master", "", "`ADDR` from which nodes get files")
-	fl.StringVar(&f.transfer.Prefix, "prefix", "", "`PATH` before that of files")
-	fl.DurationVar(&f.time, "time", nodescript.DefaultTime, "how long one script may take")
-	fl.BoolVar(&f.wire, "wire", false, "with the lines that Perceus sent around it")
+	fl.StringVar(&f.onFailure, "on-failure", "", "`ACTION` after a script fails: stop or ignore (default: depends on --rules)")
+	fl.StringVar(&f.shell, "shell", "", "`PATH` of the shell for scripts that begin with #!/bin/sh (default /bin/sh)")
+	fl.StringVar(&f.transfer.Method, "method", "http", "`METHOD` by which nodes get files: http or nfs")
+	fl.StringVar(&f.transfer.Master, "master", "", "`ADDRESS` of the file server")
+	fl.StringVar(&f.transfer.Prefix, "prefix", "", "`PREFIX` for the paths of files")
+	fl.DurationVar(&f.time, "time", nodescript.DefaultTime, "timeout for each script")
+	fl.BoolVar(&f.wire, "wire", false, "add the first and last line of Perceus's protocol")
 	return cmd
 }
 
@@ -260,6 +274,7 @@ type ranDoc struct {
 	Bytes   int    `json:"bytes"`            // size of its output
 	TookMS  int64  `json:"took_ms"`
 	Problem string `json:"problem,omitempty"`
+	Warning string `json:"warning,omitempty"`
 	Stderr  string `json:"stderr,omitempty"` // the beginning of its standard error
 }
 
@@ -277,12 +292,15 @@ func (a *app) showScript(s *nodescript.Script, node, state string, rules nodescr
 		doc.Base64 = new(base64.StdEncoding.EncodeToString(text))
 	}
 	for _, r := range s.Ran {
-		doc.Ran = append(doc.Ran, ranDoc{r.Path, hex.EncodeToString(r.SHA256[:]), r.Bytes, r.Took.Milliseconds(), r.Problem, string(r.Stderr)})
+		doc.Ran = append(doc.Ran, ranDoc{r.Path, hex.EncodeToString(r.SHA256[:]), r.Bytes, r.Took.Milliseconds(), r.Problem, r.Warning, string(r.Stderr)})
 		for line := range strings.Lines(string(r.Stderr)) {
 			a.Note("%s: %s", r.Path, strings.TrimSuffix(line, "\n"))
 		}
 		if r.Cut > 0 {
 			a.Note("%s: … and %d bytes more", r.Path, r.Cut)
+		}
+		if r.Warning != "" {
+			a.Note("%s: warning: %s", r.Path, r.Warning)
 		}
 		if r.Problem != "" && s.Failure == "" {
 			a.Note("dominion nodescript show: %s: %s", r.Path, r.Problem)

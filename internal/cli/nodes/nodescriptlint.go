@@ -22,14 +22,22 @@ func (a *app) nodescriptLintCmd() *cobra.Command {
 	var f StatedirFlag
 	var rulesWord string
 	cmd := &cobra.Command{
-		Use: "lint [STATE]", Short: "Look for the traps of node scripts",
-		Long: `Lint reads all node scripts, or those of one state, and says what they are likely
-to do otherwise than meant: what runs on the overlord instead of the node, variables
-that nobody sets, a last command that can fail, numbers for other scripts, modes.
-Nothing is run. A comment with lint:ok on a line says that it is meant so. The exit
-code is 1 when there are findings.`,
-		Example: "  dominion nodescript lint\n  dominion nodescript lint init -o jsonl",
-		Args:    cli.Args(0, 1, "a state at most"),
+		Use: "lint [STATE]", Short: "Find common mistakes in node scripts",
+		Long: `Lint reads all node scripts, or those of one state, without running them. It finds:
+
+  - commands that run on the overlord but seem meant for the node
+  - variables that nothing sets
+  - a last command that can fail
+  - DOS line ends, byte-order marks and missing interpreters
+  - wrong names, modes and directories
+
+A comment with lint:ok silences a line. The exit status is 1 if lint finds anything.`,
+		Example: `  # Check all scripts.
+  dominion nodescript lint
+
+  # Check the scripts of state init, with one JSON object for each finding.
+  dominion nodescript lint init -o jsonl`,
+		Args: cli.Args(0, 1, "a state at most"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 		rules, err := nodescript.ParseRules(rulesWord)
@@ -92,13 +100,18 @@ func (a *app) nodescriptInstallCmd() *cobra.Command {
 	var f StatedirFlag
 	var replace bool
 	cmd := &cobra.Command{
-		Use: "install", Short: "Write our own scripts 00-init and 90-finish",
-		Long: `Install writes init/all/00-init and init/all/90-finish below nodescripts/, the first
-and the last but VNFS's own of what a node runs in state init: functions, mounts and
-checks; a node that is not enabled is stopped. Other files of these names are kept,
-unless --replace is given; the exit code is then 1.`,
-		Example: "  dominion nodescript install\n  dominion nodescript install --statedir /var/lib/perceus",
-		Args:    cli.Args(0, 0, "flags only"),
+		Use: "install", Short: "Write the standard scripts 00-init and 90-finish",
+		Long: `Install writes two scripts to STATEDIR/nodescripts/init/all. 00-init stops a
+disabled node, mounts /proc, /sys and /dev, and defines helper functions.
+90-finish cleans up.
+
+If a file of that name has other content, install keeps it and exits with status 1.`,
+		Example: `  # Write the scripts for the overlord of this host.
+  dominion nodescript install
+
+  # Overwrite older or edited versions.
+  dominion nodescript install --replace`,
+		Args: cli.Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		dir, err := f.Find(ctx, a.App)
@@ -126,6 +139,6 @@ unless --replace is given; the exit code is then 1.`,
 		return nil
 	})
 	f.on(cmd)
-	cmd.Flags().BoolVar(&replace, "replace", false, "replace other files of these names")
+	cmd.Flags().BoolVar(&replace, "replace", false, "overwrite scripts that have other content")
 	return cmd
 }

@@ -90,6 +90,7 @@ type Ran struct {
 	Bytes   int               // of its output
 	Took    time.Duration
 	Problem string // why it failed; empty: it did not
+	Warning string // about line ends that may break the node's script; empty: none
 	Stderr  []byte // the first 16 KiB of its standard error
 	Cut     int    // bytes of standard error beyond Stderr
 }
@@ -182,9 +183,15 @@ func (w *work) assemble(ctx context.Context, candidates []Candidate) (*Script, e
 		if err := context.Cause(ctx); err != nil {
 			return nil, err // the caller no longer waits for the result
 		}
+		if ran.Problem == "" {
+			ran.Warning = cmp.Or(ran.Warning, outputWarning(w.Rules, text))
+		}
 		w.tell(ran)
 		s.Ran = append(s.Ran, ran)
 		s.Text = append(s.Text, text...)
+		if w.Rules == Documented {
+			s.Text = append(s.Text, lineEnding(text)...)
+		}
 		if ran.Problem != "" && w.OnFailure == Stop {
 			return w.report(s, ran), nil
 		}
@@ -235,6 +242,11 @@ func (w *work) one(ctx context.Context, c Candidate, room int) (Ran, []byte) {
 		ran.Problem = plainError(o.err)
 	case !w.tree.unchanged(file, id, sum):
 		ran.Problem = "it was changed while it ran"
+	}
+	if ran.Problem == "" {
+		ran.Warning = h.flaw
+	} else if h.flaw != "" {
+		ran.Problem = fmt.Sprintf("%s (%s)", h.flaw, ran.Problem)
 	}
 	return ran, o.stdout
 }

@@ -125,7 +125,7 @@ func TestWorkedExample(t *testing.T) {
 func TestWorkedExampleDocumented(t *testing.T) {
 	dir := put(t, example...)
 	s := assemble(t, nodescript.Config{Statedir: dir, OnFailure: nodescript.Ignore})
-	if got, want := string(s.Text), "A-all\nA-vnfs\necho $A\nB=node\nZ=n1X\n"; got != want {
+	if got, want := string(s.Text), "A-all\nA-vnfs\necho $A\nB=node\nZ=n1\nX\n"; got != want {
 		t.Errorf("%s", cmp.Diff(want, got))
 	}
 	s = assemble(t, nodescript.Config{Statedir: dir})
@@ -229,7 +229,7 @@ var suite = []struct {
 	{
 		name:       "10 MB",
 		files:      []file{sh("ready/all/10-a", "head -c 10485760 /dev/zero | tr '\\0' x"), sh("ready/all/30-c", "echo c")},
-		documented: strings.Repeat("x", 10<<20) + "c\n",
+		documented: strings.Repeat("x", 10<<20) + "\nc\n",
 		perceus:    strings.Repeat("x", 10<<20) + "c\n",
 	},
 	{
@@ -241,7 +241,7 @@ var suite = []struct {
 	{
 		name:       "escapes, and bytes as they are",
 		files:      []file{sh("ready/all/10-a", `echo 'echo $A \\ "q"'`, `printf '\000\377\033[1m\r\n'`, "printf 'A=1'"), sh("ready/all/20-b", `printf ';echo "$A"'`)},
-		documented: "echo $A \\ \"q\"\n\x00\xff\x1b[1m\r\nA=1;echo \"$A\"",
+		documented: "echo $A \\ \"q\"\n\x00\xff\x1b[1m\r\nA=1\n;echo \"$A\"\n",
 		perceus:    "echo $A \\ \"q\"\n\x00\xff\x1b[1m\r\nA=1;echo \"$A\"",
 	},
 	{

@@ -59,7 +59,7 @@ func (l *linter) add(path string, trap Trap, format string, args ...any) {
 
 // Lint checks the node scripts of one state, or of all if state is empty, without running them. It finds
 // the traps that Perceus's documentation warns of, and other known ones. Of scripts that are not POSIX
-// shell it checks only the name and mode. A comment with "lint:ok" suppresses the findings on its line.
+// shell it checks only the name, the mode and the first line. A comment with "lint:ok" suppresses the findings on its line.
 // Findings are sorted by path and line.
 func (t *Tree) Lint(r Rules, state string) ([]Finding, error) {
 	l := &linter{tree: t, rules: r}
@@ -193,7 +193,12 @@ func (l *linter) script(path, kind string, e entry) error {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
 	l.mode(path, info, text)
-	if h := parseHead(text); !h.binary && isShell(h) {
+	h := parseHead(text)
+	if problem := startProblem(h, text); problem != "" && (info.Mode()&0o111 != 0 || h.flaw != "") {
+		l.found = append(l.found, Finding{path, 1, TrapShell, problem})
+		return nil
+	}
+	if !h.binary && isShell(h) {
 		if len(text) > maxLint {
 			l.add(path, TrapShell, "it has more than %d bytes, and is not read", maxLint)
 			return nil

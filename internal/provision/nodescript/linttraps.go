@@ -41,7 +41,7 @@ func lintShell(path, text string, h head) []Finding {
 		}
 	}
 	if strings.Contains(text, "\r\n") {
-		s.add(1, TrapShell, "its lines end in CR LF, and the shell takes the CR for a part of each line")
+		s.add(1, TrapShell, flawDOS)
 	}
 	for _, c := range s.commands {
 		s.learn(c)

@@ -197,7 +197,7 @@ func TestParseHead(t *testing.T) {
 		{"#!/bin/sh", head{interpreter: "/bin/sh"}},
 		{"#! /usr/bin/env  perl -w \n", head{interpreter: "/usr/bin/env", argument: "perl -w"}},
 		{"#!\t/bin/sh\t-e\t\n", head{interpreter: "/bin/sh", argument: "-e"}},
-		{"#!/bin/sh\r\n", head{interpreter: "/bin/sh\r"}},
+		{"#!/bin/sh\r\n", head{interpreter: "/bin/sh\r", flaw: flawDOS}},
 		{"#!\n/bin/sh", head{}},
 		{" #!/bin/sh", head{}},
 		{"\x7fELF\x00", head{binary: true}},

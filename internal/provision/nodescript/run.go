@@ -58,12 +58,13 @@ type head struct {
 	interpreter string // empty: it does not begin with #!
 	argument    string // all that follows the interpreter
 	binary      bool   // it holds a zero byte
+	flaw        string // the editor's format that breaks it, with the remedy; empty: none
 }
 
 // parseHead reads the first line as Linux does (execve(2)).
 func parseHead(b []byte) head {
 	b = b[:min(len(b), headBytes)]
-	h := head{binary: bytes.IndexByte(b, 0) >= 0}
+	h := head{binary: bytes.IndexByte(b, 0) >= 0, flaw: textFlaw(b)}
 	line, ok := bytes.CutPrefix(b, []byte("#!"))
 	if !ok {
 		return h
