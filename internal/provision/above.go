@@ -133,8 +133,8 @@ func (s *Service) serve(w http.ResponseWriter, r *http.Request, body Body) {
 	}
 }
 
-// bootAbove opens the parent's boot file for a capsule that is not here.
-func (s *Service) bootAbove(ctx context.Context, name string) (Body, error) {
+// bootAbove looks up the parent's boot file for a capsule that is not here.
+func (s *Service) bootAbove(ctx context.Context, name string) (*Remote, error) {
 	dir := name[:strings.LastIndexByte(name, '/')]
 	if _, err := s.root.Stat(dir); err == nil && dir != "boot" { // a local capsule never borrows from the parent
 		return nil, fs.ErrNotExist
@@ -142,11 +142,7 @@ func (s *Service) bootAbove(ctx context.Context, name string) (Body, error) {
 	if s.cfg.Above == nil {
 		return nil, fs.ErrNotExist
 	}
-	r, err := s.cfg.Above(ctx, name, 0, true)
-	if err != nil {
-		return nil, err
-	}
-	return r.Open(ctx)
+	return s.cfg.Above(ctx, name, 0, true)
 }
 
 // noteFile records a download in the audit log, unless it is recorded already.

@@ -25,6 +25,8 @@ type BootScript struct {
 	Pin    string
 	Server string // host:port of provision/1
 	Files  string // host:port of /boot/
+
+	KernelSum, InitramfsSum string // SHA-256 in hex; empty: not known
 }
 
 // holdAll is the one reason that every refused machine is shown.
@@ -48,6 +50,9 @@ func (s *Service) boot(w http.ResponseWriter, r *http.Request) error {
 	b, err := s.Claim(r.Context(), hwaddr, from)
 	if err != nil {
 		return err
+	}
+	if b.Boot == BootProvision {
+		b.KernelSum, b.InitramfsSum = s.pairSums(r.Context(), b.VNFS)
 	}
 	b.Pin = s.cfg.Pin
 	b.Server, b.Files = s.cfg.At(reached(r))

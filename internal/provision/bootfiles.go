@@ -1,12 +1,16 @@
 package provision
 
 import (
+	"context"
+	"encoding/hex"
 	"errors"
 	"io/fs"
 	"net/http"
 	"os"
+	"path"
 	"strings"
 	"syscall"
+	"time"
 )
 
 // BootHandler serves /boot/ to firmware over plain HTTP. Kernels and initramfs images are public and hold
@@ -32,22 +36,27 @@ func (s *Service) BootHandler() http.Handler {
 	})
 }
 
-// bootFile serves STATEDIR/vnfs/VNFS/kernel, or STATEDIR/boot/kernel where the
-// capsule has none.
+// bootNames lists the places of a kernel or an initramfs in STATEDIR. The first file that exists counts.
+func bootNames(vnfs, what string) []string {
+	if vnfs == "" {
+		return []string{"boot/" + what}
+	}
+	return []string{"vnfs/" + vnfs + "/" + what, "boot/" + what}
+}
+
+// bootFile serves a kernel or an initramfs. If the request names a digest, only that content is served,
+// so a node never gets halves of two pairs. The pair before the last build is still available.
 func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) error {
 	vnfs, err := ParseVNFS(r.PathValue("vnfs"))
 	if err != nil {
 		return &Refusal{Refusal: refusalOf(http.StatusNotFound, err.Error()), quiet: true}
 	}
-	names := []string{"boot/" + what}
-	if vnfs != "" {
-		names = []string{"vnfs/" + vnfs + "/" + what, "boot/" + what}
+	names, sum := bootNames(vnfs, what), r.URL.Query().Get("sha256")
+	if sum != "" {
+		names = append(names, "boot/previous/"+what)
 	}
 	for _, name := range names {
-		body, err := s.openBoot(name)
-		if errors.Is(err, fs.ErrNotExist) {
-			body, err = s.bootAbove(r.Context(), name)
-		}
+		body, err := s.openBoot(r.Context(), name, sum)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -59,20 +68,58 @@ func (s *Service) bootFile(w http.ResponseWriter, r *http.Request, what string) 
 		s.serve(w, r, body)
 		return nil
 	}
+	if sum != "" {
+		return &Refusal{Refusal: refusalOf(http.StatusNotFound, "the "+what+" has been replaced; ask for /boot/ipxe again"), quiet: true}
+	}
 	if s.lacks.AllowN(s.cfg.Now(), 1) { // limited, because anybody can ask
 		s.cfg.Log.Warn("a machine that boots asks for a file that is not there", "file", names[0], "otherwise", names[len(names)-1], "from", r.RemoteAddr)
 	}
-	return &Refusal{Refusal: refusalOf(http.StatusNotFound, "there is no "+what+"; put it to "+names[0]+" in the directory of node scripts"), quiet: true}
+	return &Refusal{Refusal: refusalOf(http.StatusNotFound, "there is no "+what+"; build it with: dominion boot build-initramfs"), quiet: true}
 }
 
-// openBoot opens a local file. The error wraps fs.ErrNotExist if there is none.
-func (s *Service) openBoot(name string) (Body, error) {
-	f, err := s.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if errors.Is(err, syscall.ENOTDIR) {
-		return nil, fs.ErrNotExist
-	}
+// openBoot opens a file here or at the parent. The error wraps fs.ErrNotExist if there is none, or if sum
+// is set and is not the file's digest.
+func (s *Service) openBoot(ctx context.Context, name, sum string) (Body, error) {
+	f, remote, err := s.findBoot(ctx, name)
 	if err != nil {
 		return nil, err
+	}
+	if sum != "" && hex.EncodeToString(remote.Sum[:]) != sum {
+		f.Close() // may be nil
+		return nil, fs.ErrNotExist
+	}
+	if f == nil {
+		return remote.Open(ctx)
+	}
+	return f, nil
+}
+
+// findBoot describes a file here or at the parent. It opens a local file, which the caller closes.
+func (s *Service) findBoot(ctx context.Context, name string) (*os.File, *Remote, error) {
+	f, st, err := s.openLocalBoot(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		remote, err := s.bootAbove(ctx, name)
+		return nil, remote, err
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	sum, err := s.sums.of(ctx, name, f, st)
+	if err != nil {
+		f.Close()
+		return nil, nil, err
+	}
+	return f, &Remote{FileInfo: FileInfo{Size: st.Size(), Sum: sum}}, nil
+}
+
+// openLocalBoot opens a regular file. The error wraps fs.ErrNotExist if there is none.
+func (s *Service) openLocalBoot(name string) (*os.File, fs.FileInfo, error) {
+	f, err := s.root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if errors.Is(err, syscall.ENOTDIR) {
+		return nil, nil, fs.ErrNotExist
+	}
+	if err != nil {
+		return nil, nil, err
 	}
 	st, err := f.Stat()
 	if err == nil && !st.Mode().IsRegular() {
@@ -80,7 +127,54 @@ func (s *Service) openBoot(name string) (Body, error) {
 	}
 	if err != nil {
 		f.Close()
-		return nil, err
+		return nil, nil, err
 	}
-	return f, nil
+	return f, st, nil
+}
+
+// pairTime limits the wait for the digests of a pair. iPXE gives up on a script that takes too long.
+const pairTime = 10 * time.Second
+
+// pairSums returns the digests of the kernel and the initramfs that a capsule's nodes boot now. Both are
+// empty if a file cannot be read; the node's request for it then reports the reason.
+func (s *Service) pairSums(ctx context.Context, vnfs string) (kernel, initramfs string) {
+	ctx, cancel := context.WithTimeout(ctx, pairTime)
+	defer cancel()
+	kernel = s.bootSum(ctx, vnfs, "kernel")
+	for kernel != "" && ctx.Err() == nil {
+		if initramfs = s.bootSum(ctx, vnfs, "initramfs"); initramfs == "" {
+			break
+		}
+		// The pair may have been replaced between the two lookups.
+		before := kernel
+		if kernel = s.bootSum(ctx, vnfs, "kernel"); kernel == before {
+			return kernel, initramfs
+		}
+	}
+	return "", ""
+}
+
+func (s *Service) bootSum(ctx context.Context, vnfs, what string) string {
+	for _, name := range bootNames(vnfs, what) {
+		f, remote, err := s.findBoot(ctx, name)
+		if err == nil {
+			f.Close() // may be nil
+			return hex.EncodeToString(remote.Sum[:])
+		}
+		if !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	return ""
+}
+
+// BootPartner returns the initramfs beside a kernel, and the reverse. It returns "" for other files.
+func BootPartner(name string) string {
+	switch dir, file := path.Split(name); file {
+	case "kernel":
+		return dir + "initramfs"
+	case "initramfs":
+		return dir + "kernel"
+	}
+	return ""
 }

@@ -51,6 +51,7 @@ type aboveReply struct {
 	until  time.Time
 	remote *provision.Remote
 	err    error
+	before *provision.Remote // the answer that this one replaces; may be nil
 }
 
 func newParentFiles(o *Service) *parentFiles {
@@ -103,6 +104,9 @@ func (a *parentFiles) find(name string, hops int, stranger bool) (*aboveReply, e
 		}
 	}
 	f := &aboveReply{ready: make(chan struct{})}
+	if there {
+		f.before = old.remote
+	}
 	a.known[name] = f
 	a.ns.Background.Go(func() { a.ask(f, name, hops) }) // in the background, because the first caller may leave
 	return f, nil
@@ -118,6 +122,10 @@ func (a *parentFiles) ask(f *aboveReply, name string, hops int) {
 	f.remote, f.err, f.until = remote, err, time.Now().Add(aboveFor)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		delete(a.known, name) // do not cache the failure
+	}
+	// A kernel and its initramfs change together, so the cache must not keep the old one of the two.
+	if partner := a.known[provision.BootPartner(name)]; partner != nil && !partner.until.IsZero() && err == nil && (f.before == nil || f.before.Sum != remote.Sum) {
+		partner.until = time.Now()
 	}
 	close(f.ready)
 }

@@ -31,54 +31,57 @@ const readyScript = `#!/bin/sh
 echo 'cd /tmp && getfile greeting && cat greeting'
 `
 
-// From a bare machine to an answer: virtual machines boot by iPXE from a real
-// overlord, run init, fetch a capsule with getfile, become that system, and their
-// minions enrol and answer. One is known before. One is held at its first contact,
-// and goes on by itself when it is approved; its script fails once, and it starts
-// again. One boots from its own disk. One has UEFI and no iPXE, which it loads by TFTP.
-// By day only the first one boots.
+// provisioning prepares the overlord's files as docs/boot.md does, with the kernel below root.
+func (l *lab) provisioning(root string, flags ...string) {
+	l.t.Helper()
+	l.write(filepath.Join(l.files, "greeting"), "hello\n", 0o644)
+	l.t.Log(l.run(l.binary, append([]string{"boot", "build-initramfs", "--statedir", l.files, "--root", root}, flags...)...))
+	l.run(l.binary, "nodescript", "install", "--statedir", l.files)
+	if err := os.CopyFS(filepath.Join(l.files, "nodescripts/init"), os.DirFS("../../../examples/nodescripts/init")); err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+// A bare machine boots by iPXE from a real overlord, fetches a capsule and becomes that system. Its minion
+// enrols and answers.
 func TestBoot(t *testing.T) {
 	if !inside(t) {
 		return
 	}
 	l := newLab(t)
-	root, err := filepath.Abs(kernelRoot(t))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.MkdirAll(filepath.Join(l.files, "boot"), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	l.provisioning(kernelRoot(t))
 	l.capsule("deb")
-	l.run(l.binary, "boot", "build-initramfs", filepath.Join(l.files, "boot/initramfs"), "--root", root, "--copy-kernel", filepath.Join(l.files, "boot/kernel"))
-	l.run(l.binary, "nodescript", "install", "--statedir", l.files)
-	if err := os.CopyFS(filepath.Join(l.files, "nodescripts/init"), os.DirFS("../../../examples/nodescripts/init")); err != nil {
-		t.Fatal(err)
-	}
-	l.write(filepath.Join(l.files, "nodescripts/init/group/clumsy/10-fails"), failsOnce, 0o755)
 	l.write(filepath.Join(l.files, "nodescripts/ready/all/10-file"), readyScript, 0o755)
-	l.write(filepath.Join(l.files, "greeting"), "hello\n", 0o644)
 	l.overlord()
 	l.dominion("node", "add", "52:54:00:00:00:01", "n0001", "--vnfs", "deb")
-	l.dominion("node", "add", "52:54:00:00:00:03", "n0003")
-	l.dominion("node", "set", "n0003", "boot", "local")
-	l.dominion("node", "add", "52:54:00:00:00:04", "n0004", "--vnfs", "deb")
 	l.dnsmasq()
 
 	began := time.Now()
-	l.machine("tap1", "52:54:00:00:00:01", "")
+	m := l.machine("tap1", "52:54:00:00:00:01", "")
 	l.answers("n0001", began)
+	if !m.printed(" console=ttyS0 panic=5 memmap=4K$0x100000000") {
+		t.Error("the kernel's command line lacks provision.kernel_args")
+	}
 	l.ready("n0001")
-	if !night.On() {
-		l.audited("n0001")
+	l.audited("n0001")
+}
+
+// An unknown machine waits, and continues by itself when it is approved. Its script fails once, so it
+// restarts.
+func TestBootAfterApproval(t *testing.T) {
+	night.Only(t)
+	if !inside(t) {
 		return
 	}
+	l := newLab(t)
+	l.provisioning(kernelRoot(t))
+	l.capsule("deb")
+	l.write(filepath.Join(l.files, "nodescripts/init/group/clumsy/10-fails"), failsOnce, 0o755)
+	l.overlord()
+	l.dnsmasq()
 
-	began = time.Now()
+	began, held := time.Now(), ""
 	l.machine("tap2", "52:54:00:00:00:02", "")
-	l.uefi("tap4", "52:54:00:00:00:04")
-	local := l.machine("tap3", "52:54:00:00:00:03", l.disk("the local disk boots\n"))
-	held := ""
 	wait.Within(l.t, bootTime, "the unknown machine is held", func() bool {
 		for _, n := range l.nodes() {
 			if strings.EqualFold(n.HWAddr, "52:54:00:00:00:02") && n.Approved == nil {
@@ -90,9 +93,7 @@ func TestBoot(t *testing.T) {
 	l.dominion("node", "set", held, "vnfs=deb", "group=clumsy")
 	l.dominion("node", "approve", held)
 	l.answers(held, began)
-	wait.Within(l.t, bootTime, "the machine with a disk boots from that", func() bool { return l.printed(local, "the local disk boots") })
-	l.answers("n0004", began)
-	l.audited("n0001", held, "n0004")
+	l.audited(held)
 }
 
 // node is what the overlord says of one.

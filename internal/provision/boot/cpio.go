@@ -1,10 +1,12 @@
 package boot
 
 import (
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
 	"path"
+	"strconv"
 	"strings"
 )
 
@@ -105,5 +107,43 @@ func (a *archive) write(b []byte) {
 	a.at += int64(n)
 	if err != nil {
 		a.err = fmt.Errorf("write the archive: %w", err)
+	}
+}
+
+// Places in the header of an entry.
+const (
+	cpioFileSize = 54
+	cpioNameSize = 94
+	cpioHeader   = 110
+)
+
+// initramfsVersion returns the kernel version whose modules an initramfs holds, or "" if it has none or
+// another format than ours.
+func initramfsVersion(r io.Reader) string {
+	z, err := gzip.NewReader(r)
+	if err != nil {
+		return ""
+	}
+	in := io.LimitReader(z, 4*maxFile)
+	header := make([]byte, cpioHeader)
+	for {
+		if _, err := io.ReadFull(in, header); err != nil {
+			return ""
+		}
+		size, sizeErr := strconv.ParseUint(string(header[cpioFileSize:][:8]), 16, 32)
+		nameSize, nameErr := strconv.ParseUint(string(header[cpioNameSize:][:8]), 16, 12)
+		if sizeErr != nil || nameErr != nil {
+			return ""
+		}
+		name := make([]byte, (cpioHeader+nameSize+3)&^3-cpioHeader)
+		if _, err := io.ReadFull(in, name); err != nil {
+			return ""
+		}
+		if version, ok := strings.CutPrefix(strings.TrimRight(string(name), "\x00"), modulesDir[1:]+"/"); ok && isVersion(version) {
+			return version
+		}
+		if _, err := io.CopyN(io.Discard, in, int64((size+3)&^3)); err != nil {
+			return ""
+		}
 	}
 }

@@ -10,6 +10,9 @@
 //	script  the overlord's, for state init, assembles the new system in /newroot
 //	system  /init hands over to /newroot/sbin/init
 //
+// Root finds a kernel, its modules and their firmware in the layouts of the common distributions. Pair
+// installs a kernel and its initramfs together.
+//
 // The archive format is cpio "newc" (kernel documentation, driver-api/early-userspace/buffer-format): a
 // header of 110 digits before each name and content. The package writes it itself, because the only
 // maintained library comes with all of u-root.

@@ -2,6 +2,7 @@ package boot
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"debug/elf"
@@ -9,9 +10,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
-	"slices"
+	"strings"
 
+	"dominion/internal/input"
 	"dominion/internal/pki"
 )
 
@@ -21,34 +22,39 @@ var initScript []byte
 //go:embed initramfs/udhcpc.script
 var dhcpScript []byte
 
+//go:embed initramfs/network.sh
+var networkScript []byte
+
 // Initramfs lists the parts of an initramfs.
 type Initramfs struct {
 	Busybox    []byte // a static busybox with modprobe, ip, udhcpc and switch_root; required
 	Provisiond []byte // the static program; required
-	// Modules is lib/modules/VERSION of a Debian kernel package, unpacked or installed, and Version is
-	// that VERSION. Without Modules the kernel must have its drivers built in.
-	Modules fs.FS
+	// Root has the modules and the firmware of the kernel Version. Without Root the kernel must have its
+	// drivers built in.
+	Root    Root
 	Version string
 	Extra   []string // more modules, by name
+	Omit    []string // modules to leave out, with all that need them
 	Pin     string   // of the fleet's root, stored as /etc/dominion/pin; overrides the kernel's command line; empty: none
 }
 
 // Built describes a finished initramfs.
 type Built struct {
-	Modules []string // names, each after its dependencies
-	Size    int64    // bytes before compression
+	Modules         []string            // names, each after its dependencies
+	Firmware        []string            // paths below lib/firmware
+	MissingFirmware map[string][]string // by driver, the files that Root lacks
+	Warnings        []string            // about everything that could not be packed
+	Size            int64               // bytes before compression
 }
 
 // Write writes the archive with gzip, which every kernel reads. The same parts give the same bytes.
 func (i Initramfs) Write(ctx context.Context, w io.Writer) (Built, error) {
 	var built Built
-	if err := i.check(); err != nil {
-		return built, fmt.Errorf("build the initramfs: %w", err)
-	}
-	z, err := gzip.NewWriterLevel(w, gzip.BestCompression)
+	machine, err := i.check()
 	if err != nil {
 		return built, fmt.Errorf("build the initramfs: %w", err)
 	}
+	z := gzip.NewWriter(w)
 	a := newArchive(z)
 	a.device("dev/console", 0o600, 5, 1)
 	a.device("dev/null", 0o666, 1, 3)
@@ -60,11 +66,12 @@ func (i Initramfs) Write(ctx context.Context, w io.Writer) (Built, error) {
 	a.link("bin/sh", "busybox")
 	a.file("sbin/provisiond", 0o755, i.Provisiond)
 	a.file("etc/udhcpc.script", 0o755, dhcpScript)
+	a.file("etc/network.sh", 0o644, networkScript)
 	if i.Pin != "" {
 		a.file("etc/dominion/pin", 0o644, []byte(i.Pin+"\n"))
 	}
-	if i.Modules != nil {
-		if built.Modules, err = i.modules(ctx, a); err != nil {
+	if i.Root != "" {
+		if built, err = i.drivers(ctx, a, machine); err != nil {
 			return built, fmt.Errorf("build the initramfs: %w", err)
 		}
 	}
@@ -75,62 +82,86 @@ func (i Initramfs) Write(ctx context.Context, w io.Writer) (Built, error) {
 	return built, nil
 }
 
-func (i Initramfs) check() error {
-	for _, p := range []struct {
-		what    string
-		content []byte
-	}{{"busybox", i.Busybox}, {"provisiond", i.Provisiond}} {
-		if err := checkStatic(p.content); err != nil {
-			return fmt.Errorf("%s: %w", p.what, err)
-		}
+// check returns the processor that the programs are for.
+func (i Initramfs) check() (elf.Machine, error) {
+	busybox, err := checkStatic(i.Busybox)
+	if err != nil {
+		return 0, fmt.Errorf("busybox: %w", err)
 	}
-	if i.Modules != nil && !word(i.Version, ".-_+~") {
-		return fmt.Errorf("%.80q is no kernel's version", i.Version)
+	provisiond, err := checkStatic(i.Provisiond)
+	if err != nil {
+		return 0, fmt.Errorf("provisiond: %w", err)
+	}
+	if busybox != provisiond && (busybox != elf.EM_386 || provisiond != elf.EM_X86_64) {
+		return 0, fmt.Errorf("busybox is for %s and provisiond for %s; name others with --busybox or --provisiond", processor(busybox), processor(provisiond))
+	}
+	if i.Root != "" && !isVersion(i.Version) {
+		return 0, fmt.Errorf("%.80q is not a kernel version", i.Version)
 	}
 	if i.Pin != "" {
-		return pki.CheckPin(i.Pin)
+		err = pki.CheckPin(i.Pin)
 	}
-	return nil
+	return provisiond, err
 }
 
-// checkStatic refuses a dynamically linked program, since the initramfs has no loader.
-func checkStatic(b []byte) error {
+// checkStatic returns a program's processor. It refuses a dynamically linked program, since the initramfs
+// has no loader.
+func checkStatic(b []byte) (elf.Machine, error) {
 	f, err := elf.NewFile(bytes.NewReader(b))
 	if err != nil {
-		return fmt.Errorf("it is no program for Linux: %w", err)
+		return 0, fmt.Errorf("it is no program for Linux: %w", err)
 	}
 	for _, p := range f.Progs {
 		if p.Type == elf.PT_INTERP {
-			return errors.New("it is linked dynamically; wanted is a static one (Debian: busybox-static; Go: CGO_ENABLED=0)")
+			return 0, errors.New("it is linked dynamically; use a static one (Debian: busybox-static; Go: CGO_ENABLED=0)")
 		}
 	}
-	return nil
+	return f.Machine, nil
 }
 
-func (i Initramfs) modules(ctx context.Context, a *archive) ([]string, error) {
-	c, err := readCatalog(i.Modules)
+// processor returns a name such as x86_64.
+func processor(m elf.Machine) string { return strings.ToLower(strings.TrimPrefix(m.String(), "EM_")) }
+
+// drivers adds the modules, their configuration and their firmware.
+func (i Initramfs) drivers(ctx context.Context, a *archive, machine elf.Machine) (Built, error) {
+	var built Built
+	c, err := readCatalog(i.Root, i.Version)
 	if err != nil {
-		return nil, err
+		return built, err
 	}
-	for _, w := range networkModules {
-		for _, name := range c.match(w) {
-			if err := c.take(ctx, name); err != nil {
-				return nil, err
-			}
-		}
+	named := moduleNames(i.Extra)
+	c.omit = moduleNames(i.Omit)
+	if err := c.takeNamed(ctx, named); err != nil {
+		return built, err
 	}
-	for _, name := range i.Extra {
-		if err := c.take(ctx, canonical(name)); err != nil {
-			return nil, err
-		}
+	if err := c.takeNetwork(ctx); err != nil {
+		return built, err
 	}
-	dir := "lib/modules/" + i.Version + "/"
-	var names []string
 	for _, m := range c.order {
-		a.file(dir+m.file, 0o644, m.content)
-		names = append(names, m.name)
+		if err := context.Cause(ctx); err != nil {
+			return built, err
+		}
+		if m.machine != machine {
+			return built, fmt.Errorf("the module %s is for %s and provisiond for %s; name programs for %[2]s with --busybox and --provisiond",
+				m.name, processor(m.machine), processor(machine))
+		}
+		a.file(c.path(m.file)[1:], 0o644, m.content)
+		built.Modules = append(built.Modules, m.name)
 	}
-	a.file(dir+"modules.dep", 0o644, c.dep())
-	a.file(dir+"modules.alias", 0o644, c.alias())
-	return slices.Clip(names), nil
+	a.file(c.path("modules.dep")[1:], 0o644, c.dep())
+	a.file(c.path("modules.alias")[1:], 0o644, c.alias())
+	a.file("etc/modprobe.d/dominion.conf", 0o644, c.modprobeConfig(named))
+	err = c.packFirmware(ctx, a, &built)
+	built.Warnings = c.warnings
+	return built, err
+}
+
+// moduleNames reads lists of modules as people write them, also as file names.
+func moduleNames(lists []string) []string {
+	names := input.List(strings.Join(lists, ","))
+	for n, text := range names {
+		name, _ := moduleName(text)
+		names[n] = cmp.Or(name, canonical(text))
+	}
+	return names
 }

@@ -7,12 +7,13 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"testing/fstest"
 )
 
 // object makes the least ELF file that has a section .modinfo.
@@ -54,22 +55,85 @@ func zipped(t testing.TB, b []byte) []byte {
 	return z.Bytes()
 }
 
-func kernel(t testing.TB) fstest.MapFS {
-	file := func(b []byte) *fstest.MapFile { return &fstest.MapFile{Data: b, Mode: 0o644} }
-	return fstest.MapFS{
-		"kernel/drivers/net/virtio_net.ko":                    file(object(t, "alias=virtio:d00000001v*", "depends=net-failover,virtio,virtio_ring")),
-		"kernel/drivers/net/net_failover.ko":                  file(object(t, "depends=failover")),
-		"kernel/net/core/failover.ko.gz":                      file(zipped(t, object(t, "depends="))),
-		"kernel/drivers/virtio/virtio.ko":                     file(object(t, "depends=virtio_ring")),
-		"kernel/drivers/virtio/virtio_ring.ko":                file(object(t, "depends=")),
-		"kernel/drivers/virtio/virtio_pci.ko":                 file(object(t, "depends=virtio,virtio_ring,builtin_thing", "alias=pci:v00001AF4d*", "alias=bad alias", "softdep=pre: helper missing post: x")),
-		"kernel/lib/helper.ko":                                file(object(t)),
-		"kernel/drivers/net/ethernet/intel/igb/igb.ko":        file(object(t, "alias=pci:v00008086d*")),
-		"kernel/drivers/net/ethernet/unknown/unknown.ko":      file(object(t)),
-		"kernel/drivers/md/raid-thing.ko":                     file(object(t)),
-		"modules.builtin":                                     file([]byte("kernel/lib/builtin-thing.ko\n")),
-		"modules.order":                                       file(nil),
-		"kernel/drivers/net/ethernet/intel/igb/notes.ko.orig": file(nil),
+// tree maps paths in a root to their content. M/ stands for the directory of the modules, and content
+// that begins with "-> " makes a symbolic link.
+type tree map[string]string
+
+const testVersion = "6.1.0-1-cloud"
+
+func ko(t testing.TB, info ...string) string { return string(object(t, info...)) }
+
+// with returns a copy that has other files too. Empty content removes a file.
+func (files tree) with(more tree) tree {
+	all := maps.Clone(files)
+	maps.Copy(all, more)
+	maps.DeleteFunc(all, func(_, content string) bool { return content == "" })
+	return all
+}
+
+// write creates the files, with the modules below lib, which is "lib" or "usr/lib".
+func (files tree) write(t testing.TB, lib string) Root {
+	t.Helper()
+	dir := t.TempDir()
+	for name, content := range files {
+		if rest, ok := strings.CutPrefix(name, "M/"); ok {
+			name = filepath.Join(lib, "modules", testVersion, rest)
+		}
+		name = filepath.Join(dir, name)
+		err := os.MkdirAll(filepath.Dir(name), 0o755)
+		if to, ok := strings.CutPrefix(content, "-> "); ok {
+			err = errors.Join(err, os.Symlink(to, name))
+		} else {
+			err = errors.Join(err, os.WriteFile(name, []byte(content), 0o644))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	return Root(dir)
+}
+
+func stockKernel(t testing.TB) tree {
+	return tree{
+		"M/kernel/drivers/net/virtio_net.ko":                       ko(t, "alias=virtio:d00000001v*", "depends=net-failover,virtio,virtio_ring"),
+		"M/kernel/drivers/net/net_failover.ko":                     ko(t, "depends=failover"),
+		"M/kernel/net/core/failover.ko.gz":                         string(zipped(t, object(t, "depends="))),
+		"M/kernel/drivers/virtio/virtio.ko":                        ko(t, "depends=virtio_ring"),
+		"M/kernel/drivers/virtio/virtio_ring.ko":                   ko(t, "depends="),
+		"M/kernel/drivers/virtio/virtio_pci.ko":                    ko(t, "depends=virtio,virtio_ring,builtin_thing", "alias=pci:v00001AF4d*", "alias=bad alias", "softdep=post: x pre: helper missing"),
+		"M/kernel/lib/helper.ko":                                   ko(t),
+		"M/kernel/drivers/net/ethernet/intel/igb/igb.ko":           ko(t, "alias=pci:v00008086d*", "vermagic="+testVersion+" SMP modversions"),
+		"M/kernel/drivers/net/ethernet/intel/igb/notes.ko.orig":    "x",
+		"M/kernel/drivers/net/ethernet/mellanox/mlxsw/spectrum.ko": ko(t),
+		"M/kernel/drivers/md/raid-thing.ko":                        ko(t),
+		"M/modules.builtin":                                        "kernel/lib/builtin-thing.ko\n",
+		"M/build":                                                  "-> /usr/src/linux",
+	}
+}
+
+// partsOf returns an initramfs for a root.
+func partsOf(t testing.TB, root Root) Initramfs {
+	return Initramfs{Busybox: static(t), Provisiond: static(t), Root: root, Version: testVersion}
+}
+
+// unpack extracts the libraries and the configuration of an archive with busybox's cpio, and returns a
+// function that reads them. A missing file is empty.
+func unpack(t *testing.T, archive []byte) func(name string) string {
+	t.Helper()
+	if _, err := exec.LookPath("busybox"); err != nil {
+		t.Skip("SKIPPED busybox is missing; tools/setup.sh installs it")
+	}
+	cmd := exec.CommandContext(t.Context(), "busybox", "cpio", "-i", "-d", "lib/*", "etc/*")
+	cmd.Dir, cmd.Stdin = t.TempDir(), bytes.NewReader(archive)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("cpio: %v: %s", err, out)
+	}
+	return func(name string) string {
+		text, err := Root(cmd.Dir).text(strings.Replace(name, "M/", "lib/modules/"+testVersion+"/", 1))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
 	}
 }
 
@@ -93,7 +157,8 @@ func build(t *testing.T, i Initramfs) ([]byte, Built) {
 
 // The archive is what busybox's cpio reads, with all that it should hold.
 func TestWrite(t *testing.T) {
-	i := Initramfs{Busybox: static(t), Provisiond: static(t), Modules: kernel(t), Version: "6.1.0-1-cloud", Extra: []string{"raid_thing"}, Pin: testPin}
+	i := partsOf(t, stockKernel(t).write(t, "lib"))
+	i.Extra, i.Pin = []string{"raid-thing.ko, virtio"}, testPin
 	plain, built := build(t, i)
 	again, _ := build(t, i)
 	if !bytes.Equal(plain, again) {
@@ -151,37 +216,42 @@ func TestWriteRefuses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	full := func() Initramfs {
-		return Initramfs{Busybox: static(t), Provisiond: static(t), Modules: kernel(t), Version: "6.1"}
-	}
-	tests := map[string]struct {
+	arm := object(t)
+	binary.LittleEndian.PutUint16(arm[18:], uint16(elf.EM_AARCH64))
+	const driver = "M/kernel/drivers/net/virtio_net.ko"
+	for name, tt := range map[string]struct {
+		files  tree
 		change func(*Initramfs)
 		want   string
 	}{
-		"no busybox":           {func(i *Initramfs) { i.Busybox = nil }, "busybox: it is no program"},
-		"a dynamic provisiond": {func(i *Initramfs) { i.Provisiond = self }, "provisiond: it is linked dynamically"},
-		"no version":           {func(i *Initramfs) { i.Version = "../x" }, "no kernel's version"},
-		"a bad pin":            {func(i *Initramfs) { i.Pin = "x" }, "pin"},
-		"an unknown module":    {func(i *Initramfs) { i.Extra = []string{"nothing"} }, "the module nothing is needed"},
-		"no modules":           {func(i *Initramfs) { i.Modules = fstest.MapFS{} }, "there are none"},
-		"a module that is none": {func(i *Initramfs) {
-			i.Modules.(fstest.MapFS)["kernel/drivers/net/virtio_net.ko"].Data = []byte("x")
-		}, "not a kernel module"},
-		"one that needs what is missing": {func(i *Initramfs) {
-			delete(i.Modules.(fstest.MapFS), "kernel/net/core/failover.ko.gz")
-		}, "virtio_net: net_failover: the module failover is needed"},
-		"one whose gzip is broken": {func(i *Initramfs) {
-			i.Modules.(fstest.MapFS)["kernel/net/core/failover.ko.gz"].Data = []byte("x")
-		}, "not a kernel module"},
-	}
-	for name, tt := range tests {
-		i := full()
-		tt.change(&i)
+		"no busybox":            {nil, func(i *Initramfs) { i.Busybox = nil }, "busybox: it is no program"},
+		"a dynamic provisiond":  {nil, func(i *Initramfs) { i.Provisiond = self }, "provisiond: it is linked dynamically"},
+		"a foreign busybox":     {nil, func(i *Initramfs) { i.Busybox = arm }, "busybox is for aarch64 and provisiond for x86_64"},
+		"no version":            {nil, func(i *Initramfs) { i.Version = "../x" }, "not a kernel version"},
+		"a bad pin":             {nil, func(i *Initramfs) { i.Pin = "x" }, "pin"},
+		"a misspelt module":     {nil, func(i *Initramfs) { i.Extra = []string{"raidthing"} }, "the kernel has none; did you mean raid_thing?"},
+		"no modules":            {nil, func(i *Initramfs) { i.Version = "7" }, "there are none"},
+		"a foreign kernel":      {tree{driver: string(arm)}, nil, "virtio_net is for aarch64"},
+		"a broken module":       {tree{driver: "x"}, nil, "--omit-module virtio_net"},
+		"broken gzip":           {tree{"M/kernel/net/core/failover.ko.gz": "x"}, nil, "failover.ko.gz"},
+		"broken zstd":           {tree{driver: "", driver + ".zst": "x"}, nil, "virtio_net.ko.zst"},
+		"broken xz":             {tree{driver: "", driver + ".xz": "x"}, nil, "virtio_net.ko.xz"},
+		"broken firmware":       {tree{driver: ko(t, "firmware=a"), "lib/firmware/a.zst": "x"}, nil, "firmware of virtio_net"},
+		"another kernel's file": {tree{driver: ko(t, "vermagic=5.10 SMP")}, nil, "built for kernel 5.10"},
+		"a missing dependency": {
+			tree{"M/kernel/net/core/failover.ko.gz": ""},
+			func(i *Initramfs) { i.Extra = []string{"virtio_net"} }, "virtio_net: net_failover: the module failover is needed",
+		},
+	} {
+		i := partsOf(t, stockKernel(t).with(tt.files).write(t, "lib"))
+		if tt.change != nil {
+			tt.change(&i)
+		}
 		if _, err := i.Write(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s: %v; want %q", name, err, tt.want)
 		}
 	}
-	if _, err := full().Write(t.Context(), broken{}); !errors.Is(err, io.ErrClosedPipe) {
+	if _, err := partsOf(t, "").Write(t.Context(), broken{}); !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("a writer that fails: %v", err)
 	}
 }
@@ -191,7 +261,7 @@ type broken struct{}
 func (broken) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
 func FuzzParseModule(f *testing.F) {
-	f.Add(object(f, "depends=a,b-c", "alias=pci:*", "softdep=pre: x"))
+	f.Add(object(f, "depends=a,b-c", "alias=pci:*", "softdep=pre: x", "firmware=../x", "firmware=a/b"))
 	f.Add([]byte("\x7fELF"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := parseModule(b)
@@ -206,6 +276,11 @@ func FuzzParseModule(f *testing.F) {
 				t.Fatalf("it needs %q", n)
 			}
 		}
+		for _, name := range m.firmware {
+			if !filepath.IsLocal(name) {
+				t.Fatalf("firmware %q", name)
+			}
+		}
 		for _, a := range m.aliases {
 			if strings.ContainsAny(a, " \n\r\t\x00") {
 				t.Fatalf("alias %q", a)
@@ -216,7 +291,7 @@ func FuzzParseModule(f *testing.F) {
 
 // Our scripts are what a POSIX shell reads.
 func TestShell(t *testing.T) {
-	for name, text := range map[string][]byte{"init": initScript, "udhcpc.script": dhcpScript} {
+	for name, text := range map[string][]byte{"init": initScript, "udhcpc.script": dhcpScript, "network.sh": networkScript} {
 		for _, shell := range [][]string{{"sh", "-n"}, {"busybox", "sh", "-n"}} {
 			if _, err := exec.LookPath(shell[0]); err != nil {
 				t.Skipf("SKIPPED %s is missing; tools/setup.sh installs it", shell[0])
@@ -230,30 +305,18 @@ func TestShell(t *testing.T) {
 	}
 }
 
-// Newer Debian compresses its modules.
-func TestCompressedModules(t *testing.T) {
-	for tool, end := range map[string]string{"xz": ".xz", "zstd": ".zst"} {
-		t.Run(tool, func(t *testing.T) {
-			if _, err := exec.LookPath(tool); err != nil {
-				t.Skipf("SKIPPED %s is missing", tool)
-			}
-			cmd := exec.CommandContext(t.Context(), tool, "-c")
-			cmd.Stdin = bytes.NewReader(object(t, "depends=virtio"))
-			packed, err := cmd.Output()
-			if err != nil {
-				t.Fatal(err)
-			}
-			tree := kernel(t)
-			tree["kernel/drivers/net/virtio_net.ko"+end] = &fstest.MapFile{Data: packed}
-			delete(tree, "kernel/drivers/net/virtio_net.ko")
-			plain, built := build(t, Initramfs{Busybox: static(t), Provisiond: static(t), Modules: tree, Version: "6.1"})
-			if !slices.Contains(built.Modules, "virtio_net") || !bytes.Contains(plain, []byte("kernel/drivers/net/virtio_net.ko: kernel/drivers/virtio/virtio.ko")) {
-				t.Errorf("modules %v", built.Modules)
-			}
-			tree["kernel/drivers/net/virtio_net.ko"+end].Data = []byte("x")
-			if _, err := (Initramfs{Busybox: static(t), Provisiond: static(t), Modules: tree, Version: "6.1"}).Write(t.Context(), io.Discard); err == nil || !strings.Contains(err.Error(), "with "+tool) {
-				t.Errorf("what %s cannot read: %v", tool, err)
-			}
-		})
+func FuzzInitramfsVersion(f *testing.F) {
+	var b bytes.Buffer
+	a := newArchive(&b)
+	a.file("init", 0o755, []byte("x"))
+	a.file("lib/modules/6.1/a.ko", 0o644, nil)
+	if got := initramfsVersion(bytes.NewReader(zipped(f, b.Bytes()))); got != "6.1" {
+		f.Errorf("the version is %q; want 6.1", got)
 	}
+	f.Add(b.Bytes())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if version := initramfsVersion(bytes.NewReader(zipped(t, b))); version != "" && !isVersion(version) {
+			t.Fatalf("version %q", version)
+		}
+	})
 }

@@ -34,7 +34,10 @@ type IPXE struct {
 	Server string // host:port of provision/1, for dominion.server=; required
 	Pin    string // for dominion.pin=; required
 	Nonce  string // for dominion.nonce=; required
-	Args   string // extra kernel arguments
+	Args   string // extra kernel arguments, on any number of lines
+	// KernelSum and InitramfsSum are SHA-256 digests in hex. The node then gets these files, even if they
+	// are replaced between its two requests. Empty: it gets the files that are there.
+	KernelSum, InitramfsSum string
 }
 
 // ErrText is wrapped by every error about a value that is not allowed in its place.
@@ -72,19 +75,26 @@ func (b IPXE) Script() ([]byte, error) {
 		}
 		args := "initrd=initramfs dominion.mac=" + b.HWAddr + " dominion.server=" + b.Server + " dominion.pin=" + b.Pin + " dominion.nonce=" + b.Nonce
 		args += " dominion.ip=${netX/ip}" // the nonce is bound to this address, so init requests it again
-		if b.Args != "" {
-			args += " " + b.Args
+		for _, arg := range splitArgs(b.Args) {
+			args += " " + arg
 		}
 		line("echo dominion: %s is provisioned", who)
 		line("imgfree")
-		line("kernel http://%s/boot/kernel%s %s || goto again", b.Files, of, args)
-		line("initrd --name initramfs http://%s/boot/initramfs%s || goto again", b.Files, of)
+		line("kernel http://%s/boot/kernel%s %s || goto again", b.Files, of+sumQuery(b.KernelSum), args)
+		line("initrd --name initramfs http://%s/boot/initramfs%s || goto again", b.Files, of+sumQuery(b.InitramfsSum))
 		line("boot || goto again")
 		line(":again")
 		line("echo dominion: that did not work")
 		b.again(line)
 	}
 	return []byte(s.String()), nil
+}
+
+func sumQuery(sum string) string {
+	if sum == "" {
+		return ""
+	}
+	return "?sha256=" + sum
 }
 
 // again retries after HoldTime. If that fails too, the script returns to the firmware.
@@ -119,21 +129,10 @@ func (b IPXE) check() error {
 	if !word(b.Pin, ":") || !word(b.Nonce, "-_=") {
 		return fmt.Errorf("%w: the pin %.80q, or the nonce", ErrText, b.Pin)
 	}
+	if sums := b.KernelSum + b.InitramfsSum; sums != "" && !word(sums, "") {
+		return fmt.Errorf("%w: digests %.140q", ErrText, sums)
+	}
 	return CheckArgs(b.Args)
-}
-
-// CheckArgs checks kernel arguments for a script: at most 1,024 bytes of printable ASCII, without the
-// special characters of iPXE.
-func CheckArgs(args string) error {
-	for _, c := range []byte(args) {
-		if c < ' ' || c > '~' || strings.IndexByte("${}|&#\\", c) >= 0 {
-			return fmt.Errorf("%w: words for the kernel %.200q", ErrText, args)
-		}
-	}
-	if len(args) > 1024 {
-		return fmt.Errorf("%w: %d bytes of words for the kernel", ErrText, len(args))
-	}
-	return nil
 }
 
 // checkAddress accepts only HOST:PORT.
@@ -166,7 +165,7 @@ func word(s, others string) bool {
 // printable keeps only the characters that iPXE treats as plain text.
 func printable(s string) string {
 	s = strings.Map(func(r rune) rune {
-		if r < ' ' || r > '~' || strings.ContainsRune("${}|&#\\\"'", r) {
+		if r < ' ' || r > '~' || strings.ContainsRune(";${}|&#\\\"'", r) {
 			return -1
 		}
 		return r

@@ -70,7 +70,7 @@ func TestScriptRefuses(t *testing.T) {
 		"a nonce with a blank":         func(b *IPXE) { b.Nonce = "a b" },
 		"no pin":                       func(b *IPXE) { b.Pin = "" },
 		"words with a variable":        func(b *IPXE) { b.Args = "x=${net0/ip}" },
-		"words with a line end":        func(b *IPXE) { b.Args = "a\nreboot" },
+		"a digest with a blank":        func(b *IPXE) { b.KernelSum = "a b" },
 		"words with a command":         func(b *IPXE) { b.Args = "a || reboot" },
 		"too many words":               func(b *IPXE) { b.Args = strings.Repeat("x", 1025) },
 		"an address of eight octets":   func(b *IPXE) { b.HWAddr = "00:11:22:33:44:55:66:77" },
@@ -81,6 +81,30 @@ func TestScriptRefuses(t *testing.T) {
 		change(&b)
 		if got, err := b.Script(); !errors.Is(err, ErrText) {
 			t.Errorf("%s: %v, %q; want an error", name, err, got)
+		}
+	}
+}
+
+func TestKernelArgs(t *testing.T) {
+	for in, want := range map[string]string{
+		"console=tty0 console=ttyS0,115200\n": "console=tty0 console=ttyS0,115200",
+		" a\r\n\tb\n\nreboot ":                "a b reboot",
+		"memmap=4G$0x100000000":               "memmap=4G$0x100000000",
+		`ds=nocloud;s=http://h/?a&b#c acpi_osi="!Windows 2015" root=LABEL=a\x20b`: `ds=nocloud;s=http://h/?a&b#c acpi_osi="!Windows 2015" root=LABEL=a\x20b`,
+	} {
+		b := provision()
+		b.Args = in
+		if got, err := b.Script(); err != nil || !strings.Contains(string(got), "${netX/ip} "+want+" || goto again\n") {
+			t.Errorf("%q: %v, the script is\n%s", in, err, got)
+		}
+	}
+	for in, want := range map[string]string{
+		"a ip=${net0/ip}": `"ip=${net0/ip}": iPXE would replace`, "a ; reboot": `";": iPXE would start a new command`, "a\n&& b": `"&&"`,
+		"a\n# serial\nb": "remove the comment", `memmap=4G\$0x1`: "backslash", "a \\\nb": "backslash",
+		"a\u00a0b": "a no-break space", "a\x00": "printable ASCII",
+	} {
+		if err := CheckArgs(in); !errors.Is(err, ErrText) || !strings.Contains(err.Error(), want) {
+			t.Errorf("CheckArgs(%q) = %v; want %s", in, err, want)
 		}
 	}
 }
@@ -101,10 +125,10 @@ func FuzzScript(f *testing.F) {
 		lines := map[string]int{"provision": 10, "hold": 4, "local": 4}[kind]
 		pipes := map[string]int{"provision": 4, "hold": 1, "local": 2}[kind]
 		s := string(got)
-		if strings.Count(s, "\n") != lines || strings.Count(s, "||") != pipes || strings.ContainsAny(s, "\r\x00\t") {
+		if strings.Count(s, "\n") != lines || strings.Count(s+" ", " || ")+strings.Count(s, " ||\n") != pipes || strings.Contains(s, " ; ") || strings.ContainsAny(s, "\r\x00\t") {
 			t.Fatalf("the script is %q", s)
 		}
-		if strings.Count(s, "$") != map[string]int{"provision": 1, "hold": 0, "local": 1}[kind] {
+		if strings.Count(s, "${") != map[string]int{"provision": 1, "hold": 0, "local": 1}[kind] {
 			t.Fatalf("a variable in %q", s)
 		}
 	})

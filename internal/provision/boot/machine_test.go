@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -38,7 +39,7 @@ func inside(t *testing.T) bool {
 		return true
 	}
 	missing(t)
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout=6m")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$", "-test.v", "-test.timeout=20m")
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.CombinedOutput()
@@ -104,10 +105,17 @@ type lab struct {
 	files  string // provision.statedir
 }
 
-func newLab(t *testing.T) *lab {
+// newHost returns a lab without a network.
+func newHost(t *testing.T) *lab {
 	t.Helper()
 	l := &lab{t: t, dir: t.TempDir(), binary: program.Today(t)}
 	l.state, l.files = filepath.Join(l.dir, "state"), filepath.Join(l.dir, "files")
+	return l
+}
+
+func newLab(t *testing.T) *lab {
+	t.Helper()
+	l := newHost(t)
 	for _, args := range []string{
 		"link set lo up", "link add " + bridge + " type bridge", "addr add " + master + "/24 dev " + bridge, "addr add fd77::1/64 dev " + bridge + " nodad", "link set " + bridge + " up",
 	} {
@@ -127,7 +135,7 @@ func (l *lab) run(name string, args ...string) string {
 }
 
 func (l *lab) try(name string, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(l.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(l.t.Context(), bootTime)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, name, args...).CombinedOutput()
 	return string(out), err
@@ -192,29 +200,43 @@ provision:
   enabled: true
   statedir: %s
   listen: %[2]s:51237
-  kernel_args: console=ttyS0 panic=5
+  kernel_args: |
+    console=ttyS0 panic=5
+    memmap=4K$0x100000000
 `, l.state, master, l.files), 0o600)
 	l.start("overlord", exec.CommandContext(l.t.Context(), l.binary, "overlord", "--config", config))
 	wait.Within(l.t, bootTime, "the overlord answers", func() bool { _, err := l.try(l.binary, "--state", l.state, "status"); return err == nil })
 }
 
 // dnsmasq starts the real one with the configuration that we print.
-func (l *lab) dnsmasq() {
+func (l *lab) dnsmasq(flags ...string) {
 	l.t.Helper()
-	config := l.write(filepath.Join(l.dir, "dnsmasq.conf"), l.dominion("boot", "dhcp-config",
-		"--network", network, "--range", "10.77.0.100-10.77.0.199", "--interface", bridge, "--tftp-root", firmware(l.t)), 0o644)
+	config := l.write(filepath.Join(l.dir, "dnsmasq.conf"), l.dominion(append([]string{
+		"boot", "dhcp-config", "--network", network, "--range", "10.77.0.100-10.77.0.199", "--interface", bridge, "--tftp-root", firmware(l.t),
+	}, flags...)...), 0o644)
 	l.run("dnsmasq", "--test", "-C", config)
 	// iPXE waits 13 s for a router of IPv6 where there is none; so there is one.
 	l.start("dnsmasq", exec.CommandContext(l.t.Context(), "dnsmasq", "--keep-in-foreground", "--port=0", "--user=root", "--log-facility=-", "--enable-ra", "--dhcp-range=fd77::,ra-only,64,1h",
 		"--dhcp-leasefile="+filepath.Join(l.dir, "leases"), "-C", config))
 }
 
-// machine starts a virtual machine, which boots from the network by the iPXE of
-// its card, and gives the file with what it prints on its serial port. A bare one
-// has no disk.
-func (l *lab) machine(tap, mac, disk string) (serial string) {
+// vm is a running virtual machine.
+type vm struct {
+	tap    string // its port on the bridge
+	serial string // the file with its console
+	qemu   *exec.Cmd
+}
+
+// off cuts the power.
+func (m vm) off() {
+	_ = m.qemu.Process.Kill()
+	_ = m.qemu.Wait()
+}
+
+// machine starts a BIOS machine that boots by the iPXE of its card, and then from its disk if it has one.
+func (l *lab) machine(tap, mac, disk string, more ...string) vm {
 	l.t.Helper()
-	args := []string{"-M", "pc", "-m", "640", "-device", "virtio-net-pci,netdev=n,bootindex=1,mac=" + mac}
+	args := slices.Concat(more, []string{"-M", "pc", "-m", "768", "-device", "virtio-net-pci,netdev=n,bootindex=1,mac=" + mac})
 	if disk != "" {
 		args = append(args, "-drive", "if=none,id=d,format=raw,file="+disk, "-device", "ide-hd,drive=d,bootindex=2")
 	}
@@ -223,29 +245,30 @@ func (l *lab) machine(tap, mac, disk string) (serial string) {
 
 // uefi starts a virtual machine whose firmware is UEFI's: without iPXE in its card it
 // loads that by TFTP.
-func (l *lab) uefi(tap, mac string) (serial string) {
+func (l *lab) uefi(tap, mac string, more ...string) vm {
 	l.t.Helper()
 	vars, err := os.ReadFile(filepath.Join(firmware(l.t), "OVMF_VARS_4M.fd"))
 	if err != nil {
 		l.t.Fatal(err)
 	}
-	return l.power(tap, "-M", "q35", "-m", "768", "-device", "virtio-net-pci,netdev=n,bootindex=1,romfile=,mac="+mac,
+	return l.power(tap, append(more, "-M", "q35", "-m", "768", "-device", "virtio-net-pci,netdev=n,bootindex=1,romfile=,mac="+mac,
 		"-drive", "if=pflash,format=raw,readonly=on,file="+filepath.Join(firmware(l.t), "OVMF_CODE_4M.fd"),
-		"-drive", "if=pflash,format=raw,file="+l.write(filepath.Join(l.dir, tap+".vars"), string(vars), 0o600))
+		"-drive", "if=pflash,format=raw,file="+l.write(filepath.Join(l.dir, tap+".vars"), string(vars), 0o600))...)
 }
 
 // power starts a virtual machine whose network card n is connected to the bridge.
-func (l *lab) power(tap string, args ...string) (serial string) {
+func (l *lab) power(tap string, args ...string) vm {
 	l.t.Helper()
 	l.run("ip", "tuntap", "add", tap, "mode", "tap")
 	l.run("ip", "link", "set", tap, "master", bridge, "up")
-	serial = filepath.Join(l.dir, tap+".serial")
+	serial := filepath.Join(l.dir, tap+".serial")
 	args = append([]string{
 		"-accel", "tcg", "-display", "none", "-serial", "file:" + serial, "-netdev", "tap,id=n,ifname=" + tap + ",script=no,downscript=no",
 	}, args...)
-	l.start("qemu-"+tap, exec.CommandContext(l.t.Context(), "qemu-system-x86_64", args...))
+	qemu := exec.CommandContext(l.t.Context(), "qemu-system-x86_64", args...)
+	l.start("qemu-"+tap, qemu)
 	l.t.Cleanup(func() { l.show(serial) })
-	return serial
+	return vm{tap, serial, qemu}
 }
 
 // disk makes a disk whose boot sector writes a text to the serial port.
@@ -265,10 +288,28 @@ func (l *lab) disk(text string) string {
 }
 
 // printed reports whether a machine wrote a text to its serial port.
-func (l *lab) printed(serial, text string) bool {
-	b, err := os.ReadFile(serial)
+func (m vm) printed(text string) bool {
+	b, err := os.ReadFile(m.serial)
 	return err == nil && bytes.Contains(b, []byte(text))
 }
+
+// prints waits until a machine writes a text to its serial port.
+func (l *lab) prints(m vm, text string) {
+	l.t.Helper()
+	wait.Within(l.t, bootTime, "the machine prints "+text, func() bool { return m.printed(text) })
+}
+
+// systemInit is the first process of the test's systems.
+const systemInit = `#!/bin/busybox sh
+export PATH=/bin:/sbin:/usr/bin
+/bin/busybox --install -s /bin
+hostname "$(cat /etc/hostname)"
+echo "the new system runs"
+while :; do
+	dominion minion
+	sleep 1
+done
+`
 
 // capsule writes the root of a small system: busybox, and our own program, which
 // its init starts as the minion.
@@ -303,16 +344,7 @@ func (l *lab) capsule(name string) {
 		}
 		add(to, 0o755, content)
 	}
-	add("sbin/init", 0o755, []byte(`#!/bin/busybox sh
-export PATH=/bin:/sbin:/usr/bin
-/bin/busybox --install -s /bin
-hostname "$(cat /etc/hostname)"
-echo "the new system runs"
-while :; do
-	dominion minion
-	sleep 1
-done
-`))
+	add("sbin/init", 0o755, []byte(systemInit))
 	for _, c := range []interface{ Close() error }{w, z} {
 		if err := c.Close(); err != nil {
 			l.t.Fatal(err)

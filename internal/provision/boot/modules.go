@@ -1,246 +1,202 @@
 package boot
 
 import (
-	"bytes"
-	"compress/gzip"
 	"context"
-	"debug/elf"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
-	"time"
 )
 
-// networkModules go into every initramfs if the kernel has them. They are the buses and network drivers of
-// virtual machines and common servers. A name that ends in / means all modules in that folder below
-// kernel/.
-var networkModules = []string{
-	"virtio_pci", "virtio_mmio", "virtio_net", "virtio_rng", "af_packet", "vmxnet3", "xen-netfront", "hv_netvsc", "ena", "gve", "e1000", "8139cp", "8139too", "pcnet32", "ne2k-pci",
-	"drivers/net/ethernet/intel/", "drivers/net/ethernet/broadcom/", "drivers/net/ethernet/realtek/",
-	"drivers/net/ethernet/mellanox/", "drivers/net/ethernet/emulex/", "drivers/net/ethernet/qlogic/", "drivers/net/ethernet/amazon/", "drivers/net/ethernet/google/",
-	"drivers/net/ethernet/atheros/", "drivers/net/ethernet/marvell/", "drivers/net/ethernet/aquantia/", "drivers/net/ethernet/amd/",
+// maxModuleFiles limits the entries below the directory of a kernel's modules.
+const maxModuleFiles = 100_000
+
+// moduleFile is one of the files that hold a module.
+type moduleFile struct {
+	name string // below lib/modules/VERSION/
+	host string // on this host, without links
 }
 
-// ErrModule is wrapped by every error about a kernel module that cannot be read.
-var ErrModule = errors.New("not a kernel module")
-
-// Limits on reading modules.
-const (
-	maxModule  = 64 << 20
-	maxModules = 20_000
-)
-
-// module is one kernel module.
-type module struct {
-	name    string // as the kernel calls it: _ for -
-	file    string // below lib/modules/VERSION/, without a compression suffix
-	content []byte // the object itself
-	needs   []string
-	likes   []string // soft dependencies, loaded first if they exist
-	aliases []string
-}
-
-// canonical returns a module's name as the kernel has it.
-func canonical(s string) string { return strings.ReplaceAll(s, "-", "_") }
-
-// catalog indexes the modules of a kernel.
+// catalog indexes the modules of a kernel, and collects those that go into an initramfs.
 type catalog struct {
-	fsys    fs.FS
-	files   map[string]string // canonical name to path below the tree
-	builtin map[string]bool
-	taken   map[string]*module
-	order   []*module // each after its dependencies
+	root     Root
+	version  string
+	search   searchOrder
+	modprobe []directive
+	files    map[string][]moduleFile // by canonical name; depmod's choice is first
+	builtin  map[string]string       // canonical name to the path in modules.builtin
+	entries  int                     // seen so far
+
+	omit     []string
+	taken    map[string]*module
+	order    []*module // each after its dependencies
+	warnings []string
 }
 
-// readCatalog finds the modules below the folder of one kernel.
-func readCatalog(fsys fs.FS) (*catalog, error) {
-	c := &catalog{fsys: fsys, files: map[string]string{}, builtin: map[string]bool{}, taken: map[string]*module{}}
-	err := fs.WalkDir(fsys, ".", func(p string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		name, ok := moduleName(p)
-		if !ok || !d.Type().IsRegular() {
-			return nil
-		}
-		if len(c.files) >= maxModules {
-			return fmt.Errorf("%w: more than %d of them", ErrModule, maxModules)
-		}
-		c.files[name] = p
-		return nil
-	})
+func (c *catalog) warn(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(c.warnings, text) {
+		c.warnings = append(c.warnings, text)
+	}
+}
+
+// path returns the path in the root of a file below the kernel's directory.
+func (c *catalog) path(name string) string { return path.Join(modulesDir, c.version, name) }
+
+// readCatalog finds the modules of a kernel. It needs no modules.dep, which unpacked packages lack.
+func readCatalog(root Root, version string) (*catalog, error) {
+	c := &catalog{root: root, version: version, files: map[string][]moduleFile{}, builtin: map[string]string{}, taken: map[string]*module{}}
+	depmod, err := root.directives("depmod.d")
 	if err != nil {
+		return nil, err
+	}
+	c.search = newSearchOrder(depmod, version)
+	if c.modprobe, err = root.directives("modprobe.d"); err != nil {
+		return nil, err
+	}
+	if err := c.walk(".", nil); err != nil {
 		return nil, fmt.Errorf("find the kernel's modules: %w", err)
 	}
 	if len(c.files) == 0 {
-		return nil, errors.New("find the kernel's modules: there are none")
+		return nil, fmt.Errorf("find the kernel's modules: there are none in %s; unpack the package with the modules there too", root.join(c.path(".")))
 	}
-	b, err := fs.ReadFile(fsys, "modules.builtin")
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	for name, files := range c.files {
+		slices.SortStableFunc(files, func(a, b moduleFile) int { return c.search.rank(name, a.name) - c.search.rank(name, b.name) })
+	}
+	text, err := root.text(c.path("modules.builtin"))
+	if err != nil {
 		return nil, fmt.Errorf("find the kernel's modules: %w", err)
 	}
-	for line := range strings.FieldsSeq(string(b)) {
+	for line := range strings.FieldsSeq(text) {
 		if name, ok := moduleName(line); ok {
-			c.builtin[name] = true
+			c.builtin[name] = line
 		}
 	}
 	return c, nil
 }
 
-// moduleName returns the module that a file holds.
-func moduleName(p string) (string, bool) {
-	base := path.Base(p)
-	for _, end := range []string{".ko", ".ko.gz", ".ko.xz", ".ko.zst"} {
-		if name, ok := strings.CutSuffix(base, end); ok && name != "" {
-			return canonical(name), true
+// walk adds the modules below a directory, and follows links. parents holds the directories above it.
+func (c *catalog) walk(dir string, parents []string) error {
+	entries, err := c.root.list(c.path(dir))
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		if c.entries++; c.entries > maxModuleFiles {
+			return fmt.Errorf("more than %d files", maxModuleFiles)
+		}
+		file := path.Join(dir, e.Name())
+		name, isModule := moduleName(file)
+		if !isModule && (e.Type().IsRegular() || slices.Contains(c.search.excluded, e.Name())) {
+			continue
+		}
+		host, info, err := c.root.resolve(c.path(file))
+		switch {
+		case isMissing(err) && isModule && e.Type()&fs.ModeSymlink != 0:
+			c.warn("%s is left out: it links to a file that is not in %s", file, c.root)
+		case isMissing(err):
+		case err != nil:
+			return err
+		case info.IsDir() && !slices.Contains(parents, host):
+			if err := c.walk(file, append(slices.Clip(parents), host)); err != nil {
+				return err
+			}
+		case isModule && info.Mode().IsRegular():
+			c.files[name] = append(c.files[name], moduleFile{file, host})
 		}
 	}
-	return "", false
+	return nil
 }
 
-// match returns the modules for an entry of networkModules: one, or those of a folder.
-func (c *catalog) match(word string) []string {
-	if !strings.HasSuffix(word, "/") {
-		if name := canonical(word); c.files[name] != "" {
-			return []string{name}
-		}
-		return nil
+// missingModule is the error for a module that the kernel lacks, or that the user omits.
+type missingModule struct {
+	name    string
+	omitted bool
+}
+
+func (e missingModule) Error() string {
+	if e.omitted {
+		return "the module " + e.name + " is needed, and --omit-module names it"
 	}
-	var names []string
-	for name, p := range c.files {
-		if strings.HasPrefix(p, "kernel/"+word) {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
+	return "the module " + e.name + " is needed, and the kernel has none"
 }
 
 // take adds a module and its dependencies.
 func (c *catalog) take(ctx context.Context, name string) error {
-	if _, ok := c.taken[name]; ok || c.builtin[name] {
+	if c.taken[name] != nil || c.builtin[name] != "" {
 		return nil
 	}
-	p, ok := c.files[name]
-	if !ok {
-		return fmt.Errorf("the module %s is needed, and the kernel has none", name)
+	if omitted := slices.Contains(c.omit, name); omitted || c.files[name] == nil {
+		return missingModule{name, omitted}
 	}
-	b, err := c.read(ctx, p)
+	m, err := c.read(ctx, name)
+	if err == nil {
+		err = c.checkVersion(m)
+	}
 	if err != nil {
 		return err
 	}
-	m, err := parseModule(b)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", p, err)
-	}
-	m.name, m.content = name, b
-	m.file = p[:strings.LastIndex(p, ".ko")] + ".ko"
-	c.taken[name] = m
-	for _, n := range m.likes {
-		if c.files[n] != "" {
-			m.need([]string{n})
-		}
-	}
-	for _, n := range m.needs {
-		if err := c.take(ctx, n); err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
+	c.taken[name] = m // before its dependencies, which may lead back to it
+	if err := c.takeDependencies(ctx, m); err != nil {
+		delete(c.taken, name)
+		return fmt.Errorf("%s: %w", name, err)
 	}
 	c.order = append(c.order, m)
 	return nil
 }
 
-// read returns a module, decompressed. It runs the programs xz and zstd for their formats.
-func (c *catalog) read(ctx context.Context, p string) ([]byte, error) {
-	b, err := fs.ReadFile(c.fsys, p)
-	if err != nil {
-		return nil, fmt.Errorf("read module: %w", err)
-	}
-	switch path.Ext(p) {
-	case ".gz":
-		z, err := gzip.NewReader(bytes.NewReader(b))
-		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %v", ErrModule, p, err)
-		}
-		if b, err = io.ReadAll(io.LimitReader(z, maxModule+1)); err != nil {
-			return nil, fmt.Errorf("%w: %s: %v", ErrModule, p, err)
-		}
-	case ".xz", ".zst":
-		tool := map[string]string{".xz": "xz", ".zst": "zstd"}[path.Ext(p)]
-		ctx, cancel := context.WithTimeout(ctx, time.Minute)
-		defer cancel()
-		cmd := exec.CommandContext(ctx, tool, "-dc")
-		cmd.Stdin = bytes.NewReader(b)
-		if b, err = cmd.Output(); err != nil {
-			return nil, fmt.Errorf("read module %s with %s: %w", p, tool, err)
+func (c *catalog) takeDependencies(ctx context.Context, m *module) error {
+	for _, name := range m.needs {
+		if err := c.take(ctx, name); err != nil {
+			return err
 		}
 	}
-	if len(b) > maxModule {
-		return nil, fmt.Errorf("%w: %s has more than %d bytes", ErrModule, p, maxModule)
+	for _, d := range c.modprobe {
+		if d.words[0] == "softdep" && canonical(d.words[1]) == m.name {
+			m.likes = append(m.likes, loadedFirst(d.words[2:])...)
+		}
 	}
-	return b, nil
+	for _, name := range m.likes {
+		err := c.take(ctx, name)
+		if err == nil {
+			m.need(name)
+		} else if _, missing := errors.AsType[missingModule](err); !missing {
+			return err
+		}
+	}
+	return nil
 }
 
-// parseModule reads the dependencies and device aliases from the section .modinfo, which holds
-// NUL-terminated NAME=VALUE strings. Errors wrap ErrModule.
-func parseModule(b []byte) (*module, error) {
-	f, err := elf.NewFile(bytes.NewReader(b))
+// read returns a module, decompressed.
+func (c *catalog) read(ctx context.Context, name string) (*module, error) {
+	f := c.files[name][0]
+	b, err := readCompressed(ctx, f.host, f.name)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %v", ErrModule, err)
+		return nil, err
 	}
-	s := f.Section(".modinfo")
-	if s == nil || s.Type == elf.SHT_NOBITS || s.Size > 16<<20 {
-		return nil, fmt.Errorf("%w: it has no section .modinfo", ErrModule)
-	}
-	info, err := s.Data()
+	m, err := parseModule(b)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %v", ErrModule, err)
+		return nil, fmt.Errorf("read %s: %w", f.host, err)
 	}
-	m := &module{}
-	for text := range bytes.SplitSeq(info, []byte{0}) {
-		name, v, ok := strings.Cut(string(text), "=")
-		if !ok {
-			continue
-		}
-		switch name {
-		case "depends":
-			m.need(strings.Split(v, ","))
-		case "softdep":
-			if pre, ok := strings.CutPrefix(v, "pre:"); ok {
-				pre, _, _ = strings.Cut(pre, "post:")
-				for _, n := range strings.Fields(pre) {
-					m.likes = append(m.likes, canonical(n))
-				}
-			}
-		case "alias":
-			if plainLine(v) {
-				m.aliases = append(m.aliases, v)
-			}
-		}
+	m.name, m.file = name, f.name[:strings.LastIndex(f.name, ".ko")]+".ko"
+	if !plainLine(m.file) || strings.ContainsAny(m.file, ":#") { // modules.dep has no quoting
+		m.file = "extra/" + name + ".ko"
 	}
 	return m, nil
 }
 
-func (m *module) need(names []string) {
-	for _, n := range names {
-		if n = canonical(n); word(n, "_") && !slices.Contains(m.needs, n) {
-			m.needs = append(m.needs, n)
-		}
+// checkVersion compares the kernel that a module was built for with this one. The modules in weak-updates
+// are meant for older kernels with the same interface.
+func (c *catalog) checkVersion(m *module) error {
+	switch {
+	case len(m.vermagic) == 0 || m.vermagic[0] == c.version:
+	case strings.HasPrefix(m.file, "kernel/"):
+		return fmt.Errorf("%s was built for kernel %.80s, not for %s", c.files[m.name][0].host, m.vermagic[0], c.version)
+	case !strings.HasPrefix(m.file, "weak-updates/") || !slices.Contains(m.vermagic, "modversions"):
+		c.warn("%s was built for kernel %.80s, so %s may refuse it; rebuild it (dkms autoinstall -k %[3]s)", m.file, m.vermagic[0], c.version)
 	}
-}
-
-func plainLine(s string) bool {
-	for _, c := range []byte(s) {
-		if c <= ' ' || c > '~' {
-			return false
-		}
-	}
-	return s != ""
+	return nil
 }
 
 // dep returns modules.dep for busybox's modprobe. Each line lists a module and its transitive

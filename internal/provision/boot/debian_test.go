@@ -1,0 +1,209 @@
+//go:build boottest
+
+package boot_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
+)
+
+// debianRoot returns the directory with the unpacked kernel and firmware packages of a Debian release.
+func debianRoot(t *testing.T, release string) string {
+	t.Helper()
+	dir := filepath.Join(kernelRoot(t), "..", release)
+	if _, err := os.Stat(dir); err != nil {
+		t.Skipf("SKIPPED there is no kernel of %s; tools/setup-boot.sh brings it at night size", release)
+	}
+	return dir
+}
+
+// Machines boot Debian's kernels by their second card, behind a switch with spanning tree. Each ends as a
+// minion whose files equal the source of its image.
+func TestBootDebian(t *testing.T) {
+	night.Only(t)
+	for _, name := range []string{"debian12-bios", "debian12-uefi", "debian13-bios", "debian13-uefi"} {
+		t.Run(name, func(t *testing.T) {
+			release, firmware, _ := strings.Cut(name, "-")
+			root := debianRoot(t, release)
+			if !inside(t) {
+				return
+			}
+			const first, second = "52:54:00:00:00:11", "52:54:00:00:00:12"
+			l := newLab(t)
+			l.provisioning(root)
+			source := l.system()
+			l.run(l.binary, "vnfs", "import", source, "deb", "--statedir", l.files)
+			l.overlord()
+			l.dominion("node", "add", first+","+second, "n0001", "--vnfs", "deb")
+			l.dnsmasq("--dns", master)
+			l.run("ip", "link", "set", bridge, "type", "bridge", "stp_state", "1")
+
+			var m vm
+			if unplugged := []string{"-device", "e1000,romfile=,mac=" + first}; firmware == "bios" {
+				m = l.machine("tap1", second, "", unplugged...)
+			} else {
+				m = l.uefi("tap1", second, unplugged...)
+			}
+			began := l.behindSpanningTree(m)
+			l.answers("n0001", began)
+			if !m.printed("waiting for a DHCP answer") || m.printed("starts again") {
+				t.Error("the machine did not wait for the switch in its first boot")
+			}
+			l.sameSystem("n0001", source)
+		})
+	}
+}
+
+// behindSpanningTree treats a machine as real hardware and a real switch do. A tap device keeps its link
+// while a guest resets the card, so the test resets the port. It returns when the firmware began.
+func (l *lab) behindSpanningTree(m vm) time.Time {
+	l.t.Helper()
+	state := func(want string) {
+		wait.Within(l.t, bootTime, "the port is "+want, func() bool { return strings.Contains(l.run("bridge", "link", "show", "dev", m.tap), "state "+want) })
+	}
+	// A server's self-test takes longer than spanning tree.
+	state("listening")
+	_ = m.qemu.Process.Signal(syscall.SIGSTOP)
+	state("forwarding")
+	_ = m.qemu.Process.Signal(syscall.SIGCONT)
+	began := time.Now()
+
+	l.prints(m, "Linux version")
+	l.run("ip", "link", "set", m.tap, "nomaster")
+	l.prints(m, "waiting for a DHCP answer") // the link takes 5 s
+	l.run("ip", "link", "set", m.tap, "master", bridge)
+	state("listening")
+	return began
+}
+
+// systemScript builds a root file system in the working directory from busybox, dominion ($1) and getcap.
+const systemScript = `set -e
+mkdir -p bin sbin etc usr/bin usr/sbin proc sys dev run tmp var/lib var/log home/u
+cp "$(command -v busybox)" bin/busybox
+for name in $(busybox --list); do [ -e "bin/$name" ] || ln -s /bin/busybox "bin/$name"; done
+cp "$1" usr/bin/dominion
+cp "$(command -v getcap)" usr/sbin/
+cp --parents $(ldd usr/sbin/getcap | grep -o '/[^ ]*') .
+cp bin/busybox usr/bin/ping
+setcap cap_net_raw+ep usr/bin/ping
+ln -s ../run/systemd/resolve/stub-resolv.conf etc/resolv.conf
+echo first >var/log/lastlog
+truncate -s 9G var/log/lastlog
+echo last >>var/log/lastlog
+echo after >var/log/wtmp
+ln var/log/wtmp var/log/wtmp.link
+echo latin >"home/u/$(printf 'dat\351')"
+chown -R 1000:1000 home/u
+chmod 2750 home/u
+`
+
+// system returns the source of an image with the things that tar programs lose.
+func (l *lab) system() string {
+	l.t.Helper()
+	dir := filepath.Join(l.dir, "source")
+	l.write(filepath.Join(dir, "sbin/init"), systemInit, 0o755)
+	l.run("env", "-C", dir, "sh", "-c", systemScript, "sh", l.binary)
+	l.run("env", "CGO_ENABLED=0", "go", "build", "-o", filepath.Join(dir, "usr/bin/treesum"), "./testdata/treesum")
+	return dir
+}
+
+// on runs a command on a minion and returns its output.
+func (l *lab) on(name string, command ...string) string {
+	l.t.Helper()
+	out := l.dominion(append([]string{"run", "-o", "jsonl", "--timeout", "3m", name, "--"}, command...)...)
+	var result struct{ Result struct{ Stdout string } }
+	if err := json.NewDecoder(strings.NewReader(out)).Decode(&result); err != nil || result.Result.Stdout == "" {
+		l.t.Fatalf("%v on %s: %v: %s", command, name, err, out)
+	}
+	return result.Result.Stdout
+}
+
+// sameSystem compares a running node with the source of its image.
+func (l *lab) sameSystem(name, source string) {
+	l.t.Helper()
+	if got := l.on(name, "/usr/sbin/getcap", "/usr/bin/ping"); got != "/usr/bin/ping cap_net_raw=ep\n" {
+		l.t.Errorf("getcap prints %q", got)
+	}
+	if got := l.on(name, "cat", "/etc/resolv.conf"); !strings.Contains(got, "nameserver "+master) {
+		l.t.Errorf("/etc/resolv.conf has %q", got)
+	}
+	if got := l.on(name, "cat", "/proc/cmdline"); !strings.HasSuffix(got, " console=ttyS0 panic=5 memmap=4K$0x100000000\n") {
+		l.t.Errorf("the kernel's command line is %q", got)
+	}
+	// Node scripts and the running system write to these.
+	skip := []string{"proc", "sys", "dev", "run", "tmp", "etc/hostname", "etc/dominion", "var/lib/dominion"}
+	want := l.run(filepath.Join(source, "usr/bin/treesum"), append([]string{source}, skip...)...)
+	got := l.on(name, append([]string{"/usr/bin/treesum", "/"}, skip...)...)
+	if d := cmp.Diff(want, got); d != "" || !strings.Contains(got, fmt.Sprintf("size=%d", 9<<30+5)) {
+		l.t.Errorf("the node differs from the source (-source +node):\n%s", d)
+	}
+	l.t.Logf("figure: %d files agree on kernel %s", strings.Count(got, "\n"), strings.TrimSpace(l.on(name, "uname", "-r")))
+}
+
+// vendorScript copies the root $1 to the working directory, without the modules that only slow depmod
+// down. It adds a driver as DKMS does and one as weak-updates does, and prints the version.
+const vendorScript = `set -e
+cp -al "$1"/. . 2>/dev/null || cp -a "$1"/. .
+[ -e lib ] || ln -s usr/lib lib
+m=$(echo lib/modules/*)
+rm -rf $m/kernel/sound $m/kernel/fs $m/kernel/drivers/gpu $m/kernel/drivers/media $m/kernel/drivers/iio $m/kernel/drivers/net/wireless
+mkdir -p $m/updates/dkms $m/weak-updates old
+cp $(find $m/kernel -name 'mlx5_core.ko*' -o -name 'ixgbevf.ko*') $m/updates/dkms/
+dummy=$(find $m/kernel -name 'dummy.ko*')
+cp $dummy old/vendornic${dummy##*/dummy}
+ln -s "$PWD"/old/vendornic* $m/weak-updates/
+depmod -b . ${m##*/}
+echo ${m##*/}
+`
+
+// kmodScript checks the initramfs $3 of kernel $2 against the root $1, and prints the differences.
+const kmodScript = `mkdir unpacked && cd unpacked && zcat "$3" | busybox cpio -id 'lib/*' 2>/dev/null
+for ko in $(find lib/modules -name '*.ko'); do
+	name=$(basename $ko .ko)
+	theirs=$(modinfo -b "$1" -k "$2" -n $name)
+	xzcat -f "$theirs" | cmp -s - $ko || echo "$ko is not $theirs"
+	for file in $(modinfo -F firmware $ko); do
+		if [ -e "$1/lib/firmware/$file" ]; then cmp -s "$1/lib/firmware/$file" "lib/firmware/$file" || echo "$name lacks $file"; fi
+	done
+	for needed in $(grep "/$name\.ko[.a-z]*:" "$1/lib/modules/$2/modules.dep" | cut -d : -f 2); do
+		[ -e "lib/modules/$2/${needed%.xz}" ] || echo "$name lacks $needed"
+	done
+done
+for file in updates/dkms/mlx5_core.ko updates/dkms/ixgbevf.ko weak-updates/vendornic.ko; do
+	[ -e "lib/modules/$2/$file" ] || echo "$file is missing"
+done
+ls lib/firmware/bnx2x/*.fw >/dev/null
+`
+
+// The initramfs of a real kernel has the files that depmod and modinfo name.
+func TestBootFilesAgreeWithKmod(t *testing.T) {
+	night.Only(t)
+	for _, release := range []string{"debian12", "debian13"} {
+		t.Run(release, func(t *testing.T) {
+			missing(t)
+			packages, err := filepath.Abs(debianRoot(t, release))
+			if err != nil {
+				t.Fatal(err)
+			}
+			l, root := newHost(t), t.TempDir()
+			lines := strings.Fields(l.run("env", "-C", root, "sh", "-c", vendorScript, "sh", packages))
+			version := lines[len(lines)-1]
+			l.provisioning(root)
+			if out := l.run("env", "-C", l.dir, "sh", "-c", kmodScript, "sh", root, version, filepath.Join(l.files, "boot/initramfs")); out != "" {
+				t.Error(out)
+			}
+			l.run("cmp", filepath.Join(root, "boot/vmlinuz-"+version), filepath.Join(l.files, "boot/kernel"))
+		})
+	}
+}
