@@ -96,6 +96,43 @@ func TestBootAfterApproval(t *testing.T) {
 	l.audited(held)
 }
 
+// installScript writes a boot sector to the first disk, and reports the installation.
+const installScript = `#!/bin/sh
+cat <<'EOF'
+cd /tmp && getfile disk && retry 30 test -b /dev/sda && dd if=disk of=/dev/sda bs=512 count=1 || fail "cannot write the disk"
+installed
+EOF
+`
+
+// A machine that tries the network first is installed once, and then comes up from its disk twice.
+func TestBootInstallsOnce(t *testing.T) {
+	night.Only(t)
+	if !inside(t) {
+		return
+	}
+	const mac, greeting = "52:54:00:00:00:03", "the local disk boots"
+	l := newLab(t)
+	l.provisioning(kernelRoot(t), "--module", "ata_piix,sd_mod")
+	l.run("mv", l.disk(greeting+"\n"), filepath.Join(l.files, "disk"))
+	l.write(filepath.Join(l.files, "nodescripts/init/all/70-install"), installScript, 0o755)
+	l.overlord()
+	l.dominion("node", "add", mac, "n0003")
+	l.dnsmasq()
+
+	disk := l.write(filepath.Join(l.dir, "empty"), strings.Repeat("\x00", 1<<20), 0o600)
+	for _, tap := range []string{"tap1", "tap2"} {
+		m := l.machine(tap, mac, disk)
+		l.prints(m, greeting)
+		m.off()
+	}
+	log := l.dominion("audit", "list", "--limit", "1000", "-o", "jsonl")
+	for _, action := range []string{"node.script", "node.installed"} {
+		if n := strings.Count(log, `"action":"`+action+`"`); n != 1 {
+			t.Errorf("the audit log has %s %d times; want once:\n%s", action, n, log)
+		}
+	}
+}
+
 // node is what the overlord says of one.
 type node struct {
 	Name     string     `json:"name"`

@@ -98,6 +98,8 @@ cp --parents $(ldd usr/sbin/getcap | grep -o '/[^ ]*') .
 cp bin/busybox usr/bin/ping
 setcap cap_net_raw+ep usr/bin/ping
 ln -s ../run/systemd/resolve/stub-resolv.conf etc/resolv.conf
+mkdir -p etc/systemd/system/sysinit.target.wants
+ln -s /lib/systemd/system/systemd-resolved.service etc/systemd/system/sysinit.target.wants/
 echo first >var/log/lastlog
 truncate -s 9G var/log/lastlog
 echo last >>var/log/lastlog
@@ -142,7 +144,7 @@ func (l *lab) sameSystem(name, source string) {
 		l.t.Errorf("the kernel's command line is %q", got)
 	}
 	// Node scripts and the running system write to these.
-	skip := []string{"proc", "sys", "dev", "run", "tmp", "etc/hostname", "etc/dominion", "var/lib/dominion"}
+	skip := []string{"proc", "sys", "dev", "run", "tmp", "etc/hostname", "etc/dominion", "etc/systemd/resolved.conf.d", "var/lib/dominion"}
 	want := l.run(filepath.Join(source, "usr/bin/treesum"), append([]string{source}, skip...)...)
 	got := l.on(name, append([]string{"/usr/bin/treesum", "/"}, skip...)...)
 	if d := cmp.Diff(want, got); d != "" || !strings.Contains(got, fmt.Sprintf("size=%d", 9<<30+5)) {

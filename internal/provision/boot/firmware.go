@@ -175,7 +175,8 @@ func (p firmwarePacker) warnOfMissing(drivers []*module) {
 
 func debianFirmwarePackage(driver string) string {
 	return cmp.Or(map[string]string{
-		"bnx2": "firmware-bnx2", "bnx2x": "firmware-bnx2x", "qed": "firmware-qlogic", "netxen_nic": "firmware-netxen", "qlcnic": "firmware-netxen",
+		"bnx2": "firmware-bnx2", "bnx2x": "firmware-bnx2x", "qed": "firmware-qlogic", "bna": "firmware-qlogic",
+		"netxen_nic": "firmware-netxen", "qlcnic": "firmware-netxen",
 		"r8169": "firmware-realtek", "r8152": "firmware-realtek", "myri10ge": "firmware-myricom", "liquidio": "firmware-cavium",
 		"nfp": "firmware-netronome", "ice": "firmware-intel-misc or firmware-misc-nonfree", "e100": "firmware-intel-misc or firmware-misc-nonfree",
 	}[driver], "firmware-misc-nonfree")

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"

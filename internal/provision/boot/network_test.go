@@ -3,13 +3,14 @@
 package boot_test
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"dominion/internal/fleettest/night"
+	"dominion/internal/fleettest/wait"
 )
 
 // waitScript runs the initramfs's network functions on the cards $1, with $2 seconds of patience. It runs in
@@ -28,7 +29,7 @@ exec chroot . /bin/sh -c 'PATH=/bin; say() { echo "$*"; }; . /etc/network.sh; ca
 func TestBootWaitsForNetwork(t *testing.T) {
 	night.Only(t)
 	type step struct {
-		after time.Duration
+		after int    // messages on the console, which come every 5 s
 		do    string // arguments of ip, or "dhcp"
 	}
 	plug, serve := "link set port0 master "+bridge+" up", step{0, "dhcp"}
@@ -39,10 +40,10 @@ func TestBootWaitsForNetwork(t *testing.T) {
 	}{
 		"late link and spanning tree": {
 			"card0", "180",
-			[]step{serve, {0, "link set " + bridge + " type bridge stp_state 1"}, {10 * time.Second, plug}},
+			[]step{serve, {0, "link set " + bridge + " type bridge stp_state 1"}, {2, plug}},
 			[]string{"waiting for a link on card0", "waiting for a DHCP answer on card0", "address 10.77.0."},
 		},
-		"a server that is away for 70 s": {"card0", "180", []step{{0, plug}, {70 * time.Second, "dhcp"}}, []string{"waiting for a DHCP answer", "address 10.77.0."}},
+		"a server that is away for 70 s": {"card0", "180", []step{{0, plug}, {14, "dhcp"}}, []string{"waiting for a DHCP answer", "address 10.77.0."}},
 		"the second card":                {"card1\ncard0", "180", []step{serve, {0, plug}}, []string{"waiting for a link on card1", "/24 on card0"}},
 		"no server":                      {"card0", "8", []step{{0, plug}}, []string{"waiting for a DHCP answer", "no address by DHCP on card0 after 8 s"}},
 		"no cable":                       {"card0", "8", nil, []string{"no link on card0 after 8 s"}},
@@ -56,14 +57,19 @@ func TestBootWaitsForNetwork(t *testing.T) {
 			scripts, _ := filepath.Abs("initramfs")
 			l.run("ip", "link", "add", "card0", "type", "veth", "peer", "name", "port0")
 			l.run("ip", "link", "add", "card1", "type", "veth", "peer", "name", "port1")
-			var out strings.Builder
+			console, err := os.Create(filepath.Join(l.dir, "console"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer console.Close()
+			out := func() string { b, _ := os.ReadFile(console.Name()); return string(b) }
 			node := exec.CommandContext(t.Context(), "unshare", "-mu", "sh", "-c", waitScript, "sh", tt.cards, tt.patience, scripts)
-			node.Dir, node.Stdout, node.Stderr = t.TempDir(), &out, &out
+			node.Dir, node.Stdout, node.Stderr = t.TempDir(), console, console
 			if err := node.Start(); err != nil {
 				t.Fatal(err)
 			}
 			for _, s := range tt.steps {
-				time.Sleep(s.after) // the delay is the subject of the test
+				wait.Within(t, bootTime, "the node says that it waits", func() bool { return strings.Count(out(), "waiting for") >= s.after })
 				if s.do == "dhcp" {
 					l.dnsmasq("--hosts", "/dev/null", "--files", master+":51237")
 				} else {
@@ -71,11 +77,11 @@ func TestBootWaitsForNetwork(t *testing.T) {
 				}
 			}
 			if err := node.Wait(); err != nil {
-				t.Fatalf("%v: %s", err, &out)
+				t.Fatalf("%v: %s", err, out())
 			}
 			for _, want := range tt.want {
-				if !strings.Contains(out.String(), want) {
-					t.Errorf("the console lacks %q:\n%s", want, &out)
+				if !strings.Contains(out(), want) {
+					t.Errorf("the console lacks %q:\n%s", want, out())
 				}
 			}
 			if ups := l.run("unshare", "-m", "sh", "-c", "mount -t sysfs sysfs /sys && cat /sys/class/net/card0/carrier_up_count"); ups > "1\n" {
