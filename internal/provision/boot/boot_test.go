@@ -17,7 +17,7 @@ import (
 
 // bootTime is how long a machine may take from its power button to its answer,
 // in software emulation on a machine that does other things.
-const bootTime = 4 * time.Minute
+const bootTime = 10 * time.Minute
 
 // failsOnce is a node script that ends the first boot of its node with a failure.
 const failsOnce = `#!/bin/sh

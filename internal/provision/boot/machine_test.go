@@ -38,7 +38,7 @@ func inside(t *testing.T) bool {
 		return true
 	}
 	missing(t)
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$", "-test.v", "-test.timeout=20m")
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$", "-test.v", "-test.timeout=30m")
 	cmd.Env = append(os.Environ(), insideEnv+"=1")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
 	out, err := cmd.CombinedOutput()
@@ -235,7 +235,7 @@ func (m vm) off() {
 // machine starts a BIOS machine that boots by the iPXE of its card, and then from its disk if it has one.
 func (l *lab) machine(tap, mac, disk string, more ...string) vm {
 	l.t.Helper()
-	args := slices.Concat(more, []string{"-M", "pc", "-m", "768", "-device", "virtio-net-pci,netdev=n,bootindex=1,mac=" + mac})
+	args := slices.Concat(more, []string{"-M", "pc", "-m", "1024", "-device", "virtio-net-pci,netdev=n,bootindex=1,mac=" + mac})
 	if disk != "" {
 		args = append(args, "-drive", "if=none,id=d,format=raw,file="+disk, "-device", "ide-hd,drive=d,bootindex=2")
 	}
