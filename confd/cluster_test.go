@@ -189,7 +189,7 @@ func TestParseConfigRefuses(t *testing.T) {
 		"Ganeti 2.15": {changed(t, func(c map[string]any) {
 			c["version"] = 2150000
 			delete(in(c, "cluster"), "ssh_key_type")
-		}), "from Ganeti 2.15; convert its directory to 3.0 with: /usr/lib/ganeti/tools/cfgupgrade --path DIR (cluster: ssh_key_type is missing)"},
+		}), "from Ganeti 2.15; to convert it to 3.0, run /usr/lib/ganeti/tools/cfgupgrade on the master node (cluster: ssh_key_type is missing)"},
 		"Ganeti 2.7":     {[]byte(`{"nodes":{"a":{}},"version":2070000}`), "from Ganeti 2.7;"},
 		"Ganeti 3.1":     {[]byte(`{"version":3010000}`), "from Ganeti 3.1,"},
 		"too big":        {make([]byte, MaxConfig+1), "more than"},

@@ -19,7 +19,7 @@ func explainVersion(version string, err error) error {
 	major, minor := n/1_000_000, n/10_000%100
 	switch {
 	case major == 2:
-		return fmt.Errorf("the file is from Ganeti 2.%d; convert its directory to 3.0 with: /usr/lib/ganeti/tools/cfgupgrade --path DIR (%w)", minor, err)
+		return fmt.Errorf("the file is from Ganeti 2.%d; to convert it to 3.0, run /usr/lib/ganeti/tools/cfgupgrade on the master node (%w)", minor, err)
 	case major > 3 || major == 3 && minor > 0:
 		return fmt.Errorf("the file is from Ganeti %d.%d, and only the format of 3.0 is known (%w)", major, minor, err)
 	}

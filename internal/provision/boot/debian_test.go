@@ -42,6 +42,7 @@ func TestBootDebian(t *testing.T) {
 			l := newLab(t)
 			l.provisioning(root)
 			l.run(l.binary, "vnfs", "import", l.system(systemd), "deb", "--statedir", l.files)
+			l.write(filepath.Join(l.files, "nodescripts/init/all/70-treesum"), treesumScript, 0o755)
 			l.overlord()
 			l.dominion("node", "add", first+","+second, "n0001", "--vnfs", "deb")
 			l.dnsmasq("--dns", master)
@@ -125,8 +126,13 @@ usr/bin/treesum . ` + changing + ` >expected
 grep -q 'lastlog.* size=9663676421 ' expected
 `
 
-// changing lists the paths that node scripts and a running system write to.
-const changing = "expected proc sys dev run tmp var/tmp etc/hostname etc/dominion var/lib/dominion etc/systemd/resolved.conf.d"
+// changing lists the paths that the example scripts and this test write to.
+const changing = "expected got run/systemd etc/hostname etc/dominion etc/systemd/resolved.conf.d"
+
+// treesumScript describes the node's files before its system starts and changes them.
+const treesumScript = `#!/bin/sh
+echo '"$DESTDIR"/usr/bin/treesum "$DESTDIR" ` + changing + ` >"$DESTDIR"/got || fail "treesum failed"'
+`
 
 // system returns the source of an image. The file /expected in it describes all other files.
 func (l *lab) system(systemd bool) string {
@@ -169,7 +175,7 @@ func (l *lab) sameSystem(name string) {
 	if got := l.on(name, "cat", "/proc/cmdline"); !strings.HasSuffix(got, " console=ttyS0 panic=5 memmap=4K$0x100000000\n") {
 		l.t.Errorf("the kernel's command line is %q", got)
 	}
-	got := l.on(name, "sh", "-c", "/usr/bin/treesum / "+changing+" >/tmp/got; diff /expected /tmp/got; echo $(wc -l </tmp/got) files on $(uname -r)")
+	got := l.on(name, "sh", "-c", "diff /expected /got; echo $(wc -l </got) files on $(uname -r)")
 	if strings.Count(got, "\n") != 1 || strings.HasPrefix(got, "0 ") {
 		l.t.Errorf("the node differs from the source:\n%s", got)
 		return

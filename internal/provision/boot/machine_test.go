@@ -210,9 +210,11 @@ provision:
 // dnsmasq starts the real one with the configuration that we print.
 func (l *lab) dnsmasq(flags ...string) {
 	l.t.Helper()
-	config := l.write(filepath.Join(l.dir, "dnsmasq.conf"), l.dominion(append([]string{
-		"boot", "dhcp-config", "--network", network, "--range", "10.77.0.100-10.77.0.199", "--interface", bridge, "--tftp-root", firmware(l.t),
-	}, flags...)...), 0o644)
+	config := filepath.Join(l.dir, "dnsmasq.conf")
+	l.run("sh", append([]string{
+		"-c", `"$@" >"$0"`, config, l.binary, "--state", l.state, "boot", "dhcp-config",
+		"--network", network, "--range", "10.77.0.100-10.77.0.199", "--interface", bridge, "--tftp-root", firmware(l.t),
+	}, flags...)...)
 	l.run("dnsmasq", "--test", "-C", config)
 	// iPXE waits 13 s for a router of IPv6 where there is none; so there is one.
 	l.start("dnsmasq", exec.CommandContext(l.t.Context(), "dnsmasq", "--keep-in-foreground", "--port=0", "--user=root", "--log-facility=-", "--enable-ra", "--dhcp-range=fd77::,ra-only,64,1h",
