@@ -41,11 +41,11 @@ read it. The policy must allow the method terminal.replay.
 
 On a terminal it plays at the original pace; elsewhere it prints all output at once.
 It shows only text, colours and cursor movements. --to saves the unchanged file.`,
-		Example: `  # find the recorded terminals of a machine, and play one
+		Example: `  # Find the terminals of a machine
   dominion job list --machine web1 --method terminal.open
+  # Play one at twice the speed
   dominion job replay 0c52a1 --speed 2
-
-  # save it for asciinema
+  # Save it for asciinema
   dominion job replay 0c52a1 --to web1.cast`,
 		Args:              Args(1, 1, "a job's id"),
 		ValidArgsFunction: a.completeJob,

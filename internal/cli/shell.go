@@ -37,12 +37,11 @@ connection ends the shell; run tmux there for work that must go on.
 
 The exit status is the shell's, or 255 if the terminal did not open or was cut. The
 policy must allow the method terminal.open. For a single program, use dominion run -t.`,
-		Example: `  dominion shell web1
-
-  # as another user, recorded, with a reason for the audit log
+		Example: `  # Log in as root
+  dominion shell web1
+  # As another user, recorded, with a reason for the audit log
   dominion shell db1 --user postgres --record --comment 'ticket 123'
-
-  # a machine below a sub-overlord
+  # A machine below a sub-overlord
   dominion shell web7 --delegate`,
 		Args: func(cmd *cobra.Command, words []string) error {
 			if len(words) > 1 {

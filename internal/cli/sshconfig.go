@@ -27,13 +27,12 @@ Ansible reach the machines of TARGET by name, through dominion connect. The defa
 TARGET is all machines. Run it again when you have added machines.
 
 sshd on the machine still checks your ssh key, and needs to listen only on localhost.`,
-		Example: `  dominion ssh-config > ~/.ssh/dominion.conf
-  # then make this the first line of ~/.ssh/config: Include dominion.conf
-  ssh web1
-  rsync -a site/ web1:/srv/site/
-
-  # also the machines below sub-overlords
-  dominion ssh-config --delegate > ~/.ssh/dominion.conf`,
+		Example: `  # Write a file; then begin ~/.ssh/config with: Include dominion.conf
+  dominion ssh-config > ~/.ssh/dominion.conf
+  # Include the machines below sub-overlords
+  dominion ssh-config --delegate > ~/.ssh/dominion.conf
+  # Use it with ssh, scp, rsync or git
+  rsync -a site/ web1:/srv/site/`,
 		Args:              Args(0, 1, "at most one target"),
 		ValidArgsFunction: a.CompleteTarget,
 	}
