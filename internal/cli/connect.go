@@ -29,10 +29,9 @@ cannot read the bytes.
 
 It is made for ssh's ProxyCommand: see dominion ssh-config. The policy must allow
 the method tunnel.connect.`,
-		Example: `  # ssh, without a configuration
+		Example: `  # Ssh, without a configuration
   ssh -o ProxyCommand='dominion connect %h:%p' web1
-
-  # ask a service that listens only on localhost
+  # Ask a service that listens only on localhost
   printf 'PING\r\n' | dominion connect cache1:6379`,
 		Args:              Args(1, 1, "MACHINE or MACHINE:PORT"),
 		ValidArgsFunction: a.CompleteTarget,

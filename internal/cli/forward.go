@@ -40,10 +40,9 @@ It listens on 127.0.0.1 unless you give an ADDRESS. Everybody who can connect th
 uses your rights. With LOCAL 0 the kernel chooses a port.
 
 Each connection is an order of the method tunnel.connect, and is on the audit log.`,
-		Example: `  # the database of db1 on localhost:15432
+		Example: `  # The database of db1 on localhost:15432
   dominion forward 15432:db1:5432
-
-  # two ports at once
+  # Two ports at once
   dominion forward 8080:web1:80 9090:mon1:9090`,
 		Args:              Args(1, -1, "LOCAL:MACHINE:PORT"),
 		ValidArgsFunction: cobra.NoFileCompletions,

@@ -39,12 +39,10 @@ is all. The inventory's user, port and ssh arguments win over the options here.`
 
 const installExample = `  # As the user admin, with sudo
   dominion install 'web[01-50]' --user admin
-
   # See what an inventory says, then install one of its groups
   dominion install --inventory hosts.ini --dry-run
   # Install one of its groups
   dominion install --inventory hosts.ini @web
-
   # New machines behind a jump host
   dominion install 'root@db[1-3]' --jump gate.example.org --accept-new-host-keys`
 

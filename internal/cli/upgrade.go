@@ -64,11 +64,11 @@ func (a *App) upgradeCmd() *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use: "upgrade TARGET", Short: "Upgrade the agents of machines", Long: upgradeLong,
-		Example: `  # Show which agents would change.
+		Example: `  # Show which agents would change
   dominion upgrade '*' --dry-run
-  # One machine first, then a tenth, then all. A failure stops the rollout.
+  # One machine first, then a tenth, then all. A failure stops the rollout
   dominion upgrade '*' --canary 1,10%,100% --pause 1m
-  # Send another version, from an unpacked tar.gz.
+  # Send another version, from an unpacked tar.gz
   dominion upgrade '@web' --program dominion-1.2.0-linux-amd64/`,
 		Args: Args(1, 1, "a target"), ValidArgsFunction: a.CompleteTarget,
 	}

@@ -12,10 +12,9 @@ func (a *app) bootCmd() *cobra.Command {
 a kernel and an initramfs. The initramfs then runs the node scripts.
 
 These commands build the two files and the configuration of the DHCP server.`,
-		`  # Let all nodes boot the kernel that is unpacked in /srv/kernel.
+		`  # Let all nodes boot the kernel that is unpacked in /srv/kernel
   dominion boot build-initramfs --root /srv/kernel
-
-  # Print a configuration for dnsmasq.
+  # Print a configuration for dnsmasq
   dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199`,
 		a.bootInitramfsCmd(), a.bootDHCPCmd())
 }

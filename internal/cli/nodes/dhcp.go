@@ -47,7 +47,6 @@ or any format of dominion node import.`,
 		Example: `  # dnsmasq, for BIOS and UEFI machines
   dominion boot dhcp-config --network 192.0.2.0/24 --range 192.0.2.100-192.0.2.199 \
     --tftp-root /srv/tftp
-
   # Kea, with a second subnet behind a relay
   dominion boot dhcp-config --server kea --files 10.1.0.1:51237 \
     --network 10.1.0.0/24 --range 10.1.0.100-10.1.0.199 \

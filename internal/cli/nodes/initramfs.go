@@ -35,18 +35,17 @@ It warns of every driver and firmware file that it cannot pack.
 
 Without FILE it replaces STATEDIR/boot/kernel and STATEDIR/boot/initramfs, which
 all nodes boot. It replaces both or neither, so nodes may boot meanwhile.`,
-		Example: `  # Let all nodes boot the kernel of this host.
+		Example: `  # Let all nodes boot the kernel of this host
   dominion boot build-initramfs --kernel-version "$(uname -r)"
-
-  # Use packages without installing them.
+  # Unpack packages without installing them
   for p in linux-image-*.deb firmware-bnx2x_*.deb; do dpkg-deb -x "$p" kernel; done
+  # Build from them
   dominion boot build-initramfs --root kernel
-
-  # Add disk drivers for a node script that installs to disk.
+  # Add disk drivers for a node script that installs to disk
   dominion boot build-initramfs --root kernel --module nvme,ahci,sd_mod,ext4
-
-  # Write both files for one capsule, with the fleet's pin inside.
-  dominion boot build-initramfs initramfs --copy-kernel vmlinuz --root /srv/chroots/rocky9 --pin "$(dominion pin)"`,
+  # Write both files for one capsule, with the fleet's pin inside
+  dominion boot build-initramfs initramfs --copy-kernel vmlinuz --root /srv/chroots/rocky9 \
+    --pin "$(dominion pin)"`,
 		Args: cli.Args(0, 1, "the file to write, at most"),
 	}
 	cmd.RunE = a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {

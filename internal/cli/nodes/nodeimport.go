@@ -47,10 +47,8 @@ that a named node had. New nodes are provisioned at their next network boot, unl
 the file or --boot says otherwise.`,
 		Example: `  # See what would happen
   dominion node import nodes.csv --dry-run
-
   # Take over installed machines without provisioning them again
   dominion node import /etc/dhcp/dhcpd.conf --boot local
-
   # Change many nodes in a spreadsheet
   dominion node list -o csv >nodes.csv; $EDITOR nodes.csv; dominion node import nodes.csv`,
 		Args: cli.Args(1, -1, "the files with the nodes"),

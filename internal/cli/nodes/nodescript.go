@@ -26,12 +26,13 @@ node runs its output as a shell script.
 
 These commands work without a running overlord. If one runs and you give no
 --statedir, explain and show take the node's settings from it. Flags override them.`,
-		`  # Write the standard scripts, then check all scripts.
+		`  # Write the standard scripts
   dominion nodescript install
+  # Check all scripts
   dominion nodescript lint
-
-  # List the scripts of a node, then print the result.
+  # List the scripts of a node
   dominion nodescript explain n0001 init
+  # Print the result
   dominion nodescript show n0001 init`,
 		a.nodescriptExplainCmd(), a.nodescriptShowCmd(), a.nodescriptLintCmd(), a.nodescriptInstallCmd())
 }
@@ -144,7 +145,6 @@ func (a *app) nodescriptExplainCmd() *cobra.Command {
 It also lists the files that do not run, with the reason. It runs nothing.`,
 		Example: `  # Which scripts provision n0001?
   dominion nodescript explain n0001 init
-
   # Which would, with another image and group?
   dominion nodescript explain n0001 init --vnfs debian13 --group web`,
 		Args: cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
@@ -202,13 +202,11 @@ func (a *app) nodescriptShowCmd() *cobra.Command {
 		Long: `Show runs a node's scripts on this host, as you, and prints their joined output.
 The node is not contacted. If a script fails, show prints the error script that
 the node would get, and exits with status 1.`,
-		Example: `  # Print the script that provisions n0001.
+		Example: `  # Print the script that provisions n0001
   dominion nodescript show n0001 init
-
-  # Check its syntax.
+  # Check its syntax
   dominion nodescript show n0001 init | sh -n
-
-  # Print the bytes that Perceus would send.
+  # Print the bytes that Perceus would send
   dominion nodescript show n0001 ready --rules perceus-1.9.3 --wire`,
 		Args: cli.Args(2, 2, "a node and a state"), ValidArgsFunction: a.completeNodeState,
 	}
@@ -226,7 +224,7 @@ the node would get, and exits with status 1.`,
 			return cli.Usagef("--wire is for --rules perceus-1.9.3")
 		}
 		if f.time <= 0 {
-			return cli.Usagef("--time %v: give a duration", f.time)
+			return cli.Usagef("--timeout %v: give a duration", f.time)
 		}
 		dir, err := f.Find(ctx, a.App)
 		if err != nil {
@@ -251,7 +249,8 @@ the node would get, and exits with status 1.`,
 	fl.StringVar(&f.transfer.Method, "method", "http", "`METHOD` by which nodes get files: http or nfs")
 	fl.StringVar(&f.transfer.Master, "master", "", "`ADDRESS` of the file server")
 	fl.StringVar(&f.transfer.Prefix, "prefix", "", "`PREFIX` for the paths of files")
-	fl.DurationVar(&f.time, "time", nodescript.DefaultTime, "timeout for each script")
+	fl.DurationVarP(&f.time, "timeout", "t", nodescript.DefaultTime, "end each script after `DURATION`")
+	cli.OldFlagName(cmd, "time", "timeout")
 	fl.BoolVar(&f.wire, "wire", false, "add the first and last line of Perceus's protocol")
 	return cmd
 }

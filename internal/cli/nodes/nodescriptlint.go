@@ -32,10 +32,9 @@ func (a *app) nodescriptLintCmd() *cobra.Command {
   - wrong names, modes and directories
 
 A comment with lint:ok silences a line. The exit status is 1 if lint finds anything.`,
-		Example: `  # Check all scripts.
+		Example: `  # Check all scripts
   dominion nodescript lint
-
-  # Check the scripts of state init, with one JSON object for each finding.
+  # Check the scripts of state init, with one JSON object for each finding
   dominion nodescript lint init -o jsonl`,
 		Args: cli.Args(0, 1, "a state at most"),
 	}
@@ -106,10 +105,9 @@ disabled node, mounts /proc, /sys and /dev, and defines helper functions.
 90-finish cleans up.
 
 If a file of that name has other content, install keeps it and exits with status 1.`,
-		Example: `  # Write the scripts for the overlord of this host.
+		Example: `  # Write the scripts for the overlord of this host
   dominion nodescript install
-
-  # Overwrite older or edited versions.
+  # Overwrite older or edited versions
   dominion nodescript install --replace`,
 		Args: cli.Args(0, 0, "flags only"),
 	}

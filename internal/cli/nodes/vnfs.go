@@ -144,10 +144,8 @@ SOURCE holds one of these, at its top or in its only folder:
 Nodes boot the kernel and initramfs in STATEDIR/boot, unless the capsule has its own.`,
 		Example: `  # A chroot from debootstrap or mkosi
   dominion vnfs import /srv/chroots/debian13
-
   # A container image
   podman save rocky9 | dominion vnfs import - rocky9
-
   # With its own boot files, from dominion boot build-initramfs
   dominion vnfs import debian13.tar.zst test --kernel kernel --initramfs initramfs`,
 		Args: cli.Args(1, 2, "a source and a name"),

@@ -24,7 +24,6 @@ It refuses a capsule that nodes are set to, because they could no longer boot. O
 the running overlord of this host is asked, so nodes of sub-overlords do not count.`,
 		Example: `  # Remove two capsules
   dominion vnfs remove debian12 debian12-test
-
   # Remove one that nodes are still set to
   dominion vnfs remove debian12 --force`,
 		Args: cli.Args(1, 1000, "capsules"),
