@@ -63,9 +63,11 @@ type Conn struct {
 	// and ClusterKey wrap some of its methods.
 	Cluster apipbconnect.ClusterServiceClient
 	Nodes   apipbconnect.NodeServiceClient
-	Events  apipbconnect.EventServiceClient
-	Rules   apipbconnect.RuleServiceClient
-	History apipbconnect.HistoryServiceClient
+
+	NodeControl apipbconnect.NodeControlServiceClient
+	Events      apipbconnect.EventServiceClient
+	Rules       apipbconnect.RuleServiceClient
+	History     apipbconnect.HistoryServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -256,6 +258,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Events = apipbconnect.NewEventServiceClient(hc, base, opts...)
 	c.Rules = apipbconnect.NewRuleServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
+	c.NodeControl = apipbconnect.NewNodeControlServiceClient(hc, base, opts...)
 	c.Nodes = apipbconnect.NewNodeServiceClient(hc, base, opts...)
 	return c
 }

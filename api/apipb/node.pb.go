@@ -2231,14 +2231,15 @@ const file_apipb_node_proto_rawDesc = "" +
 	"\vtotal_bytes\x18\v \x01(\x04R\n" +
 	"totalBytes\"@\n" +
 	"\rBootsResponse\x12/\n" +
-	"\x05boots\x18\x01 \x03(\v2\x19.dominion.v1.BootProgressR\x05boots2\xb1\x05\n" +
+	"\x05boots\x18\x01 \x03(\v2\x19.dominion.v1.BootProgressR\x05boots2\xda\x03\n" +
 	"\vNodeService\x12C\n" +
 	"\x05Nodes\x12\x19.dominion.v1.NodesRequest\x1a\x1a.dominion.v1.NodesResponse\"\x03\x90\x02\x01\x12D\n" +
 	"\aAddNode\x12\x1b.dominion.v1.AddNodeRequest\x1a\x1c.dominion.v1.AddNodeResponse\x12G\n" +
 	"\bSetNodes\x12\x1c.dominion.v1.SetNodesRequest\x1a\x1d.dominion.v1.SetNodesResponse\x12S\n" +
 	"\fApproveNodes\x12 .dominion.v1.ApproveNodesRequest\x1a!.dominion.v1.ApproveNodesResponse\x12P\n" +
 	"\vDeleteNodes\x12\x1f.dominion.v1.DeleteNodesRequest\x1a .dominion.v1.DeleteNodesResponse\x12P\n" +
-	"\vReplaceNode\x12\x1f.dominion.v1.ReplaceNodeRequest\x1a .dominion.v1.ReplaceNodeResponse\x12P\n" +
+	"\vReplaceNode\x12\x1f.dominion.v1.ReplaceNodeRequest\x1a .dominion.v1.ReplaceNodeResponse2\xeb\x01\n" +
+	"\x12NodeControlService\x12P\n" +
 	"\vImportNodes\x12\x1f.dominion.v1.ImportNodesRequest\x1a .dominion.v1.ImportNodesResponse\x12>\n" +
 	"\x05Power\x12\x19.dominion.v1.PowerRequest\x1a\x1a.dominion.v1.PowerResponse\x12C\n" +
 	"\x05Boots\x12\x19.dominion.v1.BootsRequest\x1a\x1a.dominion.v1.BootsResponse\"\x03\x90\x02\x01B\x14Z\x12dominion/api/apipbb\x06proto3"
@@ -2304,18 +2305,18 @@ var file_apipb_node_proto_depIdxs = []int32{
 	10, // 16: dominion.v1.NodeService.ApproveNodes:input_type -> dominion.v1.ApproveNodesRequest
 	12, // 17: dominion.v1.NodeService.DeleteNodes:input_type -> dominion.v1.DeleteNodesRequest
 	14, // 18: dominion.v1.NodeService.ReplaceNode:input_type -> dominion.v1.ReplaceNodeRequest
-	17, // 19: dominion.v1.NodeService.ImportNodes:input_type -> dominion.v1.ImportNodesRequest
-	20, // 20: dominion.v1.NodeService.Power:input_type -> dominion.v1.PowerRequest
-	23, // 21: dominion.v1.NodeService.Boots:input_type -> dominion.v1.BootsRequest
+	17, // 19: dominion.v1.NodeControlService.ImportNodes:input_type -> dominion.v1.ImportNodesRequest
+	20, // 20: dominion.v1.NodeControlService.Power:input_type -> dominion.v1.PowerRequest
+	23, // 21: dominion.v1.NodeControlService.Boots:input_type -> dominion.v1.BootsRequest
 	2,  // 22: dominion.v1.NodeService.Nodes:output_type -> dominion.v1.NodesResponse
 	6,  // 23: dominion.v1.NodeService.AddNode:output_type -> dominion.v1.AddNodeResponse
 	9,  // 24: dominion.v1.NodeService.SetNodes:output_type -> dominion.v1.SetNodesResponse
 	11, // 25: dominion.v1.NodeService.ApproveNodes:output_type -> dominion.v1.ApproveNodesResponse
 	13, // 26: dominion.v1.NodeService.DeleteNodes:output_type -> dominion.v1.DeleteNodesResponse
 	15, // 27: dominion.v1.NodeService.ReplaceNode:output_type -> dominion.v1.ReplaceNodeResponse
-	19, // 28: dominion.v1.NodeService.ImportNodes:output_type -> dominion.v1.ImportNodesResponse
-	22, // 29: dominion.v1.NodeService.Power:output_type -> dominion.v1.PowerResponse
-	25, // 30: dominion.v1.NodeService.Boots:output_type -> dominion.v1.BootsResponse
+	19, // 28: dominion.v1.NodeControlService.ImportNodes:output_type -> dominion.v1.ImportNodesResponse
+	22, // 29: dominion.v1.NodeControlService.Power:output_type -> dominion.v1.PowerResponse
+	25, // 30: dominion.v1.NodeControlService.Boots:output_type -> dominion.v1.BootsResponse
 	22, // [22:31] is the sub-list for method output_type
 	13, // [13:22] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
@@ -2340,7 +2341,7 @@ func file_apipb_node_proto_init() {
 			NumEnums:      0,
 			NumMessages:   26,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_apipb_node_proto_goTypes,
 		DependencyIndexes: file_apipb_node_proto_depIdxs,

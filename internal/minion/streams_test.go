@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"io"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -44,7 +46,7 @@ func newTerminalTest(t *testing.T) *terminalTest {
 }
 
 func (x *terminalTest) order(d draft) *fleetpb.Call {
-	args := must[[]byte](x.t)(json.Marshal(map[string]any{"argv": []string{"sh", "-c", `: >"$0"; echo ready; exec cat`, x.mark}}))
+	args := must[[]byte](x.t)(json.Marshal(map[string]any{"argv": []string{"sh", "-c", `: >"$0"; echo ready; exec sleep 3600`, x.mark}}))
 	d.method, d.args, d.stream = stream.MethodTerminal, string(args), true
 	return x.f.call(x.t, d)
 }
@@ -106,6 +108,10 @@ func TestTerminalRefused(t *testing.T) {
 // The machine itself ends an open terminal, whatever the overlord does.
 func TestTerminalEnded(t *testing.T) {
 	t.Parallel()
+	// As in the daemon. Otherwise the program inherits an ignored SIGHUP from a test that runs under nohup.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	t.Cleanup(func() { signal.Stop(hangups) })
 	for code, end := range map[call.Code]func(*terminalTest){
 		call.Revoked: func(x *terminalTest) { x.revoke(x.f.alice) },
 		call.Denied: func(x *terminalTest) {

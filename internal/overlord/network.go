@@ -117,6 +117,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewMapServiceHandler(o.routes, opts...))
 	mux.Handle(apipbconnect.NewClusterServiceHandler(o.cluster, opts...))
 	mux.Handle(apipbconnect.NewNodeServiceHandler(o.nodes, opts...))
+	mux.Handle(apipbconnect.NewNodeControlServiceHandler(o.nodes, opts...))
 	mux.Handle(apipbconnect.NewEventServiceHandler(o.events, opts...))
 	mux.Handle(apipbconnect.NewRuleServiceHandler(o.rules, opts...))
 	mux.Handle(apipbconnect.NewHistoryServiceHandler(o.jobs, opts...))

@@ -17,7 +17,7 @@ const mac3, mac4 = "52:54:00:00:00:03", "52:54:00:00:00:04"
 func (s *site) imports(t *testing.T, dry bool, nodes ...*apipb.NodeImport) string {
 	t.Helper()
 	var b strings.Builder
-	for _, r := range do(t, s.Conn.Nodes.ImportNodes, &apipb.ImportNodesRequest{Nodes: nodes, DryRun: dry}).Nodes {
+	for _, r := range do(t, s.Conn.NodeControl.ImportNodes, &apipb.ImportNodesRequest{Nodes: nodes, DryRun: dry}).Nodes {
 		fmt.Fprintln(&b, r.Node.Name, r.Outcome, r.Changes)
 	}
 	return b.String()
@@ -52,7 +52,7 @@ func TestImportNodes(t *testing.T) {
 	}
 	s.wantAudited("node.add", "n0001 imported: mac="+mac3+" group=web")
 
-	err := try(t, s.Conn.Nodes.ImportNodes, &apipb.ImportNodesRequest{Nodes: []*apipb.NodeImport{
+	err := try(t, s.Conn.NodeControl.ImportNodes, &apipb.ImportNodesRequest{Nodes: []*apipb.NodeImport{
 		{Name: "good", Macs: []string{"52:54:00:00:01:01"}},
 		{Name: "c", Macs: []string{mac1}, Origin: "f.csv:2"},
 		{Name: "d"},
@@ -107,7 +107,7 @@ func TestSecondCardEverywhere(t *testing.T) {
 		t.Errorf("below a sub-overlord, the second card gets %v", a)
 	}
 	sub.Until("the download is counted", func() bool {
-		boots := do(t, sub.Conn.Nodes.Boots, &apipb.BootsRequest{}).Boots
+		boots := do(t, sub.Conn.NodeControl.Boots, &apipb.BootsRequest{}).Boots
 		return len(boots) == 1 && boots[0].TotalBytes == uint64(len("from above"))
 	})
 }

@@ -23,11 +23,11 @@ func TestBMCPassword(t *testing.T) {
 	s.Down()
 	s.Up()
 	off := &apipb.PowerRequest{Target: "n1", Action: "off"}
-	if err := try(t, s.Conn.Nodes.Power, off); call.CodeOf(err) != call.Unconfirmed || b.Changes() != "" {
+	if err := try(t, s.Conn.NodeControl.Power, off); call.CodeOf(err) != call.Unconfirmed || b.Changes() != "" {
 		t.Errorf("without a confirmation: %v, after the changes %q", err, b.Changes())
 	}
 	off.Confirmed = 1
-	if r := do(t, s.Conn.Nodes.Power, off).Nodes[0]; r.Power != "off" || b.Changes() != "off" {
+	if r := do(t, s.Conn.NodeControl.Power, off).Nodes[0]; r.Power != "off" || b.Changes() != "off" {
 		t.Errorf("the result is %v, after the changes %q", r, b.Changes())
 	}
 	s.wantAudited("node.power", "n1 off: "+b.URL)
@@ -36,7 +36,7 @@ func TestBMCPassword(t *testing.T) {
 		t.Errorf("the password is in %s", text)
 	}
 	do(t, s.Conn.Nodes.SetNodes, &apipb.SetNodesRequest{Target: "n1", Bmc: &apipb.BMCChange{Url: &other.URL, Pin: &other.Pin}})
-	if r := do(t, s.Conn.Nodes.Power, off).Nodes[0]; !strings.Contains(r.Error, "no password") || other.Changes() != "" {
+	if r := do(t, s.Conn.NodeControl.Power, off).Nodes[0]; !strings.Contains(r.Error, "no password") || other.Changes() != "" {
 		t.Errorf("at a new address, the result is %v", r)
 	}
 	s.Down() // closing a file of SQLite would release the overlord's locks

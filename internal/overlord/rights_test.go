@@ -81,8 +81,8 @@ func attempts(job string) []attempt {
 		{policy.NodeSetGroup, "NodeService/SetNodes", &apipb.SetNodesRequest{Target: "m01", Group: new("web")}},
 		{policy.NodeSetMAC, "NodeService/SetNodes", &apipb.SetNodesRequest{Target: "m01", Macs: new("52:54:00:00:00:04")}},
 		{policy.NodeSetBMC, "NodeService/SetNodes", &apipb.SetNodesRequest{Target: "m01", Bmc: &apipb.BMCChange{Url: new("")}}},
-		{policy.NodeImport, "NodeService/ImportNodes", &apipb.ImportNodesRequest{}},
-		{policy.NodePower, "NodeService/Power", &apipb.PowerRequest{Target: "m01", Action: "status"}},
+		{policy.NodeImport, "NodeControlService/ImportNodes", &apipb.ImportNodesRequest{}},
+		{policy.NodePower, "NodeControlService/Power", &apipb.PowerRequest{Target: "m01", Action: "status"}},
 		{policy.NodeDelete, "NodeService/DeleteNodes", &apipb.DeleteNodesRequest{Target: "n2"}},
 	}
 }
@@ -91,7 +91,7 @@ func attempts(job string) []attempt {
 const needNoAction = `EnrolService/Request FleetService/Status FleetService/Resolve FleetService/Minions FleetService/Modules
 	FleetService/Ping FleetService/Call FleetService/RollOut FleetService/Watch FleetService/Jobs FleetService/Groups MapService/Map
 	ClusterService/Show ClusterService/Instances AdminService/Certs AdminService/Tokens AdminService/Operators AdminService/RenewOperator
-	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeService/Boots
+	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeControlService/Boots
 	RuleService/Rules HistoryService/LateResults`
 
 // denied makes the request as an operator, and reports whether the policy refused it.

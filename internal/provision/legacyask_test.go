@@ -102,7 +102,7 @@ func TestLegacyHolds(t *testing.T) {
 	s := newOldSite(t, nil)
 	s.want("127.0.0.2", "init nodeid="+macB, oldStart, 1, "node.create n0001 "+macB+"; held for approval")
 	s.want("127.0.0.2", "ready nodeid="+macB, oldStart, 1, "denied n0001 node.script over the old protocol: the node is not approved")
-	s.want("127.0.0.2", "log hello nodeid="+macB, oldStart, 1, "denied "+macB+" node.script over the old protocol: log: no node that is approved")
+	s.want("127.0.0.2", "log hello nodeid="+macB, oldStart, 1, "denied "+macB+" node.script over the old protocol: log: no approved node")
 	s.want("127.0.0.2", "halt nodeid="+macA, oldStart, 1, "denied n0000 node.script over the old protocol: there is no state \"halt\" here; there are init, ready")
 	for i, boot := range []Boot{BootLocal, BootHold} {
 		s.set(Change{Boot: &boot})

@@ -55,7 +55,7 @@ func TestFleetUpgradeEvilOverlord(t *testing.T) {
 	}
 	s.swapBlob(signed, evil)
 	s.upgrade("m01", "--program", runtime.GOARCH+"="+file).exits(3).tells("not the one that the order names")
-	s.upgrade("m02", "--program", runtime.GOARCH+"="+file).exits(3).tells("not copied to m02", "the received bytes do not match")
+	s.upgrade("m02", "--program", runtime.GOARCH+"="+file).exits(3).tells("not copied to m02", "other bytes came")
 
 	order := func(program []byte) string {
 		return fmt.Sprintf(`{"programs":{%q:"sha256:%x"},"manifest":"sha256:%064d","manifest_size":1}`, runtime.GOARCH, sha256.Sum256(program), 0)

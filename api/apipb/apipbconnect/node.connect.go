@@ -25,6 +25,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// NodeServiceName is the fully-qualified name of the NodeService service.
 	NodeServiceName = "dominion.v1.NodeService"
+	// NodeControlServiceName is the fully-qualified name of the NodeControlService service.
+	NodeControlServiceName = "dominion.v1.NodeControlService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -48,12 +50,15 @@ const (
 	NodeServiceDeleteNodesProcedure = "/dominion.v1.NodeService/DeleteNodes"
 	// NodeServiceReplaceNodeProcedure is the fully-qualified name of the NodeService's ReplaceNode RPC.
 	NodeServiceReplaceNodeProcedure = "/dominion.v1.NodeService/ReplaceNode"
-	// NodeServiceImportNodesProcedure is the fully-qualified name of the NodeService's ImportNodes RPC.
-	NodeServiceImportNodesProcedure = "/dominion.v1.NodeService/ImportNodes"
-	// NodeServicePowerProcedure is the fully-qualified name of the NodeService's Power RPC.
-	NodeServicePowerProcedure = "/dominion.v1.NodeService/Power"
-	// NodeServiceBootsProcedure is the fully-qualified name of the NodeService's Boots RPC.
-	NodeServiceBootsProcedure = "/dominion.v1.NodeService/Boots"
+	// NodeControlServiceImportNodesProcedure is the fully-qualified name of the NodeControlService's
+	// ImportNodes RPC.
+	NodeControlServiceImportNodesProcedure = "/dominion.v1.NodeControlService/ImportNodes"
+	// NodeControlServicePowerProcedure is the fully-qualified name of the NodeControlService's Power
+	// RPC.
+	NodeControlServicePowerProcedure = "/dominion.v1.NodeControlService/Power"
+	// NodeControlServiceBootsProcedure is the fully-qualified name of the NodeControlService's Boots
+	// RPC.
+	NodeControlServiceBootsProcedure = "/dominion.v1.NodeControlService/Boots"
 )
 
 // NodeServiceClient is a client for the dominion.v1.NodeService service.
@@ -65,13 +70,6 @@ type NodeServiceClient interface {
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
 	// ReplaceNode puts a node on other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
-	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
-	// error lists the first ten problems.
-	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
-	// Power asks the BMCs of nodes for their power state, or changes it.
-	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
-	// Boots returns the progress of the boots that run or have just ended.
-	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
 // NewNodeServiceClient constructs a client for the dominion.v1.NodeService service. By default, it
@@ -122,25 +120,6 @@ func NewNodeServiceClient(httpClient connect.HTTPClient, baseURL string, opts ..
 			connect.WithSchema(nodeServiceMethods.ByName("ReplaceNode")),
 			connect.WithClientOptions(opts...),
 		),
-		importNodes: connect.NewClient[apipb.ImportNodesRequest, apipb.ImportNodesResponse](
-			httpClient,
-			baseURL+NodeServiceImportNodesProcedure,
-			connect.WithSchema(nodeServiceMethods.ByName("ImportNodes")),
-			connect.WithClientOptions(opts...),
-		),
-		power: connect.NewClient[apipb.PowerRequest, apipb.PowerResponse](
-			httpClient,
-			baseURL+NodeServicePowerProcedure,
-			connect.WithSchema(nodeServiceMethods.ByName("Power")),
-			connect.WithClientOptions(opts...),
-		),
-		boots: connect.NewClient[apipb.BootsRequest, apipb.BootsResponse](
-			httpClient,
-			baseURL+NodeServiceBootsProcedure,
-			connect.WithSchema(nodeServiceMethods.ByName("Boots")),
-			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-			connect.WithClientOptions(opts...),
-		),
 	}
 }
 
@@ -152,9 +131,6 @@ type nodeServiceClient struct {
 	approveNodes *connect.Client[apipb.ApproveNodesRequest, apipb.ApproveNodesResponse]
 	deleteNodes  *connect.Client[apipb.DeleteNodesRequest, apipb.DeleteNodesResponse]
 	replaceNode  *connect.Client[apipb.ReplaceNodeRequest, apipb.ReplaceNodeResponse]
-	importNodes  *connect.Client[apipb.ImportNodesRequest, apipb.ImportNodesResponse]
-	power        *connect.Client[apipb.PowerRequest, apipb.PowerResponse]
-	boots        *connect.Client[apipb.BootsRequest, apipb.BootsResponse]
 }
 
 // Nodes calls dominion.v1.NodeService.Nodes.
@@ -187,21 +163,6 @@ func (c *nodeServiceClient) ReplaceNode(ctx context.Context, req *connect.Reques
 	return c.replaceNode.CallUnary(ctx, req)
 }
 
-// ImportNodes calls dominion.v1.NodeService.ImportNodes.
-func (c *nodeServiceClient) ImportNodes(ctx context.Context, req *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
-	return c.importNodes.CallUnary(ctx, req)
-}
-
-// Power calls dominion.v1.NodeService.Power.
-func (c *nodeServiceClient) Power(ctx context.Context, req *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
-	return c.power.CallUnary(ctx, req)
-}
-
-// Boots calls dominion.v1.NodeService.Boots.
-func (c *nodeServiceClient) Boots(ctx context.Context, req *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
-	return c.boots.CallUnary(ctx, req)
-}
-
 // NodeServiceHandler is an implementation of the dominion.v1.NodeService service.
 type NodeServiceHandler interface {
 	Nodes(context.Context, *connect.Request[apipb.NodesRequest]) (*connect.Response[apipb.NodesResponse], error)
@@ -211,13 +172,6 @@ type NodeServiceHandler interface {
 	DeleteNodes(context.Context, *connect.Request[apipb.DeleteNodesRequest]) (*connect.Response[apipb.DeleteNodesResponse], error)
 	// ReplaceNode puts a node on other hardware.
 	ReplaceNode(context.Context, *connect.Request[apipb.ReplaceNodeRequest]) (*connect.Response[apipb.ReplaceNodeResponse], error)
-	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
-	// error lists the first ten problems.
-	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
-	// Power asks the BMCs of nodes for their power state, or changes it.
-	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
-	// Boots returns the progress of the boots that run or have just ended.
-	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
 // NewNodeServiceHandler builds an HTTP handler from the service implementation. It returns the path
@@ -264,25 +218,6 @@ func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption
 		connect.WithSchema(nodeServiceMethods.ByName("ReplaceNode")),
 		connect.WithHandlerOptions(opts...),
 	)
-	nodeServiceImportNodesHandler := connect.NewUnaryHandler(
-		NodeServiceImportNodesProcedure,
-		svc.ImportNodes,
-		connect.WithSchema(nodeServiceMethods.ByName("ImportNodes")),
-		connect.WithHandlerOptions(opts...),
-	)
-	nodeServicePowerHandler := connect.NewUnaryHandler(
-		NodeServicePowerProcedure,
-		svc.Power,
-		connect.WithSchema(nodeServiceMethods.ByName("Power")),
-		connect.WithHandlerOptions(opts...),
-	)
-	nodeServiceBootsHandler := connect.NewUnaryHandler(
-		NodeServiceBootsProcedure,
-		svc.Boots,
-		connect.WithSchema(nodeServiceMethods.ByName("Boots")),
-		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
-		connect.WithHandlerOptions(opts...),
-	)
 	return "/dominion.v1.NodeService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case NodeServiceNodesProcedure:
@@ -297,12 +232,6 @@ func NewNodeServiceHandler(svc NodeServiceHandler, opts ...connect.HandlerOption
 			nodeServiceDeleteNodesHandler.ServeHTTP(w, r)
 		case NodeServiceReplaceNodeProcedure:
 			nodeServiceReplaceNodeHandler.ServeHTTP(w, r)
-		case NodeServiceImportNodesProcedure:
-			nodeServiceImportNodesHandler.ServeHTTP(w, r)
-		case NodeServicePowerProcedure:
-			nodeServicePowerHandler.ServeHTTP(w, r)
-		case NodeServiceBootsProcedure:
-			nodeServiceBootsHandler.ServeHTTP(w, r)
 		default:
 			http.NotFound(w, r)
 		}
@@ -336,14 +265,134 @@ func (UnimplementedNodeServiceHandler) ReplaceNode(context.Context, *connect.Req
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ReplaceNode is not implemented"))
 }
 
-func (UnimplementedNodeServiceHandler) ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.ImportNodes is not implemented"))
+// NodeControlServiceClient is a client for the dominion.v1.NodeControlService service.
+type NodeControlServiceClient interface {
+	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
+	// error lists the first ten problems.
+	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	// Power asks the BMCs of nodes for their power state, or changes it.
+	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	// Boots returns the progress of the boots that run or have just ended.
+	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
 }
 
-func (UnimplementedNodeServiceHandler) Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.Power is not implemented"))
+// NewNodeControlServiceClient constructs a client for the dominion.v1.NodeControlService service.
+// By default, it uses the Connect protocol with the binary Protobuf Codec, asks for gzipped
+// responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply the
+// connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewNodeControlServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) NodeControlServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	nodeControlServiceMethods := apipb.File_apipb_node_proto.Services().ByName("NodeControlService").Methods()
+	return &nodeControlServiceClient{
+		importNodes: connect.NewClient[apipb.ImportNodesRequest, apipb.ImportNodesResponse](
+			httpClient,
+			baseURL+NodeControlServiceImportNodesProcedure,
+			connect.WithSchema(nodeControlServiceMethods.ByName("ImportNodes")),
+			connect.WithClientOptions(opts...),
+		),
+		power: connect.NewClient[apipb.PowerRequest, apipb.PowerResponse](
+			httpClient,
+			baseURL+NodeControlServicePowerProcedure,
+			connect.WithSchema(nodeControlServiceMethods.ByName("Power")),
+			connect.WithClientOptions(opts...),
+		),
+		boots: connect.NewClient[apipb.BootsRequest, apipb.BootsResponse](
+			httpClient,
+			baseURL+NodeControlServiceBootsProcedure,
+			connect.WithSchema(nodeControlServiceMethods.ByName("Boots")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+	}
 }
 
-func (UnimplementedNodeServiceHandler) Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
-	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeService.Boots is not implemented"))
+// nodeControlServiceClient implements NodeControlServiceClient.
+type nodeControlServiceClient struct {
+	importNodes *connect.Client[apipb.ImportNodesRequest, apipb.ImportNodesResponse]
+	power       *connect.Client[apipb.PowerRequest, apipb.PowerResponse]
+	boots       *connect.Client[apipb.BootsRequest, apipb.BootsResponse]
+}
+
+// ImportNodes calls dominion.v1.NodeControlService.ImportNodes.
+func (c *nodeControlServiceClient) ImportNodes(ctx context.Context, req *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+	return c.importNodes.CallUnary(ctx, req)
+}
+
+// Power calls dominion.v1.NodeControlService.Power.
+func (c *nodeControlServiceClient) Power(ctx context.Context, req *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
+	return c.power.CallUnary(ctx, req)
+}
+
+// Boots calls dominion.v1.NodeControlService.Boots.
+func (c *nodeControlServiceClient) Boots(ctx context.Context, req *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+	return c.boots.CallUnary(ctx, req)
+}
+
+// NodeControlServiceHandler is an implementation of the dominion.v1.NodeControlService service.
+type NodeControlServiceHandler interface {
+	// ImportNodes adds and updates many nodes in one transaction. If it refuses one, it changes nothing, and the
+	// error lists the first ten problems.
+	ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error)
+	// Power asks the BMCs of nodes for their power state, or changes it.
+	Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error)
+	// Boots returns the progress of the boots that run or have just ended.
+	Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error)
+}
+
+// NewNodeControlServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewNodeControlServiceHandler(svc NodeControlServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	nodeControlServiceMethods := apipb.File_apipb_node_proto.Services().ByName("NodeControlService").Methods()
+	nodeControlServiceImportNodesHandler := connect.NewUnaryHandler(
+		NodeControlServiceImportNodesProcedure,
+		svc.ImportNodes,
+		connect.WithSchema(nodeControlServiceMethods.ByName("ImportNodes")),
+		connect.WithHandlerOptions(opts...),
+	)
+	nodeControlServicePowerHandler := connect.NewUnaryHandler(
+		NodeControlServicePowerProcedure,
+		svc.Power,
+		connect.WithSchema(nodeControlServiceMethods.ByName("Power")),
+		connect.WithHandlerOptions(opts...),
+	)
+	nodeControlServiceBootsHandler := connect.NewUnaryHandler(
+		NodeControlServiceBootsProcedure,
+		svc.Boots,
+		connect.WithSchema(nodeControlServiceMethods.ByName("Boots")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/dominion.v1.NodeControlService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case NodeControlServiceImportNodesProcedure:
+			nodeControlServiceImportNodesHandler.ServeHTTP(w, r)
+		case NodeControlServicePowerProcedure:
+			nodeControlServicePowerHandler.ServeHTTP(w, r)
+		case NodeControlServiceBootsProcedure:
+			nodeControlServiceBootsHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedNodeControlServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedNodeControlServiceHandler struct{}
+
+func (UnimplementedNodeControlServiceHandler) ImportNodes(context.Context, *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.ImportNodes is not implemented"))
+}
+
+func (UnimplementedNodeControlServiceHandler) Power(context.Context, *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.Power is not implemented"))
+}
+
+func (UnimplementedNodeControlServiceHandler) Boots(context.Context, *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("dominion.v1.NodeControlService.Boots is not implemented"))
 }

@@ -139,7 +139,7 @@ func (a *app) importNodes(ctx context.Context, cmd *cobra.Command, files []strin
 		return err
 	}
 	defer conn.Close()
-	resp, err := conn.Nodes.ImportNodes(ctx, connect.NewRequest(req))
+	resp, err := conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
 	if err != nil {
 		return err
 	}

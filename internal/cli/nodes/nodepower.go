@@ -83,7 +83,7 @@ func (p *powerRun) run(ctx context.Context, conn *client.Conn, words []string) e
 	if err := conn.Needs(ctx, "node power"); err != nil {
 		return err
 	}
-	plan, err := conn.Nodes.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: words[0], Exclude: p.exclude, Action: p.action, DryRun: true}))
+	plan, err := conn.NodeControl.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: words[0], Exclude: p.exclude, Action: p.action, DryRun: true}))
 	if err != nil {
 		return cli.NoNode(err)
 	}
@@ -161,7 +161,7 @@ func (p *powerRun) send(ctx context.Context, conn *client.Conn, names []string) 
 		if p.ErrTerm {
 			fmt.Fprintf(p.Stderr, "\r\x1b[Kwaiting for BMCs: %d of %d done", len(docs), len(names))
 		}
-		resp, err := conn.Nodes.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: target.Fold(batch), Action: p.action, Confirmed: uint32(len(batch))}))
+		resp, err := conn.NodeControl.Power(ctx, connect.NewRequest(&apipb.PowerRequest{Target: target.Fold(batch), Action: p.action, Confirmed: uint32(len(batch))}))
 		if err != nil {
 			return docs, err
 		}

@@ -150,7 +150,7 @@ func (w *bootWatch) aim(ctx context.Context, conn *client.Conn, expr string) err
 }
 
 func (w *bootWatch) fetch(ctx context.Context, conn *client.Conn) (docs []progressDoc, err error) {
-	resp, err := conn.Nodes.Boots(ctx, connect.NewRequest(&w.req))
+	resp, err := conn.NodeControl.Boots(ctx, connect.NewRequest(&w.req))
 	if err != nil {
 		return nil, err
 	}

@@ -257,7 +257,7 @@ func (s *siteImport) sendNodes(ctx context.Context, dry bool) (map[string][]stri
 	if s.conn == nil {
 		return byOutcome, nil
 	}
-	resp, err := s.conn.Nodes.ImportNodes(ctx, connect.NewRequest(req))
+	resp, err := s.conn.NodeControl.ImportNodes(ctx, connect.NewRequest(req))
 	if err != nil {
 		return nil, err
 	}

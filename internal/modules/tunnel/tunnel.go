@@ -112,6 +112,6 @@ func (c *connection) Close() {
 	if !c.whole.Load() {
 		_ = c.tcp.SetLinger(0) // fails only if it is closed
 	}
-	c.tcp.Close()
+	_ = c.tcp.Close() // Input and Read have reported any loss
 	c.fail()
 }

@@ -25,7 +25,7 @@ import (
 	"dominion/target"
 )
 
-// Service provisions nodes, if the configuration enables that. It serves dominion.v1.NodeService.
+// Service provisions nodes, if the configuration enables that. It serves NodeService and NodeControlService.
 type Service struct {
 	*core.Core
 	access  *access.Control

@@ -9,7 +9,7 @@ import (
 	"dominion/api/apipb"
 )
 
-// Boots implements NodeServiceHandler. Clients poll it, so it does not read the list of nodes.
+// Boots implements NodeControlServiceHandler. Clients poll it, so it does not read the list of nodes.
 func (ns *Service) Boots(ctx context.Context, r *connect.Request[apipb.BootsRequest]) (*connect.Response[apipb.BootsResponse], error) {
 	s, err := ns.service()
 	if err != nil {

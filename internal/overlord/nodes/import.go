@@ -34,7 +34,7 @@ func (m settingsPB) change() provision.Change {
 	return c
 }
 
-// ImportNodes implements NodeServiceHandler.
+// ImportNodes implements NodeControlServiceHandler.
 func (ns *Service) ImportNodes(ctx context.Context, r *connect.Request[apipb.ImportNodesRequest]) (*connect.Response[apipb.ImportNodesResponse], error) {
 	s, c, err := ns.admit(ctx, policy.NodeImport, "import")
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	"dominion/target"
 )
 
-// Power implements NodeServiceHandler. As with orders, an action that destroys always needs the number of nodes
+// Power implements NodeControlServiceHandler. As with orders, an action that destroys always needs the number of nodes
 // confirmed, and one that changes them needs it above the configured guard.
 func (ns *Service) Power(ctx context.Context, r *connect.Request[apipb.PowerRequest]) (*connect.Response[apipb.PowerResponse], error) {
 	m, action := r.Msg, bmc.Action(r.Msg.Action)

@@ -97,7 +97,7 @@ func TestHangingNodeIsCycledAndProvisionedAgain(t *testing.T) {
 				t.Fatal(err)
 			}
 			dead := r.hang(b)
-			resp, err := r.Conn.Nodes.Power(t.Context(), connect.NewRequest(&apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1}))
+			resp, err := r.Conn.NodeControl.Power(t.Context(), connect.NewRequest(&apipb.PowerRequest{Target: "n1", Action: "cycle", Confirmed: 1}))
 			if err != nil || resp.Msg.Nodes[0].Power != "on" || b.Changes() != "off on" {
 				t.Fatalf("Power(cycle) = %v, %v, after the changes %q", resp, err, b.Changes())
 			}
