@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -111,12 +112,22 @@ func TestBudgetsOrderCost(t *testing.T) {
 	within(t, fmt.Sprintf("CPU of an order, overlord and agent: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond)), after, before*105/100)
 }
 
+// installed returns a copy of a program, as users have it. The linker's own file starts more slowly while it is cached.
+func installed(t *testing.T, binary string) string {
+	t.Helper()
+	to := filepath.Join(t.TempDir(), "dominion")
+	if out, err := exec.CommandContext(t.Context(), "cp", binary, to).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	return to
+}
+
 // TestBudgetsCall measures one command from start to end, in turns with the release.
 func TestBudgetsCall(t *testing.T) {
 	const rounds = 101
 	var sites [2]*site
 	for i, binary := range []string{program.Released(t), program.Today(t)} {
-		sites[i] = startSite(t, binary, 1)
+		sites[i] = startSite(t, installed(t, binary), 1)
 	}
 	var took [2][]time.Duration
 	for round := range 2 * rounds {
