@@ -181,6 +181,18 @@ func TestRemoveAMachineThatIsAway(t *testing.T) {
 	wantCode(t, err, call.NotFound, "dominion cert pending")
 }
 
+// The overlord learns of a revocation before the command ends, so that the next order does not name the machine.
+func TestRevokeReportsBeforeItReturns(t *testing.T) {
+	var removed []string
+	w := newWorld(t, func(c *enrol.Config) {
+		c.OnRemoved = func(id pki.Identity) { removed = append(removed, id.String()) }
+	})
+	w.must(enrol.StateGranted)(w.ask("minion/web1", newKey(t), w.token(enrol.TokenSpec{Name: "*"})))
+	if _, err := w.Revoke(t.Context(), "operator/alice", ident(t, "minion/web1"), "", ""); err != nil || !slices.Equal(removed, []string{"minion/web1"}) {
+		t.Errorf("Revoke = %v, and reported %q; want minion/web1", err, removed)
+	}
+}
+
 func TestRevokeAnOperatorWhoseCertificateEnded(t *testing.T) {
 	w := newWorld(t, nil)
 	token, _, err := w.AddOperator(t.Context(), "operator/root", "alice", time.Hour)

@@ -83,8 +83,8 @@ type Config struct {
 	// OnUnlisted is OnRevoked for certificates that no signed list names yet. The owner of the Registrar
 	// must refuse them, and call Relist until a list names them. May be nil.
 	OnUnlisted func(entries []pki.Revoked, ids []pki.Identity)
-	// OnRemoved is called after the durable removal of a machine or overlord whose certificates had all
-	// expired. May be nil.
+	// OnRemoved is called before Revoke returns, once it has durably ended certificates of id. The next
+	// order must not name a machine that has none left. May be nil.
 	OnRemoved func(id pki.Identity)
 
 	// OnGranted is called after a grant is durable, and again each time the certificate is fetched. For an

@@ -124,12 +124,12 @@ func (r *Registrar) revokeHere(ctx context.Context, actor string, id pki.Identit
 	case err != nil:
 	case v.Removed:
 		r.cfg.Log.Info("removed from the fleet", "identity", id.String())
-		if r.cfg.OnRemoved != nil {
-			r.cfg.OnRemoved(id)
-		}
 	case rev != nil:
 		v.Number, v.Unlisted = rev.list.Number(), rev.list == nil
 		r.announce(rev)
+	}
+	if err == nil && len(v.Certs) > 0 && r.cfg.OnRemoved != nil {
+		r.cfg.OnRemoved(id)
 	}
 	return v, err
 }
