@@ -18,7 +18,7 @@ type linkDoc struct {
 	Name string `json:"name"`
 	Did  string `json:"did"`            // made, unchanged or refused; "would be made" with --dry-run
 	To   string `json:"to,omitempty"`   // the link's target
-	Note string `json:"note,omitempty"` // why it was refused
+	Note string `json:"note,omitempty"` // why there is no link
 }
 
 // The values of linkDoc.Did.
@@ -109,6 +109,8 @@ func makeLink(dir, name, program string, dry bool) (linkDoc, error) {
 	case err == nil && SameFile(at, program):
 		d.Did = linkUnchanged
 		d.To, _ = os.Readlink(at) // empty for a hard link to the program
+	case err == nil && name == "provisiond" && dir == filepath.Dir(program):
+		d.Did, d.To, d.Note = linkUnchanged, "", "it is installed with this program"
 	case err == nil:
 		d.Did, d.To, d.Note = linkRefused, "", "there is something else"
 		if to, lerr := os.Readlink(at); lerr == nil {

@@ -72,7 +72,10 @@ func (p *Progress) Clear() {
 // The silent machines are those still awaited.
 func progressLine(c call.Counts, waiting string, width int) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d/%d: %d answered", c.Done(), c.Targeted, c.Answered)
+	if c.Targeted > 0 { // a ping learns the number only at its end
+		fmt.Fprintf(&b, "%d/%d: ", c.Done(), c.Targeted)
+	}
+	fmt.Fprintf(&b, "%d answered", c.Answered)
 	for _, k := range []struct {
 		n    int
 		word string

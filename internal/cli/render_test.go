@@ -314,6 +314,9 @@ func TestProgressLine(t *testing.T) {
 	if got, want := progressLine(c, "web[13-40]\x1b", 10), "12/40: 11…"; got != want {
 		t.Errorf("progressLine = %q; want %q", got, want)
 	}
+	if got, want := progressLine(call.Counts{Answered: 2, Unreachable: 1}, "", 80), "2 answered, 1 unreachable"; got != want {
+		t.Errorf("without a total, progressLine = %q; want %q", got, want)
+	}
 }
 
 func TestRunArguments(t *testing.T) {
