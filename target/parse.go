@@ -183,8 +183,8 @@ func isRange(inner string) bool {
 	return false
 }
 
-// signBetweenDigits finds the ranges of other programs, such as 1..3, 1:3 and 1to3.
-var signBetweenDigits = lazyregexp.New(`[0-9][^0-9A-Za-z-][^0-9A-Za-z]*[0-9]|[0-9]-[^0-9A-Za-z]+[0-9]|[0-9][^0-9A-Za-z]*(?i:to|thru)[^0-9A-Za-z]*[0-9]`)
+// signBetweenDigits finds the ranges of other programs, such as 1..3, 1:3, 1to3 and 1bis3.
+var signBetweenDigits = lazyregexp.New(`[0-9][^0-9A-Za-z-][^0-9A-Za-z]*[0-9]|[0-9]-[^0-9A-Za-z]+[0-9]|[0-9][^0-9A-Za-z]*(?i:to|thru)[^0-9A-Za-z]*[0-9]|^[0-9]+ *[A-Za-z]{2,} *[0-9]+$`)
 
 // parseClass parses the inside of a character class: characters and spans, negated by a leading "!". A
 // dash at either end is literal.

@@ -175,7 +175,9 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		if p.in.DryRun {
 			return p.missing(e)
 		}
-		err = at.Dir.Mkdir(at.Base, 0o700)
+		if err = at.Dir.Mkdir(at.Base, 0o700); errors.Is(err, fs.ErrExist) { // another machine on a shared file system
+			old, err = at.Lstat()
+		}
 	}
 	if err != nil {
 		return err
