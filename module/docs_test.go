@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -17,7 +18,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the pages in docs/modules")
 
-const docs = "../docs/modules"
+const (
+	docs   = "../docs/modules"
+	byHand = "\n<!-- make generate keeps the rest of this page -->\n"
+)
 
 // TestDocs: each built-in module has a page that says what its schema says, and a row in the index.
 func TestDocs(t *testing.T) {
@@ -33,16 +37,15 @@ func TestDocs(t *testing.T) {
 	for name, want := range pages {
 		t.Run(strings.TrimSuffix(name, ".md"), func(t *testing.T) {
 			file := filepath.Join(docs, name)
+			got, _ := os.ReadFile(file) // a new module has no page yet
+			if _, notes, found := strings.Cut(string(got), byHand); found {
+				want += byHand + notes
+			}
 			if *update {
 				if err := os.WriteFile(file, []byte(want), 0o644); err != nil {
 					t.Fatal(err)
 				}
-			}
-			got, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if d := cmp.Diff(want, string(got)); d != "" {
+			} else if d := cmp.Diff(want, string(got)); d != "" {
 				t.Errorf("%s is not what the schema says; go test ./module -update writes it (-want +got):\n%s", file, d)
 			}
 		})
@@ -90,12 +93,12 @@ func index(mods []module.Module, schemas []module.Schema) string {
 
 func page(mod module.Module, schemas []module.Schema) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Module %s\n\n%s\n", mod.Name, mod.Doc)
+	fmt.Fprintf(&b, "# Module %s\n\n%s", mod.Name, wrap(mod.Doc, ""))
 	if mod.Name == "func" { // some two hundred, all of which take args and give value
-		b.WriteString("\n| method | effect | what it does | its arguments |\n|---|---|---|---|\n")
+		b.WriteString("\nEach line has the method with its arguments, and its effect.\n\n")
 		for _, s := range schemas {
 			if strings.HasPrefix(s.Name, mod.Name+".") {
-				fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, s.Effect, s.Doc, strings.TrimPrefix(s.Fields[0].Doc, "list in JSON: "))
+				b.WriteString(wrap(fmt.Sprintf("* `%s` (%s), %s: %s", s.Name, strings.TrimPrefix(s.Fields[0].Doc, "list in JSON: "), s.Effect, s.Doc), "  "))
 			}
 		}
 		return b.String()
@@ -108,27 +111,41 @@ func page(mod module.Module, schemas []module.Schema) string {
 		if s.Timeout != "0s" {
 			limit = "timeout " + strings.Replace(s.Timeout, "m0s", "m", 1)
 		}
-		fmt.Fprintf(&b, "\n## %s\n\n%s Effect: %s; %s.\n", s.Name, s.Doc, s.Effect, limit)
-		table(&b, "Input", s.Fields, "")
-		table(&b, "Answer", s.Output, "")
+		fmt.Fprintf(&b, "\n## %s\n\n%s\n", s.Name, wrap(fmt.Sprintf("%s Effect: %s; %s.", s.Doc, s.Effect, limit), ""))
+		fieldList(&b, "Input", s.Fields, "")
+		fieldList(&b, "Answer", s.Output, "")
 	}
 	return b.String()
 }
 
-func table(b *strings.Builder, title string, fields []module.Field, in string) {
-	if len(fields) == 0 {
-		if in == "" {
-			fmt.Fprintf(b, "\n%s: nothing.\n", title)
-		}
-		return
-	}
-	if in == "" {
-		fmt.Fprintf(b, "\n%s:\n\n| field | type | meaning |\n|---|---|---|\n", title)
+func fieldList(b *strings.Builder, title string, fields []module.Field, in string) {
+	switch {
+	case in != "":
+	case len(fields) == 0:
+		fmt.Fprintf(b, "* %s: nothing\n", title)
+	default:
+		fmt.Fprintf(b, "* %s:\n", title)
 	}
 	for _, f := range fields {
-		fmt.Fprintf(b, "| `%s%s` | %s | %s%s |\n", in, f.Name, f.Type, f.Doc, limits(f))
-		table(b, title, f.Fields, in+f.Name+".")
+		b.WriteString("  " + wrap(fmt.Sprintf("* `%s%s` (%s): %s%s", in, f.Name, f.Type, f.Doc, limits(f)), "    "))
+		fieldList(b, title, f.Fields, in+f.Name+".")
 	}
+}
+
+var word = regexp.MustCompile("(?:`[^`]*`|\\S)+")
+
+// wrap breaks a text into lines of at most 118 bytes. All but the first begin with indent.
+func wrap(text, indent string) string {
+	words := word.FindAllString(text, -1)
+	done, line := "", words[0]
+	for _, w := range words[1:] {
+		if len(line)+1+len(w) > 118 {
+			done, line = done+line+"\n", indent+w
+		} else {
+			line += " " + w
+		}
+	}
+	return done + line + "\n"
 }
 
 // limits says in words what the schema adds to a field's line.
@@ -154,7 +171,11 @@ func limits(f module.Field) string {
 	bound("at least", f.Min)
 	bound("at most", f.Max)
 	add("one of %s", strings.Join(f.Enum, ", "))
-	add("of the form `%s`", strings.ReplaceAll(f.Pattern, "|", `\|`)) // a bar would end the cell
+	if len(f.Pattern) > 100 {
+		s = append(s, "`dominion modules` shows the pattern")
+	} else {
+		add("of the form `%s`", f.Pattern)
+	}
 	add("also as %s", map[string]string{"percent": "`80%`", "bytes": "`20M`", "seconds": "`5min`", "names": "`a,b`"}[f.Unit])
 	if f.Secret {
 		s = append(s, "secret: never shown")

@@ -94,10 +94,12 @@ func (m machine) await(command string) {
 	m.run("until " + command + "; do sleep 0.2; done")
 }
 
+var installLine = regexp.MustCompile(`printf .* sh\b`)
+
 // line returns the install line that a command prints.
 func (m machine) line(command string, texts ...string) string {
 	m.t.Helper()
-	return regexp.MustCompile(`printf .* sh\b`).FindString(m.run(command, append(texts, "| curl")...))
+	return installLine.FindString(m.run(command, append(texts, "| curl")...))
 }
 
 // fingerprint changes when setup changes a file or restarts a service.

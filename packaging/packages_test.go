@@ -4,27 +4,12 @@ package packaging_test
 
 import (
 	"os"
-	"regexp"
-	"runtime"
 	"strings"
 	"testing"
 
 	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/program"
 )
-
-// readme returns an indented block of a section of the README.
-func readme(t *testing.T, heading string, block int) string {
-	t.Helper()
-	text, err := os.ReadFile("../README.md")
-	_, section, _ := strings.Cut(string(text), "\n## "+heading+"\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
-	if err != nil || block >= len(blocks) {
-		t.Fatalf("the README has %d blocks under %q: %v", len(blocks), heading, err)
-	}
-	return strings.ReplaceAll(blocks[block], "amd64", runtime.GOARCH)
-}
 
 func TestContents(t *testing.T) {
 	t.Parallel()
@@ -54,8 +39,8 @@ func TestGoPrograms(t *testing.T) {
 	// Git finds the README's URL in this checkout, and may use no network.
 	env := "export GIT_CONFIG_COUNT=3 GIT_CONFIG_KEY_0=url.file://" + top + ".insteadOf GIT_CONFIG_VALUE_0=https://git.example.org/dominion" +
 		" GIT_CONFIG_KEY_1=protocol.allow GIT_CONFIG_VALUE_1=never GIT_CONFIG_KEY_2=protocol.file.allow GIT_CONFIG_VALUE_2=always\n"
-	for block := range 2 {
-		commands := strings.NewReplacer("../dominion", top, "@main", "@"+head).Replace(readme(t, "Go and Python", block))
+	for _, first := range []string{"-replace dominion=../dominion", "GOPRIVATE"} {
+		commands := strings.NewReplacer("../dominion", top, "@main", "@"+head).Replace(blockWith(t, "README.md", first))
 		here(t, env+"cd "+t.TempDir()+"; cp "+top+"/internal/systemtest/testdata/outside/main.go .; go mod init example.org/outside\n"+commands+"test -x outside")
 	}
 	bin := t.TempDir()

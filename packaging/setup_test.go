@@ -23,7 +23,7 @@ func TestFirstFleet(t *testing.T) {
 			n := box.NewNetwork(t, suite)
 			server, web1, web2 := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "Web2")
 			began := time.Now()
-			line := server.line(readme(t, "Install", 0), "https://192.0.2.1:51235/install | sudo sh")
+			line := server.line(blockWith(t, "docs/quickstart.md", "setup overlord"), "https://192.0.2.1:51235/install | sudo sh")
 			web1.run(line, "web1 has joined")
 			web2.run(line, "web2 has joined")
 			server.run("sudo dominion ping '*'", "web[1,2] (2): alive")
@@ -40,7 +40,6 @@ func TestFirstFleet(t *testing.T) {
 				t.Errorf("the second run changed\n%s\ninto\n%s", before, after)
 			}
 			web1.exits(1, "echo "+tokenOf(line)+" | sudo grep -rlFf - /etc /var/lib/dominion /var/log /usr/local")
-			server.run(readme(t, "Run", 0))
 
 			web2.Kill()
 			n.Boot(web2.Box)

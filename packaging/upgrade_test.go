@@ -3,9 +3,7 @@
 package packaging_test
 
 import (
-	"os"
 	"path/filepath"
-	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -13,17 +11,6 @@ import (
 	"dominion/internal/fleettest/box"
 	"dominion/internal/fleettest/program"
 )
-
-// upgradePage returns the blocks of commands in docs/upgrade.md.
-func upgradePage(t *testing.T) []string {
-	t.Helper()
-	text, err := os.ReadFile("../docs/upgrade.md")
-	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(strings.ReplaceAll(string(text), "amd64", runtime.GOARCH), -1)
-	if err != nil || len(blocks) != 3 {
-		t.Fatalf("docs/upgrade.md has %d blocks of commands; want 3: %v", len(blocks), err)
-	}
-	return blocks
-}
 
 // installRelease installs the released program and one of its units by hand, as its manual said.
 func (m machine) installRelease(role, config string) {
@@ -39,7 +26,7 @@ func (m machine) installRelease(role, config string) {
 // another build, and one of them reboots during its trial.
 func TestUpgradePage(t *testing.T) {
 	t.Parallel()
-	page := upgradePage(t)
+	page := func(text string) string { return blockWith(t, "docs/upgrade.md", text) }
 	n := box.NewNetwork(t, "bookworm", "python3", "rpm")
 	server, old := add(t, n, "dc1", tarball), add(t, n, "old")
 	server.installRelease("overlord", `autosign: [{names: old}]`)
@@ -51,12 +38,12 @@ func TestUpgradePage(t *testing.T) {
 	server.run(leave)
 	job := strings.TrimSpace(server.run(`sudo dominion run old --async --timeout 1h --shell -- 'echo >>/run/ran; until [ -e /run/end ]; do sleep 0.2; done; wc -l /run/ran'`))
 
-	server.run(page[0])
+	server.run(page("tar -C"))
 	server.await("sudo dominion ping old")
-	server.run(page[1], " on 1: old")
+	server.run(page("audit verify"), " on 1: old")
 	old.run("sudo touch /run/end")
 	server.run("sudo dominion job watch "+job, "1 /run/ran")
-	server.run(page[2], "changed: true")
+	server.run(page("--canary"), "changed: true")
 	server.run(survived + "; sudo dominion run old -- test ! -e /usr/local/lib/dominion-upgrade")
 	old.run("systemctl is-active dominion-minion; dominion help upgrade")
 

@@ -119,9 +119,9 @@ func pageFleet(t *testing.T, page string) *fleettest.Fleet {
 	return f
 }
 
-// The examples of docs/targets.md.
-func TestTargetsPage(t *testing.T) {
-	b, err := os.ReadFile("../../docs/targets.md")
+// Each form of docs/targets.md names the right machines.
+func TestTargetExamples(t *testing.T) {
+	b, err := os.ReadFile("testdata/targets.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -126,6 +126,7 @@ func (a *App) auditList(ctx context.Context, conn *client.Conn, req *apipb.Audit
 func (a *App) auditShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use: "show INDEX | JOB", Short: "Show one record, or all records of a job",
+		Long: "Show prints records in full. For a pruned record, it shows when and why the\ncontent was removed.",
 		Example: `  # Show record 17
   dominion audit show 17
   # Show all records of a job

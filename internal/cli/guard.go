@@ -42,7 +42,7 @@ func (f *orderFlags) register(cmd *cobra.Command) {
 	fl.BoolVar(&f.dryRun, "dry-run", false, "show what would change; if the method cannot, list the machines and send nothing")
 	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
 	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
-	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h (default: now)")
+	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h; implies --async, unless you give --async=false (default: now)")
 	f.delegate.Register(cmd)
 	quietFlag(cmd)
 	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "7d"}, cobra.ShellCompDirectiveNoFileComp))

@@ -9,7 +9,7 @@ var helpTopics = []struct{ name, short, text string }{
 
 const targetsTopic = `A TARGET names machines. Quote it, because the shell also uses * [ ! & and ;.
 
-  web1            the machine of that name, in any case
+  web1            the machine of that name; case does not matter
   web*  web?      a glob over the whole name
   web[12]         a class of characters: web1 and web2
   web[01-20,30]   a range of numbers, padded as written
@@ -30,7 +30,7 @@ Filters remove machines from the target, and you can combine them:
                      facts, groups and name. For the facts, see:
                      dominion modules facts.all
   --hosts-from FILE  keeps the machines that a file lists
-  --rerun JOB        keeps the machines that did not answer a closed job
+  --rerun JOB        keeps the machines where a closed job failed or did not run
   --sample 10%       keeps a random part; the same --seed draws it again
   --max-machines N   fails and sends nothing if more than N machines remain
 
@@ -58,7 +58,8 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
                        the job waits for dominion job resume
 
 Machines come in the order of their names. A stage begins when every machine
-of the previous one has a result.
+of the previous one has a result. With --order-by, a stage never mixes two
+groups; without --batch and --canary, each group is one stage.
 
 --max-failures N tolerates N failures in all stages together; the default is 0.
 A percentage refers to all machines and is rounded down. An unreachable machine
@@ -103,11 +104,12 @@ Commands end with one of these exit statuses:
   4    the target names no machine
   130  interrupted
 
+A missing --yes-count gives 2, and a declined confirmation 1.
 A command that differs, such as check or map diff, explains that in its help.
 
 Examples:
   # Show the status and the reason of each machine
   dominion job results 0c52a1 -o jsonl
-  # Repeat a command on the machines that did not answer
+  # Repeat a command where it failed or did not run
   dominion job rerun 0c52a1 -- systemctl restart nginx
 `

@@ -145,7 +145,7 @@ func (a *App) jobListCmd() *cobra.Command {
 	var search searchFlags
 	cmd := &cobra.Command{
 		Use:  "list [TARGET]...",
-		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had.", Short: "List the jobs, newest first",
+		Long: "List shows who ordered what, with secrets masked. With TARGET it shows the jobs\nof those machines, whatever target the order had. A group means its present\nmembers. --grep reads all records that the other filters leave.", Short: "List the jobs, newest first",
 		Example: `  # List what was run on web7
   dominion job list web7
   # Find out who restarted it

@@ -212,7 +212,8 @@ func (a *App) jobRerunCmd() *cobra.Command {
 were unreachable or were skipped.
 
 A closed job keeps no arguments. Give them again as for call, or give the
-command of a run after --. The new order uses the map if the job did.`,
+command of a run after --. The new order uses the map if the job did; give
+--map FILE again if the job had one.`,
 		Example: `  # Repeat a job that had no arguments
   dominion job rerun 0c52a1
   # Repeat a call, and wait for machines that are away

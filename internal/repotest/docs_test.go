@@ -63,7 +63,7 @@ func TestPageListsEveryMetric(t *testing.T) {
 		t.Fatal(err)
 	}
 	var listed, declared []string
-	for _, m := range regexp.MustCompile("(?m)^\\| `(dominion_\\w+)").FindAllSubmatch(page, -1) {
+	for _, m := range regexp.MustCompile("`(dominion_\\w+)").FindAllSubmatch(page, -1) {
 		listed = append(listed, string(m[1]))
 	}
 	for path, f := range parse(t, top+"/internal/overlord", 0) {
@@ -81,25 +81,79 @@ func TestPageListsEveryMetric(t *testing.T) {
 	}
 }
 
-// Pages fit a terminal and a sitting. Those of modules are generated, and have wide tables.
+// Pages fit a terminal and a sitting.
 func TestPagesAreSmall(t *testing.T) {
 	const maxLine, maxLines = 120, 250
-	for _, pattern := range []string{"/*.md", "/docs/*.md", "/docs/protocol/*.md"} {
+	for page, text := range pagesOfUsers(t) {
+		lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
+		if len(lines) > maxLines {
+			t.Errorf("%s has %d lines; split it", page, len(lines))
+		}
+		for i, line := range lines {
+			if n := utf8.RuneCountInString(line); n > maxLine {
+				t.Errorf("%s:%d has %d characters", page, i+1, n)
+			}
+		}
+	}
+}
+
+// The manual stays short. The references of modules and protocols do not count. Words are counted as by wc -w.
+func TestManualIsShort(t *testing.T) {
+	const maxWords = 25_000
+	pages, _ := filepath.Glob(top + "/docs/*.md") // the pattern is valid
+	words := 0
+	for _, page := range pages {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		words += len(strings.Fields(string(text)))
+	}
+	if words == 0 || words > maxWords {
+		t.Errorf("the pages in docs have %d words; want at most %d", words, maxWords)
+	}
+}
+
+// Each link between pages leads to a file, and to a heading in it.
+func TestLinksLeadSomewhere(t *testing.T) {
+	link := regexp.MustCompile(`\]\(([^):#]*)(?:#([^)]*))?\)`)
+	notInAnchor := regexp.MustCompile(`[^\w -]`)
+	for page, text := range pagesOfUsers(t) {
+		for _, m := range link.FindAllStringSubmatch(regexp.MustCompile("`[^`]*`").ReplaceAllString(text, ""), -1) {
+			to := page
+			if m[1] != "" {
+				to = filepath.Join(filepath.Dir(page), m[1])
+			}
+			if _, err := os.Stat(to); err != nil {
+				t.Errorf("%s: %v", page, err)
+			}
+			if m[2] == "" {
+				continue
+			}
+			other, _ := os.ReadFile(to) // a file that cannot be read has no heading
+			if !slices.ContainsFunc(strings.Split(string(other), "\n"), func(line string) bool {
+				heading := notInAnchor.ReplaceAllString(strings.ToLower(strings.TrimLeft(line, "# ")), "")
+				return strings.HasPrefix(line, "#") && strings.ReplaceAll(heading, " ", "-") == m[2]
+			}) {
+				t.Errorf("%s: %s has no heading %s", page, to, m[2])
+			}
+		}
+	}
+}
+
+// pagesOfUsers returns the text of each page that users read, by its path.
+func pagesOfUsers(t *testing.T) map[string]string {
+	t.Helper()
+	texts := map[string]string{}
+	for _, pattern := range []string{"/*.md", "/docs/*.md", "/docs/*/*.md", "/examples/*.md", "/examples/*/*.md"} {
 		pages, _ := filepath.Glob(top + pattern) // the patterns are valid
 		for _, page := range pages {
 			text, err := os.ReadFile(page)
 			if err != nil {
 				t.Fatal(err)
 			}
-			lines := strings.Split(strings.TrimSuffix(string(text), "\n"), "\n")
-			if len(lines) > maxLines {
-				t.Errorf("%s has %d lines; split it", page, len(lines))
-			}
-			for i, line := range lines {
-				if n := utf8.RuneCountInString(line); n > maxLine {
-					t.Errorf("%s:%d has %d characters", page, i+1, n)
-				}
-			}
+			texts[page] = string(text)
 		}
 	}
+	return texts
 }

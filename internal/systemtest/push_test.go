@@ -83,8 +83,8 @@ func pushRestartExample(s *site) {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	_, script, _ := strings.Cut(string(page), "    #!/bin/bash\n")
-	script, _, _ = strings.Cut(script, "\n\n")
+	_, script, _ := strings.Cut(string(page), "#!/bin/bash\n")
+	script, _, _ = strings.Cut(script, "```")
 	script = strings.NewReplacer("dominion ", s.binary+" ", "/etc/nginx/", s.root.home+"/", "service.restart nginx", "file.append "+s.dir+"/restarts x").Replace(script)
 	s.root.run("group", "set", "web", "m01").exits(0)
 	shell := *s.root

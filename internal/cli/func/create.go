@@ -221,7 +221,7 @@ const pythonForm = `#!/usr/bin/python3
 {{with .Author}}# Written by {{.}}.
 {{end}}#
 # A custom module for Dominion. DESCRIPTION says what its methods take, answer
-# and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
+# and do to a machine (read, change, destroy): docs/protocol/module.md lists the keys.
 import json
 import sys
 
@@ -252,7 +252,7 @@ const shellForm = `#!/bin/sh
 {{with .Author}}# Written by {{.}}.
 {{end}}#
 # A custom module for Dominion. describe says what its methods take, answer
-# and do to a machine (read, change, destroy): docs/writing-modules.md lists the keys.
+# and do to a machine (read, change, destroy): docs/protocol/module.md lists the keys.
 set -eu
 
 describe() {

@@ -14,6 +14,8 @@ for n in null zero full random urandom tty; do
 	mount --bind "/dev/$n" "dev/$n"
 done
 mkdir dev/shm dev/pts
+mount -t devpts -o newinstance,ptmxmode=666,mode=620,gid=5 devpts dev/pts
+ln -s pts/ptmx dev/ptmx
 ln -s /proc/self/fd dev/fd
 mkdir -p old
 pivot_root . old

@@ -8,10 +8,14 @@ rm -rf "$top/work/work"
 # volatile: a sync in the box must not wait for all that the host has written.
 mount -t overlay -o "volatile,lowerdir=$top/image,upperdir=$top/upper,workdir=$top/work" overlay "$top/root"
 cd "$top/root"
-cp "$top/hostname" etc/hostname
-echo "127.0.0.1 localhost $(cat etc/hostname)" >etc/hosts
-: >etc/resolv.conf
-[ -e "$top/upper/etc/machine-id" ] || tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
+if [ ! -e "$top/upper/etc/machine-id" ]; then
+	cp "$top/hostname" etc/hostname
+	echo "127.0.0.1 localhost $(cat etc/hostname)" >etc/hosts
+	: >etc/resolv.conf
+	tr -d - </proc/sys/kernel/random/uuid >etc/machine-id
+	while read -r unit; do rm -f etc/systemd/system/*.wants/"$unit"; done <"$top/disabled"
+fi
+while read -r dir; do mkdir -p ".$dir" && mount --bind "$dir" ".$dir"; done <"$top/shared"
 # The kernel and the terminals are the host's.
 for u in getty.target timers.target systemd-binfmt.service proc-sys-fs-binfmt_misc.automount systemd-modules-load.service \
 	systemd-random-seed.service systemd-sysctl.service sys-kernel-config.mount sys-kernel-debug.mount sys-kernel-tracing.mount; do

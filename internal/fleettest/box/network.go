@@ -17,6 +17,9 @@ import (
 
 // Network joins freshly installed machines. It has no way to the host, or beyond.
 type Network struct {
+	Shared   []string // folders of the host that later machines have too, at the same paths
+	Disabled []string // services that later machines do not start by themselves
+
 	t     testing.TB
 	image string
 	boxes []*Box // the first one has the bridge
@@ -52,7 +55,11 @@ func (n *Network) Add(hostname string) *Box {
 	b := prepare(n.t, freshRoot)
 	b.ownNet = "--net"
 	dir := filepath.Dir(b.Run)
-	if err := errors.Join(os.Symlink(n.image, dir+"/image"), os.WriteFile(dir+"/hostname", []byte(hostname+"\n"), 0o644)); err != nil {
+	err := os.Symlink(n.image, dir+"/image")
+	for file, lines := range map[string][]string{"hostname": {hostname}, "shared": n.Shared, "disabled": n.Disabled} {
+		err = errors.Join(err, os.WriteFile(dir+"/"+file, []byte(strings.Join(append(slices.Clone(lines), ""), "\n")), 0o644))
+	}
+	if err != nil {
 		n.t.Fatal(err)
 	}
 	n.boxes = append(n.boxes, b)

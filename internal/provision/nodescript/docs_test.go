@@ -18,23 +18,19 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	var files []file
-	lint, shown := "", ""
-	for _, m := range regexp.MustCompile("(?ms)^```\n(.*?)^```\n").FindAllStringSubmatch(string(page), -1) {
-		head, text, _ := strings.Cut(m[1], "\n")
-		switch {
-		case strings.HasPrefix(head, "# init/"):
-			files = append(files, x(head[2:], text))
-		case head == "lint":
-			lint = text
-		case head == "show n1 init --group web":
-			shown = text
-		default:
-			t.Errorf("an example that no test runs: %s", head)
+	var outputs []string
+	_, section, _ := strings.Cut(string(page), "## Common mistakes")
+	for _, m := range regexp.MustCompile("(?ms)^```(\\w+)\n(.*?)^```\n").FindAllStringSubmatch(section, -1) {
+		if head, text, _ := strings.Cut(m[2], "\n"); m[1] == "sh" {
+			files = append(files, x(strings.TrimPrefix(head, "# "), text))
+		} else {
+			outputs = append(outputs, m[2])
 		}
 	}
-	if len(files) != 2 || lint == "" || shown == "" {
-		t.Fatalf("examples: %d files, %q, %q", len(files), lint, shown)
+	if len(files) != 2 || len(outputs) != 2 {
+		t.Fatalf("the section has %d scripts and the outputs %q; want two of each", len(files), outputs)
 	}
+	lint, shown := outputs[0], outputs[1]
 	tree, err := nodescript.Open(put(t, files...))
 	if err != nil {
 		t.Fatal(err)

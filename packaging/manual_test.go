@@ -1,0 +1,241 @@
+//go:build installtest
+
+package packaging_test
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/oldsite"
+	"dominion/internal/fleettest/program"
+)
+
+// A step is a command of a page, or the text of a fenced block.
+type step struct {
+	host   string // from a prompt such as db1$
+	text   string
+	fenced bool
+}
+
+var (
+	// A page has its commands in indented blocks. Fenced blocks are files, or with the language text an output.
+	block  = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$|^\n((?:    [^\n]*\n)+)")
+	prompt = regexp.MustCompile(`^(\w+)\$ +`)
+	// An open command has a quote without its partner, or ends with a backslash.
+	openCommand = regexp.MustCompile(`(?s)^(?:[^'"#]|'[^']*'|"[^"]*")*(?:'[^']*|\\\n)$`)
+)
+
+// blocksOf returns the matches of block on a page, with the names of packages for this machine.
+func blocksOf(t *testing.T, page string) [][]string {
+	t.Helper()
+	text, err := os.ReadFile("../" + page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return block.FindAllStringSubmatch(strings.NewReplacer("amd64", runtime.GOARCH, "dominion-*.x86_64.rpm", rpm()).Replace(string(text)), -1)
+}
+
+// blockWith returns the first block of commands on a page that contains a text.
+func blockWith(t *testing.T, page, text string) string {
+	t.Helper()
+	for _, b := range blocksOf(t, page) {
+		if strings.Contains(b[3], text) {
+			return b[3]
+		}
+	}
+	t.Fatalf("%s has no command with %q", page, text)
+	return ""
+}
+
+func stepsOf(t *testing.T, page string) (steps []step) {
+	t.Helper()
+	for _, b := range blocksOf(t, page) {
+		if b[2] != "" && b[1] != "text" {
+			steps = append(steps, step{text: b[2], fenced: true})
+		}
+		steps = append(steps, commandsOf(b[3])...)
+	}
+	return steps
+}
+
+func commandsOf(script string) (steps []step) {
+	open := ""
+	for line := range strings.Lines(script) {
+		if open += strings.TrimLeft(line, " \t"); openCommand.MatchString(open) {
+			continue
+		}
+		s := step{text: strings.TrimSpace(open)}
+		if m := prompt.FindStringSubmatch(s.text); m != nil {
+			s.host, s.text = m[1], s.text[len(m[0]):]
+		}
+		if open = ""; s.text != "" {
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
+
+// A page lists what its reader does besides typing. A command without a note must end with exit status 0.
+type page struct {
+	path   string
+	on     string          // the reader's host, if it is not dc1
+	before string          // commands that prepare the page
+	after  string          // commands that tidy up for the next pages
+	notes  map[string]note // by a text that only one step of the page has
+}
+
+// steps returns the steps of the page, and the notes by the index of their step.
+func (p page) steps(t *testing.T) ([]step, map[int]note) {
+	t.Helper()
+	steps, notes := stepsOf(t, p.path), map[int]note{}
+	for text, n := range p.notes {
+		has := func(s step) bool { return strings.Contains(s.text+"\n", text) }
+		i := slices.IndexFunc(steps, has)
+		if i < 0 || slices.ContainsFunc(steps[i+1:], has) {
+			t.Errorf("%s: the note %q must fit exactly one step", p.path, text)
+		}
+		notes[i] = n
+	}
+	return steps, notes
+}
+
+// A note describes one step. Its scripts run on the step's host, unless a line has a prompt.
+type note struct {
+	on       string
+	before   string
+	after    string   // a fenced block needs this script, and is in the file "block"
+	dialogue []string // in turns: a text to wait for, and the keys to type then
+	status   int
+	says     string // in the output of the command, or for a fenced block of its script
+	install  string // these hosts paste the install line that the command prints
+	reboots  string // this host goes down, and the test starts it again
+	by       string // the test or make target that runs this step instead
+}
+
+// A reader has a root shell on each host. All shells work in one shared folder, so a token file needs no copying.
+type reader struct {
+	network *box.Network
+	boxes   map[string]*box.Box
+	shells  map[string]*terminal
+	folder  string
+}
+
+// hosts are in the order of their addresses, 192.0.2.1 and so on.
+var hosts = []string{"dc1", "web1", "web2", "db1", "laptop", "new", "dc2", "site1", "clone"}
+
+func newReader(t *testing.T) *reader {
+	t.Helper()
+	// debootstrap does not find python3-cffi-backend by itself.
+	n := box.NewNetwork(t, "bookworm", "ansible-core", "python3-cffi-backend", "busybox-static", "dnf", "dnsmasq", "git", "ipmitool", "openipmi", "jq",
+		"linux-image-cloud-"+runtime.GOARCH, "make", "monitoring-plugins-basic", "nginx", "openssh-server", "postgresql", "procps", "python3-pip", "rsync", "sqlite3")
+	r := &reader{network: n, boxes: map[string]*box.Box{}, shells: map[string]*terminal{}, folder: t.TempDir()}
+	source := program.Source(t)
+	goEnv := strings.Split(here(t, "go env GOROOT GOMODCACHE GOCACHE GOFLAGS"), "\n")
+	n.Shared = append([]string{r.folder, source}, goEnv[:3]...)
+	n.Disabled = []string{"dnsmasq.service", "nginx.service", "openipmi.service", "postgresql.service", "ssh.service"}
+	here(t, fmt.Sprintf("cp -r testdata/manual/. ../examples ../contrib %s/* '%s'; cd '%[2]s'; rpmbuild --quiet -bb -D \"_topdir $PWD/rpm\" sh.spec", dist, r.folder))
+	oldsite.New(t, filepath.Join(r.folder, "func-site"))
+	env := []string{
+		"WORK=" + r.folder, "SOURCE=" + source, "HOME=/root", "TERM=xterm", "LANG=C.UTF-8", "PAGER=cat", "NO_COLOR=1",
+		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:" + goEnv[0] + "/bin", "GOMODCACHE=" + goEnv[1], "GOCACHE=" + goEnv[2], "GOFLAGS=" + goEnv[3],
+	}
+	for _, host := range hosts {
+		r.boxes[host] = n.Add(host)
+		r.boxes[host].Do("env", "-C", r.folder, "sh", "-c", "sh machine.sh "+strings.Join(hosts, " "))
+		r.shells[host] = &terminal{t: t, box: r.boxes[host], env: env}
+	}
+	r.shells["ci1"] = &terminal{t: t, box: r.boxes["laptop"], env: append(slices.Clone(env), "HOME=/srv")}
+	return r
+}
+
+// script runs commands that must succeed, and returns their output.
+func (r *reader) script(t *testing.T, host, script string) (out string) {
+	t.Helper()
+	for _, s := range commandsOf(script) {
+		out += r.shells[cmp.Or(s.host, host)].enter(t, s.text, 0, nil, nil)
+	}
+	return out
+}
+
+func (r *reader) follow(t *testing.T, p page) {
+	t.Helper()
+	steps, notes := p.steps(t)
+	home := cmp.Or(p.on, "dc1")
+	r.script(t, home, p.before)
+	for i, s := range steps {
+		if n := notes[i]; n.by == "" {
+			r.take(t, cmp.Or(s.host, n.on, home), s, n)
+		}
+	}
+	r.script(t, home, p.after)
+}
+
+func (r *reader) take(t *testing.T, host string, s step, n note) {
+	t.Helper()
+	r.script(t, host, n.before)
+	var out string
+	if s.fenced {
+		if err := os.WriteFile(filepath.Join(r.folder, "block"), []byte(s.text), 0o644); err != nil || n.after == "" {
+			t.Fatalf("no script uses this block (%v):\n%s", err, s.text)
+		}
+		out = r.script(t, host, n.after)
+	} else {
+		out = r.shells[host].enter(t, s.text, n.status, n.dialogue, func() { r.bootIfDown(n.reboots) })
+		r.script(t, host, n.after)
+	}
+	if !strings.Contains(out, n.says) {
+		t.Errorf("%s$ %s\ndoes not say %q:\n%s", host, s.text, n.says, out)
+	}
+	for other := range strings.FieldsSeq(n.install) {
+		r.script(t, other, installLine.FindString(out))
+	}
+}
+
+func (r *reader) bootIfDown(host string) {
+	if host == "" {
+		return
+	}
+	select {
+	case <-r.boxes[host].Ended():
+		r.network.Boot(r.boxes[host])
+		r.shells[host].screen = nil
+	default:
+	}
+}
+
+// A reader follows the manual on fresh machines, and types every command as it stands there.
+func TestManual(t *testing.T) {
+	t.Parallel()
+	pages := story()
+	for _, p := range pages {
+		p.steps(t)
+	}
+	all, _ := filepath.Glob("../docs/*.md") // the pattern is valid
+	for _, path := range all {
+		if path = path[len("../"):]; !slices.ContainsFunc(pages, func(p page) bool { return p.path == path }) && stepsOf(t, path) != nil {
+			t.Errorf("the story lacks %s", path)
+		}
+	}
+	if t.Failed() {
+		return
+	}
+	r := newReader(t)
+	for _, p := range pages {
+		began := time.Now()
+		if !t.Run(p.path, func(t *testing.T) { r.follow(t, p) }) {
+			break // the next pages build on this one
+		}
+		if p.path == "README.md" {
+			t.Logf("figure: the README, from make to the answers of two machines and the demo: %.0f s", time.Since(began).Seconds())
+		}
+	}
+}

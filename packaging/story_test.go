@@ -1,0 +1,340 @@
+//go:build installtest
+
+package packaging_test
+
+import "slices"
+
+const (
+	ctrlC = "\x03"
+	// A reader takes a moment after a restart.
+	settle = "dc1$ until dominion ping '*' --timeout 1s >/dev/null 2>&1; do sleep 0.2; done\n"
+	awaitCandidates = "until [ $(dominion cluster show | grep -c current) = 3 ]; do sleep 0.1; done\n"
+	// web9 is an agent without a token.
+	startWeb9 = `db1$ systemd-run -q --unit web9 dominion minion --config /dev/null --state /srv/web9 --name web9 --overlord dc1 --pin "$(cat pin)"
+		dc1$ until dominion cert pending | grep -q web9; do sleep 0.1; done
+	`
+)
+
+// leave is the dialogue with a remote shell.
+var leave = []string{"@", "exit\n"}
+
+// story returns the pages in an order in which each one finds what it needs.
+func story() []page {
+	return slices.Concat(firstDay(), dailyWork(), olderSystems(), networkBoot(), largerFleets())
+}
+
+func firstDay() []page {
+	return []page{{
+		path: "README.md",
+		// An overlay keeps the checkout unchanged.
+		before: `mkdir /srv/upper /srv/work /srv/checkout; mount -t overlay -o "lowerdir=$SOURCE,upperdir=/srv/upper,workdir=/srv/work" overlay /srv/checkout
+			cd /srv/checkout; echo motd >/etc/motd`,
+		after: `cd "$WORK"; dominion pin >pin`,
+		notes: map[string]note{
+			"setup overlord": {install: "web1 web2"},
+			"ping":           {says: "web[1,2] (2): alive"},
+			"make demo":      {dialogue: []string{"dominion audit list", ctrlC}, status: 130},
+			"make test":      {by: "make test"},
+			"../dominion":    {by: "TestGoPrograms"},
+			"dominion.git":   {by: "TestGoPrograms"},
+			"curl":           {says: `"web2"`},
+		},
+	}, {
+		path: "docs/quickstart.md",
+		on:   "laptop",
+		before: `web1$ systemctl -q enable --now ssh nginx
+			web2$ systemctl -q enable --now ssh nginx
+			db1$ pg_conftool set listen_addresses '*'; echo 'hostssl all all all scram-sha-256' >>$(echo /etc/postgresql/*/main/pg_hba.conf)
+			db1$ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db1 -addext subjectAltName=DNS:db1 \
+				-keyout /etc/ssl/private/ssl-cert-snakeoil.key -out db.crt; cp db.crt /etc/ssl/certs/ssl-cert-snakeoil.pem; systemctl start ssh postgresql`,
+		notes: map[string]note{
+			"apt install":      {on: "new"},
+			"setup overlord":   {on: "new", says: "https://192.0.2.6:51235/install"},
+			"dominion install": {on: "dc1", says: "db1"},
+			"minions":          {on: "dc1", says: "db1"},
+			"uname":            {on: "dc1"},
+			"shell":            {on: "dc1", dialogue: leave},
+			"job list":         {on: "dc1", says: "uname -r"},
+			"operator add":     {on: "dc1"},
+			"dominion pin\n":   {on: "dc1"},
+			"login":            {before: "tar -C /usr/local --strip-components=1 -xf " + tarball + "; PIN=$(cat pin)"},
+			"log.journal": {
+				before:   "web1$ systemd-run -q --unit reloads sh -c 'while sleep 0.3; do systemctl reload nginx; done'",
+				dialogue: []string{"signal process", ctrlC}, status: 130, after: "web1$ systemctl stop reloads",
+			},
+			"reboot.now": {reboots: "web2"},
+		},
+	}, {
+		path:  "docs/install.md",
+		after: "dominion minions remove clone",
+		notes: map[string]note{
+			"apt install":        {on: "dc2"},
+			"dnf install":        {on: "site1", before: "mkdir -p /etc/dnf/vars; echo 12 >/etc/dnf/vars/releasever; echo -e '[main]\\ngpgcheck=0' >/etc/dnf/dnf.conf; dnf -qy install rpm/RPMS/*/*.rpm", dialogue: []string{"[y/N]", "y\n"}},
+			"--no-overwrite-dir": {on: "laptop"},
+			"make install":       {before: "cd /srv/checkout", after: `cd "$WORK"`},
+			"setup overlord":     {on: "new", before: "sed -i /^address:/d /etc/dominion/overlord.yaml", says: "https://dc1.example.org", after: "sed -i /^address:/d /etc/dominion/overlord.yaml"},
+			"# a new line":       {install: "clone"},
+			"systemctl stop":     {on: "clone"},
+			"minion reset":       {on: "clone"},
+			"sed -i":             {on: "clone"},
+			"darwin":             {on: "laptop", after: "tar -C /usr/local --strip-components=1 -xf " + tarball},
+			"disable --now":      {on: "clone"},
+			"rm /usr":            {on: "clone"},
+			"rm -r":              {on: "clone"},
+			"make packages":      {by: "make test-install"},
+		},
+	}, {
+		path: "docs/upgrade.md",
+		notes: map[string]note{
+			"dominion status": {before: settle},
+			"--canary":        {says: "changed: true"},
+		},
+	}, {
+		path: "docs/configuration.md",
+		notes: map[string]note{
+			"retention:": {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
+			"overlords:": {after: `sed "s/sha256:…/$(cat pin)/" block >minion.yaml; dominion config check minion.yaml`},
+		},
+	}}
+}
+
+func dailyWork() []page {
+	return []page{{
+		path: "docs/targets.md",
+		notes: map[string]note{
+			"sinfo":       {after: "install -D block /etc/dominion/groups.d/batch; printf '#!/bin/sh\\n[ $2 = -N ] && echo db1 || echo idle\\n' | install /dev/fd/0 /usr/bin/sinfo"},
+			"--sources":   {says: "batch/idle"},
+			"ping @batch": {says: "db1"},
+		},
+	}, {
+		path: "docs/orders.md",
+		on:   "laptop",
+		// On db1, nginx fails.
+		before: "db1$ systemctl -q mask nginx",
+		notes: map[string]note{
+			"cleanup.py":  {says: "cleaned --days 30"},
+			"job watch":   {status: 3},
+			"job results": {status: 3},
+			"job rerun":   {says: "db1"},
+			"--grep":      {says: "reboot.now"},
+			"audit list":  {says: "service.restart"},
+		},
+	}, {
+		path:   "docs/rollouts.md",
+		before: "echo '# nothing' >site.conf; dominion group set rack1 web1,db1",
+		notes: map[string]note{
+			"--confirm":  {dialogue: []string{"Type yes", "yes\n"}},
+			"job cancel": {says: "cancel"},
+		},
+	}, {
+		path:   "docs/files.md",
+		before: "(cat /etc/nginx/nginx.conf; echo) >nginx.conf; echo hello >motd; mkdir site; echo hello >site/index.html",
+		notes: map[string]note{
+			"--dry-run":      {says: "+hello"},
+			"fetch":          {after: "test -e logs/web1/var/log/nginx/error.log"},
+			"pipefail":       {after: "echo >>nginx.conf; bash block", says: "web[1,2]"},
+			"openssl passwd": {dialogue: []string{"Password:", "secret\n", "Password:", "secret\n"}},
+		},
+	}, {
+		path:   "docs/shell.md",
+		on:     "laptop",
+		before: "web1$ git init -q --bare /root/repo.git",
+		notes: map[string]note{
+			"--user postgres": {dialogue: leave},
+			"-- top":          {dialogue: []string{"PID", "q"}},
+			"forward":         {dialogue: []string{"15432", ctrlC}, status: 130},
+			"connect":         {says: "nginx"},
+			"ssh-config":      {after: "echo 'Include dominion.conf' >~/.ssh/config"},
+			"ssh web1":        {dialogue: leave},
+			"--record":        {dialogue: leave},
+			"job list":        {after: "JOB=$(dominion job list --method terminal.open --limit 1 -o jsonl | jq -r .job)"},
+			"--speed":         {says: "exit"},
+			"openssl pkey":    {on: "web1", says: "sha256:"},
+		},
+	}, {
+		path: "docs/ansible.md",
+		on:   "laptop",
+		notes: map[string]note{
+			"plugin:":          {after: "cp block fleet.dominion.yml; install -D -t ~/.ansible/plugins/inventory contrib/ansible/dominion.py"},
+			"ansible-playbook": {says: "ok=1"},
+			"job list":         {says: "tunnel.connect"},
+		},
+	}, {
+		path:  "docs/monitoring.md",
+		after: "rm -r /etc/dominion/hooks.d/event; dominion minions remove web3",
+		notes: map[string]note{
+			"dominion watch":  {dialogue: []string{"web2", ctrlC}, status: 130},
+			"events --follow": {before: "dominion rule set web always --when true", dialogue: []string{"always", ctrlC}, status: 130},
+			"check_load":      {says: "OK"},
+			"events:":         {after: "cat minion.yaml block >rules.yaml; mv rules.yaml minion.yaml; dominion config check minion.yaml"},
+			"--new-identity": {on: "clone", before: `dc1$ dominion token create --name web3 --to token
+				tar -C /usr/local --strip-components=1 -xf ` + tarball + `; printf 'overlords: dc1\npin: %s\n' "$(cat pin)" >/etc/dominion/minion.yaml
+				web2$ tar -C /var/lib/dominion -cf clone.tar minion || [ $? = 1 ] # a file may change meanwhile
+				tar -C /var/lib/dominion -xf clone.tar`, after: "systemctl stop dominion-minion; rm token"},
+			"--fleet":  {on: "laptop"},
+			"--cursor": {before: "(until [ -s audit.jsonl ]; do sleep 0.1; done; echo written) & disown", dialogue: []string{"written", ctrlC}, status: 130},
+		},
+	}, {
+		path:   "docs/hooks.md",
+		before: startWeb9 + "mkdir /srv/inventory; echo web1 >/srv/inventory/machines",
+		after:  "rm -r /etc/dominion/hooks.d/sign",
+		notes: map[string]note{
+			"grep -qxF":  {after: "install -D block /etc/dominion/hooks.d/sign/pre/10-inventory"},
+			"cert sign":  {status: 1, says: "exit 1: web9 is not in the inventory"},
+			"audit list": {says: "web9"},
+		},
+	}, {
+		path: "docs/modules/README.md",
+	}, {
+		path:   "docs/writing-modules.md",
+		before: "dominion call @web file.append /etc/dominion/minion.yaml $'modules_push: true\\n'\n" + restartWebAgents,
+		notes: map[string]note{
+			"describe)": {on: "web1", after: `cp block uptime; install -D -t /etc/dominion/modules.d uptime
+				dc1$ until dominion modules uptime.get >/dev/null 2>&1; do sleep 0.1; done`},
+			"call web1":     {says: "seconds"},
+			"module remove": {dialogue: []string{"to continue", "2\n"}},
+		},
+	}, {
+		path: "examples/README.md",
+	}}
+}
+
+const restartWebAgents = "web1$ systemctl restart dominion-minion\nweb2$ systemctl restart dominion-minion\n" + settle
+
+func olderSystems() []page {
+	return []page{{
+		path: "docs/from-func.md",
+		notes: map[string]note{
+			"--dry-run": {before: "mkdir -p /mnt/old; cp -r func-site/. /mnt/old", says: "would be imported"},
+		},
+	}, {
+		path: "docs/func.md",
+		notes: map[string]note{
+			"acl_dir:": {after: "dominion call @web file.mkdir /etc/func; dominion call @web file.mkdir /etc/func/minion-acl.d\n" +
+				"dominion call @web file.append /etc/dominion/minion.yaml content=@block\n" + restartWebAgents},
+			"operator/alice": {after: "echo 'operator/alice = file.checksum' >>block; dominion copy block @web:/etc/func/minion-acl.d/site.acl"},
+			"subject_hash":   {on: "db1", says: "db1-"},
+			"ServerProxy":    {on: "laptop", after: "python3 block", says: "3"},
+		},
+	}, {
+		path: "examples/func/README.md",
+		on:   "laptop",
+	}, {
+		path: "docs/ganeti-confd.md",
+		notes: map[string]note{
+			"cluster show": {before: awaitCandidates},
+			"confd query":  {says: "web1"},
+			"confd serve":  {before: "install -D -t /var/lib/ganeti config.data hmac.key", dialogue: []string{"1814", ctrlC}},
+		},
+	}, {
+		path:   "docs/python.md",
+		before: awaitCandidates + "dominion map build; dominion cluster key show >hmac.key; export PIP_BREAK_SYSTEM_PACKAGES=1 PIP_NO_INDEX=1",
+		notes: map[string]note{
+			"dominion.Client": {after: "python3 block", says: "web2 "},
+			"is_error":        {after: "python3 block", says: "load average"},
+			"ConfdClient":     {after: "python3 block", says: "web1"},
+		},
+	}}
+}
+
+func networkBoot() []page {
+	return []page{{
+		path:   "docs/boot.md",
+		before: "mkdir -p /srv/chroots/debian12/{etc,sbin,usr}; cp /bin/busybox /srv/chroots/debian12/sbin/init; cp -a /srv/chroots/debian1{2,3}",
+		notes: map[string]note{
+			"provision:":                {after: "cat block >>/etc/dominion/overlord.yaml"},
+			"restart dominion-overlord": {after: settle},
+		},
+	}, {
+		path: "docs/provisioning.md",
+		// ipmi_sim does not list its ciphers, and ipmitool would wait for that list.
+		before: `curl -fsS 'http://192.0.2.1:51237/boot/ipxe?mac=52:54:00:00:00:01'; install -D -t /etc/dhcp dhcpd.conf
+			systemd-run -q -p WorkingDirectory="$WORK/bmc" ipmi_sim -n -c lan.conf -f commands -s .
+			printf '#!/bin/sh\nexec /usr/bin/ipmitool -C 3 "$@"\n' | install /dev/fd/0 /usr/local/bin/ipmitool`,
+		notes: map[string]note{
+			"node status":  {says: "n0000"},
+			"node watch":   {dialogue: []string{"Ctrl-C", ctrlC}, status: 130},
+			"disk.img":     {after: "install -D block /srv/trial/nodescripts/init/all/50-disk; dominion nodescript lint --statedir /srv/trial"},
+			"bmc_password": {dialogue: []string{"assword", "PASSWORD\n"}},
+			"power cycle":  {dialogue: []string{"to continue", "1\n"}, after: "grep power:0 bmc/power"},
+		},
+	}, {
+		path:  "docs/dhcp.md",
+		after: "mkdir -p /srv/tftp; systemctl restart dnsmasq",
+	}, {
+		path: "docs/nodescript.md",
+		notes: map[string]note{
+			"20-trap": {by: "TestDocs in internal/provision/nodescript"},
+			"30-good": {by: "TestDocs in internal/provision/nodescript"},
+		},
+	}, {
+		path: "docs/vnfs.md",
+	}, {
+		path:   "docs/perceus.md",
+		before: "mkdir -p /mnt/old/var/lib/perceus/{nodescripts/init/all,vnfs,database}; rm -r /var/lib/dominion/overlord/perceus/nodescripts/*",
+		notes: map[string]note{
+			"provision:":  {after: "cp block overlord.yaml; dominion config check overlord.yaml"},
+			"node status": {says: "p1"},
+		},
+	}}
+}
+
+func largerFleets() []page {
+	return []page{{
+		path: "docs/troubleshooting.md",
+		notes: map[string]note{
+			"journalctl": {on: "web1"},
+		},
+	}, {
+		path:   "docs/sub-overlords.md",
+		before: "site1$ PIN=$(cat pin)",
+		after:  "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
+		notes: map[string]note{
+			"map build": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done"},
+			"map show":  {says: "site1"},
+		},
+	}, {
+		path:   "docs/access.md",
+		before: "ci1$ PIN=$(cat pin)",
+		after:  "db1$ systemctl stop web9\nrm token",
+		notes: map[string]note{
+			"--to token":     {after: "rm token"},
+			"operators:":     {after: "cp block /var/lib/dominion/overlord/policy.yaml; dominion config check; rm /var/lib/dominion/overlord/policy.yaml"},
+			"cert revoke":    {says: "would revoke"},
+			"minions remove": {says: "removed web9"},
+		},
+	}, {
+		path:   "docs/backup.md", // a new session shows an agent the newest checkpoint
+		before: "mkdir /backup",
+		after:  `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
+		notes: map[string]note{
+			"systemctl stop":  {before: "dominion run '*' -- true; dominion audit verify\n" + restartWebAgents + "dominion run @web -- true"},
+			"# shows which": {before: "until dominion audit recover; do sleep 0.1; done"},
+			"systemctl start": {after: settle},
+			"retention:":      {after: `cp "$WORK/block" /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml`},
+		},
+	}, {
+		path:   "docs/postgresql.md",
+		before: "cp db.crt /etc/db.crt",
+		notes: map[string]note{
+			"createuser": {dialogue: []string{"role:", "PASSWORD\n", "again:", "PASSWORD\n"}},
+			"pg_restore": {
+				before: "systemctl stop dominion-overlord\ndb1$ sudo -u postgres psql -c 'drop database dominion' -c 'create database dominion owner dominion encoding utf8 template template0'",
+				after:  "systemctl start dominion-overlord\n" + settle + "dominion audit verify",
+			},
+		},
+	}, {
+		path:   "docs/standby.md",
+		before: "echo \"URL='$URL'\" >url; cp ~/.pgpass pgpass\ndc2$ . ./url; PIN=$(cat pin); cp db.crt /etc; cp pgpass ~/.pgpass",
+		after:  "rm token",
+	}, {
+		path: "docs/security.md",
+		notes: map[string]note{
+			"overlords:": {on: "new", after: `sed "s/sha256:…/$(dominion pin)/" block >next.yaml`},
+			"mv /etc": {
+				before: "until dominion ping web1,web2,db1 >/dev/null 2>&1; do sleep 0.2; done",
+				after:  "until dominion run '*' -- systemctl is-active -q dominion-minion && ! dominion run '*' -q -- systemctl is-active -q dominion-next; do sleep 0.2; done",
+			},
+		},
+	}}
+}

@@ -1,0 +1,4 @@
+#!/usr/bin/python3
+import sys
+
+print("cleaned", *sys.argv[1:])

@@ -1,0 +1,4 @@
+- hosts: os_debian
+  gather_facts: false
+  tasks:
+    - raw: hostname
