@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"net/http"
@@ -79,7 +80,7 @@ type Conn struct {
 	client     *http.Client // for plain HTTP requests
 	base       string       // base URL of those requests
 	// dialHTTP1 opens another connection, which a stream can take over.
-	dialHTTP1 func(context.Context) (net.Conn, error)
+	dialHTTP1 func(context.Context) (io.ReadWriteCloser, error)
 
 	timeouts *timeouts // not changed once the connection is used
 
@@ -163,7 +164,7 @@ func openSocket(state string) *Conn {
 	}
 	return newConn(tr, "http://overlord", errorMapper{where: path}, func(c *Conn) {
 		c.state = state
-		c.dialHTTP1 = func(ctx context.Context) (net.Conn, error) { return tr.DialContext(ctx, "", "") }
+		c.dialHTTP1 = func(ctx context.Context) (io.ReadWriteCloser, error) { return tr.DialContext(ctx, "", "") }
 	})
 }
 
@@ -212,7 +213,7 @@ func openContext(oc *Context) (*Conn, error) {
 	alert := func(ctx context.Context) error { return readAlert(ctx, active(), cfg) }
 	return newConn(tr, hosturl.HTTPS(first), errorMapper{where: oc.Overlord, alert: alert}, func(c *Conn) {
 		c.context, c.trust, c.transports.fresh = oc, trust, c.renewIfDue
-		c.dialHTTP1 = func(ctx context.Context) (net.Conn, error) { return dialBatched(ctx, active(), cfg) }
+		c.dialHTTP1 = func(ctx context.Context) (io.ReadWriteCloser, error) { return dialLink(ctx, active(), cfg) }
 	}), nil
 }
 

@@ -157,6 +157,9 @@ func (s *Stream) open(life context.Context, c *Conn, opt StreamOptions) error {
 	if err == nil {
 		err = c.checkMachineKey(life, machineKey{job: s.Job, name: s.Machine, leaf: leaf, root: root}, opt)
 	}
+	if link, ok := carrier.(*stream.Link); ok && err == nil {
+		err = link.Unwrap()
+	}
 	if err == nil {
 		s.inner = inner
 		s.Recorded, err = inner.Start(stream.Size{Columns: opt.Columns, Rows: opt.Rows})

@@ -12,13 +12,12 @@ import (
 	"strings"
 
 	"dominion/call"
-	"dominion/internal/batch"
 	"dominion/internal/stream"
 )
 
 // dialStream opens a new connection to the overlord, and turns it into the carrier of a job's stream. The
 // connection closes when life ends.
-func (c *Conn) dialStream(life context.Context, job call.JobID) (net.Conn, error) {
+func (c *Conn) dialStream(life context.Context, job call.JobID) (io.ReadWriteCloser, error) {
 	req, err := http.NewRequestWithContext(life, http.MethodGet, c.base+stream.Path+job.String(), nil)
 	if err != nil {
 		return nil, fmt.Errorf("ask for the stream: %w", err)
@@ -45,8 +44,8 @@ func (c *Conn) dialStream(life context.Context, job call.JobID) (net.Conn, error
 	return conn, nil
 }
 
-// dialBatched opens a TLS connection for HTTP/1.1.
-func dialBatched(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, error) {
+// dialLink opens a TLS connection for HTTP/1.1.
+func dialLink(ctx context.Context, addr string, cfg *tls.Config) (io.ReadWriteCloser, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialWait)
 	defer cancel()
 	tcp, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -55,13 +54,12 @@ func dialBatched(ctx context.Context, addr string, cfg *tls.Config) (net.Conn, e
 	}
 	cfg = cfg.Clone()
 	cfg.NextProtos = []string{"http/1.1"}
-	below := &batch.Conn{Conn: tcp}
-	conn := batch.TLS{Conn: tls.Client(below, cfg), Below: below}
+	conn := tls.Client(tcp, cfg)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		tcp.Close()
 		return nil, err
 	}
-	return conn, nil
+	return stream.NewLink(conn, tcp), nil
 }
 
 // refusalOf returns the error in the answer to a request about a stream.

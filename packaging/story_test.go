@@ -7,7 +7,7 @@ import "slices"
 const (
 	ctrlC = "\x03"
 	// A reader takes a moment after a restart.
-	settle = "dc1$ until dominion ping '*' --timeout 1s >/dev/null 2>&1; do sleep 0.2; done\n"
+	settle          = "dc1$ until dominion ping '*' --timeout 1s >/dev/null 2>&1; do sleep 0.2; done\n"
 	awaitCandidates = "until [ $(dominion cluster show | grep -c current) = 3 ]; do sleep 0.1; done\n"
 	// web9 is an agent without a token.
 	startWeb9 = `db1$ systemd-run -q --unit web9 dominion minion --config /dev/null --state /srv/web9 --name web9 --overlord dc1 --pin "$(cat pin)"
@@ -309,7 +309,7 @@ func largerFleets() []page {
 		after:  `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
 		notes: map[string]note{
 			"systemctl stop":  {before: "dominion run '*' -- true; dominion audit verify\n" + restartWebAgents + "dominion run @web -- true"},
-			"# shows which": {before: "until dominion audit recover; do sleep 0.1; done"},
+			"# shows which":   {before: "until dominion audit recover; do sleep 0.1; done"},
 			"systemctl start": {after: settle},
 			"retention:":      {after: `cp "$WORK/block" /tmp/overlord.yaml; dominion config check /tmp/overlord.yaml`},
 		},
@@ -326,7 +326,9 @@ func largerFleets() []page {
 	}, {
 		path:   "docs/standby.md",
 		before: "echo \"URL='$URL'\" >url; cp ~/.pgpass pgpass\ndc2$ . ./url; PIN=$(cat pin); cp db.crt /etc; cp pgpass ~/.pgpass",
-		after:  "rm token",
+		after: `dominion operator add carol >token
+			laptop$ dominion login --overlord dc2,dc1 --pin "$PIN" --token-file token carol; dominion run -t web1 -- true
+			rm token`,
 	}, {
 		path: "docs/security.md",
 		notes: map[string]note{

@@ -14,6 +14,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/batch"
 	"dominion/internal/input"
 	"dominion/internal/stream"
 )
@@ -167,5 +168,6 @@ func (f *forwarding) join(ctx context.Context, local *net.TCPConn) error {
 	}
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { _ = local.SetWriteDeadline(time.Now()); s.Close() })()
-	return joinTunnel(s, local, local, func() { _ = local.CloseWrite() }) // fails only if the client has left
+	data := batch.Direct(local)
+	return joinTunnel(s, data, data, func() { _ = local.CloseWrite() }) // fails only if the client has left
 }

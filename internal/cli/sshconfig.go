@@ -78,11 +78,25 @@ func (a *App) sshConfig(ctx context.Context, expr string, way Way, opt client.Op
 	if err != nil {
 		return err
 	}
-	text, err := sshConfigText(r.Names, proxy)
+	text, err := sshConfigText(r.Names, proxy, slowKeyExchange(keyExchanges(ctx), keyExchanges(ctx, "-F", "/dev/null")))
 	if err != nil {
 		return err
 	}
 	return a.Write([]byte(text))
+}
+
+// keyExchanges returns the KexAlgorithms that ssh uses with these options, or "" if it does not say.
+func keyExchanges(ctx context.Context, options ...string) string {
+	out, _ := exec.CommandContext(ctx, "ssh", append(options, "-G", "localhost")...).Output() //nolint:gosec // our own words; -G does not connect
+	_, list, _ := strings.Cut(string(out), "\nkexalgorithms ")
+	list, _, _ = strings.Cut(list, "\n")
+	return list
+}
+
+// slowKeyExchange reports whether ssh begins with sntrup761 only because that is its default. OpenSSH 9 takes
+// 0.1 s for it, which is more than a tunnel takes to open. A list that the user or the system chose must stay.
+func slowKeyExchange(configured, builtIn string) bool {
+	return configured == builtIn && strings.HasPrefix(builtIn, "sntrup761")
 }
 
 // proxyCommand returns the words that run dominion connect with this command's overlord and route, from
@@ -116,7 +130,7 @@ func (a *App) proxyCommand(conn *client.Conn, way Way, opt client.Options) (word
 }
 
 // sshConfigText writes ssh_config(5). ssh gives the command to a shell, and the names come from the overlord.
-func sshConfigText(names, proxy []string) (string, error) {
+func sshConfigText(names, proxy []string, quickKeyExchange bool) (string, error) {
 	for _, name := range names {
 		if _, err := call.ParseName(name); err != nil {
 			return "", fmt.Errorf("the overlord's list of machines: %w", err)
@@ -136,8 +150,13 @@ func sshConfigText(names, proxy []string) (string, error) {
 	}
 	var b strings.Builder
 	b.WriteString("# Written by dominion ssh-config. Dominion checks each machine's key, so ssh may accept a new host key.\n")
+	more := ""
+	if quickKeyExchange {
+		b.WriteString("# The tunnel has a post-quantum key exchange, so ssh needs no second one.\n")
+		more = "    KexAlgorithms ^curve25519-sha256\n"
+	}
 	for some := range slices.Chunk(names, hostsPerLine) {
-		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n    StrictHostKeyChecking accept-new\n", strings.Join(some, " "), command)
+		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n    StrictHostKeyChecking accept-new\n%s", strings.Join(some, " "), command, more)
 	}
 	return b.String(), nil
 }

@@ -41,14 +41,32 @@ func TestParseForwarding(t *testing.T) {
 }
 
 func TestSSHConfigKeepsTextAsText(t *testing.T) {
-	text, err := sshConfigText([]string{"db1", "web1"}, []string{"/opt/it's 100%/dominion", "connect"})
+	text, err := sshConfigText([]string{"db1", "web1"}, []string{"/opt/it's 100%/dominion", "connect"}, false)
 	if want := "Host db1 web1\n    ProxyCommand '/opt/it'\\''s 100%%/dominion' connect %n:%p\n"; err != nil || !strings.Contains(text, want) {
 		t.Errorf("sshConfigText = %q, %v; want it to hold %q", text, err, want)
 	}
-	if text, err := sshConfigText([]string{"web1\nProxyCommand x"}, []string{"dominion"}); err == nil {
+	if text, err := sshConfigText([]string{"web1\nProxyCommand x"}, []string{"dominion"}, false); err == nil {
 		t.Errorf("a name with a line end gives %q", text)
 	}
-	if text, err := sshConfigText([]string{"web1"}, []string{"a\nb"}); err == nil {
+	if text, err := sshConfigText([]string{"web1"}, []string{"a\nb"}, false); err == nil {
 		t.Errorf("a path with a line end gives %q", text)
+	}
+}
+
+func TestSSHConfigKeepsChosenKeyExchanges(t *testing.T) {
+	const nine, ten = "sntrup761x25519-sha512,curve25519-sha256", "mlkem768x25519-sha256,sntrup761x25519-sha512"
+	for _, tt := range []struct {
+		name, configured, builtIn string
+		want                      bool
+	}{
+		{"OpenSSH 9", nine, nine, true},
+		{"OpenSSH 10 is quick", ten, ten, false},
+		{"a list of the site", "sntrup761x25519-sha512", nine, false},
+		{"no ssh", "", "", false},
+	} {
+		text, err := sshConfigText([]string{"web1"}, []string{"dominion"}, slowKeyExchange(tt.configured, tt.builtIn))
+		if got := strings.Contains(text, "KexAlgorithms ^curve25519-sha256\n"); got != tt.want || err != nil {
+			t.Errorf("%s: sshConfigText = %q, %v; want KexAlgorithms: %t", tt.name, text, err, tt.want)
+		}
 	}
 }

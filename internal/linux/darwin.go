@@ -38,3 +38,6 @@ func DieWithParent(*syscall.SysProcAttr)           {}
 func ScheduleInBatches(int) error                  { return errors.ErrUnsupported }
 func PeerUID(int) (uint32, error)                  { return 0, errors.ErrUnsupported }
 func SetUserTimeout(int, time.Duration) error      { return errors.ErrUnsupported }
+
+func ReadNow(fd uintptr, p []byte) (int, error)  { return unix.Read(int(fd), p) }
+func WriteNow(fd uintptr, p []byte) (int, error) { return unix.Write(int(fd), p) }

@@ -90,3 +90,17 @@ func PeerUID(fd int) (uint32, error) {
 func SetUserTimeout(fd int, d time.Duration) error {
 	return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 }
+
+// ReadNow is read(2) on a descriptor that never blocks. Go's scheduler does not learn of the call.
+func ReadNow(fd uintptr, p []byte) (int, error) { return transferNow(unix.SYS_READ, fd, p) }
+
+// WriteNow is write(2) in the manner of ReadNow.
+func WriteNow(fd uintptr, p []byte) (int, error) { return transferNow(unix.SYS_WRITE, fd, p) }
+
+func transferNow(trap, fd uintptr, p []byte) (int, error) {
+	n, _, errno := unix.RawSyscall(trap, fd, uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p))) //nolint:gosec // as package syscall does it
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), nil
+}

@@ -13,29 +13,19 @@ import (
 // A session that has a Duplex reads and writes many TLS records with one system call. Other sessions have
 // no buffers for that.
 
-// Batched returns a connection from Listener.HTTP as a batch.TLS, and any other unchanged. Nobody else may
-// use conn any more.
-func Batched(conn net.Conn) net.Conn {
-	t, ok := conn.(*tls.Conn)
-	if !ok {
-		return conn
+// Below returns the TCP connection below a TLS connection from Listener.HTTP.
+func Below(conn *tls.Conn) net.Conn {
+	if w, ok := conn.NetConn().(*wire); ok {
+		return w.Conn
 	}
-	w, ok := t.NetConn().(*wire)
-	if !ok {
-		return conn
-	}
-	below := &batch.Conn{Conn: w.Conn}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.Conn = below
-	return batch.TLS{Conn: t, Below: below}
+	return conn.NetConn()
 }
 
 // readAhead reads through a buffer while the session has a Duplex, and drops the buffer afterwards.
 func (w *wire) readAhead(p []byte) (int, error) {
 	switch wanted := w.duplexes.Load() > 0; {
 	case wanted && w.ahead == nil:
-		w.ahead = bufio.NewReaderSize(w.Conn, batch.Size)
+		w.ahead = bufio.NewReaderSize(batch.Direct(w.Conn), batch.Size)
 	case !wanted && (w.ahead == nil || w.ahead.Buffered() == 0):
 		w.ahead = nil
 		return w.Conn.Read(p)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"dominion/internal/linux"
 )
 
 // Errors that end a session because the peer does not read.
@@ -76,6 +78,10 @@ func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
 	}
 	w.raw = raw
 	w.try = func(fd uintptr) bool {
+		if w.duplexes.Load() > 0 { // see batch.Direct
+			w.tryN, w.tryErr = linux.WriteNow(fd, w.tryBytes)
+			return true
+		}
 		for {
 			w.tryN, w.tryErr = syscall.Write(int(fd), w.tryBytes)
 			if !errors.Is(w.tryErr, syscall.EINTR) {

@@ -34,10 +34,13 @@ func tlsConfig(job call.JobID, own tls.Certificate, verify func(tls.ConnectionSt
 	}
 }
 
+const smallBody = 16 << 10
+
 // conn sends and receives frames. One goroutine may receive, and any may send.
 type conn struct {
-	tls batch.TLS
-	in  [MaxData]byte
+	tls   *tls.Conn
+	below batch.Conn
+	in    [MaxData]byte
 
 	mu  sync.Mutex
 	out []byte
@@ -45,8 +48,8 @@ type conn struct {
 
 // handshake begins TLS on a carrier. side is tls.Client or tls.Server.
 func (c *conn) handshake(ctx context.Context, side func(net.Conn, *tls.Config) *tls.Conn, rw io.ReadWriteCloser, cfg *tls.Config) error {
-	below := &batch.Conn{Conn: carrier{rw}}
-	c.tls = batch.TLS{Conn: side(below, cfg), Below: below}
+	c.below.Conn = carrier{rw}
+	c.tls = side(&c.below, cfg)
 	if err := c.tls.HandshakeContext(ctx); err != nil {
 		return fmt.Errorf("handshake between operator and machine: %w", err)
 	}
@@ -54,8 +57,10 @@ func (c *conn) handshake(ctx context.Context, side func(net.Conn, *tls.Config) *
 }
 
 // receive returns the next frame. Its body is valid until the next call.
-func (c *conn) receive() (frameType, []byte, error) {
-	t, body, err := readFrame(c.tls.Conn, &c.in)                               // the carrier reads ahead by itself
+func (c *conn) receive() (frameType, []byte, error) { return c.receiveInto(&c.in) }
+
+func (c *conn) receiveInto(buf *[MaxData]byte) (frameType, []byte, error) {
+	t, body, err := readFrame(c.tls, buf)                                      // the carrier reads ahead by itself
 	if err != nil && !errors.Is(err, ErrCut) && !errors.Is(err, ErrProtocol) { // TLS refused a record, here or at the peer
 		err = fmt.Errorf("%w: %v", ErrChanged, err)
 	}
@@ -74,9 +79,11 @@ func (c *conn) expect(want frameType) ([]byte, error) {
 func (c *conn) send(t frameType, body []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(body) > smallBody { // a record for the header costs less than a copy
+		return c.below.WriteAll(c.tls, appendHeader(c.out[:0], t, len(body)), body)
+	}
 	c.out = appendFrame(c.out[:0], t, body)
-	_, err := c.tls.Write(c.out)
-	return err
+	return c.below.WriteAll(c.tls, c.out)
 }
 
 // Write sends p as DATA frames.

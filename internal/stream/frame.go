@@ -57,7 +57,11 @@ func (t frameType) fits(n int) bool {
 }
 
 func appendFrame(b []byte, t frameType, body []byte) []byte {
-	return append(binary.BigEndian.AppendUint32(b, uint32(t)<<24|uint32(len(body))), body...)
+	return append(appendHeader(b, t, len(body)), body...)
+}
+
+func appendHeader(b []byte, t frameType, length int) []byte {
+	return binary.BigEndian.AppendUint32(b, uint32(t)<<24|uint32(length))
 }
 
 // readFrame reads one frame into buf. Only a frame ends a stream, so the end of r is ErrCut.

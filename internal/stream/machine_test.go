@@ -30,20 +30,14 @@ func (h halfOpen) Close() error { return h.SetReadDeadline(time.Now()) }
 
 // An overlord must not get the machine to confirm the end of an output that was cut.
 func TestCutOutputHasNoEnd(t *testing.T) {
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	root, err := pki.NewRoot(time.Now())
-	check(err)
+	check(t, err)
 	trust, err := pki.NewTrust(root.Cert)
-	check(err)
+	check(t, err)
 	key, err := pki.NewKey()
-	check(err)
+	check(t, err)
 	leaf, err := root.Sign(pki.Template{Identity: pki.Identity{Role: pki.Overlord, Name: "dc1"}, PublicKey: key.Public()}, time.Now())
-	check(err)
+	check(t, err)
 	cert, job := tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key}, call.NewJobID(time.Now())
 
 	near, far := net.Pipe()
@@ -54,9 +48,9 @@ func TestCutOutputHasNoEnd(t *testing.T) {
 		_ = Serve(ctx, halfOpen{far}, job, cert, leaf, Target{Open: func(Size) (Endpoint, error) { return silent{make(chan struct{})}, nil }})
 	}()
 	o, _, err := Dial(t.Context(), near, job, cert, trust, "dc1")
-	check(err)
+	check(t, err)
 	_, err = o.Start(Size{})
-	check(err)
+	check(t, err)
 	cancel()
 	if _, err := io.ReadAll(o); !errors.Is(err, ErrCut) {
 		t.Errorf("the operator reads %v; want ErrCut", err)

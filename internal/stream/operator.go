@@ -49,11 +49,15 @@ func (o *Operator) Start(size Size) (recorded bool, err error) {
 
 // Read returns the machine's output. It returns io.EOF only if the machine itself has ended the output.
 func (o *Operator) Read(p []byte) (int, error) {
+	buf := &o.in
+	if len(p) >= MaxData { // saves the copy
+		buf = (*[MaxData]byte)(p)
+	}
 	for len(o.rest) == 0 {
 		if o.ended {
 			return 0, io.EOF
 		}
-		switch t, body, err := o.receive(); {
+		switch t, body, err := o.receiveInto(buf); {
 		case err != nil:
 			return 0, err
 		case t == frameData:

@@ -3,6 +3,7 @@
 package systemtest_test
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -64,12 +65,12 @@ func TestFleetAnsibleInventory(t *testing.T) {
 func TestFleetAnsiblePlaybook(t *testing.T) {
 	night.Only(t)
 	t.Parallel()
-	comparePlaybook(t, 2)
+	comparePlaybook(t, 2, "plain", "tunnel")
 }
 
 // comparePlaybook runs testdata/playbook.yml over plain ssh and through ssh-config, wants the same changes
 // and recap, and returns both times. The machines share one sshd, and each has a directory of its own.
-func comparePlaybook(t *testing.T, machines int) (plain, tunnel time.Duration) {
+func comparePlaybook(t *testing.T, machines int, ways ...string) (plain, tunnel time.Duration) {
 	s := startSite(t, program.Today(t), machines)
 	alice := s.login("alice")
 	sh, login := s.ansible(alice), s.sshd()+" HostName 127.0.0.1\n"
@@ -77,21 +78,20 @@ func comparePlaybook(t *testing.T, machines int) (plain, tunnel time.Duration) {
 	s.write("tunnel.conf", alice.run("ssh-config").exits(0).out.String()+login)
 	playbook, err := filepath.Abs("testdata/playbook.yml")
 	noError(t, err)
-	play := func(way string) (recap string, took time.Duration) {
-		c := sh.run("-c", fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[1]s-%%%%n' `+
-			`ansible-playbook -e base=$PWD/%[1]s %s`, way, playbook)).exits(0)
-		_, recap, _ = strings.Cut(c.out.String(), "PLAY RECAP")
-		return recap, c.took
+	took, first := map[string]time.Duration{}, ""
+	for i, way := range ways { // each run has its own connections and its own folder
+		c := sh.run("-c", fmt.Sprintf(`ANSIBLE_SSH_ARGS="-F $PWD/%[1]s.conf -o ControlMaster=auto -o ControlPersist=60s" ANSIBLE_SSH_CONTROL_PATH='%%(directory)s/%[2]d-%%%%n' `+
+			`ansible-playbook -e base=$PWD/run%[2]d %s`, way, i, playbook)).exits(0)
+		took[way] += c.took
+		t.Logf("%d machines, %s: %s", machines, way, c.took.Round(time.Millisecond))
+		_, recap, _ := strings.Cut(c.out.String(), "PLAY RECAP")
+		if first = cmp.Or(first, recap); recap != first || strings.Count(recap, "ok=30 ") != machines {
+			t.Errorf("%s: the recap is%s\nand in the first run%s", way, recap, first)
+		}
+		sh.run("-c", `list() { (cd $1; find . -printf '%p %y %m %l\n' | sort); }; diff -r run0 $0 && [ "$(list run0)" = "$(list $0)" ]`, fmt.Sprint("run", i)).exits(0)
 	}
-	want, plain := play("plain")
-	got, tunnel := play("tunnel")
-	if got != want || strings.Count(got, "ok=30 ") != machines {
-		t.Errorf("the recap is%s\nand over plain ssh%s", got, want)
-	}
-	sh.run("-c", `list() { (cd $1; find . -printf '%p %y %m %l\n' | sort); }; diff -r plain tunnel && [ "$(list plain)" = "$(list tunnel)" ]`).exits(0)
 	for _, machine := range []string{"m01", fmt.Sprintf("m%02d", machines)} {
 		s.root.run("audit", "list", "--machine", machine, "--method", "tunnel.connect").exits(0).prints("operator/alice")
 	}
-	t.Logf("%d machines: %s over plain ssh, %s through Dominion", machines, plain.Round(time.Millisecond), tunnel.Round(time.Millisecond))
-	return plain, tunnel
+	return took["plain"], took["tunnel"]
 }

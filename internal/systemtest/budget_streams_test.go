@@ -87,10 +87,15 @@ func TestBudgetsForward(t *testing.T) {
 	idle := s.pings(func(n int) bool { return n == 50 })
 	transfer(t, forward, 1, 1)
 	before := memory(t, s.overlord.pid(), "VmRSS")
-	within(t, "1 GiB to the machine, against plain ssh", transfer(t, forward, 16, 0), transfer(t, ssh, 16, 0))
-	within(t, "1 GiB from the machine, against plain ssh", transfer(t, forward, 0, 16), transfer(t, ssh, 0, 16))
+	for way, up := range map[string]int{"to": 16, "from": 0} {
+		var ours, theirs []time.Duration
+		for range 5 { // in turns, because the machine's speed drifts
+			ours, theirs = append(ours, transfer(t, forward, up, 16-up)), append(theirs, transfer(t, ssh, up, 16-up))
+		}
+		within(t, "1 GiB "+way+" the machine, against plain ssh, median of 5", median(ours), median(theirs))
+	}
 	after := memory(t, s.overlord.pid(), "VmRSS")
-	t.Logf("memory of the overlord: %d KiB before, %d KiB after 2 GiB", before>>10, after>>10)
+	t.Logf("memory of the overlord: %d KiB before, %d KiB after 10 GiB", before>>10, after>>10)
 	if after > before+16<<20 { // a small heap may hold that much garbage: see package tuning
 		t.Error("the memory of the overlord has grown by more than 16 MiB")
 	}
@@ -125,9 +130,8 @@ func TestBudgetsKeystroke(t *testing.T) {
 	within(t, "a key and its echo, median of 500", median(took), time.Millisecond)
 }
 
-// TestBudgetsPlaybook: 30 tasks on 20 machines. The same ssh runs inside the tunnel, so the tunnel cannot be
-// faster; two equal runs differ by a few percent.
+// TestBudgetsPlaybook: 30 tasks on 20 machines. The order of the runs cancels a drift of the machine's speed.
 func TestBudgetsPlaybook(t *testing.T) {
-	plain, tunnel := comparePlaybook(t, 20)
-	within(t, "a playbook through ssh-config, against plain ssh plus 5%", tunnel, plain+plain/20)
+	plain, tunnel := comparePlaybook(t, 20, "plain", "tunnel", "tunnel", "plain")
+	within(t, "a playbook through ssh-config, against plain ssh, mean of 2", tunnel/2, plain/2)
 }

@@ -229,7 +229,8 @@ func testRecording(t *testing.T, binary string) {
 		t.Errorf("the recording lacks its header, or has the keys that were typed:\n%s", saved)
 	}
 	s.root.run("job", "results", job, "-o", "json").exits(0).prints(fmt.Sprintf("%x", sha256.Sum256(saved)), "size_bytes", "started", "ended")
-	if _, err := exec.LookPath("asciinema"); err == nil && night.On() {
+	if night.On() {
+		needPrograms(t, "asciinema")
 		player := *s.root
 		player.binary = "asciinema"
 		player.onTerminal("play", "saved.cast").shows("grüße6")

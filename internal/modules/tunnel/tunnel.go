@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"dominion/internal/batch"
 	"dominion/internal/stream"
 	"dominion/module"
 )
@@ -45,7 +46,8 @@ func Module(serve stream.Server) module.Module {
 // connection is the stream.Endpoint of a tunnel. Its exit status is 1 if the TCP connection broke.
 type connection struct {
 	tcp    *net.TCPConn
-	counts Out // each field belongs to the goroutine of its direction
+	data   net.Conn // tcp, for reads and writes
+	counts Out      // each field belongs to the goroutine of its direction
 	broken atomic.Bool
 	whole  atomic.Bool // the operator has ended the input
 
@@ -63,6 +65,7 @@ func (c *connection) dial(ctx context.Context, port int) error {
 	var ok bool
 	switch c.tcp, ok = conn.(*net.TCPConn); {
 	case ok:
+		c.data = batch.Direct(conn)
 		return nil
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return fmt.Errorf("connection refused: nothing listens on port %d of localhost", port)
@@ -71,7 +74,7 @@ func (c *connection) dial(ctx context.Context, port int) error {
 }
 
 func (c *connection) Read(p []byte) (int, error) {
-	n, err := c.tcp.Read(p)
+	n, err := c.data.Read(p)
 	c.counts.Out += int64(n)
 	if err != nil && !errors.Is(err, io.EOF) {
 		c.fail()
@@ -81,7 +84,7 @@ func (c *connection) Read(p []byte) (int, error) {
 }
 
 func (c *connection) Input(p []byte) {
-	n, err := c.tcp.Write(p)
+	n, err := c.data.Write(p)
 	if c.counts.In += int64(n); err != nil {
 		c.fail()
 	}

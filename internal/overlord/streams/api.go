@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -67,7 +68,11 @@ func (sv *Service) serveStream(w http.ResponseWriter, r *http.Request, rt route)
 	}
 	// After an error, the relay's first read fails too.
 	_, _ = io.WriteString(conn, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: "+stream.Protocol+"\r\n\r\n")
-	sv.relay(r.Context(), rt, session.Batched(conn), below)
+	var above io.ReadWriteCloser = conn // root's socket has no TLS
+	if outer, ok := conn.(*tls.Conn); ok {
+		above = stream.NewLink(outer, session.Below(outer))
+	}
+	sv.relay(r.Context(), rt, above, below)
 	return nil
 }
 
