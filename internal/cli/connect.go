@@ -5,7 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"os"
 	"os/signal"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -67,6 +70,8 @@ func (a *App) connect(ctx context.Context, cmd *cobra.Command, o streamOrder, po
 	if err := a.textOnly(cmd); err != nil {
 		return err
 	}
+	// One tunnel needs one processor. With more, each small message wakes idle threads, which doubles its cost.
+	runtime.GOMAXPROCS(1)
 	// ssh ends its ProxyCommand with SIGHUP, and closes the pipes.
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer stop()
@@ -83,12 +88,25 @@ func (a *App) connect(ctx context.Context, cmd *cobra.Command, o streamOrder, po
 	defer s.Close()
 	defer context.AfterFunc(ctx, func() { s.Close() })()
 	outputOver := make(chan struct{})
-	err = joinTunnel(s, &untilQuiet{from: a.Stdin, after: outputOver}, flushWriter{a}, func() { close(outputOver) })
+	err = joinTunnel(s, &untilQuiet{from: pollable(a.Stdin), after: outputOver}, flushWriter{a}, func() { close(outputOver) })
 	if ctx.Err() != nil || errors.Is(err, syscall.EPIPE) {
 		a.Stdout.Reset(io.Discard) // nobody reads any more
 		return QuietExit(ExitFailed)
 	}
 	return err
+}
+
+// pollable opens a pipe again, so that a read waits in Go's poller and does not hold the only processor. The
+// original must stay blocking, because other programs may share it. Anything else is returned unchanged.
+func pollable(f *os.File) *os.File {
+	if info, err := f.Stat(); err != nil || info.Mode()&fs.ModeNamedPipe == 0 {
+		return f
+	}
+	again, err := os.OpenFile(fmt.Sprint("/proc/self/fd/", f.Fd()), os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil { // for example on macOS
+		return f
+	}
+	return again // the end of the program closes it
 }
 
 // joinTunnel copies in to a tunnel and its output to out, and returns when both have ended. It calls
