@@ -24,44 +24,59 @@ func Direct(conn net.Conn) net.Conn {
 	if err != nil {
 		return conn
 	}
-	return &direct{Conn: conn, raw: raw}
+	d := &direct{Conn: conn, raw: raw}
+	d.in.try, d.out.try = d.in.read, d.out.write
+	return d
 }
 
 type direct struct {
 	net.Conn
-	raw syscall.RawConn
+	raw     syscall.RawConn
+	in, out transfer
 }
 
-func (d *direct) Read(p []byte) (n int, err error) {
+// transfer is one Read or Write. It is kept in the connection, so that a stream makes no garbage.
+type transfer struct {
+	p   []byte
+	n   int
+	err error
+	try func(fd uintptr) (done bool) // read or write
+}
+
+func (t *transfer) read(fd uintptr) bool {
+	t.n, t.err = linux.ReadNow(fd, t.p) // a call that does not block is not interrupted
+	return !errors.Is(t.err, syscall.EAGAIN)
+}
+
+func (t *transfer) write(fd uintptr) bool {
+	for t.err = nil; t.err == nil && t.n < len(t.p); {
+		var n int
+		n, t.err = linux.WriteNow(fd, t.p[t.n:])
+		t.n += max(n, 0)
+	}
+	return !errors.Is(t.err, syscall.EAGAIN)
+}
+
+func (d *direct) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	waitErr := d.raw.Read(func(fd uintptr) bool {
-		n, err = linux.ReadNow(fd, p) // a call that does not block is not interrupted
-		return !errors.Is(err, syscall.EAGAIN)
-	})
-	switch {
-	case waitErr != nil:
-		return 0, waitErr
+	d.in.p = p
+	switch err := d.raw.Read(d.in.try); {
 	case err != nil:
-		return 0, os.NewSyscallError("read", err)
-	case n == 0:
+		return 0, err
+	case d.in.err != nil:
+		return 0, os.NewSyscallError("read", d.in.err)
+	case d.in.n == 0:
 		return 0, io.EOF
 	}
-	return n, nil
+	return d.in.n, nil
 }
 
-func (d *direct) Write(p []byte) (n int, err error) {
-	waitErr := d.raw.Write(func(fd uintptr) bool {
-		for err = nil; err == nil && n < len(p); {
-			var more int
-			more, err = linux.WriteNow(fd, p[n:])
-			n += max(more, 0)
-		}
-		return !errors.Is(err, syscall.EAGAIN)
-	})
-	if waitErr != nil {
-		return n, waitErr
+func (d *direct) Write(p []byte) (int, error) {
+	d.out.p, d.out.n = p, 0
+	if err := d.raw.Write(d.out.try); err != nil {
+		return d.out.n, err
 	}
-	return n, os.NewSyscallError("write", err)
+	return d.out.n, os.NewSyscallError("write", d.out.err)
 }

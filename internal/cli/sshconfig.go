@@ -78,25 +78,30 @@ func (a *App) sshConfig(ctx context.Context, expr string, way Way, opt client.Op
 	if err != nil {
 		return err
 	}
-	text, err := sshConfigText(r.Names, proxy, slowKeyExchange(keyExchanges(ctx), keyExchanges(ctx, "-F", "/dev/null")))
+	settings, _ := exec.CommandContext(ctx, "ssh", "-G", "localhost").Output() // does not connect; without ssh there is nothing to tune
+	text, err := sshConfigText(r.Names, proxy, quickAlgorithms(string(settings)))
 	if err != nil {
 		return err
 	}
 	return a.Write([]byte(text))
 }
 
-// keyExchanges returns the KexAlgorithms that ssh uses with these options, or "" if it does not say.
-func keyExchanges(ctx context.Context, options ...string) string {
-	out, _ := exec.CommandContext(ctx, "ssh", append(options, "-G", "localhost")...).Output() //nolint:gosec // our own words; -G does not connect
-	_, list, _ := strings.Cut(string(out), "\nkexalgorithms ")
-	list, _, _ = strings.Cut(list, "\n")
-	return list
-}
-
-// slowKeyExchange reports whether ssh begins with sntrup761 only because that is its default. OpenSSH 9 takes
-// 0.1 s for it, which is more than a tunnel takes to open. A list that the user or the system chose must stay.
-func slowKeyExchange(configured, builtIn string) bool {
-	return configured == builtIn && strings.HasPrefix(builtIn, "sntrup761")
+// quickAlgorithms takes the output of ssh -G, and returns options that prefer quicker algorithms to OpenSSH's
+// slow favourites. They allow nothing that the user's lists do not. sntrup761 takes 0.1 s, longer than a tunnel
+// takes to open, and the tunnel's own key exchange is post-quantum.
+func quickAlgorithms(settings string) (options string) {
+	for _, o := range []struct{ name, slow, quick string }{
+		{"KexAlgorithms", "sntrup761", "curve25519-sha256"},
+		{"Ciphers", "chacha20", "aes128-gcm@openssh.com"},
+	} {
+		_, list, _ := strings.Cut(settings, "\n"+strings.ToLower(o.name)+" ")
+		list, _, _ = strings.Cut(list, "\n")
+		names := strings.Split(list, ",")
+		if i := slices.Index(names, o.quick); i > 0 && strings.HasPrefix(list, o.slow) {
+			options += "    " + o.name + " " + o.quick + "," + strings.Join(slices.Delete(names, i, i+1), ",") + "\n"
+		}
+	}
+	return options
 }
 
 // proxyCommand returns the words that run dominion connect with this command's overlord and route, from
@@ -130,7 +135,7 @@ func (a *App) proxyCommand(conn *client.Conn, way Way, opt client.Options) (word
 }
 
 // sshConfigText writes ssh_config(5). ssh gives the command to a shell, and the names come from the overlord.
-func sshConfigText(names, proxy []string, quickKeyExchange bool) (string, error) {
+func sshConfigText(names, proxy []string, options string) (string, error) {
 	for _, name := range names {
 		if _, err := call.ParseName(name); err != nil {
 			return "", fmt.Errorf("the overlord's list of machines: %w", err)
@@ -150,13 +155,11 @@ func sshConfigText(names, proxy []string, quickKeyExchange bool) (string, error)
 	}
 	var b strings.Builder
 	b.WriteString("# Written by dominion ssh-config. Dominion checks each machine's key, so ssh may accept a new host key.\n")
-	more := ""
-	if quickKeyExchange {
-		b.WriteString("# The tunnel has a post-quantum key exchange, so ssh needs no second one.\n")
-		more = "    KexAlgorithms ^curve25519-sha256\n"
+	if options != "" {
+		b.WriteString("# The lists of algorithms are your own, with the quick ones first. The tunnel is encrypted too.\n")
 	}
 	for some := range slices.Chunk(names, hostsPerLine) {
-		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n    StrictHostKeyChecking accept-new\n%s", strings.Join(some, " "), command, more)
+		fmt.Fprintf(&b, "Host %s\n    ProxyCommand %s%%n:%%p\n    StrictHostKeyChecking accept-new\n%s", strings.Join(some, " "), command, options)
 	}
 	return b.String(), nil
 }

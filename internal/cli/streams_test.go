@@ -41,32 +41,29 @@ func TestParseForwarding(t *testing.T) {
 }
 
 func TestSSHConfigKeepsTextAsText(t *testing.T) {
-	text, err := sshConfigText([]string{"db1", "web1"}, []string{"/opt/it's 100%/dominion", "connect"}, false)
+	text, err := sshConfigText([]string{"db1", "web1"}, []string{"/opt/it's 100%/dominion", "connect"}, "")
 	if want := "Host db1 web1\n    ProxyCommand '/opt/it'\\''s 100%%/dominion' connect %n:%p\n"; err != nil || !strings.Contains(text, want) {
 		t.Errorf("sshConfigText = %q, %v; want it to hold %q", text, err, want)
 	}
-	if text, err := sshConfigText([]string{"web1\nProxyCommand x"}, []string{"dominion"}, false); err == nil {
+	if text, err := sshConfigText([]string{"web1\nProxyCommand x"}, []string{"dominion"}, ""); err == nil {
 		t.Errorf("a name with a line end gives %q", text)
 	}
-	if text, err := sshConfigText([]string{"web1"}, []string{"a\nb"}, false); err == nil {
+	if text, err := sshConfigText([]string{"web1"}, []string{"a\nb"}, ""); err == nil {
 		t.Errorf("a path with a line end gives %q", text)
 	}
 }
 
-func TestSSHConfigKeepsChosenKeyExchanges(t *testing.T) {
-	const nine, ten = "sntrup761x25519-sha512,curve25519-sha256", "mlkem768x25519-sha256,sntrup761x25519-sha512"
-	for _, tt := range []struct {
-		name, configured, builtIn string
-		want                      bool
-	}{
-		{"OpenSSH 9", nine, nine, true},
-		{"OpenSSH 10 is quick", ten, ten, false},
-		{"a list of the site", "sntrup761x25519-sha512", nine, false},
-		{"no ssh", "", "", false},
+func TestQuickAlgorithms(t *testing.T) {
+	for _, tt := range []struct{ name, settings, want string }{
+		{"OpenSSH 9", "kexalgorithms sntrup761x25519-sha512,curve25519-sha256,x", "    KexAlgorithms curve25519-sha256,sntrup761x25519-sha512,x\n"},
+		{"OpenSSH 10 is quick", "kexalgorithms mlkem768x25519-sha256,sntrup761x25519-sha512,curve25519-sha256", ""},
+		{"a site that forbids Curve25519", "kexalgorithms sntrup761x25519-sha512", ""},
+		{"default ciphers", "ciphers chacha20-poly1305@openssh.com,aes128-gcm@openssh.com", "    Ciphers aes128-gcm@openssh.com,chacha20-poly1305@openssh.com\n"},
+		{"a site that prefers AES-256", "ciphers aes256-gcm@openssh.com,aes128-gcm@openssh.com", ""},
+		{"no ssh", "", ""},
 	} {
-		text, err := sshConfigText([]string{"web1"}, []string{"dominion"}, slowKeyExchange(tt.configured, tt.builtIn))
-		if got := strings.Contains(text, "KexAlgorithms ^curve25519-sha256\n"); got != tt.want || err != nil {
-			t.Errorf("%s: sshConfigText = %q, %v; want KexAlgorithms: %t", tt.name, text, err, tt.want)
+		if got := quickAlgorithms("user root\n" + tt.settings + "\nport 22\n"); got != tt.want {
+			t.Errorf("%s: quickAlgorithms = %q; want %q", tt.name, got, tt.want)
 		}
 	}
 }

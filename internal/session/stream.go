@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"dominion/api/fleetpb"
@@ -306,21 +307,18 @@ func (st *Stream) Read(p []byte) (int, error) {
 
 // take moves buffered data to p. The caller holds st.mu.
 func (st *Stream) take(p []byte) int {
-	n := 0
-	for n < len(p) && len(st.chunks) > 0 {
-		c := &st.chunks[0]
+	n, empty := 0, 0
+	for n < len(p) && empty < len(st.chunks) {
+		c := &st.chunks[empty]
 		m := copy(p[n:], c.buf[c.start:c.end])
 		c.start += m
 		n += m
 		if c.start == c.end {
 			bufPool.Put(c.buf)
-			*c = chunk{}
-			st.chunks = st.chunks[1:]
+			empty++
 		}
 	}
-	if len(st.chunks) == 0 {
-		st.chunks = nil
-	}
+	st.chunks = slices.Delete(st.chunks, 0, empty) // keeps the array, so that a long stream makes no garbage
 	return n
 }
 

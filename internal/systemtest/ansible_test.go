@@ -68,8 +68,8 @@ func TestFleetAnsiblePlaybook(t *testing.T) {
 	comparePlaybook(t, 2, "plain", "tunnel")
 }
 
-// comparePlaybook runs testdata/playbook.yml over plain ssh and through ssh-config, wants the same changes
-// and recap, and returns both times. The machines share one sshd, and each has a directory of its own.
+// comparePlaybook runs testdata/playbook.yml in the given ways: "plain" ssh, or through a "tunnel". It wants the same changes
+// and recap, and returns the total time of each way. The machines share one sshd, and each has a directory of its own.
 func comparePlaybook(t *testing.T, machines int, ways ...string) (plain, tunnel time.Duration) {
 	s := startSite(t, program.Today(t), machines)
 	alice := s.login("alice")

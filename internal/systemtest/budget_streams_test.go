@@ -132,6 +132,6 @@ func TestBudgetsKeystroke(t *testing.T) {
 
 // TestBudgetsPlaybook: 30 tasks on 20 machines. The order of the runs cancels a drift of the machine's speed.
 func TestBudgetsPlaybook(t *testing.T) {
-	plain, tunnel := comparePlaybook(t, 20, "plain", "tunnel", "tunnel", "plain")
+	plain, tunnel := comparePlaybook(t, 20, "tunnel", "plain", "plain", "tunnel")
 	within(t, "a playbook through ssh-config, against plain ssh, mean of 2", tunnel/2, plain/2)
 }

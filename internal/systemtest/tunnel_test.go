@@ -277,6 +277,7 @@ func testSSH(t *testing.T, binary string) {
 		export RSYNC_RSH="ssh -F $PWD/ssh_config" GIT_SSH_COMMAND="ssh -F $PWD/ssh_config"
 		mkdir -p tree/sub; head -c 2000000 /dev/urandom >tree/sub/data; ln -s sub/data tree/link
 		ssh -F ssh_config m01 'cat; exit 7' <tree/link >back || echo status $?; cmp back tree/link
+		ssh -v -F ssh_config m01 true 2>&1 | grep 'kex: algorithm:' | grep -v sntrup
 		scp -q -F ssh_config tree/link m01:$PWD/copied; cmp copied tree/link
 		rsync -a tree/ m01:$PWD/synced/; diff -r --no-dereference tree synced
 		git -C tree init -q; git -C tree add .; git -C tree -c user.name=a -c user.email=a@example.org commit -qm one

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -19,6 +20,7 @@ import (
 	"dominion/internal/overlord/serving"
 	"dominion/internal/policy"
 	"dominion/internal/store"
+	"dominion/internal/stream"
 	"dominion/rollout"
 	"dominion/target"
 )
@@ -99,8 +101,8 @@ type eventSender interface {
 
 // Stream sends a job's events until the job is closed or the caller leaves.
 func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) error {
-	tick := time.NewTicker(progressEvery)
-	defer tick.Stop()
+	tick, stopTicks := r.progressTicker()
+	defer stopTicks()
 	var quiet <-chan struct{} // closed when all live output has been forwarded
 	var told rollout.Progress // the rollout progress that was sent last
 	for seen := w.Seen; ; {
@@ -165,6 +167,26 @@ func Stream(ctx context.Context, r *Running, w StreamOptions, out eventSender) e
 			}
 		}
 	}
+}
+
+// progressTicker paces the progress events. Nobody shows those of a terminal or tunnel, which may idle for
+// days. So they come rarely, until the overlord stops and its watchers must learn that.
+func (r *Running) progressTicker() (tick *time.Ticker, stop func()) {
+	if !stream.Opens(r.Run.Plan.Order.Method) {
+		tick = time.NewTicker(progressEvery)
+		return tick, tick.Stop
+	}
+	tick = time.NewTicker(10 * progressEvery)
+	done := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		select {
+		case <-r.jm.Stopping:
+			tick.Reset(progressEvery)
+		case <-done:
+		}
+	})
+	return tick, func() { close(done); wg.Wait(); tick.Stop() }
 }
 
 // ErrStopping ends a watch when the overlord stops and leaves the job open.
