@@ -26,7 +26,8 @@ func (a *App) sshConfigCmd() *cobra.Command {
 Ansible reach the machines of TARGET by name, through dominion connect. The default
 TARGET is all machines. Run it again when you have added machines.
 
-sshd on the machine still checks your ssh key, and needs to listen only on localhost.`,
+sshd on the machine still checks your ssh key, and needs to listen only on localhost.
+Of the algorithms that your ssh allows, the configuration prefers the quickest.`,
 		Example: `  # Write a file; then begin ~/.ssh/config with: Include dominion.conf
   dominion ssh-config > ~/.ssh/dominion.conf
   # Include the machines below sub-overlords

@@ -41,6 +41,9 @@ func NewLink(outer *tls.Conn, tcp net.Conn) *Link {
 // handshake and START. No side has anything to send then, so crypto/tls reads no bytes beyond its end.
 func (l *Link) Unwrap() error {
 	outer := l.outer
+	if outer == nil { // the overlord has ended it already
+		return nil
+	}
 	err := l.endOuter()
 	if err == nil {
 		_, err = l.early.ReadFrom(io.LimitReader(outer, maxEarly))

@@ -96,3 +96,15 @@ func TestLinkEndsInsideTheOuterTLS(t *testing.T) {
 		t.Error("the operator reads on; want an error")
 	}
 }
+
+// An overlord may end the outer TLS out of turn.
+func TestLinkThatTheOverlordUnwraps(t *testing.T) {
+	operator, overlord := linkPair(t)
+	go func() {
+		if overlord.Unwrap() == nil {
+			io.WriteString(overlord, "hello")
+		}
+	}()
+	expectText(t, operator, "hello")
+	check(t, operator.Unwrap())
+}
