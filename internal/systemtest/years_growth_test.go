@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"dominion/internal/fleettest/wait"
-
 	_ "modernc.org/sqlite"
+
+	"dominion/internal/fleettest/wait"
 )
 
 // growth is what was measured each week, by name.
@@ -32,8 +32,12 @@ func slope(series []float64, little float64) bool {
 	if n < 4 {
 		return false
 	}
-	part := max(1, n/8)
-	return above(slices.Min(series[n-part:]), series[:n/2+part], little)
+	return above(slices.Min(series[n-max(1, n/8):]), baseline(series, n), little)
+}
+
+// baseline returns the early values, with which slope compares the last ones of so many weeks.
+func baseline(series []float64, weeks int) []float64 {
+	return series[:min(len(series), weeks/2+max(1, weeks/8))]
 }
 
 func above(value float64, before []float64, little float64) bool {
@@ -90,12 +94,12 @@ func TestFleetSlope(t *testing.T) {
 
 // measure adds what this week has. Work that is under way may need much for a moment: then it
 // is awaited.
-func (y *lasting) measure(g growth) {
+func (y *lasting) measure(g growth, weeks int) {
 	y.t.Helper()
 	least := y.has()
 	more := func() bool {
 		for name, value := range least {
-			if above(value, g[name], little(name)) {
+			if above(value, baseline(g[name], weeks), little(name)) {
 				return true
 			}
 		}

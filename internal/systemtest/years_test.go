@@ -66,7 +66,7 @@ func (y *lasting) live(weeks int) {
 		}
 		y.watching.goesOn()
 		y.weekly()
-		y.measure(g)
+		y.measure(g, weeks)
 		y.week++
 	}
 	g.check(y.t)
