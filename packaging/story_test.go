@@ -31,6 +31,7 @@ func firstDay() []page {
 			cd /srv/checkout; echo motd >/etc/motd`,
 		after: `cd "$WORK"; dominion pin >pin`,
 		notes: map[string]note{
+			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
 			"setup overlord": {install: "web1 web2"},
 			"ping":           {says: "web[1,2] (2): alive"},
 			"make demo":      {dialogue: []string{"dominion audit list", ctrlC}, status: 130},

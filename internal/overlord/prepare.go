@@ -71,7 +71,7 @@ func (o *Overlord) prepareRegistrar() error {
 			return p.Match, err
 		},
 		ListAway: o.hosts.ListSigner(), OnUnlisted: o.certs.OnUnlisted,
-		OnRevoked: o.certs.OnRevoked, OnRemoved: func(id pki.Identity) { o.certs.DropRevoked([]pki.Identity{id}) }, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
+		OnRevoked: o.certs.OnRevoked, OnRemoved: o.certs.OnRemoved, OnGranted: o.certs.OnGranted, Life: o.nodes.CertLife,
 		Hooks: o.events.Hooks, Look: o.TrustedTime, Log: o.Log,
 	})
 	if err != nil {

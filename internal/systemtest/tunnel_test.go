@@ -283,9 +283,9 @@ func testSSH(t *testing.T, binary string) {
 		git -C tree init -q; git -C tree add .; git -C tree -c user.name=a -c user.email=a@example.org commit -qm one
 		git clone -q m01:$PWD/tree cloned; cmp cloned/link tree/link`).exits(0).prints("status 7")
 	var jobs []client.JobInfo
-	s.until("the four tunnels have ended", func() bool {
+	s.until("the five tunnels have ended", func() bool {
 		jobs, _ = s.conn.Jobs(t.Context(), client.JobFilter{Operator: "alice"})
-		return len(jobs) == 4 && !jobs[0].Open()
+		return len(jobs) == 5 && !jobs[0].Open()
 	})
 	for _, j := range jobs {
 		if j.Counts.Failed > 0 {
