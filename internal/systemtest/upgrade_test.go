@@ -196,7 +196,11 @@ func TestFleetUpgrade(t *testing.T) {
 		s.add(program.Released(t), supervised)
 	}
 	s.await(len(s.names))
-	released := s.machine("m01").AgentVersion
+	var released string
+	s.until("the overlord has stored the version of its new session", func() bool {
+		released = s.machine("m01").AgentVersion
+		return released != ""
+	})
 	s.root.run("status").exits(0).prints(fmt.Sprintf("%s on %d: m", released, len(s.names)))
 
 	c, finish, job := s.whileBusy("first")
