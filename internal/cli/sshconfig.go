@@ -88,8 +88,8 @@ func (a *App) sshConfig(ctx context.Context, expr string, way Way, opt client.Op
 }
 
 // quickAlgorithms takes the output of ssh -G, and returns options that prefer quicker algorithms to OpenSSH's
-// slow favourites. They allow nothing that the user's lists do not. sntrup761 takes 0.1 s, longer than a tunnel
-// takes to open, and the tunnel's own key exchange is post-quantum.
+// slow favourites. They add nothing to the user's general lists, but override later lists for single hosts.
+// sntrup761 takes 0.1 s, longer than a tunnel takes to open, and the tunnel's own key exchange is post-quantum.
 func quickAlgorithms(settings string) (options string) {
 	for _, o := range []struct{ name, slow, quick string }{
 		{"KexAlgorithms", "sntrup761", "curve25519-sha256"},
