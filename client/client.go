@@ -183,7 +183,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan) (Resolved, error) {
 		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), unjudgedWords(r))
 	}
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
-		return Resolved{}, call.Errorf(call.TooMany, "%s names %d minions and the limit is %d", c.asked(), n, c.opt.Limit)
+		return Resolved{}, call.Errorf(call.TooMany, "%s names %d machines and the limit is %d", c.asked(), n, c.opt.Limit)
 	}
 	if c.opt.OnResolve != nil {
 		c.opt.OnResolve(r)

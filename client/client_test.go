@@ -113,7 +113,7 @@ func TestResolutionIsChecked(t *testing.T) {
 		{"an excluded machine", "web*", client.Options{Exclude: "web2"}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.Internal, "excludes"},
 		{"an excluded machine of a group", "@web", client.Options{Exclude: "web2"}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.Internal, "excludes"},
 		{"more than the limit", "web*", client.Options{Limit: 1}, &apipb.ResolveResponse{Names: "web[1,2]"}, call.TooMany, "limit is 1"},
-		{"nothing", "rack9-*", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no minion matches "rack9-*"`},
+		{"nothing", "rack9-*", client.Options{}, &apipb.ResolveResponse{}, call.NoMatch, `no machine matches "rack9-*"`},
 		{"no list", "web*", client.Options{}, &apipb.ResolveResponse{Names: "web[1-"}, call.Internal, "cannot be read"},
 		{"claims a group", "web*", client.Options{}, &apipb.ResolveResponse{Names: "db1", UsesGroups: true}, call.Internal, `"db1"`},
 	} {

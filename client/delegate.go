@@ -72,7 +72,7 @@ func (r Resolved) unreached() []string {
 
 // unreachableEvents returns the results of an order that is not sent, because its whole target is unreachable.
 func (c *Client) unreachableEvents(r Resolved) []Event {
-	why := "no minion of this name is enrolled"
+	why := "no machine of this name is enrolled"
 	if c.opt.Delegate {
 		why = "it is not in the map"
 	}

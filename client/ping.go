@@ -124,7 +124,7 @@ func (p *Pings) take(m *apipb.Pong) (call.Result, error) {
 func (p *Pings) close(theirs call.Counts) error {
 	p.counts.Targeted = theirs.Targeted
 	if theirs.Targeted == 0 {
-		return call.Errorf(call.NoMatch, "no minion matches %s", p.target)
+		return call.Errorf(call.NoMatch, "no machine matches %s", p.target)
 	}
 	if p.counts != theirs || theirs.Done() != theirs.Targeted {
 		return call.Errorf(call.Internal, "the overlord counts %+v, and its answers add up to %+v", theirs, p.counts)

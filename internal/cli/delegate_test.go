@@ -90,7 +90,7 @@ func TestDelegate(t *testing.T) {
 			"a conflict and a stranger", false,
 			[]string{"call", "--delegate", "web1,web9,x", "fake.look"},
 			ExitIncomplete, "web1: ok: true\n",
-			"2 of 3 minions unreachable: web9,x: unknown name: it is not in the map", true, true, "",
+			"2 of 3 machines unreachable: web9,x: unknown name: it is not in the map", true, true, "",
 		},
 		{"the conflict", false, []string{"call", "--delegate", "web1,web9,x", "fake.look", "-o", "jsonl"}, ExitIncomplete, "", "share the name: web9; see: dominion map show", true, true, ""},
 		{"nobody", false, []string{"call", "--delegate", "rack*", "fake.look"}, ExitNoMatch, "", `no machine of the map matches "rack*"; see: dominion map show`, false, false, ""},
@@ -99,7 +99,7 @@ func TestDelegate(t *testing.T) {
 			"dry", false,
 			[]string{"call", "--map", file, "web*", "fake.look", "--dry-run"},
 			exitOK,
-			"would call fake.look (read) on 2 minions: web[1,2]\n    direct: web2\n    by dc1: web1\n", "dry run: nothing was done", false, false, "",
+			"would call fake.look (read) on 2 machines: web[1,2]\n    direct: web2\n    by dc1: web1\n", "dry run: nothing was done", false, false, "",
 		},
 		{
 			"dry, for programs", false,

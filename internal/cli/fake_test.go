@@ -242,8 +242,8 @@ func TestDryRun(t *testing.T) {
 		words string
 		sent  int
 	}{
-		{"a destroy on one machine", []string{"web1", "fake.erase"}, ExitUsage, "fake.erase (destroy) on 1 minion needs confirmation: add --yes-count 1; nothing was sent", 0},
-		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, exitOK, "would call fake.erase (destroy) on 1 minion: web1\nit needs confirmation: --yes-count 1\n", 0},
+		{"a destroy on one machine", []string{"web1", "fake.erase"}, ExitUsage, "fake.erase (destroy) on 1 machine needs confirmation: add --yes-count 1; nothing was sent", 0},
+		{"without a field for it", []string{"web1", "fake.erase", "--dry-run"}, exitOK, "would call fake.erase (destroy) on 1 machine: web1\nit needs confirmation: --yes-count 1\n", 0},
 		{"confirmed", []string{"web*", "fake.wipe", "/srv", "--yes-count", "2"}, exitOK, "ok: true", 1},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -415,7 +415,7 @@ func TestConfirm(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			before := len(f.orders)
 			code, shown := f.typed(t, tt.typed, "call", "web*", "fake.erase")
-			if code != tt.code || !strings.Contains(shown, tt.shows) || !strings.Contains(shown, "dominion call: fake.erase (destroy) on 3 minions: web[1") {
+			if code != tt.code || !strings.Contains(shown, tt.shows) || !strings.Contains(shown, "dominion call: fake.erase (destroy) on 3 machines: web[1") {
 				t.Errorf("exit code %d, shown %q; want %d, %q", code, shown, tt.code, tt.shows)
 			}
 			if sent := len(f.orders) - before; sent != map[bool]int{true: 1}[tt.code == exitOK] {

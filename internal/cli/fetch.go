@@ -200,7 +200,7 @@ func (f *Fetching) verdict(err error) error {
 	for _, why := range slices.Sorted(maps.Keys(reasons)) {
 		list, n = append(list, phrase.ReadableNames(reasons[why])+": "+why), n+len(reasons[why])
 	}
-	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s are incomplete: %s; repeat the command to resume", phrase.Plural(n, "minion"), strings.Join(list, "; ")))
+	return ExitWith(ExitIncomplete, fmt.Sprintf("the files of %s are incomplete: %s; repeat the command to resume", phrase.Plural(n, "machine"), strings.Join(list, "; ")))
 }
 
 // rate returns "1.2 GiB, 80.0 MiB/s".

@@ -143,12 +143,12 @@ func readPages(ctx context.Context, conn *client.Conn, from int64, logs []*minio
 	}
 	job, err := c.Call(ctx, "agent.log", map[string]any{"from": from, "limit": logPage})
 	if err != nil {
-		return fmt.Errorf("read the minions' logs: %w", err)
+		return fmt.Errorf("read the machines' logs: %w", err)
 	}
 	defer job.Close()
 	for r, err := range job.Results() {
 		if err != nil {
-			return fmt.Errorf("read the minions' logs: %w", err)
+			return fmt.Errorf("read the machines' logs: %w", err)
 		}
 		l := byName[r.Machine]
 		if l == nil {

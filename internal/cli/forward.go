@@ -137,7 +137,7 @@ func (f *forwarding) listen(ctx context.Context, conn *client.Conn, o streamOrde
 		return err
 	}
 	if len(r.Names) == 0 {
-		return call.Errorf(call.NoMatch, "no minion is called %q", f.Machine)
+		return call.Errorf(call.NoMatch, "no machine is called %q", f.Machine)
 	}
 	if f.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", f.Listen); err != nil {
 		return err

@@ -21,7 +21,7 @@ func (a *App) groupCmd() *cobra.Command {
 		`A group is a named set of machines that the overlord keeps. In a target, @NAME
 means its members, and @NAME:PATTERN those that match.
 
-Members can be minions, nodes, or names that have not enrolled yet. A node's
+Members can be machines, nodes, or names that have not enrolled yet. A node's
 primary group chooses its node scripts; set it with dominion node set. Programs
 on the overlord's host can provide more groups; see dominion group list.`,
 		`  # Make a group

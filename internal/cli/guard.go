@@ -108,9 +108,9 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 func (v *JobView) Confirm(ctx context.Context, g client.Guarded) (int, error) {
 	n := len(g.Names)
 	if !v.App.InTerm || !v.App.ErrTerm {
-		return 0, Usagef("%s (%s) on %s needs confirmation: add --yes-count %d; nothing was sent", g.Method, g.Effect, phrase.Plural(n, "minion"), n)
+		return 0, Usagef("%s (%s) on %s needs confirmation: add --yes-count %d; nothing was sent", g.Method, g.Effect, phrase.Plural(n, "machine"), n)
 	}
-	v.Tell("%s (%s) on %s: %s", g.Method, g.Effect, phrase.Plural(n, "minion"), phrase.ReadableNames(g.Names))
+	v.Tell("%s (%s) on %s: %s", g.Method, g.Effect, phrase.Plural(n, "machine"), phrase.ReadableNames(g.Names))
 	fmt.Fprint(v.App.Stderr, "Type the number of machines to continue: ")
 	line, err := readTerminal(ctx, int(v.App.Stdin.Fd()))
 	if err != nil {
@@ -182,7 +182,7 @@ func (v *JobView) writePreview(d *document.Preview) error {
 		return v.App.Document(d)
 	}
 	if d.Count > 0 {
-		count, names := phrase.Plural(d.Count, "minion"), v.App.fold(d.Names)
+		count, names := phrase.Plural(d.Count, "machine"), v.App.fold(d.Names)
 		if err := v.App.Text("would call %s (%s) on %s: %s\n", d.Method, d.Effect, count, names); err != nil {
 			return err
 		}

@@ -194,7 +194,7 @@ func (v *JobView) showCancelled(c *order.Cancellation) error {
 		what  string
 	}{{c.Skipped, "never starts on"}, {c.Running, "told to end on"}} {
 		if len(k.names) > 0 {
-			if err := v.App.Text("%s %s: %s\n", k.what, phrase.Plural(len(k.names), "minion"), v.App.fold(k.names)); err != nil {
+			if err := v.App.Text("%s %s: %s\n", k.what, phrase.Plural(len(k.names), "machine"), v.App.fold(k.names)); err != nil {
 				return err
 			}
 		}

@@ -338,5 +338,5 @@ func (v *JobView) open(job *client.Job) error {
 		v.Tell("%v", err)
 	}
 	return ExitWith(ExitIncomplete, fmt.Sprintf("the job is open, %d of %s awaited: %s; follow it with: dominion job watch %s",
-		len(awaited), phrase.Plural(job.Targeted(), "minion"), phrase.ReadableNames(awaited), job.ID))
+		len(awaited), phrase.Plural(job.Targeted(), "machine"), phrase.ReadableNames(awaited), job.ID))
 }

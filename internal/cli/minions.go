@@ -118,7 +118,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	a.tellFurtherDown(ctx, name, tree)
 	switch {
 	case len(found.docs) == 0 && v.target != "" && found.unknown == "":
-		return call.Errorf(call.NoMatch, "no minion matches %q", v.target)
+		return call.Errorf(call.NoMatch, "no machine matches %q", v.target)
 	case found.unknown != "":
 		return QuietExit(ExitIncomplete)
 	}
@@ -155,7 +155,7 @@ func (a *App) minionsSetCmd() *cobra.Command {
   dominion minions set db1 address=db1.example.org:51234
   # Stop dialling it
   dominion minions set db1 address=`,
-		Args:              Args(2, 2, "a minion's name and address=HOST:PORT"),
+		Args:              Args(2, 2, "a machine's name and address=HOST:PORT"),
 		ValidArgsFunction: a.CompleteTarget,
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, words []string) error {
 			name, err := input.Name(words[0])

@@ -21,7 +21,7 @@ func (a *App) modulesCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "modules [MODULE | MODULE.METHOD]",
 		Short: "List the methods that you can call",
-		Long: `Modules lists the methods that minions offer. With MODULE.METHOD it shows the
+		Long: `Modules lists the methods that machines offer. With MODULE.METHOD it shows the
 method's arguments and result. -o json and -o jsonl print the whole schemas.
 
 Machines can have different versions of a custom module. The list shows the most

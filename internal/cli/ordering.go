@@ -71,7 +71,7 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	in.Follow(job)
 	o.tellStart(ctx, job)
 	if job.UsesGroups && v.App.Output == OutText && !v.App.quiet {
-		v.Tell("%q names %s", o.request.Target, phrase.Plural(job.Targeted(), "minion"))
+		v.Tell("%q names %s", o.request.Target, phrase.Plural(job.Targeted(), "machine"))
 	}
 	if o.async && !job.ID.IsZero() {
 		return o.detach(ctx, job)
@@ -124,7 +124,7 @@ func (o *ordering) tellStart(ctx context.Context, job *client.Job) {
 		return
 	}
 	v.Tell("starts at %s on %s; cancel it with: dominion job cancel %s",
-		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "minion"), job.ID)
+		phrase.LocalStamp(at), phrase.Plural(len(job.Names), "machine"), job.ID)
 	if len(job.Unknown) > 0 {
 		v.Tell("no machine is named %s", phrase.ReadableNames(job.Unknown))
 	}

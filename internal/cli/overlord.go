@@ -88,7 +88,7 @@ once.`,
 	fl.StringVar(&f.name, "name", "", "`NAME` of this overlord (default: the host name; fixed by the first start)")
 	fl.StringVar(&f.listen, "listen", "", "listen for machines and operators on `ADDR`; with port 0, see STATE/address (default :51235)")
 	fl.StringVar(&f.store, "store", "", "`URL` of a PostgreSQL database; put its password into PGPASSFILE (default: SQLite in STATE/store.db)")
-	fl.StringArrayVar(&f.autosign, "autosign", nil, "enrol minions whose names match `PATTERN` without a token; may be repeated")
+	fl.StringArrayVar(&f.autosign, "autosign", nil, "enrol machines whose names match `PATTERN` without a token; may be repeated")
 	fl.StringVar(&f.parent, "parent", "", "run below the overlord at `ADDR`, or ADDR,ADDR for several hosts; needs a new state directory")
 	fl.StringVar(&f.join, "join", "", "be a standby host of the overlord at `ADDR`; needs the same --store and a new state directory")
 	fl.StringVar(&f.pin, "pin", "", "with --parent or --join: `PIN` of the fleet's root")

@@ -183,7 +183,7 @@ func TestFetchOfNothing(t *testing.T) {
 	}
 	f.Answered([]string{"m2", "m3"})
 	err := f.verdict(nil)
-	if e, ok := errors.AsType[*ExitError](err); !ok || e.Code != ExitIncomplete || !strings.Contains(err.Error(), "2 minions are incomplete: m[2,3]: the end is missing") {
+	if e, ok := errors.AsType[*ExitError](err); !ok || e.Code != ExitIncomplete || !strings.Contains(err.Error(), "2 machines are incomplete: m[2,3]: the end is missing") {
 		t.Errorf("nothing arrived of two: %v", err)
 	}
 }

@@ -108,14 +108,14 @@ func TestIncomplete(t *testing.T) {
 		{"all answered", call.Counts{Targeted: 2, Answered: 2}, []*client.Group{group(call.Answered, call.OK, "", "a", "b")}, ""},
 		{"one kind", call.Counts{Targeted: 40, Answered: 38, Failed: 2}, []*client.Group{
 			group(call.DidFail, call.Denied, "role \"web\" may not call service.restart", "n07"), group(call.DidFail, call.Timeout, "", "n31"),
-		}, `2 of 40 minions failed: n07: denied: role "web" may not call service.restart; n31: time-out`},
+		}, `2 of 40 machines failed: n07: denied: role "web" may not call service.restart; n31: time-out`},
 		{"two kinds", call.Counts{Targeted: 5, Answered: 3, Failed: 1, Unreachable: 1}, []*client.Group{
 			group(call.DidFail, call.Failed, "no", "a"), group(call.Unreachable, call.NoAnswer, "no answer within 30s", "b"),
-		}, "1 failed and 1 unreachable of 5 minions: a: no; b: no answer within 30s"},
+		}, "1 failed and 1 unreachable of 5 machines: a: no; b: no answer within 30s"},
 		{"three kinds", call.Counts{Targeted: 3, Failed: 1, Unreachable: 1, Skipped: 1}, []*client.Group{
 			group(call.DidFail, call.Failed, "no", "a"), group(call.Unreachable, call.NoSession, "", "b"), group(call.Skipped, call.Cancelled, "", "c"),
-		}, "1 failed, 1 unreachable and 1 skipped of 3 minions: a: no; b: no session; c: cancelled"},
-		{"one of one", call.Counts{Targeted: 1, Failed: 1}, []*client.Group{group(call.DidFail, call.Failed, "no", "a")}, "1 of 1 minion failed: a: no"},
+		}, "1 failed, 1 unreachable and 1 skipped of 3 machines: a: no; b: no session; c: cancelled"},
+		{"one of one", call.Counts{Targeted: 1, Failed: 1}, []*client.Group{group(call.DidFail, call.Failed, "no", "a")}, "1 of 1 machine failed: a: no"},
 		{"many", call.Counts{Targeted: 25, Failed: 25}, many, "and 5 more reasons"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestVerdict(t *testing.T) {
 		{"wrong words", errors.New("unknown flag"), ExitUsage, "unknown flag"},
 		{"usage", ran(Usagef("no")), ExitUsage, "no"},
 		{"any", ran(errors.New("disk")), ExitFailed, "ask: disk"},
-		{"no match", ran(call.Errorf(call.NoMatch, "no minion matches %q", "x")), ExitNoMatch, `no minion matches "x"; enrolled minions: dominion minions`},
+		{"no match", ran(call.Errorf(call.NoMatch, "no machine matches %q", "x")), ExitNoMatch, `no machine matches "x"; enrolled machines: dominion minions`},
 		{"invalid", ran(call.Errorf(call.Invalid, "field")), ExitUsage, "field"},
 		{"denied", ran(call.Errorf(call.Denied, "policy")), ExitFailed, "ask: denied: policy"},
 		{"not found", ran(call.Errorf(call.NotFound, "no token")), ExitFailed, "no token"},

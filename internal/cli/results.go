@@ -20,7 +20,7 @@ const maxReasons = 20 // shown in one message
 
 // incomplete returns nil if every machine answered, or else an error that names each with its reason:
 //
-//	2 of 40 minions failed: n07: denied: no; n31: no answer within 30s
+//	2 of 40 machines failed: n07: denied: no; n31: no answer within 30s
 func incomplete(c call.Counts, groups []*client.Group) error {
 	missing := c.Failed + c.Unreachable + c.Skipped
 	if missing == 0 {
@@ -49,7 +49,7 @@ func incomplete(c call.Counts, groups []*client.Group) error {
 	return ExitWith(ExitIncomplete, missingWords(c)+":"+joint+strings.Join(reasons, sep))
 }
 
-// missingWords returns "2 of 40 minions failed", or "1 failed and 1 unreachable of 5 minions".
+// missingWords returns "2 of 40 machines failed", or "1 failed and 1 unreachable of 5 machines".
 func missingWords(c call.Counts) string {
 	var kinds []string
 	one := ""
@@ -59,14 +59,14 @@ func missingWords(c call.Counts) string {
 	}{{c.Failed, "failed"}, {c.Unreachable, "unreachable"}, {c.Skipped, "skipped"}} {
 		if k.n > 0 {
 			kinds = append(kinds, fmt.Sprintf("%d %s", k.n, k.word))
-			one = fmt.Sprintf("%d of %s %s", k.n, phrase.Plural(c.Targeted, "minion"), k.word)
+			one = fmt.Sprintf("%d of %s %s", k.n, phrase.Plural(c.Targeted, "machine"), k.word)
 		}
 	}
 	switch len(kinds) {
 	case 1:
 		return one
 	case 2:
-		return fmt.Sprintf("%s and %s of %s", kinds[0], kinds[1], phrase.Plural(c.Targeted, "minion"))
+		return fmt.Sprintf("%s and %s of %s", kinds[0], kinds[1], phrase.Plural(c.Targeted, "machine"))
 	}
-	return fmt.Sprintf("%s, %s and %s of %s", kinds[0], kinds[1], kinds[2], phrase.Plural(c.Targeted, "minion"))
+	return fmt.Sprintf("%s, %s and %s of %s", kinds[0], kinds[1], kinds[2], phrase.Plural(c.Targeted, "machine"))
 }

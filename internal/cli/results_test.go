@@ -14,8 +14,8 @@ func TestReasonOfSeveralLinesIsShownOnce(t *testing.T) {
 		`{"changed":false}`: `a[1-3,4] (4): failed: apt-get: exit 100: E: first
     E: second\x1b
     changed: false
-4 of 4 minions failed: a[1-4]: apt-get: exit 100: E: first …`,
-		"": `4 of 4 minions failed:
+4 of 4 machines failed: a[1-4]: apt-get: exit 100: E: first …`,
+		"": `4 of 4 machines failed:
   a[1-4]: apt-get: exit 100: E: first
     E: second\x1b`,
 	} {

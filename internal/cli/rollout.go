@@ -108,7 +108,7 @@ func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progr
 	}
 }
 
-// stageText returns "stage 1 of 3 is over; the next has 2 minions and begins at 12:00:30", for example.
+// stageText returns "stage 1 of 3 is over; the next has 2 machines and begins at 12:00:30", for example.
 func stageText(now *rollout.Progress) string {
 	over := fmt.Sprintf("stage %d of %d is over", now.Stage, now.Stages)
 	if now.Stage == 0 {
@@ -117,7 +117,7 @@ func stageText(now *rollout.Progress) string {
 	if now.Failures > 0 {
 		over += ", " + failuresText(now)
 	}
-	next := "; the next has " + phrase.Plural(now.Coming, "minion")
+	next := "; the next has " + phrase.Plural(now.Coming, "machine")
 	switch now.Step {
 	case rollout.Begin:
 		return over + next

@@ -76,7 +76,7 @@ func (a *App) sshConfig(ctx context.Context, expr string, way order.Way, opt cli
 		a.Note("dominion ssh-config: %s", hint)
 	}
 	if len(r.Unknown) > 0 {
-		return call.Errorf(call.NoMatch, "no minion is called %s", phrase.FoldedNames(r.Unknown))
+		return call.Errorf(call.NoMatch, "no machine is called %s", phrase.FoldedNames(r.Unknown))
 	}
 	proxy, err := a.proxyCommand(conn, way, opt)
 	if err != nil {

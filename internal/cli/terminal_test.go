@@ -16,7 +16,7 @@ func TestTerminalConfirms(t *testing.T) {
 		code        int
 		want        []string
 	}{
-		{"yes", "what?\nyes\n", exitOK, []string{"stage 1 of 2 is over; the next has 1 minion and waits for confirmation", "Type yes to begin stage 2, no to cancel the job: ", "Type yes or no: ", "(2):\x1b[0m ok: true"}},
+		{"yes", "what?\nyes\n", exitOK, []string{"stage 1 of 2 is over; the next has 1 machine and waits for confirmation", "Type yes to begin stage 2, no to cancel the job: ", "Type yes or no: ", "(2):\x1b[0m ok: true"}},
 		{"no", "no\n", ExitIncomplete, []string{"m02: cancelled before it was sent"}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

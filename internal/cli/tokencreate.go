@@ -40,7 +40,7 @@ func (a *App) tokenCreateCmd() *cobra.Command {
 	c := &tokenCreate{a: a}
 	cmd := &cobra.Command{
 		Use: "create --name NAME | --install", Short: "Create a join token, or the line that adds machines",
-		Long: `Create prints a token once; it is not stored. The token enrols minions whose
+		Long: `Create prints a token once; it is not stored. The token enrols machines whose
 names match --name. With --role overlord it enrols one overlord of exactly that
 name; create it on the overlord that holds the root key.
 
@@ -97,7 +97,7 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	}
 	switch {
 	case c.line && c.req.Role != string(pki.Minion):
-		return Usagef("the install line is for minions; for another overlord see: dominion setup overlord --help")
+		return Usagef("the install line is for machines; for another overlord see: dominion setup overlord --help")
 	case !c.line && c.proxy != proxyFlags{}:
 		return Usagef("a proxy is part of the install line; add --install or --cloud-init")
 	case c.req.Name == "":

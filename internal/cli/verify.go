@@ -35,7 +35,7 @@ Machines below a sub-overlord are compared when you ask that sub-overlord.`,
 	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, _ []string) error {
 		return a.auditVerify(ctx, conn, fleet)
 	})
-	cmd.Flags().BoolVar(&fleet, "fleet", false, "also compare with the minions' signed logs")
+	cmd.Flags().BoolVar(&fleet, "fleet", false, "also compare with the machines' signed logs")
 	return cmd
 }
 
@@ -138,7 +138,7 @@ func (a *App) verdict(doc verifyDoc) error {
 	case doc.Head != "":
 		return ExitWith(ExitFailed, "the overlord's checkpoint is refused: "+doc.Head)
 	case !doc.OK:
-		return ExitWith(ExitFailed, fmt.Sprintf("the minions' logs and the overlord's differ: %s", phrase.Plural(len(doc.Fleet.Differences), "difference")))
+		return ExitWith(ExitFailed, fmt.Sprintf("the machines' logs and the overlord's differ: %s", phrase.Plural(len(doc.Fleet.Differences), "difference")))
 	}
 	seen := "seen for the first time"
 	if doc.Before > 0 {

@@ -46,7 +46,7 @@ func (d *fleetDoc) String() string {
 	for _, l := range d.Differences {
 		b.WriteString(ui.EscapeLine(l) + "\n")
 	}
-	fmt.Fprintf(&b, "%d records of %s compared", d.Records, phrase.Plural(d.Minions, "minion"))
+	fmt.Fprintf(&b, "%d records of %s compared", d.Records, phrase.Plural(d.Minions, "machine"))
 	if d.Older > 0 {
 		fmt.Fprintf(&b, "; %d are older than what the overlord's log keeps", d.Older)
 	}

@@ -305,5 +305,5 @@ func (v *watchView) verdict() error {
 	if silent == 0 {
 		return nil
 	}
-	return ExitWith(ExitIncomplete, fmt.Sprintf("%d of %s sent no samples, or stopped early", silent, phrase.Plural(len(v.rows), "minion")))
+	return ExitWith(ExitIncomplete, fmt.Sprintf("%d of %s sent no samples, or stopped early", silent, phrase.Plural(len(v.rows), "machine")))
 }

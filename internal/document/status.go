@@ -138,7 +138,7 @@ type Refusals struct {
 }
 
 func (d Refusals) String() string {
-	return "orders refused by " + phrase.Plural(int(d.Refusing), "minion") + ": " + target.Readable(d.RefusingNames) +
+	return "orders refused by " + phrase.Plural(int(d.Refusing), "machine") + ": " + target.Readable(d.RefusingNames) +
 		"; to see why: dominion minions"
 }
 

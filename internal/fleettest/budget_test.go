@@ -66,7 +66,7 @@ func (r *rig) connected() int {
 
 func (r *rig) await(n int) {
 	r.t.Helper()
-	wait.Until(r.t, fmt.Sprintf("%d minions are connected", n), func() bool { return r.connected() == n })
+	wait.Until(r.t, fmt.Sprintf("%d machines are connected", n), func() bool { return r.connected() == n })
 }
 
 func (r *rig) ping(target string) time.Duration {
@@ -263,7 +263,7 @@ func TestBudgetsRecovery(t *testing.T) {
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
-	budget(t, "2000 minions back after kill -9, from listening again", time.Since(start).Seconds(), 10, "s")
+	budget(t, "2000 machines back after kill -9, from listening again", time.Since(start).Seconds(), 10, "s")
 }
 
 // streaming: another operator's pings of a minion that streams 1 GB.

@@ -198,7 +198,7 @@ func (f *Fleet) Connected() int {
 // Await waits until n minions have a session.
 func (f *Fleet) Await(n int) {
 	f.T.Helper()
-	f.Until(fmt.Sprintf("%d minions are connected", n), func() bool { return f.Connected() == n })
+	f.Until(fmt.Sprintf("%d machines are connected", n), func() bool { return f.Connected() == n })
 }
 
 // Until waits for a condition, and fails the test on timeout.

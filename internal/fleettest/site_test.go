@@ -267,7 +267,7 @@ func (s *site) await(n int) {
 		select {
 		case <-tick.C:
 		case <-late:
-			s.t.Fatalf("%d minions do not connect: %v, %v; ended by themselves: %v", n, st, err, s.exited())
+			s.t.Fatalf("%d machines do not connect: %v, %v; ended by themselves: %v", n, st, err, s.exited())
 		}
 	}
 }

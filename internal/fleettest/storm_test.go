@@ -327,10 +327,10 @@ func (r *round) act(mending *sync.WaitGroup) {
 		r.did("overlord killed")
 		overlord(r.upTo(2 * time.Second))
 	case 1:
-		r.did("%d minions killed", minions(0.1))
+		r.did("%d machines killed", minions(0.1))
 	case 2:
 		overlord(r.upTo(2 * time.Second))
-		r.did("overlord and %d minions killed", minions(0.1))
+		r.did("overlord and %d machines killed", minions(0.1))
 	case 3:
 		r.did("overlord stopped")
 		mending.Go(func() { r.s.overlord.pause(5 * time.Second) })
@@ -342,7 +342,7 @@ func (r *round) act(mending *sync.WaitGroup) {
 				mending.Go(func() { a.pause(5 * time.Second) })
 			}
 		}
-		r.did("%d minions stopped", n)
+		r.did("%d machines stopped", n)
 	case 5:
 		r.did("all cut")
 		r.s.proxy.CutAll()

@@ -48,7 +48,7 @@ func (s *Sender) Rerun(
 		}
 	}
 	if !r.DryRun {
-		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "minion"), r.Target)
+		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}
 	return s.Send(ctx, r)
 }

@@ -24,7 +24,7 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	}
 	if r.Drawn > 0 {
 		tell("a sample of %d of %s; to repeat it: --sample %s --seed %d",
-			len(r.Names), phrase.Plural(r.Drawn, "minion"), o.Sample, o.Sample.Seed)
+			len(r.Names), phrase.Plural(r.Drawn, "machine"), o.Sample, o.Sample.Seed)
 	}
 }
 

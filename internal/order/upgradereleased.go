@@ -92,7 +92,7 @@ func (u *Upgrade) copyDir(ctx context.Context, dir string, names []string) error
 	if err != nil {
 		return err
 	}
-	u.Sender.Face.ShowStep("copying the program to " + phrase.Plural(len(names), "minion"))
+	u.Sender.Face.ShowStep("copying the program to " + phrase.Plural(len(names), "machine"))
 	u.copied = append(u.copied, names...)
 	in := copy.PutIn{
 		Path: u.remoteDir(), Manifest: sent.Manifest.String(), ManifestSize: sent.ManifestSize, Checksum: true,

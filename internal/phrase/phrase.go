@@ -8,7 +8,7 @@ import (
 	"dominion/call"
 )
 
-// Plural returns "1 minion", "2 minions".
+// Plural returns "1 machine", "2 machines".
 func Plural(n int, what string) string {
 	if n == 1 {
 		return "1 " + what

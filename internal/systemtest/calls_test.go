@@ -27,7 +27,7 @@ func testUnreachable(t *testing.T, binary string) {
 	lines := s.root.start("call", "*", "test.ping", "--timeout", "5s", "-o", "jsonl")
 
 	text.exits(3).within(limit).prints("m[01-03] (3): ok: true\n").
-		tells("2 of 5 minions unreachable", "m04: no answer within 5s", "m05: no session: away since")
+		tells("2 of 5 machines unreachable", "m04: no answer within 5s", "m05: no session: away since")
 	a := doc.exits(3).within(limit).account(all...)
 	if a.Counts.Answered != 3 || a.Counts.Unreachable != 2 {
 		t.Errorf("counts %+v; want 3 answered and 2 unreachable", a.Counts)
@@ -39,10 +39,10 @@ func testUnreachable(t *testing.T, binary string) {
 		}
 	}
 
-	s.root.run("call", "nosuch*", "test.ping").exits(4).silent().tells(`dominion call: no minion matches "nosuch*"; enrolled minions: dominion minions`)
+	s.root.run("call", "nosuch*", "test.ping").exits(4).silent().tells(`dominion call: no machine matches "nosuch*"; enrolled machines: dominion minions`)
 	s.root.run("call", "nosuch*", "test.ping", "-o", "jsonl").exits(4).silent()
 	s.root.run("ping", "nosuch*").exits(4).silent().tells(`"nosuch*"`)
-	s.root.run("call", "nosuch", "test.ping").exits(3).tells("1 of 1 minion unreachable: nosuch: unknown name")
+	s.root.run("call", "nosuch", "test.ping").exits(3).tells("1 of 1 machine unreachable: nosuch: unknown name")
 	s.root.run("call", "nosuch", "test.ping", "-o", "json").exits(3).account("nosuch")
 	s.root.run("call", "m01,nosuch", "test.ping", "-o", "json").exits(3).account("m01", "nosuch")
 	s.root.run("call", "m01,nosuch", "test.ping", "-o", "jsonl").exits(3).lines("m01", "nosuch")
@@ -67,7 +67,7 @@ func testKilledInTheMiddle(t *testing.T, binary string) {
 	m02.kill()
 	l.release()
 
-	alone.exits(3).tells("1 of 1 minion unreachable: m02: session lost: the connection ended before the answer")
+	alone.exits(3).tells("1 of 1 machine unreachable: m02: session lost: the connection ended before the answer")
 	if d := time.Since(killed); d < 28*time.Second {
 		t.Errorf("the command ended %s after the machine; want it to wait 30 s for its return", d)
 	}

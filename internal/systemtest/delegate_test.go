@@ -60,18 +60,18 @@ func testDelegateResolve(t *testing.T, binary string) {
 	call("--delegate", "*", "test.ping", "--dry-run").exits(1).silent().tells("has no map", "dominion map build")
 	top.root.run("map", "build").exits(0)
 	call("--delegate", "*", "test.ping", "--dry-run").exits(0).
-		prints("on 5 minions: low,low-1,mid,mid-1,top-1", "    direct: mid,top-1 (2)\n", "    by mid: low,mid-1 (2)\n", "    by mid/low: low-1\n")
-	call("--delegate", "*-1", "-x", "mid*", "test.ping", "--dry-run").exits(0).prints("on 2 minions: low-1,top-1")
+		prints("on 5 machines: low,low-1,mid,mid-1,top-1", "    direct: mid,top-1 (2)\n", "    by mid: low,mid-1 (2)\n", "    by mid/low: low-1\n")
+	call("--delegate", "*-1", "-x", "mid*", "test.ping", "--dry-run").exits(0).prints("on 2 machines: low-1,top-1")
 	call("--delegate", "*", "--limit", "4", "test.ping", "--dry-run").exits(1).tells("names 5 machines")
 	call("--delegate", "rack*", "test.ping", "--dry-run").exits(4).tells("dominion map show")
-	call("--delegate", "low-1,nosuch", "test.ping", "--dry-run").exits(0).prints("on 1 minion: low-1", "unknown: nosuch")
+	call("--delegate", "low-1,nosuch", "test.ping", "--dry-run").exits(0).prints("on 1 machine: low-1", "unknown: nosuch")
 	call("low-1", "test.ping", "--dry-run").exits(4)
 
 	// Groups are those of everybody below, each for what is below itself.
 	mid.root.run("group", "set", "web", "mid-1,top-1").exits(0)
 	low.root.run("group", "set", "web", "low-1,mid-1,mid,top-1").exits(0)
 	low.root.run("group", "set", "deep", "mid-1").exits(0)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 2 minions: low-1,mid-1")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 2 machines: low-1,mid-1")
 	top.root.run("group", "set", "web", "top-1").exits(0)
 	c := call("--delegate", "@web", "test.ping", "--dry-run", "-o", "json").exits(0).prints(`"low-1"`, `"mid-1"`, `"top-1"`)
 	var doc struct {
@@ -95,7 +95,7 @@ func testDelegateResolve(t *testing.T, binary string) {
 	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("mid-1,top-1").tells("low did not report")
 	mid.overlord.kill()
 	top.await(1)
-	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 1 minion: top-1").tells("mid did not report")
+	call("--delegate", "@web", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1").tells("mid did not report")
 	call("--delegate", "@deep", "test.ping", "--dry-run").exits(2).tells("mid did not say whether it is known there")
 }
 
@@ -106,7 +106,7 @@ func testDelegateOrders(t *testing.T, binary string) {
 	alice := top.login("alice")
 	call := func(words ...string) *command { return alice.run(append([]string{"call"}, words...)...) }
 	call("--delegate", "*", "test.ping").exits(0).prints("low,low-1,mid,mid-1,top-1 (5): ok: true")
-	call("--delegate", "@web", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true").tells(`"@web" names 3 minions`)
+	call("--delegate", "@web", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true").tells(`"@web" names 3 machines`)
 	alice.run("run", "--delegate", "@deep", "--", "echo", "hello").exits(0).prints("low-1: hello")
 	alice.run("run", "--delegate", "--fold=false", "*-1", "--", "echo", "hi").exits(0).prints("low-1: hi\n", "mid-1: hi\n", "top-1: hi\n")
 	if c := alice.run("run", "--delegate", "--raw", "low-1", "--", "printf", "a\\tb").exits(0); c.out.String() != "a\tb" {
@@ -122,7 +122,7 @@ func testDelegateOrders(t *testing.T, binary string) {
 	// What the map does not know, or another map does.
 	top.minion("top-2") // has enrolled since
 	top.await(3)
-	call("--delegate", "top-1,top-2,nosuch", "test.ping").exits(3).prints("top-1: ok: true").tells("2 of 3 minions unreachable", "not in the map")
+	call("--delegate", "top-1,top-2,nosuch", "test.ping").exits(3).prints("top-1: ok: true").tells("2 of 3 machines unreachable", "not in the map")
 	call("--delegate", "nosuch", "test.ping", "-o", "json").exits(3).prints(`"unreachable": 1`, "not in the map")
 	call("--delegate", "rack*", "test.ping").exits(4)
 	file := filepath.Join(t.TempDir(), "part")
@@ -176,8 +176,8 @@ func testDelegateDefault(t *testing.T, binary string) {
 	top.up("--autosign", "top-*", "--name", "top", "--config", top.write("delegate.yaml", "delegate: true\n"))
 	top.await(2)
 	top.root.run("status").exits(0).prints("by the map")
-	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 minions: low-1,mid-1,top-1")
-	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 minion: top-1")
+	top.root.run("call", "*-1", "test.ping", "--dry-run").exits(0).prints("on 3 machines: low-1,mid-1,top-1")
+	top.root.run("call", "--delegate=false", "*-1", "test.ping", "--dry-run").exits(0).prints("on 1 machine: top-1")
 	top.root.run("call", "*-1", "test.ping").exits(0).prints("low-1,mid-1,top-1 (3): ok: true")
 	top.root.run("call", "--delegate=false", "*-1", "test.ping").exits(0).prints("top-1: ok: true")
 }
@@ -196,7 +196,7 @@ func testDelegateConflict(t *testing.T, binary string) {
 	dc2.root.run("group", "set", "web", "twin,web1").exits(0)
 	const warning = "not reached, because machines with different keys share the name: twin; see: dominion map show"
 	for _, target := range []string{"*!dc*", "@web", "twin,web1"} {
-		top.root.run("call", "--delegate", target, "test.ping").exits(3).prints("web1: ok: true").tells(warning, "1 of 2 minions unreachable: twin: unknown name: machines with different keys")
+		top.root.run("call", "--delegate", target, "test.ping").exits(3).prints("web1: ok: true").tells(warning, "1 of 2 machines unreachable: twin: unknown name: machines with different keys")
 	}
 	top.root.run("call", "--delegate", "twin", "test.ping", "-o", "jsonl").exits(3).prints(`"machine":"twin","status":"unreachable"`, "different keys").tells(warning)
 	file := filepath.Join(t.TempDir(), "map") // who says which of them is meant, is not believed: the keys decide

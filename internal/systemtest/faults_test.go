@@ -169,7 +169,7 @@ func testFullDisk(t *testing.T, binary string) {
 	s.root.run("token", "create", "--name", "x").exits(1).silent().tells("is full")
 	s.root.run("run", "m01", "--", "true").exits(1).tells("is full")
 	if n := s.status().Connected; n != 2 {
-		t.Errorf("%d minions are connected; want both undisturbed", n)
+		t.Errorf("%d machines are connected; want both undisturbed", n)
 	}
 
 	if err := os.Remove(fill); err != nil {

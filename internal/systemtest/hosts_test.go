@@ -120,7 +120,7 @@ func (p *pair) sleep() time.Duration {
 // nothing runs twice, and there is one log.
 func testTwoHosts(t *testing.T, binary string) {
 	minions, rounds := 6, night.Or(1, 3)
-	if s := os.Getenv("DOMINION_TAKEOVERS"); s != "" { // ten, with 50 minions
+	if s := os.Getenv("DOMINION_TAKEOVERS"); s != "" { // ten, with 50 machines
 		rounds, _ = strconv.Atoi(s)
 		minions = 50
 	}
@@ -136,7 +136,7 @@ func testTwoHosts(t *testing.T, binary string) {
 		took = append(took, p.kill(ledger))
 	}
 	slices.Sort(took)
-	t.Logf("%d minions: from the kill to the end of the job, whose command takes 2 s: median %s, most %s", minions, took[len(took)/2], took[len(took)-1])
+	t.Logf("%d machines: from the kill to the end of the job, whose command takes 2 s: median %s, most %s", minions, took[len(took)/2], took[len(took)-1])
 	wait.Promise(t, "a job ends after the active host was killed", took[len(took)-1], 15*time.Second)
 
 	if p.active == 1 { // what needs the root's key waits for its host

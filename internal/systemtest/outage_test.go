@@ -83,10 +83,10 @@ func TestFleetCommandOutlivesItsJob(t *testing.T) {
 
 	low.root.sees("job results -o jsonl "+queued, "has given up on the order; it never started")
 	s.root.do("job show "+direct).tells("may still run on m02", "dominion job cancel "+direct)
-	s.root.do("job cancel " + direct).prints("told to end on 1 minion: m02")
-	s.root.do("job cancel " + below).prints("told to end on 1 minion: low-1")
-	s.root.do("job cancel " + lost).prints("told to end on 1 minion: low-3")
-	s.root.do("job cancel " + open).prints("told to end on 3 minions")
+	s.root.do("job cancel " + direct).prints("told to end on 1 machine: m02")
+	s.root.do("job cancel " + below).prints("told to end on 1 machine: low-1")
+	s.root.do("job cancel " + lost).prints("told to end on 1 machine: low-3")
+	s.root.do("job cancel " + open).prints("told to end on 3 machines")
 	s.root.do("operator remove bob").tells("cancelled job " + ofBob)
 	for _, name := range []string{
 		"direct.m02", "below.low-1", "lost.low-3", "open.low-1", "open.m01", "open.m02", "away.low-1", "away.m02",

@@ -36,7 +36,7 @@ func TestFleetRefusal(t *testing.T) {
 func (s *site) refuses(machine, why string) {
 	s.t.Helper()
 	s.until(machine+" is known to refuse orders", func() bool { return strings.Contains(s.machine(machine).GetProblem(), why) })
-	s.root.run("status").exits(3).prints("REFUSING", "1 minion", machine)
+	s.root.run("status").exits(3).prints("REFUSING", "1 machine", machine)
 	s.root.run("status", "-o", "json").exits(3).prints(`"refusing": 1`, `"refusing_names": "`+machine+`"`)
 	s.root.run("minions").exits(0).prints(why)
 }

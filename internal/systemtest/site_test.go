@@ -158,7 +158,7 @@ func (s *site) machine(name string) *apipb.Minion {
 // await waits until exactly n minions are connected.
 func (s *site) await(n int) {
 	s.t.Helper()
-	s.until(fmt.Sprintf("%d minions are connected", n), func() bool { return s.status().Connected == uint64(n) })
+	s.until(fmt.Sprintf("%d machines are connected", n), func() bool { return s.status().Connected == uint64(n) })
 }
 
 // until polls for what must come true.

@@ -116,7 +116,7 @@ func TestFleetLateResultsAndStatuses(t *testing.T) {
 		line.pulled.Store(true)
 	}
 	l.release()
-	s.root.run("job", "watch", job).exits(3).tells("2 of 2 minions unreachable")
+	s.root.run("job", "watch", job).exits(3).tells("2 of 2 machines unreachable")
 	low.overlord.kill() // its machine tells in a new session, and m01 in the old one
 	low.up()
 	for _, line := range lines {

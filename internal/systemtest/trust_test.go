@@ -41,7 +41,7 @@ func testRevocation(t *testing.T, binary string) {
 	m02 := &daemon{t: t, name: "m02", log: filepath.Join(s.dir, "m02.log")}
 	m02.awaitSaid("the certificate was revoked: disk sold", "tls: bad certificate")
 	if n := s.status().Connected; n != 1 {
-		t.Errorf("%d minions are connected; want the revoked one refused", n)
+		t.Errorf("%d machines are connected; want the revoked one refused", n)
 	}
 	s.root.run("call", "m02", "test.ping").exits(3).tells("m02: ")
 
@@ -217,7 +217,7 @@ func testLostState(t *testing.T, binary string) {
 	})
 	c.prints("minion/m02 has a certificate with another key (" + old + ")")
 	if n := s.status().Connected; n != 1 {
-		t.Errorf("%d minions are connected; want the new key held", n)
+		t.Errorf("%d machines are connected; want the new key held", n)
 	}
 	s.root.run("cert", "sign", "m02").exits(1).tells("--replace")
 	s.root.run("cert", "sign", "m02", "--replace").exits(0).prints("signed m02")

@@ -77,7 +77,7 @@ func testRevokedAtTheMachine(t *testing.T, binary string) {
 		number, _ := a.revocations("m01")
 		return number == 1
 	})
-	alice.run(words...).exits(3).prints("m02: ok: true").tells("1 of 2 minions failed: m01: revoked: ", "left")
+	alice.run(words...).exits(3).prints("m02: ok: true").tells("1 of 2 machines failed: m01: revoked: ", "left")
 	alice.run("call", "m02", "test.ping", "--context", "alice").exits(1).tells("operator/alice was revoked: left")
 }
 
@@ -115,7 +115,7 @@ func testTwoOverlords(t *testing.T, binary string) {
 		t.Errorf("the session with the second overlord began at %d; want the one of %d undisturbed", got.SinceMs, since)
 	}
 	if n := c.status().Connected; n != 0 {
-		t.Errorf("%d minions are at the overlord of another root; want none", n)
+		t.Errorf("%d machines are at the overlord of another root; want none", n)
 	}
 	if strings.Count(m.said(), `"msg":"enrolled"`) != 2 {
 		t.Error("the machine enrolled more than once with each overlord")

@@ -131,7 +131,7 @@ func showHungBranch(top, rack1 *site) {
 	top.wantTree("rack1 connected dc1, rack1-1 unreachable dc1/rack1, rack1-2 unreachable dc1/rack1", "rack*").
 		prints("it does not list its machines", "sub-overlord rack1 does not answer")
 	ping.exits(3).prints("dc1-1: alive via dc1").
-		tells("3 of 9 minions unreachable", "sub-overlord rack1 does not answer")
+		tells("3 of 9 machines unreachable", "sub-overlord rack1 does not answer")
 	status.exits(0).prints("7 connected of 9", "2 machines via dc1/rack1: sub-overlord rack1 does not answer")
 }
 
@@ -142,7 +142,7 @@ func showStoppedBranch(top, dc1 *site) {
 		"rack1-2 unreachable dc1/rack1", "--away")
 	top.wantTree("rack1-1 unreachable dc1/rack1", "*1-1", "--state", "unreachable", "--exclude", "dc*").
 		prints("sub-overlord dc1 does not answer")
-	top.root.run("ping", "*").exits(3).tells("5 of 9 minions unreachable", "sub-overlord dc1 does not answer")
+	top.root.run("ping", "*").exits(3).tells("5 of 9 machines unreachable", "sub-overlord dc1 does not answer")
 	top.root.do("minions @web").tells("dc1 did not report the members of its groups")
 	top.root.do("status -o jsonl").prints(`"minions":9,"connected":4,`, `"away":1,`, `"unreachable":4`)
 

@@ -40,7 +40,7 @@ func (a *app) funcConfirm(ctx context.Context, name, target string, upTo int, g 
 		return v.Confirm(ctx, g)
 	}
 	return 0, cli.Usagef("%s (%s) on %s needs confirmation: add --yes-count %d, or --up-to N for at most N, before the machines, or set %s=N; nothing was sent",
-		g.Method, g.Effect, phrase.Plural(n, "minion"), n, funcUpTo)
+		g.Method, g.Effect, phrase.Plural(n, "machine"), n, funcUpTo)
 }
 
 // writtenOut reports whether a target consists only of plain names.

@@ -21,7 +21,7 @@ func (a *app) nodeCmd() *cobra.Command {
 		`A node is a machine that the overlord provisions. The overlord knows it by its MAC
 addresses. A new machine becomes a node at its first boot, and waits for approval.
 
-TARGET takes names, globs, ranges and groups, as for minions, or one MAC address.`,
+TARGET takes names, globs, ranges and groups, as for orders, or one MAC address.`,
 		`  # List all nodes
   dominion node list
   # Let a range of nodes boot
