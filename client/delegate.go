@@ -57,7 +57,7 @@ func (c *Client) kind(p plan) string {
 	if c.opt.Delegate && !p.live {
 		return "machine of the map"
 	}
-	return "minion"
+	return "machine"
 }
 
 // unreached returns the sorted names that the target matches but the order leaves out.
