@@ -9,8 +9,10 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -66,7 +68,7 @@ type contextConfig struct {
 func ContextsDir() (string, error) {
 	dir := os.Getenv("XDG_CONFIG_HOME")
 	if dir == "" {
-		home, err := os.UserHomeDir()
+		home, err := findHome()
 		if err != nil {
 			return "", fmt.Errorf("find the directory of operators' contexts: %w", err)
 		}
@@ -75,6 +77,17 @@ func ContextsDir() (string, error) {
 		return "", errors.New("find the directory of operators' contexts: the path in $XDG_CONFIG_HOME is relative")
 	}
 	return filepath.Join(dir, "dominion"), nil
+}
+
+// findHome returns the user's home directory, even in a service of systemd, which has no HOME.
+func findHome() (string, error) {
+	home, err := os.UserHomeDir()
+	if err != nil {
+		if u, unknown := user.LookupId(strconv.Itoa(os.Getuid())); unknown == nil && u.HomeDir != "" {
+			return u.HomeDir, nil
+		}
+	}
+	return home, err
 }
 
 // Address checks an overlord's address and adds the default port. Commas separate the addresses of an
