@@ -31,7 +31,7 @@ const readyScript = `#!/bin/sh
 echo 'cd /tmp && getfile greeting && cat greeting'
 `
 
-// provisioning prepares the overlord's files as docs/boot.md does, with the kernel below root.
+// provisioning prepares the overlord's files as docs/first-boot.md does, with the kernel below root.
 func (l *lab) provisioning(root string, flags ...string) {
 	l.t.Helper()
 	l.write(filepath.Join(l.files, "greeting"), "hello\n", 0o644)
@@ -61,6 +61,9 @@ func TestBoot(t *testing.T) {
 	l.answers("n0001", began)
 	if !m.printed(" console=ttyS0 panic=5 memmap=4K$0x100000000") {
 		t.Error("the kernel's command line lacks provision.kernel_args")
+	}
+	if got := l.on("n0001", "cat", "/proc/net/if_inet6"); !strings.Contains(got, "fe80") {
+		t.Errorf("the card has lost its link-local address of IPv6:\n%s", got)
 	}
 	l.ready("n0001")
 	l.audited("n0001")
