@@ -144,9 +144,15 @@ fleet: $(PROGRAMS)
 
 ## test-install: packages, setup and the install line on fresh systems (when root), and the README's commands
 .PHONY: test-install
-test-install: setup
+test-install: setup $(if $(DOMINION_NIGHT),$(firstword $(RELEASED)))
 	@$(MAKE) -s packages DIST=.test/dist $(if $(DOMINION_NIGHT),,ARCHS=$$($(GO) env GOARCH))
 	@$(RUN) -tags installtest,$(if $(DOMINION_NIGHT),night) -parallel 4 ./packaging/
+
+## manual: follow the manual on fresh systems, and write changed output into its pages (when root)
+.PHONY: manual
+manual: setup
+	@$(MAKE) -s packages DIST=.test/dist ARCHS=$$($(GO) env GOARCH)
+	@UPDATE_MANUAL=1 $(RUN) -tags installtest -run TestManual ./packaging/
 
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
@@ -164,14 +170,17 @@ night: setup
 check-portable:
 	@export GOOS=darwin && $(GO) vet $$(GO='$(GO)' tools/portable.sh)
 
-## full: make test at full size, with all unit tests under the race detector
+## full: make test at full size, with nearly all unit tests under the race detector
 .PHONY: full
 full:
 	@DOMINION_NIGHT=1 $(MAKE) --no-print-directory -k race-and-systems fleet
 
+# These packages start no goroutine, and the detector would make their large inputs take a quarter of an hour.
+SEQUENTIAL = $(addprefix dominion/,internal/mask internal/provision/nodefile internal/repotest target)
 .PHONY: race-and-systems
-race-and-systems:
-	@$(MAKE) --no-print-directory -k -j2 race test-boot test-install CONCURRENT=./...
+race-and-systems: setup build $(RELEASED)
+	@$(MAKE) --no-print-directory -k -j2 -o build -o setup $(RELEASED:%=-o %) test-boot race test-install unit \
+	  CONCURRENT='$(filter-out $(SEQUENTIAL),$(shell $(GO) list ./...))'
 
 ## years: three years pass over a fleet on each store (DOMINION_WEEKS=n: as many weeks)
 .PHONY: years

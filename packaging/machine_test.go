@@ -22,6 +22,9 @@ const (
 	tarball = "dominion-*-linux-" + runtime.GOARCH + ".tar.gz"
 )
 
+// setUpServer makes an overlord of a machine that has the package.
+const setUpServer = "sudo apt install ./" + deb + "\nsudo dominion setup overlord"
+
 func rpm() string {
 	return "dominion-*." + map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH] + ".rpm"
 }

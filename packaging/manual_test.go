@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"dominion/internal/fleettest/box"
+	"dominion/internal/fleettest/night"
 	"dominion/internal/fleettest/oldsite"
 	"dominion/internal/fleettest/program"
 )
@@ -24,32 +25,51 @@ type step struct {
 	host   string // from a prompt such as db1$
 	text   string
 	fenced bool
+	block  int    // It counts the blocks of the page.
+	ends   bool   // It is the last command of a block that the page shows the output of.
+	shows  string // It is that output.
 }
+
+// These are the groups of the expression block.
+const (
+	groupLanguage = iota + 1
+	groupFile
+	groupCommands
+	groupOutputFence
+	groupOutput
+)
 
 var (
 	// A page has its commands in indented blocks. Fenced blocks are files, or with the language text an output.
-	block  = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$|^\n((?:    [^\n]*\n)+)")
+	// An output that follows commands directly is theirs.
+	block  = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$|^\n((?:    [^\n]*\n)+)(\n```text\n(.*?)^```$)?")
 	prompt = regexp.MustCompile(`^(\w+)\$ +`)
-	// An open command has a quote without its partner, or ends with a backslash.
-	openCommand = regexp.MustCompile(`(?s)^(?:[^'"#]|'[^']*'|"[^"]*")*(?:'[^']*|\\\n)$`)
+	// An open command has a quote without its partner, or ends with a backslash or a pipe.
+	openCommand = regexp.MustCompile(`(?s)^(?:[^'"#]|'[^']*'|"[^"]*")*(?:'[^']*|[\\|]\n)$`)
 )
 
-// blocksOf returns the matches of block on a page, with the names of packages for this machine.
-func blocksOf(t *testing.T, page string) [][]string {
+func readPage(t *testing.T, page string) string {
 	t.Helper()
 	text, err := os.ReadFile("../" + page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return block.FindAllStringSubmatch(strings.NewReplacer("amd64", runtime.GOARCH, "dominion-*.x86_64.rpm", rpm()).Replace(string(text)), -1)
+	return string(text)
+}
+
+// blocksOf returns the matches of block on a page, with the names of packages for this machine.
+func blocksOf(t *testing.T, page string) [][]string {
+	t.Helper()
+	names := strings.NewReplacer("amd64", runtime.GOARCH, "dominion-*.x86_64.rpm", rpm())
+	return block.FindAllStringSubmatch(names.Replace(readPage(t, page)), -1)
 }
 
 // blockWith returns the first block of commands on a page that contains a text.
 func blockWith(t *testing.T, page, text string) string {
 	t.Helper()
 	for _, b := range blocksOf(t, page) {
-		if strings.Contains(b[3], text) {
-			return b[3]
+		if strings.Contains(b[groupCommands], text) {
+			return b[groupCommands]
 		}
 	}
 	t.Fatalf("%s has no command with %q", page, text)
@@ -58,11 +78,17 @@ func blockWith(t *testing.T, page, text string) string {
 
 func stepsOf(t *testing.T, page string) (steps []step) {
 	t.Helper()
-	for _, b := range blocksOf(t, page) {
-		if b[2] != "" && b[1] != "text" {
-			steps = append(steps, step{text: b[2], fenced: true})
+	for i, b := range blocksOf(t, page) {
+		if b[groupFile] != "" && b[groupLanguage] != "text" {
+			steps = append(steps, step{text: b[groupFile], fenced: true, block: i})
 		}
-		steps = append(steps, commandsOf(b[3])...)
+		for _, s := range commandsOf(b[groupCommands]) {
+			s.block = i
+			steps = append(steps, s)
+		}
+		if b[groupOutputFence] != "" {
+			steps[len(steps)-1].ends, steps[len(steps)-1].shows = true, b[groupOutput]
+		}
 	}
 	return steps
 }
@@ -90,6 +116,7 @@ type page struct {
 	on     string          // the reader's host, if it is not dc1
 	before string          // commands that prepare the page
 	after  string          // commands that tidy up for the next pages
+	night  bool            // only make night has the time for it
 	notes  map[string]note // by a text that only one step of the page has
 }
 
@@ -103,7 +130,9 @@ func (p page) steps(t *testing.T) ([]step, map[int]note) {
 		if i < 0 || slices.ContainsFunc(steps[i+1:], has) {
 			t.Errorf("%s: the note %q must fit exactly one step", p.path, text)
 		}
-		notes[i] = n
+		if notes[i] = n; i >= 0 && n.by != "" && steps[i].ends {
+			t.Errorf("%s: no test compares the output of %s", p.path, steps[i].text)
+		}
 	}
 	return steps, notes
 }
@@ -115,13 +144,15 @@ type note struct {
 	after    string   // a fenced block needs this script, and is in the file "block"
 	dialogue []string // in turns: a text to wait for, and the keys to type then
 	status   int
-	says     string // in the output of the command, or for a fenced block of its script
-	install  string // these hosts paste the install line that the command prints
-	reboots  string // this host goes down, and the test starts it again
-	by       string // the test or make target that runs this step instead
+	says     string                    // in the output of the command, or for a fenced block of its script
+	varies   string                    // an expression for text in the block's output that differs between runs
+	install  string                    // these hosts paste the install line that the command prints
+	reboots  string                    // these hosts go down, and the test starts them again
+	first    func(*testing.T, *reader) // it does what no command on a host can
+	by       string                    // the test or make target that runs this step instead
 }
 
-// A reader has a root shell on each host. All shells work in one shared folder, so a token file needs no copying.
+// A reader has a shell on each host. Root's shells work in one shared folder, so a token file needs no copying.
 type reader struct {
 	network *box.Network
 	boxes   map[string]*box.Box
@@ -129,32 +160,29 @@ type reader struct {
 	folder  string
 }
 
-// hosts are in the order of their addresses, 192.0.2.1 and so on.
-var hosts = []string{"dc1", "web1", "web2", "db1", "laptop", "new", "dc2", "site1", "clone"}
-
-func newReader(t *testing.T) *reader {
+// newReader boots hosts in the order of their addresses, 192.0.2.1 and so on, and logs the user in.
+func newReader(t *testing.T, user string, hosts ...string) *reader {
 	t.Helper()
 	// debootstrap does not find python3-cffi-backend by itself.
 	n := box.NewNetwork(t, "bookworm", "ansible-core", "python3-cffi-backend", "busybox-static", "dnf", "dnsmasq", "git", "ipmitool", "openipmi", "jq",
-		"linux-image-cloud-"+runtime.GOARCH, "make", "monitoring-plugins-basic", "nginx", "openssh-server", "postgresql", "procps", "python3-pip", "rsync", "sqlite3")
+		"linux-image-cloud-"+runtime.GOARCH, "make", "monitoring-plugins-basic", "nginx", "openssh-server", "postgresql", "procps", "python3-pip", "rsync", "sqlite3",
+		"debootstrap", "ipxe", "xz-utils")
 	r := &reader{network: n, boxes: map[string]*box.Box{}, shells: map[string]*terminal{}, folder: t.TempDir()}
 	source := program.Source(t)
 	goEnv := strings.Split(here(t, "go env GOROOT GOMODCACHE GOCACHE GOFLAGS"), "\n")
 	n.Shared = append([]string{r.folder, source}, goEnv[:3]...)
 	n.Disabled = []string{"dnsmasq.service", "nginx.service", "openipmi.service", "postgresql.service", "ssh.service"}
 	here(t, fmt.Sprintf("cp -r testdata/manual/. ../examples ../contrib %s/* '%s'; cd '%[2]s'; rpmbuild --quiet -bb -D \"_topdir $PWD/rpm\" sh.spec", dist, r.folder))
-	oldsite.New(t, filepath.Join(r.folder, "func-site"))
 	env := []string{
-		"WORK=" + r.folder, "SOURCE=" + source, "HOME=/root", "TERM=xterm", "LANG=C.UTF-8", "PAGER=cat", "NO_COLOR=1",
+		"WORK=" + r.folder, "SOURCE=" + source, "HOME=" + map[string]string{"root": "/root", "admin": "/home/admin"}[user], "TERM=xterm", "LANG=C.UTF-8", "PAGER=cat", "NO_COLOR=1",
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:" + goEnv[0] + "/bin", "GOMODCACHE=" + goEnv[1], "GOCACHE=" + goEnv[2], "GOFLAGS=" + goEnv[3],
 		"GOTOOLCHAIN=local", // GOROOT has the Go that runs this test, and no other can be fetched
 	}
 	for _, host := range hosts {
 		r.boxes[host] = n.Add(host)
 		r.boxes[host].Do("env", "-C", r.folder, "sh", "-c", "sh machine.sh "+strings.Join(hosts, " "))
-		r.shells[host] = &terminal{t: t, box: r.boxes[host], env: env}
+		r.shells[host] = &terminal{t: t, box: r.boxes[host], user: user, env: env}
 	}
-	r.shells["ci1"] = &terminal{t: t, box: r.boxes["laptop"], env: append(slices.Clone(env), "HOME=/srv")}
 	return r
 }
 
@@ -172,18 +200,29 @@ func (r *reader) follow(t *testing.T, p page) {
 	steps, notes := p.steps(t)
 	home := cmp.Or(p.on, "dc1")
 	r.script(t, home, p.before)
+	printed := map[int]string{} // by block
 	for i, s := range steps {
-		if n := notes[i]; n.by == "" {
-			r.take(t, cmp.Or(s.host, n.on, home), s, n)
+		n := notes[i]
+		if n.first != nil {
+			n.first(t, r)
+		}
+		if n.by == "" {
+			printed[s.block] += r.take(t, cmp.Or(s.host, n.on, home), s, n)
+		}
+		if t.Failed() {
+			return // The next steps build on this one.
+		}
+		if s.ends {
+			compareOutput(t, p.path, s, renderScreen(printed[s.block]), n.varies)
 		}
 	}
 	r.script(t, home, p.after)
 }
 
-func (r *reader) take(t *testing.T, host string, s step, n note) {
+// take does one step, and returns its output.
+func (r *reader) take(t *testing.T, host string, s step, n note) (out string) {
 	t.Helper()
 	r.script(t, host, n.before)
-	var out string
 	if s.fenced {
 		if err := os.WriteFile(filepath.Join(r.folder, "block"), []byte(s.text), 0o644); err != nil || n.after == "" {
 			t.Fatalf("no script uses this block (%v):\n%s", err, s.text)
@@ -199,24 +238,24 @@ func (r *reader) take(t *testing.T, host string, s step, n note) {
 	for other := range strings.FieldsSeq(n.install) {
 		r.script(t, other, installLine.FindString(out))
 	}
+	return out
 }
 
-func (r *reader) bootIfDown(host string) {
-	if host == "" {
-		return
-	}
-	select {
-	case <-r.boxes[host].Ended():
-		r.network.Boot(r.boxes[host])
-		r.shells[host].screen = nil
-	default:
+func (r *reader) bootIfDown(hosts string) {
+	for host := range strings.FieldsSeq(hosts) {
+		select {
+		case <-r.boxes[host].Ended():
+			r.network.Boot(r.boxes[host])
+			r.shells[host].screen = nil
+		default:
+		}
 	}
 }
 
 // A reader follows the manual on fresh machines, and types every command as it stands there.
 func TestManual(t *testing.T) {
 	t.Parallel()
-	pages := story()
+	pages := slices.Concat(guides(), story())
 	for _, p := range pages {
 		p.steps(t)
 	}
@@ -229,8 +268,31 @@ func TestManual(t *testing.T) {
 	if t.Failed() {
 		return
 	}
-	r := newReader(t)
+	t.Run("guides", func(t *testing.T) {
+		t.Parallel()
+		r := newReader(t, "admin", "laptop", "dc1", "web1", "web2", "db1", "spare")
+		for _, b := range r.boxes {
+			b.Do("env", "-C", r.folder, "sh", "-c", "sh admin.sh "+deb)
+		}
+		r.read(t, guides())
+	})
+	t.Run("others", func(t *testing.T) {
+		t.Parallel()
+		r := newReader(t, "root", "dc1", "web1", "web2", "db1", "laptop", "new", "dc2", "site1", "clone")
+		oldsite.New(t, filepath.Join(r.folder, "func-site"))
+		ci1 := *r.shells["laptop"]
+		ci1.env = append(slices.Clone(ci1.env), "HOME=/srv")
+		r.shells["ci1"] = &ci1
+		r.read(t, story())
+	})
+}
+
+func (r *reader) read(t *testing.T, pages []page) {
+	t.Helper()
 	for _, p := range pages {
+		if p.night && !night.On() {
+			continue
+		}
 		began := time.Now()
 		if !t.Run(p.path, func(t *testing.T) { r.follow(t, p) }) {
 			break // the next pages build on this one

@@ -22,7 +22,7 @@ func TestRestoreOnEmptyHost(t *testing.T) {
 	n := box.NewNetwork(t, "bookworm")
 	web1, server, spare := add(t, n, "web1"), add(t, n, "dc1", deb), add(t, n, "spare", deb) // the first has the bridge
 	web2, site1, db1 := add(t, n, "web2"), add(t, n, "site1", deb), add(t, n, "db1")
-	line := server.line(blockWith(t, "docs/quickstart.md", "setup overlord"), "enabled dominion-backup.timer")
+	line := server.line(setUpServer, "enabled dominion-backup.timer")
 	web1.run(line)
 	web2.run(line + "; sudo systemctl stop dominion-minion")
 	server.run(ownFiles)

@@ -40,24 +40,19 @@ func firstDay() []page {
 			"dominion.git":   {by: "TestGoPrograms"},
 		},
 	}, {
-		path: "docs/quickstart.md",
+		path: "docs/everyday.md",
 		on:   "laptop",
 		before: `web1$ systemctl -q enable --now ssh nginx
 			web2$ systemctl -q enable --now ssh nginx
 			db1$ pg_conftool set listen_addresses '*'; echo 'hostssl all all all scram-sha-256' >>$(echo /etc/postgresql/*/main/pg_hba.conf)
 			db1$ openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db1 -addext subjectAltName=DNS:db1 \
-				-keyout /etc/ssl/private/ssl-cert-snakeoil.key -out db.crt; cp db.crt /etc/ssl/certs/ssl-cert-snakeoil.pem; systemctl start ssh postgresql`,
+				-keyout /etc/ssl/private/ssl-cert-snakeoil.key -out db.crt; cp db.crt /etc/ssl/certs/ssl-cert-snakeoil.pem; systemctl start ssh postgresql
+			new$ apt install ./` + deb + `; dominion setup overlord
+			dc1$ dominion install db1 --user admin; (umask 077; dominion operator add alice >alice.token)
+			tar -C /usr/local --strip-components=1 -xf ` + tarball + `; PIN=$(cat pin)
+			dominion login --overlord dc1.example.org --pin "$PIN" --token-file alice.token alice`,
 		notes: map[string]note{
-			"apt install":      {on: "new"},
-			"setup overlord":   {on: "new", says: "https://192.0.2.6:51235/install"},
-			"dominion install": {on: "dc1", says: "db1"},
-			"minions":          {on: "dc1", says: "db1"},
-			"uname":            {on: "dc1"},
-			"shell":            {on: "dc1", dialogue: leave},
-			"job list":         {on: "dc1", says: "uname -r"},
-			"operator add":     {on: "dc1"},
-			"dominion pin\n":   {on: "dc1"},
-			"login":            {before: "tar -C /usr/local --strip-components=1 -xf " + tarball + "; PIN=$(cat pin)"},
+			"--diff": {before: "dc1$ dominion run '*' -- touch /etc/nginx/conf.d/site.conf; dominion run web2 -- touch /etc/nginx/conf.d/test.conf"},
 			"log.journal": {
 				before:   "web1$ systemd-run -q --unit reloads sh -c 'while sleep 0.3; do systemctl reload nginx; done'",
 				dialogue: []string{"signal process", ctrlC}, status: 130, after: "web1$ systemctl stop reloads",
@@ -115,6 +110,7 @@ func dailyWork() []page {
 			"cleanup.py":  {says: "cleaned --days 30"},
 			"job watch":   {status: 3},
 			"job results": {status: 3},
+			"job show":    {varies: auditCounts},
 			"job rerun":   {says: "db1"},
 			"--grep":      {says: "reboot.now"},
 			"audit list":  {says: "service.restart"},
@@ -122,13 +118,14 @@ func dailyWork() []page {
 	}, {
 		path: "docs/long-work.md",
 		notes: map[string]note{
-			"job results": {status: 3},
+			"job results": {before: `until dominion job results "$JOB" 2>&1 | grep -q '  step 1'; do sleep 0.1; done`, status: 3},
 			"job cancel":  {says: "cancelled"},
 		},
 	}, {
 		path:   "docs/rollouts.md",
 		before: "echo '# nothing' >site.conf; dominion group set rack1 web1,db1",
 		notes: map[string]note{
+			"db1,web1":   {status: 3, varies: stages},
 			"--confirm":  {dialogue: []string{"Type yes", "yes\n"}},
 			"job cancel": {says: "cancel"},
 		},
@@ -193,7 +190,7 @@ func dailyWork() []page {
 	}, {
 		path: "docs/api.md",
 		notes: map[string]note{
-			`"web*"`:  {says: `"web[1,2]"`},
+			`"web*"`:  {varies: `"timeMs":"\d+"`},
 			"Minions": {says: `"web2"`},
 			"Jobs":    {says: `"createdMs"`},
 			"Groups":  {says: `"members"`},
@@ -267,15 +264,14 @@ func olderSystems() []page {
 
 func networkBoot() []page {
 	return []page{{
-		path:   "docs/boot.md",
-		before: "mkdir -p /srv/chroots/debian12/{etc,sbin,usr}; cp /bin/busybox /srv/chroots/debian12/sbin/init; cp -a /srv/chroots/debian1{2,3}",
-		notes: map[string]note{
-			"provision:":                {after: "cat block >>/etc/dominion/overlord.yaml"},
-			"restart dominion-overlord": {after: settle},
-		},
-	}, {
-		path:   "docs/provisioning.md",
-		before: `curl -fsS 'http://192.0.2.1:51237/boot/ipxe?mac=52:54:00:00:00:01'; install -D -t /etc/dhcp dhcpd.conf`,
+		path: "docs/provisioning.md",
+		// This repeats docs/first-boot.md with a small capsule.
+		before: `mkdir -p /srv/chroots/debian13/{etc,sbin,usr}; cp /bin/busybox /srv/chroots/debian13/sbin/init; cp -a /srv/chroots/debian1{3,2}
+			echo 'provision: {enabled: true, listen: "192.0.2.1:51237"}' >>/etc/dominion/overlord.yaml; systemctl restart dominion-overlord
+			` + settle + `dominion boot build-initramfs
+			dominion nodescript install; cp -r examples/nodescripts/init /var/lib/dominion/overlord/perceus/nodescripts/
+			dominion vnfs import /srv/chroots/debian12; dominion node add 52:54:00:12:34:56 n0001 --vnfs debian12
+			curl -fsS 'http://192.0.2.1:51237/boot/ipxe?mac=52:54:00:00:00:01'; install -D -t /etc/dhcp dhcpd.conf`,
 		notes: map[string]note{
 			"node status": {says: "n0000"},
 			"node watch":  {dialogue: []string{"Ctrl-C", ctrlC}, status: 130},
@@ -358,7 +354,8 @@ func largerFleets() []page {
 		before: "mkdir /backup; ssh-keygen -q -t ed25519 -N '' -f backup-key",
 		after:  `cd "$WORK"; umask 022; until dominion call '*' test.ping; do sleep 0.2; done`,
 		notes: map[string]note{
-			"--identity": {says: "; encrypted"},
+			"backup /backup/dominion.tar.gz\n": {varies: auditCounts + `|\d+ machines`},
+			"--identity":                       {says: "; encrypted"},
 			"to_keys:": {after: `cp backup-key.pub /etc/dominion/backup.pub; cat block >>/etc/dominion/overlord.yaml
 				systemctl start dominion-backup; dominion backup verify /mnt/backup/dominion/* --identity backup-key`, says: "/etc/dominion/backup.pub"},
 			"apt install":               {by: "TestRestoreOnEmptyHost"},

@@ -14,10 +14,11 @@ import (
 	"dominion/internal/fleettest/wait"
 )
 
-// terminal is root's interactive bash on a machine. It starts with its first command.
+// terminal is an interactive bash on a machine. It starts with its first command.
 type terminal struct {
 	t      *testing.T // owns the shell
 	box    *box.Box
+	user   string // Root begins in the shared folder, and others at home.
 	env    []string
 	screen *pty.Terminal // nil: the next command starts a shell
 }
@@ -28,7 +29,8 @@ var shellPrompt = regexp.MustCompile(`<<status (\d+)>>`)
 func (s *terminal) open(t *testing.T) {
 	t.Helper()
 	s.screen = pty.Open(s.t)
-	cmd := s.box.Command(s.t.Context(), "setsid", "--ctty", "--fork", "bash", "--norc", "--noediting", "-i")
+	cmd := s.box.Command(s.t.Context(), "setsid", "--ctty", "--fork",
+		"setpriv", "--reuid="+s.user, "--regid="+s.user, "--init-groups", "bash", "--norc", "--noediting", "-i")
 	cmd.Env = append([]string{"PS1=<<status $?>>", "PS2="}, s.env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = s.screen.TTY, s.screen.TTY, s.screen.TTY
 	if err := cmd.Run(); err != nil {
@@ -36,10 +38,11 @@ func (s *terminal) open(t *testing.T) {
 	}
 	s.t.Cleanup(s.box.Kill) // until then the shell holds the terminal open
 	wait.Until(t, "the shell prompts", func() bool { return shellPrompt.MatchString(s.screen.Screen()) })
-	s.enter(t, `stty -echo cols 200 rows 50; export -n PS1; cd "$WORK"`, 0, nil, nil)
+	s.enter(t, `stty -echo cols 200 rows 50; export -n PS1; cd; [ $UID != 0 ] || cd "$WORK"`, 0, nil, nil)
 }
 
-// enter types a command, holds the dialogue, and returns the output. It calls meanwhile, if that is not nil, while it waits.
+// enter types a command, holds the dialogue, and returns the output with its control sequences. It calls meanwhile, if
+// that is not nil, while it waits.
 func (s *terminal) enter(t *testing.T, command string, status int, dialogue []string, meanwhile func()) string {
 	t.Helper()
 	if s.screen == nil {
@@ -56,13 +59,13 @@ func (s *terminal) enter(t *testing.T, command string, status int, dialogue []st
 				dialogue = dialogue[2:]
 			}
 		}
-		out := strings.ReplaceAll(all[from:], "\r", "")
+		out := strings.ReplaceAll(all[from:], "\r\n", "\n")
 		if m := shellPrompt.FindStringSubmatch(out); m != nil {
 			t.Logf("%.1f s: %s", time.Since(began).Seconds(), command)
 			if m[1] != fmt.Sprint(status) || len(dialogue) > 0 {
 				t.Errorf("%s\nwant exit status %d after the dialogue %q:\n%s", command, status, dialogue, out)
 			}
-			return out
+			return strings.Replace(out, m[0], "", 1)
 		}
 		if time.Since(began) > 3*wait.Patience {
 			s.screen.Type(ctrlC)

@@ -45,7 +45,7 @@ func TestFirstWeek(t *testing.T) {
 	t.Parallel()
 	n := box.NewNetwork(t, "bookworm")
 	server, web1, web2 := add(t, n, "dc1", deb), add(t, n, "web1"), add(t, n, "web2")
-	line := server.line(blockWith(t, "docs/quickstart.md", "setup overlord"))
+	line := server.line(setUpServer)
 	web1.run(line)
 	web2.run(line)
 	server.run("echo Hello >motd; chmod 600 motd; cat >repo.sh <<'END'\n" + repository + "\nEND")

@@ -1,6 +1,7 @@
 package box
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -89,6 +90,15 @@ func (n *Network) MoveAddress(from, to *Box) {
 			b.ip("neighbour flush dev eth0")
 		}
 	}
+}
+
+// Plug adds a tap device to the network, and returns a command of the host that finds it, such as QEMU.
+func (n *Network) Plug(ctx context.Context, tap string, argv ...string) *exec.Cmd {
+	n.t.Helper()
+	first := n.boxes[0]
+	first.ip("tuntap add %s mode tap", tap)
+	first.ip("link set %s master eth0 up", tap)
+	return exec.CommandContext(ctx, "nsenter", append([]string{"-t", strconv.Itoa(first.cmd.Process.Pid), "--net"}, argv...)...)
 }
 
 // ip runs the host's ip in the machine's network.

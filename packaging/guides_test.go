@@ -1,0 +1,131 @@
+//go:build installtest
+
+package packaging_test
+
+import (
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"dominion/internal/fleettest/wait"
+)
+
+const (
+	// auditCounts matches the numbers of the audit log, which also has records that nobody ordered.
+	auditCounts = `\d+ (audit )?records?|records? \d+|had \d+|lost: \d+|\d+ jobs`
+	// stages matches the progress of a rollout, which leaves out a stage that is over at once.
+	stages = `dominion \w+: (stopped in )?stage \d of \d(: 1 failed, 0 tolerated)?`
+)
+
+// guides returns the pages that a new user follows with sudo and a key for ssh. No folder is shared between the hosts.
+func guides() []page {
+	return []page{{
+		path:   "docs/quickstart.md",
+		before: "web1$ sudo systemctl -q enable --now nginx\nweb2$ sudo systemctl -q enable --now nginx",
+		notes: map[string]note{
+			"make install":   {by: "the README's story"},
+			"setup overlord": {install: "db1"},
+			"is-active":      {status: 3},
+			"shell":          {dialogue: leave},
+			"operator add":   {before: `sudo tar -C /usr/local --strip-components=1 -xf "$WORK"/` + tarball},
+			"audit verify":   {varies: auditCounts},
+		},
+	}, {
+		path: "docs/patch-day.md",
+		on:   "laptop",
+		before: `web1$ sudo sh "$WORK"/updates.sh intel-microcode 3.1-1 3.1-2 reboot
+			web2$ sudo sh "$WORK"/updates.sh intel-microcode 3.1-1 3.1-2 reboot
+			db1$ sudo sh "$WORK"/updates.sh pgbouncer 1.18-1 1.18-2`,
+		notes: map[string]note{
+			"service.list": {before: "dc1$ sudo dominion run '*' -- systemctl reset-failed"}, // These hosts have no BMC.
+			"reboot.now":   {reboots: "web1 web2", varies: stages + `|seconds: [\d.]+`},
+			"--canary":     {varies: stages},
+		},
+	}, {
+		path: "docs/production.md",
+		before: `db1$ sudo systemd-run -q python3 -m smtpd -n -c DebuggingServer 0.0.0.0:25
+			until (: >/dev/tcp/db1/25) 2>/dev/null; do sleep 0.1; done`,
+		notes: map[string]note{
+			"operators:":      {after: `sudo cp "$WORK"/block /var/lib/dominion/overlord/policy.yaml`},
+			"nginx\n":         {status: 1},
+			"to_keys:":        {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
+			"backup verify":   {varies: auditCounts},
+			"dominion status": {varies: auditCounts},
+		},
+	}, {
+		path:   "docs/replace-server.md",
+		before: "laptop$ dominion call web1 service.restart nginx", // The backup lacks this order.
+		on:     "spare",
+		notes: map[string]note{
+			"apt":        {first: func(_ *testing.T, r *reader) { r.boxes["dc1"].Kill() }},
+			"--identity": {varies: auditCounts},
+			"dominion recover\n": {
+				first:  moveServer,
+				before: "until sudo dominion status | grep -q '3 connected'; do sleep 0.2; done",
+				varies: auditCounts,
+			},
+			"--confirm": {varies: auditCounts},
+			"--fleet":   {varies: auditCounts},
+		},
+	}, {
+		path:  "docs/first-boot.md",
+		on:    "spare",
+		night: true,
+		notes: map[string]note{
+			"--variant":   {by: "copyDebian, outside the test's network", first: copyDebian},
+			"[Match]":     {after: `sudo cp "$WORK"/block /srv/chroots/debian13/etc/systemd/network/dhcp.network`},
+			"provision:":  {after: `sudo tee -a /etc/dominion/overlord.yaml <"$WORK"/block`},
+			"vnfs import": {varies: `[\d.]+ .iB processed`},
+			"initramfs":   {varies: `firmware-[^/]*|\d+ modules`}, // The drivers change with Debian's kernel.
+			"node status": {first: bootNode},
+		},
+	}}
+}
+
+// moveServer gives the spare host the address of dc1. Agents notice a dead server only after 45 s, so they restart.
+func moveServer(t *testing.T, r *reader) {
+	t.Helper()
+	r.network.MoveAddress(r.boxes["dc1"], r.boxes["spare"])
+	for _, host := range []string{"web1", "web2", "db1"} {
+		r.boxes[host].Do("systemctl", "restart", "dominion-minion")
+	}
+}
+
+// copyDebian runs the page's debootstrap where Debian's mirror can be reached, and copies the system to its host.
+func copyDebian(t *testing.T, r *reader) {
+	t.Helper()
+	same := regexp.MustCompile(`--variant=minbase --include=systemd,systemd-sysv,dbus,curl,sudo,(\S+) \\\s+(\w+) /srv(\S+)`)
+	m := same.FindStringSubmatch(blockWith(t, "docs/first-boot.md", "--variant"))
+	if m == nil {
+		t.Fatal("the page's debootstrap is not that of tools/fresh-root.sh")
+	}
+	packages, suite, to := strings.ReplaceAll(m[1], ",", " "), m[2], r.boxes["spare"].Files+m[3]
+	here(t, "root=$(../tools/fresh-root.sh "+suite+" "+packages+"); mkdir -p "+to+`; cp -a "${root:?}"/. `+to)
+}
+
+// bootNode switches a virtual machine on, and waits until its agent answers.
+func bootNode(t *testing.T, r *reader) {
+	t.Helper()
+	serial := filepath.Join(t.TempDir(), "serial")
+	qemu := r.network.Plug(t.Context(), "tap0", "qemu-system-x86_64", "-accel", "tcg", "-m", "2048", "-display", "none",
+		"-serial", "file:"+serial, "-netdev", "tap,id=n,ifname=tap0,script=no,downscript=no",
+		"-device", "virtio-net-pci,netdev=n,bootindex=1,mac=52:54:00:12:34:56")
+	qemu.SysProcAttr, qemu.Stderr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}, t.Output()
+	if err := qemu.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = qemu.Wait() // The end of the test's context kills it.
+		if console, err := os.ReadFile(serial); t.Failed() {
+			t.Logf("the node's console (%v):\n%s", err, console)
+		}
+	})
+	wait.Within(t, 15*time.Minute, "the node answers", func() bool {
+		time.Sleep(time.Second) // The node needs the processor.
+		return r.boxes["spare"].Command(t.Context(), "dominion", "ping", "n0001").Run() == nil
+	})
+}
