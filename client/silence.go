@@ -35,7 +35,8 @@ func defaultTimeouts() *timeouts {
 func (p *timeouts) unary(procedure string) time.Duration {
 	switch procedure {
 	case apipbconnect.AuditServiceRecoverProcedure, apipbconnect.RecoveryServiceRecoverProcedure,
-		apipbconnect.NodeControlServicePowerProcedure:
+		apipbconnect.NodeControlServicePowerProcedure, apipbconnect.NodeControlServiceImportNodesProcedure,
+		apipbconnect.HistoryServiceRedactProcedure:
 		return p.whole
 	}
 	return p.answer
