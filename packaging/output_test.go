@@ -66,6 +66,7 @@ var varying = regexp.MustCompile(strings.Join([]string{
 // essence returns what two outputs must have in common. The expression more names text that may differ or lack.
 func essence(output, more string) string {
 	output = strings.Join(strings.Fields(output), " ")
+	output = strings.ReplaceAll(output, `, "`, `,"`) // Protobuf's JSON has this blank in some builds.
 	output = regexp.MustCompile(more).ReplaceAllString(output, "")
 	return varying.ReplaceAllString(strings.Join(strings.Fields(output), " "), "#")
 }
@@ -129,7 +130,8 @@ func TestScreenLosesWhatWasErased(t *testing.T) {
 }
 
 func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
-	const shown = "web[1,2] (2): alive, 0.2 to 0.4 ms\nwritten  21K at 2026-01-02 10:05:12Z by 0.2.0+14.gabc, 3 machines\n"
+	const shown = "web[1,2] (2): alive, 0.2 to 0.4 ms\nwritten  21K at 2026-01-02 10:05:12Z by 0.2.0+14.gabc, 3 machines\n" +
+		`{"a":1,"b":2}`
 	for _, c := range []struct {
 		old, now, more string
 		same           bool
@@ -140,6 +142,8 @@ func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
 		{old: "0.2.0+14.gabc", now: "0.3.0+1.g123.dirty", same: true},
 		{old: "0.2.0+14.gabc", now: "1.0.0", same: true},
 		{old: "3 machines", now: "4 machines", more: `\d+ machines`, same: true},
+		{old: `,"b"`, now: `, "b"`, same: true},
+		{old: `,"b":2`, now: `, "b":3`, more: `"b":\d`, same: true},
 		{old: "3 machines", now: "4 machines"},
 		{old: "3 machines", now: "3 minions"},
 		{old: "web[1,2] (2)", now: "web1"},
