@@ -49,6 +49,7 @@ func (r *reloads) reread() (c settings.Config, restart []string, err error) {
 	if c, err = c.WithDefaults(); err != nil {
 		return c, nil, err
 	}
+	c.Backup = r.started.Backup // Each backup reads the file itself.
 	// Only the first start reads token_file.
 	if keys := config.Changed(r.started, c, "log_level", "autosign", "provision.approve", "token_file"); len(keys) > 0 {
 		restart = []string{"changes of " + strings.Join(keys, ", ") + " are not in force; restart the overlord"}

@@ -66,7 +66,7 @@ func TestFleetPolicyIsInForceOrStatusSaysSo(t *testing.T) {
 	s.root.ends(1, "reload").tells("guarrd")
 	alice.ends(1, "run m01 -- id")
 	s.root.do("status").prints("CONFIG", "guarrd")
-	s.write("empty.yaml", "{guard: 5, log_level: warn, presence: {after: 1h}}")
+	s.write("empty.yaml", "{guard: 5, log_level: warn, backup: {keep: 3}, presence: {after: 1h}}")
 	s.root.do("reload").tells("changes of guard, presence.after are not in force")
 	s.root.ends(3, "status --strict").prints("restart the overlord")
 
