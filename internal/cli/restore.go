@@ -106,7 +106,7 @@ func (a *App) restore(ctx context.Context, opt backup.RestoreOptions, bar *ui.Pr
 	}
 	defer r.Close()
 	bar.Clear()
-	service := setup.Service{Unit: "dominion-overlord.service", Did: a.Note}
+	service := setup.Service{Unit: "dominion-overlord.service", Did: a.Note, Then: "restart it"}
 	managed := r.To.Config == settings.DefaultConfig && setup.HasSystemd() && os.Geteuid() == 0
 	err = applyRestore(ctx, r, service, managed)
 	bar.Clear()

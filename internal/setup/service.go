@@ -2,6 +2,7 @@ package setup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
@@ -29,6 +30,7 @@ func HasSystemd() bool {
 type Service struct {
 	Unit string                           // such as dominion-minion.service
 	Did  func(format string, args ...any) // called for each change
+	Then string                           // what to do after a failed start is mended; empty: run this again
 }
 
 func run(ctx context.Context, name string, args ...string) (string, error) {
@@ -131,7 +133,8 @@ func (s Service) Await(ctx context.Context, ready func() bool) error {
 		if !s.Running(ctx) || time.Since(began) > time.Minute {
 			_, _ = run(ctx, "journalctl", "--sync") // without a journal the message is only shorter
 			log, _ := run(ctx, "journalctl", "-u", s.Unit, "-n", "6", "-o", "cat")
-			return fmt.Errorf("%s is not ready; fix the cause and run this again. The end of journalctl -u %[1]s:\n%s", s.Unit, log)
+			return fmt.Errorf("%s is not ready; fix the cause and %s. The end of journalctl -u %[1]s:\n%[3]s",
+				s.Unit, cmp.Or(s.Then, "run this again"), log)
 		}
 		if err := await.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return err
