@@ -207,6 +207,13 @@ func jobTable(i *client.JobInfo) ui.Table {
 		add("outputs", "removed to free space, or by audit redact")
 	}
 	add("audit record", fmt.Sprint(i.Record))
-	add("next", d.Next)
+	switch {
+	case !strings.Contains(d.Next, " rerun ") || i.Bare:
+		add("next", d.Next)
+	case strings.HasPrefix(i.Method, "command."):
+		add("next", d.Next+" -- COMMAND")
+	default:
+		add("next", d.Next+" ARGUMENTS")
+	}
 	return t
 }

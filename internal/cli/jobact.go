@@ -218,9 +218,10 @@ func (a *App) jobRerunCmd() *cobra.Command {
 		Long: `Rerun orders the method of a closed job again, for the machines that failed,
 were unreachable or were skipped.
 
-A closed job keeps no arguments. Give them again as for call, or give the
-command of a run after --. The new order uses the map if the job did; give
---map FILE again if the job had one.`,
+A closed job keeps its arguments only as masked text, which job show prints.
+Give them again as for call, or give the command of a run after --. Give its
+stages again too. The new order uses the map if the job did; give --map FILE
+again if the job had one.`,
 		Example: `  # Repeat a job that had no arguments
   dominion job rerun 0c52a1
   # Repeat a call, and wait for machines that are away
@@ -276,7 +277,7 @@ func (r *rerun) check(info *client.JobInfo) error {
 	case len(r.words) == 0 && r.raw == "" && !info.Bare && shell:
 		return Usagef("the command of a job is not kept; give it again: dominion job rerun %s -- COMMAND", info.ID)
 	case len(r.words) == 0 && r.raw == "" && !info.Bare:
-		return Usagef("the arguments of a job are not kept; give them again: dominion job rerun %s name=value ...; dominion modules %s shows them", info.ID, info.Method)
+		return Usagef("the arguments of a job are not kept; give them again: dominion job rerun %s name=value ...; dominion job show %[1]s has them as text", info.ID)
 	case r.mixed:
 		return Usagef("unexpected argument %q before --", r.words[0])
 	case r.command && !shell:

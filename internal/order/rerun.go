@@ -47,6 +47,12 @@ func (s *Sender) Rerun(
 			r.Way = WayByMap
 		}
 	}
+	if !info.Bare && info.Line != "" {
+		s.Face.Tell("compare with the earlier order: %s", info.Line)
+	}
+	if info.Rollout != nil && !r.Options.Rollout.On() && len(names) > 1 {
+		s.Face.Tell("the job had stages; without --canary or --batch, all machines get this order at once")
+	}
 	if !r.DryRun {
 		s.Face.Tell("ordering %s again on %s: %s", r.Method, phrase.Plural(len(names), "machine"), r.Target)
 	}
