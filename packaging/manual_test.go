@@ -200,7 +200,7 @@ func (r *reader) follow(t *testing.T, p page) {
 	steps, notes := p.steps(t)
 	home := cmp.Or(p.on, "dc1")
 	r.script(t, home, p.before)
-	printed := map[int]string{} // by block
+	printed, varies := map[int]string{}, map[int][]string{} // by block
 	for i, s := range steps {
 		n := notes[i]
 		if n.first != nil {
@@ -212,8 +212,11 @@ func (r *reader) follow(t *testing.T, p page) {
 		if t.Failed() {
 			return // The next steps build on this one.
 		}
+		if n.varies != "" {
+			varies[s.block] = append(varies[s.block], n.varies)
+		}
 		if s.ends {
-			compareOutput(t, p.path, s, renderScreen(printed[s.block]), n.varies)
+			compareOutput(t, p.path, s, renderScreen(printed[s.block]), strings.Join(varies[s.block], "|"))
 		}
 	}
 	r.script(t, home, p.after)

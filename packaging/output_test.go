@@ -52,7 +52,8 @@ var randomText = regexp.MustCompile(`(Bearer |sha256:|sha256//|SHA256:)[\w+/=.:-
 // buildSuffix matches what a version has after its release's number, with the gap to the next column.
 var buildSuffix = regexp.MustCompile(`\+\d+\.g[0-9a-f]+(\.dirty)?(  )?`)
 
-// varying matches what differs from run to run: ids, times, versions, addresses, durations and sizes.
+// varying matches what differs from run to run: ids, times, versions, addresses, durations and sizes. So do the numbers
+// of the audit log, which also has records that nobody ordered.
 var varying = regexp.MustCompile(strings.Join([]string{
 	`\b[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b`,
 	`\b\d{4}-?\d\d-?\d\d([ T]\d\d:?\d\d(:?\d\d(\.\d+)?)?(Z| UTC)?)?`,
@@ -61,6 +62,7 @@ var varying = regexp.MustCompile(strings.Join([]string{
 	`\b\d+\.\d+\.\d+([\w.+~:-]*\w)?`,
 	`\b\d+(\.\d+)? to \d+(\.\d+)? ms\b`,
 	`\b(\d+(\.\d+)? ?(µs|ms|s|m|h|d|[KMGT]i?B?|B))+\b`,
+	`\b(\d+ (audit )?records?|records? \d+)\b`,
 }, "|"))
 
 // essence returns what two outputs must have in common. The expression more names text that may differ or lack.
@@ -131,6 +133,7 @@ func TestScreenLosesWhatWasErased(t *testing.T) {
 
 func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
 	const shown = "web[1,2] (2): alive, 0.2 to 0.4 ms\nwritten  21K at 2026-01-02 10:05:12Z by 0.2.0+14.gabc, 3 machines\n" +
+		"58 audit records\n" +
 		`{"a":1,"b":2}`
 	for _, c := range []struct {
 		old, now, more string
@@ -144,6 +147,7 @@ func TestOutputMayDifferOnlyInWhatVaries(t *testing.T) {
 		{old: "3 machines", now: "4 machines", more: `\d+ machines`, same: true},
 		{old: `,"b"`, now: `, "b"`, same: true},
 		{old: `,"b":2`, now: `, "b":3`, more: `"b":\d`, same: true},
+		{old: "58 audit", now: "59 audit", same: true},
 		{old: "3 machines", now: "4 machines"},
 		{old: "3 machines", now: "3 minions"},
 		{old: "web[1,2] (2)", now: "web1"},
