@@ -91,6 +91,14 @@ func TestTraps(t *testing.T) {
 		{"bash's functions", "function f { echo $1; return 1; }", nil},
 		{"bash's other commands", "a < <(reboot)\n[[ -n $FOO ]]", []string{"2 overlord reboot", "3 unset $FOO", "3 status the last command is [["}},
 		{"64 deep", "a=" + strings.Repeat("\"$(b ", 64) + "\n" + strings.Repeat(")\"", 64), nil},
+		{"a comment does not go on", "echo a # x \\\nreboot", []string{"3 overlord reboot"}},
+		{"a comment before fi", "if a; then echo $# # C:\\\nfi", []string{"2 unset $#"}},
+		{"no comment", "echo \"# a # b\" ' #' \\\nreboot", nil},
+		{"an apostrophe in a default", "echo \"${A:-it's unset}\"\nreboot", []string{"3 overlord reboot"}},
+		{"keys", "declare -A a=([10.0.0.1]=a [/boot]=b\n[x:y]=c)\necho \"${a[x y]}\"\nreboot", []string{"5 overlord reboot"}},
+		{"two negations", "! ! true\nreboot", []string{"3 overlord reboot"}},
+		{"a dollar in a delimiter", "cat <<$X\na\n$X\nreboot", []string{"5 overlord reboot"}},
+		{"a variable as an operator", "op=+; echo $((1 $op (2))) $(( ))", nil},
 		{"a line goes on", "echo a \\\n  `date`\n", []string{"3 overlord `date`"}},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -37,7 +37,7 @@ type shellScript struct {
 // readShell parses a script. An error wraps errShell and names the line.
 func readShell(src string) (*shellScript, error) {
 	src = strings.ToValidUTF8(src, "\ufffd") // Shells accept Latin-1, but the parser does not.
-	file, src, err := parseShell(src)
+	file, src, err := parseShell(rewrite(src, misread()))
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", errShell, describeSyntaxError(err))
 	}
@@ -74,41 +74,6 @@ func parseShell(src string) (*syntax.File, string, error) {
 		}
 	}
 	return nil, "", first
-}
-
-// mendForParser rewrites what the parser refuses and shells accept: data after the last command, a here-document
-// that ends with the file, and $((a) | b). file has the statements up to the error. No line moves.
-func mendForParser(src string, file *syntax.File, err error) string {
-	if i := slices.IndexFunc(file.Stmts, endsScript); i >= 0 {
-		at := min(int(file.Stmts[i].Pos().Offset()), len(src))
-		if line, rest, _ := strings.Cut(src[at:], "\n"); rest != "" && !strings.HasSuffix(line, `\`) {
-			return src[:at+len(line)]
-		}
-	}
-	e, ok := errors.AsType[syntax.ParseError](err)
-	if !ok {
-		return src
-	}
-	if quoted, ok := strings.CutPrefix(e.Text, "unclosed here-document "); ok {
-		end, _ := strconv.Unquote(quoted) // Without it, the error stays.
-		return src + "\n" + end + "\n"
-	}
-	before := src[:min(int(e.Pos.Offset())+len("$(("), len(src))]
-	if at := strings.LastIndex(before, "$(("); at > strings.LastIndexByte(before[:max(len(before)-3, 0)], '\n') {
-		return src[:at] + "$( (" + src[at+len("$(("):]
-	}
-	return src
-}
-
-// endsScript reports whether the shell reads nothing after a statement.
-func endsScript(stmt *syntax.Stmt) bool {
-	c, ok := stmt.Cmd.(*syntax.CallExpr)
-	if !ok || len(c.Args) == 0 || stmt.Background {
-		return false
-	}
-	var name strings.Builder
-	writePlain(&name, c.Args[0].Parts, unquoted)
-	return name.String() == "exit" || name.String() == "exec" && len(c.Args) > 1
 }
 
 // describeSyntaxError words an error of the parser like the other findings.
