@@ -54,7 +54,7 @@ type listIn struct {
 // List is the answer of list and tree.
 type List struct {
 	Processes []Process `json:"processes" doc:"the processes"`
-	Total     int       `json:"total" doc:"number of programs, including those left out"`
+	Total     int       `json:"total" doc:"number of processes, including those left out"`
 }
 
 type treeIn struct {
