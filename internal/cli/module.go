@@ -100,7 +100,7 @@ gives the reason if a module is disabled.`,
 	}, "module.list", func([]string) (map[string]any, error) { return map[string]any{}, nil })
 }
 
-// moduleOrder fills in a command that orders a method of the module "module".
+// moduleOrder fills in a command that orders one method for the target in its first word.
 func (a *App) moduleOrder(cmd *cobra.Command, method string, arguments func(words []string) (map[string]any, error)) *cobra.Command {
 	var (
 		flags jobFlags
@@ -124,7 +124,7 @@ func (a *App) moduleOrder(cmd *cobra.Command, method string, arguments func(word
 			return err
 		}
 		if len(raw) > call.MaxArgs {
-			return Usagef("%s: an order of %d bytes is larger than %d", words[1], len(raw), call.MaxArgs)
+			return Usagef("%s: an order of %d bytes is larger than %d", words[len(words)-1], len(raw), call.MaxArgs)
 		}
 		o := a.newOrdering(cmd.CommandPath(), &how, order.Request{
 			Target: words[0], Method: method, Options: opt,
