@@ -164,7 +164,7 @@ test-boot: setup build
 ## night: what takes too long for each change
 .PHONY: night
 night: setup
-	@$(call summarised,full fuzz-share vulncheck check-portable)
+	@$(call summarised,vulncheck check-portable full fuzz-share)
 
 .PHONY: check-portable
 check-portable:
