@@ -124,7 +124,7 @@ linters:
             - {pkg: golang.org/x/term, desc: "a terminal belongs to the command line"}
             - {pkg: os/signal, desc: "signals belong to the command line"}
         ui:
-          files: ["**/internal/cli/ui/*.go"]
+          files: ["**/internal/ui/*.go"]
           deny:
             - {pkg: github.com/spf13, desc: "flags belong to the commands"}
         adapters:

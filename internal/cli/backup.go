@@ -17,10 +17,10 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/backup"
-	"dominion/internal/cli/ui"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/phrase"
 	"dominion/internal/store"
+	"dominion/internal/ui"
 )
 
 func (a *App) backupCmd() *cobra.Command {

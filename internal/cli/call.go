@@ -8,9 +8,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/call"
-	"dominion/internal/cli/ui"
 	"dominion/internal/input"
 	"dominion/internal/order"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 

@@ -13,10 +13,10 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/await"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/install"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // takeoverWait is how long cert revoke waits for a standby to take over.

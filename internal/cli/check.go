@@ -14,12 +14,12 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/input"
 	"dominion/internal/modules/check"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 

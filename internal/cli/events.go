@@ -12,12 +12,12 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/event"
 	"dominion/internal/input"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 func (a *App) eventsCmd() *cobra.Command {

@@ -15,10 +15,10 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/minion"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

@@ -15,10 +15,10 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/await"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/install/ssh"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // installView shows the progress and the results of dominion install.

@@ -13,8 +13,8 @@ import (
 
 	"dominion/client"
 	"dominion/internal/await"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // Interrupts handles Ctrl-C while a job runs. The first cancels the job, which also stops the calls that

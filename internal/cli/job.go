@@ -9,10 +9,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 const recentJobs = 1000 // jobs per page of a list

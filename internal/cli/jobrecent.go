@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
+	"dominion/internal/ui"
 )
 
 // wantRecent sets the view of an existing job up for the output of commands that still run. It reports whether

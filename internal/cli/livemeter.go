@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // Progress meters and prompts end no line. A terminal shows them above the progress line, where each state replaces

@@ -8,8 +8,8 @@ import (
 
 	"dominion/client"
 	"dominion/delegation"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // allCuts returns the overlord's notes on what it left out, and those about a file read on this machine.

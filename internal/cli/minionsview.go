@@ -16,11 +16,11 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/modules/facts"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

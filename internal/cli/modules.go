@@ -11,8 +11,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/input"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 

@@ -11,9 +11,9 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // ordering joins a command's order with the view of its job.

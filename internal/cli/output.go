@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"dominion/internal/cli/ui"
+	"dominion/internal/ui"
 )
 
 // The values of --output.

@@ -16,9 +16,9 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/order"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

@@ -12,13 +12,13 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/event"
 	"dominion/internal/lazyregexp"
 	"dominion/internal/minion"
 	"dominion/internal/phrase"
 	"dominion/internal/truncate"
+	"dominion/internal/ui"
 )
 
 var sizeMember = lazyregexp.New(`([{,])"(\w+_bytes|bytes|size)":(\d+)\b([.eE]?)`)

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"time"
 
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // recordText returns a record for a list. On a terminal that is too narrow, it is shortened and wrapped.

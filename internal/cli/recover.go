@@ -16,11 +16,11 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/await"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
 	"dominion/internal/truncate"
+	"dominion/internal/ui"
 )
 
 // returnTime is how long after an overlord's start every agent that is up has tried to connect; see session.Backoff.

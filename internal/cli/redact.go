@@ -10,9 +10,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 func (a *App) auditRedactCmd() *cobra.Command {

@@ -8,9 +8,9 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

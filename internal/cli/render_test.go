@@ -17,9 +17,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/minion"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 

@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/backup"
-	"dominion/internal/cli/ui"
 	"dominion/internal/overlord/backups"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/setup"
 	"dominion/internal/store"
+	"dominion/internal/ui"
 )
 
 // restoreDoc is the JSON outcome of restore.

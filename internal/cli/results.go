@@ -6,8 +6,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // countsLine returns the counts as text, for standard error.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"dominion/internal/cli/ui"
+	"dominion/internal/ui"
 )
 
 // Screen redraws a block of lines on the terminal.

@@ -14,9 +14,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

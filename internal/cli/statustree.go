@@ -9,9 +9,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 const (

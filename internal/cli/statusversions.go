@@ -9,11 +9,11 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/truncate"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

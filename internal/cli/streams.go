@@ -13,9 +13,9 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/input"
 	"dominion/internal/order"
+	"dominion/internal/ui"
 )
 
 // streamFlags are the flags of the commands that open a stream.

@@ -11,8 +11,8 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/fleettest"
+	"dominion/internal/ui"
 )
 
 // onTerminal makes standard output count as a terminal of 80 columns, without colours.

@@ -13,8 +13,8 @@ import (
 	"dominion/audit"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/cli/ui"
+	"dominion/internal/ui"
 )
 
 // viewFlags say how the results of a job are shown.

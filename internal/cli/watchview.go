@@ -15,10 +15,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/modules/metric"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 

@@ -129,7 +129,7 @@ func TestImportRuleRefuses(t *testing.T) {
 		{"internal/overlord/overlord.go", "dominion/internal/cli/nodes", true},
 		{"internal/cli/nodes/node.go", "dominion/internal/cli", false},
 		{"internal/order/send.go", "github.com/spf13/cobra", true},
-		{"internal/order/send.go", "dominion/internal/cli/ui", true},
+		{"internal/order/send.go", "dominion/internal/ui", true},
 		{"internal/document/job.go", "golang.org/x/term", true},
 		{"internal/order/send.go", "dominion/client", false},
 		{"confd/query.go", "dominion/call", true},

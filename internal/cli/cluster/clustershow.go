@@ -12,9 +12,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 type clusterDoc struct {

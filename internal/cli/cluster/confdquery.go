@@ -15,9 +15,9 @@ import (
 
 	"dominion/confd"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/input"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 )
 
 // queryFlags are the flags of every dominion confd query.

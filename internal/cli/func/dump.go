@@ -16,9 +16,9 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
+	"dominion/internal/ui"
 )
 
 func (l *funcLine) dumpCmd() *cobra.Command {

@@ -11,10 +11,10 @@ import (
 
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/func/funccall"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

@@ -13,9 +13,9 @@ import (
 
 	"dominion/client"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/func/funccall"
 	"dominion/internal/order"
+	"dominion/internal/ui"
 )
 
 // toolRoot makes cmd the root command of a program with an old name.

@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/phrase"
 	"dominion/internal/provision/nodescript"
+	"dominion/internal/ui"
 )
 
 // findingDoc is one trap that nodescript lint found.

@@ -17,11 +17,11 @@ import (
 	"dominion/client"
 	"dominion/internal/await"
 	"dominion/internal/cli"
-	"dominion/internal/cli/ui"
 	"dominion/internal/document"
 	"dominion/internal/phrase"
 	"dominion/internal/provision"
 	"dominion/internal/provision/wire"
+	"dominion/internal/ui"
 )
 
 func (a *app) nodeWatchCmd() *cobra.Command {

@@ -12,8 +12,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/internal/cli/ui"
 	"dominion/internal/truncate"
+	"dominion/internal/ui"
 	"dominion/target"
 )
 

@@ -14,7 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/cli"
 	"dominion/internal/cli/nodes"
-	"dominion/internal/cli/ui"
+	"dominion/internal/ui"
 )
 
 const perceusName = "perceus"
