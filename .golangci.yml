@@ -122,9 +122,10 @@ linters:
           deny:
             - {pkg: github.com/spf13, desc: "flags belong to the command line"}
             - {pkg: golang.org/x/term, desc: "a terminal belongs to the command line"}
+            - {pkg: dominion/internal/ui, desc: "layout belongs to the front ends"}
             - {pkg: os/signal, desc: "signals belong to the command line"}
         ui:
-          files: ["**/internal/ui/*.go"]
+          files: ["**/internal/ui/*.go", "**/internal/console/*.go"]
           deny:
             - {pkg: github.com/spf13, desc: "flags belong to the commands"}
         adapters:

@@ -16,6 +16,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/ui"
 )
 
 func (a *App) auditCmd() *cobra.Command {
@@ -207,7 +208,7 @@ func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.Audit
 				return err
 			}
 		}
-		if err := a.Write([]byte(a.FormatPairs(recordTable(d)))); err != nil {
+		if err := a.Write([]byte(a.FormatPairs(ui.RecordTable(d)))); err != nil {
 			return err
 		}
 	}

@@ -111,17 +111,9 @@ func (a *App) callCmd() *cobra.Command {
 	return cmd
 }
 
-// bodyOf returns the function that renders a method's results as text.
-func bodyOf(method string) func([]byte) []string {
-	if strings.HasPrefix(method, "command.") {
-		return runLines
-	}
-	return ui.ResultLines
-}
-
 // setMethod sets the view up for the results of a method.
 func (v *JobView) setMethod(method string) {
-	v.method, v.body, v.tabular = method, bodyOf(method), !strings.HasPrefix(method, "command.")
+	v.method, v.body, v.tabular = method, ui.LinesOf(method), !strings.HasPrefix(method, "command.")
 }
 
 // readArgs reads the value of --args: JSON, @FILE, or - for standard input.

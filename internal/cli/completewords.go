@@ -10,6 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
+	"dominion/internal/inventory"
 	"dominion/module"
 )
 
@@ -113,13 +114,13 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 // completeWhere completes the last word of a condition: facts, groups, name.
 func completeWhere(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := strings.TrimRight(word, "abcdefghijklmnopqrstuvwxyz_.")
-	return withPrefix(append(factPaths(), "groups", "name"), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return withPrefix(append(inventory.FactPaths(), "groups", "name"), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 // completeFields completes the last field of a comma-separated list.
 func completeFields(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := word[:strings.LastIndexByte(word, ',')+1]
-	return withPrefix(append(minionFields(), factPaths()...), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return withPrefix(append(inventory.FieldNames(), inventory.FactPaths()...), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 // completeSort completes a field, with or without a leading "-".
@@ -129,7 +130,7 @@ func completeSort(_ *cobra.Command, _ []string, word string) ([]string, cobra.Sh
 	if down {
 		head = "-"
 	}
-	return withPrefix(append(minionFields(), factPaths()...), head, typed), cobra.ShellCompDirectiveNoFileComp
+	return withPrefix(append(inventory.FieldNames(), inventory.FactPaths()...), head, typed), cobra.ShellCompDirectiveNoFileComp
 }
 
 // completeCall completes the target, the method, then the method's fields.

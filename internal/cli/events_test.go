@@ -11,6 +11,7 @@ import (
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/pty"
 	"dominion/internal/fleettest/wait"
+	"dominion/internal/gauge"
 	"dominion/internal/minion"
 )
 
@@ -50,7 +51,7 @@ func TestFigures(t *testing.T) {
 		"cpu": "12.5%", "cpu.idle": "80.0%", "load": "1.50", "load.m5": "2.00", "uptime": "1m30s", "disk": "70.0%", "disk:/": "10.0%", "disk:/srv/a.b": "70.0%",
 		"disk:/srv/a.b.free_bytes": "2.0 KiB", "network:eth0.sent_bytes": "3.0 KiB/s", "network:eth1": "-", "memory": "-",
 	} {
-		f, err := readFigure(word)
+		f, err := gauge.Parse(word)
 		if err != nil {
 			t.Errorf("%s: %v", word, err)
 			continue
@@ -60,7 +61,7 @@ func TestFigures(t *testing.T) {
 		}
 	}
 	for _, word := range []string{"", "cpus", "cpu.usr", "cpu:0", "disk:", "time", ".x"} {
-		if f, err := readFigure(word); err == nil {
+		if f, err := gauge.Parse(word); err == nil {
 			t.Errorf("%q is %+v; want an error", word, f)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"dominion/client"
 	"dominion/internal/install"
 	"dominion/internal/install/ssh"
+	"dominion/internal/order"
 	"dominion/target"
 )
 
@@ -213,7 +214,7 @@ func (r *installRun) password() (*ssh.Password, error) {
 
 // findOverlord gets the addresses and pins that machines need.
 func (r *installRun) findOverlord(ctx context.Context) error {
-	tokens, err := installTokens(ctx, r.conn)
+	tokens, err := order.InstallTokens(ctx, r.conn)
 	if err != nil {
 		return err
 	}

@@ -95,7 +95,7 @@ func (a *App) jobListCmd() *cobra.Command {
 			lines[rows[i].Job] = jobProgress(&jobs[i])
 		}
 		return List(a, "jobs", rows, []string{"JOB", "TIME", "OPERATOR", "METHOD", "TARGET", "STATE", "ARGUMENTS"}, func(r document.JobSummary) []string {
-			return []string{r.Job, phrase.StampOf(r.Created), r.Operator, r.Method, ShortTarget(r.Target), lines[r.Job], commented(r.Arguments(), r.Comment)}
+			return []string{r.Job, phrase.StampOf(r.Created), r.Operator, r.Method, ShortTarget(r.Target), lines[r.Job], ui.Commented(r.Arguments(), r.Comment)}
 		})
 	})
 	fl := cmd.Flags()

@@ -182,7 +182,7 @@ func (v *JobView) showClosing(ctx context.Context, job *client.Job, starts time.
 		const text = "a machine that is away and has the order still starts it, unless it connects before %s"
 		v.Tell(text, phrase.LocalStamp(starts))
 	}
-	return v.App.Text("closed; %s\n", countsLine(job.Counts()))
+	return v.App.Text("closed; %s\n", phrase.Counts(job.Counts()))
 }
 
 func (v *JobView) showCancelled(c *order.Cancellation) error {

@@ -67,8 +67,8 @@ func renderRecent(d *document.Recent, machine string, p ui.Painter) string {
 func (v *JobView) completeOutput(job *client.Job, g *client.Group) error {
 	switch {
 	case v.raw:
-		for _, s := range keptStreams(g.Output) {
-			v.rawMissing += int64(s.total)
+		for _, s := range ui.KeptStreams(g.Output) {
+			v.rawMissing += int64(s.Total)
 		}
 	case v.live != nil:
 		if v.live.expect(g); v.outputLost {

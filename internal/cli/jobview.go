@@ -273,7 +273,7 @@ func (v *JobView) end(job *client.Job, why string, isOpen bool) error {
 				return err
 			}
 		}
-		v.Tell("%s", countsLine(job.Counts()))
+		v.Tell("%s", phrase.Counts(job.Counts()))
 	default:
 		if err := v.show(groups); err != nil {
 			return err

@@ -20,8 +20,8 @@ const maxLine = 4096 // bytes
 type liveWriter struct {
 	out, err io.Writer
 	partial  map[liveKey][]byte
-	shown    map[liveKey]uint64      // bytes that were shown or left out
-	behind   map[string][]keptStream // the results of machines whose output is not all shown
+	shown    map[liveKey]uint64         // bytes that were shown or left out
+	behind   map[string][]ui.KeptStream // the results of machines whose output is not all shown
 	buf      []byte
 	paint    ui.Painter // colours the names
 
@@ -38,7 +38,7 @@ func compareLiveKeys(a, b liveKey) int {
 func newLiveWriter(out, err io.Writer, p ui.Painter) *liveWriter {
 	return &liveWriter{
 		out: out, err: err, paint: p, partial: make(map[liveKey][]byte),
-		shown: make(map[liveKey]uint64), behind: make(map[string][]keptStream),
+		shown: make(map[liveKey]uint64), behind: make(map[string][]ui.KeptStream),
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"dominion/client"
+	"dominion/internal/ui"
 )
 
 func TestResultCompletesLiveOutput(t *testing.T) {
@@ -29,7 +30,7 @@ func TestResultCompletesLiveOutput(t *testing.T) {
 		if want := "a: " + strings.ReplaceAll(test.want, "|", "\na: ") + "\n"; err != nil || out.String() != want {
 			t.Errorf("%s: live output is %q, %v; want %q", test.name, &out, err, want)
 		}
-		if got := strings.Join(runLines([]byte(test.result)), "|"); got != test.folded {
+		if got := strings.Join(ui.RunLines([]byte(test.result)), "|"); got != test.folded {
 			t.Errorf("%s: folded output is %q; want %q", test.name, got, test.folded)
 		}
 	}

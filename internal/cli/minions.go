@@ -12,20 +12,9 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/document"
 	"dominion/internal/input"
+	"dominion/internal/inventory"
 )
-
-// minionDoc is a machine with what only the views need to know.
-type minionDoc struct {
-	document.Minion
-
-	groups      []any  // only if a field asks for them
-	via         string // It is the path of the machine's overlord, and empty for the one that was asked.
-	unreachable bool   // An overlord on that path does not answer.
-}
-
-func minionDocOf(m *apipb.Minion) minionDoc { return minionDoc{Minion: document.MinionOf(m)} }
 
 func (a *App) minionsCmd() *cobra.Command {
 	var v minionsView
@@ -127,7 +116,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 
 // minionList is an overlord's answer to dominion minions.
 type minionList struct {
-	docs    []minionDoc
+	docs    []inventory.Machine
 	unknown string   // It has the folded names that no machine has.
 	notes   []string // They say what the list lacks.
 }
@@ -138,11 +127,11 @@ func (v *minionsView) listOwn(ctx context.Context, conn *client.Conn, req *apipb
 	if err != nil {
 		return minionList{}, err
 	}
-	out := minionList{unknown: resp.Msg.GetUnknown()}
-	for _, m := range resp.Msg.GetMinions() {
-		out.docs = append(out.docs, minionDocOf(m))
+	out := minionList{docs: inventory.Of(resp.Msg), unknown: resp.Msg.GetUnknown()}
+	if v.needsGroups() {
+		err = inventory.AddGroups(ctx, conn, out.docs)
 	}
-	return out, v.addGroups(ctx, conn, out.docs)
+	return out, err
 }
 
 func (a *App) minionsSetCmd() *cobra.Command {

@@ -1,18 +1,13 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
-
-	"dominion/api/apipb"
-	"dominion/client"
-	"dominion/target"
+	"dominion/internal/inventory"
 )
 
 // stateFlag is --state of dominion minions. In other commands that flag names the overlord's state
@@ -45,33 +40,11 @@ func (f stateFlag) Set(text string) error {
 	return nil
 }
 
-func (v *minionsView) hides(d minionDoc) bool {
-	return v.away && d.Connected || v.state != "" && d.state() != v.state
+func (v *minionsView) hides(d inventory.Machine) bool {
+	return v.away && d.Connected || v.state != "" && d.State() != v.state
 }
 
 // needsGroups reports whether a field asks for the groups of machines.
 func (v *minionsView) needsGroups() bool {
 	return slices.Contains(v.fields, "groups") || strings.TrimPrefix(v.sort, "-") == "groups"
-}
-
-// addGroups fills in the groups of machines, if a field asks for them.
-func (v *minionsView) addGroups(ctx context.Context, conn *client.Conn, docs []minionDoc) error {
-	if !v.needsGroups() {
-		return nil
-	}
-	resp, err := conn.Fleet.Groups(ctx, connect.NewRequest(&apipb.GroupsRequest{}))
-	if err != nil {
-		return err
-	}
-	of := make(map[string][]any)
-	for _, g := range resp.Msg.GetGroups() {
-		members, _ := target.Expand(g.GetMembers()) // an empty group has none
-		for _, name := range members {
-			of[name] = append(of[name], g.GetName())
-		}
-	}
-	for i := range docs {
-		docs[i].groups = of[docs[i].Name]
-	}
-	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/order"
+	"dominion/internal/phrase"
 	"dominion/internal/ui"
 	"dominion/target"
 )
@@ -184,7 +185,7 @@ func (v *pingView) end(name string, c call.Counts) error {
 			return err
 		}
 	case outJSONL:
-		v.a.Note("%s: %s", name, countsLine(c))
+		v.a.Note("%s: %s", name, phrase.Counts(c))
 	default:
 		if v.a.quiet {
 			break

@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -14,26 +12,11 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/event"
-	"dominion/internal/lazyregexp"
 	"dominion/internal/minion"
 	"dominion/internal/phrase"
 	"dominion/internal/truncate"
 	"dominion/internal/ui"
 )
-
-var sizeMember = lazyregexp.New(`([{,])"(\w+_bytes|bytes|size)":(\d+)\b([.eE]?)`)
-
-// withShortSizes rewrites the sizes in a JSON document for people.
-func withShortSizes(doc []byte) []byte {
-	return sizeMember().ReplaceAllFunc(doc, func(member []byte) []byte {
-		m := sizeMember().FindSubmatch(member)
-		n, err := strconv.ParseUint(string(m[3]), 10, 64)
-		if err != nil || len(m[4]) > 0 {
-			return member
-		}
-		return fmt.Appendf(nil, `%s"%s":"%s"`, m[1], bytes.TrimSuffix(m[2], []byte("_bytes")), ui.ShortSize(n))
-	})
-}
 
 // briefUsage cuts an answer of disk.usage to four columns. It adds inodes if they will run out first.
 func briefUsage(output []byte) []byte {
@@ -74,7 +57,7 @@ func (v *JobView) forPeople(groups []*client.Group) []*client.Group {
 			}
 		}
 		if v.App.OutTerm && v.tabular && !v.view.diff {
-			g.Output = withShortSizes(g.Output)
+			g.Output = ui.WithShortSizes(g.Output)
 		}
 		folder.Add(&g)
 	}

@@ -10,6 +10,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/document"
+	"dominion/internal/ui"
 )
 
 func TestSizesOnATerminal(t *testing.T) {
@@ -29,7 +30,7 @@ func TestSizesOnATerminal(t *testing.T) {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 	const others = `{"text":"{\"bytes\":4096}","rx_bytes":4096.5,"count":4096}`
-	if got := withShortSizes([]byte(others)); string(got) != others {
+	if got := ui.WithShortSizes([]byte(others)); string(got) != others {
 		t.Errorf("%s became %s", others, got)
 	}
 }

@@ -1,14 +1,11 @@
 package cli
 
 import (
-	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/document"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
 	"dominion/target"
@@ -69,58 +66,6 @@ func renderGroup(g *client.Group, body func([]byte) []string, p ui.Painter) stri
 		fmt.Fprintf(&b, "    (%d more bytes were not kept)\n", g.Cut)
 	}
 	return b.String()
-}
-
-// runResult is the answer of command.run and command.shell.
-type runResult struct {
-	Exit         int    `json:"exit"`
-	Signal       string `json:"signal"`
-	Stdout       string `json:"stdout"`
-	Stderr       string `json:"stderr"`
-	StdoutBase64 []byte `json:"stdout_base64"`
-	StderrBase64 []byte `json:"stderr_base64"`
-	StdoutCut    uint64 `json:"stdout_cut"`
-	StderrCut    uint64 `json:"stderr_cut"`
-
-	StdoutTail       string `json:"stdout_tail"`
-	StderrTail       string `json:"stderr_tail"`
-	StdoutTailBase64 []byte `json:"stdout_tail_base64"`
-	StderrTailBase64 []byte `json:"stderr_tail_base64"`
-}
-
-// runLines shows a command's standard output, then its error output with "stderr: " before each line.
-func runLines(output []byte) []string {
-	if len(output) == 0 {
-		return nil
-	}
-	var r runResult
-	if err := json.Unmarshal(output, &r); err != nil {
-		return ui.ResultLines(output)
-	}
-	kept := r.streams()
-	lines := kept[0].lines("(%d more bytes of output were not kept)")
-	for _, l := range kept[1].lines("(%d more bytes were not kept)") {
-		lines = append(lines, "stderr: "+l)
-	}
-	return lines
-}
-
-// lines shows the beginning and the end of a stream. gap is the format of the line that counts the bytes between.
-func (s keptStream) lines(gap string) (lines []string) {
-	head, tail := s.head, document.FromLineStart(s.tail)
-	if uint64(len(head)+len(s.tail)) == s.total {
-		head, tail = slices.Concat(head, s.tail), nil
-	}
-	if len(head) > 0 {
-		lines = ui.TextLines(string(head))
-	}
-	if missing := s.total - uint64(len(head)+len(tail)); missing > 0 {
-		lines = append(lines, fmt.Sprintf(gap, missing))
-	}
-	if len(tail) > 0 {
-		lines = append(lines, ui.TextLines(string(tail))...)
-	}
-	return lines
 }
 
 // groupWidth returns the room for the lines of a group on a terminal, or 0.

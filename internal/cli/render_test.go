@@ -70,7 +70,7 @@ func TestRenderRuns(t *testing.T) {
 		{Names: []string{"web1"}, Status: call.DidFail, Code: call.Failed, Detail: "exit 3", Output: []byte(`{"exit":3,"stdout":"out\n","stderr":"err"}`)},
 		{Names: []string{"web1"}, Status: call.Answered, Output: []byte(`{"exit":"x"}`)},
 	} {
-		b.WriteString(renderGroup(g, runLines, false))
+		b.WriteString(renderGroup(g, ui.RunLines, false))
 	}
 	golden(t, "runs", b.String())
 }
@@ -292,7 +292,7 @@ func FuzzResults(f *testing.F) {
 	f.Add([]byte(`{"a":[1,{"b":"\u001b"}],"exit":1,"stdout":"x"}`), "detail")
 	f.Add([]byte(`[[],{},[[1]]]`), "\x1b")
 	f.Fuzz(func(t *testing.T, output []byte, detail string) {
-		for _, body := range []func([]byte) []string{ui.ResultLines, runLines} {
+		for _, body := range []func([]byte) []string{ui.ResultLines, ui.RunLines} {
 			for _, s := range []call.Status{call.Answered, call.DidFail} {
 				g := &client.Group{Names: []string{"web1"}, Status: s, Code: call.Failed, Detail: detail, Output: output}
 				for _, r := range renderGroup(g, body, false) {

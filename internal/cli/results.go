@@ -10,12 +10,6 @@ import (
 	"dominion/internal/ui"
 )
 
-// countsLine returns the counts as text, for standard error.
-func countsLine(c call.Counts) string {
-	return fmt.Sprintf("%d targeted: %d answered, %d failed, %d unreachable, %d skipped",
-		c.Targeted, c.Answered, c.Failed, c.Unreachable, c.Skipped)
-}
-
 const maxReasons = 20 // shown in one message
 
 // incomplete returns nil if every machine answered, or else an error that names each with its reason:

@@ -108,37 +108,8 @@ func (v *JobView) stage(ctx context.Context, job *client.Job, now *rollout.Progr
 	}
 }
 
-// stageText returns "stage 1 of 3 is over; the next has 2 machines and begins at 12:00:30", for example.
 func stageText(now *rollout.Progress) string {
-	over := fmt.Sprintf("stage %d of %d is over", now.Stage, now.Stages)
-	if now.Stage == 0 {
-		over = "no stage has begun"
-	}
-	if now.Failures > 0 {
-		over += ", " + failuresText(now)
-	}
-	next := "; the next has " + phrase.Plural(now.Coming, "machine")
-	switch now.Step {
-	case rollout.Begin:
-		return over + next
-	case rollout.Await:
-		return fmt.Sprintf("stage %d of %d", now.Stage, now.Stages)
-	case rollout.Rest:
-		return over + next + " and begins at " + now.Until.Local().Format(time.TimeOnly)
-	case rollout.Ask:
-		return over + next + " and waits for confirmation"
-	case rollout.Paused:
-		return over + next + " and is paused by " + now.PausedBy
-	case rollout.Stopped:
-		return fmt.Sprintf("stopped in stage %d of %d: %s", now.Stage, now.Stages, failuresText(now))
-	case rollout.Done:
-		return fmt.Sprintf("all %d stages are over", now.Stages)
-	}
-	return over
-}
-
-func failuresText(now *rollout.Progress) string {
-	return fmt.Sprintf("%d failed, %d tolerated", now.Failures, now.Tolerated)
+	return phrase.Stage(now, now.Until.Local().Format(time.TimeOnly))
 }
 
 // ask prompts for the next stage on a terminal. Elsewhere it prints the command that resumes the job.

@@ -16,6 +16,7 @@ import (
 
 	"dominion/internal/document"
 	"dominion/internal/order"
+	"dominion/internal/ui"
 	"dominion/module"
 )
 
@@ -156,7 +157,7 @@ func (a *App) run(ctx context.Context, cmd *cobra.Command, flags *jobFlags, how 
 	}
 	o := a.newOrdering(cmd.CommandPath(), how, order.Request{Target: words[0]})
 	v := o.view
-	v.body, v.raw, v.view = runLines, f.raw, f.view
+	v.body, v.raw, v.view = ui.RunLines, f.raw, f.view
 	if a.Output == OutText && !fold && !f.raw && !how.async {
 		v.live = newLiveWriter(a.Stdout, a.Stderr, a.painter())
 	}

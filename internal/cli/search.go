@@ -63,10 +63,3 @@ func (f *searchFlags) search() (*apipb.Search, error) {
 	}
 	return s, nil
 }
-
-func commented(text, comment string) string {
-	if comment == "" {
-		return text
-	}
-	return strings.TrimSpace(text + "  # " + comment)
-}

@@ -20,6 +20,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/internal/enrol"
+	"dominion/internal/order"
 	"dominion/internal/overlord/settings"
 	"dominion/internal/overlord/statedir"
 	"dominion/internal/setup"
@@ -207,7 +208,7 @@ func (s *setupRun) awaitOverlord(ctx context.Context, state string) error {
 // firstLine returns the paragraph with the install line. Only the first run makes a token.
 func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string) (string, error) {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		made, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: "*", Uses: installUses, LifeMs: uint64(installLife.Milliseconds())}))
+		made, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: "*", Uses: order.InstallUses, LifeMs: uint64(order.InstallLife.Milliseconds())}))
 		if err != nil {
 			return "", err
 		}
@@ -220,7 +221,7 @@ func (s *setupRun) firstLine(ctx context.Context, conn *client.Conn, file string
 	if err != nil {
 		return "", err
 	}
-	all, err := installTokens(ctx, conn)
+	all, err := order.InstallTokens(ctx, conn)
 	if err != nil {
 		return "", err
 	}

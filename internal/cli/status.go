@@ -3,10 +3,8 @@ package cli
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -17,26 +15,12 @@ import (
 	"dominion/internal/document"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
-	"dominion/target"
 )
 
 // isFailing reports whether the exit status is 3.
 func isFailing(d document.Status, strict bool) bool {
-	return strict && len(statusProblems(d)) > 0 || d.AuditProblem+d.StoreProblem != "" || d.Refusing > 0 && 2*d.Refusing >= d.Connected ||
+	return strict && len(ui.StatusProblems(d)) > 0 || d.AuditProblem+d.StoreProblem != "" || d.Refusing > 0 && 2*d.Refusing >= d.Connected ||
 		slices.ContainsFunc(d.Notices, func(n document.Notice) bool { return n.Level == apipb.NoticeFailure })
-}
-
-// noticeRows returns the rows of the notices that are problems, with their subjects in capitals, or of all others.
-func noticeRows(d document.Status, problems bool) (t ui.Table) {
-	for _, n := range d.Notices {
-		switch is := (&apipb.Notice{Level: n.Level}).IsProblem(); {
-		case is && problems:
-			t = append(t, []string{strings.ToUpper(n.Subject), n.Text})
-		case !is && !problems:
-			t = append(t, []string{n.Subject, n.Text})
-		}
-	}
-	return t
 }
 
 func (a *App) statusCmd() *cobra.Command {
@@ -108,7 +92,7 @@ func statusTable(d document.Status) ui.Table {
 		{"revocations", "list " + n(d.Revocations)},
 		{"pin", d.Pin},
 	}
-	t = slices.Insert(t, 3, append(overlordRows(d.Tree), versionRows(d.Versions)...)...)
+	t = slices.Insert(t, 3, append(ui.OverlordRows(d.Tree), versionRows(d.Versions)...)...)
 	if d.Started != nil {
 		t = append(t, []string{"started", phrase.Stamp(d.Started.UnixMilli())})
 	}
@@ -132,43 +116,5 @@ func statusTable(d document.Status) ui.Table {
 	if e := d.NextEnd; e != nil && e.Ends != nil {
 		t = append(t, []string{"certificates", "the first to end: " + e.Subject + ", on " + e.Ends.UTC().Format(time.DateOnly)})
 	}
-	return slices.Concat(t, noticeRows(d, false), statusProblems(d))
-}
-
-func statusProblems(d document.Status) (t ui.Table) {
-	minions := "dominion minions"
-	if d.Tree != nil {
-		minions += " --delegate"
-	}
-	if d.AwayNames != "" {
-		more := ""
-		if d.Away > document.MaxAwayNames {
-			more = fmt.Sprintf(" and %d more", d.Away-document.MaxAwayNames)
-		}
-		t = append(t, []string{"AWAY", target.Readable(d.AwayNames) + more + "; since when: " + minions + " --away"})
-	}
-	t = append(t, problemRows(d.Tree)...)
-	if d.Cloned != "" {
-		t = append(t, []string{"CLONED", target.Readable(d.Cloned) +
-			": two machines use one certificate; see: " + minions + " --state cloned"})
-	}
-	for _, e := range d.Ending {
-		t = append(t, []string{"ENDING", e.Text})
-	}
-	if d.AuditProblem != "" {
-		t = append(t, []string{"AUDIT", d.AuditProblem})
-	}
-	if d.StoreProblem != "" {
-		t = append(t, []string{"STORE", d.StoreProblem})
-	}
-	if d.Refusing > 0 {
-		t = append(t, []string{"REFUSING", strings.TrimSuffix(d.Refusals.String(), "dominion minions") + minions})
-	}
-	for _, w := range d.Policy {
-		t = append(t, []string{"POLICY", w})
-	}
-	if d.StoreWarning != "" {
-		t = append(t, []string{"WARNING", d.StoreWarning})
-	}
-	return append(t, noticeRows(d, true)...)
+	return slices.Concat(t, ui.NoticeRows(d, false), ui.StatusProblems(d))
 }

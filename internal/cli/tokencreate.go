@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -15,15 +14,10 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/install"
+	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
 	"dominion/internal/setup"
-)
-
-// The defaults of a token in an install line.
-const (
-	installUses = 100
-	installLife = 24 * time.Hour
 )
 
 // tokenCreate holds the options of token create.
@@ -89,10 +83,10 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 			c.req.Name = "*"
 		}
 		if !given("uses") {
-			c.req.Uses = installUses
+			c.req.Uses = order.InstallUses
 		}
 		if !given("ttl") {
-			c.life = installLife
+			c.life = order.InstallLife
 		}
 	}
 	switch {
@@ -116,7 +110,7 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	}
 	var where *apipb.Install
 	if c.line {
-		all, err := installTokens(ctx, conn)
+		all, err := order.InstallTokens(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -152,18 +146,6 @@ func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 		return nil
 	}
 	return c.a.Text("%s\n", text)
-}
-
-// installTokens lists the tokens of an overlord that serves the install script.
-func installTokens(ctx context.Context, conn *client.Conn) (*apipb.TokensResponse, error) {
-	resp, err := conn.Admin.Tokens(ctx, connect.NewRequest(&apipb.TokensRequest{}))
-	if err != nil {
-		return nil, err
-	}
-	if resp.Msg.GetInstall() == nil {
-		return nil, errors.New("the running overlord is too old for an install line; upgrade and restart it")
-	}
-	return resp.Msg, nil
 }
 
 func invite(secret string, where *apipb.Install) (install.Invitation, error) {

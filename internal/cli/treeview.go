@@ -12,6 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/inventory"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -111,14 +112,7 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 		out.notes = append(out.notes,
 			target.Readable(silent)+" did not report the members of its groups: machines may be missing")
 	}
-	for _, m := range resp.Msg.GetMinions() {
-		d := minionDocOf(m.GetMinion())
-		d.via, d.unreachable = m.GetVia(), m.GetUnreachable()
-		for _, g := range m.GetGroups() {
-			d.groups = append(d.groups, g)
-		}
-		out.docs = append(out.docs, d)
-	}
+	out.docs = inventory.OfTree(resp.Msg)
 	return out, nil
 }
 
@@ -146,27 +140,27 @@ func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
 
 // treeMinionDoc is the JSON form of a machine in the whole tree.
 type treeMinionDoc struct {
-	minionDoc
+	inventory.Machine
 	State string `json:"state"`
 	Via   string `json:"via"` // It is empty for the overlord's own machines.
 }
 
-func treeMinionDocs(docs []minionDoc) []treeMinionDoc {
+func treeMinionDocs(docs []inventory.Machine) []treeMinionDoc {
 	out := make([]treeMinionDoc, len(docs))
 	for i, d := range docs {
-		out[i] = treeMinionDoc{d, d.state(), d.via}
+		out[i] = treeMinionDoc{d, d.State(), d.Via}
 	}
 	return out
 }
 
 // explainNoFacts returns a JSON text that stands for the facts of a machine that has none.
-func (d *minionDoc) explainNoFacts() []byte {
+func explainNoFacts(d *inventory.Machine) []byte {
 	text := "no facts yet"
 	switch {
-	case d.unreachable:
+	case d.Unreachable:
 		text = "no facts: " + d.Problem
-	case d.via != "":
-		text = "no facts from " + d.via
+	case d.Via != "":
+		text = "no facts from " + d.Via
 	}
 	b, _ := json.Marshal(text) // a string always encodes
 	return b

@@ -1,9 +1,7 @@
 package cli
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os/signal"
@@ -17,6 +15,7 @@ import (
 	"dominion/client"
 	"dominion/internal/await"
 	"dominion/internal/document"
+	"dominion/internal/gauge"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/module"
@@ -96,14 +95,14 @@ func (a *App) newWatchView(cmd *cobra.Command, f *watchFlags, words []string) (*
 	}
 	v := &watchView{watchFlags: f, a: a, name: cmd.CommandPath(), target: words[0], rows: make(map[string]*watchRow)}
 	for _, w := range figures {
-		c, err := readFigure(w)
+		c, err := gauge.Parse(w)
 		if err != nil {
-			return nil, err
+			return nil, Usagef("%v", err)
 		}
 		v.columns = append(v.columns, c)
 	}
 	if by := strings.TrimPrefix(f.sort, "-"); by != "" && by != "name" {
-		c, err := readFigure(by)
+		c, err := gauge.Parse(by)
 		if err != nil {
 			return nil, Usagef("--sort: %v", err)
 		}
@@ -150,20 +149,12 @@ func (v *watchView) run(ctx context.Context) error {
 func (v *watchView) arguments(looks int) ([]byte, error) {
 	var names []string
 	for _, c := range v.columns {
-		names = append(names, c.asked)
+		names = append(names, c.Asked)
 	}
 	if v.by != nil {
-		names = append(names, v.by.asked)
+		names = append(names, v.by.Asked)
 	}
 	return document.Marshal(map[string]any{"names": names, "interval": v.interval.String(), "for": (time.Duration(looks) * v.interval).String()})
-}
-
-// watchUpdate is a message from the goroutine that reads a job's events to the one that draws.
-type watchUpdate struct {
-	machine string
-	sample  json.RawMessage // nil once the machine's call has ended
-	failed  string          // why the call failed; empty if it succeeded
-	err     error           // the job's error; no message follows it
 }
 
 // watchJob sends one order and shows its job until the job ends or the user quits.
@@ -182,10 +173,17 @@ func (v *watchView) watchJob(ctx, left context.Context, looks int) error {
 	}
 	job := out.Job
 	defer job.Close()
-	news := make(chan watchUpdate, 64) // buffered, so that reading goes on during a redraw
+	news := make(chan gauge.Update, 64) // buffered, so that reading goes on during a redraw
 	go func() {
 		defer close(news)
-		v.read(ctx, job, news)
+		gauge.Read(job, func(n gauge.Update) bool {
+			select {
+			case news <- n:
+				return true
+			case <-ctx.Done():
+				return false
+			}
+		})
 	}()
 	defer func() {
 		leave() // ends the events
@@ -200,8 +198,8 @@ func (v *watchView) watchJob(ctx, left context.Context, looks int) error {
 			if !open {
 				return v.draw(true)
 			}
-			if n.err != nil {
-				return n.err
+			if n.Err != nil {
+				return n.Err
 			}
 			if err := v.take(n); err != nil {
 				return err
@@ -239,60 +237,6 @@ func (v *watchView) cancelInFlight(ctx context.Context, id call.JobID) (client.C
 		}
 	}
 }
-
-func (v *watchView) read(ctx context.Context, job *client.Job, news chan<- watchUpdate) {
-	tell := func(n watchUpdate) bool {
-		select {
-		case news <- n:
-			return true
-		case <-ctx.Done():
-			return false
-		}
-	}
-	partial := make(map[string][]byte)
-	for e, err := range job.Events() {
-		if err != nil {
-			tell(watchUpdate{err: err})
-			return
-		}
-		switch e := e.(type) {
-		case *client.Output:
-			if e.Stream != "stdout" {
-				continue
-			}
-			if e.Dropped > 0 {
-				partial[e.Machine] = nil // the rest of the broken line will fail as JSON
-			}
-			text := append(partial[e.Machine], e.Data...)
-			for {
-				line, rest, whole := bytes.Cut(text, []byte("\n"))
-				if !whole {
-					break
-				}
-				if json.Valid(line) && !tell(watchUpdate{machine: e.Machine, sample: bytes.Clone(line)}) {
-					return
-				}
-				text = rest
-			}
-			partial[e.Machine] = bytes.Clone(text[:min(len(text), maxSample)])
-		case *client.Group:
-			why := ""
-			if e.Status != call.Answered {
-				why = e.Code.String()
-				if e.Detail != "" {
-					why = e.Detail
-				}
-			}
-			for _, m := range e.Names {
-				if !tell(watchUpdate{machine: m, failed: why}) {
-					return
-				}
-			}
-		}
-	}
-}
-
-const maxSample = 256 << 10 // bytes of an unterminated line
 
 // verdict returns an error if the watch failed on any machine.
 func (v *watchView) verdict() error {

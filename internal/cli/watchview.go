@@ -15,114 +15,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"dominion/client"
+	"dominion/internal/gauge"
 	"dominion/internal/modules/metric"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
-	"dominion/module"
 )
-
-// figure is a column of the table.
-type figure struct {
-	title string // as the user wrote it
-	asked string // the name for metric.watch, such as "disk:/"
-	kind  string
-	key   string // a mount point, or an interface; empty: the highest of all
-	part  string // such as "percent"; empty if the figure is a plain number
-}
-
-// usualPart returns the part of a figure that matters most.
-func usualPart(kind string) string {
-	return map[string]string{"load": "m1", "network": "received_bytes", "processes": "total", "uptime": ""}[kind]
-}
-
-// figureParts returns the parts of each figure in metric.read's schema. A plain number has none.
-func figureParts() map[string][]string {
-	out := make(map[string][]string)
-	for _, f := range metric.Module.Methods[0].Schema().Output {
-		if !slices.Contains(metric.Names(), f.Name) {
-			continue
-		}
-		out[f.Name] = partNames(f.Fields)
-	}
-	return out
-}
-
-func partNames(fields []module.Field) (names []string) {
-	for _, f := range fields {
-		names = append(names, f.Name)
-	}
-	return names
-}
-
-// readFigure reads a word such as disk:/srv.free_bytes.
-func readFigure(word string) (figure, error) {
-	f := figure{title: word, asked: word}
-	parts := figureParts()
-	if i := strings.LastIndexByte(word, '.'); i > 0 {
-		kind, _, _ := strings.Cut(word[:i], ":")
-		if slices.Contains(parts[kind], word[i+1:]) {
-			f.asked, f.part = word[:i], word[i+1:]
-		}
-	}
-	f.kind, f.key, _ = strings.Cut(f.asked, ":")
-	known, ok := parts[f.kind]
-	if !ok || strings.Contains(f.asked, ":") && (f.key == "" || f.kind != "disk" && f.kind != "network") {
-		if base, _, cut := strings.Cut(word, "."); cut && len(parts[base]) > 0 {
-			return f, Usagef("%s has no part %q; it has %s", base, word[len(base)+1:], strings.Join(parts[base], ", "))
-		}
-		return f, Usagef("%q is not a metric; there are %s, disk:/MOUNT and network:INTERFACE", word, strings.Join(metric.Names(), ", "))
-	}
-	if f.part == "" && len(known) > 0 {
-		if f.part = usualPart(f.kind); f.part == "" {
-			f.part = "percent"
-		}
-	}
-	return f, nil
-}
-
-// value returns the figure's value in a sample, and whether it is present.
-func (f figure) value(sample map[string]any) (float64, bool) {
-	v, ok := sample[f.kind].(map[string]any)
-	if !ok || f.part == "" {
-		n, ok := sample[f.kind].(float64)
-		return n, ok
-	}
-	if f.kind != "disk" && f.kind != "network" {
-		n, ok := v[f.part].(float64)
-		return n, ok
-	}
-	highest, found := 0.0, false
-	for key, one := range v {
-		if m, ok := one.(map[string]any); ok && (f.key == "" || f.key == key) {
-			if n, ok := m[f.part].(float64); ok {
-				highest, found = max(highest, n), true
-			}
-		}
-	}
-	return highest, found
-}
-
-// percent reports whether the figure is a percentage that warns when it is high.
-func (f figure) percent() bool {
-	return f.part != "idle" && (f.kind == "cpu" && f.part != "count" || strings.HasSuffix(f.part, "percent"))
-}
-
-func (f figure) text(n float64) string {
-	switch {
-	case f.percent() || f.part == "idle":
-		return fmt.Sprintf("%.1f%%", n)
-	case f.kind == "network" && strings.HasSuffix(f.part, "bytes"):
-		return phrase.BytesText(int64(n)) + "/s"
-	case strings.HasSuffix(f.part, "bytes"):
-		return phrase.BytesText(int64(n))
-	case f.kind == "uptime":
-		return (time.Duration(n) * time.Second).String()
-	case f.kind == "load":
-		return fmt.Sprintf("%.2f", n)
-	}
-	return fmt.Sprintf("%.0f", n)
-}
 
 // watchRow is a machine.
 type watchRow struct {
@@ -142,36 +40,36 @@ type watchView struct {
 	opt      client.Options
 	way      order.Way
 	ordering *ordering
-	columns  []figure
-	by       *figure // to sort by; nil: the name
+	columns  []gauge.Gauge
+	by       *gauge.Gauge // to sort by; nil: the name
 	rows     map[string]*watchRow
 	drawn    int  // lines on the terminal
 	headed   bool // the CSV header has been written
 }
 
 // take stores a machine's sample, and prints it at once if no table is drawn.
-func (v *watchView) take(n watchUpdate) error {
-	r := v.rows[n.machine]
+func (v *watchView) take(n gauge.Update) error {
+	r := v.rows[n.Machine]
 	if r == nil {
-		r = &watchRow{machine: n.machine}
-		v.rows[n.machine] = r
+		r = &watchRow{machine: n.Machine}
+		v.rows[n.Machine] = r
 	}
-	if n.sample == nil {
-		r.failed = n.failed
+	if n.Sample == nil {
+		r.failed = n.Failed
 		if r.failed != "" && !v.table() {
 			v.a.Note("%s: %s: %s", v.name, r.machine, r.failed)
 		}
 		return nil
 	}
 	r.sample, r.failed, r.at = nil, "", time.Now()
-	if err := json.Unmarshal(n.sample, &r.sample); err != nil {
+	if err := json.Unmarshal(n.Sample, &r.sample); err != nil {
 		return nil //nolint:nilerr // a line that is not an object is skipped
 	}
 	switch {
 	case v.table():
 		return nil
 	case v.a.Output == outJSONL:
-		if err := v.a.line(map[string]any{"machine": r.machine, "sample": n.sample}); err != nil {
+		if err := v.a.line(map[string]any{"machine": r.machine, "sample": n.Sample}); err != nil {
 			return err
 		}
 	case v.a.csv:
@@ -181,7 +79,7 @@ func (v *watchView) take(n watchUpdate) error {
 	default:
 		words := []string{r.machine}
 		for _, c := range v.columns {
-			words = append(words, c.title, v.cell(r, c))
+			words = append(words, c.Title, v.cell(r, c))
 		}
 		if err := v.a.Text("%s\n", strings.Join(words, " ")); err != nil {
 			return err
@@ -195,10 +93,10 @@ func (v *watchView) writeCSV(r *watchRow) error {
 	head, row := []string{"machine", "time"}, []string{r.machine, r.at.UTC().Format(time.RFC3339)}
 	for _, c := range v.columns {
 		cell := ""
-		if n, ok := c.value(r.sample); ok {
+		if n, ok := c.Value(r.sample); ok {
 			cell = strconv.FormatFloat(n, 'f', -1, 64)
 		}
-		head, row = append(head, ui.EscapeCSVCell(c.title)), append(row, cell)
+		head, row = append(head, ui.EscapeCSVCell(c.Title)), append(row, cell)
 	}
 	rows := [][]string{row}
 	if !v.headed {
@@ -210,9 +108,9 @@ func (v *watchView) writeCSV(r *watchRow) error {
 // table reports whether there is a terminal to draw on.
 func (v *watchView) table() bool { return v.a.OutTerm && v.a.Output == OutText }
 
-func (v *watchView) cell(r *watchRow, c figure) string {
-	if n, ok := c.value(r.sample); ok {
-		return c.text(n)
+func (v *watchView) cell(r *watchRow, c gauge.Gauge) string {
+	if n, ok := c.Value(r.sample); ok {
+		return c.Text(n)
 	}
 	return "-"
 }
@@ -221,7 +119,7 @@ func (v *watchView) sorted() []*watchRow {
 	rows := slices.SortedFunc(maps.Values(v.rows), func(a, b *watchRow) int { return cmp.Compare(a.machine, b.machine) })
 	if v.by != nil {
 		value := func(r *watchRow) float64 {
-			n, ok := v.by.value(r.sample)
+			n, ok := v.by.Value(r.sample)
 			if !ok {
 				return -1
 			}
@@ -282,7 +180,7 @@ func (v *watchView) draw(last bool) error {
 func (v *watchView) lines(rows []*watchRow) []string {
 	cells := [][]string{{"MACHINE"}}
 	for _, c := range v.columns {
-		cells[0] = append(cells[0], strings.ToUpper(c.kind)+strings.TrimPrefix(c.title, c.kind))
+		cells[0] = append(cells[0], strings.ToUpper(c.Kind)+strings.TrimPrefix(c.Title, c.Kind))
 	}
 	for _, r := range rows {
 		row := []string{r.machine}
@@ -325,10 +223,10 @@ func (v *watchView) lines(rows []*watchRow) []string {
 	return lines
 }
 
-func (v *watchView) colour(r *watchRow, c figure) string {
-	n, ok := c.value(r.sample)
+func (v *watchView) colour(r *watchRow, c gauge.Gauge) string {
+	n, ok := c.Value(r.sample)
 	switch {
-	case !ok || !c.percent():
+	case !ok || !c.Percent():
 		return ""
 	case n >= v.critical:
 		return ui.Red

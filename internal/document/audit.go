@@ -3,6 +3,7 @@ package document
 import (
 	"bytes"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"time"
 
@@ -157,4 +158,40 @@ type Redaction struct {
 	Files       uint64   `json:"files"`
 	Open        bool     `json:"open"`
 	NotReached  []string `json:"not_reached"`
+}
+
+// Verification is the JSON outcome of audit verify.
+type Verification struct {
+	OK      bool   `json:"ok"`
+	Records uint64 `json:"records"`              // checked
+	Pruned  uint64 `json:"pruned,omitempty"`     // records that have only their hash left
+	LogID   string `json:"log_id,omitempty"`     // of the checkpoint
+	Epoch   uint64 `json:"epoch"`                // grows with each recovery
+	Size    int64  `json:"size"`                 // of the checkpoint
+	Root    string `json:"root,omitempty"`       // hex
+	Before  int64  `json:"seen_before"`          // size of the last checkpoint seen here, or 0
+	Index   *int64 `json:"index,omitempty"`      // of the first bad record
+	Problem string `json:"problem,omitempty"`    // what is wrong with it
+	Head    string `json:"head_error,omitempty"` // why the checkpoint was refused
+}
+
+// Verdict returns the outcome as a sentence.
+func (d Verification) Verdict() string {
+	switch {
+	case d.Index != nil:
+		return fmt.Sprintf("record %d does not verify: %s", *d.Index, d.Problem)
+	case d.Problem != "":
+		return "the audit log does not verify: " + d.Problem
+	case d.Head != "":
+		return "the overlord's checkpoint is refused: " + d.Head
+	}
+	seen, pruned := "seen for the first time", ""
+	if d.Before > 0 {
+		seen = fmt.Sprintf("continues the %d records seen before", d.Before)
+	}
+	if d.Pruned > 0 {
+		pruned = fmt.Sprintf(", %d of them only as hashes", d.Pruned)
+	}
+	return fmt.Sprintf("%d records verified%s; checkpoint of log %s, epoch %d, %d records, %s",
+		d.Records, pruned, d.LogID, d.Epoch, d.Size, seen)
 }

@@ -219,3 +219,13 @@ func (d *Status) CountTree(r *apipb.TreeMinionsResponse) {
 
 // MaxAwayNames limits the names in Status.AwayNames.
 const MaxAwayNames = 10
+
+// ReplaceMapNotices takes the notices of a summary, which may be nil, in place of those that the overlord had kept.
+func (d *Status) ReplaceMapNotices(s *apipb.TreeSummary) {
+	if s != nil {
+		d.Notices = slices.DeleteFunc(d.Notices, func(n Notice) bool { return n.Subject == "map" })
+	}
+	for _, n := range s.GetNotices() {
+		d.Notices = append(d.Notices, NoticeOf(n))
+	}
+}
