@@ -75,6 +75,7 @@ type Conn struct {
 	Recovery    apipbconnect.RecoveryServiceClient
 	Backups     apipbconnect.BackupServiceClient
 	Alerts      apipbconnect.AlertServiceClient
+	Proofs      apipbconnect.ProofServiceClient
 
 	where   string
 	state   string     // set if connected through the socket in this directory
@@ -267,6 +268,7 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Cluster = apipbconnect.NewClusterServiceClient(hc, base, opts...)
 	c.Events = apipbconnect.NewEventServiceClient(hc, base, opts...)
 	c.Rules = apipbconnect.NewRuleServiceClient(hc, base, opts...)
+	c.Proofs = apipbconnect.NewProofServiceClient(hc, base, opts...)
 	c.Backups = apipbconnect.NewBackupServiceClient(hc, base, opts...)
 	c.watchers = apipbconnect.NewWatcherServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)

@@ -16,6 +16,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/lazyregexp"
+	"dominion/internal/order"
 	"dominion/internal/ui"
 )
 
@@ -133,17 +134,20 @@ func (a *App) auditList(ctx context.Context, conn *client.Conn, req *apipb.Audit
 }
 
 func (a *App) auditShowCmd() *cobra.Command {
-	return &cobra.Command{
+	var proof bool
+	cmd := &cobra.Command{
 		Use: "show INDEX | JOB", Short: "Show one record, or all records of a job",
 		Long: "Show prints records in full. For a pruned record, it shows when and why the\ncontent was removed.",
 		Example: `  # Show record 17
   dominion audit show 17
+  # Check that a signed checkpoint covers it
+  dominion audit show 17 --proof
   # Show all records of a job
   dominion audit show 0199f1a2-7c3e-7def-8123-456789abcdef`,
 		Args: Args(1, 1, "a record's index or a job's id"),
 		RunE: a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
 			if index, err := strconv.ParseUint(words[0], 10, 63); err == nil {
-				return a.auditShow(ctx, conn, &apipb.AuditListRequest{From: index, Limit: 1}, words[0])
+				return a.auditShow(ctx, conn, &apipb.AuditListRequest{From: index, Limit: 1}, words[0], proof)
 			}
 			id, err := wholeJobID(ctx, conn, words[0])
 			if call.CodeOf(err) == call.Invalid && !partOfID().MatchString(words[0]) {
@@ -151,9 +155,11 @@ func (a *App) auditShowCmd() *cobra.Command {
 			} else if err != nil {
 				return err
 			}
-			return a.auditShow(ctx, conn, &apipb.AuditListRequest{Subject: id}, words[0])
+			return a.auditShow(ctx, conn, &apipb.AuditListRequest{Subject: id}, words[0], proof)
 		}),
 	}
+	cmd.Flags().BoolVar(&proof, "proof", false, "check and show the hashes that lead to the newest signed checkpoint")
+	return cmd
 }
 
 var partOfID = lazyregexp.New(`^[0-9a-fA-F-]{6,35}$`)
@@ -177,7 +183,7 @@ func completeSubject(ctx context.Context, conn *client.Conn, req *apipb.AuditLis
 	}
 }
 
-func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, what string) error {
+func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.AuditListRequest, what string, proof bool) error {
 	stream, err := conn.Audit.List(ctx, connect.NewRequest(req))
 	if err != nil {
 		return err
@@ -197,6 +203,11 @@ func (a *App) auditShow(ctx context.Context, conn *client.Conn, req *apipb.Audit
 	}
 	if len(docs) == 0 {
 		return call.Errorf(call.NotFound, "the audit log has no record %s", what)
+	}
+	if proof {
+		if err := order.ProveRecords(ctx, conn, "", docs); err != nil {
+			return err
+		}
 	}
 	if a.Output != OutText {
 		return List(a, "records", docs, nil, nil)

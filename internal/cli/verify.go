@@ -46,7 +46,7 @@ type verifyDoc struct {
 
 func (a *App) auditVerify(ctx context.Context, conn *client.Conn, fleet bool) error {
 	bar := a.Bar()
-	checked, head, err := order.VerifyLog(ctx, conn, func(checked, total uint64) {
+	checked, head, err := order.VerifyLog(ctx, conn, "", func(checked, total uint64) {
 		bar.ShowText(fmt.Sprintf("%d/%d records verified", checked, total))
 	})
 	if bar.Clear(); err != nil {

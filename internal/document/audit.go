@@ -36,6 +36,15 @@ type Record struct {
 	Note     []byte       `json:"note,omitempty"`        // Line and Comment with their salt, which Digest covers
 	Address  string       `json:"address,omitempty"`     // where an operator's order came from
 	Redacted int64        `json:"redacted_by,omitempty"` // index of the record that removed them
+	Proof    *Proof       `json:"proof,omitempty"`       // only on request
+}
+
+// Proof shows that a signed checkpoint covers a record. It has been checked.
+type Proof struct {
+	LogID  string   `json:"log_id"`
+	Size   int64    `json:"size"`   // It counts the records of the checkpoint.
+	Root   string   `json:"root"`   // It is in hex, as the hashes are.
+	Hashes []string `json:"hashes"` // They lead from the record to the root.
 }
 
 // Pruned lists the content that was removed by age or size.

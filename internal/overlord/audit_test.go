@@ -11,7 +11,9 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/document"
 	"dominion/internal/fleettest"
+	"dominion/internal/order"
 	"dominion/internal/overlord/overlordtest"
 )
 
@@ -102,5 +104,31 @@ func TestRolledBackOverlordIsRefused(t *testing.T) {
 	})
 	if got := overlordtest.VerifyAudit(t, f.Conn); !got.Ok {
 		t.Errorf("after the recovery: %v", got.Problem)
+	}
+}
+
+func TestProofHoldsOnlyForItsOwnRecord(t *testing.T) {
+	t.Parallel()
+	f := fleettest.New(t, 2)
+	stream, err := f.Conn.Audit.List(t.Context(), connect.NewRequest(&apipb.AuditListRequest{Limit: 2}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+	var records []document.Record
+	for stream.Receive() {
+		records = append(records, document.RecordOf(stream.Msg()))
+	}
+	if err := order.ProveRecords(t.Context(), f.Conn, t.TempDir(), records); err != nil || records[1].Proof == nil {
+		t.Fatalf("the proofs of %d records give %v", len(records), err)
+	}
+	records[1].Leaf = records[0].Leaf
+	if err := order.ProveRecords(t.Context(), f.Conn, t.TempDir(), records); call.CodeOf(err) != call.AuditRefused {
+		t.Errorf("a record in another's place gives %v", err)
+	}
+	for _, ask := range []*apipb.ProveRecordRequest{{Index: 1, Size: 1}, {Index: 0, Size: 1 << 63}} {
+		if _, err := f.Conn.Proofs.ProveRecord(t.Context(), connect.NewRequest(ask)); call.CodeOf(err) != call.Invalid {
+			t.Errorf("%v gives %v", ask, err)
+		}
 	}
 }

@@ -224,6 +224,21 @@ func (a auditAPI) Head(ctx context.Context, r *connect.Request[apipb.AuditHeadRe
 	}), nil
 }
 
+// ProveRecord implements ProofServiceHandler.
+func (a auditAPI) ProveRecord(
+	ctx context.Context, r *connect.Request[apipb.ProveRecordRequest],
+) (*connect.Response[apipb.ProveRecordResponse], error) {
+	if have := uint64(a.o.Storage.LogSize()); r.Msg.Index >= r.Msg.Size || r.Msg.Size > have {
+		const text = "record %d is not among the first %d of a log with %d records"
+		return nil, call.Errorf(call.Invalid, text, r.Msg.Index, r.Msg.Size, have)
+	}
+	proof, err := a.o.Storage.DB.ProveInclusion(ctx, int64(r.Msg.Index), int64(r.Msg.Size))
+	if err != nil {
+		return nil, err
+	}
+	return connect.NewResponse(&apipb.ProveRecordResponse{Proof: proof}), nil
+}
+
 // Recover implements AuditServiceHandler.
 func (a auditAPI) Recover(ctx context.Context, r *connect.Request[apipb.AuditRecoverRequest]) (*connect.Response[apipb.AuditRecoverResponse], error) {
 	rec, err := a.o.recovery.RecoverLog(ctx, r.Msg)

@@ -119,6 +119,7 @@ func (o *Overlord) newServer() *http.Server {
 	mux.Handle(apipbconnect.NewFleetServiceHandler(fleetService{fleetAPI{o}, o.jobs, o.targets}, append(opts, connect.WithReadMaxBytes(maxWithMap))...))
 	mux.Handle(apipbconnect.NewAdminServiceHandler(o.certs, opts...))
 	mux.Handle(apipbconnect.NewAuditServiceHandler(auditAPI{o, semaphore.NewWeighted(maxVerifying)}, opts...))
+	mux.Handle(apipbconnect.NewProofServiceHandler(auditAPI{o: o}, opts...))
 	mux.Handle(apipbconnect.NewMapServiceHandler(o.routes, opts...))
 	mux.Handle(apipbconnect.NewTreeServiceHandler(routes.TreeAPI{Router: o.routes}, opts...))
 	mux.Handle(apipbconnect.NewClusterServiceHandler(o.cluster, opts...))

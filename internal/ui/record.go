@@ -79,6 +79,13 @@ func RecordTable(d document.Record) Table {
 	}
 	add("digest", d.Digest)
 	add("leaf hash", d.LeafHash)
+	if p := d.Proof; p != nil {
+		for _, hash := range p.Hashes {
+			add("proof", hash)
+		}
+		add("root", p.Root)
+		add("checkpoint", fmt.Sprintf("%d records of log %s; signature and proof hold", p.Size, p.LogID))
+	}
 	return t
 }
 

@@ -99,7 +99,7 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeControlService/Boots
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
-	BackupService/RecordBackup AlertService/Destinations`
+	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {
