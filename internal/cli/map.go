@@ -1,18 +1,24 @@
 package cli
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
 	"time"
 
+	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"dominion/api/apipb"
 	"dominion/client"
 	"dominion/delegation"
 	"dominion/internal/document"
 	"dominion/internal/input"
+	"dominion/internal/inventory"
 	"dominion/internal/phrase"
+	"dominion/internal/picture"
 )
 
 func (a *App) mapCmd() *cobra.Command {
@@ -212,22 +218,67 @@ func mapFileFlag(cmd *cobra.Command, file *string) {
 	cmd.Flags().StringVar(file, "map", "", "read the local `FILE` (default: the overlord's map)")
 }
 
+// drawMap writes the picture of a map's file, or of the tree as it answers now.
+func (a *App) drawMap(ctx context.Context, file, to string) error {
+	root, err := a.findTree(ctx, file)
+	if err != nil {
+		return err
+	}
+	var svg bytes.Buffer
+	if err := picture.DrawMap(&svg, root, false, picture.Options{}); err != nil {
+		return err
+	}
+	if to == "-" {
+		return a.Write(svg.Bytes())
+	}
+	return ReplaceFile(to, svg.Bytes())
+}
+
+func (a *App) findTree(ctx context.Context, file string) (*delegation.Node, error) {
+	if file == "" {
+		conn, err := a.Dial(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer conn.Close()
+		status, err := conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		if err != nil {
+			return nil, err
+		}
+		if status.Msg.GetLevel() >= client.TreeLevel { // An older overlord has only its map.
+			s, err := inventory.Take(ctx, conn, status.Msg, false)
+			return s.Map(status.Msg.GetName()), err
+		}
+	}
+	m, err := a.loadMap(ctx, file)
+	m.Self.Name = cmp.Or(m.Self.Name, "map")
+	return &m.Self, err
+}
+
 func (a *App) mapShowCmd() *cobra.Command {
-	var file string
+	var file, svg string
 	cmd := &cobra.Command{
 		Use:   "show",
 		Short: "Show the map as a tree",
 		Long: `Show draws each overlord with its machines. Machines that did not answer when
 the map was built appear with the reason. Shared names and removed entries
-follow the tree.`,
+follow the tree.
+
+--svg draws the console's picture instead: the overlords as they answer now,
+with their machines counted. With --map it draws that file.`,
 		Example: `  # Show the overlord's map
   dominion map show
   # Show a local map
   dominion map show --map ./map
   # Print it as JSON
-  dominion map show -o json`,
+  dominion map show -o json
+  # Draw it
+  dominion map show --svg map.svg`,
 		Args: Args(0, 0, "flags only"),
 		RunE: a.Action(func(ctx context.Context, _ *cobra.Command, _ []string) error {
+			if svg != "" {
+				return a.drawMap(ctx, file, svg)
+			}
 			m, err := a.loadMap(ctx, file)
 			if err != nil {
 				return err
@@ -246,6 +297,7 @@ follow the tree.`,
 			return a.Write([]byte(renderMap(m)))
 		}),
 	}
+	cmd.Flags().StringVar(&svg, "svg", "", "write a picture to `FILE`; - is standard output")
 	mapFileFlag(cmd, &file)
 	return cmd
 }
