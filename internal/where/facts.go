@@ -109,9 +109,9 @@ func (o *object) decode(doc []byte) (map[string]any, error) {
 }
 
 func (o *object) values(raw map[string]json.RawMessage) map[string]any {
-	out := make(map[string]any, len(raw))
-	for name, text := range raw {
-		f, ok := o.fields[name]
+	out := make(map[string]any, min(len(raw), len(o.fields)))
+	for name, f := range o.fields {
+		text, ok := raw[name]
 		if !ok {
 			continue
 		}

@@ -2,6 +2,7 @@ package where
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -183,13 +184,17 @@ type Machine struct {
 	Name   string
 	Groups []string
 	Facts  []byte // a JSON object; empty: it never sent any
+	// Members may hold the members of Facts. A caller that judges a machine again and again saves most of the time so.
+	Members map[string]json.RawMessage
 }
 
 // Judge reports whether a machine matches. lacks is set if the condition cannot be decided, for example
 // because a fact is missing; the machine then does not match. err is set only if ctx has ended.
 func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err error) {
-	facts, err := e.facts.decode(m.Facts)
-	if err != nil {
+	var facts map[string]any
+	if m.Members != nil {
+		facts = e.facts.values(m.Members)
+	} else if facts, err = e.facts.decode(m.Facts); err != nil {
 		return false, fmt.Errorf("its facts cannot be read: %w", err), nil
 	}
 	if m.Groups == nil {
