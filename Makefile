@@ -78,11 +78,11 @@ install: $(if $(and $(SUDO_USER),$(wildcard bin/THIRD-PARTY-LICENCES)),,build)
 install uninstall:
 	@packaging/install.sh $@ '$(DESTDIR)' '$(PREFIX)'
 
-## demo: an overlord and 12 minions on this machine, until Ctrl-C
+## demo: a small fleet on this machine and its console, until Ctrl-C
 .PHONY: demo
 demo: check-go
 	@tools/progress.sh $(BUILD) -v -o bin/dominion ./cmd/dominion
-	@exec bin/dominion demo
+	@exec bin/dominion demo --console
 
 ## test: everything that must hold before a change lands
 .PHONY: test
@@ -153,6 +153,12 @@ test-install: setup $(if $(DOMINION_NIGHT),$(firstword $(RELEASED)))
 manual: setup
 	@$(MAKE) -s packages DIST=.test/dist ARCHS=$$($(GO) env GOARCH)
 	@UPDATE_MANUAL=1 $(RUN) -tags installtest -run TestManual ./packaging/
+
+## screenshots: every page of the console in .test/screenshots, and the README's picture
+.PHONY: screenshots
+screenshots: setup $(BIN)/dominion
+	@mkdir -p .test/screenshots
+	@UPDATE_MANUAL=1 DOMINION_SCREENSHOTS=$(CURDIR)/.test/screenshots $(RUN) -tags fleet -run 'Demo|Browser' ./internal/console/
 
 ## test-boot: virtual machines boot from an overlord (Debian packages and a kernel, when root)
 BOOT = $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dominion/boot
@@ -238,7 +244,7 @@ promises: $(PROGRAMS)
 	@for run in unit race fleet test-install; do [ -s .test/$$run.json ] || $(MAKE) --no-print-directory $$run || exit; done
 	@DOMINION_PROGRAMS=$(abspath $(BIN)) tools/promises.sh .test/unit.json .test/race.json .test/fleet.json .test/test-install.json
 
-## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck
+## lint: golangci-lint with the rules of .golangci.yml, go vet, staticcheck and gofumpt among them; ruff, mypy, shellcheck, tsc, oxlint
 .PHONY: lint
 lint:
 	@tools/setup.sh linters

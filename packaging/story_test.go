@@ -34,11 +34,14 @@ func firstDay() []page {
 			"make install":   {after: "echo >>/usr/local/bin/dominion"}, // so the package is another version, to upgrade to
 			"setup overlord": {install: "web1 web2"},
 			"ping":           {says: "web[1,2] (2): alive"},
-			"make demo":      {dialogue: []string{"dominion audit list", ctrlC}, status: 130},
+			"make demo":      {dialogue: []string{"/enter?key=", ctrlC}, status: 130},
 			"make test":      {by: "make test"},
 			"../dominion":    {by: "TestGoPrograms"},
 			"dominion.git":   {by: "TestGoPrograms"},
 		},
+	}, {
+		path:  "docs/console.md",
+		notes: map[string]note{"console": {dialogue: []string{"ssh -N -L", ctrlC}}},
 	}, {
 		path: "docs/everyday.md",
 		on:   "laptop",

@@ -1,6 +1,6 @@
 #!/bin/sh
-# lint-scripts.sh: checks the Python code, and the shell scripts that users run. Debian 12 has
-# no ruff, so micromamba fetches it from conda-forge.
+# lint-scripts.sh: checks the Python code, the console's JavaScript, and the shell scripts that users run.
+# Debian 12 has no ruff, so micromamba fetches it from conda-forge.
 set -eu
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/dominion
 PATH=$PATH:$cache/ruff/bin
@@ -13,7 +13,12 @@ check() {
 	if command -v "$1" >/dev/null; then "$@"; else echo "lint: SKIPPED: $1 is not installed"; fi
 }
 check shellcheck packaging/*.sh internal/install/install.sh tools/progress.sh tools/fresh-root.sh \
-	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/missing-tools.sh tools/changed.sh "$0"
+	tools/check-go.sh tools/install-packages.sh tools/overlay-goroot.sh tools/missing-tools.sh tools/changed.sh \
+	tools/setup-web.sh "$0"
+web=$(tools/setup-web.sh)
+[ -z "$web" ] || PATH=$web/.bin:$PATH
+check tsc --allowJs --checkJs --noEmit --strict --target es2023 --types '' internal/console/static/*.js
+check oxlint --deny-warnings -D correctness -D suspicious internal/console/static
 for dir in clients/python contrib/ansible; do
 	(
 		cd $dir

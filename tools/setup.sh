@@ -27,7 +27,7 @@ install() {
 }
 
 if [ "${1:-}" = linters ]; then
-	for p in shellcheck mypy; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
+	for p in shellcheck mypy npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
 	install
 fi
 command -v nodeset >/dev/null 2>&1 || need="$need clustershell"
@@ -81,6 +81,9 @@ command -v ipmitool >/dev/null 2>&1 && command -v ipmi_sim >/dev/null 2>&1 || ne
 command -v tinyproxy >/dev/null 2>&1 || need="$need tinyproxy-bin"
 # Programs that are tried through tunnels and on terminals.
 for p in rsync vim less tmux asciinema; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
+# The console's browser, the font of its picture, and npm for tools/setup-web.sh.
+for p in chromium npm; do command -v $p >/dev/null 2>&1 || need="$need $p"; done
+[ -d /usr/share/doc/fonts-inter ] || need="$need fonts-inter"
 # What the modules in examples/ are tried with.
 command -v nft >/dev/null 2>&1 || need="$need nftables"
 command -v snmpget >/dev/null 2>&1 || need="$need snmp"

@@ -15,6 +15,7 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
+	"golang.org/x/sync/errgroup"
 
 	"dominion/api/apipb"
 	"dominion/client"
@@ -33,29 +34,39 @@ func (a *App) demoCmd() *cobra.Command {
 	var (
 		minions int
 		once    bool
+		pages   bool
 	)
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Try a whole fleet on this machine",
 		Long: `Demo starts an overlord and minions in a temporary directory, on free loopback
 ports. It runs a few commands, and suggests more for another terminal. Ctrl-C
-stops all processes and removes the directory.`,
+stops all processes and removes the directory.
+
+--console adds two sub-overlords, a machine that is away, an event and a
+rollout. It then opens the console, with --confirm page.`,
 		Example: `  # Start twelve minions
   dominion demo
   # Start only three
-  dominion demo --minions 3`,
+  dominion demo --minions 3
+  # See a fleet in the browser
+  dominion demo --console`,
 		Args: Args(0, 0, "flags only"),
 	}
 	cmd.RunE = a.RawAction(func(ctx context.Context, _ *cobra.Command, _ []string) error {
 		if minions < 1 || minions > 500 {
 			return Usagef("--minions %d: give 1 to 500", minions)
 		}
+		if once && pages {
+			return Usagef("--once and --console exclude each other")
+		}
 		ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 		defer stop()
-		return a.demo(ctx, minions, once)
+		return a.demo(ctx, minions, once, pages)
 	})
 	cmd.Flags().IntVar(&minions, "minions", 12, "start `N` minions, at most 500")
 	cmd.Flags().BoolVar(&once, "once", false, "exit after the tour")
+	cmd.Flags().BoolVar(&pages, "console", false, "open the console after the tour")
 	return cmd
 }
 
@@ -77,7 +88,7 @@ type child struct {
 	done chan struct{}
 }
 
-func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
+func (a *App) demo(ctx context.Context, minions int, once, pages bool) (err error) {
 	// DieWithParent kills the children when the thread that started them ends, so that they do not outlive a
 	// killed demo. That thread must therefore stay alive.
 	runtime.LockOSThread()
@@ -90,7 +101,8 @@ func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
 	if err != nil {
 		return fmt.Errorf("make the demo's directory: %w", err)
 	}
-	d := &demo{a: a, exe: exe, dir: dir, env: demoEnv(), died: make(chan *child, minions+1)}
+	daemons := 1 + minions + len(demoSites)*(1+demoSiteSize)
+	d := &demo{a: a, exe: exe, dir: dir, env: demoEnv(), died: make(chan *child, daemons)}
 	defer func() {
 		d.stop()
 		if rerr := os.RemoveAll(dir); err == nil && rerr != nil {
@@ -108,18 +120,32 @@ func (a *App) demo(ctx context.Context, minions int, once bool) (err error) {
 	if err := d.tour(ctx); err != nil || once {
 		return err
 	}
+	if pages {
+		if err := d.addScenery(ctx); ctx.Err() != nil {
+			return errInterrupted
+		} else if err != nil {
+			return d.explain(err)
+		}
+	}
 	if err := a.Text(demoHints, d.pathHint(), install.Quote(d.state())); err != nil {
 		return err
 	}
 	if err := a.Flush(); err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-		return nil
-	case c := <-d.died:
-		return d.explain(&childError{c})
+	g, ctx := errgroup.WithContext(ctx)
+	if pages {
+		g.Go(func() error { return d.serveConsole(ctx) })
 	}
+	g.Go(func() error {
+		select {
+		case <-ctx.Done():
+			return nil
+		case c := <-d.died:
+			return d.explain(&childError{c})
+		}
+	})
+	return g.Wait()
 }
 
 const demoHints = `
@@ -183,39 +209,13 @@ func (d *demo) start(ctx context.Context, minions int) error {
 	if err := d.spawn("overlord", "overlord", "--state", d.state(), "--name", "demo", "--listen", "127.0.0.1:0", "--config", empty); err != nil {
 		return err
 	}
-	addr, err := d.address(ctx)
-	if err != nil {
-		return err
-	}
 	conn, err := client.Dial(ctx, client.Endpoint{State: d.state()})
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	status, err := d.status(ctx, conn, func(*apipb.StatusResponse) bool { return true })
-	if err != nil {
-		return err
-	}
 	names := demoNames(minions)
-	token, err := conn.Admin.CreateToken(ctx, connect.NewRequest(&apipb.CreateTokenRequest{Name: target.Fold(names), Uses: uint64(minions), LifeMs: uint64(time.Hour.Milliseconds())}))
-	if err != nil {
-		return fmt.Errorf("make a token: %w", err)
-	}
-	file := filepath.Join(d.dir, "token")
-	if err := os.WriteFile(file, []byte(token.Msg.GetToken()+"\n"), 0o600); err != nil {
-		return fmt.Errorf("write the token: %w", err)
-	}
-	for i, n := range names {
-		config, err := d.minionConfig(n, i)
-		if err != nil {
-			return err
-		}
-		if err := d.spawn(n, "minion", "--state", filepath.Join(d.dir, n), "--name", n, "--overlord", addr, "--pin", status.GetPin(),
-			"--token-file", file, "--config", config); err != nil {
-			return err
-		}
-	}
-	if _, err := d.status(ctx, conn, func(s *apipb.StatusResponse) bool { return s.GetConnected() == uint64(minions) }); err != nil {
+	if err := d.enrol(ctx, conn, d.state(), names); err != nil {
 		return err
 	}
 	var web []string
@@ -228,6 +228,50 @@ func (d *demo) start(ctx context.Context, minions int) error {
 		return fmt.Errorf("make a group: %w", err)
 	}
 	return nil
+}
+
+// enrol starts the minions of the overlord with this state directory, and returns when all are connected.
+func (d *demo) enrol(ctx context.Context, conn *client.Conn, state string, names []string) error {
+	ask := &apipb.CreateTokenRequest{Name: target.Fold(names), Uses: uint64(len(names))}
+	joining, err := d.invite(ctx, conn, state, ask)
+	if err != nil {
+		return err
+	}
+	for _, n := range names {
+		config, err := d.minionConfig(n, len(d.kids)-1)
+		if err != nil {
+			return err
+		}
+		args := []string{"minion", "--state", filepath.Join(d.dir, n), "--name", n, "--config", config, "--overlord"}
+		if err := d.spawn(n, append(args, joining...)...); err != nil {
+			return err
+		}
+	}
+	_, err = d.status(ctx, conn, func(s *apipb.StatusResponse) bool { return s.GetConnected() == uint64(len(names)) })
+	return err
+}
+
+// invite makes a token. It returns the overlord's address, and the flags with which a daemon joins it.
+func (d *demo) invite(
+	ctx context.Context, conn *client.Conn, state string, ask *apipb.CreateTokenRequest,
+) ([]string, error) {
+	addr, err := d.address(ctx, state)
+	if err != nil {
+		return nil, err
+	}
+	status, err := d.status(ctx, conn, func(*apipb.StatusResponse) bool { return true })
+	if err != nil {
+		return nil, err
+	}
+	token, err := conn.Admin.CreateToken(ctx, connect.NewRequest(ask))
+	if err != nil {
+		return nil, fmt.Errorf("make a token: %w", err)
+	}
+	file := filepath.Join(d.dir, "token-"+token.Msg.GetInfo().GetId())
+	if err := os.WriteFile(file, []byte(token.Msg.GetToken()+"\n"), 0o600); err != nil {
+		return nil, fmt.Errorf("write the token: %w", err)
+	}
+	return []string{addr, "--pin", status.GetPin(), "--token-file", file}, nil
 }
 
 // minionConfig writes one minion's configuration. All minions share this machine, so each gets its own
@@ -274,10 +318,10 @@ func (d *demo) spawn(name string, args ...string) error {
 }
 
 // address waits for the overlord to write its listen address, and returns it.
-func (d *demo) address(ctx context.Context) (string, error) {
+func (d *demo) address(ctx context.Context, state string) (string, error) {
 	var addr string
 	err := d.poll(ctx, "the overlord's address", func() (bool, error) {
-		b, err := os.ReadFile(filepath.Join(d.state(), "address"))
+		b, err := os.ReadFile(filepath.Join(state, "address"))
 		addr = strings.TrimSpace(string(b))
 		return err == nil && addr != "", nil
 	})

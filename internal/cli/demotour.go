@@ -31,16 +31,22 @@ func (d *demo) tour(ctx context.Context) error {
 	return nil
 }
 
+// command prepares a command for the demo's overlord.
+func (d *demo) command(ctx context.Context, args []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, d.exe, args...) //nolint:gosec // this very program
+	cmd.Env = append(slices.Clone(d.env), "DOMINION_STATE="+d.state(), "XDG_CONFIG_HOME="+filepath.Join(d.dir, "config"))
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
+	cmd.WaitDelay = demoGrace
+	return cmd
+}
+
 // show runs one command as the user would.
 func (d *demo) show(ctx context.Context, why string, args []string) error {
 	if err := d.say("\n# %s\n$ dominion %s\n", why, shellLine(args)); err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, d.exe, args...) //nolint:gosec // this very program
-	cmd.Env = append(slices.Clone(d.env), "DOMINION_STATE="+d.state(), "XDG_CONFIG_HOME="+filepath.Join(d.dir, "config"))
+	cmd := d.command(ctx, args)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = demoGrace
 	err := cmd.Run()
 	if ctx.Err() != nil {
 		return errInterrupted

@@ -15,7 +15,7 @@ import (
 )
 
 // commonCommands come first in dominion --help, in the order in which a new user needs them.
-var commonCommands = []string{"demo", "setup", "minions", "ping", "run", "call", "copy", "job", "events", "status"}
+var commonCommands = []string{"demo", "setup", "minions", "ping", "run", "call", "copy", "job", "events", "status", "console"}
 
 // maxHelpWidth limits the lines of flags on a wide terminal, in columns.
 const maxHelpWidth = 100

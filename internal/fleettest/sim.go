@@ -3,10 +3,13 @@ package fleettest
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -15,8 +18,10 @@ import (
 	"sync"
 	"time"
 
+	"dominion/internal/await"
 	"dominion/internal/minion"
 	"dominion/internal/minion/journal"
+	"dominion/internal/modules/facts"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/module"
@@ -37,6 +42,8 @@ type Simulation struct {
 	// Outputs makes command.run print typical output without starting a process. Every hundredth machine
 	// prints something different.
 	Outputs bool
+	// Facts gives each machine the facts of this one. Otherwise they have none.
+	Facts bool
 }
 
 // syncing limits the journals of a crowd that sync at once. More would only queue for the disk, each
@@ -68,6 +75,16 @@ func (s Simulation) Run(ctx context.Context) error {
 	shared := minion.Options{
 		Trust: trust, Table: table, Overlords: []string{cmp.Or(s.Name, "overlord")}, Credit: session.NewPool(0), Heartbeat: session.NewClock(0, 0), Version: "simulated",
 	}
+	var doc []byte
+	if s.Facts {
+		own, err := facts.Gather(ctx, shared.Version)
+		if err != nil {
+			return err
+		}
+		if doc, err = json.Marshal(own); err != nil {
+			return err
+		}
+	}
 	limit := journal.NewLimiter(syncing)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = shared.Heartbeat.Run(ctx) }) // ends with ctx
@@ -85,6 +102,9 @@ func (s Simulation) Run(ctx context.Context) error {
 		one, err := newSimulated(opt, ca)
 		if err != nil {
 			return err
+		}
+		if s.Facts {
+			wg.Go(func() { one.offerFacts(ctx, doc) })
 		}
 		wg.Go(func() { one.run(ctx, s.Overlord) })
 	}
@@ -176,6 +196,14 @@ func (s *simulated) run(ctx context.Context, addr string) {
 		}
 		b.Reset()
 		_ = s.agent.Serve(ctx, conn) // never nil: the session ended, so reconnect
+	}
+}
+
+// offerFacts offers facts again and again, as a real agent does: a busy overlord refuses them.
+func (s *simulated) offerFacts(ctx context.Context, doc []byte) {
+	digest := sha256.Sum256(doc)
+	for pause := time.Second; await.Sleep(ctx, pause+rand.N(pause)) == nil; pause = min(pause*3/2, time.Minute) {
+		s.agent.SetFacts(ctx, doc, digest[:])
 	}
 }
 

@@ -28,8 +28,8 @@ func TellFiltered(tell func(format string, args ...any), o *client.Options, r cl
 	}
 }
 
-// tellMissed warns of machines that an order will miss, before it is sent.
-func (s *Sender) tellMissed(r client.Resolved) {
+// TellMissed warns of machines that an order will miss, before it is sent.
+func (s *Sender) TellMissed(r client.Resolved, o *client.Options) {
 	for _, hint := range r.Hints {
 		s.Face.Tell("%s", hint)
 	}
@@ -41,6 +41,7 @@ func (s *Sender) tellMissed(r client.Resolved) {
 		s.Face.Tell("not reached, because machines with different keys share the name: %s; see: dominion map show",
 			phrase.ReadableNames(r.Conflicts))
 	}
+	TellFiltered(s.Face.Tell, o, r)
 }
 
 // Resolve decides r.Options.Delegate, and returns the machines that r would reach now. It is for work that must come

@@ -61,10 +61,7 @@ func (e NoMachineError) Error() string { return string(e) }
 // mistake in the request, such as an unknown method, is an error with the code Invalid.
 func (s *Sender) Send(ctx context.Context, r Request) (Outcome, error) {
 	r.Options.Confirm, r.Options.Reconnect = s.confirmer(r.DryRun), s.Reconnect
-	r.Options.OnResolve = func(found client.Resolved) {
-		s.tellMissed(found)
-		TellFiltered(s.Face.Tell, &r.Options, found)
-	}
+	r.Options.OnResolve = func(found client.Resolved) { s.TellMissed(found, &r.Options) }
 	c, err := r.Way.NewClient(ctx, s.Conn, r.Target, r.Method, &r.Options)
 	if err != nil {
 		return Outcome{}, err

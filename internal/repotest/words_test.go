@@ -104,7 +104,7 @@ var (
 	// testOnly matches the files that no user gets.
 	testOnly = regexp.MustCompile(`_test\.go$|(^|/)(tools|tests|testdata|__pycache__|\w+test)/`)
 	// shipped matches the files, other than Go code, that users read or that the program embeds.
-	shipped = regexp.MustCompile(`^(README|CHANGELOG|SECURITY)\.md$|^(docs|examples|packaging|clients)/|^internal/.*(\.(sh|bash|zsh|fish|ipxe)$|/init/)`)
+	shipped = regexp.MustCompile(`^(README|CHANGELOG|SECURITY)\.md$|^(docs|examples|packaging|clients)/|^internal/.*(\.(sh|bash|zsh|fish|ipxe|html)$|/init/)`)
 )
 
 // userFiles returns the shipped files by path.

@@ -1,0 +1,95 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/client"
+	"dominion/internal/document"
+	"dominion/internal/inventory"
+	"dominion/internal/modules/facts"
+	"dominion/internal/ui"
+)
+
+// maxFactLines limits one fact, such as the table of interfaces on a host of containers.
+const maxFactLines = 40
+
+type machinePage struct {
+	inventory.Machine
+	Twins   []inventory.Machine // These are all machines of its name, if there are several.
+	Details []fact
+	Metrics *metrics
+	Events  []document.Event
+	Jobs    []client.JobInfo
+	Lack    error
+	Tree    bool
+}
+
+type fact struct {
+	Name, Text string
+	Time       *time.Time
+	Block      bool // The text has several lines.
+}
+
+func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
+	name := strings.ToLower(r.PathValue("name"))
+	v := view{template: "machine", title: name, section: "machines", every: slowPages}
+	l, err := r.listMachines(ctx)
+	if err != nil {
+		return v, err
+	}
+	found := l.find(name)
+	if len(found) == 0 && name == r.pulse.status.GetName() { // The overlord's own events lead here.
+		return c.showOverview(ctx, r)
+	} else if len(found) == 0 {
+		return v, call.Errorf(call.NotFound, "no machine is named %q", name)
+	}
+	at := slices.IndexFunc(found, func(m inventory.Machine) bool { return m.Via == r.query.Get("via") })
+	d := machinePage{Machine: found[max(at, 0)], Tree: l.Tree != nil}
+	if len(found) > 1 {
+		d.Twins = found
+	}
+	d.Details = listFacts(d.Facts)
+	if d.Connected {
+		d.Metrics = c.sampleMetrics(r, l, name)
+	}
+	d.Events, d.Lack = listEvents(ctx, c.conn, &apipb.EventsRequest{Target: name, Limit: maxRecents})
+	search := &apipb.Search{Machine: name}
+	if err = c.conn.CanSearch(ctx, search); err == nil {
+		d.Jobs, err = c.conn.Jobs(ctx, client.JobFilter{Search: search})
+	}
+	d.Jobs = withoutGraphJobs(d.Jobs)
+	d.Jobs, d.Lack = d.Jobs[:min(len(d.Jobs), maxRecents)], cmp.Or(d.Lack, err)
+	v.data = d
+	return v, nil
+}
+
+// listFacts returns the facts that this program knows, in the order of their schema.
+func listFacts(doc []byte) (list []fact) {
+	var values map[string]json.RawMessage
+	if json.Unmarshal(ui.WithShortSizes(doc), &values) != nil {
+		return nil
+	}
+	for _, field := range facts.Schema() {
+		name := strings.TrimSuffix(field.Name, "_bytes")
+		lines := ui.ResultLines(values[name])
+		if len(lines) > maxFactLines {
+			lines = append(lines[:maxFactLines], fmt.Sprintf("… and %d more lines", len(lines)-maxFactLines))
+		}
+		f := fact{Name: strings.ReplaceAll(name, "_", " "), Text: strings.Join(lines, "\n"), Block: len(lines) > 1}
+		if t, err := time.Parse(time.RFC3339, f.Text); err == nil && field.Type == "time" {
+			f.Time = document.Time(t)
+		}
+		if f.Text != "" {
+			list = append(list, f)
+		}
+	}
+	return list
+}

@@ -1,0 +1,97 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+
+	"dominion/call"
+	"dominion/internal/order"
+	"dominion/internal/phrase"
+	"dominion/target"
+)
+
+// maxSentOrders limits the forms that the console remembers.
+const maxSentOrders = 100
+
+// sentOrders remembers the arguments of this console's orders, for a rerun. The overlord keeps none.
+type sentOrders struct {
+	mu     sync.Mutex
+	orders []sentOrder
+}
+
+type sentOrder struct {
+	job    call.JobID
+	fields []formField
+}
+
+func (s *sentOrders) remember(job call.JobID, fields []formField) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.orders = append(s.orders[max(0, len(s.orders)+1-maxSentOrders):], sentOrder{job, fields})
+}
+
+// fillIn sets the arguments of a job in a form, and returns the names of the secret ones, which it lacks.
+func (s *sentOrders) fillIn(job call.JobID, form url.Values) (lacking []string, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at := slices.IndexFunc(s.orders, func(o sentOrder) bool { return o.job == job })
+	if at < 0 {
+		return nil, false
+	}
+	for _, f := range s.orders[at].fields {
+		if form.Set(f.Key, f.Value); f.Given && f.Secret {
+			lacking = append(lacking, f.Name)
+		}
+	}
+	return lacking, true
+}
+
+// refillForm returns the form that repeats a closed job where it did not succeed, and notes for the operator.
+func (c *Console) refillForm(ctx context.Context, word string) (url.Values, notes, error) {
+	info, err := c.conn.FindJob(ctx, word)
+	if err != nil {
+		return nil, nil, err
+	}
+	names, err := c.conn.Unanswered(ctx, info.ID.String())
+	if err != nil {
+		return nil, nil, err
+	}
+	form := url.Values{
+		"target": {target.Fold(names)}, "method": {info.Method}, "comment": {info.Comment},
+		"timeout": {phrase.Duration(info.Timeout)}, "way": {map[bool]string{true: "map", false: "direct"}[info.Delegate]},
+	}
+	if info.Line == info.Method+" (private)" {
+		form.Set("private", "on")
+	}
+	if info.Rollout != nil {
+		key := ""
+		for word := range strings.FieldsSeq(info.Rollout.Rules) {
+			if flag, ok := strings.CutPrefix(word, "--"); ok {
+				key, word = flag, "on"
+			}
+			form.Set(key, word)
+		}
+	}
+	var told notes
+	lacking, known := []string(nil), false
+	if info.Line != "" { // A redaction has removed it otherwise.
+		lacking, known = c.sent.fillIn(info.ID, form)
+	}
+	switch {
+	case len(names) == 0:
+		told.Tell("Every machine has answered that job.")
+	case len(lacking) > 0:
+		told.Tell("The console keeps no secret. Fill in again: %s.", strings.Join(lacking, ", "))
+	case !known && !info.Bare:
+		told.Tell("A job keeps no arguments. Fill them in as in the earlier order: %s", cmp.Or(info.Line, "(removed)"))
+	}
+	running, err := order.MayStillRun(ctx, c.conn, &info)
+	if len(running) > 0 {
+		told.Tell("The first run may still go on on %s.", phrase.FoldedNames(running))
+	}
+	return form, told, err
+}

@@ -1,0 +1,76 @@
+package console
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"dominion/call"
+)
+
+// maxShared limits the jobs that pages follow at one time, and likewise their graphs.
+const maxShared = 16
+
+// shared keeps work running while pages look at it, once for all tabs.
+type shared[T worker] struct {
+	linger time.Duration // The work ends when no page has looked for this long.
+
+	mu      sync.Mutex
+	running map[string]*running[T]
+}
+
+// A worker gathers what pages show. If it fails, the next look starts another.
+type worker interface {
+	work(ctx context.Context) error
+}
+
+type running[T worker] struct {
+	worker T
+	idle   *time.Timer
+}
+
+// look returns the worker of a key. If there is none, it starts fresh.
+func (s *shared[T]) look(c *Console, key string, fresh T) (T, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r := s.running[key]; r != nil {
+		if r.idle.Reset(s.linger) {
+			return r.worker, nil
+		}
+		delete(s.running, key) // Its time has just run out.
+	}
+	if len(s.running) == maxShared {
+		return fresh, call.Errorf(call.Busy, "the console follows %d pages of this kind already; wait a moment", maxShared)
+	}
+	if s.running == nil {
+		s.running = make(map[string]*running[T])
+	}
+	unseen := make(chan struct{})
+	r := &running[T]{fresh, time.AfterFunc(s.linger, sync.OnceFunc(func() { close(unseen) }))}
+	s.running[key] = r
+	c.spawn(func(ctx context.Context) {
+		ctx, cancel := context.WithCancel(ctx)
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if fresh.work(ctx) != nil {
+				cancel()
+			}
+		})
+		select {
+		case <-unseen:
+		case <-ctx.Done():
+		}
+		s.forget(key, r)
+		cancel()
+		wg.Wait()
+	})
+	return fresh, nil
+}
+
+func (s *shared[T]) forget(key string, r *running[T]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.idle.Stop(); s.running[key] == r {
+		delete(s.running, key)
+	}
+}
