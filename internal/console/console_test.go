@@ -55,7 +55,7 @@ type visitor struct {
 // startConsole runs a console until the test ends, and enters it.
 func startConsole(t *testing.T, opt Options) *visitor {
 	t.Helper()
-	opt.Program, opt.Checkpoints = "dominion", t.TempDir()
+	opt.Program, opt.Checkpoints = "dominion", t.TempDir()+"/checkpoints"
 	c, err := Listen(opt)
 	if err != nil {
 		t.Fatal(err)

@@ -115,15 +115,16 @@ func TestProofHoldsOnlyForItsOwnRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stream.Close()
+	dir := t.TempDir() + "/checkpoints"
 	var records []document.Record
 	for stream.Receive() {
 		records = append(records, document.RecordOf(stream.Msg()))
 	}
-	if err := order.ProveRecords(t.Context(), f.Conn, t.TempDir(), records); err != nil || records[1].Proof == nil {
+	if err := order.ProveRecords(t.Context(), f.Conn, dir, records); err != nil || records[1].Proof == nil {
 		t.Fatalf("the proofs of %d records give %v", len(records), err)
 	}
 	records[1].Leaf = records[0].Leaf
-	if err := order.ProveRecords(t.Context(), f.Conn, t.TempDir(), records); call.CodeOf(err) != call.AuditRefused {
+	if err := order.ProveRecords(t.Context(), f.Conn, dir, records); call.CodeOf(err) != call.AuditRefused {
 		t.Errorf("a record in another's place gives %v", err)
 	}
 	for _, ask := range []*apipb.ProveRecordRequest{{Index: 1, Size: 1}, {Index: 0, Size: 1 << 63}} {
