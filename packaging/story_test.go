@@ -340,7 +340,7 @@ func largerFleets() []page {
 		after:  "site1$ systemctl stop dominion-overlord\ndominion cert revoke overlord/site1; rm token",
 		notes: map[string]note{
 			"minions --delegate": {before: "until dominion ping site1 >/dev/null; do sleep 0.1; done", says: "VIA"},
-			"map show":           {says: "site1"},
+			"map show  ":         {says: "site1"},
 		},
 	}, {
 		path:   "docs/access.md",
