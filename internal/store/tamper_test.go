@@ -66,6 +66,8 @@ func newFilled(t testing.TB) filled {
 		t.Fatalf("%d records; want 310", r.Size)
 	}
 	closeDB(t, db)
+	// SQLite may leave its log beside the file when it closes, and only the file is copied.
+	rawExec(t, path, "PRAGMA busy_timeout = 10000; PRAGMA wal_checkpoint(TRUNCATE)")
 	b, err := os.ReadFile(string(path))
 	if err != nil {
 		t.Fatal(err)
