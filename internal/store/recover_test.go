@@ -43,7 +43,7 @@ func TestRollBack(t *testing.T) {
 	key := audit.LogKey{LogID: db.LogID(), Overlord: "dc1", Public: opt.LogKey.Public().(ed25519.PublicKey)}
 	fill(t, db)
 	closeDB(t, db)
-	backup, err := os.ReadFile(string(path))
+	backup, err := readClosed(t, path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func TestRollBackOfPruned(t *testing.T) {
 	prune(store.Pruned{Jobs: 1, Records: 310})
 	minion = accept(t, db, minion, trust(key), call.OK)
 	closeDB(t, db)
-	backup, err := os.ReadFile(string(path))
+	backup, err := readClosed(t, path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -66,13 +66,18 @@ func newFilled(t testing.TB) filled {
 		t.Fatalf("%d records; want 310", r.Size)
 	}
 	closeDB(t, db)
-	// SQLite may leave its log beside the file when it closes, and only the file is copied.
-	rawExec(t, path, "PRAGMA busy_timeout = 10000; PRAGMA wal_checkpoint(TRUNCATE)")
-	b, err := os.ReadFile(string(path))
+	b, err := readClosed(t, path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return filled{file: b, key: opt.LogKey, note: k.Note()}
+}
+
+// readClosed returns the whole of a closed store. SQLite may have left its log beside the file.
+func readClosed(t testing.TB, path file) ([]byte, error) {
+	t.Helper()
+	rawExec(t, path, "PRAGMA busy_timeout = 10000; PRAGMA wal_checkpoint(TRUNCATE)")
+	return os.ReadFile(string(path))
 }
 
 // copy returns a copy of the store, and what to open it with.
