@@ -37,24 +37,34 @@ var heldPool = sync.Pool{New: func() any { return new([]byte) }}
 
 // writeData sends p as DATA frames with one write. The caller holds the wire's token for DATA. Frames of
 // other goroutines join the batch.
-func (s *Session) writeData(id uint64, p []byte) (err error) {
+func (s *Session) writeData(id uint64, p []byte) error {
 	if len(p) <= dataChunk {
 		return s.write(TypeData, id, p)
 	}
-	w, held := s.wire, heldPool.Get().(*[]byte)
+	held := heldPool.Get().(*[]byte)
 	defer heldPool.Put(held)
-	w.mu.Lock()
-	*held, w.held = (*held)[:0], held
-	w.mu.Unlock()
+	s.wire.hold(held)
+	defer s.wire.release()
 	for part := range slices.Chunk(p, dataChunk) {
-		if err = s.write(TypeData, id, part); err != nil {
-			break
+		if err := s.write(TypeData, id, part); err != nil {
+			return err
 		}
 	}
+	return nil
+}
+
+// hold collects all writes in buf until release is called. It ends an earlier hold.
+func (w *wire) hold(buf *[]byte) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.releaseHeld()
-	return err
+	*buf, w.held = (*buf)[:0], buf
+}
+
+func (w *wire) release() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.releaseHeld()
 }
 
 // releaseHeld writes the held bytes. The caller holds w.mu.

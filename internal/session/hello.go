@@ -64,6 +64,10 @@ func (s *Session) greet() error {
 		return err
 	}
 	if s.opt.Answer {
+		// A machine ends its older session when it hears the answer. So the answer leaves only after Ready,
+		// or the machine would have no session here for a moment.
+		s.wire.hold(new([]byte))
+		defer s.wire.release()
 		if err := s.sayHello(s.hello); err != nil {
 			return err
 		}

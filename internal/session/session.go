@@ -57,6 +57,7 @@ type Options struct {
 	// and, for a *call.Error, its detail. If Hello is nil, our HELLO is empty and any is accepted.
 	Hello func(s *Session, peer *fleetpb.Hello) (*fleetpb.Hello, error)
 	// Answer makes this side wait for the peer's HELLO before it sends its own. Overlords set it.
+	// The peer gets that HELLO only when Ready has returned.
 	Answer bool
 	// Ready is called once HELLO was exchanged and before any other frame
 	// is read; the session can be used from then on. May be nil.

@@ -81,6 +81,20 @@ func TestHelloOrder(t *testing.T) {
 	})
 }
 
+// A machine that renews its certificate ends the old session when the new one begins for it.
+func TestSessionBeginsForTheOverlordFirst(t *testing.T) {
+	both(t, func(t *testing.T, reverse bool) {
+		begun := make(chan struct{})
+		pair(t, &Options{Ready: func(*Session) {
+			select {
+			case <-begun:
+				t.Error("the session began for the machine before the overlord had registered it")
+			case <-time.After(100 * time.Millisecond):
+			}
+		}}, &Options{Ready: func(*Session) { close(begun) }}, reverse)
+	})
+}
+
 func TestHelloRefused(t *testing.T) {
 	refusal := func(*Session, *fleetpb.Hello) (*fleetpb.Hello, error) {
 		return nil, call.Errorf(call.Revoked, "certificate 7 is revoked")

@@ -44,7 +44,7 @@ type wire struct {
 	draining bool       // the goroutine runs
 	finished bool       // FIN follows the last byte
 	err      error      // why nothing can be written any more
-	held     *[]byte    // collects the writes during writeData
+	held     *[]byte    // collects the writes between hold and release
 	backlog  []byte     // not yet taken by the goroutine
 	waiting  int        // bytes in backlog, plus those that the goroutine has taken but not written
 	limit    int
