@@ -49,12 +49,13 @@ func (l *machineList) judge(ctx context.Context, condition string) (names []stri
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("the condition takes too long"))
 	defer cancel()
+	sieve := e.NewSieve()
 	for _, m := range l.Machines {
 		judged := where.Machine{Name: m.Name, Groups: m.Groups, Facts: m.Facts}
 		if len(m.Facts) > 0 {
 			judged.Members = l.members[&m.Facts[0]]
 		}
-		fits, _, err := e.Judge(ctx, judged)
+		fits, err := sieve.Matches(ctx, judged)
 		if err != nil {
 			return nil, err
 		}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -70,6 +71,8 @@ type Expr struct {
 	prog  cel.Program
 	named []string // groups
 	all   bool
+	reads []string // These are the names in facts, sorted.
+	names bool     // It reads the machine's name.
 }
 
 // Compile parses and checks an expression. Errors wrap ErrCondition.
@@ -80,6 +83,7 @@ func (l *Language) Compile(text string) (*Expr, error) {
 	}
 	e := &Expr{text: text, facts: l.objects[typeName(factsPath)].only(used(tree)), prog: prog}
 	e.named, e.all = groupsOf(tree)
+	e.reads, e.names = slices.Sorted(maps.Keys(e.facts.fields)), readsName(tree)
 	return e, nil
 }
 
