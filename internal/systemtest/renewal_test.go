@@ -79,7 +79,7 @@ func (s *site) busy(still *sync.Mutex, machines ...string) (stop func()) {
 				c := s.root.run(words...)
 				still.Unlock()
 				if c.cmd.ProcessState.ExitCode() != 0 {
-					s.t.Errorf("%s, the %dth time, is not answered by all of %q: %s %s", c.line, n, machines, strings.Join(strings.Fields(c.out), " "), c.err)
+					s.t.Errorf("%s, the %dth time, is not answered by all of %q: %s %s", c.line, n, machines, strings.Join(strings.Fields(c.out.String()), " "), c.err)
 				}
 			}
 		}
