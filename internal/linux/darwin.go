@@ -40,6 +40,12 @@ func PeerPID(int) (int, error)                     { return 0, errors.ErrUnsuppo
 func PeerUID(int) (uint32, error)                  { return 0, errors.ErrUnsupported }
 func SetUserTimeout(int, time.Duration) error      { return errors.ErrUnsupported }
 
+func SyncQuietFileSystem(*os.File) bool       { return false }
+func WritebackError(*os.File) error           { return errors.ErrUnsupported }
+func StartWriteback(*os.File, int64, int64)   {}
+func CreateUnnamed(int) (int, error)          { return -1, errors.ErrUnsupported }
+func LinkUnnamed(*os.File, int, string) error { return errors.ErrUnsupported }
+
 func ReadNow(fd uintptr, p []byte) (int, error)  { return unix.Read(int(fd), p) }
 func WriteNow(fd uintptr, p []byte) (int, error) { return unix.Write(int(fd), p) }
 

@@ -14,6 +14,9 @@ const maxAttributes = 64 << 10
 // rights may not allow them. It skips capabilities, which the kernel drops on a write, and signatures,
 // which would not match the new content.
 func copyAttributes(from, to *os.File) {
+	if n, err := unix.Flistxattr(int(from.Fd()), nil); n == 0 || err != nil { // Most files have none.
+		return
+	}
 	names := make([]byte, maxAttributes)
 	n, err := unix.Flistxattr(int(from.Fd()), names)
 	if err != nil {
