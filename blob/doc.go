@@ -6,9 +6,11 @@
 // no reader gets the last byte. On a mismatch the file is removed and its readers get an error. An
 // interrupted download resumes where it stopped, even after a restart.
 //
+// Small files travel together in a Pack, which is cached like a file.
+//
 // In the directory:
 //
-//	HEX       a whole file, by the SHA-256 of its bytes in hexadecimal
+//	HEX       a whole file, by its digest in hexadecimal
 //	HEX.part  a partial download
 //	HEX.up    an upload, by its UploadID until its digest is known
 package blob

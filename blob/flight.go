@@ -80,7 +80,7 @@ func (fl *download) run(ctx context.Context) error {
 	if err := fl.fill(ctx, buf); err != nil {
 		return err
 	}
-	if d := Digest(fl.sum.Sum(nil)); d != fl.f.digest {
+	if d := Digest(fl.sum.Sum(nil)); d != fl.f.digest && !isPack(fl.file, fl.size, fl.f.digest) {
 		return call.Errorf(call.Failed, "%v: they have %s, not %s", errBytes, d, fl.f.digest)
 	}
 	fl.arrived(fl.have, true)

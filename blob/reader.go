@@ -74,6 +74,9 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return 0, err
 }
 
+// ReadAt implements io.ReaderAt. Call it only after Whole has succeeded.
+func (r *Reader) ReadAt(p []byte, offset int64) (int, error) { return r.file.ReadAt(p, offset) }
+
 // most limits the bytes of one Read.
 const most = 1 << 30
 

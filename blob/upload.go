@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"dominion/call"
+	"dominion/internal/fileop"
 )
 
 const (
@@ -108,6 +109,7 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 		s.mu.Unlock()
 		return fmt.Errorf("keep what is sent: %w", err)
 	}
+	fileop.WriteBehind(f, u.have, u.have+int64(len(b)))
 	u.sum.Write(b)
 	s.mu.Lock()
 	u.have += int64(len(b))
@@ -128,7 +130,7 @@ func (u *upload) summed(f *os.File, buf []byte) error {
 	return nil
 }
 
-// Commit turns an upload into the file with digest d. If the digest or the size does not match, it drops
+// Commit turns an upload into the file or Pack with digest d. If the digest or the size does not match, it drops
 // the upload, and the error has code Failed.
 func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	u, err := s.acquireUpload(id, "", size == 0)
@@ -144,7 +146,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 	if err := u.summed(f, make([]byte, piece)); err != nil {
 		return err
 	}
-	if got := Digest(u.sum.Sum(nil)); got != d || u.have != size {
+	if got := Digest(u.sum.Sum(nil)); u.have != size || got != d && !isPack(f, size, d) {
 		s.forget(id, u)
 		return call.Errorf(call.Failed, "what was sent has %d bytes and %s, not %d and %s", u.have, got, size, d)
 	}

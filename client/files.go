@@ -42,6 +42,8 @@ type SendOptions struct {
 	// Progress receives the bytes that the overlord has, and the total. The sending goroutine calls it. It
 	// may be nil.
 	Progress func(sent, all int64)
+	// FileProgress is like Progress, but counts the entries of the manifest that have been read.
+	FileProgress func(done, all int)
 	// Reconnect is how long Send retries a broken connection without progress; zero: DefaultReconnect.
 	Reconnect time.Duration
 	// Unreadable receives the error of each file below a directory that cannot be read or
@@ -65,7 +67,7 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 	if opt.Reconnect == 0 {
 		opt.Reconnect = DefaultReconnect
 	}
-	s := &sender{c: c, opt: opt, out: &Sent{}}
+	s := &sender{c: c, opt: opt, out: &Sent{}, owners: make(map[[2]uint32]*blob.Owner)}
 	path, err := filepath.EvalSymlinks(path) // only the top path may be a link that is followed
 	if err != nil {
 		return nil, err
@@ -102,6 +104,11 @@ type sender struct {
 	out   *Sent
 	m     blob.Manifest
 	paths []string // of the entries
+
+	owners map[[2]uint32]*blob.Owner // The key is the uid and the gid.
+	packer blob.Packer
+	pack   []byte // These are the bytes of the packer's current pack.
+	small  []byte // This is the buffer for one small file.
 
 	done, all int64 // bytes
 }
@@ -164,7 +171,11 @@ func (s *sender) setMetadata(e *blob.Entry, info fs.FileInfo) {
 			e.Mode |= bit
 		}
 	}
+	if e.Owner = s.owners[[2]uint32{st.Uid, st.Gid}]; e.Owner != nil {
+		return
+	}
 	e.Owner = &blob.Owner{UID: st.Uid, GID: st.Gid}
+	s.owners[[2]uint32{st.Uid, st.Gid}] = e.Owner
 	if u, err := user.LookupId(strconv.FormatUint(uint64(st.Uid), 10)); err == nil && len(u.Username) <= 64 {
 		e.Owner.User = u.Username
 	}
@@ -179,6 +190,7 @@ type source struct {
 	size int64
 	sum  hash.Hash // of the bytes before read
 	read int64
+	pack *blob.Pack // It is set if the content is a pack, whose digest is not sum.
 }
 
 // section returns a reader from offset on. It adds bytes to sum the first time they are read.
@@ -268,7 +280,9 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		}
 		wait = min(2*wait, s.c.timeouts.most)
 	}
-	d = blob.Digest(src.sum.Sum(nil))
+	if d = blob.Digest(src.sum.Sum(nil)); src.pack != nil {
+		d = src.pack.Digest
+	}
 	s.done += src.size
 	return d, s.commit(ctx, at, d, src.size)
 }
@@ -340,9 +354,10 @@ func (c *counted) Read(p []byte) (int, error) {
 
 // haveFile is the overlord's reply about a file.
 type haveFile struct {
-	Have int64 `json:"have"`
-	All  bool  `json:"all"`
-	Some bool  `json:"some"`
+	Have  int64 `json:"have"`
+	All   bool  `json:"all"`
+	Some  bool  `json:"some"`
+	Packs bool  `json:"packs"`
 }
 
 // maxAnswer limits that reply, in bytes.

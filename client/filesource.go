@@ -33,6 +33,9 @@ func (s *sender) unreadable(path string, err error) error {
 // files sends the files of the manifest, and removes the unreadable ones from it.
 func (s *sender) files(ctx context.Context) error {
 	for i, path := range s.paths {
+		if s.opt.FileProgress != nil {
+			s.opt.FileProgress(i, len(s.paths))
+		}
 		e := &s.m.Entries[i]
 		if e.Type != blob.File {
 			continue
@@ -41,6 +44,9 @@ func (s *sender) files(ctx context.Context) error {
 		for try := 0; try < maxReads && errors.Is(err, blob.ErrChanged); try++ {
 			s.done = done
 			err = s.file(ctx, path, e)
+		}
+		if err == nil && s.packer.Full() {
+			err = s.sendPack(ctx)
 		}
 		if err == nil {
 			continue
@@ -52,6 +58,12 @@ func (s *sender) files(ctx context.Context) error {
 		s.done, s.all = done, s.all-e.Size
 	}
 	s.m.Entries = slices.DeleteFunc(s.m.Entries, func(e blob.Entry) bool { return e.Type == blob.File && e.Digest == nil })
+	if err := s.sendPack(ctx); err != nil {
+		return fmt.Errorf("send %s: %w", s.paths[0], err)
+	}
+	if s.opt.FileProgress != nil {
+		s.opt.FileProgress(len(s.paths), len(s.paths))
+	}
 	return nil
 }
 
@@ -77,6 +89,9 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	e.Size, e.Mtime = content.Size(), info.ModTime().UnixNano()
 	if content.Buffered { // machines treat a file with the same size and time as unchanged
 		e.Mtime = time.Now().UnixNano()
+	}
+	if e.Size <= blob.MaxPacked && len(s.paths) > blob.MinPack {
+		return s.packFile(ctx, content, e)
 	}
 	d, err := s.content(ctx, &source{at: content, size: e.Size})
 	if d != (blob.Digest{}) { // also after an error: the overlord refuses bytes that changed after they were hashed

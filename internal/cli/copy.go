@@ -66,7 +66,7 @@ func (a *App) copyCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		c := &copying{from: words[0], have: make(map[string]int64)}
+		c := &copying{from: words[0], have: make(map[string]copy.Progress)}
 		c.ordering = a.newOrdering(cmd.CommandPath(), &how, order.Request{Method: copy.MethodPut, Arguments: c.arguments})
 		if err := cmp.Or(c.setDestination(words[1]), own.set(cmd, c)); err != nil {
 			return err
@@ -112,8 +112,8 @@ type copying struct {
 	sent   *client.Sent
 	unread int // local files left out after an error
 	began  time.Time
-	count  int              // machines
-	have   map[string]int64 // bytes, by machine
+	count  int                      // machines
+	have   map[string]copy.Progress // by machine
 }
 
 // setDestination parses TARGET:PATH.
@@ -166,11 +166,11 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	c.began = time.Now()
 	speed := newMeter()
 	v.Bar.More = func() string {
-		var have int64
-		for _, n := range c.have {
-			have += n
+		var all copy.Progress
+		for _, p := range c.have {
+			all.Have, all.Files = all.Have+p.Have, all.Files+p.Files
 		}
-		return ", " + speed.line(have, c.sent.Bytes*int64(c.count))
+		return ", " + describeFiles(all.Files, c.sent.Files*c.count, c.sent.Files) + speed.line(all.Have, c.sent.Bytes*int64(c.count))
 	}
 	return c.send(ctx)
 }
@@ -180,10 +180,19 @@ func (c *copying) progress(o *client.Output) error {
 	for line := range bytes.Lines(o.Data) {
 		var p copy.Progress
 		if json.Unmarshal(line, &p) == nil && p.Have >= 0 && p.Have <= c.sent.Bytes { // a line may be cut
-			c.have[o.Machine] = p.Have
+			p.Files = min(max(p.Files, 0), c.sent.Files)
+			c.have[o.Machine] = p
 		}
 	}
 	return nil
+}
+
+// describeFiles begins a line of progress for a tree with some entries. Released agents count no files.
+func describeFiles(done, all, entries int) string {
+	if done == 0 || entries < 2 {
+		return ""
+	}
+	return phrase.Number(done) + " of " + phrase.Count(all, "file") + ", "
 }
 
 // meter measures the rate of a transfer and estimates the time left.

@@ -82,8 +82,9 @@ func (a *App) fetchCmd() *cobra.Command {
 		f.v, o.view.taker, o.view.answered = o.view, f.Take, f.Answered
 		defer f.Close()
 		meter := newMeter()
-		o.view.Bar.More = func() string { return ", " + meter.rate(f.bytes) }
+		o.view.Bar.More = func() string { return ", " + phrase.Count(f.files, "file") + ", " + meter.rate(f.bytes) }
 		err = o.follow(ctx, o.send)
+		f.Close() // The last files may still fail.
 		return f.verdict(explainOldAgents(err))
 	})
 	flags.register(cmd, "give up on a machine after `DURATION` (default: no limit)")
@@ -100,6 +101,8 @@ type Fetching struct {
 	As       string // below the directory of each machine
 	Machines map[string]*receiver
 	bytes    int64 // received so far
+	files    int
+	waiting  int // So many descriptors are open for files that wait for their sync.
 }
 
 // NewFetching returns a fetch that stores files under the path that they have on the machine.
@@ -157,7 +160,15 @@ func (f *Fetching) Take(o *client.Output) error {
 	if o.Dropped > 0 {
 		r.fail(fmt.Errorf("%d bytes were lost on the way", o.Dropped))
 	}
+	files, waiting := r.files, r.countWaiting()
 	r.take(o.Data)
+	f.files += r.files - files
+	if f.waiting += r.countWaiting() - waiting; f.waiting >= maxAllReady {
+		for _, r := range f.Machines {
+			r.commitReady()
+		}
+		f.waiting = 0
+	}
 	return nil
 }
 

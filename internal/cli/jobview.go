@@ -124,10 +124,14 @@ func (v *JobView) Tell(format string, args ...any) {
 // ShowStep shows a step of an order's preparation on the progress line.
 func (v *JobView) ShowStep(text string) { v.Bar.ShowText(text) }
 
-// BeginUpload returns the function that shows an upload and its speed on the progress line.
-func (v *JobView) BeginUpload() func(sent, all int64) {
+// BeginUpload sets the options that show an upload and its speed on the progress line.
+func (v *JobView) BeginUpload(opt *client.SendOptions) {
 	meter := newMeter()
-	return func(sent, all int64) { v.Bar.ShowText("sending to the overlord: " + meter.line(sent, all)) }
+	var done, files int
+	opt.FileProgress = func(n, all int) { done, files = n, all }
+	opt.Progress = func(sent, all int64) {
+		v.Bar.ShowText("sending to the overlord: " + describeFiles(done, files, files) + meter.line(sent, all))
+	}
 }
 
 func (v *JobView) event(job *client.Job, e client.Event) error {

@@ -37,14 +37,19 @@ type receiver struct {
 	unwritten      int // files and directories that could not be written here
 	firstUnwritten error
 
-	head  []byte // a partial frame header or digest
-	frame *copy.Frame
-	file  *os.File // the file of frame; if nil, the frame's bytes are dropped
-	part  string
-	noted bool  // the next fetch can resume the part
-	left  int64 // bytes of the frame still to come
-	at    int64
-	sum   hash.Hash
+	head   []byte // a partial frame header or digest
+	frame  *copy.Frame
+	file   *os.File // the file of frame; if nil, the frame's bytes are dropped
+	part   string   // This is the name of file, in folder.
+	folder *os.Root
+	noted  bool  // the next fetch can resume the part
+	left   int64 // bytes of the frame still to come
+	at     int64
+	sum    hash.Hash
+
+	folders map[string]*os.Root // They stay open until commitReady.
+	ready   []readyFile
+	files   int // It counts the files that have arrived.
 }
 
 func newReceiver(dir, machine, asked string) *receiver {
@@ -77,10 +82,14 @@ func (r *receiver) skip(name string, err error) {
 	if err == nil {
 		return
 	}
+	r.countUnwritten(name, err)
+	r.discard()
+}
+
+func (r *receiver) countUnwritten(name string, err error) {
 	if r.unwritten++; r.unwritten == 1 {
 		r.firstUnwritten = fmt.Errorf("write %s: %w", r.name(name), err)
 	}
-	r.discard()
 }
 
 // discard removes the partial file that is being written, if any.
@@ -88,7 +97,7 @@ func (r *receiver) discard() {
 	if r.file != nil {
 		r.file.Close()
 		r.file = nil
-		_ = r.root.Remove(r.part) // the next fetch replaces a leftover part
+		_ = r.folder.Remove(r.part) // the next fetch replaces a leftover part
 	}
 }
 
@@ -100,6 +109,7 @@ func (r *receiver) close() {
 		r.file.Close()
 		r.file = nil
 	}
+	r.commitReady()
 	if r.root != nil {
 		r.root.Close()
 		r.root = nil
@@ -239,25 +249,29 @@ func partOf(name string) string {
 }
 
 // open opens the partial file and prepares to write it from offset r.at.
-func (r *receiver) open(name string) error {
-	if up := path.Dir(name); up != "." {
-		if err := r.root.MkdirAll(up, 0o755); err != nil {
-			return err
-		}
+func (r *receiver) open(name string) (err error) {
+	if len(r.ready) >= maxReady || len(r.folders) >= maxReady || r.frame.Size >= minResume {
+		r.commitReady() // A note for resuming says that all earlier files are in place.
 	}
-	r.part, r.noted = partOf(name), false
+	if r.folder, err = r.openFolder(path.Dir(name)); err != nil {
+		return err
+	}
+	r.part, r.noted = path.Base(partOf(name)), false
 	flag := os.O_RDWR | os.O_CREATE
 	if r.at == 0 {
-		if err := r.root.Remove(r.part); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := r.folder.Remove(r.part); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		flag |= os.O_EXCL
 	}
-	f, err := r.root.OpenFile(r.part, flag, 0o600)
+	f, err := r.folder.OpenFile(r.part, flag, 0o600)
 	if err != nil {
 		return err
 	}
 	r.file = f
+	if r.at == 0 {
+		return r.note()
+	}
 	if n, err := io.Copy(r.sum, io.LimitReader(f, r.at)); err != nil || n != r.at {
 		return fmt.Errorf("it goes on at %d of %s, of which %d bytes are here: %v", r.at, r.frame.Path, n, err)
 	}
@@ -282,7 +296,7 @@ func (r *receiver) write(b []byte) error {
 	return nil
 }
 
-// finish renames the file into place if its digest matches.
+// finish lets the file wait for commitReady if its digest matches.
 func (r *receiver) finish(d blob.Digest) error {
 	if r.file == nil || d == (blob.Digest{}) { // the machine resends a withdrawn file, or names it in its result
 		r.discard()
@@ -292,20 +306,7 @@ func (r *receiver) finish(d blob.Digest) error {
 		r.discard()
 		return fmt.Errorf("%s arrived with other bytes", r.frame.Path)
 	}
-	r.skip(r.frame.Path, r.commit())
-	return nil
-}
-
-func (r *receiver) commit() error {
-	t := time.Unix(0, r.frame.Mtime)
-	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), r.file.Sync(), r.root.Chtimes(r.part, t, t)); err != nil {
-		return err
-	}
-	if err := r.root.Rename(r.part, r.name(r.frame.Path)); err != nil {
-		return err
-	}
-	r.file.Close()
-	r.file = nil
+	r.skip(r.frame.Path, r.addReady())
 	return nil
 }
 

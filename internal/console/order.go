@@ -39,7 +39,7 @@ func (*notes) Confirm(context.Context, client.Guarded) (int, error) {
 
 func (*notes) ShowStep(string) {}
 
-func (*notes) BeginUpload() func(sent, all int64) { return func(int64, int64) {} }
+func (*notes) BeginUpload(*client.SendOptions) {}
 
 // draft is an order's form, and what the order would do now.
 type draft struct {

@@ -31,8 +31,8 @@ type face struct {
 func (f *face) Tell(format string, args ...any) {
 	f.told = append(f.told, fmt.Sprintf(format, args...))
 }
-func (f *face) ShowStep(string)               {}
-func (f *face) BeginUpload() func(_, _ int64) { return nil }
+func (f *face) ShowStep(string)                 {}
+func (f *face) BeginUpload(*client.SendOptions) {}
 
 func (f *face) Confirm(_ context.Context, g client.Guarded) (int, error) {
 	f.asked = append(f.asked, g.Method+" on "+strings.Join(g.Names, ","))

@@ -20,8 +20,8 @@ type Face interface {
 	Confirm(ctx context.Context, g client.Guarded) (int, error)
 	// ShowStep names the step of a long preparation that begins now.
 	ShowStep(text string)
-	// BeginUpload returns the function that shows how many bytes of an upload have been sent.
-	BeginUpload() func(sent, all int64)
+	// BeginUpload sets the options that show the progress of an upload.
+	BeginUpload(opt *client.SendOptions)
 }
 
 // Sender gives orders to one overlord.
@@ -102,7 +102,8 @@ func (s *Sender) confirmer(dryRun bool) func(context.Context, client.Guarded) (i
 
 // Upload sends a file or directory to the overlord, and shows the progress.
 func (s *Sender) Upload(ctx context.Context, path string, opt client.SendOptions) (*client.Sent, error) {
-	opt.Reconnect, opt.Progress = s.Reconnect, s.Face.BeginUpload()
+	opt.Reconnect = s.Reconnect
+	s.Face.BeginUpload(&opt)
 	return s.Conn.Send(ctx, path, opt)
 }
 

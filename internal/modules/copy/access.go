@@ -42,6 +42,11 @@ func (a access) fileMode() fs.FileMode {
 	return mode
 }
 
+// draftAs returns the metadata for the draft of an entry.
+func (a access) draftAs(e *blob.Entry) place.As {
+	return place.As{Mode: new(a.fileMode()), UID: &a.uid, GID: &a.gid, ModTime: new(time.Unix(0, e.Mtime))}
+}
+
 func (a access) sameOwner(b access) bool { return a.uid == b.uid && a.gid == b.gid }
 
 // apply sets the owner, mode and mtime of an open file or directory. It skips chown and chmod if old
@@ -86,7 +91,12 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 		a = accessOf(old)
 	}
 	if e.Owner != nil {
-		a.uid, a.gid = ids(e.Owner)
+		known, ok := p.owners[*e.Owner]
+		if !ok { // Each lookup reads the machine's lists of users and groups.
+			known.uid, known.gid = ids(e.Owner)
+			p.owners[*e.Owner] = known
+		}
+		a.uid, a.gid = known.uid, known.gid
 	}
 	if p.in.Owner != "" {
 		a.uid = p.ordered.uid

@@ -2,7 +2,8 @@
 //
 // put writes the files that a manifest lists (package blob). It fetches the manifest and each changed file
 // by digest from the overlord that delivered the call. A file is written beside its destination until it
-// is complete. An interrupted transfer is kept as .dominion-copy-….part and resumed later.
+// is complete. An interrupted transfer is kept as .dominion-copy-….part and resumed later. The small files of a
+// tree are fetched and synced in batches.
 //
 // get sends files as live output: see Frame.
 package copy
@@ -59,5 +60,6 @@ type PutOut struct {
 
 // Progress is one line of live output of put.
 type Progress struct {
-	Have int64 `json:"have"` // bytes of the manifest's files that are in place or already received
+	Have  int64 `json:"have"`            // bytes of the manifest's files that are in place or already received
+	Files int   `json:"files,omitempty"` // It counts the manifest's entries that are done.
 }

@@ -20,6 +20,7 @@ import (
 
 	"dominion/blob"
 	"dominion/call"
+	"dominion/internal/fileop"
 	"dominion/internal/modules/place"
 )
 
@@ -80,14 +81,21 @@ func (p *putter) replace(at *place.Place, c change) error {
 	if err := p.compare(at, &c); err != nil {
 		return err
 	}
+	if p.batch != nil && c.entry.Size <= blob.MaxPacked {
+		return p.addToBatch(at, c)
+	}
 	if !p.in.DryRun {
 		if err := p.write(at, c.entry, c.to); err != nil {
 			return err
 		}
 	}
+	p.recordWritten(c)
+	return nil
+}
+
+func (p *putter) recordWritten(c change) {
 	p.record(c)
 	p.out.Bytes += c.entry.Size
-	return nil
 }
 
 // same reports whether a file already has the wanted content. Unless the order asks for a checksum, an
@@ -180,7 +188,7 @@ func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
 	if err := d.File.Truncate(e.Size); err != nil {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
-	return d.Commit(place.As{Mode: new(to.fileMode()), UID: &to.uid, GID: &to.gid, ModTime: new(time.Unix(0, e.Mtime))})
+	return d.Commit(to.draftAs(e))
 }
 
 // Limits of the wait for another copy that is writing the same file. A copy that the overlord has
@@ -275,23 +283,27 @@ func (w *writer) resume(e *blob.Entry) error {
 
 // Write implements io.Writer.
 func (w *writer) Write(b []byte) (int, error) {
-	var err error
-	if w.sparse {
-		err = blob.WriteSparse(w.file, b, w.have)
-	} else {
-		_, err = w.file.WriteAt(b, w.have)
-	}
+	err := writeAt(w.file, b, w.have, w.sparse)
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		err = e.Err // the caller adds the file's name
 	}
 	if err != nil {
 		return 0, err
 	}
+	fileop.WriteBehind(w.file, w.have, w.have+int64(len(b)))
 	w.sum.Write(b)
 	w.have += int64(len(b))
 	w.p.have = w.began + w.have
 	w.p.reportProgress(false)
 	return len(b), nil
+}
+
+func writeAt(f *os.File, b []byte, offset int64, sparse bool) error {
+	if sparse {
+		return blob.WriteSparse(f, b, offset)
+	}
+	_, err := f.WriteAt(b, offset)
+	return err
 }
 
 // link creates a symbolic link. It replaces an existing link or regular file.

@@ -1,6 +1,7 @@
 package copy
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -101,8 +102,8 @@ func ParseResume(text string) (r Resume, err error) {
 
 type getter struct {
 	ctx    context.Context //nolint:containedctx // of the one call that it is for
-	to     io.Writer
-	resume *Resume // nil: start from the beginning
+	to     *bufio.Writer   // Small files share the frames of the live output.
+	resume *Resume         // nil: start from the beginning
 	out    GetOut
 	failed failures
 	buf    []byte
@@ -112,7 +113,7 @@ func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 	if env.Stdout == nil {
 		return GetOut{}, call.Errorf(call.Invalid, "files are sent as live output, and nobody is reading it; use dominion fetch")
 	}
-	g := &getter{ctx: ctx, to: env.Stdout, buf: make([]byte, 64<<10)}
+	g := &getter{ctx: ctx, to: bufio.NewWriterSize(env.Stdout, 32<<10), buf: make([]byte, 64<<10)}
 	if text, ok := in.Resume[env.Machine]; ok {
 		r, err := ParseResume(text)
 		if err != nil {
@@ -138,7 +139,7 @@ func get(ctx context.Context, env *module.Env, in GetIn) (GetOut, error) {
 	if err != nil && endsCall(ctx, err) {
 		return g.out, err
 	}
-	return g.out, cmp.Or(g.frame(Frame{Path: ".", End: true}), err, g.failed.err())
+	return g.out, cmp.Or(g.frame(Frame{Path: ".", End: true}), g.to.Flush(), err, g.failed.err())
 }
 
 func (g *getter) tree(at *place.Place, info fs.FileInfo) error {

@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"slices"
 	"time"
 
 	"dominion/blob"
@@ -28,15 +29,18 @@ type putter struct {
 	out   PutOut
 	stack []*level
 	buf   []byte
+	batch *batch // It is nil if each file is written when the walk meets it.
 
 	top      string // in.Path, with links resolved
 	ordered  access // in.Mode, in.Owner and in.Group as numbers, where they are given
 	failed   failures
 	listed   int   // bytes of out.Changes
 	compared int64 // bytes that were pulled for diffs
+	owners   map[blob.Owner]access
 
-	have int64 // bytes of the finished files and of the current one
-	told time.Time
+	have   int64 // bytes of the finished files and of the current one
+	walked int   // It counts the entries that the walk has passed.
+	told   time.Time
 }
 
 // level is a directory that the walk is in.
@@ -49,7 +53,7 @@ type level struct {
 }
 
 func put(ctx context.Context, env *module.Env, in PutIn) (PutOut, error) {
-	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10)}
+	p := &putter{ctx: ctx, env: env, in: in, buf: make([]byte, 128<<10), owners: make(map[blob.Owner]access)}
 	err := p.put()
 	p.out.Failed = p.failed.named
 	return p.out, err
@@ -72,8 +76,12 @@ func (p *putter) put() error {
 	}
 	defer at.Close()
 	p.top = at.Path()
-	defer p.leave(0, false) // after an error, only close the directories
+	if len(m.Entries) > blob.MinPack && !p.reports() { // A report lists the changes in the manifest's order.
+		p.batch = newBatch(m)
+	}
+	defer p.closeAll()
 	for i := range m.Entries {
+		p.walked = i
 		if err := p.ctx.Err(); err != nil {
 			return context.Cause(p.ctx)
 		}
@@ -85,7 +93,11 @@ func (p *putter) put() error {
 			p.skip(&m.Entries[i])
 		}
 	}
-	p.leave(0, true)
+	if err := p.writeBatch(); err != nil {
+		return err
+	}
+	p.leave(0)
+	p.walked = len(m.Entries)
 	p.reportProgress(true)
 	return p.failed.err()
 }
@@ -108,7 +120,12 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 		for n > 0 && p.stack[n-1].entry.Path != up {
 			n--
 		}
-		p.leave(n, true)
+		p.leave(n)
+		if p.batch != nil && len(p.batch.left) >= maxBatchDirs {
+			if err := p.writeBatch(); err != nil {
+				return err
+			}
+		}
 		dir := p.stack[n-1] // the manifest was validated, so the parent is on the stack
 		if dir.failed {
 			p.skip(e)
@@ -150,22 +167,39 @@ func (p *putter) missing(e *blob.Entry) error {
 	return nil
 }
 
-// leave closes the directories from stack[n] on. If set is true, it first sets their owner, mode and
-// mtime.
-func (p *putter) leave(n int, set bool) {
-	for len(p.stack) > n {
-		l := p.stack[len(p.stack)-1]
-		p.stack = p.stack[:len(p.stack)-1]
-		if l.root == nil {
-			continue
+// leave finishes the directories from stack[n] on, as soon as no file waits.
+func (p *putter) leave(n int) {
+	for _, l := range slices.Backward(p.stack[n:]) {
+		if p.batch != nil && len(p.batch.files) > 0 {
+			p.batch.left = append(p.batch.left, l)
+		} else {
+			p.closeLevel(l, true)
 		}
-		if set && l.set != nil {
-			if err := p.setDirMetadata(l); err != nil {
-				p.failed.add(err)
-			}
-		}
-		l.root.Close()
 	}
+	p.stack = p.stack[:n]
+}
+
+// closeAll closes the directories that an error has left open.
+func (p *putter) closeAll() {
+	if p.batch != nil {
+		p.stack = append(p.stack, p.batch.left...)
+	}
+	for _, l := range p.stack {
+		p.closeLevel(l, false)
+	}
+}
+
+// closeLevel closes a directory. If set is true, it first sets its owner, mode and mtime.
+func (p *putter) closeLevel(l *level, set bool) {
+	if l.root == nil {
+		return
+	}
+	if set && l.set != nil {
+		if err := p.setDirMetadata(l); err != nil {
+			p.failed.add(err)
+		}
+	}
+	l.root.Close()
 }
 
 // dir enters a directory, after creating it if necessary.
@@ -261,6 +295,12 @@ const (
 
 // pull fetches a blob from an offset on. It retries if the connection breaks.
 func (p *putter) pull(d blob.Digest, size, have int64, to io.Writer) error {
+	if content, ok := p.packedBytes(d, size); ok {
+		if _, err := to.Write(content[have:]); err != nil {
+			return &writeError{err}
+		}
+		return nil
+	}
 	wait, last := firstWait, time.Now()
 	for have < size {
 		n, err := p.requestBlob(d, have, size-have, to)
@@ -332,7 +372,11 @@ func (p *putter) reportProgress(now bool) {
 		return
 	}
 	p.told = time.Now()
-	if b, err := json.Marshal(Progress{Have: p.have}); err == nil {
+	done := Progress{Have: p.have, Files: p.walked}
+	if b := p.batch; b != nil {
+		done.Have, done.Files = max(done.Have-b.bytes, 0), max(done.Files-len(b.files), 0)
+	}
+	if b, err := json.Marshal(done); err == nil {
 		_, _ = p.env.Stdout.Write(append(b, '\n')) // the reader may be gone
 	}
 }

@@ -85,6 +85,8 @@ type haveFile struct {
 	Have int64 `json:"have"`           // bytes
 	All  bool  `json:"all,omitempty"`  // the file is complete
 	Some bool  `json:"some,omitempty"` // a file of the requested size exists
+	// Packs tells a client that asks for a blob that this overlord takes packs.
+	Packs bool `json:"packs,omitempty"`
 }
 
 func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -93,7 +95,7 @@ func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	n, ok := sv.Blobs.Has(d)
-	return haveFile{Have: n, All: ok}, nil
+	return haveFile{Have: n, All: ok, Packs: true}, nil
 }
 
 func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {

@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"dominion/blob"
 	"dominion/call"
@@ -30,8 +33,16 @@ type Copy struct {
 	loading sync.Mutex // held while the manifest is read
 	mu      sync.Mutex // guards the fields below
 	over    bool       // the last job has called End
-	sizes   map[blob.Digest]int64
+	files   map[blob.Digest]listedFile
 	unpin   []func()
+
+	unpacked atomic.Bool // A released client or parent has the files only one by one.
+}
+
+// listedFile is a file of a manifest, or one of its packs.
+type listedFile struct {
+	size, offset int64
+	pack         *blob.Pack // It holds these bytes at the offset. It is nil for a file in no pack.
 }
 
 // Begin pins the files that a job's machines will read, until Copy.End. It returns nil if there are none.
@@ -86,20 +97,59 @@ func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Dig
 		return nil, 0, call.Errorf(call.Invalid, "%v", err)
 	}
 	for _, c := range sv.Readable(id, peer) {
-		size, ok, err := c.sizeOf(ctx, d, text)
+		listed, ok, err := c.findFile(ctx, d, text)
 		if err != nil {
 			return nil, 0, err
 		}
 		if !ok {
 			continue
 		}
-		f, err := sv.fetch(ctx, d, size, text)
-		if err != nil {
-			return nil, 0, err
-		}
-		return f, size, nil
+		f, err := c.openFile(ctx, d, listed, text)
+		return f, listed.size, err
 	}
 	return nil, 0, denied
+}
+
+// openFile opens a listed file. A sub-overlord fetches the whole pack for one file, or the files would pass its link a
+// second time when another machine asks for the pack.
+func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, job string) (io.ReadSeekCloser, error) {
+	if _, here := c.b.Blobs.Has(d); listed.pack != nil && !here {
+		pack, err := c.openPack(ctx, listed.pack, job)
+		if err == nil {
+			return packedFile{io.NewSectionReader(pack, listed.offset, listed.size), pack}, nil
+		}
+		if d == listed.pack.Digest {
+			return nil, err
+		}
+	}
+	f, err := c.b.fetch(ctx, d, listed.size, job)
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+type packedFile struct {
+	io.ReadSeeker
+	io.Closer
+}
+
+// openPack waits until a pack is here and verified.
+func (c *Copy) openPack(ctx context.Context, pack *blob.Pack, job string) (*blob.Reader, error) {
+	if _, here := c.b.Blobs.Has(pack.Digest); !here && c.unpacked.Load() {
+		return nil, call.Errorf(call.NotFound, "the files of this order are not packed")
+	}
+	r, err := c.b.fetch(ctx, pack.Digest, pack.Size, job)
+	if err == nil {
+		if err = r.Whole(ctx); err == nil {
+			return r, nil
+		}
+		r.Close()
+	}
+	if blob.Lasting(err) {
+		c.unpacked.Store(true)
+	}
+	return nil, err
 }
 
 // fetch opens a file that an order names. A sub-overlord downloads it from its parent if necessary.
@@ -120,28 +170,28 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 	})
 }
 
-// sizeOf returns the size of a file, and whether the order names it.
-func (c *Copy) sizeOf(ctx context.Context, d blob.Digest, job string) (int64, bool, error) {
+// findFile returns where a file is, and whether the order names it.
+func (c *Copy) findFile(ctx context.Context, d blob.Digest, job string) (listedFile, bool, error) {
 	if d == c.manifest {
-		return c.size, true, nil
+		return listedFile{size: c.size}, true, nil
 	}
 	c.loading.Lock()
 	defer c.loading.Unlock()
 	c.mu.Lock()
-	sizes := c.sizes
+	files := c.files
 	c.mu.Unlock()
-	if sizes == nil {
+	if files == nil {
 		var err error
-		if sizes, err = c.load(ctx, job); err != nil {
-			return 0, false, err
+		if files, err = c.load(ctx, job); err != nil {
+			return listedFile{}, false, err
 		}
 	}
-	size, ok := sizes[d]
-	return size, ok, nil
+	listed, ok := files[d]
+	return listed, ok, nil
 }
 
 // load reads the manifest. The caller holds c.loading.
-func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]int64, error) {
+func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]listedFile, error) {
 	r, err := c.b.fetch(ctx, c.manifest, c.size, job)
 	if err != nil {
 		return nil, err
@@ -158,24 +208,30 @@ func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]int64, err
 	if err != nil {
 		return nil, err
 	}
-	sizes := make(map[blob.Digest]int64)
-	var list []blob.Digest
-	for _, e := range m.Entries {
-		if e.Digest == nil {
-			continue
-		}
-		if _, twice := sizes[*e.Digest]; !twice {
-			list = append(list, *e.Digest)
-		}
-		sizes[*e.Digest] = e.Size
-	}
+	files := listFiles(m)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.over { // End ran during the read, and nothing would release new pins
-		return sizes, nil
+		return files, nil
 	}
-	c.sizes, c.unpin = sizes, append(c.unpin, c.b.Blobs.Pin(list))
-	return sizes, nil
+	c.files, c.unpin = files, append(c.unpin, c.b.Blobs.Pin(slices.Collect(maps.Keys(files))))
+	return files, nil
+}
+
+func listFiles(m *blob.Manifest) map[blob.Digest]listedFile {
+	files := make(map[blob.Digest]listedFile, len(m.Entries))
+	for _, e := range m.Entries {
+		if e.Digest != nil {
+			files[*e.Digest] = listedFile{size: e.Size}
+		}
+	}
+	for _, pack := range m.Packs() {
+		files[pack.Digest] = listedFile{size: pack.Size, pack: pack}
+		for _, f := range pack.Files {
+			files[f.Digest] = listedFile{size: f.Size, offset: f.Offset, pack: pack}
+		}
+	}
+	return files
 }
 
 // blobOf returns the file that an order's arguments name: a manifest, or a large script.

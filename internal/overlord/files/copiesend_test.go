@@ -44,8 +44,8 @@ func TestCopiesPinNothingAfterTheirEnd(t *testing.T) {
 	c := &Copy{b: b, manifest: manifest, size: int64(len(text)), unpin: []func(){store.Pin([]blob.Digest{manifest})}, refs: 1}
 	b.copies[manifest] = c
 	c.End()
-	if size, ok, err := c.sizeOf(t.Context(), d, ""); err != nil || !ok || size != 600 {
-		t.Fatalf("%d, %v, %v", size, ok, err)
+	if listed, ok, err := c.findFile(t.Context(), d, ""); err != nil || !ok || listed.size != 600 {
+		t.Fatalf("%d, %v, %v", listed.size, ok, err)
 	}
 	if _, err := put(bytes.Repeat([]byte("y"), 900)); err != nil {
 		t.Errorf("what no job names any more takes up the room: %v", err)

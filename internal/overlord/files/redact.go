@@ -33,7 +33,7 @@ func (sv *Service) DropFilesOf(ctx context.Context, closed time.Time) int {
 	for _, c := range open {
 		// Reading a manifest pins its files. A script is no manifest, and is pinned already.
 		if _, here := sv.Blobs.Has(c.manifest); here {
-			_, _, _ = c.sizeOf(ctx, blob.Digest{}, "")
+			_, _, _ = c.findFile(ctx, blob.Digest{}, "")
 		}
 	}
 	if ctx.Err() != nil || sv.Life.Err() != nil { // Jobs give up their pins when the overlord stops.

@@ -1,0 +1,82 @@
+package cli
+
+import (
+	"errors"
+	"os"
+	"path"
+	"time"
+
+	"dominion/internal/fileop"
+	"dominion/internal/linux"
+)
+
+const (
+	maxReady    = 256  // So many files of one machine are synced together.
+	maxAllReady = 1024 // So many files and folders of all machines may be open for that.
+)
+
+// readyFile is a complete file that still has its temporary name.
+type readyFile struct {
+	file       *os.File
+	folder     *os.Root
+	part, path string
+}
+
+// openFolder creates and opens a folder below the machine's directory.
+func (r *receiver) openFolder(name string) (*os.Root, error) {
+	if folder := r.folders[name]; folder != nil {
+		return folder, nil
+	}
+	if err := r.root.MkdirAll(name, 0o755); err != nil {
+		return nil, err
+	}
+	folder, err := r.root.OpenRoot(name)
+	if err != nil {
+		return nil, err
+	}
+	if r.folders == nil {
+		r.folders = make(map[string]*os.Root)
+	}
+	r.folders[name] = folder
+	return folder, nil
+}
+
+// addReady sets the mode and time of the current file, and lets it wait for commitReady.
+func (r *receiver) addReady() error {
+	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), linux.SetTimes(r.file, time.Unix(0, r.frame.Mtime))); err != nil {
+		return err
+	}
+	r.ready, r.file = append(r.ready, readyFile{r.file, r.folder, r.part, r.frame.Path}), nil
+	if r.files++; r.frame.Size >= minResume {
+		r.commitReady()
+	}
+	return nil
+}
+
+// commitReady syncs the complete files and gives them their names. It closes the folders, except that of a file that is
+// still being written.
+func (r *receiver) commitReady() {
+	files := make([]*os.File, len(r.ready))
+	for i, f := range r.ready {
+		files[i] = f.file
+	}
+	for i, err := range fileop.SyncAll(files) {
+		f := r.ready[i]
+		if err == nil {
+			err = f.folder.Rename(f.part, path.Base(r.name(f.path)))
+		}
+		if f.file.Close(); err != nil {
+			r.countUnwritten(f.path, err)
+			_ = f.folder.Remove(f.part) // The next fetch replaces a leftover part.
+		}
+	}
+	r.ready = nil
+	for name, folder := range r.folders {
+		if r.file == nil || folder != r.folder {
+			folder.Close()
+			delete(r.folders, name)
+		}
+	}
+}
+
+func (r *receiver) countWaiting() int { return len(r.ready) + max(len(r.folders)-1, 0) }

@@ -1,0 +1,169 @@
+package copy
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"dominion/blob"
+	"dominion/internal/modules/place"
+)
+
+const (
+	maxBatchFiles = 512     // Each file of a batch is open while it is written.
+	maxBatchBytes = 8 << 20 // The files of a batch are in memory.
+	maxBatchDirs  = 256     // The directories of a batch stay open.
+	requestCost   = 4 << 10 // One more request costs about as much as this many more bytes.
+)
+
+// batch collects the small files that must be written, so that they are fetched and synced together.
+type batch struct {
+	packs  []*blob.Pack
+	packOf map[blob.Digest]int // The value is the position in packs.
+
+	current int // The waiting files are in this pack, unless they repeat the file of an earlier one or are in none.
+	files   []waitingFile
+	bytes   int64
+	left    []*level // The walk has left these directories. They get their times after the waiting files.
+
+	pulled  *blob.Pack             // This pack was asked for last.
+	content map[blob.Digest][]byte // It holds the verified files of pulled.
+}
+
+type waitingFile struct {
+	at *place.Place
+	change
+}
+
+func newBatch(m *blob.Manifest) *batch {
+	b := &batch{packs: m.Packs(), packOf: make(map[blob.Digest]int)}
+	for i, pack := range b.packs {
+		for _, f := range pack.Files {
+			b.packOf[f.Digest] = i
+		}
+	}
+	return b
+}
+
+// addToBatch lets a file wait for the others of its pack.
+func (p *putter) addToBatch(at *place.Place, c change) error {
+	b := p.batch
+	pack := max(b.packOf[*c.entry.Digest], b.current)
+	if pack > b.current || len(b.files) >= maxBatchFiles || b.bytes >= maxBatchBytes {
+		if err := p.writeBatch(); err != nil {
+			return err
+		}
+	}
+	b.current, b.files, b.bytes = pack, append(b.files, waitingFile{at, c}), b.bytes+c.entry.Size
+	return nil
+}
+
+// writeBatch writes the waiting files. It returns only an error that ends the call.
+func (p *putter) writeBatch() error {
+	b := p.batch
+	if b == nil || len(b.files) == 0 {
+		return nil
+	}
+	p.pullPack()
+	written, err := p.commitTogether()
+	for i := 0; i < len(b.files) && err == nil; i++ {
+		f := b.files[i]
+		if !written[i] {
+			have := p.have
+			err = p.write(f.at, f.entry, f.to) // This way works on every file system, and explains its errors.
+			p.have = have
+		}
+		if err == nil {
+			p.recordWritten(f.change)
+		} else if !endsCall(p.ctx, err) {
+			p.failed.add(err)
+			err = nil
+		}
+	}
+	for _, l := range b.left {
+		p.closeLevel(l, err == nil)
+	}
+	b.files, b.bytes, b.left = b.files[:0], 0, nil
+	return err
+}
+
+// pullPack fetches the current pack, if that is cheaper than fetching the waiting files. It asks once and ignores
+// errors, because a released overlord has no packs, and single files have their own retries.
+func (p *putter) pullPack() {
+	b := p.batch
+	if len(b.packs) == 0 || b.pulled == b.packs[b.current] {
+		return
+	}
+	pack, cost := b.packs[b.current], int64(0)
+	for _, f := range b.files {
+		if i, packed := b.packOf[*f.entry.Digest]; packed && i == b.current {
+			cost += requestCost + f.entry.Size
+		}
+	}
+	if cost < pack.Size/2 {
+		return
+	}
+	b.pulled, b.content = pack, make(map[blob.Digest][]byte, len(pack.Files))
+	got := &limited{max: pack.Size}
+	got.buf.Grow(int(pack.Size))
+	n, _ := p.requestBlob(pack.Digest, 0, pack.Size, got)
+	for _, f := range pack.Files {
+		if end := f.Offset + f.Size; end <= n && sumOf(got.buf.Bytes()[f.Offset:end]) == f.Digest {
+			b.content[f.Digest] = got.buf.Bytes()[f.Offset:end]
+		}
+	}
+}
+
+// packedBytes returns the content of a file that came in the last pack.
+func (p *putter) packedBytes(d blob.Digest, size int64) ([]byte, bool) {
+	if p.batch == nil {
+		return nil, false
+	}
+	content, ok := p.batch.content[d]
+	return content, ok && int64(len(content)) == size
+}
+
+// commitTogether reports which of the waiting files it has put in place.
+func (p *putter) commitTogether() (written []bool, err error) {
+	var drafts place.Batch
+	defer drafts.Discard()
+	var added []int
+	singles := make(map[blob.Digest][]byte) // Many files may have the same content.
+	for i, f := range p.batch.files {
+		if p.ctx.Err() != nil {
+			return nil, context.Cause(p.ctx)
+		}
+		e := f.entry
+		content, ok := p.packedBytes(*e.Digest, e.Size)
+		if !ok {
+			if content, err = p.pullSmall(e, singles); err != nil {
+				return nil, err
+			}
+		}
+		write := func(draft *os.File) error { return writeAt(draft, content, 0, e.Sparse) }
+		if content != nil && drafts.Add(f.at, f.to.draftAs(e), write) == nil {
+			added = append(added, i)
+		}
+	}
+	written = make([]bool, len(p.batch.files))
+	for i, err := range drafts.Commit() {
+		written[added[i]] = err == nil
+	}
+	return written, nil
+}
+
+// pullSmall returns the content of one file, and adds it to known. It returns nil if the bytes are wrong.
+func (p *putter) pullSmall(e *blob.Entry, known map[blob.Digest][]byte) ([]byte, error) {
+	if content, ok := known[*e.Digest]; ok && int64(len(content)) == e.Size {
+		return content, nil
+	}
+	got := &limited{max: e.Size}
+	if err := p.pull(*e.Digest, e.Size, 0, got); err != nil {
+		return nil, &transferError{fmt.Errorf("write %s: %w", p.pathOf(e), err)}
+	}
+	if sumOf(got.buf.Bytes()) != *e.Digest {
+		return nil, nil
+	}
+	known[*e.Digest] = append([]byte{}, got.buf.Bytes()...)
+	return known[*e.Digest], nil
+}
