@@ -13,18 +13,9 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/wait"
 )
-
-func checkBudget(t *testing.T, what string, measured, bound float64, unit string) {
-	t.Helper()
-	word := "within"
-	if measured > bound {
-		word = "OVER"
-		t.Fail()
-	}
-	fmt.Printf("budget: %-64s %10.1f %-4s of %8.1f %-4s %s\n", what, measured, unit, bound, unit, word)
-}
 
 func medianOf(n int, measure func(i int) float64) float64 {
 	all := make([]float64, n)
@@ -65,10 +56,10 @@ func TestBudgetsConsole(t *testing.T) {
 		const timing = `performance.getEntriesByType("navigation")[0].domComplete`
 		took := medianOf(7, func(int) float64 { b.open(page); return evaluate[float64](b, timing) })
 		name := strings.Replace(page, job, "JOB", 1)
-		checkBudget(t, "console: load of "+name, took, 300, "ms")
+		budget.Check(t, "console: load of "+name, took, 300, "ms")
 		const size = `performance.getEntries().filter(e => e.name.includes("/static/") || e.entryType == "navigation")
 			.reduce((sum, e) => sum + e.decodedBodySize, 0)`
-		checkBudget(t, "console: size of "+name+", with styles and scripts", evaluate[float64](b, size)/1000, 300, "KB")
+		budget.Check(t, "console: size of "+name+", with styles and scripts", evaluate[float64](b, size)/1000, 300, "KB")
 		if dir := os.Getenv("DOMINION_SCREENSHOTS"); dir != "" {
 			file := dir + "/large" + strings.NewReplacer("/", "-", "*", "").Replace(name) + ".png"
 			b.saveScreenshot(file, chromedp.FullScreenshot(100))
@@ -77,7 +68,7 @@ func TestBudgetsConsole(t *testing.T) {
 	b.open("/machines?q=has(facts.os)")
 	b.awaitThat("all have facts", func() bool { return b.text("main .heading p") == "5,000 machines" })
 	for kind, format := range map[string]string{"name": "s%d00", "target": "@rack%d", "condition": "facts.memory_gb * 10 >= %d"} {
-		checkBudget(t, "console: search by "+kind+", from the key to the new rows", medianOf(5, func(i int) float64 {
+		budget.Check(t, "console: search by "+kind+", from the key to the new rows", medianOf(5, func(i int) float64 {
 			return evaluate[float64](b, fmt.Sprintf(`new Promise(done => {
 				const field = document.querySelector("[name=q]"), began = performance.now();
 				field.value = %q;
@@ -102,5 +93,5 @@ func TestBudgetsConsole(t *testing.T) {
 	}
 	b.await("main", "all 20 stages are over", "5,000 of 5,000")
 	longest := evaluate[float64](b, "Math.max(...slow, ...gaps)")
-	checkBudget(t, "console: longest frame while a job reaches all", longest, 100, "ms")
+	budget.Check(t, "console: longest frame while a job reaches all", longest, 100, "ms")
 }

@@ -21,6 +21,7 @@ import (
 
 	"dominion/client"
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/freeport"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/fleettest/wait"
@@ -52,7 +53,7 @@ func TestBudgetsCopy(t *testing.T) {
 	}
 	top, below := sentBy(t, tr.Top), sentBy(t, tr.Top.Below[0])
 	fmt.Printf("budget: copy of %d MiB to %d machines behind %d hops: %.1f s; sent by the top %d bytes, by the overlord below it %d\n", size>>20, machines, hops, took.Seconds(), top, below)
-	budget(t, fmt.Sprintf("%% of a file x hops that is sent for it, %d machines behind %d hops", machines, hops), float64(top+below)/float64(size*hops)*100, 105, "%")
+	budget.Check(t, fmt.Sprintf("%% of a file x hops that is sent for it, %d machines behind %d hops", machines, hops), float64(top+below)/float64(size*hops)*100, 105, "%")
 
 	// One machine, once more, of the lowest overlord: nothing is in between.
 	one := tr.Machines()[0].Name

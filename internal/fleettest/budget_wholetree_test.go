@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 )
 
@@ -31,6 +32,6 @@ func TestBudgetsWholeTree(t *testing.T) {
 		}
 		fmt.Printf("budget: %s for %d direct machines: %.1f ms; below 3 sub-overlords, one stopped: %.1f ms\n",
 			c.words, 3*each, us(median(direct))/1e3, us(median(delegated))/1e3)
-		budget(t, c.words+" --delegate, against direct machines", us(median(delegated))/us(median(direct)), 2, "×")
+		budget.Check(t, c.words+" --delegate, against direct machines", us(median(delegated))/us(median(direct)), 2, "×")
 	}
 }

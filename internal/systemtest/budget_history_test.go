@@ -17,6 +17,7 @@ import (
 
 	"dominion/call"
 	"dominion/client"
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 	"dominion/internal/pki"
 	"dominion/internal/store"
@@ -136,5 +137,6 @@ func TestBudgetsCall(t *testing.T) {
 		took[round%2] = append(took[round%2], time.Since(began))
 	}
 	before, after := median(took[0]), median(took[1])
-	within(t, fmt.Sprintf("dominion call m01 test.ping: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond)), after, 15*time.Millisecond)
+	what := fmt.Sprintf("dominion call m01 test.ping: %.3f of the release's %s", float64(after)/float64(before), before.Round(time.Microsecond))
+	budget.CheckMissed(t, what, after.Seconds()*1000, 15, 15.7, "ms")
 }

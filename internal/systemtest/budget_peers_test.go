@@ -8,61 +8,118 @@ import (
 	"testing"
 	"time"
 
+	"dominion/internal/fleettest/budget"
 	"dominion/internal/fleettest/program"
 )
 
-// TestBudgetsPeers prints the times of the same work by Dominion and by ssh, ClusterShell and rsync. One sshd stands
-// for all machines. Warm means that ssh has a connection open to each of them.
-func TestBudgetsPeers(t *testing.T) {
-	const machines = 50
-	needPrograms(t, "clush", "rsync")
+// peers does the same work by Dominion and by other tools. One sshd stands for all machines. With the configuration
+// file warm, ssh keeps a connection open to each of them.
+type peers struct {
+	t  *testing.T
+	sh *user
+}
+
+func startPeers(t *testing.T, machines int) peers {
+	t.Helper()
+	needPrograms(t, "clush", "rsync", "scp")
 	s := startSite(t, program.Today(t), machines)
-	sh := s.login("alice").shell()
+	p := peers{t, s.login("alice").shell()}
 	login := s.sshd() + " HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n"
 	s.write("cold", login)
-	s.write("warm", login+" ControlMaster auto\n ControlPath "+s.dir+"/%n.ssh\n ControlPersist 5m\n")
-	all := fmt.Sprintf("m[01-%d]", machines)
-	clush := "clush -S -b -f 64 -w '" + all + "' -o '-F %s' echo ok"
-	t.Cleanup(func() { sh.run("-c", `for c in *.ssh; do ssh -F warm -O exit "${c%.ssh}"; done`) })
-	sh.run("-c", fmt.Sprintf(clush, "warm")+` && head -c 100000000 /dev/urandom >large && mkdir small &&
-		head -c 600000 large | split -b 600 -a 3 - small/`).exits(0)
+	s.write("warm", login+" ControlMaster auto\n ControlPath "+s.dir+"/%n.ssh\n ControlPersist 10m\n")
+	t.Cleanup(func() { p.sh.run("-c", `for c in *.ssh; do ssh -F warm -O exit "${c%.ssh}"; done`) })
+	p.run("ssh -F warm m01 true")
+	return p
+}
 
-	// Each copy has new content, or the overlord would have it already.
-	const change = "rm -rf to; mkdir to; for f in large small/*; do echo >>$f; done"
-	for _, row := range []struct {
-		work   string
-		rounds int
-		before string
-		ways   []string
-	}{
-		{"a command on one machine", 21, "", []string{
-			"dominion run m01 -- true", "ssh -F cold m01 true", "ssh -F warm m01 true",
-		}},
-		{"a command on " + all, 5, "", []string{
-			"dominion run '" + all + "' -- echo ok", fmt.Sprintf(clush, "cold"), fmt.Sprintf(clush, "warm"),
-		}},
-		{"a file of 100 MB", 5, change, []string{
-			"dominion copy large m01:$PWD/to/", "rsync -a -e 'ssh -F cold' large m01:$PWD/to/",
-			"rsync -a -e 'ssh -F warm' large m01:$PWD/to/",
-		}},
-		{"1,000 files of 600 bytes", 5, change, []string{
-			"dominion copy small m01:$PWD/to/", "rsync -a -e 'ssh -F cold' small m01:$PWD/to/",
-			"rsync -a -e 'ssh -F warm' small m01:$PWD/to/",
-		}},
-	} {
-		took := make([][]time.Duration, len(row.ways))
-		for range row.rounds { // The ways take turns, because the machine's speed drifts.
-			for i, way := range row.ways {
-				sh.run("-c", row.before).exits(0)
-				took[i] = append(took[i], sh.run("-c", "exec "+way).exits(0).took)
-				if strings.Contains(way, "/to/") {
-					sh.run("-c", `diff -r to/* "$(ls to)"`).exits(0)
-				}
+func (p peers) run(line string) time.Duration { return p.sh.run("-c", line).exits(0).took }
+
+// comparison is one row of the table. In its lines, ROUND stands for the number of the round, and TO for a path that only
+// one way uses in that round.
+type comparison struct {
+	name           string
+	rounds         int
+	prepare, check string // The first runs before each round, and the second after each way.
+	ways           []string
+}
+
+// compare returns the median time of each way in seconds. The ways take turns, because the machine's speed drifts.
+func (p peers) compare(w comparison) (medians []float64) {
+	took := make([][]time.Duration, len(w.ways))
+	for round := range w.rounds {
+		for i, way := range w.ways {
+			fill := strings.NewReplacer("ROUND", fmt.Sprint(round), "TO", fmt.Sprintf("$PWD/to%d.%d", round, i)).Replace
+			if i == 0 {
+				p.run(fill(w.prepare))
 			}
-		}
-		for i, way := range row.ways {
-			fmt.Printf("measured: %s, median of %d: %8.1f ms  %s\n",
-				row.work, row.rounds, median(took[i]).Seconds()*1000, way)
+			if w.check != "" {
+				p.run("sync") // No way pays for what an earlier one has left unwritten.
+			}
+			took[i] = append(took[i], p.run("exec "+fill(way)))
+			p.run(fill(w.check))
 		}
 	}
+	for i, way := range w.ways {
+		medians = append(medians, median(took[i]).Seconds())
+		fmt.Printf("measured: %s, median of %d: %8.1f ms  %s\n", w.name, w.rounds, medians[i]*1000, way)
+	}
+	return medians
+}
+
+const warmRsync = "rsync -e 'ssh -F warm' "
+
+func makeTreeLine(name string, files int) string {
+	return fmt.Sprintf("mkdir %[1]s && head -c %[2]d /dev/urandom | split -b 600 -a 4 - %[1]s/", name, 600*files)
+}
+
+func TestBudgetsTreeBesideRsync(t *testing.T) {
+	p := startPeers(t, 1)
+	const same = "diff -r treeROUND TO"
+	took := p.compare(comparison{"copy of 20,000 files of 600 bytes", 3, makeTreeLine("treeROUND", 20_000), same, []string{
+		"dominion copy treeROUND m01:TO", warmRsync + "-a treeROUND/ m01:TO",
+	}})
+	budget.Check(t, "copy of 20,000 files, in times of rsync -a", took[0]/took[1], 2, "x")
+	synced := p.compare(comparison{"the same with syncs", 1, "", "diff -r tree0 synced", []string{warmRsync + "-a --fsync tree0/ m01:$PWD/synced"}})
+	budget.Check(t, "copy of 20,000 files, in times of rsync -a --fsync", took[0]/synced[0], 1, "x")
+
+	took = p.compare(comparison{"the same with nothing changed", 3, "", "", []string{
+		"dominion copy treeROUND m01:TO", warmRsync + "-ac treeROUND/ m01:TO",
+		"dominion copy --checksum treeROUND m01:$PWD/toROUND.0",
+	}})
+	budget.Check(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, "x")
+
+	took = p.compare(comparison{"fetch of that tree", 3, "", "diff -r treeROUND TO.back/m01$PWD/treeROUND", []string{
+		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
+	}})
+	budget.Check(t, "fetch of 20,000 files, in times of rsync -a", took[0]/took[1], 2, "x")
+}
+
+func TestBudgetsFileBesideScp(t *testing.T) {
+	p := startPeers(t, 1)
+	// Each round has another size, or the overlord would let the client look for a file that it has.
+	took := p.compare(comparison{"copy of a new file of 500 MB", 3, "head -c 50000000ROUND /dev/urandom >large", "cmp large TO && rm TO", []string{
+		"dominion copy large m01:TO", "scp -F cold large m01:TO",
+	}})
+	budget.CheckMissed(t, "copy of 500 MB, in times of scp", took[0]/took[1], 1, 1.4, "x")
+}
+
+func TestBudgetsRunBesideSSH(t *testing.T) {
+	p := startPeers(t, 1)
+	took := p.compare(comparison{name: "a command on one machine", rounds: 101, ways: []string{"dominion run m01 -- true", "ssh -F warm m01 true"}})
+	p.compare(comparison{name: "the same", rounds: 5, ways: []string{"ssh -F cold m01 true"}})
+	budget.CheckMissed(t, "a command on one machine, in times of warm ssh", took[0]/took[1], 1, 2, "x")
+}
+
+func TestBudgetsRunBesideClush(t *testing.T) {
+	const machines = 500
+	p := startPeers(t, machines)
+	const all = "'m[01-500]'"
+	clush := func(width int) string { return fmt.Sprintf("clush -S -b -f %d -w %s -o '-F warm' echo ok", width, all) }
+	for first := 1; first <= machines; first += 50 { // Opening all connections at once would outlast a command's limit.
+		p.run(fmt.Sprintf("clush -S -f 8 -w 'm[%02d-%02d]' -o '-F warm' true", first, first+49))
+	}
+	took := p.compare(comparison{name: "a command on 500 machines", rounds: 5, ways: []string{
+		"dominion run " + all + " --yes-count 500 -- echo ok", clush(64), clush(200),
+	}})
+	budget.Check(t, "a command on 500 machines, in times of warm clush", took[0]/min(took[1], took[2]), 0.2, "x")
 }
