@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"dominion/call"
-	"dominion/internal/fileop"
 )
 
 const (
@@ -109,7 +108,9 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 		s.mu.Unlock()
 		return fmt.Errorf("keep what is sent: %w", err)
 	}
-	fileop.WriteBehind(f, u.have, u.have+int64(len(b)))
+	if s.opt.Grown != nil {
+		s.opt.Grown(f, u.have, u.have+int64(len(b)))
+	}
 	u.sum.Write(b)
 	s.mu.Lock()
 	u.have += int64(len(b))

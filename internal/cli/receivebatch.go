@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"dominion/internal/fileop"
-	"dominion/internal/linux"
 )
 
 const (
@@ -43,7 +42,8 @@ func (r *receiver) openFolder(name string) (*os.Root, error) {
 
 // addReady sets the mode and time of the current file, and lets it wait for commitReady.
 func (r *receiver) addReady() error {
-	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), linux.SetTimes(r.file, time.Unix(0, r.frame.Mtime))); err != nil {
+	t := time.Unix(0, r.frame.Mtime)
+	if err := errors.Join(r.file.Chmod(modeOf(r.frame)), r.folder.Chtimes(r.part, t, t)); err != nil {
 		return err
 	}
 	r.ready, r.file = append(r.ready, readyFile{r.file, r.folder, r.part, r.frame.Path}), nil
