@@ -163,7 +163,7 @@ func (f *Fetching) Take(o *client.Output) error {
 	files, waiting := r.files, r.countWaiting()
 	r.take(o.Data)
 	f.files += r.files - files
-	if f.waiting += r.countWaiting() - waiting; f.waiting >= maxAllReady {
+	if f.waiting += r.countWaiting() - waiting; f.waiting >= maxWaiting() {
 		for _, r := range f.Machines {
 			r.commitReady()
 		}

@@ -141,7 +141,7 @@ func (r *receiver) consumeSome(b []byte) (int, error) {
 	case r.left > 0:
 		n := int(min(int64(len(b)), r.left))
 		if r.left -= int64(n); r.file != nil {
-			r.skip(r.frame.Path, r.write(b[:n]))
+			r.skip(r.frame.Path, r.retryWithRoom(func() error { return r.write(b[:n]) }))
 		}
 		return n, nil
 	}
@@ -180,6 +180,7 @@ var errFrame = errors.New("it sent something that cannot be read")
 func (r *receiver) begin(f *copy.Frame) (err error) {
 	if f.End {
 		r.done = true
+		r.commitReady() // The note may name a file that has shrunk and is among them.
 		r.removeResumeNote("")
 		r.close()
 		return nil
@@ -206,7 +207,7 @@ func (r *receiver) begin(f *copy.Frame) (err error) {
 		return nil
 	}
 	r.frame, r.at, r.left, r.sum = f, f.Offset, f.Size-f.Offset, sha256.New()
-	r.skip(f.Path, r.open(name))
+	r.skip(f.Path, r.retryWithRoom(func() error { return r.open(name) }))
 	return nil
 }
 
@@ -250,7 +251,7 @@ func partOf(name string) string {
 
 // open opens the partial file and prepares to write it from offset r.at.
 func (r *receiver) open(name string) (err error) {
-	if len(r.ready) >= maxReady || len(r.folders) >= maxReady || r.frame.Size >= minResume {
+	if r.countWaiting() >= maxWaiting() || r.frame.Size >= minResume {
 		r.commitReady() // A note for resuming says that all earlier files are in place.
 	}
 	if r.folder, err = r.openFolder(path.Dir(name)); err != nil {

@@ -140,10 +140,10 @@ func TestReceiveHostile(t *testing.T) {
 			asked = "/"
 		}
 		r := in(t, filepath.Join(dir, "got"), asked, sent)
+		r.close() // Small files get their names only now.
 		if r.Problem() == "" || r.err == nil && r.unwritten == 0 {
 			t.Errorf("%s: taken: %q", name, r.Problem())
 		}
-		r.close()
 		for _, n := range everything(t, dir) {
 			if !strings.HasPrefix(n, "got/m1/") {
 				t.Errorf("%s: wrote %s", name, n)

@@ -4,15 +4,16 @@ import (
 	"errors"
 	"os"
 	"path"
+	"sync"
+	"syscall"
 	"time"
 
 	"dominion/internal/fileop"
 )
 
-const (
-	maxReady    = 256  // So many files of one machine are synced together.
-	maxAllReady = 1024 // So many files and folders of all machines may be open for that.
-)
+// maxWaiting limits the files and folders that stay open to be synced together: those of one machine, and again those
+// of all others.
+var maxWaiting = sync.OnceValue(func() int { return fileop.ShareOfOpenFiles(8, 512) })
 
 // readyFile is a complete file that still has its temporary name.
 type readyFile struct {
@@ -77,6 +78,16 @@ func (r *receiver) commitReady() {
 			delete(r.folders, name)
 		}
 	}
+}
+
+// retryWithRoom repeats a step that has found the disk full, after the ready files have replaced their older versions.
+func (r *receiver) retryWithRoom(step func() error) error {
+	err := step()
+	if len(r.ready) > 0 && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) {
+		r.commitReady()
+		return step()
+	}
+	return err
 }
 
 func (r *receiver) countWaiting() int { return len(r.ready) + max(len(r.folders)-1, 0) }

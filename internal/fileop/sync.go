@@ -15,6 +15,14 @@ const (
 	parallelSyncs = 16 // The kernel joins the flushes of syncs that overlap.
 )
 
+// ShareOfOpenFiles returns one of so many parts of the descriptors that this process may have, from 1 to most. A batch
+// that keeps its files open for SyncAll must leave enough for others.
+func ShareOfOpenFiles(parts, most int) int {
+	var limit syscall.Rlimit
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // After an error, batches have one file.
+	return int(min(max(limit.Cur/uint64(parts), 1), uint64(most)))
+}
+
 // writebackStep is how much of a growing file is handed to the disk at once.
 const writebackStep = 8 << 20
 

@@ -62,3 +62,27 @@ func TestFleetSmallFilesPassEveryVersion(t *testing.T) {
 		})
 	}
 }
+
+// Batches keep files open and old versions on the disk, which must not fail work that fits without them.
+func TestFleetBatchesKeepToSmallLimits(t *testing.T) {
+	t.Parallel()
+	needPrograms(t, "prlimit", "unshare")
+	s := startSite(t, program.Today(t), 3)
+	s.process("m04", "prlimit", "--nofile=128:128", s.binary, "minion", "--state", filepath.Join(s.dir, "m04"), "--name", "m04",
+		"--config", s.config, "--pin", s.pin, "--overlord", s.address)
+	s.await(4)
+	sh := s.root.shell()
+	sh.run("-c", `set -e
+		mkdir src fits disk && cd src && mkdir $(seq 150) && for d in *; do echo $d >$d/f; done && cd ..
+		dominion copy src m04:$PWD/one & first=$!
+		dominion copy src m04:$PWD/two && wait $first && diff -r src one && diff -r src two
+		prlimit --nofile=128:128 dominion fetch "*:$PWD/src" back
+		for m in m01 m02 m03 m04; do diff -r src back/$m$PWD/src; done`).exits(0)
+	if sh.run("-c", "unshare -m true").cmd.ProcessState.ExitCode() != 0 {
+		t.Skipf("SKIPPED %s: a small disk needs root", t.Name())
+	}
+	sh.run("-c", `head -c 1500000 /dev/urandom | split -b 100000 - fits/ && unshare -m sh -ec '
+		mount -t tmpfs -o size=2m tmpfs disk
+		for again in 1 2; do dominion fetch m01:$PWD/fits disk; done
+		diff -r fits disk/m01$PWD/fits'`).exits(0)
+}

@@ -42,6 +42,15 @@ func (a access) fileMode() fs.FileMode {
 	return mode
 }
 
+// firstDirMode returns the mode with which a directory is created. A killed copy may leave it so, and the next one
+// keeps it. So it is private only if it would give rights to a group that is not the wanted one.
+func (a access) firstDirMode() fs.FileMode {
+	if a.gid >= 0 {
+		return 0o700
+	}
+	return fs.FileMode(a.mode)&0o755 | 0o700
+}
+
 // draftAs returns the metadata for the draft of an entry.
 func (a access) draftAs(e *blob.Entry) place.As {
 	return place.As{Mode: new(a.fileMode()), UID: &a.uid, GID: &a.gid, ModTime: new(time.Unix(0, e.Mtime))}

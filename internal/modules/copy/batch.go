@@ -6,14 +6,15 @@ import (
 	"os"
 
 	"dominion/blob"
+	"dominion/internal/fileop"
 	"dominion/internal/modules/place"
 )
 
 const (
-	maxBatchFiles = 512     // Each file of a batch is open while it is written.
-	maxBatchBytes = 8 << 20 // The files of a batch are in memory.
-	maxBatchDirs  = 256     // The directories of a batch stay open.
-	requestCost   = 4 << 10 // One more request costs about as much as this many more bytes.
+	maxBatchOpen   = 512     // So many descriptors may be open for one batch.
+	parallelCopies = 32      // So many copies can run at once before their batches use up the agent's descriptors.
+	maxBatchBytes  = 8 << 20 // The files of a batch are in memory.
+	requestCost    = 4 << 10 // One more request costs about as much as this many more bytes.
 )
 
 // batch collects the small files that must be written, so that they are fetched and synced together.
@@ -21,10 +22,11 @@ type batch struct {
 	packs  []*blob.Pack
 	packOf map[blob.Digest]int // The value is the position in packs.
 
-	current int // The waiting files are in this pack, unless they repeat the file of an earlier one or are in none.
-	files   []waitingFile
-	bytes   int64
-	left    []*level // The walk has left these directories. They get their times after the waiting files.
+	mostOpen int
+	current  int // The waiting files are in this pack, unless they repeat the file of an earlier one or are in none.
+	files    []waitingFile
+	bytes    int64
+	left     []*level // The walk has left these directories. They get their times after the waiting files.
 
 	pulled  *blob.Pack             // This pack was asked for last.
 	content map[blob.Digest][]byte // It holds the verified files of pulled.
@@ -37,6 +39,7 @@ type waitingFile struct {
 
 func newBatch(m *blob.Manifest) *batch {
 	b := &batch{packs: m.Packs(), packOf: make(map[blob.Digest]int)}
+	b.mostOpen = fileop.ShareOfOpenFiles(parallelCopies, maxBatchOpen)
 	for i, pack := range b.packs {
 		for _, f := range pack.Files {
 			b.packOf[f.Digest] = i
@@ -45,11 +48,16 @@ func newBatch(m *blob.Manifest) *batch {
 	return b
 }
 
+// isFull counts a descriptor for each file, and two for each directory.
+func (b *batch) isFull() bool {
+	return len(b.files)+2*len(b.left) >= b.mostOpen || b.bytes >= maxBatchBytes
+}
+
 // addToBatch lets a file wait for the others of its pack.
 func (p *putter) addToBatch(at *place.Place, c change) error {
 	b := p.batch
 	pack := max(b.packOf[*c.entry.Digest], b.current)
-	if pack > b.current || len(b.files) >= maxBatchFiles || b.bytes >= maxBatchBytes {
+	if pack > b.current || b.isFull() {
 		if err := p.writeBatch(); err != nil {
 			return err
 		}
@@ -100,7 +108,7 @@ func (p *putter) pullPack() {
 			cost += requestCost + f.entry.Size
 		}
 	}
-	if cost < pack.Size/2 {
+	if cost < pack.Size/2 && cost < int64(b.mostOpen/4+1)*requestCost { // A small batch that is well filled has more to come.
 		return
 	}
 	b.pulled, b.content = pack, make(map[blob.Digest][]byte, len(pack.Files))

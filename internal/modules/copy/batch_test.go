@@ -31,7 +31,7 @@ type smallTree struct {
 func newSmallTree(t *testing.T, packed bool) *smallTree {
 	t.Helper()
 	s := &smallTree{t: t, entries: []blob.Entry{dirOf(".")}}
-	for i := range maxBatchDirs + 50 {
+	for i := range maxBatchOpen/2 + 50 {
 		dir := fmt.Sprintf("d%03d", i)
 		s.entries = append(s.entries, dirOf(dir), s.file(dir+"/a", dir, 0o640))
 	}
@@ -92,10 +92,10 @@ func TestSmallFilesArriveWhateverThePacksAre(t *testing.T) {
 		damage       func(pack []byte) []byte
 		mostRequests int
 	}{
-		"whole":   {true, func(b []byte) []byte { return b }, 10},
+		"whole":   {true, func(b []byte) []byte { return b }, 30},
 		"none":    {false, nil, 320},
-		"changed": {true, func(b []byte) []byte { b[4]++; return b }, 15},
-		"cut":     {true, func(b []byte) []byte { return b[:len(b)-1] }, 15},
+		"changed": {true, func(b []byte) []byte { b[4]++; return b }, 30},
+		"cut":     {true, func(b []byte) []byte { return b[:len(b)-1] }, 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -153,6 +153,20 @@ func TestFileThatFailsInABatchIsNamedAndTheOthersArrive(t *testing.T) {
 	}
 	if wrong := fmt.Sprint(s.wrongPaths()); wrong != "[d001/a d002/a]" || out.Written != len(s.entries)-2 {
 		t.Errorf("%d are written; wrong: %s", out.Written, wrong)
+	}
+}
+
+func TestBatchRemovesTheDraftOfAKilledOne(t *testing.T) {
+	s := newSmallTree(t, true)
+	if _, err := s.copy(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	dir, sum := filepath.Join(s.in.Path, "d007"), sumOf([]byte("a"))
+	if err := os.Rename(dir+"/a", fmt.Sprintf("%s/.dominion-batch-%x.part", dir, sum[:8])); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.copy(t.Context(), nil); err != nil || len(s.wrongPaths()) > 0 {
+		t.Errorf("%v; wrong: %q", err, s.wrongPaths())
 	}
 }
 

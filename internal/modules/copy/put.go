@@ -121,7 +121,7 @@ func (p *putter) entry(top *place.Place, e *blob.Entry) error {
 			n--
 		}
 		p.leave(n)
-		if p.batch != nil && len(p.batch.left) >= maxBatchDirs {
+		if p.batch != nil && p.batch.isFull() {
 			if err := p.writeBatch(); err != nil {
 				return err
 			}
@@ -209,7 +209,7 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 		if p.in.DryRun {
 			return p.missing(e)
 		}
-		if err = at.Dir.Mkdir(at.Base, 0o700); errors.Is(err, fs.ErrExist) { // another machine on a shared file system
+		if err = at.Dir.Mkdir(at.Base, p.wanted(e, nil, false).firstDirMode()); errors.Is(err, fs.ErrExist) { // another machine on a shared file system
 			old, err = at.Lstat()
 		}
 	}
@@ -218,6 +218,9 @@ func (p *putter) dir(at *place.Place, e *blob.Entry) error {
 	}
 	l := &level{entry: e}
 	if l.root, err = at.Directory(); err != nil {
+		if old == nil { // The next copy would keep the mode of an existing directory.
+			_ = at.Dir.Remove(at.Base)
+		}
 		return err
 	}
 	if old != nil && e.Path == "." {

@@ -2,11 +2,13 @@ package place
 
 import (
 	"cmp"
-	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"slices"
-	"strings"
 
 	"dominion/internal/fileop"
 	"dominion/internal/linux"
@@ -87,8 +89,13 @@ func (d *Draft) nameAndRename(dir *os.File) error {
 	if err != nil {
 		return err
 	}
-	d.Name = DraftPrefix + strings.ToLower(rand.Text())
-	if err := linux.LinkUnnamed(d.File, int(dir.Fd()), d.Name); err != nil {
+	sum := sha256.Sum256([]byte(d.place.Base))
+	d.Name = fmt.Sprintf("%sbatch-%x.part", DraftPrefix, sum[:8])
+	err = linux.LinkUnnamed(d.File, int(dir.Fd()), d.Name)
+	if errors.Is(err, fs.ErrExist) && d.place.Dir.Remove(d.Name) == nil { // A killed process has left it.
+		err = linux.LinkUnnamed(d.File, int(dir.Fd()), d.Name)
+	}
+	if err != nil {
 		return err
 	}
 	if err := d.rename(false); err != nil {
