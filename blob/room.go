@@ -3,6 +3,7 @@ package blob
 import (
 	"errors"
 	"fmt"
+	"os"
 	"time"
 
 	"dominion/call"
@@ -12,6 +13,12 @@ import (
 type Disk interface {
 	// Spare returns how many more bytes may be written. It is negative if the disk is too full.
 	Spare() int64
+}
+
+// earlyWriter is a Disk that starts to write an upload while it grows from one size to another. That shortens the sync
+// at its end.
+type earlyWriter interface {
+	WriteBehind(upload *os.File, from, to int64)
 }
 
 // ErrNoRoom means that a limit is reached and nothing more can be evicted. An error that wraps it also

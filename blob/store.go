@@ -32,9 +32,6 @@ type Options struct {
 	Max int64
 	// Disk also limits the stored bytes. It may be nil.
 	Disk Disk
-	// Grown is called when an upload has grown from one size to another. It may start the write to the disk, which
-	// shortens the sync at the end. It may be nil.
-	Grown func(upload *os.File, from, to int64)
 	// Patience is how long a source may send nothing before the download fails; 0: a minute.
 	Patience time.Duration
 	Log      *slog.Logger // nil: silent

@@ -108,8 +108,8 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 		s.mu.Unlock()
 		return fmt.Errorf("keep what is sent: %w", err)
 	}
-	if s.opt.Grown != nil {
-		s.opt.Grown(f, u.have, u.have+int64(len(b)))
+	if disk, ok := s.opt.Disk.(earlyWriter); ok {
+		disk.WriteBehind(f, u.have, u.have+int64(len(b)))
 	}
 	u.sum.Write(b)
 	s.mu.Lock()

@@ -16,7 +16,6 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/blob"
 	"dominion/call"
-	"dominion/internal/fileop"
 	"dominion/internal/limit"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
@@ -85,9 +84,7 @@ const (
 // Open opens the blob store.
 func (sv *Service) Open() (err error) {
 	dir := filepath.Join(sv.Dir.Path(), dirBlobs)
-	sv.Blobs, err = blob.Open(dir, blob.Options{
-		Max: int64(sv.Config.Blobs.Max), Disk: blobDisk{dir, int64(sv.Config.Blobs.KeepFree)}, Grown: fileop.WriteBehind, Log: sv.Log,
-	})
+	sv.Blobs, err = blob.Open(dir, blob.Options{Max: int64(sv.Config.Blobs.Max), Disk: blobDisk{dir, int64(sv.Config.Blobs.KeepFree)}, Log: sv.Log})
 	return err
 }
 

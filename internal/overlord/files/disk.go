@@ -3,8 +3,10 @@ package files
 import (
 	"cmp"
 	"math"
+	"os"
 
 	"dominion/internal/diskfree"
+	"dominion/internal/fileop"
 )
 
 const keepFreeLeast = 1 << 30 // bytes kept free for the store; a tenth of the disk if that is more
@@ -14,6 +16,9 @@ type blobDisk struct {
 	dir      string
 	keepFree int64 // 0: the default
 }
+
+// WriteBehind is called by the blob store while an upload grows.
+func (blobDisk) WriteBehind(upload *os.File, from, to int64) { fileop.WriteBehind(upload, from, to) }
 
 // Spare implements blob.Disk.
 func (d blobDisk) Spare() int64 {
