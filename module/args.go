@@ -3,6 +3,7 @@ package module
 import (
 	"fmt"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"dominion/internal/input"
@@ -132,8 +133,8 @@ func (s *spec) object(values []any) ([]byte, error) {
 		if v == nil {
 			continue
 		}
-		if d, ok := v.(interface{ String() string }); ok {
-			v = d.String() // a duration
+		if d, ok := v.(time.Duration); ok {
+			v = d.String()
 		}
 		enc, err := encode(v)
 		if err != nil {

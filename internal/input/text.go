@@ -83,6 +83,9 @@ func CheckJSON(b []byte) error {
 		return errors.New("it ends too early; a quote, } or ] is missing")
 	}
 	at := min(max(int(syntax.Offset)-1, 0), len(b))
+	for at > 0 && at < len(b) && !utf8.RuneStart(b[at]) { // Go 1.27 counts all bytes of the wrong character.
+		at--
+	}
 	r, _ := utf8.DecodeRune(b[at:])
 	why := "a comma, colon or value is wrong here"
 	switch {
