@@ -351,7 +351,13 @@ func TestWaitingCalls(t *testing.T) {
 	}
 	away := overlordtest.Order{Method: "test.ping", Machines: []string{"m1", "m2"}, Timeout: time.Minute}.Start(t, f)
 	groups, _ := follow(t, f, away, 0, false)
-	if len(groups) != 1 || call.Code(groups[0].Code) != call.NoSession {
+	absent := 0
+	for _, g := range groups { // The reason names the minute of leaving, so there may be two groups.
+		if call.Code(g.Code) == call.NoSession {
+			absent += int(g.Count)
+		}
+	}
+	if absent != 2 {
 		t.Errorf("without waiting: %v", groups)
 	}
 	job := overlordtest.Order{Method: "test.ping", Machines: []string{"m1", "m2"}, Timeout: time.Minute, Wait: true}.Start(t, f)
