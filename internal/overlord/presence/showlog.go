@@ -39,23 +39,19 @@ func (w *Watcher) ShowCheckpoints() {
 // log. heard is false without an answer. Concurrent callers share one run, because a proof refers to the
 // session's last question.
 func (w *Watcher) checkMachine(s *session.Session) (heard bool) {
-	epoch := func() uint64 {
-		c, _ := w.db().Checkpoint()
-		return c.Epoch
-	}
-	return shareInEpoch(&w.showing, fmt.Sprintf("%p", s), epoch, func() bool { return w.checkMachineOnce(s) })
+	return shareInRevision(&w.showing, fmt.Sprintf("%p", s), w.Storage.Revision, func() bool { return w.checkMachineOnce(s) })
 }
 
-// shareInEpoch runs tell, or joins the running call for key. A call that began before the log was
-// recovered shows the old log, so a caller from after the recovery starts another.
-func shareInEpoch(runs *singleflight.Group, key string, epoch func() uint64, tell func() bool) bool {
+// shareInRevision runs tell, or joins the running call for key. A call that began before a recovery or an amendment
+// lacks its statement, so a caller from after it starts another.
+func shareInRevision(runs *singleflight.Group, key string, revision func() uint64, tell func() bool) bool {
 	type run struct {
-		epoch uint64
-		heard bool
+		revision uint64
+		heard    bool
 	}
-	for wanted := epoch(); ; {
-		v, _, _ := runs.Do(key, func() (any, error) { return run{epoch(), tell()}, nil })
-		if r := v.(run); r.epoch >= wanted {
+	for wanted := revision(); ; {
+		v, _, _ := runs.Do(key, func() (any, error) { return run{revision(), tell()}, nil })
+		if r := v.(run); r.revision >= wanted {
 			return r.heard
 		}
 	}

@@ -27,7 +27,7 @@ func TestRecoveryIsShownAfterTheOldLog(t *testing.T) {
 		}
 		for _, now := range []uint64{0, 0, 1} {
 			epoch.Store(now)
-			callers.Go(func() { shareInEpoch(&runs, "m01", epoch.Load, tell) })
+			callers.Go(func() { shareInRevision(&runs, "m01", epoch.Load, tell) })
 			synctest.Wait()
 		}
 		close(answer)

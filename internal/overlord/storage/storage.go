@@ -79,6 +79,8 @@ type Storage struct {
 	mu   sync.Mutex
 	seen witnesses // They remember a checkpoint of this epoch or a later one that the log lacks.
 	late witnesses // They remember one of an earlier epoch that no recovery has given up.
+
+	amendments uint64 // It counts the recovery statements that this process has amended.
 }
 
 // Open opens the store and certifies the log key. While another host holds the store, Open waits and

@@ -57,6 +57,14 @@ func (k *Storage) LateWitnesses() []string {
 	return slices.Sorted(maps.Keys(k.late))
 }
 
+// Revision grows with each recovery and each amendment. A machine may accept the log after either.
+func (k *Storage) Revision() uint64 {
+	c, _ := k.DB.Checkpoint()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return c.Epoch + k.amendments
+}
+
 // Head returns the newest checkpoint, with the proof for a machine that remembers the checkpoints in notes; machine
 // is empty for an operator. A machine's checkpoint that the log lacks puts the store on hold.
 func (k *Storage) Head(ctx context.Context, machine string, notes [][]byte) (*fleetpb.LogHead, error) {
@@ -174,6 +182,9 @@ func (k *Storage) AmendRecoveries(ctx context.Context, c caller.Caller, explain 
 			if err != nil {
 				return amended, fmt.Errorf("give up the audit records that %s remembers: %w", name, err)
 			}
+			k.mu.Lock()
+			k.amendments++
+			k.mu.Unlock()
 		}
 		amended = true
 		k.mu.Lock()

@@ -122,10 +122,14 @@ func TestRecoveryIsAmendedForThoseWhoRememberMore(t *testing.T) {
 		t.Errorf("amended: %v, late witnesses %q", amended, late)
 	}
 
+	before := s.Revision()
 	s.sweep(func() (err error) {
 		amended, err = s.AmendRecoveries(ctx, root, nil)
 		return err
 	})
+	if s.Revision() <= before {
+		t.Error("the revision has not grown, so a machine that is being shown the log would miss the amendment")
+	}
 	r, err := pki.OpenRecovery(s.keys.RootCert, s.show("m2", s.lostNote(12)).Recovery)
 	if must(t, err); !amended || r.AbandonedSize != 12 || len(s.LateWitnesses()) > 0 {
 		t.Errorf("amended: %v, statement %v, late witnesses %q", amended, r, s.LateWitnesses())
