@@ -101,6 +101,12 @@ func SetUserTimeout(fd int, d time.Duration) error {
 	return unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 }
 
+// PeerClosed reports whether a socket's peer has ended its output, or the connection is broken.
+func PeerClosed(fd uintptr) bool {
+	n, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLRDHUP}}, 0)
+	return err == nil && n > 0
+}
+
 // ReadNow is read(2) on a descriptor that never blocks. Go's scheduler does not learn of the call.
 func ReadNow(fd uintptr, p []byte) (int, error) { return transferNow(unix.SYS_READ, fd, p) }
 

@@ -26,6 +26,7 @@ func (o *Overlord) registerMetrics() {
 		o.Metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(f()) }))
 	}
 	s := &o.sessions.stats
+	total("dominion_handshakes_answered_total", "TLS handshakes for which keys were computed.", s.Answered.Load)
 	total("dominion_handshakes_total", "TLS handshakes completed.", s.Handshakes.Load)
 	total("dominion_handshakes_refused_total", "TLS handshakes that failed.", s.Refused.Load)
 	total("dominion_handshakes_dropped_total", "TLS handshakes dropped to make room.", s.Dropped.Load)

@@ -83,7 +83,7 @@ func TestMetrics(t *testing.T) {
 	var agent sync.WaitGroup
 	cfg := minion.Config{Name: "m1", State: filepath.Join(t.TempDir(), "m"), Overlords: []string{address}, Pin: o.Keys.Pin()}
 	t.Cleanup(agent.Wait)
-	moves("minions minions_connected handshakes_total audit_records", func() { agent.Go(func() { minion.Run(t.Context(), cfg, nil) }) })
+	moves("minions minions_connected handshakes_answered_total handshakes_total audit_records", func() { agent.Go(func() { minion.Run(t.Context(), cfg, nil) }) })
 
 	conn, err := client.Dial(t.Context(), client.Endpoint{State: o.Config.State})
 	if err != nil {

@@ -86,6 +86,10 @@ func (o *Overlord) newListener(ln net.Listener) *session.Listener {
 		HTTP:  &session.TLSOptions{Certificate: cert, Verify: serving.LimitPeerCerts},
 		Serve: func(_ context.Context, conn *tls.Conn) { o.serveSession(conn) },
 		Stats: &o.sessions.stats, Log: o.Log, Balancers: o.Config.Balancers(),
+		Expected: func() int {
+			known, connected := o.Fleet.Count()
+			return known - connected
+		},
 	})
 }
 

@@ -14,6 +14,7 @@ import (
 type Backoff struct {
 	Rand  *rand.Rand // nil: the global generator
 	began time.Time  // start of the first wait; zero: none yet
+	woke  time.Time  // It is the end of the last Wait, and zero after Reset.
 	brisk bool       // see Hurry
 }
 
@@ -23,19 +24,29 @@ const (
 	briskTime  = time.Minute
 )
 
+// An attempt that took slowAttempt has stood in the queue of a busy overlord, and has been its own wait. With a long
+// wait after it, the last machines of a storm would return when the overlord has long been idle.
+const (
+	slowAttempt = 4 * time.Second
+	firstLimit  = 2 * time.Second
+)
+
 // Next returns the wait before the next attempt.
 func (b *Backoff) Next() time.Duration {
 	now := time.Now()
 	if b.began.IsZero() {
 		b.began = now
 	}
-	limit, passed := 2*time.Second, now.Sub(b.began)
+	limit, passed := firstLimit, now.Sub(b.began)
 	for end := limit; passed >= end && limit < 30*time.Second; end += limit {
 		limit *= 2
 	}
 	limit = min(limit, 30*time.Second)
 	if b.brisk && passed < briskTime {
 		limit = min(limit, briskLimit)
+	}
+	if !b.woke.IsZero() && now.Sub(b.woke) >= slowAttempt {
+		limit = firstLimit
 	}
 	if b.Rand != nil {
 		return time.Duration(b.Rand.Int64N(int64(limit)))
@@ -44,7 +55,7 @@ func (b *Backoff) Next() time.Duration {
 }
 
 // Reset restores the shortest wait. Call it once a session has passed HELLO.
-func (b *Backoff) Reset() { b.began, b.brisk = time.Time{}, false }
+func (b *Backoff) Reset() { *b = Backoff{Rand: b.Rand} }
 
 // Hurry keeps the waits of the first minute short, until the next Reset.
 func (b *Backoff) Hurry() { b.brisk = true }
@@ -56,6 +67,7 @@ func (b *Backoff) Wait(ctx context.Context, atLeast time.Duration) error {
 	defer t.Stop()
 	select {
 	case <-t.C:
+		b.woke = time.Now()
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

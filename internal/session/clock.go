@@ -21,9 +21,10 @@ const (
 	DeadAfter = 45 * time.Second
 )
 
-// Clock sends the heartbeats of all sessions of a process from one goroutine. Each session sends a PING
+// Clock sends the heartbeats of all sessions of a process from one goroutine. An overlord sends each session a PING
 // per interval. The first comes after a random delay, so that the sessions of a restarted overlord do not
-// ping together. A session that receives no frame for the dead time is ended.
+// ping together. A machine pings only if the overlord's PING is late. A session that receives no frame for the dead
+// time is ended.
 type Clock struct {
 	interval, dead time.Duration
 
@@ -59,7 +60,8 @@ func (c *Clock) Run(ctx context.Context) error {
 		}
 		c.mu.Lock()
 		if len(c.heap) > 0 {
-			wait = max(time.Until(c.heap[0].due), time.Millisecond)
+			// Waking up costs more than a PING, so a large fleet is pinged in batches.
+			wait = max(time.Until(c.heap[0].due), c.interval/100, time.Millisecond)
 		}
 		c.mu.Unlock()
 		timer.Reset(wait)
@@ -82,13 +84,27 @@ func (c *Clock) visit(b *beat) {
 		b.s.fail(fmt.Errorf("%w: %s", ErrDead, silent.Round(time.Millisecond)))
 		return // Serve removes it
 	}
-	b.s.ping()
+	next := b.s.untilOwnPing(now, c.interval)
+	if next <= 0 {
+		b.s.ping()
+		next = c.interval
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b.in {
-		b.due = now.Add(min(c.interval, c.dead-silent))
+		b.due = now.Add(min(next, c.dead-silent))
 		c.push(b)
 	}
+}
+
+// untilOwnPing returns how long a machine's PONG still stands for its heartbeat. Other frames of the overlord do not
+// count: on a slow line they may hold its PING back, and it would hear nothing.
+func (s *Session) untilOwnPing(now time.Time, interval time.Duration) time.Duration {
+	pinged := s.pinged.Load()
+	if pinged == 0 {
+		return 0
+	}
+	return s.since.Add(time.Duration(pinged) + interval + interval/3).Sub(now)
 }
 
 func (c *Clock) add(b *beat) {

@@ -2,7 +2,6 @@ package session
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -42,31 +41,27 @@ type ListenOptions struct {
 	// certificate. May be nil.
 	Refused func()
 
+	// Expected returns how many peers may dial at once. The limit on unfinished handshakes rises to make room for
+	// all of them. May be nil.
+	Expected func() int
+
 	Pending int           // unfinished handshakes; zero means 4,096
 	Slots   int           // handshakes that compute at a time; zero means 4 for each core
-	Timeout time.Duration // of one handshake; zero means 10 s
+	Timeout time.Duration // of one handshake, without its waits for a slot; zero means 10 s
 	Stats   *Stats        // nil: counts are discarded
 	Log     *slog.Logger  // nil: silent
 }
 
-// Listener shares one TCP port between fleet/1 and HTTP, by the protocols in the client's hello. Two
-// limits apply to handshakes. At the limit on pending ones, a new handshake replaces the one that has
-// waited longest for its peer. Slots limit how many compute at a time; a handshake that waits for its peer
-// holds no slot.
+// Listener shares one TCP port between fleet/1 and HTTP, by the protocols in the client's hello.
 type Listener struct {
 	ln     net.Listener
 	opt    ListenOptions
 	config *tls.Config
 	http   *httpListener
-	slots  chan struct{}
+	queue  handshakeQueue
 	tasks  sync.WaitGroup
 
 	headerWarnings limit.PerMinute
-
-	mu      sync.Mutex // guards the fields below
-	pending map[*handshake]struct{}
-	waiting list.List     // of *handshake, waiting for their peers, the longest first
-	changed chan struct{} // signals that there may be room for a handshake
 }
 
 // NewListener takes over ln.
@@ -81,8 +76,7 @@ func NewListener(ln net.Listener, opt ListenOptions) *Listener {
 		opt.Log = slog.New(slog.DiscardHandler)
 	}
 	l := &Listener{
-		ln: ln, opt: opt, slots: make(chan struct{}, opt.Slots),
-		pending: make(map[*handshake]struct{}), changed: make(chan struct{}, 1),
+		ln: ln, opt: opt, queue: handshakeQueue{stats: opt.Stats, free: opt.Slots},
 		http: &httpListener{addr: ln.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})},
 	}
 	var http *tls.Config
@@ -125,24 +119,18 @@ func (l *Listener) Run(ctx context.Context) error {
 func (l *Listener) shut() {
 	_ = l.ln.Close()
 	_ = l.http.Close()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for h := range l.pending {
-		_ = h.conn.Close()
-	}
+	l.queue.close()
 }
 
 func (l *Listener) accept(ctx context.Context) error {
 	var pause time.Duration
 	for {
-		if !l.waitForRoom(ctx) {
-			return context.Cause(ctx)
-		}
 		c, err := l.ln.Accept()
 		switch {
 		case err == nil:
 			pause = 0
-			l.admit(ctx, c)
+			h := l.queue.add(c, l.maxPending(), l.opt.Timeout)
+			l.tasks.Go(func() { l.handshake(ctx, h) })
 		case ctx.Err() != nil || errors.Is(err, net.ErrClosed):
 			return err
 		default: // out of descriptors, or a connection that was reset in the queue
@@ -153,85 +141,25 @@ func (l *Listener) accept(ctx context.Context) error {
 	}
 }
 
-// waitForRoom waits until a handshake may begin. At the limit it drops the handshake that has waited longest for
-// its peer. Handshakes that wait for us are not dropped.
-func (l *Listener) waitForRoom(ctx context.Context) bool {
-	for {
-		l.mu.Lock()
-		if len(l.pending) < l.opt.Pending {
-			l.mu.Unlock()
-			return ctx.Err() == nil
-		}
-		if e := l.waiting.Front(); e != nil {
-			h := e.Value.(*handshake)
-			l.forget(h)
-			_ = h.conn.Close()
-			l.opt.Stats.Dropped.Add(1)
-		}
-		full := len(l.pending) >= l.opt.Pending
-		l.mu.Unlock()
-		if !full {
-			continue
-		}
-		select {
-		case <-l.changed:
-		case <-ctx.Done():
-			return false
-		}
+// maxPending returns the present limit on unfinished handshakes.
+func (l *Listener) maxPending() int {
+	if l.opt.Expected == nil {
+		return l.opt.Pending
 	}
-}
-
-// forget removes a handshake from the pending ones. The caller holds l.mu.
-func (l *Listener) forget(h *handshake) {
-	if h.turn != nil {
-		l.waiting.Remove(h.turn)
-		h.turn = nil
-	}
-	if _, ok := l.pending[h]; ok {
-		delete(l.pending, h)
-		l.opt.Stats.Pending.Add(-1)
-		l.signal()
-	}
-}
-
-func (l *Listener) signal() {
-	await.Notify(l.changed)
-}
-
-// handshake is a connection whose handshake is not complete.
-type handshake struct {
-	l    *Listener
-	conn net.Conn
-	stop <-chan struct{}
-	slot bool          // it holds a slot; owned by the handshake's goroutine
-	turn *list.Element // in l.waiting; guarded by l.mu
-}
-
-func (l *Listener) admit(ctx context.Context, c net.Conn) {
-	h := &handshake{l: l, conn: c, stop: ctx.Done()}
-	l.mu.Lock()
-	l.pending[h] = struct{}{}
-	l.mu.Unlock()
-	l.opt.Stats.Pending.Add(1)
-	l.tasks.Go(func() { l.handshake(ctx, h) })
+	const others = 256 // Operators dial too.
+	return max(l.opt.Pending, l.opt.Expected()+others)
 }
 
 func (l *Listener) handshake(ctx context.Context, h *handshake) {
-	_ = h.conn.SetDeadline(time.Now().Add(l.opt.Timeout))
-	w := &wire{Conn: h.conn, gate: &gate{h}}
+	w := &wire{Conn: h.conn, handshake: h}
 	conn := tls.Server(w, l.config)
 	err := l.readProxyHeader(w)
 	if err == nil {
 		// The deadline or shut ends the handshake. A context would cost another goroutine.
 		err = conn.HandshakeContext(context.WithoutCancel(ctx))
 	}
-	h.release()
-	w.gate = nil
-	l.mu.Lock()
-	_, mine := l.pending[h]
-	l.forget(h)
-	l.mu.Unlock()
-	if err == nil && (!mine || ctx.Err() != nil) {
+	w.handshake = nil
+	if kept := h.finish(); err == nil && (!kept || ctx.Err() != nil) {
 		err = net.ErrClosed
 	}
 	if err != nil {
@@ -255,44 +183,6 @@ func (l *Listener) handshake(ctx context.Context, h *handshake) {
 		defer conn.Close()
 		l.opt.Serve(ctx, conn)
 	})
-}
-
-// gate wraps a handshake's reads, and releases its slot while it waits for the peer.
-type gate struct{ h *handshake }
-
-func (g *gate) read(c net.Conn, p []byte) (int, error) {
-	h := g.h
-	h.release()
-	h.l.mu.Lock()
-	if _, ok := h.l.pending[h]; ok {
-		h.turn = h.l.waiting.PushBack(h)
-		h.l.signal()
-	}
-	h.l.mu.Unlock()
-	n, err := c.Read(p)
-	h.l.mu.Lock()
-	if h.turn != nil {
-		h.l.waiting.Remove(h.turn)
-		h.turn = nil
-	}
-	h.l.mu.Unlock()
-	if err != nil {
-		return n, err
-	}
-	select {
-	case h.l.slots <- struct{}{}:
-		h.slot = true
-	case <-h.stop:
-		return n, net.ErrClosed
-	}
-	return n, nil
-}
-
-func (h *handshake) release() {
-	if h.slot {
-		h.slot = false
-		<-h.l.slots
-	}
 }
 
 // httpListener hands connections to an http.Server.

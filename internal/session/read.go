@@ -81,6 +81,9 @@ func (s *Session) handle(h Header, body []byte, pooled *[bufSize]byte) (kept boo
 		}
 		return false, s.onCall(h.ID, body)
 	case TypePing:
+		if !s.opt.Answer {
+			s.pinged.Store(s.last.Load())
+		}
 		_ = s.write(TypePong, h.ID, body) // an error ends the reader soon
 	case TypeAck:
 		a := new(fleetpb.Ack)

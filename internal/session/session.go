@@ -118,6 +118,7 @@ type Session struct {
 	beat   beat
 	done   chan struct{}
 	last   atomic.Int64 // arrival of the last frame, in nanoseconds after since
+	pinged atomic.Int64 // It is the same for an overlord's last PING, and stays zero at the overlord.
 
 	closing    atomic.Bool  // no frame is handled any more
 	streamsIn  atomic.Int32 // incoming streams that have not returned their window

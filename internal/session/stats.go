@@ -13,6 +13,7 @@ type Stats struct {
 	Stalled     atomic.Uint64 // sessions ended because the peer took nothing for 45 s
 	Overflow    atomic.Uint64 // sessions ended because the write queue was full
 	Busy        atomic.Uint64 // calls and streams refused because of a limit
+	Answered    atomic.Uint64 // handshakes whose hello was answered, which takes a key exchange and a signature
 	Handshakes  atomic.Uint64 // completed
 	Refused     atomic.Uint64 // handshakes that failed: certificate, version, time
 	Dropped     atomic.Uint64 // pending handshakes dropped to make room

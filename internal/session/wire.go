@@ -32,9 +32,10 @@ const (
 // is empty.
 type wire struct {
 	net.Conn
-	dialled bool // this side opened the connection
-	gate    *gate
+	dialled bool         // this side opened the connection
 	client  *net.TCPAddr // from a balancer's PROXY header, or nil
+
+	handshake *handshake // It is nil unless a Listener's handshake is under way.
 
 	duplexes atomic.Int32  // open on this session
 	ahead    *bufio.Reader // see readAhead; belongs to the reader
@@ -68,7 +69,7 @@ func Wrap(c net.Conn, dialled bool) net.Conn { return &wire{Conn: c, dialled: di
 func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.live, w.limit, w.stall, w.stats, w.gate = true, limit, stall, stats, nil
+	w.live, w.limit, w.stall, w.stats = true, limit, stall, stats
 	sc, ok := w.Conn.(syscall.Conn)
 	if !ok {
 		return
@@ -94,8 +95,8 @@ func (w *wire) queue(limit int, stall time.Duration, stats *Stats) {
 
 // Read implements net.Conn.
 func (w *wire) Read(p []byte) (int, error) {
-	if w.gate != nil {
-		return w.gate.read(w.Conn, p)
+	if w.handshake != nil {
+		return w.handshake.read(p)
 	}
 	if w.ahead != nil || w.duplexes.Load() > 0 {
 		return w.readAhead(p)
@@ -106,6 +107,9 @@ func (w *wire) Read(p []byte) (int, error) {
 // Write implements net.Conn. It keeps no reference to p.
 func (w *wire) Write(p []byte) (int, error) {
 	if !w.live { // set before the first concurrent writer exists
+		if w.handshake != nil {
+			w.handshake.markAnswered()
+		}
 		return w.Conn.Write(p)
 	}
 	w.mu.Lock()

@@ -20,7 +20,8 @@ import (
 type Fleet struct {
 	mu     sync.RWMutex
 	known  map[string]*State
-	names  []string // sorted keys of known; replaced, never changed
+	names  []string            // sorted keys of known; replaced, never changed
+	subs   map[string]struct{} // It has the known names that are sub-overlords.
 	up     int
 	clones map[string]*clone // by name
 }
@@ -69,7 +70,7 @@ func (f *Fleet) AllowRequest(name string, now time.Time) bool {
 func (f *Fleet) Load(names []string, dial map[string]string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.known, f.clones = make(map[string]*State, len(names)), make(map[string]*clone)
+	f.known, f.subs, f.clones = make(map[string]*State, len(names)), nil, make(map[string]*clone)
 	for _, n := range names {
 		f.known[n] = &State{Reason: "not connected since the overlord started", DialAddress: dial[n]}
 	}
@@ -82,6 +83,7 @@ func (f *Fleet) Enrolled(name string) {
 	defer f.mu.Unlock()
 	m := f.addLocked(name)
 	m.Sub, m.ends = false, time.Time{}
+	delete(f.subs, name)
 }
 
 // EnrolledSub registers a sub-overlord.
@@ -90,6 +92,10 @@ func (f *Fleet) EnrolledSub(name string) {
 	defer f.mu.Unlock()
 	m := f.addLocked(name)
 	m.Sub, m.ends = true, time.Time{}
+	if f.subs == nil {
+		f.subs = make(map[string]struct{})
+	}
+	f.subs[name] = struct{}{}
 }
 
 // SetCertEnd records when a machine's certificate expires.
@@ -113,13 +119,7 @@ func (f *Fleet) IsSub(name string) bool {
 func (f *Fleet) Subs() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	var out []string
-	for _, n := range f.names {
-		if f.known[n].Sub {
-			out = append(out, n)
-		}
-	}
-	return out
+	return slices.Sorted(maps.Keys(f.subs))
 }
 
 func (f *Fleet) addLocked(name string) *State {
@@ -145,6 +145,7 @@ func (f *Fleet) Forget(name string) (left *session.Session) {
 			f.up--
 		}
 		delete(f.known, name)
+		delete(f.subs, name)
 		delete(f.clones, name)
 		f.names = slices.Sorted(maps.Keys(f.known))
 	}
