@@ -125,7 +125,7 @@ func (l *link) ready(s *session.Session) {
 		// Announce waiting calls too: one may have been stopped while this machine was away.
 		l.announce(append(waiting, l.agent.states.finished(l.peer, maxAnnounced)...))
 	})
-	l.wg.Go(func() { l.sendFacts(l.ctx) })
+	l.wg.Go(l.sendFirstFacts)
 	if l.agent.forward != nil {
 		l.wg.Go(l.forwardRecords)
 	}

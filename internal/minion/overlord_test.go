@@ -29,10 +29,11 @@ type overlord struct {
 
 	opened chan *peer
 
-	mu    sync.Mutex
-	peers map[*session.Session]*peer
-	next  uint64
-	facts [][]byte
+	mu      sync.Mutex
+	peers   map[*session.Session]*peer
+	next    uint64
+	facts   [][]byte
+	busyFor int // It refuses that many offers of facts.
 }
 
 // peer is one session at the overlord.
@@ -159,7 +160,9 @@ func (o *overlord) Call(s *session.Session, id uint64, c *fleetpb.Call) {
 		r := &fleetpb.Result{Output: []byte("{}")}
 		if c.Method == session.MethodFacts {
 			o.mu.Lock()
-			o.facts = append(o.facts, c.Args)
+			if o.facts = append(o.facts, c.Args); len(o.facts) <= o.busyFor {
+				r = failure(call.Errorf(call.Busy, "too many requests"))
+			}
 			o.mu.Unlock()
 		} else if o.serve != nil {
 			out, err := o.serve(c.Method, c.Args)

@@ -531,6 +531,16 @@ func TestFactsAreToldOnceAndWhenTheyChange(t *testing.T) {
 	}
 }
 
+func TestBusyOverlordGetsTheFactsAgain(t *testing.T) {
+	t.Parallel()
+	f := newFleet(t)
+	a, o := newAgent(t, f, nil), newOverlord(t, f)
+	o.busyFor = 2
+	a.SetFacts(t.Context(), []byte(`{"os":"a"}`), digest(1))
+	attach(t, a, o.listen())
+	wait.Until(t, "the facts are accepted", func() bool { a.mu.Lock(); defer a.mu.Unlock(); return a.told["dc1"] != "" })
+}
+
 func TestManyAgentsInOneProcess(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t)

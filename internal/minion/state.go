@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"dominion/api/fleetpb"
 	"dominion/audit"
 	"dominion/call"
+	"dominion/internal/await"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 )
@@ -219,8 +221,16 @@ func (a *Agent) SetFacts(ctx context.Context, doc, digest []byte) {
 	}
 }
 
-// sendFacts sends the facts to the overlord if they have changed.
-func (l *link) sendFacts(ctx context.Context) {
+// sendFirstFacts sends the facts at the start of a session. It repeats them while the overlord is busy, as it is when
+// a whole fleet starts at once.
+func (l *link) sendFirstFacts() {
+	for pause := time.Second; l.sendFacts(l.ctx) && await.Sleep(l.ctx, rand.N(pause)) == nil; {
+		pause = min(2*pause, time.Minute)
+	}
+}
+
+// sendFacts sends the facts to the overlord if they have changed, and reports whether it was too busy for them.
+func (l *link) sendFacts(ctx context.Context) (busy bool) {
 	l.telling.Lock()
 	defer l.telling.Unlock()
 	a := l.agent
@@ -229,13 +239,13 @@ func (l *link) sendFacts(ctx context.Context) {
 	fresh := doc != nil && a.told[l.peer] != digest
 	a.mu.Unlock()
 	if !fresh {
-		return
+		return false
 	}
 	ctx, stop := context.WithTimeoutCause(ctx, factsTimeout, fmt.Errorf("no answer within %s", factsTimeout))
 	defer stop()
 	if _, err := l.session.Call(ctx, session.MethodFacts, doc); err != nil {
 		a.log.Warn("facts not accepted", "overlord", l.peer, "error", err)
-		return
+		return call.CodeOf(err) == call.Busy
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -243,6 +253,7 @@ func (l *link) sendFacts(ctx context.Context) {
 		a.told = make(map[string]string)
 	}
 	a.told[l.peer] = digest
+	return false
 }
 
 // Renew asks an overlord for a fresh certificate through the session with it.
