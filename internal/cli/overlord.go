@@ -144,6 +144,7 @@ func (a *App) runOverlord(ctx context.Context, cfg settings.Config) error {
 		log.Warn("batch scheduling not available", "error", err)
 	}
 	go tuning.RareCollections(ctx)
+	go tuning.ReturnIdleMemory(ctx)
 	return overlord.Run(ctx, cfg, log)
 }
 

@@ -103,6 +103,7 @@ func (p *overlordPart) run(ctx context.Context) error {
 		return err
 	}
 	go tuning.RareCollections(ctx)
+	go tuning.ReturnIdleMemory(ctx)
 	cfg := settings.Config{
 		State: p.State, Name: p.Name, Listen: p.Listen, Parent: p.Parent, Pin: p.Pin, Token: p.Token,
 		Ready: func(address string) { fmt.Println("ready", address) },
@@ -204,8 +205,8 @@ func start(t testing.TB, p part) *Process {
 	proc := &Process{t: t, cmd: cmd, lines: make(chan string, 16), ended: make(chan struct{})}
 	if p.Crowd != nil {
 		// Thousands of agents share one garbage collector here, which would shrink all their stacks
-		// between orders.
-		proc.cmd.Env = append(proc.cmd.Env, "GOGC=800")
+		// between orders. The limit lets five crowds of 19,000 share 24 GB.
+		proc.cmd.Env = append(proc.cmd.Env, "GOGC=800", "GOMEMLIMIT=2500MiB")
 	}
 	proc.cmd.Stderr = os.Stderr
 	proc.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
