@@ -64,6 +64,22 @@ func (s *Store) makeRoom(more int64, keep *file, owner string) error {
 	return nil
 }
 
+// CanHold reports whether an upload of this size would find room now, within one owner's share.
+func (s *Store) CanHold(size int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	most := s.opt.Max
+	if s.opt.Disk != nil {
+		most = min(most, s.used+s.opt.Disk.Spare())
+	}
+	for _, f := range s.files {
+		if s.isNeeded(f) {
+			most -= f.have
+		}
+	}
+	return size <= most/4*3
+}
+
 // evict removes the owner's oldest unneeded file (anybody's, if owner is empty), or else the idle uploads.
 // It reports whether it removed anything. The caller holds mu.
 func (s *Store) evict(keep *file, owner string) bool {

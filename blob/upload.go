@@ -32,6 +32,8 @@ type upload struct {
 	at    time.Time
 	busy  bool
 	sum   hash.Hash // of the bytes so far; nil: not computed yet
+
+	changed chan struct{} // It is nil while no follower waits.
 }
 
 // Received returns the bytes received for an upload, or 0 if the upload is unknown.
@@ -114,6 +116,7 @@ func (s *Store) append(f *os.File, u *upload, b []byte) error {
 	u.sum.Write(b)
 	s.mu.Lock()
 	u.have += int64(len(b))
+	u.wakeFollowers()
 	s.mu.Unlock()
 	return nil
 }
@@ -170,6 +173,7 @@ func (s *Store) Commit(id UploadID, d Digest, size int64) error {
 		return fmt.Errorf("keep what was sent: %w", err)
 	}
 	delete(s.uploads, id)
+	u.wakeFollowers()
 	now := time.Now()
 	s.files[d] = &file{digest: d, owner: u.owner, size: size, have: size, whole: true, kept: true, at: now, noted: now, change: make(chan struct{})}
 	return nil
@@ -216,6 +220,7 @@ func (s *Store) forgetLocked(id UploadID, u *upload) {
 		return
 	}
 	delete(s.uploads, id)
+	u.wakeFollowers()
 	s.count(u.owner, -u.have)
 	if err := s.root.Remove(id.name()); err != nil {
 		s.opt.Log.Error("upload not removed", "error", err)

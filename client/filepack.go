@@ -47,7 +47,7 @@ func (s *sender) sendPack(ctx context.Context) error {
 			return err
 		}
 		if have.Packs {
-			return s.uploadPack(ctx, &source{at: content, size: pack.Size, sum: sha256.New(), pack: pack}, have.All)
+			return s.uploadPack(ctx, pack, &source{at: content, size: pack.Size, sum: sha256.New(), digest: &pack.Digest}, have.All)
 		}
 	}
 	for _, f := range pack.Files {
@@ -58,9 +58,9 @@ func (s *sender) sendPack(ctx context.Context) error {
 	return nil
 }
 
-func (s *sender) uploadPack(ctx context.Context, src *source, known bool) error {
+func (s *sender) uploadPack(ctx context.Context, pack *blob.Pack, src *source, known bool) error {
 	s.all += src.size // The sizes in the pack count too.
-	for _, f := range src.pack.Files {
+	for _, f := range pack.Files {
 		s.all -= f.Size
 	}
 	if known {

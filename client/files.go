@@ -49,6 +49,9 @@ type SendOptions struct {
 	// Unreadable receives the error of each file below a directory that cannot be read or
 	// keeps changing; Send leaves that file out. Nil: the first such error ends Send.
 	Unreadable func(error)
+	// Defer lets Send return before a single large file is uploaded, so that machines can read it during its upload.
+	// The caller gives the order and then calls Sent.Finish.
+	Defer bool
 }
 
 // Sent is a file or directory uploaded to the overlord, ready for a copy.put order.
@@ -58,6 +61,8 @@ type Sent struct {
 	Files        int      // entries of the manifest
 	Bytes        int64    // of the files
 	LeftOut      []string // paths of the devices, sockets and the like that were skipped
+
+	deferred *deferredFile // It is nil if Send has uploaded everything.
 }
 
 // Send uploads a file or a directory tree to the overlord, and resumes if the connection breaks. A file
@@ -190,7 +195,8 @@ type source struct {
 	size int64
 	sum  hash.Hash // of the bytes before read
 	read int64
-	pack *blob.Pack // It is set if the content is a pack, whose digest is not sum.
+
+	digest *blob.Digest // It replaces sum, for a pack and for a file that was hashed before.
 }
 
 // section returns a reader from offset on. It adds bytes to sum the first time they are read.
@@ -226,7 +232,8 @@ func (r *section) Read(p []byte) (int, error) {
 // content uploads src unless the overlord has it, and returns its digest.
 func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err error) {
 	src.sum = sha256.New()
-	if src.size > smallFile {
+	defers := s.opt.Defer && len(s.paths) == 1 && src.size >= minDeferred
+	if src.size > smallFile && !defers {
 		have, err := s.c.fileRequest(ctx, http.MethodGet, "sizes/"+strconv.FormatInt(src.size, 10), nil, nil)
 		if err != nil {
 			return d, err
@@ -236,11 +243,23 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		}
 	}
 	// The overlord may have it, and hashing costs less than sending.
-	if _, err := io.Copy(struct{ io.Writer }{io.Discard}, src.section(0)); err != nil {
-		return d, err
+	for all := src.section(0); src.read < src.size; {
+		if _, err := io.CopyN(struct{ io.Writer }{io.Discard}, all, min(4<<20, src.size-src.read)); err != nil {
+			return d, err
+		}
+		if ctx.Err() != nil {
+			return d, context.Cause(ctx)
+		}
+		if defers { // No upload will show progress.
+			s.progress(src.read)
+		}
 	}
 	d = blob.Digest(src.sum.Sum(nil))
-	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil)
+	var query url.Values
+	if defers {
+		query = url.Values{"size": {strconv.FormatInt(src.size, 10)}}
+	}
+	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), query, nil)
 	if err != nil {
 		return d, err
 	}
@@ -249,6 +268,9 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		s.done += src.size
 		return d, nil
 	}
+	if defers && have.Follows {
+		return d, s.deferUpload(ctx, d, src.size)
+	}
 	return s.upload(ctx, src)
 }
 
@@ -256,8 +278,14 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err error) {
 	var number [16]byte
 	rand.Read(number[:])
-	at := "uploads/" + hex.EncodeToString(number[:])
-	have, wait, last := int64(0), s.c.timeouts.first, time.Now()
+	return s.uploadFrom(ctx, uploadPath(number[:]), src, 0)
+}
+
+func uploadPath(number []byte) string { return "uploads/" + hex.EncodeToString(number) }
+
+// uploadFrom continues an upload of which the overlord has some bytes.
+func (s *sender) uploadFrom(ctx context.Context, at string, src *source, have int64) (d blob.Digest, err error) {
+	wait, last := s.c.timeouts.first, time.Now()
 	for {
 		err := s.rest(ctx, at, src, have)
 		if err == nil {
@@ -269,6 +297,9 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 			return d, context.Cause(ctx)
 		case askErr == nil && now.Have > have:
 			have, wait, last = now.Have, s.c.timeouts.first, time.Now()
+		case askErr == nil && src.digest != nil && s.overlordHas(ctx, *src.digest): // Another command has sent it.
+			s.done += src.size
+			return *src.digest, nil
 		case askErr == nil:
 			have = now.Have
 		}
@@ -280,8 +311,10 @@ func (s *sender) upload(ctx context.Context, src *source) (d blob.Digest, err er
 		}
 		wait = min(2*wait, s.c.timeouts.most)
 	}
-	if d = blob.Digest(src.sum.Sum(nil)); src.pack != nil {
-		d = src.pack.Digest
+	if src.digest != nil {
+		d = *src.digest
+	} else {
+		d = blob.Digest(src.sum.Sum(nil))
 	}
 	s.done += src.size
 	return d, s.commit(ctx, at, d, src.size)
@@ -305,25 +338,28 @@ func (s *sender) rest(ctx context.Context, at string, src *source, have int64) e
 
 // commit finishes an upload. After an error it looks for the blob, because only the reply may be lost.
 func (s *sender) commit(ctx context.Context, at string, d blob.Digest, size int64) error {
-	var err error
-	for try := range 5 {
-		if try > 0 {
-			if err := await.Sleep(ctx, s.c.timeouts.most); err != nil {
-				return err
-			}
-		}
-		q := url.Values{"digest": {d.String()}, "size": {strconv.FormatInt(size, 10)}}
-		if _, err = s.c.fileRequest(ctx, http.MethodPost, at, q, nil); err == nil {
+	q := url.Values{"digest": {d.String()}, "size": {strconv.FormatInt(size, 10)}}
+	for breaks, began := 0, time.Now(); ; {
+		_, err := s.c.fileRequest(ctx, http.MethodPost, at, q, nil)
+		if err == nil || s.overlordHas(ctx, d) {
 			return nil
 		}
-		if have, askErr := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil); askErr == nil && have.All {
-			return nil
+		busy := call.CodeOf(err) == call.Busy && time.Since(began) < s.opt.Reconnect // Another command commits it.
+		if IsBroken(err) {
+			breaks++
 		}
-		if !IsBroken(err) {
-			break
+		if !busy && (!IsBroken(err) || breaks == 5) {
+			return err
+		}
+		if err := await.Sleep(ctx, s.c.timeouts.most); err != nil {
+			return err
 		}
 	}
-	return err
+}
+
+func (s *sender) overlordHas(ctx context.Context, d blob.Digest) bool {
+	have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+d.String(), nil, nil)
+	return err == nil && have.All
 }
 
 // progress reports that n bytes of the current file have arrived.
@@ -358,6 +394,8 @@ type haveFile struct {
 	All   bool  `json:"all"`
 	Some  bool  `json:"some"`
 	Packs bool  `json:"packs"`
+
+	Follows bool `json:"follows"`
 }
 
 // maxAnswer limits that reply, in bytes.

@@ -93,7 +93,11 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	if e.Size <= blob.MaxPacked && len(s.paths) > blob.MinPack {
 		return s.packFile(ctx, content, e)
 	}
+	s.out.deferred = nil // An earlier attempt may have left one.
 	d, err := s.content(ctx, &source{at: content, size: e.Size})
+	if s.out.deferred != nil {
+		s.out.deferred.path, s.out.deferred.info = path, info
+	}
 	if d != (blob.Digest{}) { // also after an error: the overlord refuses bytes that changed after they were hashed
 		if err := content.Verify(ctx, d); err != nil {
 			return &sourceError{err}

@@ -150,8 +150,11 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 		return order.Outcome{}, err
 	}
 	c.count = len(r.Names)
+	opt := c.request.Options
+	// The upload must not count against a time limit, nor outlast the command.
+	overlap := !c.async && !c.request.DryRun && opt.Timeout <= 0 && opt.Wait <= 0 && opt.At.IsZero()
 	if c.sent, err = c.sender.Upload(ctx, c.from, client.SendOptions{
-		Owner: c.owner,
+		Owner: c.owner, Defer: overlap,
 		Unreadable: func(err error) {
 			c.unread++
 			v.Tell("left out: %v", err)
@@ -163,7 +166,7 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 		v.Tell("left out, because they are neither files, directories nor links: %s", left)
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
-	c.began = time.Now()
+	c.began, c.feed = time.Now(), c.sent.Finish
 	speed := newMeter()
 	v.Bar.More = func() string {
 		var all copy.Progress

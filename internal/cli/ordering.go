@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ type ordering struct {
 	sender  order.Sender // It has no connection before connect.
 	view    *JobView
 	async   bool // Only the job's id is printed.
+	// feed sends what the job's machines still need, while the job runs. It may be nil.
+	feed func(context.Context) error
 }
 
 // newOrdering prepares the order of the command with this name.
@@ -79,7 +82,7 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	if v.live != nil || v.raw {
 		defer surviveBrokenPipes()()
 	}
-	err = v.read(ctx, job)
+	err = o.readAndFeed(ctx, job, in)
 	if _, ofFile := errors.AsType[*fs.PathError](err); ofFile && errors.Is(err, syscall.EPIPE) {
 		return explainClosedPipe(job)
 	}
@@ -91,6 +94,34 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 		return ExitWith(exitInterrupted, fmt.Sprintf("interrupted; cancelled job %s and stopped its commands", job.ID))
 	}
 	return err
+}
+
+// readAndFeed shows a job while feed runs. If feed fails, it cancels the job. If the job ends first, feed goes on,
+// because "job rerun" needs the same files.
+func (o *ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interrupts) error {
+	if o.feed == nil {
+		return o.view.read(ctx, job)
+	}
+	feeding, stop := context.WithCancel(ctx)
+	defer stop()
+	fed := make(chan error, 1)
+	go func() {
+		err := o.feed(feeding)
+		if feeding.Err() != nil {
+			err = nil
+		} else if err != nil {
+			_, _ = job.Cancel(feeding) // Without this the machines give up by themselves.
+		}
+		fed <- err
+	}()
+	err := o.view.read(ctx, job)
+	if _, judged := errors.AsType[*ExitError](err); in.asked.Load() || err != nil && !judged {
+		stop()
+	} else {
+		in.Follow(nil) // Ctrl-C has no job to cancel now, and leaves at once.
+		o.view.ShowStep("finishing the upload to the overlord")
+	}
+	return cmp.Or(<-fed, err)
 }
 
 // explainClosedPipe ends a command whose reader has left, as head does.

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 )
 
@@ -29,6 +30,8 @@ type Proxy struct {
 	running  sync.WaitGroup
 
 	flowing sync.RWMutex // Freeze holds it.
+
+	hold atomic.Pointer[hold]
 }
 
 // pair is one forwarded connection.
@@ -86,6 +89,21 @@ func (p *Proxy) CutAll() {
 func (p *Proxy) Freeze() (thaw func()) {
 	p.flowing.Lock()
 	return sync.OnceFunc(p.flowing.Unlock)
+}
+
+// hold is the state of HoldAfter.
+type hold struct {
+	left     atomic.Int64
+	released chan struct{}
+}
+
+// HoldAfter passes on some more bytes of the clients, and the rest only after release is called. Call release before
+// the test ends; further calls do nothing.
+func (p *Proxy) HoldAfter(bytes int64) (release func()) {
+	h := &hold{released: make(chan struct{})}
+	h.left.Store(bytes)
+	p.hold.Store(h)
+	return sync.OnceFunc(func() { close(h.released) })
 }
 
 // read fills buf, and returns once the proxy is not frozen.
@@ -192,6 +210,9 @@ func (p *Proxy) copy(c *pair, from, to *net.TCPConn) {
 		if err := p.read(from, buf[recordHeader:n]); err != nil {
 			_ = to.CloseWrite()
 			return
+		}
+		if h := p.hold.Load(); h != nil && from == c.near && h.left.Add(-int64(n)) < 0 {
+			<-h.released
 		}
 		if limit == 0 {
 			if limit = p.limit(); limit > 0 && limit < seen {

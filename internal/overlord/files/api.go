@@ -87,6 +87,8 @@ type haveFile struct {
 	Some bool  `json:"some,omitempty"` // a file of the requested size exists
 	// Packs tells a client that asks for a blob that this overlord takes packs.
 	Packs bool `json:"packs,omitempty"`
+	// Follows tells it that machines can read a file during its upload.
+	Follows bool `json:"follows,omitempty"`
 }
 
 func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -95,7 +97,10 @@ func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
 		return nil, call.Errorf(call.Invalid, "%v", err)
 	}
 	n, ok := sv.Blobs.Has(d)
-	return haveFile{Have: n, All: ok, Packs: true}, nil
+	// A file that may not fit is uploaded first, so that it fails before any machine has an order.
+	size, err := strconv.ParseInt(r.URL.Query().Get("size"), 10, 64)
+	follows := err == nil && sv.Parent == nil && sv.Blobs.CanHold(size)
+	return haveFile{Have: n, All: ok, Packs: true, Follows: follows}, nil
 }
 
 func (sv *Service) hasSize(_ http.ResponseWriter, r *http.Request) (any, error) {

@@ -1,7 +1,9 @@
 package files
 
 import (
+	"cmp"
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,6 +37,7 @@ type Copy struct {
 	over    bool       // the last job has called End
 	files   map[blob.Digest]listedFile
 	unpin   []func()
+	senders []string // These operators have ordered the copy, and may still be uploading.
 
 	unpacked atomic.Bool // A released client or parent has the files only one by one.
 }
@@ -63,7 +66,38 @@ func (sv *Service) Begin(p *job.Plan) *Copy {
 		sv.copies[d] = c
 	}
 	c.refs++
+	c.addSender(p.Signed.Cert)
 	return c
+}
+
+func (c *Copy) addSender(signer []byte) {
+	cert, err := x509.ParseCertificate(signer)
+	if err != nil {
+		return // The machines refuse such an order.
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if id, err := pki.IdentityOf(cert); err == nil && !slices.Contains(c.senders, id.Name) {
+		c.senders = append(c.senders, id.Name)
+	}
+}
+
+// followUpload opens the longest upload of a file by those who ordered it. It returns nil if there is none.
+func (c *Copy) followUpload(d blob.Digest, size int64) io.ReadSeekCloser {
+	c.mu.Lock()
+	var uploads []blob.UploadID
+	for _, name := range c.senders {
+		uploads = append(uploads, blob.UploadOf(name, d.UploadNumber()))
+	}
+	c.mu.Unlock()
+	blobs := c.b.Blobs
+	slices.SortFunc(uploads, func(a, b blob.UploadID) int { return cmp.Compare(blobs.Received(b), blobs.Received(a)) })
+	for _, id := range uploads {
+		if r, err := blobs.Follow(id, size); err == nil {
+			return r
+		}
+	}
+	return nil
 }
 
 // End releases one job's use of the files; the last one unpins them. c may be nil.
@@ -113,7 +147,13 @@ func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Dig
 // openFile opens a listed file. A sub-overlord fetches the whole pack for one file, or the files would pass its link a
 // second time when another machine asks for the pack.
 func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, job string) (io.ReadSeekCloser, error) {
-	if _, here := c.b.Blobs.Has(d); listed.pack != nil && !here {
+	_, here := c.b.Blobs.Has(d)
+	if !here && listed.pack == nil && c.b.Parent == nil {
+		if r := c.followUpload(d, listed.size); r != nil {
+			return r, nil
+		}
+	}
+	if listed.pack != nil && !here {
 		pack, err := c.openPack(ctx, listed.pack, job)
 		if err == nil {
 			return packedFile{io.NewSectionReader(pack, listed.offset, listed.size), pack}, nil

@@ -1,0 +1,87 @@
+//go:build fleet
+
+package systemtest_test
+
+import (
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"dominion/internal/fleettest"
+	"dominion/internal/fleettest/program"
+)
+
+// heldCopy is a copy of a large file whose upload stands still after 20 MB.
+type heldCopy struct {
+	*command
+	from, to string
+	release  func()
+}
+
+// startHeldCopy returns when the machine has written a part of the file.
+func startHeldCopy(s *site, u *user, line *fleettest.Proxy, name, machine string) heldCopy {
+	s.t.Helper()
+	c := heldCopy{from: s.write(name, rand.Text()), to: filepath.Join(s.t.TempDir(), name), release: line.HoldAfter(20e6)}
+	s.t.Cleanup(c.release)
+	if err := os.Truncate(c.from, 64<<20); err != nil {
+		s.t.Fatal(err)
+	}
+	c.command = u.start("copy", "--delegate", c.from, machine+":"+c.to)
+	s.until("the machine has 10 MB", func() bool {
+		parts, _ := filepath.Glob(filepath.Join(filepath.Dir(c.to), ".dominion-copy-*"))
+		for _, part := range parts {
+			if info, err := os.Stat(part); err == nil && info.Size() > 10e6 {
+				return true
+			}
+		}
+		return false
+	})
+	return c
+}
+
+func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.install(program.Release(t, "428b84a"))
+	low := s.sub(s, "low")
+	low.minion("low-1")
+	low.await(1)
+	s.install(program.Today(t))
+	s.root.run("map", "build").exits(0)
+	line := fleettest.NewProxy(t, s.address, 1)
+	alice, sh := s.loginAt(line.Address(), "alice"), s.root.shell()
+	arrived := func(c heldCopy) { sh.run("-c", fmt.Sprintf("cmp %s %s && rm %[2]s", c.from, c.to)).exits(0) }
+
+	c := startHeldCopy(s, alice, line, "through-released-programs", "low-1")
+	c.release()
+	c.exits(0)
+	arrived(c)
+
+	c = startHeldCopy(s, alice, line, "across-a-restart", "m01")
+	s.overlord.kill()
+	c.release()
+	s.up()
+	c.exits(0)
+	arrived(c)
+
+	c = startHeldCopy(s, alice, line, "changed-meanwhile", "m01")
+	sh.run("-c", "echo x | dd conv=notrunc bs=1M seek=63 of="+c.from).exits(0)
+	c.release()
+	c.exits(1).tells("it changed while it was read")
+	if fleettest.Exists(c.to) {
+		t.Error("the machine has accepted other bytes than those that were signed")
+	}
+
+	// The repeated command sends only the rest, which the line still lets pass.
+	c = startHeldCopy(s, alice, line, "repeated", "m01")
+	c.signal(syscall.SIGINT)
+	c.awaitTells("cancelling the job")
+	c.release()
+	c.exits(130)
+	t.Cleanup(line.HoldAfter(60e6))
+	alice.run("copy", c.from, "m01:"+c.to).exits(0)
+	arrived(c)
+}
