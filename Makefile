@@ -238,6 +238,12 @@ bench:
 budgets: build $(firstword $(RELEASED))
 	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestBudgets -count=1 -v -timeout 30m $(call tagged,bench)
 
+## bench-scale: time, CPU and memory for 19,000 simulated machines at one overlord, 95,000 below five, and large copies
+.PHONY: bench-scale
+bench-scale: build
+	@DOMINION_PROGRAMS=$(abspath $(BIN)) $(GO) test -p 1 -tags bench,fleet -run TestScale -count=1 -v -timeout 40m \
+	  ./internal/fleettest/ ./internal/systemtest/
+
 ## promises: the tests that promise a time, one after the other
 .PHONY: promises
 promises: $(PROGRAMS)

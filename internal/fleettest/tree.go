@@ -270,22 +270,11 @@ func (tr *Tree) Crowd(each int) *Process {
 	tr.T.Helper()
 	var crowds []Simulation
 	for i, n := range tr.Lowest() {
-		crowds = append(crowds, Simulation{Overlord: n.Address, Name: n.Name, State: n.State, Prefix: "m", First: i * each, Count: each})
+		crowds = append(crowds, n.Simulation(i*each, each))
 	}
 	p := StartCrowd(tr.T, crowds...)
-	ctx, cancel := tr.limit()
-	defer cancel()
-	var g errgroup.Group
 	for _, n := range tr.Lowest() {
-		g.Go(func() error {
-			return n.until(ctx, fmt.Sprintf("holds %d machines", each), func() (bool, error) {
-				st, err := n.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
-				return err == nil && st.Msg.Connected == uint64(each+len(n.Below)), nil
-			})
-		})
-	}
-	if err := g.Wait(); err != nil {
-		tr.T.Fatal(err)
+		n.AwaitSessions(each + len(n.Below))
 	}
 	return p
 }

@@ -295,6 +295,25 @@ func (n *TreeNode) tail() string {
 	return said[max(0, len(said)-tailBytes):]
 }
 
+// Simulation describes a crowd below this overlord. The numbers in its names begin after skip.
+func (n *TreeNode) Simulation(skip, count int) Simulation {
+	return Simulation{Overlord: n.Address, Name: n.Name, State: n.State, Prefix: "m", First: skip, Count: count}
+}
+
+// AwaitSessions waits until this overlord has that many sessions.
+func (n *TreeNode) AwaitSessions(count int) {
+	n.tree.T.Helper()
+	ctx, cancel := n.tree.limit()
+	defer cancel()
+	err := n.until(ctx, fmt.Sprintf("holds %d machines", count), func() (bool, error) {
+		st, err := n.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		return err == nil && st.Msg.Connected == uint64(count), nil
+	})
+	if err != nil {
+		n.tree.T.Fatal(err)
+	}
+}
+
 // Connected returns the sorted names of the machines that have a session with this overlord.
 func (n *TreeNode) Connected() (names []string) {
 	n.tree.T.Helper()

@@ -5,6 +5,7 @@ package systemtest_test
 import (
 	"fmt"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -117,4 +118,36 @@ func TestBudgetsRunBesideClush(t *testing.T) {
 	p.compare(comparison{name: "a command on 50 machines", rounds: 5, ways: []string{
 		"dominion run 'm[01-50]' -- echo ok", fmt.Sprintf(clush, "cold"), fmt.Sprintf(clush, "warm"),
 	}})
+}
+
+// Time grows no faster than the work, and memory stays small.
+func TestScaleCopy(t *testing.T) {
+	for _, c := range []struct{ name, tenth, whole string }{
+		{"90,000 files", makeTreeLine("tenth", 9_000), makeTreeLine("whole", 90_000)},
+		{"5 GB", "head -c 500000000 /dev/urandom >tenth", "head -c 5000000000 /dev/urandom >whole"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := startSite(t, program.Today(t), 0)
+			agent := s.minion("m01")
+			s.await(1)
+			sh := s.login("alice").shell()
+			sh.hang = 10 * time.Minute
+			measure := func(name, prepare string) *command {
+				sh.run("-c", prepare+" && sync").exits(0)
+				run := sh.run("-c", "exec dominion copy $0 m01:$PWD/$0.copy", name).exits(0)
+				sh.run("-c", "diff -r $0 $0.copy", name).exits(0)
+				return run
+			}
+			tenth, whole := measure("tenth", c.tenth), measure("whole", c.whole)
+			fmt.Printf("measured: copy of %s: %.1f s; of a tenth: %.1f s\n", c.name, whole.took.Seconds(), tenth.took.Seconds())
+			budget.Check(t, "copy of "+c.name+", in times of a tenth", whole.took.Seconds()/tenth.took.Seconds(), 12, "x")
+			for process, peak := range map[string]int64{
+				"command":  whole.cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10,
+				"overlord": int64(memory(t, s.overlord.pid(), "VmHWM")),
+				"agent":    int64(memory(t, agent.pid(), "VmHWM")),
+			} {
+				budget.Check(t, "copy of "+c.name+": peak memory of the "+process, float64(peak)/1e6, 300, "MB")
+			}
+		})
+	}
 }
