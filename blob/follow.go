@@ -57,10 +57,26 @@ func (f *follower) ReadAt(p []byte, offset int64) (int, error) {
 		case <-changed:
 		case <-f.closed:
 			return 0, fs.ErrClosed
-		case <-time.After(f.store.opt.Patience / 4): // Those who ask again have their own patience.
-			return 0, call.Errorf(call.Unavailable, "the upload of this file has stopped; give the order again")
+		case <-time.After(f.store.opt.Patience / 4):
+			if err := f.explainSilence(); err != nil {
+				return 0, err
+			}
 		}
 	}
+}
+
+// explainSilence returns nil while a sender that has left may come back. After that the error is Lasting: otherwise the
+// order would wait until someone uploads the same file, and then overwrite what was copied meanwhile.
+func (f *follower) explainSilence() error {
+	f.store.mu.Lock()
+	defer f.store.mu.Unlock()
+	switch {
+	case f.upload.busy: // Those who ask again have their own patience.
+		return call.Errorf(call.Unavailable, "the upload of this file has stopped; give the order again")
+	case time.Since(f.upload.at) >= f.store.opt.Patience/4:
+		return call.Errorf(call.Failed, "the command that uploaded this file is gone; give the order again")
+	}
+	return nil
 }
 
 // watch returns the upload's size. If it ends at the offset and can grow, changed is closed when it does or is dropped.

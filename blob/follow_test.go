@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"dominion/blob"
 	"dominion/call"
@@ -29,8 +30,19 @@ func TestFollowerReadsAnUploadAsItArrives(t *testing.T) {
 			}
 		}, first + rest, call.OK},
 		"dropped": {func(_ *testing.T, s *blob.Store, _ io.Closer) { _ = s.Commit(id, digest, size) }, first, call.NotFound},
-		"stalled": {func(*testing.T, *blob.Store, io.Closer) {}, first, call.Unavailable},
-		"closed":  {func(_ *testing.T, _ *blob.Store, r io.Closer) { r.Close() }, first, call.Internal},
+		"stalled": {func(t *testing.T, s *blob.Store, _ io.Closer) {
+			body, sender := io.Pipe()
+			time.AfterFunc(time.Minute, func() { sender.Close() })
+			_, _ = s.Receive(t.Context(), id, int64(len(first)), body)
+		}, first, call.Unavailable},
+		"abandoned": {func(*testing.T, *blob.Store, io.Closer) {}, first, call.Failed},
+		"resumed 10 s after a break": {func(t *testing.T, s *blob.Store, _ io.Closer) {
+			for _, more := range []string{"", rest} {
+				time.Sleep(10 * time.Second)
+				_, _ = s.Receive(t.Context(), id, int64(len(first)), strings.NewReader(more))
+			}
+		}, first + rest, call.OK},
+		"closed": {func(_ *testing.T, _ *blob.Store, r io.Closer) { r.Close() }, first, call.Internal},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s, err := blob.Open(t.TempDir(), blob.Options{})

@@ -3,11 +3,14 @@ package client
 import (
 	"context"
 	"fmt"
-	"io/fs"
+	"hash/crc32"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"dominion/blob"
@@ -22,14 +25,14 @@ type deferredFile struct {
 	conn   *Conn
 	opt    SendOptions
 	path   string
-	info   fs.FileInfo
 	digest blob.Digest
 	size   int64
-	have   int64 // The overlord has these bytes from an earlier command.
+	sums   []uint32 // They are the CRCs of its pieces.
+	have   int64    // The overlord has these bytes from an earlier command.
 }
 
 // deferUpload creates the upload in which the overlord looks for a file that machines ask for.
-func (s *sender) deferUpload(ctx context.Context, d blob.Digest, size int64) error {
+func (s *sender) deferUpload(ctx context.Context, d blob.Digest, size int64, sums []uint32) error {
 	at := uploadPath(d.UploadNumber())
 	got, err := s.c.fileRequest(ctx, http.MethodGet, at, nil, nil)
 	if err == nil && got.Have == 0 {
@@ -40,7 +43,7 @@ func (s *sender) deferUpload(ctx context.Context, d blob.Digest, size int64) err
 	}
 	s.done += size
 	s.out.deferred = &deferredFile{
-		conn: s.c, opt: SendOptions{Reconnect: s.opt.Reconnect}, digest: d, size: size, have: got.Have,
+		conn: s.c, opt: SendOptions{Reconnect: s.opt.Reconnect}, digest: d, size: size, sums: sums, have: got.Have,
 	}
 	return nil
 }
@@ -64,11 +67,39 @@ func (d *deferredFile) upload(ctx context.Context) error {
 	}
 	defer f.Close()
 	s := &sender{c: d.conn, opt: d.opt}
-	src := &source{at: f, size: d.size, read: d.size, digest: &d.digest}
-	if _, err = s.uploadFrom(ctx, uploadPath(d.digest.UploadNumber()), src, d.have); call.CodeOf(err) == call.Failed {
-		if now, statErr := f.Stat(); statErr == nil && !now.ModTime().Equal(d.info.ModTime()) {
-			return fmt.Errorf("%w (%v)", blob.ErrChanged, err)
-		}
-	}
+	src := &source{at: &checkedFile{file: f, size: d.size, sums: d.sums}, size: d.size, read: d.size, digest: &d.digest}
+	_, err = s.uploadFrom(ctx, uploadPath(d.digest.UploadNumber()), src, d.have)
 	return err
+}
+
+const checkedPiece = 256 << 10
+
+// checkedFile returns only the bytes that were hashed, or blob.ErrChanged. Each hop would keep other bytes under the
+// file's digest, and they would spoil the next copy that resumes there.
+type checkedFile struct {
+	file io.ReaderAt
+	size int64
+	sums []uint32
+
+	mu     sync.Mutex // The HTTP client may still read the body of a request that has failed.
+	piece  []byte     // It is empty unless it was checked.
+	offset int64      // The piece begins there.
+}
+
+// ReadAt returns at most the rest of one piece, which only a section accepts.
+func (c *checkedFile) ReadAt(p []byte, offset int64) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if first := offset - offset%checkedPiece; first != c.offset || len(c.piece) == 0 {
+		piece := slices.Grow(c.piece[:0], checkedPiece)[:min(checkedPiece, c.size-first)]
+		c.piece = piece[:0]
+		if n, err := c.file.ReadAt(piece, first); n < len(piece) {
+			return 0, err
+		}
+		if crc32.ChecksumIEEE(piece) != c.sums[first/checkedPiece] {
+			return 0, blob.ErrChanged
+		}
+		c.piece, c.offset = piece, first
+	}
+	return copy(p, c.piece[offset-c.offset:]), nil
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"net/http"
@@ -243,8 +244,10 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		}
 	}
 	// The overlord may have it, and hashing costs less than sending.
-	for all := src.section(0); src.read < src.size; {
-		if _, err := io.CopyN(struct{ io.Writer }{io.Discard}, all, min(4<<20, src.size-src.read)); err != nil {
+	var sums []uint32
+	for all, piece := src.section(0), make([]byte, min(checkedPiece, src.size)); src.read < src.size; {
+		piece = piece[:min(checkedPiece, src.size-src.read)]
+		if _, err := io.ReadFull(all, piece); err != nil {
 			return d, err
 		}
 		if ctx.Err() != nil {
@@ -252,6 +255,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		}
 		if defers { // No upload will show progress.
 			s.progress(src.read)
+			sums = append(sums, crc32.ChecksumIEEE(piece))
 		}
 	}
 	d = blob.Digest(src.sum.Sum(nil))
@@ -269,7 +273,7 @@ func (s *sender) content(ctx context.Context, src *source) (d blob.Digest, err e
 		return d, nil
 	}
 	if defers && have.Follows {
-		return d, s.deferUpload(ctx, d, src.size)
+		return d, s.deferUpload(ctx, d, src.size, sums)
 	}
 	return s.upload(ctx, src)
 }
@@ -297,7 +301,7 @@ func (s *sender) uploadFrom(ctx context.Context, at string, src *source, have in
 			return d, context.Cause(ctx)
 		case askErr == nil && now.Have > have:
 			have, wait, last = now.Have, s.c.timeouts.first, time.Now()
-		case askErr == nil && src.digest != nil && s.overlordHas(ctx, *src.digest): // Another command has sent it.
+		case askErr == nil && now.Have == 0 && src.digest != nil && s.overlordHas(ctx, *src.digest): // Another command has finished it.
 			s.done += src.size
 			return *src.digest, nil
 		case askErr == nil:

@@ -96,7 +96,7 @@ func (s *sender) file(ctx context.Context, path string, e *blob.Entry) error {
 	s.out.deferred = nil // An earlier attempt may have left one.
 	d, err := s.content(ctx, &source{at: content, size: e.Size})
 	if s.out.deferred != nil {
-		s.out.deferred.path, s.out.deferred.info = path, info
+		s.out.deferred.path = path
 	}
 	if d != (blob.Digest{}) { // also after an error: the overlord refuses bytes that changed after they were hashed
 		if err := content.Verify(ctx, d); err != nil {

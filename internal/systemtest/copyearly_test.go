@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 
+	"dominion/client"
 	"dominion/internal/fleettest"
 	"dominion/internal/fleettest/program"
 )
@@ -67,13 +69,16 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	c.exits(0)
 	arrived(c)
 
-	c = startHeldCopy(s, alice, line, "changed-meanwhile", "m01")
-	sh.run("-c", "echo x | dd conv=notrunc bs=1M seek=63 of="+c.from).exits(0)
+	c = startHeldCopy(s, alice, line, "changed-meanwhile", "low-1")
+	sh.run("-c", "cp -p $0 $0.intact && echo x | dd conv=notrunc bs=1M seek=50 of=$0", c.from).exits(0)
 	c.release()
 	c.exits(1).tells("it changed while it was read")
 	if fleettest.Exists(c.to) {
 		t.Error("the machine has accepted other bytes than those that were signed")
 	}
+	c.from += ".intact" // Every hop resumes, so none may hold a changed byte.
+	alice.run("copy", "--delegate", c.from, "low-1:"+c.to).exits(0)
+	arrived(c)
 
 	// The repeated command sends only the rest, which the line still lets pass.
 	c = startHeldCopy(s, alice, line, "repeated", "m01")
@@ -84,4 +89,25 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 	t.Cleanup(line.HoldAfter(60e6))
 	alice.run("copy", c.from, "m01:"+c.to).exits(0)
 	arrived(c)
+}
+
+func TestFleetAbandonedCopyIsNotCompletedByAnother(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	line := fleettest.NewProxy(t, s.address, 1)
+	c := startHeldCopy(s, s.loginAt(line.Address(), "alice"), line, "old", "m01")
+	c.signal(syscall.SIGKILL)
+	c.release()
+	s.root.run("copy", s.write("new", "new"), "m01:"+c.to).exits(0)
+	s.root.run("copy", c.from, "m01:"+filepath.Join(t.TempDir(), "archive")).exits(0)
+	var jobs []client.JobInfo
+	s.until("alice's job has ended", func() bool {
+		jobs, _ = s.conn.Jobs(t.Context(), client.JobFilter{Operator: "alice"})
+		return len(jobs) == 1 && !jobs[0].Open()
+	})
+	results := s.root.run("job", "results", jobs[0].ID.String()).exits(3)
+	if said := results.out.String() + results.err.String(); !strings.Contains(said, "the command that uploaded this file is gone") {
+		t.Errorf("the job's result: %s", said)
+	}
+	s.root.shell().run("-c", `test "$(head -c 9 $0)" = new`, c.to).exits(0)
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"strconv"
+	"syscall"
 	"time"
 
 	"dominion/api/apierr"
@@ -142,10 +143,17 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 		owner = c.Name
 	}
 	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
-	if errors.Is(err, blob.ErrNoRoom) { // Busy would make the client send it all again
-		err = call.Errorf(call.Failed, "the overlord dropped the file: %s; free some space there, or see blobs in overlord.yaml", call.DetailOf(err))
+	return haveFile{Have: n}, explainNoRoom(err)
+}
+
+func explainNoRoom(err error) error {
+	switch {
+	case errors.Is(err, blob.ErrNoRoom): // Busy would make the client send it all again.
+		return call.Errorf(call.Failed, "the overlord dropped the file: %s; free some space there, or see blobs in overlord.yaml", call.DetailOf(err))
+	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return call.Errorf(call.Failed, "the overlord's disk is full; free some space there")
 	}
-	return haveFile{Have: n}, err
+	return err
 }
 
 func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -161,7 +169,7 @@ func (sv *Service) commit(_ http.ResponseWriter, r *http.Request) (any, error) {
 	if err != nil || size < 0 {
 		return nil, call.Errorf(call.Invalid, "the size is not a number")
 	}
-	return haveFile{Have: size, All: true}, sv.Blobs.Commit(id, d, size)
+	return haveFile{Have: size, All: true}, explainNoRoom(sv.Blobs.Commit(id, d, size))
 }
 
 // idleReader reads a request body with an idle timeout.

@@ -1,7 +1,6 @@
 package files
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -37,8 +36,8 @@ type Copy struct {
 	over    bool       // the last job has called End
 	files   map[blob.Digest]listedFile
 	unpin   []func()
-	senders []string // These operators have ordered the copy, and may still be uploading.
 
+	senders  sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
 	unpacked atomic.Bool // A released client or parent has the files only one by one.
 }
 
@@ -66,38 +65,28 @@ func (sv *Service) Begin(p *job.Plan) *Copy {
 		sv.copies[d] = c
 	}
 	c.refs++
-	c.addSender(p.Signed.Cert)
+	c.addSender(p.Order.Job, p.Signed.Cert)
 	return c
 }
 
-func (c *Copy) addSender(signer []byte) {
+func (c *Copy) addSender(order call.JobID, signer []byte) {
 	cert, err := x509.ParseCertificate(signer)
 	if err != nil {
 		return // The machines refuse such an order.
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if id, err := pki.IdentityOf(cert); err == nil && !slices.Contains(c.senders, id.Name) {
-		c.senders = append(c.senders, id.Name)
+	if id, err := pki.IdentityOf(cert); err == nil {
+		c.senders.Store(order.String(), id.Name)
 	}
 }
 
-// followUpload opens the longest upload of a file by those who ordered it. It returns nil if there is none.
-func (c *Copy) followUpload(d blob.Digest, size int64) io.ReadSeekCloser {
-	c.mu.Lock()
-	var uploads []blob.UploadID
-	for _, name := range c.senders {
-		uploads = append(uploads, blob.UploadOf(name, d.UploadNumber()))
+// followUpload opens the upload of a file by an order's signer. It returns nil if there is none.
+func (c *Copy) followUpload(d blob.Digest, size int64, order string) io.ReadSeekCloser {
+	name, ok := c.senders.Load(order)
+	if !ok {
+		return nil
 	}
-	c.mu.Unlock()
-	blobs := c.b.Blobs
-	slices.SortFunc(uploads, func(a, b blob.UploadID) int { return cmp.Compare(blobs.Received(b), blobs.Received(a)) })
-	for _, id := range uploads {
-		if r, err := blobs.Follow(id, size); err == nil {
-			return r
-		}
-	}
-	return nil
+	r, _ := c.b.Blobs.Follow(blob.UploadOf(name.(string), d.UploadNumber()), size) // The caller reports a missing file.
+	return r
 }
 
 // End releases one job's use of the files; the last one unpins them. c may be nil.
@@ -149,7 +138,7 @@ func (sv *Service) openCopied(ctx context.Context, peer pki.Identity, d blob.Dig
 func (c *Copy) openFile(ctx context.Context, d blob.Digest, listed listedFile, job string) (io.ReadSeekCloser, error) {
 	_, here := c.b.Blobs.Has(d)
 	if !here && listed.pack == nil && c.b.Parent == nil {
-		if r := c.followUpload(d, listed.size); r != nil {
+		if r := c.followUpload(d, listed.size, job); r != nil {
 			return r, nil
 		}
 	}
