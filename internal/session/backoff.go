@@ -24,8 +24,8 @@ const (
 	briskTime  = time.Minute
 )
 
-// An attempt that took slowAttempt has stood in the queue of a busy overlord, and has been its own wait. With a long
-// wait after it, the last machines of a storm would return when the overlord has long been idle.
+// An attempt that took slowAttempt has stood in the queue of a busy overlord. That queue holds the work of maxUnanswered.
+// A shorter wait would only add attempts, and after a longer one the last machines would find the overlord idle.
 const (
 	slowAttempt = 4 * time.Second
 	firstLimit  = 2 * time.Second
@@ -46,7 +46,7 @@ func (b *Backoff) Next() time.Duration {
 		limit = min(limit, briskLimit)
 	}
 	if !b.woke.IsZero() && now.Sub(b.woke) >= slowAttempt {
-		limit = firstLimit
+		limit = min(limit, maxUnanswered)
 	}
 	if b.Rand != nil {
 		return time.Duration(b.Rand.Int64N(int64(limit)))

@@ -15,6 +15,10 @@ import (
 // maxHandshake is how many bytes a peer may send in a handshake. They stay in memory until it ends.
 const maxHandshake = 64 << 10
 
+// maxUnanswered is how long a peer may wait for its first answer. Peers give up after 10 s, so a later answer would
+// often be computed in vain. The connections of those who have left would also use up the descriptors.
+const maxUnanswered = 8 * time.Second
+
 var (
 	errLargeHandshake = errors.New("the handshake is too large")
 	errPeerGaveUp     = errors.New("the peer gave up before its turn")
@@ -42,9 +46,12 @@ type handshake struct {
 	wake  chan bool // It receives true with a slot, and false if the handshake is dropped.
 
 	// The handshake's goroutine owns these.
+	accepted time.Time
+	timeout  time.Duration
 	deadline time.Time
 	received int
 	hasSlot  bool
+	unread   []byte // It holds the byte of awaitHello until TLS reads it.
 
 	// The queue's mutex guards these. Only the handshake's goroutine sets answered.
 	answered    bool
@@ -54,7 +61,8 @@ type handshake struct {
 // add registers a connection. At the limit it drops the oldest handshake of the longer list. In a storm that is one for
 // which nothing was computed, and peers that stall at either step cannot crowd out those at the other.
 func (q *handshakeQueue) add(conn net.Conn, limit int, timeout time.Duration) *handshake {
-	h := &handshake{queue: q, conn: conn, wake: make(chan bool, 1), deadline: time.Now().Add(timeout)}
+	now := time.Now()
+	h := &handshake{queue: q, conn: conn, wake: make(chan bool, 1), accepted: now, timeout: timeout, deadline: now.Add(timeout)}
 	_ = conn.SetDeadline(h.deadline)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -116,7 +124,8 @@ func (h *handshake) wakeLocked(slot bool) {
 	h.wake <- slot
 }
 
-// markAnswered records that the peer's hello has been answered.
+// markAnswered records that the peer's hello has been answered. The peer's time begins anew, so that a hello that came
+// late is not answered in vain.
 func (h *handshake) markAnswered() {
 	q := h.queue
 	q.mu.Lock()
@@ -124,6 +133,8 @@ func (h *handshake) markAnswered() {
 	if !h.answered && h.place != nil {
 		q.unanswered.Remove(h.place)
 		h.answered, h.place = true, q.answered.PushBack(h)
+		h.deadline = time.Now().Add(h.timeout)
+		_ = h.conn.SetDeadline(h.deadline)
 		q.stats.Answered.Add(1)
 	}
 }
@@ -139,8 +150,21 @@ func (h *handshake) finish() (kept bool) {
 	return kept
 }
 
+// awaitHello returns when the peer has begun to speak, and has its turn. A storm waits here, before TLS has allocated
+// its buffers and deepened the stack.
+func (h *handshake) awaitHello() error {
+	first := make([]byte, 1)
+	n, err := h.read(first)
+	h.unread = first[:n]
+	return err
+}
+
 // read reads from the peer without a slot, and returns with one.
 func (h *handshake) read(p []byte) (int, error) {
+	if n := copy(p, h.unread); n > 0 {
+		h.unread = nil
+		return n, nil
+	}
 	h.releaseSlot()
 	if h.received > maxHandshake {
 		return 0, errLargeHandshake
@@ -176,6 +200,9 @@ func (h *handshake) awaitSlot() error {
 	h.turn = turns.PushBack(h)
 	q.mu.Unlock()
 	began := time.Now()
+	if !h.answered {
+		defer time.AfterFunc(maxUnanswered-began.Sub(h.accepted), h.dropIfWaiting).Stop()
+	}
 	if h.hasSlot = <-h.wake; !h.hasSlot {
 		return net.ErrClosed
 	}
@@ -184,6 +211,15 @@ func (h *handshake) awaitSlot() error {
 	}
 	h.deadline = h.deadline.Add(time.Since(began)) // The wait is not the peer's fault.
 	return h.conn.SetDeadline(h.deadline)
+}
+
+func (h *handshake) dropIfWaiting() {
+	h.queue.mu.Lock()
+	defer h.queue.mu.Unlock()
+	if h.turn != nil && !h.answered {
+		h.dropLocked()
+		h.queue.stats.Dropped.Add(1)
+	}
 }
 
 func (h *handshake) releaseSlot() {

@@ -45,11 +45,43 @@ func TestAnsweredHandshakesGoFirstAndThenTheNewest(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Second)
 		holder.finish()
 		all.Wait()
 		if want := []int{1, 3, 4, 2, 0}; !slices.Equal(order, want) || q.free != 1 || q.stats.Pending.Load() != 0 {
 			t.Errorf("%v computed with all their time left, and %d slots are free; want %v and 1", order, q.free, want)
+		}
+	})
+}
+
+func TestOnlyUnansweredHandshakeIsDroppedBeforeItsPeerGivesUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := &handshakeQueue{stats: new(Stats)}
+		defer q.close()
+		answered, unanswered := addHandshake(t, q, 10, true), addHandshake(t, q, 10, false)
+		go func() { _ = answered.awaitSlot() }()
+		began := time.Now()
+		time.Sleep(time.Second) // The peer's patience has run since it dialled.
+		if err := unanswered.awaitSlot(); !errors.Is(err, net.ErrClosed) || time.Since(began) != 8*time.Second {
+			t.Errorf("the wait ended with %v after %s; want a closed connection after 8s", err, time.Since(began))
+		}
+		time.Sleep(time.Minute)
+		if pending, dropped := q.stats.Pending.Load(), q.stats.Dropped.Load(); pending != 1 || dropped != 1 {
+			t.Errorf("%d handshakes are pending, and %d were dropped; want one of each", pending, dropped)
+		}
+	})
+}
+
+func TestLateHelloLeavesTheWholeTimeForTheReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := addHandshake(t, &handshakeQueue{stats: new(Stats)}, 10, false)
+		began := time.Now()
+		for range 2 { // Only the first answer counts.
+			time.Sleep(900 * time.Millisecond)
+			h.markAnswered()
+		}
+		if _, err := h.read(make([]byte, 1)); err == nil || time.Since(began) != 1900*time.Millisecond {
+			t.Errorf("the read ended with %v after %s; want a timeout after 1.9s", err, time.Since(began))
 		}
 	})
 }
@@ -150,8 +182,8 @@ func TestSlowAttemptIsFollowedByShortWait(t *testing.T) {
 			}
 			return longest
 		}
-		if slow, quick := longestWait(10*time.Second), longestWait(time.Second); slow > 2*time.Second || quick < 16*time.Second {
-			t.Errorf("the longest wait is %s after slow attempts, and %s after quick ones; want 2 s and 30 s", slow, quick)
+		if slow, quick := longestWait(10*time.Second), longestWait(time.Second); slow > 8*time.Second || slow < 4*time.Second || quick < 16*time.Second {
+			t.Errorf("the longest wait is %s after slow attempts, and %s after quick ones; want 8 s and 30 s", slow, quick)
 		}
 	})
 }

@@ -47,7 +47,7 @@ type ListenOptions struct {
 
 	Pending int           // unfinished handshakes; zero means 4,096
 	Slots   int           // handshakes that compute at a time; zero means 4 for each core
-	Timeout time.Duration // of one handshake, without its waits for a slot; zero means 10 s
+	Timeout time.Duration // for the peer's hello, and again for its reply, without waits for a slot; zero means 10 s
 	Stats   *Stats        // nil: counts are discarded
 	Log     *slog.Logger  // nil: silent
 }
@@ -152,9 +152,13 @@ func (l *Listener) maxPending() int {
 
 func (l *Listener) handshake(ctx context.Context, h *handshake) {
 	w := &wire{Conn: h.conn, handshake: h}
-	conn := tls.Server(w, l.config)
 	err := l.readProxyHeader(w)
 	if err == nil {
+		err = h.awaitHello()
+	}
+	var conn *tls.Conn
+	if err == nil {
+		conn = tls.Server(w, l.config)
 		// The deadline or shut ends the handshake. A context would cost another goroutine.
 		err = conn.HandshakeContext(context.WithoutCancel(ctx))
 	}
