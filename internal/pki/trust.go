@@ -27,6 +27,8 @@ type Trust struct {
 	root  *x509.Certificate // the newest that was seen; nil until learnt
 	young map[[sha256.Size]byte]verdict
 	old   map[[sha256.Size]byte]verdict
+	// The chain of the last verified minion shows that the root has signed its issuing CA.
+	lastMinion Verified
 }
 
 // verdict is a verified chain and the time in which all of it is valid.
@@ -145,12 +147,22 @@ func (t *Trust) verify(certs []*x509.Certificate, now time.Time) (Verified, erro
 	if err != nil {
 		return Verified{}, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
-	v, err := verifyUnder(root, certs)
+	v, err := verifyUnder(root, certs, t.findCheckedIssuer(root))
 	if err != nil {
 		return Verified{}, fmt.Errorf("%w: %w", ErrUntrusted, err)
 	}
 	t.keep(v)
 	return v.at(now)
+}
+
+// findCheckedIssuer returns an issuing CA that has been verified under this root, or nil.
+func (t *Trust) findCheckedIssuer(root *x509.Certificate) *x509.Certificate {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.lastMinion.Root != root {
+		return nil
+	}
+	return t.lastMinion.Issuer
 }
 
 // splitRoot takes the root off the end of a chain.
@@ -174,8 +186,9 @@ func (t *Trust) splitRoot(certs []*x509.Certificate) (*x509.Certificate, []*x509
 	return root, certs, nil
 }
 
-// verifyUnder checks a chain that does not include its root. It ignores dates.
-func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, error) {
+// verifyUnder checks a chain that does not include its root. It ignores dates. It stops at checkedIssuer, which may be
+// nil: the machines of a storm would otherwise have the same signature of the root verified thousands of times.
+func verifyUnder(root *x509.Certificate, certs []*x509.Certificate, checkedIssuer *x509.Certificate) (verdict, error) {
 	leaf := certs[0]
 	id, err := IdentityOf(leaf)
 	if err != nil {
@@ -204,10 +217,12 @@ func verifyUnder(root *x509.Certificate, certs []*x509.Certificate) (verdict, er
 	// A CA certificate may be older or newer than the one of the same key that signed the leaf, so
 	// verdict.at checks its dates.
 	opts.CurrentTime = leaf.NotBefore
-	if v.Issuer != root {
+	if id.Role == Minion && v.Issuer.Equal(checkedIssuer) {
+		chain = chain[:2]
+	} else if v.Issuer != root {
 		opts.Intermediates.AddCert(undated(v.Issuer, opts.CurrentTime))
 	}
-	opts.Roots.AddCert(undated(root, opts.CurrentTime))
+	opts.Roots.AddCert(undated(chain[len(chain)-1], opts.CurrentTime))
 	found, err := leaf.Verify(opts)
 	if err != nil {
 		return verdict{}, fmt.Errorf("%s: %w", id, err)
@@ -280,6 +295,9 @@ func (t *Trust) keep(v verdict) {
 	}
 	if t.root != v.Root { // a newer one was learnt meanwhile
 		return
+	}
+	if v.Identity.Role == Minion {
+		t.lastMinion = v.Verified
 	}
 	t.put(key, v)
 }

@@ -97,6 +97,17 @@ func TestVerifyRefuses(t *testing.T) {
 	minionKey := newKey(t)
 	ownMinion := &pki.Authority{Cert: forge(t, f.issuing, minionKey.Public(), nil, "dominion://minion/web1"), Key: minionKey}
 	twin := &pki.Authority{Cert: other.root.Cert, Key: other.root.Key}
+	// An issuing CA that has passed before must vouch for no more than one that is new.
+	warm, err := pki.NewTrust(f.root.Cert)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"first", "second"} {
+		v, err := warm.Verify([]*x509.Certificate{leaf(t, f.issuing, pki.Minion, name), f.issuing.Cert}, now)
+		if err != nil || !v.Issuer.Equal(f.issuing.Cert) || !v.Root.Equal(f.root.Cert) {
+			t.Fatalf("the %s minion: %v, %v", name, v, err)
+		}
+	}
 
 	for _, tt := range []struct {
 		name  string
@@ -110,6 +121,9 @@ func TestVerifyRefuses(t *testing.T) {
 		{"two URIs", []*x509.Certificate{forge(t, f.issuing, key, nil, "dominion://minion/web1", "dominion://minion/web2"), f.issuing.Cert}},
 		{"two URIs, by the root", []*x509.Certificate{forge(t, f.root, key, nil, "dominion://operator/x", "dominion://overlord/x")}},
 		{"minion by the root", []*x509.Certificate{forge(t, f.root, key, nil, "dominion://minion/web1")}},
+		{"minion by the root, with the issuing CA", []*x509.Certificate{forge(t, f.root, key, nil, "dominion://minion/web1"), f.issuing.Cert}},
+		{"another fleet's minion with our issuing CA", []*x509.Certificate{leaf(t, other.issuing, pki.Minion, "web1"), f.issuing.Cert}},
+		{"another fleet's minion without its root", []*x509.Certificate{leaf(t, other.issuing, pki.Minion, "web1"), other.issuing.Cert}},
 		{"minion without its issuing CA", []*x509.Certificate{minion}},
 		{"minion with another fleet's issuing CA", []*x509.Certificate{minion, other.issuing.Cert}},
 		{"another fleet's minion", []*x509.Certificate{leaf(t, other.issuing, pki.Minion, "web1"), other.issuing.Cert, other.root.Cert}},
@@ -141,6 +155,9 @@ func TestVerifyRefuses(t *testing.T) {
 			for _, when := range []time.Time{now, {}} {
 				if v, err := f.trust.Verify(tt.chain, when); !errors.Is(err, pki.ErrUntrusted) {
 					t.Errorf("Verify(%v) = %v, %v; want ErrUntrusted", when, v.Identity, err)
+				}
+				if _, err := warm.Verify(tt.chain, when); !errors.Is(err, pki.ErrUntrusted) {
+					t.Errorf("after other minions, Verify(%v) = %v; want ErrUntrusted", when, err)
 				}
 				if _, err := f.trust.VerifyRaw(raw(tt.chain...), when); !errors.Is(err, pki.ErrUntrusted) {
 					t.Errorf("VerifyRaw(%v) = %v; want ErrUntrusted", when, err)
