@@ -98,7 +98,10 @@ func (d *Draft) nameAndRename(dir *os.File) error {
 	if err != nil {
 		return err
 	}
-	if err := d.rename(false); err != nil {
+	if linux.RenameNew(int(dir.Fd()), d.Name, d.place.Base) != nil { // A new file needs no look at its destination.
+		err = d.rename(false)
+	}
+	if err != nil {
 		_ = d.place.Dir.Remove(d.Name) // A leftover is harmless.
 		return err
 	}

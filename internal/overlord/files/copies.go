@@ -37,8 +37,9 @@ type Copy struct {
 	files   map[blob.Digest]listedFile
 	unpin   []func()
 
-	senders  sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
-	unpacked atomic.Bool // A released client or parent has the files only one by one.
+	senders   sync.Map    // It has the name of each order's signer, who may still be uploading, by the order's id.
+	readAhead atomic.Bool // The manifest is being read before a machine has asked for a file.
+	unpacked  atomic.Bool // A released client or parent has the files only one by one.
 }
 
 // listedFile is a file of a manifest, or one of its packs.
@@ -199,9 +200,16 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 	})
 }
 
+// longManifest is the size from which reading a manifest delays a copy noticeably: about 1,000 files.
+const longManifest = 128 << 10
+
 // findFile returns where a file is, and whether the order names it.
 func (c *Copy) findFile(ctx context.Context, d blob.Digest, job string) (listedFile, bool, error) {
 	if d == c.manifest {
+		if c.size >= longManifest && c.b.Parent == nil && !c.readAhead.Swap(true) {
+			// The machine reads the list meanwhile. After an error, its first request for a file tries again.
+			c.b.Background.Go(func() { _, _, _ = c.findFile(ctx, blob.Digest{}, job) })
+		}
 		return listedFile{size: c.size}, true, nil
 	}
 	c.loading.Lock()
