@@ -96,21 +96,26 @@ func (o *Overlord) newListener(ln net.Listener) *session.Listener {
 // serveSession runs one minion's session until it ends. It uses Life as its context, because sessions outlive the
 // listener by the grace period.
 func (o *Overlord) serveSession(conn *tls.Conn) {
+	if s := o.admitSession(conn); s != nil {
+		_ = s.Serve(o.Life) // The session logs why it has ended.
+	}
+}
+
+// admitSession returns nil if the connection is refused. Its large frame must not stay on the stack of the session's
+// reader: answering a PING would then double that stack for good.
+func (o *Overlord) admitSession(conn *tls.Conn) *session.Session {
 	if id, err := pki.IdentityOf(conn.ConnectionState().PeerCertificates[0]); err == nil {
 		if _, ok := o.sessions.connects.Take(time.Now(), id.Name, access.SessionsPerMinute); !ok {
 			o.Log.Warn("a machine connects too often, and has to wait", "machine", id.Name, "from", conn.RemoteAddr().String())
 			conn.Close()
-			return
+			return nil
 		}
 	}
 	s, err := session.New(conn, &o.sessions.options)
 	if err != nil {
 		o.Log.Warn("connection refused", "from", conn.RemoteAddr().String(), "error", err)
-		return
 	}
-	if err := s.Serve(o.Life); err != nil {
-		o.Log.Debug("session over", "machine", s.Peer().Name, "error", err)
-	}
+	return s
 }
 
 // newServer returns the API server for the port and the socket.

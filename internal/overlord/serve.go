@@ -25,6 +25,7 @@ func (o *Overlord) answerHello(s *session.Session, hello *fleetpb.Hello) (*fleet
 	if err != nil {
 		return nil, err
 	}
+	hello.Checkpoints = nil // The session keeps its HELLO, and these are its largest part.
 	if o.recovery.MustRestart() {
 		return nil, o.Storage.CheckNotHeld() // the open jobs would send it their calls
 	}

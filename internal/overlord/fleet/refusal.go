@@ -2,6 +2,7 @@ package fleet
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"dominion/api/apipb"
@@ -116,11 +117,12 @@ func (f *Fleet) Refusing() []string {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	var out []string
-	for _, n := range f.names {
-		if m := f.known[n]; m.Session != nil && !m.Refusal.Since.IsZero() {
+	for n, m := range f.known {
+		if m.Session != nil && !m.Refusal.Since.IsZero() {
 			out = append(out, n)
 		}
 	}
+	slices.Sort(out)
 	return out
 }
 
