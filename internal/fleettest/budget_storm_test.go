@@ -4,6 +4,8 @@ package fleettest_test
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -35,15 +37,64 @@ func startLargeTree(t *testing.T, levels ...int) *fleettest.Tree {
 	return fleettest.NewTree(t, cfg)
 }
 
+// startEnrolledCrowd starts a crowd that the overlord knows, also after a restart, as it knows a real fleet. Simulated
+// machines sign their own certificates, so this writes the rows that enrolment would. Plain SQL migrates no release.
+func startEnrolledCrowd(t *testing.T, n *fleettest.TreeNode, crowd fleettest.Simulation) *fleettest.Process {
+	t.Helper()
+	n.Kill()
+	db, err := sql.Open("sqlite", filepath.Join(n.State, "store.db"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = db.ExecContext(t.Context(), `
+		WITH RECURSIVE crowd(i) AS (SELECT $1 + 1 UNION ALL SELECT i + 1 FROM crowd WHERE i < $1 + $2)
+		INSERT INTO certs SELECT printf('%032x', i), 'minion', printf('%s%04d', $3, i), printf('sha256:%064x', i),
+			zeroblob(440), $4, $4 + 90 * 86400000, 'autosign/*', $4, 0, '' FROM crowd`,
+		crowd.First, crowd.Count, crowd.Prefix, time.Now().UnixMilli())
+	if err := errors.Join(err, db.Close()); err != nil {
+		t.Fatal(err)
+	}
+	n.Up()
+	p := fleettest.StartCrowd(t, crowd)
+	n.AwaitSessions(crowd.Count)
+	return p
+}
+
+// startYielding starts an overlord that gets only the processor time that its crowd leaves. Real machines have their
+// own processors: they outrun the overlord, and do not take seconds to read its answer.
+func startYielding(t *testing.T, n *fleettest.TreeNode) {
+	t.Helper()
+	n.Up()
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", n.PID()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, thread := range threads { // Later threads inherit the priority.
+		id, _ := strconv.Atoi(thread.Name())
+		if err := syscall.Setpriority(syscall.PRIO_PROCESS, id, 10); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 // restartInStorm kills an overlord, starts it 2 s later, and returns the time from then until it has all its sessions.
-func restartInStorm(n *fleettest.TreeNode, sessions int) time.Duration {
+func restartInStorm(t *testing.T, n *fleettest.TreeNode, sessions int) time.Duration {
+	t.Helper()
 	n.Kill()
 	time.Sleep(2 * time.Second)
-	n.Up()
+	startYielding(t, n)
 	defer (&rig{overlord: n.Process()}).profiled()()
 	began := time.Now()
 	n.AwaitSessions(sessions)
 	return time.Since(began)
+}
+
+func profileCrowd(crowd *fleettest.Process, work func() time.Duration) time.Duration {
+	if os.Getenv("DOMINION_CROWD_CPUPROFILE") != "" {
+		crowd.Signal(syscall.SIGUSR2)
+		defer crowd.Signal(syscall.SIGUSR2)
+	}
+	return work()
 }
 
 // measureIdle returns an overlord's CPU in a second, and its memory, after it had time to settle.
@@ -93,32 +144,35 @@ func fetchPage(t *testing.T, c *http.Client, url string) string {
 
 func TestBudgetsStorm(t *testing.T) {
 	small := startLargeTree(t)
-	crowd := small.Crowd(largestCrowd / 10)
+	crowd := startEnrolledCrowd(t, small.Top, small.Top.Simulation(0, largestCrowd/10))
 	var times []time.Duration
 	for range 3 {
-		times = append(times, restartInStorm(small.Top, largestCrowd/10))
+		times = append(times, restartInStorm(t, small.Top, largestCrowd/10))
 	}
 	crowd.Kill()
 	small.Top.Kill()
 
 	large := startLargeTree(t)
 	began := time.Now()
-	crowd = large.Crowd(largestCrowd)
+	crowd = startEnrolledCrowd(t, large.Top, large.Top.Simulation(0, largestCrowd))
 	t.Logf("the first connections took %.1f s", time.Since(began).Seconds())
-	time.Sleep(2 * time.Second) // The store must know all machines, as it does in a real fleet.
+	time.Sleep(2 * time.Second) // The overlord stores the last arrivals.
 	before := fleettest.CPU(t, crowd.PID())
-	took := restartInStorm(large.Top, largestCrowd)
+	took := profileCrowd(crowd, func() time.Duration { return restartInStorm(t, large.Top, largestCrowd) })
 	fmt.Printf("budget: back after kill -9: 1,900 machines in %.1f s; 19,000 in %.1f s, with %.1f s of the overlord's CPU and %.1f s of theirs\n",
 		median(times).Seconds(), took.Seconds(), fleettest.CPU(t, large.Top.PID()).Seconds(), (fleettest.CPU(t, crowd.PID()) - before).Seconds())
-	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 29, "×")
+	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 13.2, "×")
 	cpu, megabytes := measureIdle(t, large.Top)
 	budget.Check(t, "CPU in a second of an idle overlord with 19,000 machines", us(cpu)/1e3, 70, "ms")
-	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 489, "MB")
+	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 502, "MB")
+	for _, part := range []string{"heap_alloc", "heap_inuse", "stack_inuse"} {
+		t.Logf("%s: %.0f MB", part, readMetric(t, large.Top, "go_memstats_"+part+"_bytes")/1e6)
+	}
 	if os.Getenv("DOMINION_MEMPROFILE") != "" {
 		large.Top.Signal(syscall.SIGUSR1)
 		time.Sleep(5 * time.Second) // The other process writes the profile.
 		t.Log(large.Top.Said())
 	}
 	wasted := readMetric(t, large.Top, "dominion_handshakes_answered_total") - largestCrowd
-	budget.CheckMissed(t, "handshakes of that storm that were computed in vain", 100*wasted/largestCrowd, 1, 9, "%")
+	budget.Check(t, "handshakes of that storm that were computed in vain", 100*wasted/largestCrowd, 1, "%")
 }

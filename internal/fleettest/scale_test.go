@@ -53,8 +53,7 @@ func startScaleRig(t *testing.T, levels ...int) *scaleRig {
 	for _, n := range r.tree.Lowest() {
 		crowd := n.Simulation(r.machines, largestCrowd)
 		crowd.Outputs, crowd.Facts = true, true
-		fleettest.StartCrowd(t, crowd)
-		n.AwaitSessions(largestCrowd)
+		startEnrolledCrowd(t, n, crowd)
 		r.machines += largestCrowd
 	}
 	for _, n := range r.tree.Lowest() {
@@ -135,7 +134,7 @@ func (r *scaleRig) measureRestart(name string, n *fleettest.TreeNode, sessions i
 	} else {
 		subs -= fleettest.CPU(r.t, n.PID())
 	}
-	took := restartInStorm(n, sessions)
+	took := restartInStorm(r.t, n, sessions)
 	topAfter, subsAfter := r.readCPU()
 	r.print(name, took, topAfter-top, subsAfter-subs, 0)
 }

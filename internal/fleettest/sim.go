@@ -18,6 +18,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"dominion/internal/await"
 	"dominion/internal/minion"
 	"dominion/internal/minion/journal"
@@ -49,6 +51,13 @@ type Simulation struct {
 // syncing limits the journals of a crowd that sync at once. More would only queue for the disk, each
 // holding a thread.
 const syncing = 8
+
+// sharedAddress is the largest crowd that dials from one address. Linux searches for a free port ever longer as they
+// run out, for milliseconds after 14,000. Real machines have an address each, and so have those of a larger crowd.
+const sharedAddress = 5000
+
+// maxArriving limits the machines of such a crowd that dial for the first time, so that only a restart is a storm.
+const maxArriving = 1500
 
 // Run keeps the crowd connected until ctx ends.
 func (s Simulation) Run(ctx context.Context) error {
@@ -85,7 +94,7 @@ func (s Simulation) Run(ctx context.Context) error {
 			return err
 		}
 	}
-	limit := journal.NewLimiter(syncing)
+	limit, arriving := journal.NewLimiter(syncing), semaphore.NewWeighted(maxArriving)
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = shared.Heartbeat.Run(ctx) }) // ends with ctx
 	for i := range s.Count {
@@ -102,6 +111,13 @@ func (s Simulation) Run(ctx context.Context) error {
 		one, err := newSimulated(opt, ca)
 		if err != nil {
 			return err
+		}
+		if s.Count > sharedAddress {
+			if arriving.Acquire(ctx, 1) != nil {
+				break
+			}
+			one.arrived = sync.OnceFunc(func() { arriving.Release(1) })
+			one.from = &net.TCPAddr{IP: net.IPv4(127, 1, byte(i>>8), byte(i))}
 		}
 		if s.Facts {
 			wg.Go(func() { one.offerFacts(ctx, doc) })
@@ -166,6 +182,9 @@ func issuing(state string) (*pki.Authority, *x509.Certificate, error) {
 type simulated struct {
 	agent *minion.Agent
 	cfg   *tls.Config
+	from  *net.TCPAddr // If it is nil, the system chooses.
+
+	arrived func() // It is called after each handshake.
 }
 
 func newSimulated(opt minion.Options, ca *pki.Authority) (*simulated, error) {
@@ -182,7 +201,7 @@ func newSimulated(opt minion.Options, ca *pki.Authority) (*simulated, error) {
 		return nil, err
 	}
 	cert := &tls.Certificate{Certificate: [][]byte{leaf.Raw, ca.Cert.Raw, opt.Trust.Root().Raw}, PrivateKey: key, Leaf: leaf}
-	return &simulated{agent: agent, cfg: session.ClientTLS(session.TLSOptions{
+	return &simulated{agent: agent, arrived: func() {}, cfg: session.ClientTLS(session.TLSOptions{
 		Certificate: func() (*tls.Certificate, error) { return cert, nil }, Verify: agent.VerifyPeer,
 	})}, nil
 }
@@ -190,13 +209,34 @@ func newSimulated(opt minion.Options, ca *pki.Authority) (*simulated, error) {
 func (s *simulated) run(ctx context.Context, addr string) {
 	var b session.Backoff
 	for b.Wait(ctx, 0) == nil {
-		conn, err := session.Dial(ctx, addr, s.cfg)
+		conn, err := s.dial(ctx, addr)
 		if err != nil {
 			continue
 		}
 		b.Reset()
+		s.arrived()
 		_ = s.agent.Serve(ctx, conn) // never nil: the session ended, so reconnect
 	}
+}
+
+// dial allows 10 s for TCP and 10 s for TLS, as a real agent does.
+func (s *simulated) dial(ctx context.Context, addr string) (*tls.Conn, error) {
+	if s.from == nil {
+		return session.Dial(ctx, addr, s.cfg)
+	}
+	const stepTime = 10 * time.Second
+	tcp, err := (&net.Dialer{LocalAddr: s.from, Timeout: stepTime}).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stepTime)
+	defer cancel()
+	conn := tls.Client(session.Wrap(tcp, true), s.cfg)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		tcp.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // offerFacts offers facts again and again, as a real agent does: a busy overlord refuses them.

@@ -307,6 +307,10 @@ func (n *TreeNode) AwaitSessions(count int) {
 	defer cancel()
 	err := n.until(ctx, fmt.Sprintf("holds %d machines", count), func() (bool, error) {
 		st, err := n.Conn.Fleet.Status(ctx, connect.NewRequest(&apipb.StatusRequest{}))
+		// The status looks at every machine, so asking a large fleet 50 times a second would slow its return.
+		if err == nil {
+			time.Sleep(time.Duration(count-int(st.Msg.Connected)) * 100 * time.Microsecond)
+		}
 		return err == nil && st.Msg.Connected == uint64(count), nil
 	})
 	if err != nil {

@@ -25,6 +25,7 @@ func startPeers(t *testing.T, machines int) peers {
 	needPrograms(t, "clush", "rsync", "scp")
 	s := startSite(t, program.Today(t), machines)
 	p := peers{t, s.login("alice").shell()}
+	p.sh.hang = 10 * time.Minute
 	login := s.sshd() + " HostName 127.0.0.1\n StrictHostKeyChecking accept-new\n"
 	s.write("cold", login)
 	s.write("warm", login+" ControlMaster auto\n ControlPath "+s.dir+"/%n.ssh\n ControlPersist 10m\n")
@@ -101,7 +102,11 @@ func TestBudgetsFileBesideScp(t *testing.T) {
 	took := p.compare(comparison{"copy of a new file of 500 MB", 3, "head -c 50000000ROUND /dev/urandom >large", "cmp large TO && rm TO", []string{
 		"dominion copy large m01:TO", "scp -F cold large m01:TO",
 	}})
-	budget.CheckMissed(t, "copy of 500 MB, in times of scp", took[0]/took[1], 1, 1.4, "x")
+	known := 1.4
+	if p.sh.run("-c", "grep -qwE 'sha_ni|sha2' /proc/cpuinfo || printf none").exits(0).out.String() == "none" {
+		known = 2.7 // Without SHA instructions, one hash of the file takes nearly as long as scp.
+	}
+	budget.CheckMissed(t, "copy of 500 MB, in times of scp", took[0]/took[1], 1, known, "x")
 }
 
 func TestBudgetsRunBesideSSH(t *testing.T) {
@@ -112,12 +117,13 @@ func TestBudgetsRunBesideSSH(t *testing.T) {
 }
 
 func TestBudgetsRunBesideClush(t *testing.T) {
-	p := startPeers(t, 50)
-	const clush = "clush -S -b -f 64 -w 'm[01-50]' -o '-F %s' echo ok"
-	p.run(fmt.Sprintf(clush, "warm"))
-	p.compare(comparison{name: "a command on 50 machines", rounds: 5, ways: []string{
-		"dominion run 'm[01-50]' -- echo ok", fmt.Sprintf(clush, "cold"), fmt.Sprintf(clush, "warm"),
+	p := startPeers(t, 500)
+	const clush = "clush -S -b -f %d -w 'm[01-99,100-500]' -o '-F warm' echo ok"
+	p.run(fmt.Sprintf(clush, 32))
+	took := p.compare(comparison{name: "a command on 500 machines", rounds: 5, ways: []string{
+		"dominion run 'm*' --yes-count 500 -- echo ok", fmt.Sprintf(clush, 64), fmt.Sprintf(clush, 200),
 	}})
+	budget.CheckMissed(t, "a command on 500 machines, in times of warm clush", took[0]/min(took[1], took[2]), 0.2, 0.21, "x")
 }
 
 // Time grows no faster than the work, and memory stays small.
