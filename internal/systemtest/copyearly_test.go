@@ -94,6 +94,7 @@ func TestFleetLargeFileReachesMachinesDuringItsUpload(t *testing.T) {
 func TestFleetAbandonedCopyIsNotCompletedByAnother(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 1)
+	s.root.run("map", "build").exits(0)
 	line := fleettest.NewProxy(t, s.address, 1)
 	c := startHeldCopy(s, s.loginAt(line.Address(), "alice"), line, "old", "m01")
 	c.signal(syscall.SIGKILL)
