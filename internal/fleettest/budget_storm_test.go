@@ -161,10 +161,10 @@ func TestBudgetsStorm(t *testing.T) {
 	took := profileCrowd(crowd, func() time.Duration { return restartInStorm(t, large.Top, largestCrowd) })
 	fmt.Printf("budget: back after kill -9: 1,900 machines in %.1f s; 19,000 in %.1f s, with %.1f s of the overlord's CPU and %.1f s of theirs\n",
 		median(times).Seconds(), took.Seconds(), fleettest.CPU(t, large.Top.PID()).Seconds(), (fleettest.CPU(t, crowd.PID()) - before).Seconds())
-	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 13.2, "×")
+	budget.CheckMissed(t, "19,000 machines back, against 1,900", took.Seconds()/median(times).Seconds(), 12, 13.3, "×")
 	cpu, megabytes := measureIdle(t, large.Top)
 	budget.Check(t, "CPU in a second of an idle overlord with 19,000 machines", us(cpu)/1e3, 70, "ms")
-	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 502, "MB")
+	budget.CheckMissed(t, "memory of that overlord", megabytes, 450, 500, "MB")
 	for _, part := range []string{"heap_alloc", "heap_inuse", "stack_inuse"} {
 		t.Logf("%s: %.0f MB", part, readMetric(t, large.Top, "go_memstats_"+part+"_bytes")/1e6)
 	}

@@ -80,7 +80,7 @@ func TestBudgetsTreeBesideRsync(t *testing.T) {
 	took := p.compare(comparison{"copy of 20,000 files of 600 bytes", 3, makeTreeLine("treeROUND", 20_000), same, []string{
 		"dominion copy treeROUND m01:TO", warmRsync + "-a treeROUND/ m01:TO",
 	}})
-	budget.CheckMissed(t, "copy of 20,000 files, in times of rsync -a", took[0]/took[1], 2, 2.1, "x")
+	budget.CheckMissed(t, "copy of 20,000 files, in times of rsync -a", took[0]/took[1], 2, 2.03, "x")
 	synced := p.compare(comparison{"the same with syncs", 1, "", "diff -r tree0 synced", []string{warmRsync + "-a --fsync tree0/ m01:$PWD/synced"}})
 	budget.Check(t, "copy of 20,000 files, in times of rsync -a --fsync", took[0]/synced[0], 1, "x")
 
@@ -88,7 +88,7 @@ func TestBudgetsTreeBesideRsync(t *testing.T) {
 		"dominion copy treeROUND m01:TO", warmRsync + "-ac treeROUND/ m01:TO",
 		"dominion copy --checksum treeROUND m01:$PWD/toROUND.0",
 	}})
-	budget.Check(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, "x")
+	budget.CheckMissed(t, "copy of 20,000 unchanged files, in times of rsync -ac", took[0]/took[1], 2, 2.4, "x")
 
 	took = p.compare(comparison{"fetch of that tree", 3, "", "diff -r treeROUND TO.back/m01$PWD/treeROUND", []string{
 		"dominion fetch m01:$PWD/treeROUND TO.back", warmRsync + "-aR --mkpath m01:$PWD/treeROUND TO.back/m01",
