@@ -15,9 +15,13 @@ import (
 // maxHandshake is how many bytes a peer may send in a handshake. They stay in memory until it ends.
 const maxHandshake = 64 << 10
 
-// maxUnanswered is how long a peer may wait for its first answer. Peers give up after 10 s, so a later answer would
-// often be computed in vain. The connections of those who have left would also use up the descriptors.
+// maxUnanswered is how long a peer may wait for its first answer in a storm. Agents give up after 10 s, so a later
+// answer would often be computed in vain. The connections of those who have left would also use up the descriptors.
 const maxUnanswered = 8 * time.Second
+
+// stormFrom is the number of waiting peers that makes a storm. Fewer may wait on: a rack that boots from a busy host
+// has more patience than agents.
+const stormFrom = 256
 
 var (
 	errLargeHandshake = errors.New("the handshake is too large")
@@ -216,7 +220,7 @@ func (h *handshake) awaitSlot() error {
 func (h *handshake) dropIfWaiting() {
 	h.queue.mu.Lock()
 	defer h.queue.mu.Unlock()
-	if h.turn != nil && !h.answered {
+	if h.turn != nil && !h.answered && h.queue.starting.Len() >= stormFrom {
 		h.dropLocked()
 		h.queue.stats.Dropped.Add(1)
 	}

@@ -54,20 +54,24 @@ func TestAnsweredHandshakesGoFirstAndThenTheNewest(t *testing.T) {
 	})
 }
 
-func TestOnlyUnansweredHandshakeIsDroppedBeforeItsPeerGivesUp(t *testing.T) {
+func TestUnansweredHandshakeIsDroppedOnlyInAStorm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &handshakeQueue{stats: new(Stats)}
 		defer q.close()
 		answered, unanswered := addHandshake(t, q, 10, true), addHandshake(t, q, 10, false)
 		go func() { _ = answered.awaitSlot() }()
 		began := time.Now()
-		time.Sleep(time.Second) // The peer's patience has run since it dialled.
+		time.Sleep(time.Second)   // The peer's patience has run since it dialled.
+		for range stormFrom - 1 { // Without the first one, these are no storm.
+			h := addHandshake(t, q, 2*stormFrom, false)
+			go func() { _ = h.awaitSlot() }()
+		}
 		if err := unanswered.awaitSlot(); !errors.Is(err, net.ErrClosed) || time.Since(began) != 8*time.Second {
 			t.Errorf("the wait ended with %v after %s; want a closed connection after 8s", err, time.Since(began))
 		}
 		time.Sleep(time.Minute)
-		if pending, dropped := q.stats.Pending.Load(), q.stats.Dropped.Load(); pending != 1 || dropped != 1 {
-			t.Errorf("%d handshakes are pending, and %d were dropped; want one of each", pending, dropped)
+		if pending, dropped := q.stats.Pending.Load(), q.stats.Dropped.Load(); pending != stormFrom || dropped != 1 {
+			t.Errorf("%d handshakes are pending, and %d were dropped; want %d and 1", pending, dropped, stormFrom)
 		}
 	})
 }
