@@ -45,7 +45,7 @@ type follower struct {
 
 // ReadAt returns as soon as some bytes are there, which only a SectionReader's Read accepts.
 func (f *follower) ReadAt(p []byte, offset int64) (int, error) {
-	for {
+	for began := time.Now(); ; {
 		have, changed := f.watch(offset)
 		switch {
 		case have > offset:
@@ -57,8 +57,8 @@ func (f *follower) ReadAt(p []byte, offset int64) (int, error) {
 		case <-changed:
 		case <-f.closed:
 			return 0, fs.ErrClosed
-		case <-time.After(f.store.opt.Patience / 4):
-			if err := f.explainSilence(); err != nil {
+		case <-time.After(f.store.opt.Patience / 100):
+			if err := f.explainSilence(time.Since(began)); err != nil {
 				return 0, err
 			}
 		}
@@ -67,13 +67,15 @@ func (f *follower) ReadAt(p []byte, offset int64) (int, error) {
 
 // explainSilence returns nil while a sender that has left may come back. After that the error is Lasting: otherwise the
 // order would wait until someone uploads the same file, and then overwrite what was copied meanwhile.
-func (f *follower) explainSilence() error {
+func (f *follower) explainSilence(waited time.Duration) error {
 	f.store.mu.Lock()
 	defer f.store.mu.Unlock()
 	switch {
+	case waited < f.store.opt.Patience/4 && !f.upload.abandoned:
 	case f.upload.busy: // Those who ask again have their own patience.
 		return call.Errorf(call.Unavailable, "the upload of this file has stopped; give the order again")
 	case time.Since(f.upload.at) >= f.store.opt.Patience/4:
+		f.upload.abandoned = true // A sub-overlord asks again, and need not wait again.
 		return call.Errorf(call.Failed, "the command that uploaded this file is gone; give the order again")
 	}
 	return nil

@@ -74,3 +74,28 @@ func TestFollowerReadsAnUploadAsItArrives(t *testing.T) {
 		})
 	}
 }
+
+func TestAbandonedUploadIsAwaitedOnlyOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := blob.Open(t.TempDir(), blob.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		id := blob.UploadID{1}
+		s.Receive(t.Context(), id, 0, strings.NewReader("a"))
+		failsAfter := func(want time.Duration) {
+			r, _ := s.Follow(id, 2)
+			defer r.Close()
+			began := time.Now()
+			if _, err := io.ReadAll(r); call.CodeOf(err) != call.Failed || time.Since(began).Truncate(time.Second) != want {
+				t.Errorf("%v after %s; want a failure after %s", err, time.Since(began), want)
+			}
+		}
+		time.AfterFunc(time.Second, func() { s.Receive(t.Context(), id, 1, strings.NewReader("")) })
+		failsAfter(16 * time.Second)
+		failsAfter(0)
+		s.Received(id) // The command is repeated.
+		failsAfter(15 * time.Second)
+	})
+}

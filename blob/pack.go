@@ -61,8 +61,11 @@ func (p *Packer) Add(d Digest, size int64) bool {
 // most of its packs as they were.
 func (p *Packer) Full() bool {
 	n := len(p.pack.Files)
-	return n >= packMostFiles || p.pack.Size >= packFullBytes || n >= packCutFrom && p.pack.Files[n-1].Digest[0] == 0
+	return !PackHasRoom(n, p.pack.Size) || n >= packCutFrom && p.pack.Files[n-1].Digest[0] == 0
 }
+
+// PackHasRoom reports whether a pack with so many files and bytes can take another file.
+func PackHasRoom(files int, size int64) bool { return files < packMostFiles && size < packFullBytes }
 
 // Take returns the current pack, and begins the next one.
 func (p *Packer) Take() *Pack {

@@ -33,7 +33,8 @@ type upload struct {
 	busy  bool
 	sum   hash.Hash // of the bytes so far; nil: not computed yet
 
-	changed chan struct{} // It is nil while no follower waits.
+	abandoned bool          // A follower has given up on the sender, which has not been back since.
+	changed   chan struct{} // It is nil while no follower waits.
 }
 
 // Received returns the bytes received for an upload, or 0 if the upload is unknown.
@@ -41,6 +42,7 @@ func (s *Store) Received(id UploadID) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if u := s.uploads[id]; u != nil {
+		u.abandoned = false
 		return u.have
 	}
 	return 0
@@ -197,7 +199,7 @@ func (s *Store) acquireUpload(id UploadID, owner string, begin bool) (*upload, e
 	case u.busy:
 		return nil, call.Errorf(call.Busy, "it is being sent already")
 	}
-	u.busy = true
+	u.busy, u.abandoned = true, false
 	return u, nil
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -54,7 +55,10 @@ func (s *Sent) Finish(ctx context.Context) error {
 	if s.deferred == nil {
 		return nil
 	}
-	if err := s.deferred.upload(ctx); err != nil {
+	if err := s.deferred.upload(ctx); errors.Is(err, blob.ErrChanged) {
+		return fmt.Errorf("send %s: %w; machines may keep .dominion-copy-%x.part beside the destination, which you can delete",
+			s.deferred.path, err, s.deferred.digest[:8])
+	} else if err != nil {
 		return fmt.Errorf("send %s: %w", s.deferred.path, err)
 	}
 	return nil

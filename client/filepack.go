@@ -39,7 +39,7 @@ func (s *sender) packFile(ctx context.Context, content *blob.Content, e *blob.En
 
 // sendPack uploads the current pack, unless the overlord has it. A released overlord gets the files one by one.
 func (s *sender) sendPack(ctx context.Context) error {
-	pack, content := s.packer.Take(), bytes.NewReader(s.pack)
+	pack, whole, content := s.packer.Take(), s.pack, bytes.NewReader(s.pack)
 	s.pack = nil // The transport may still read the bytes after a request has failed.
 	if len(pack.Files) >= blob.MinPack {
 		have, err := s.c.fileRequest(ctx, http.MethodGet, "blobs/"+pack.Digest.String(), nil, nil)
@@ -47,7 +47,8 @@ func (s *sender) sendPack(ctx context.Context) error {
 			return err
 		}
 		if have.Packs {
-			return s.uploadPack(ctx, pack, &source{at: content, size: pack.Size, sum: sha256.New(), digest: &pack.Digest}, have.All)
+			src := &source{at: content, size: pack.Size, sum: sha256.New(), digest: &pack.Digest}
+			return s.uploadPack(ctx, pack, src, have.All || s.sendOutline(ctx, pack, whole))
 		}
 	}
 	for _, f := range pack.Files {
@@ -56,6 +57,28 @@ func (s *sender) sendPack(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// sendOutline sends only those files of a pack that the overlord lacks, and reports whether it has the pack then. After
+// an error the caller uploads the whole pack, which resumes and explains its own errors.
+func (s *sender) sendOutline(ctx context.Context, pack *blob.Pack, whole []byte) bool {
+	var lacks []int
+	for range 2 {
+		var outline []byte
+		for i, f := range pack.Files {
+			if _, lacking := slices.BinarySearch(lacks, i); lacking {
+				outline = blob.AppendPacked(outline, whole[f.Offset:f.Offset+f.Size])
+			} else {
+				outline = append(blob.AppendPacked(outline, nil), f.Digest[:]...)
+			}
+		}
+		have, err := s.c.fileRequest(ctx, http.MethodPost, "packs/"+pack.Digest.String(), nil, bytes.NewReader(outline))
+		if err != nil || have.All || len(have.Lacks) == len(pack.Files) {
+			return err == nil && have.All
+		}
+		lacks = have.Lacks
+	}
+	return false
 }
 
 func (s *sender) uploadPack(ctx context.Context, pack *blob.Pack, src *source, known bool) error {

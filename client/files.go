@@ -43,7 +43,7 @@ type SendOptions struct {
 	// Progress receives the bytes that the overlord has, and the total. The sending goroutine calls it. It
 	// may be nil.
 	Progress func(sent, all int64)
-	// FileProgress is like Progress, but counts the entries of the manifest that have been read.
+	// FileProgress is like Progress, but counts the regular files that have been read.
 	FileProgress func(done, all int)
 	// Reconnect is how long Send retries a broken connection without progress; zero: DefaultReconnect.
 	Reconnect time.Duration
@@ -62,6 +62,7 @@ type Sent struct {
 	Files        int      // entries of the manifest
 	Bytes        int64    // of the files
 	LeftOut      []string // paths of the devices, sockets and the like that were skipped
+	RegularFiles int      // It counts neither directories nor links.
 
 	deferred *deferredFile // It is nil if Send has uploaded everything.
 }
@@ -100,6 +101,7 @@ func (c *Conn) Send(ctx context.Context, path string, opt SendOptions) (*Sent, e
 		return nil, fmt.Errorf("send the list of files: %w", err)
 	}
 	s.out.Manifest, s.out.ManifestSize, s.out.Files, s.out.Bytes = d, int64(len(text)), len(s.m.Entries), s.m.Bytes
+	s.out.RegularFiles = s.countFiles()
 	return s.out, nil
 }
 
@@ -399,7 +401,8 @@ type haveFile struct {
 	Some  bool  `json:"some"`
 	Packs bool  `json:"packs"`
 
-	Follows bool `json:"follows"`
+	Follows bool  `json:"follows"`
+	Lacks   []int `json:"lacks"`
 }
 
 // maxAnswer limits that reply, in bytes.

@@ -32,10 +32,8 @@ func (s *sender) unreadable(path string, err error) error {
 
 // files sends the files of the manifest, and removes the unreadable ones from it.
 func (s *sender) files(ctx context.Context) error {
+	read, all := 0, s.countFiles()
 	for i, path := range s.paths {
-		if s.opt.FileProgress != nil {
-			s.opt.FileProgress(i, len(s.paths))
-		}
 		e := &s.m.Entries[i]
 		if e.Type != blob.File {
 			continue
@@ -44,6 +42,9 @@ func (s *sender) files(ctx context.Context) error {
 		for try := 0; try < maxReads && errors.Is(err, blob.ErrChanged); try++ {
 			s.done = done
 			err = s.file(ctx, path, e)
+		}
+		if read++; s.opt.FileProgress != nil {
+			s.opt.FileProgress(read, all)
 		}
 		if err == nil && s.packer.Full() {
 			err = s.sendPack(ctx)
@@ -61,10 +62,16 @@ func (s *sender) files(ctx context.Context) error {
 	if err := s.sendPack(ctx); err != nil {
 		return fmt.Errorf("send %s: %w", s.paths[0], err)
 	}
-	if s.opt.FileProgress != nil {
-		s.opt.FileProgress(len(s.paths), len(s.paths))
-	}
 	return nil
+}
+
+func (s *sender) countFiles() (n int) {
+	for i := range s.m.Entries {
+		if s.m.Entries[i].Type == blob.File {
+			n++
+		}
+	}
+	return n
 }
 
 // file sends the bytes that a file has now, and notes their size, time and digest.

@@ -167,13 +167,13 @@ func (c *copying) upload(ctx context.Context) (order.Outcome, error) {
 	}
 	c.in.Manifest, c.in.ManifestSize = c.sent.Manifest.String(), c.sent.ManifestSize
 	c.began, c.feed = time.Now(), c.sent.Finish
-	speed := newMeter()
+	speed, files := newMeter(), c.sent.RegularFiles
 	v.Bar.More = func() string {
 		var all copy.Progress
 		for _, p := range c.have {
 			all.Have, all.Files = all.Have+p.Have, all.Files+p.Files
 		}
-		return ", " + describeFiles(all.Files, c.sent.Files*c.count, c.sent.Files) + speed.line(all.Have, c.sent.Bytes*int64(c.count))
+		return ", " + describeFiles(all.Files, files*c.count, files) + speed.line(all.Have, c.sent.Bytes*int64(c.count))
 	}
 	return c.send(ctx)
 }
@@ -183,7 +183,9 @@ func (c *copying) progress(o *client.Output) error {
 	for line := range bytes.Lines(o.Data) {
 		var p copy.Progress
 		if json.Unmarshal(line, &p) == nil && p.Have >= 0 && p.Have <= c.sent.Bytes { // a line may be cut
-			p.Files = min(max(p.Files, 0), c.sent.Files)
+			if p.Files = min(max(p.Files, 0), c.sent.RegularFiles); p.Have == c.sent.Bytes && p.Files == 0 {
+				p.Files = c.sent.RegularFiles // A released agent is done, and counts no files.
+			}
 			c.have[o.Machine] = p
 		}
 	}

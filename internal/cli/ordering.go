@@ -96,8 +96,8 @@ func (o *ordering) follow(ctx context.Context, start func(context.Context) (orde
 	return err
 }
 
-// readAndFeed shows a job while feed runs. If feed fails, it cancels the job. If the job ends first, feed goes on,
-// because "job rerun" needs the same files.
+// readAndFeed shows a job while feed runs. If feed fails, it cancels the job. If the job ends first, feed goes on
+// only if machines have failed, because "job rerun" needs the same files.
 func (o *ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interrupts) error {
 	if o.feed == nil {
 		return o.view.read(ctx, job)
@@ -115,13 +115,27 @@ func (o *ordering) readAndFeed(ctx context.Context, job *client.Job, in *Interru
 		fed <- err
 	}()
 	err := o.view.read(ctx, job)
-	if _, judged := errors.AsType[*ExitError](err); in.asked.Load() || err != nil && !judged {
+	_, judged := errors.AsType[*ExitError](err)
+	cancelled := slices.ContainsFunc(o.view.folder.Groups(), func(g *client.Group) bool { return g.Code == call.Cancelled })
+	if in.asked.Load() || cancelled || err != nil && !judged {
 		stop()
-	} else {
-		in.Follow(nil) // Ctrl-C has no job to cancel now, and leaves at once.
-		o.view.ShowStep("finishing the upload to the overlord")
+		return cmp.Or(<-fed, err)
 	}
-	return cmp.Or(<-fed, err)
+	in.Follow(nil) // Ctrl-C has no job to cancel now, and leaves at once.
+	select {
+	case failure := <-fed:
+		fed <- failure
+	case <-time.After(time.Second): // An upload whose bytes have all arrived ends sooner.
+		if err == nil {
+			stop()
+		} else {
+			o.view.Tell("finishing the upload for another attempt; Ctrl-C skips that")
+		}
+	}
+	if failure := <-fed; err != nil {
+		return cmp.Or(failure, err)
+	}
+	return nil // Every machine has the file.
 }
 
 // explainClosedPipe ends a command whose reader has left, as head does.

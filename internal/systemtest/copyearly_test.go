@@ -112,3 +112,19 @@ func TestFleetAbandonedCopyIsNotCompletedByAnother(t *testing.T) {
 	}
 	s.root.shell().run("-c", `test "$(head -c 9 $0)" = new`, c.to).exits(0)
 }
+
+func TestFleetUploadEndsWhenNoMachineNeedsIt(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, program.Today(t), 1)
+	s.root.do("map build")
+	line := fleettest.NewProxy(t, s.address, 1)
+	alice := s.loginAt(line.Address(), "alice")
+	c := startHeldCopy(s, alice, line, "cancelled", "m01")
+	s.root.do("job cancel " + s.openJobs("alice")[0].Job)
+	c.exits(3).tells("cancelled")
+	c.release()
+
+	s.shell("cp -p " + c.from + " " + c.to)
+	t.Cleanup(line.HoldAfter(1e6))
+	alice.run("copy", c.from, "m01:"+c.to).exits(0).prints("changed: false")
+}

@@ -3,6 +3,7 @@
 package systemtest_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -85,4 +86,32 @@ func TestFleetBatchesKeepToSmallLimits(t *testing.T) {
 		mount -t tmpfs -o size=2m tmpfs disk
 		for again in 1 2; do dominion fetch m01:$PWD/fits disk; done
 		diff -r fits disk/m01$PWD/fits'`).exits(0)
+}
+
+func TestFleetOnlyChangedFilesOfATreeTravel(t *testing.T) {
+	t.Parallel()
+	top := startSite(t, program.Today(t), 0)
+	sub := top.sub(top, "dc1")
+	sub.minion("dc1-1")
+	sub.await(1)
+	top.root.do("map build")
+	_, line := top.behindProxy()
+	alice := top.loginAt(line.Address(), "alice")
+	const files, size = 400, 26 * 500
+	from, to := filepath.Join(top.dir, "src"), filepath.Join(top.dir, "dst")
+	noError(t, os.Mkdir(from, 0o755))
+	changeAndCopy := func(every int) (down, last float64) {
+		for i := 0; i < files; i += every {
+			top.write(fmt.Sprintf("src/%03d", i), strings.Repeat(rand.Text(), size/26))
+		}
+		alice.run("copy", "--delegate", from, "dc1-1:"+to).exits(0)
+		top.shell("diff -r " + from + " " + to)
+		return top.metric("dominion_blob_sent_bytes_total"), sub.metric("dominion_blob_sent_bytes_total")
+	}
+	down, last := changeAndCopy(1)
+	const most = files * size / 3
+	defer line.HoldAfter(most)() // A command that uploads more never ends.
+	if d, l := changeAndCopy(7); d-down > most || l-last > most {
+		t.Errorf("a seventh of %d bytes has changed; the hops carried %.0f and %.0f", files*size, d-down, l-last)
+	}
 }

@@ -126,6 +126,16 @@ func (p *putter) wanted(e *blob.Entry, old fs.FileInfo, replaced bool) access {
 	return a
 }
 
+// wantedNow decides again when a file's bytes have arrived. Someone may have changed its mode or owner meanwhile.
+func (p *putter) wantedNow(at *place.Place, c change) access {
+	if c.old != nil {
+		if now, err := at.Lstat(); err == nil && now.Mode().IsRegular() {
+			return p.wanted(c.entry, now, true)
+		}
+	}
+	return c.to
+}
+
 // ids returns an owner's uid and gid on this machine.
 func ids(o *blob.Owner) (uid, gid int) {
 	uid, gid = int(o.UID), int(o.GID)

@@ -78,7 +78,7 @@ func (p *putter) writeBatch() error {
 		f := b.files[i]
 		if !written[i] {
 			have := p.have
-			err = p.write(f.at, f.entry, f.to) // This way works on every file system, and explains its errors.
+			err = p.write(f.at, f.change) // This way works on every file system, and explains its errors.
 			p.have = have
 		}
 		if err == nil {
@@ -108,7 +108,8 @@ func (p *putter) pullPack() {
 			cost += requestCost + f.entry.Size
 		}
 	}
-	if cost < pack.Size/2 && cost < int64(b.mostOpen/4+1)*requestCost { // A small batch that is well filled has more to come.
+	moreToCome := b.isFull() && cost >= int64(b.mostOpen/4+1)*requestCost // The batch is smaller than its pack.
+	if cost < pack.Size/2 && !moreToCome {
 		return
 	}
 	b.pulled, b.content = pack, make(map[blob.Digest][]byte, len(pack.Files))
@@ -136,6 +137,7 @@ func (p *putter) commitTogether() (written []bool, err error) {
 	var drafts place.Batch
 	defer drafts.Discard()
 	var added []int
+	contents := make([][]byte, len(p.batch.files))
 	singles := make(map[blob.Digest][]byte) // Many files may have the same content.
 	for i, f := range p.batch.files {
 		if p.ctx.Err() != nil {
@@ -148,8 +150,11 @@ func (p *putter) commitTogether() (written []bool, err error) {
 				return nil, err
 			}
 		}
-		write := func(draft *os.File) error { return writeAt(draft, content, 0, e.Sparse) }
-		if content != nil && drafts.Add(f.at, f.to.draftAs(e), write) == nil {
+		contents[i] = content
+	}
+	for i, f := range p.batch.files {
+		write := func(draft *os.File) error { return writeAt(draft, contents[i], 0, f.entry.Sparse) }
+		if contents[i] != nil && drafts.Add(f.at, p.wantedNow(f.at, f.change).draftAs(f.entry), write) == nil {
 			added = append(added, i)
 		}
 	}

@@ -115,7 +115,7 @@ func TestSmallFilesArriveWhateverThePacksAre(t *testing.T) {
 			for line := range bytes.Lines(live.Bytes()) {
 				_ = json.Unmarshal(line, &last)
 			}
-			if want := (Progress{Have: out.Bytes, Files: len(s.entries)}); last != want {
+			if want := (Progress{Have: out.Bytes, Files: maxBatchOpen/2 + 55}); last != want {
 				t.Errorf("its progress ends with %+v; want %+v", last, want)
 			}
 		})
@@ -183,5 +183,25 @@ func TestCancelledBatchLeavesNothingBehind(t *testing.T) {
 	}
 	if _, err := s.copy(t.Context(), nil); err != nil || len(s.wrongPaths()) > 1 { // The top directory exists now, and keeps its time.
 		t.Errorf("the second time: %v; wrong: %q", err, s.wrongPaths())
+	}
+}
+
+func TestModeThatChangesDuringTheDownloadIsKept(t *testing.T) {
+	for _, name := range []string{"d001/a", "large"} {
+		s := newSmallTree(t, true)
+		_, err := s.copy(t.Context(), nil)
+		path := filepath.Join(s.in.Path, name)
+		if err = errors.Join(err, os.Truncate(path, 1)); err != nil {
+			t.Fatal(err)
+		}
+		s.onAsk = func() {
+			if s.requests > 1 { // The first one is for the manifest.
+				os.Chmod(path, 0o400)
+			}
+		}
+		_, err = s.copy(t.Context(), nil)
+		if info, _ := os.Stat(path); err != nil || info.Mode() != 0o400 || info.Size() == 1 {
+			t.Errorf("%s has the mode %v and %d bytes, %v; want 0400 and its new content", name, info.Mode(), info.Size(), err)
+		}
 	}
 }

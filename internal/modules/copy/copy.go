@@ -61,5 +61,5 @@ type PutOut struct {
 // Progress is one line of live output of put.
 type Progress struct {
 	Have  int64 `json:"have"`            // bytes of the manifest's files that are in place or already received
-	Files int   `json:"files,omitempty"` // It counts the manifest's entries that are done.
+	Files int   `json:"files,omitempty"` // It counts the regular files that are done.
 }

@@ -85,7 +85,7 @@ func (p *putter) replace(at *place.Place, c change) error {
 		return p.addToBatch(at, c)
 	}
 	if !p.in.DryRun {
-		if err := p.write(at, c.entry, c.to); err != nil {
+		if err := p.write(at, c); err != nil {
 			return err
 		}
 	}
@@ -163,8 +163,9 @@ func (p *putter) fixMetadata(at *place.Place, c change) (bool, error) {
 
 // write rewrites a file. If the transfer breaks, it keeps the received part. After a write error, such as
 // a full disk, it discards that part.
-func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
-	d, err := p.lockDraft(at, e, to.uid)
+func (p *putter) write(at *place.Place, c change) error {
+	e := c.entry
+	d, err := p.lockDraft(at, e, c.to.uid)
 	if err != nil {
 		return err
 	}
@@ -188,7 +189,7 @@ func (p *putter) write(at *place.Place, e *blob.Entry, to access) error {
 	if err := d.File.Truncate(e.Size); err != nil {
 		return fmt.Errorf("write %s: %w", at.Path(), err)
 	}
-	return d.Commit(to.draftAs(e))
+	return d.Commit(p.wantedNow(at, c).draftAs(e))
 }
 
 // Limits of the wait for another copy that is writing the same file. A copy that the overlord has

@@ -39,7 +39,7 @@ type putter struct {
 	owners   map[blob.Owner]access
 
 	have   int64 // bytes of the finished files and of the current one
-	walked int   // It counts the entries that the walk has passed.
+	walked int   // It counts the regular files that the walk has passed.
 	told   time.Time
 }
 
@@ -81,7 +81,6 @@ func (p *putter) put() error {
 	}
 	defer p.closeAll()
 	for i := range m.Entries {
-		p.walked = i
 		if err := p.ctx.Err(); err != nil {
 			return context.Cause(p.ctx)
 		}
@@ -92,12 +91,14 @@ func (p *putter) put() error {
 			p.failed.add(err)
 			p.skip(&m.Entries[i])
 		}
+		if m.Entries[i].Type == blob.File {
+			p.walked++
+		}
 	}
 	if err := p.writeBatch(); err != nil {
 		return err
 	}
 	p.leave(0)
-	p.walked = len(m.Entries)
 	p.reportProgress(true)
 	return p.failed.err()
 }

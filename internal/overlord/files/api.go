@@ -41,6 +41,7 @@ func (sv *Service) Handler() http.Handler {
 	handle("GET "+serving.PathFiles+"uploads/{id}", sv.received)
 	handle("PUT "+serving.PathFiles+"uploads/{id}", sv.receive)
 	handle("POST "+serving.PathFiles+"uploads/{id}", sv.commit)
+	handle("POST "+serving.PathFiles+"packs/{digest}", sv.repack)
 	return mux
 }
 
@@ -90,6 +91,8 @@ type haveFile struct {
 	Packs bool `json:"packs,omitempty"`
 	// Follows tells it that machines can read a file during its upload.
 	Follows bool `json:"follows,omitempty"`
+	// Lacks has the positions of the files that an outline names, and that are not here.
+	Lacks []int `json:"lacks,omitempty"`
 }
 
 func (sv *Service) has(_ http.ResponseWriter, r *http.Request) (any, error) {
@@ -138,12 +141,16 @@ func (sv *Service) receive(w http.ResponseWriter, r *http.Request) (any, error) 
 	if err != nil {
 		return nil, call.Errorf(call.Invalid, "the offset is not a number")
 	}
-	owner := ""
-	if c := caller.From(r.Context()); !c.Local {
-		owner = c.Name
-	}
-	n, err := sv.Blobs.ReceiveFrom(r.Context(), owner, id, offset, &idleReader{r.Body, http.NewResponseController(w)})
+	n, err := sv.Blobs.ReceiveFrom(r.Context(), ownerOf(r), id, offset, &idleReader{r.Body, http.NewResponseController(w)})
 	return haveFile{Have: n}, explainNoRoom(err)
+}
+
+// ownerOf returns the operator whose share an upload uses. Root on this host has no limit.
+func ownerOf(r *http.Request) string {
+	if c := caller.From(r.Context()); !c.Local {
+		return c.Name
+	}
+	return ""
 }
 
 func explainNoRoom(err error) error {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -48,6 +49,8 @@ type Service struct {
 	sentBytes prometheus.Counter
 	buffers   sync.Pool           // *[blobChunk]byte
 	streams   limit.Slots[string] // by peer
+	packs     packIndex
+	repacks   atomic.Int32 // It counts the requests that build a pack.
 
 	mu     sync.Mutex // guards the fields below
 	grants map[grantKey]grant

@@ -169,9 +169,10 @@ func (c *Copy) openPack(ctx context.Context, pack *blob.Pack, job string) (*blob
 	if _, here := c.b.Blobs.Has(pack.Digest); !here && c.unpacked.Load() {
 		return nil, call.Errorf(call.NotFound, "the files of this order are not packed")
 	}
-	r, err := c.b.fetch(ctx, pack.Digest, pack.Size, job)
+	r, err := c.b.fetchPack(ctx, pack, job)
 	if err == nil {
 		if err = r.Whole(ctx); err == nil {
+			c.b.packs.add(pack)
 			return r, nil
 		}
 		r.Close()
@@ -192,12 +193,16 @@ func (sv *Service) fetch(ctx context.Context, d blob.Digest, size int64, job str
 		return r, err
 	}
 	return sv.Blobs.Fetch(ctx, d, size, func(ctx context.Context, offset int64) (io.ReadCloser, error) {
-		args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset, Job: job})
-		if err != nil {
-			return nil, fmt.Errorf("encode the question: %w", err)
-		}
-		return sv.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
+		return sv.pullFromParent(ctx, d, offset, job)
 	})
+}
+
+func (sv *Service) pullFromParent(ctx context.Context, d blob.Digest, offset int64, job string) (io.ReadCloser, error) {
+	args, err := json.Marshal(session.BlobArgs{Digest: d.String(), Offset: offset, Job: job})
+	if err != nil {
+		return nil, fmt.Errorf("encode the question: %w", err)
+	}
+	return sv.Parent.Agent.Pull(ctx, session.MethodBlob, args, session.BlobStream)
 }
 
 // longManifest is the size from which reading a manifest delays a copy noticeably: about 1,000 files.
@@ -246,6 +251,13 @@ func (c *Copy) load(ctx context.Context, job string) (map[blob.Digest]listedFile
 		return nil, err
 	}
 	files := listFiles(m)
+	for d, f := range files {
+		if f.pack != nil && d == f.pack.Digest {
+			if _, here := c.b.Blobs.Has(d); here {
+				c.b.packs.add(f.pack)
+			}
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.over { // End ran during the read, and nothing would release new pins
