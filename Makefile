@@ -167,6 +167,11 @@ test-boot: setup build
 	@tools/setup-boot.sh '$(BOOT)'
 	@DOMINION_BOOT_KERNEL='$(BOOT)/kernel' $(RUN) -tags boottest -run TestBoot ./internal/provision/boot/
 
+## boots: test-boot with each of Debian's kernels and firmwares, of which a night has one
+.PHONY: boots
+boots:
+	@DOMINION_NIGHT=1 DOMINION_ALL_BOOTS=1 $(MAKE) --no-print-directory test-boot
+
 ## night: what takes too long for each change
 .PHONY: night
 night: setup

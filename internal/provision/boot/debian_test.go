@@ -29,9 +29,14 @@ func debianRoot(t *testing.T, release string) string {
 
 // Machines boot Debian's kernels by their second card, behind a switch with spanning tree. Each ends as a
 // minion whose files equal the source of its image. One image is a whole Debian; the others hold busybox.
+// They take a quarter of an hour together, so the nights take turns, and make boots has all.
 func TestBootDebian(t *testing.T) {
 	night.Only(t)
-	for _, name := range []string{"debian12-bios", "debian12-uefi", "debian13-bios-systemd", "debian13-uefi"} {
+	names := []string{"debian12-bios", "debian12-uefi", "debian13-bios-systemd", "debian13-uefi"}
+	if os.Getenv("DOMINION_ALL_BOOTS")+os.Getenv(insideEnv) == "" {
+		names = names[int(time.Now().Weekday())%len(names):][:1]
+	}
+	for _, name := range names {
 		t.Run(name, func(t *testing.T) {
 			release, _, _ := strings.Cut(name, "-")
 			systemd := strings.HasSuffix(name, "-systemd")
