@@ -121,6 +121,10 @@ type Resolved struct {
 
 	// Hints are readable notes on what unknown names may mean, and on what the target leaves out.
 	Hints []string
+	// LabelHints name the labels in Options.Where that no machine has.
+	LabelHints []string
+	// Maintenance has the machines that ResolveFor has left out of Names.
+	Maintenance []Maintenance
 
 	plan plan
 }
@@ -128,16 +132,20 @@ type Resolved struct {
 // Resolve asks the overlord which machines the target matches, and checks the answer as far as the
 // expression alone allows. If there is neither a machine nor an unknown name, the error has the code
 // NoMatch.
-func (c *Client) Resolve(ctx context.Context) (Resolved, error) {
+func (c *Client) Resolve(ctx context.Context) (Resolved, error) { return c.ResolveFor(ctx, "") }
+
+// ResolveFor is Resolve for an order of a method. It leaves out the machines whose maintenance stops that method. If
+// none remains, the error is a *MaintenanceError.
+func (c *Client) ResolveFor(ctx context.Context, method string) (Resolved, error) {
 	p, err := c.plan()
 	if err != nil {
 		return Resolved{}, err
 	}
-	return c.resolveBy(ctx, p)
+	return c.resolveBy(ctx, p, method)
 }
 
 // resolveBy resolves the target against a plan.
-func (c *Client) resolveBy(ctx context.Context, p plan) (Resolved, error) {
+func (c *Client) resolveBy(ctx context.Context, p plan, method string) (Resolved, error) {
 	n, err := c.narrowed(ctx)
 	if err != nil {
 		return Resolved{}, err
@@ -153,6 +161,7 @@ func (c *Client) resolveBy(ctx context.Context, p plan) (Resolved, error) {
 		return Resolved{}, fmt.Errorf("resolve %q: %w", c.target, err)
 	}
 	r := Resolved{UsesGroups: c.usesGroups(), Guard: guardOf(resp.Msg), Hints: resp.Msg.GetHints(), plan: p}
+	r.LabelHints = resp.Msg.GetLabelHints()
 	for _, list := range []struct {
 		folded string
 		to     *[]string
@@ -175,12 +184,15 @@ func (c *Client) resolveBy(ctx context.Context, p plan) (Resolved, error) {
 	if err := c.checkMapped(r); err != nil {
 		return Resolved{}, err
 	}
+	if err := c.leaveOutMaintained(ctx, &r, method, resp.Msg.GetMaintenance()); err != nil {
+		return Resolved{}, err
+	}
 	if c.opt.Sample.on() {
 		r.Drawn = len(r.Names)
 		r.Names = c.opt.Sample.Of(r.Names)
 	}
 	if len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
-		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), unjudgedWords(r))
+		return Resolved{}, call.Errorf(call.NoMatch, "no %s matches %s%s", c.kind(p), c.asked(), c.explainNoMatch(r))
 	}
 	if n := len(r.Names); c.opt.Limit > 0 && n > c.opt.Limit {
 		return Resolved{}, call.Errorf(call.TooMany, "%s names %d machines and the limit is %d", c.asked(), n, c.opt.Limit)
@@ -260,12 +272,13 @@ func (c *Client) Call(ctx context.Context, method string, args any) (*Job, error
 	if raw, err = c.conn.plainArgs(ctx, method, raw); err != nil {
 		return nil, err // it names the method
 	}
-	r, err := c.Resolve(ctx)
+	r, err := c.ResolveFor(ctx, method)
 	if err != nil {
 		return nil, err
 	}
 	job := newJob(c.conn, r.Names, r.unreached())
 	job.UsesGroups, job.live, job.Conflicts, job.Silent = r.UsesGroups, c.opt.Stream, r.Conflicts, r.Silent
+	job.Maintenance = r.Maintenance
 	if len(r.Names) == 0 {
 		job.first = c.unreachableEvents(r)
 		job.counts.Unreachable = len(job.Unknown)

@@ -75,6 +75,8 @@ type Conn struct {
 	Recovery    apipbconnect.RecoveryServiceClient
 	Backups     apipbconnect.BackupServiceClient
 	Alerts      apipbconnect.AlertServiceClient
+	Labels      apipbconnect.LabelServiceClient
+	Maintenance apipbconnect.MaintenanceServiceClient
 	Proofs      apipbconnect.ProofServiceClient
 
 	where   string
@@ -271,6 +273,8 @@ func newConn(tr *http.Transport, base string, mapper errorMapper, set func(*Conn
 	c.Proofs = apipbconnect.NewProofServiceClient(hc, base, opts...)
 	c.Backups = apipbconnect.NewBackupServiceClient(hc, base, opts...)
 	c.watchers = apipbconnect.NewWatcherServiceClient(hc, base, opts...)
+	c.Labels = apipbconnect.NewLabelServiceClient(hc, base, opts...)
+	c.Maintenance = apipbconnect.NewMaintenanceServiceClient(hc, base, opts...)
 	c.Alerts = apipbconnect.NewAlertServiceClient(hc, base, opts...)
 	c.History = apipbconnect.NewHistoryServiceClient(hc, base, opts...)
 	c.Recovery = apipbconnect.NewRecoveryServiceClient(hc, base, opts...)

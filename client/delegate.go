@@ -138,5 +138,5 @@ const TreeLevel = 3
 // ResolveTree is Resolve among the machines that the overlords at every level have now, whether or not the map has
 // them. Behind a sub-overlord that does not answer, it takes those of the overlord's map.
 func (c *Client) ResolveTree(ctx context.Context) (Resolved, error) {
-	return c.resolveBy(ctx, plan{live: true})
+	return c.resolveBy(ctx, plan{live: true}, "")
 }

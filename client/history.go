@@ -13,6 +13,9 @@ import (
 // fields. what names the options that need those fields.
 func (c *Conn) Needs(ctx context.Context, what string) error { return c.needsLevel(ctx, 1, what) }
 
+// CanLabel returns an error if the overlord is too old for labels.
+func (c *Conn) CanLabel(ctx context.Context) error { return c.needsLevel(ctx, 3, "labels") }
+
 // CanSearch returns an error if the overlord would ignore a part of a search. The search may be nil.
 func (c *Conn) CanSearch(ctx context.Context, s *apipb.Search) error {
 	switch {

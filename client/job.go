@@ -87,6 +87,8 @@ type Job struct {
 	UsesGroups bool
 	// Conflicts and Silent are as in Resolved; empty when the job is only watched.
 	Conflicts, Silent []string
+	// Maintenance has the machines that were left out of the order. It is empty when the job is only watched.
+	Maintenance []Maintenance
 	// Timeout is how long each call may run. It is zero if there is no limit, or the job is only watched.
 	Timeout time.Duration
 

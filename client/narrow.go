@@ -120,11 +120,16 @@ func (c *Client) described() string {
 // quoted quotes s for a shell.
 func quoted(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
-func unjudgedWords(r Resolved) string {
-	if len(r.Unjudged) == 0 {
-		return ""
+// explainNoMatch returns the clauses that say why a condition may have matched nothing.
+func (c *Client) explainNoMatch(r Resolved) (text string) {
+	lacked := "facts"
+	if strings.Contains(c.opt.Where, "labels") {
+		lacked, text = "labels or facts", strings.Join(append([]string{""}, r.LabelHints...), "; ")
 	}
-	return fmt.Sprintf("; %d lack the facts that the condition needs: %s", len(r.Unjudged), target.Fold(r.Unjudged))
+	if len(r.Unjudged) > 0 {
+		text += fmt.Sprintf("; %d lack the %s that the condition needs: %s", len(r.Unjudged), lacked, target.Fold(r.Unjudged))
+	}
+	return text
 }
 
 // Unanswered returns the machines of a closed job that failed, were unreachable or were skipped, sorted.

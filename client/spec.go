@@ -24,7 +24,7 @@ type Options struct {
 	// counts as gone, as below a frozen ssh session, and the machines no longer wait for it.
 	OnScreen bool
 
-	// Where is a CEL condition over facts, groups and name (package where). Only the target's machines
+	// Where is a CEL condition over facts, labels, groups and name (package where). Only the target's machines
 	// that match it count. Empty: no condition.
 	Where string
 	// Narrow restricts the target to the names in Among, which need not be sorted. An unknown name in
@@ -70,6 +70,8 @@ type Options struct {
 	// At is when the order starts, at most call.MaxAhead from now; zero: at once. Machines that are
 	// offline then may start it within Wait, or within OrderLife.
 	At time.Time
+	// DuringMaintenance includes the machines in maintenance in an order that changes something.
+	DuringMaintenance bool
 }
 
 // checkNotes checks Comment and At.
@@ -95,7 +97,10 @@ func (o *Options) checkSupported(ctx context.Context, conn *Conn) error {
 
 // newCallRequest returns a request with the fields that the options alone determine.
 func (o *Options) newCallRequest() *apipb.CallRequest {
-	return &apipb.CallRequest{Stream: o.Stream, Wait: o.Wait > 0, Delegate: o.Delegate, Comment: o.Comment}
+	return &apipb.CallRequest{
+		Stream: o.Stream, Wait: o.Wait > 0, Delegate: o.Delegate, Comment: o.Comment,
+		DuringMaintenance: o.DuringMaintenance,
+	}
 }
 
 // times returns the interval in which an order may start.
@@ -144,6 +149,8 @@ type JobInfo struct {
 	Late      int       // results that arrived after the job gave up on their machines
 	Starts    time.Time // zero: at once
 	Held      string    // folded; machines that get the order only at Starts; empty in a list
+
+	DuringMaintenance bool // It is as in Options, and false in a list.
 }
 
 // Open reports whether the job is still open.
@@ -163,5 +170,6 @@ func jobInfoOf(j *apipb.Job) (JobInfo, error) {
 		Line: j.GetLine(), Digest: hex.EncodeToString(j.GetArgsDigest()), Bare: j.GetBare(),
 		Target: j.GetTarget(), Comment: j.GetComment(), Delegate: j.GetDelegate(), Rollout: rolloutOf(j.GetRollout()),
 		Timeout: time.Duration(j.GetTimeoutMs()) * time.Millisecond, Wait: j.GetWait(),
+		DuringMaintenance: j.GetDuringMaintenance(),
 	}, nil
 }

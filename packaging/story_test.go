@@ -105,6 +105,12 @@ func dailyWork() []page {
 			"ping @batch": {says: "db1"},
 		},
 	}, {
+		path:  "docs/labels.md",
+		notes: map[string]note{"group set prod": {says: "web[1,2]", after: "dominion group delete prod"}},
+	}, {
+		path:  "docs/maintenance.md",
+		notes: map[string]note{"--list": {says: "new disk"}},
+	}, {
 		path: "docs/orders.md",
 		on:   "laptop",
 		// On db1, nginx fails.

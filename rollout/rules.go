@@ -23,7 +23,7 @@ const (
 type Rules struct {
 	Canary            []Share       // where the first stages end, counted from the first machine
 	Batch             Share         // size of each later stage; zero: one stage for all the rest
-	OrderBy           string        // "group", "group=GLOB", or a fact such as "facts.os"; empty: by name only
+	OrderBy           string        // "group", "group=GLOB", "labels.KEY", or a fact such as "facts.os"; empty: by name only
 	MaxFailures       Share         // failures tolerated
 	IgnoreUnreachable bool          // an unreachable machine does not count as a failure
 	Pause             time.Duration // between two stages
@@ -54,17 +54,17 @@ func (r *Rules) Check() error {
 	case r.Pause < 0 || r.Pause > Life:
 		return bad("--pause %s: give a duration of at most %gh", r.Pause, Life.Hours())
 	case len(r.OrderBy) > maxWord || strings.ContainsAny(r.OrderBy, " \t\n"):
-		return bad("--order-by %.40q: give group, group=GLOB, or a fact such as facts.os", r.OrderBy)
+		return bad("--order-by %.40q: give group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 	case r.OrderBy == "" || r.OrderBy == "group":
 		return nil
 	}
 	if glob, ok := strings.CutPrefix(r.OrderBy, "group="); ok && glob != "" {
 		return nil
 	}
-	if path, ok := strings.CutPrefix(r.OrderBy, "facts."); ok && path != "" {
+	if kind, path, _ := strings.Cut(r.OrderBy, "."); (kind == "facts" || kind == "labels") && path != "" {
 		return nil
 	}
-	return bad("--order-by %q: give group, group=GLOB, or a fact such as facts.os", r.OrderBy)
+	return bad("--order-by %q: give group, group=GLOB, labels.KEY, or a fact such as facts.os", r.OrderBy)
 }
 
 // grows reports whether b may follow a. A count and a percentage cannot be compared without the total.

@@ -122,7 +122,7 @@ func (x SetGroupRequest_Mode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SetGroupRequest_Mode.Descriptor instead.
 func (SetGroupRequest_Mode) EnumDescriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{43, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{44, 0}
 }
 
 type EnrolRequest struct {
@@ -936,7 +936,7 @@ type ResolveRequest struct {
 	Limit         uint64                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`       // refuse more than that; 0: no limit
 	Delegate      bool                   `protobuf:"varint,4,opt,name=delegate,proto3" json:"delegate,omitempty"` // against the map: machines below sub-overlords, too
 	Map           []byte                 `protobuf:"bytes,5,opt,name=map,proto3" json:"map,omitempty"`            // with delegate: the map's file; empty: the overlord's own
-	Where         string                 `protobuf:"bytes,6,opt,name=where,proto3" json:"where,omitempty"`        // a condition in CEL over facts, groups and name, at most 4 KiB; empty: none
+	Where         string                 `protobuf:"bytes,6,opt,name=where,proto3" json:"where,omitempty"`        // a condition in CEL over facts, labels, groups and name, at most 4 KiB; empty: none
 	Narrow        bool                   `protobuf:"varint,7,opt,name=narrow,proto3" json:"narrow,omitempty"`     // only machines of among count
 	Among         string                 `protobuf:"bytes,8,opt,name=among,proto3" json:"among,omitempty"`        // folded, with narrow; of these names, too, the target decides
 	Method        string                 `protobuf:"bytes,9,opt,name=method,proto3" json:"method,omitempty"`      // that is about to be ordered: the answer brings its schema; empty: none
@@ -1050,9 +1050,11 @@ type ResolveResponse struct {
 	Silent        string                 `protobuf:"bytes,9,opt,name=silent,proto3" json:"silent,omitempty"`       // folded; with delegate: sub-overlords that did not say which machines are in their groups, or fit the condition
 	Unjudged      string                 `protobuf:"bytes,10,opt,name=unjudged,proto3" json:"unjudged,omitempty"`  // folded; with where: machines that the target names and that could not be judged, mostly for want of facts
 	UnjudgedCount uint64                 `protobuf:"varint,11,opt,name=unjudged_count,json=unjudgedCount,proto3" json:"unjudged_count,omitempty"`
-	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`        // for people: what unknown names may mean, and what the target leaves out
-	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`    // for ResolveRequest.method; missing if there is no such method
-	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"` // with modules: as StatusResponse.delegate
+	Hints         []string               `protobuf:"bytes,12,rep,name=hints,proto3" json:"hints,omitempty"`                             // for people: what unknown names may mean, and what the target leaves out
+	Modules       *ModulesResponse       `protobuf:"bytes,13,opt,name=modules,proto3" json:"modules,omitempty"`                         // for ResolveRequest.method; missing if there is no such method
+	Delegate      bool                   `protobuf:"varint,14,opt,name=delegate,proto3" json:"delegate,omitempty"`                      // with modules: as StatusResponse.delegate
+	LabelHints    []string               `protobuf:"bytes,15,rep,name=label_hints,json=labelHints,proto3" json:"label_hints,omitempty"` // for people: labels of the condition that no machine has
+	Maintenance   []*Maintenance         `protobuf:"bytes,16,rep,name=maintenance,proto3" json:"maintenance,omitempty"`                 // of machines in names; leave them out of an order that changes something
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1185,6 +1187,97 @@ func (x *ResolveResponse) GetDelegate() bool {
 	return false
 }
 
+func (x *ResolveResponse) GetLabelHints() []string {
+	if x != nil {
+		return x.LabelHints
+	}
+	return nil
+}
+
+func (x *ResolveResponse) GetMaintenance() []*Maintenance {
+	if x != nil {
+		return x.Maintenance
+	}
+	return nil
+}
+
+// Maintenance is a time in which machines get no change and raise no alert.
+type Maintenance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Machines      string                 `protobuf:"bytes,1,opt,name=machines,proto3" json:"machines,omitempty"` // folded
+	SinceMs       int64                  `protobuf:"varint,2,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"`
+	Operator      string                 `protobuf:"bytes,4,opt,name=operator,proto3" json:"operator,omitempty"`
+	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Maintenance) Reset() {
+	*x = Maintenance{}
+	mi := &file_apipb_api_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Maintenance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Maintenance) ProtoMessage() {}
+
+func (x *Maintenance) ProtoReflect() protoreflect.Message {
+	mi := &file_apipb_api_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Maintenance.ProtoReflect.Descriptor instead.
+func (*Maintenance) Descriptor() ([]byte, []int) {
+	return file_apipb_api_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Maintenance) GetMachines() string {
+	if x != nil {
+		return x.Machines
+	}
+	return ""
+}
+
+func (x *Maintenance) GetSinceMs() int64 {
+	if x != nil {
+		return x.SinceMs
+	}
+	return 0
+}
+
+func (x *Maintenance) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
+func (x *Maintenance) GetOperator() string {
+	if x != nil {
+		return x.Operator
+	}
+	return ""
+}
+
+func (x *Maintenance) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 type MinionsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        string                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"` // empty: all
@@ -1200,7 +1293,7 @@ type MinionsRequest struct {
 
 func (x *MinionsRequest) Reset() {
 	*x = MinionsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1305,7 @@ func (x *MinionsRequest) String() string {
 func (*MinionsRequest) ProtoMessage() {}
 
 func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[10]
+	mi := &file_apipb_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1318,7 @@ func (x *MinionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsRequest.ProtoReflect.Descriptor instead.
 func (*MinionsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{10}
+	return file_apipb_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *MinionsRequest) GetTarget() string {
@@ -1288,7 +1381,7 @@ type MinionsResponse struct {
 
 func (x *MinionsResponse) Reset() {
 	*x = MinionsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1393,7 @@ func (x *MinionsResponse) String() string {
 func (*MinionsResponse) ProtoMessage() {}
 
 func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[11]
+	mi := &file_apipb_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1406,7 @@ func (x *MinionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MinionsResponse.ProtoReflect.Descriptor instead.
 func (*MinionsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{11}
+	return file_apipb_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MinionsResponse) GetMinions() []*Minion {
@@ -1354,13 +1447,15 @@ type Minion struct {
 	Chain         [][]byte               `protobuf:"bytes,13,rep,name=chain,proto3" json:"chain,omitempty"`        // DER: its certificate and the issuing CA's; only while connected, and when asked for
 	Overlord      bool                   `protobuf:"varint,14,opt,name=overlord,proto3" json:"overlord,omitempty"` // the agent of a sub-overlord, with machines of its own behind it
 	Cloned        bool                   `protobuf:"varint,15,opt,name=cloned,proto3" json:"cloned,omitempty"`     // several machines use its key
+	Labels        map[string]string      `protobuf:"bytes,16,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Maintenance   *Maintenance           `protobuf:"bytes,17,opt,name=maintenance,proto3" json:"maintenance,omitempty"` // at the overlord that was asked, or else at the machine's own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Minion) Reset() {
 	*x = Minion{}
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1372,7 +1467,7 @@ func (x *Minion) String() string {
 func (*Minion) ProtoMessage() {}
 
 func (x *Minion) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[12]
+	mi := &file_apipb_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1385,7 +1480,7 @@ func (x *Minion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Minion.ProtoReflect.Descriptor instead.
 func (*Minion) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{12}
+	return file_apipb_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Minion) GetName() string {
@@ -1493,6 +1588,20 @@ func (x *Minion) GetCloned() bool {
 	return false
 }
 
+func (x *Minion) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *Minion) GetMaintenance() *Maintenance {
+	if x != nil {
+		return x.Maintenance
+	}
+	return nil
+}
+
 type SetMinionRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1503,7 +1612,7 @@ type SetMinionRequest struct {
 
 func (x *SetMinionRequest) Reset() {
 	*x = SetMinionRequest{}
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1515,7 +1624,7 @@ func (x *SetMinionRequest) String() string {
 func (*SetMinionRequest) ProtoMessage() {}
 
 func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[13]
+	mi := &file_apipb_api_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1528,7 +1637,7 @@ func (x *SetMinionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionRequest.ProtoReflect.Descriptor instead.
 func (*SetMinionRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{13}
+	return file_apipb_api_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SetMinionRequest) GetName() string {
@@ -1553,7 +1662,7 @@ type SetMinionResponse struct {
 
 func (x *SetMinionResponse) Reset() {
 	*x = SetMinionResponse{}
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1674,7 @@ func (x *SetMinionResponse) String() string {
 func (*SetMinionResponse) ProtoMessage() {}
 
 func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[14]
+	mi := &file_apipb_api_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1687,7 @@ func (x *SetMinionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMinionResponse.ProtoReflect.Descriptor instead.
 func (*SetMinionResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{14}
+	return file_apipb_api_proto_rawDescGZIP(), []int{15}
 }
 
 type ModulesRequest struct {
@@ -1590,7 +1699,7 @@ type ModulesRequest struct {
 
 func (x *ModulesRequest) Reset() {
 	*x = ModulesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1602,7 +1711,7 @@ func (x *ModulesRequest) String() string {
 func (*ModulesRequest) ProtoMessage() {}
 
 func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[15]
+	mi := &file_apipb_api_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1615,7 +1724,7 @@ func (x *ModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesRequest.ProtoReflect.Descriptor instead.
 func (*ModulesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{15}
+	return file_apipb_api_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ModulesRequest) GetName() string {
@@ -1639,7 +1748,7 @@ type ModulesResponse struct {
 
 func (x *ModulesResponse) Reset() {
 	*x = ModulesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1651,7 +1760,7 @@ func (x *ModulesResponse) String() string {
 func (*ModulesResponse) ProtoMessage() {}
 
 func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[16]
+	mi := &file_apipb_api_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1664,7 +1773,7 @@ func (x *ModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ModulesResponse.ProtoReflect.Descriptor instead.
 func (*ModulesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{16}
+	return file_apipb_api_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ModulesResponse) GetModules() []byte {
@@ -1699,7 +1808,7 @@ type OfferedMethod struct {
 
 func (x *OfferedMethod) Reset() {
 	*x = OfferedMethod{}
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1711,7 +1820,7 @@ func (x *OfferedMethod) String() string {
 func (*OfferedMethod) ProtoMessage() {}
 
 func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[17]
+	mi := &file_apipb_api_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1724,7 +1833,7 @@ func (x *OfferedMethod) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferedMethod.ProtoReflect.Descriptor instead.
 func (*OfferedMethod) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{17}
+	return file_apipb_api_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OfferedMethod) GetSchema() []byte {
@@ -1760,7 +1869,7 @@ type DisabledModule struct {
 
 func (x *DisabledModule) Reset() {
 	*x = DisabledModule{}
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1881,7 @@ func (x *DisabledModule) String() string {
 func (*DisabledModule) ProtoMessage() {}
 
 func (x *DisabledModule) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[18]
+	mi := &file_apipb_api_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1894,7 @@ func (x *DisabledModule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisabledModule.ProtoReflect.Descriptor instead.
 func (*DisabledModule) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{18}
+	return file_apipb_api_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DisabledModule) GetName() string {
@@ -1830,7 +1939,7 @@ type PingRequest struct {
 
 func (x *PingRequest) Reset() {
 	*x = PingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1842,7 +1951,7 @@ func (x *PingRequest) String() string {
 func (*PingRequest) ProtoMessage() {}
 
 func (x *PingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[19]
+	mi := &file_apipb_api_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1855,7 +1964,7 @@ func (x *PingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
 func (*PingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{19}
+	return file_apipb_api_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *PingRequest) GetTarget() string {
@@ -1911,7 +2020,7 @@ type PingEvent struct {
 
 func (x *PingEvent) Reset() {
 	*x = PingEvent{}
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1923,7 +2032,7 @@ func (x *PingEvent) String() string {
 func (*PingEvent) ProtoMessage() {}
 
 func (x *PingEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[20]
+	mi := &file_apipb_api_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1936,7 +2045,7 @@ func (x *PingEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PingEvent.ProtoReflect.Descriptor instead.
 func (*PingEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{20}
+	return file_apipb_api_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PingEvent) GetPongs() []*Pong {
@@ -1975,7 +2084,7 @@ type Pong struct {
 
 func (x *Pong) Reset() {
 	*x = Pong{}
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2096,7 @@ func (x *Pong) String() string {
 func (*Pong) ProtoMessage() {}
 
 func (x *Pong) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[21]
+	mi := &file_apipb_api_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2109,7 @@ func (x *Pong) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pong.ProtoReflect.Descriptor instead.
 func (*Pong) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{21}
+	return file_apipb_api_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Pong) GetMachine() string {
@@ -2065,7 +2174,7 @@ type Counts struct {
 
 func (x *Counts) Reset() {
 	*x = Counts{}
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2186,7 @@ func (x *Counts) String() string {
 func (*Counts) ProtoMessage() {}
 
 func (x *Counts) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[22]
+	mi := &file_apipb_api_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2199,7 @@ func (x *Counts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counts.ProtoReflect.Descriptor instead.
 func (*Counts) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{22}
+	return file_apipb_api_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Counts) GetTargeted() uint64 {
@@ -2129,28 +2238,29 @@ func (x *Counts) GetSkipped() uint64 {
 }
 
 type CallRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Order         []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
-	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	OperatorCert  []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
-	Salt          []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
-	Args          []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`                             // JSON object
-	Names         string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"`                           // folded; exactly the order's machines
-	Unknown       string                 `protobuf:"bytes,7,opt,name=unknown,proto3" json:"unknown,omitempty"`                       // folded; to be reported as unreachable
-	TimeoutMs     uint64                 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // of each call once it runs; 0: none
-	Stream        bool                   `protobuf:"varint,9,opt,name=stream,proto3" json:"stream,omitempty"`                        // live output wanted
-	Target        string                 `protobuf:"bytes,10,opt,name=target,proto3" json:"target,omitempty"`                        // as the operator wrote it
-	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                           // machines that are away get the call when they are back, until the order's expiry
-	Delegate      bool                   `protobuf:"varint,12,opt,name=delegate,proto3" json:"delegate,omitempty"`                   // through sub-overlords, by the map
-	Map           []byte                 `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`                              // with delegate: the map's file; empty: the overlord's own
-	Comment       string                 `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                      // at most 256 bytes; not signed
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Order             []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"`
+	Signature         []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	OperatorCert      []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"` // DER
+	Salt              []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
+	Args              []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`                                                      // JSON object
+	Names             string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"`                                                    // folded; exactly the order's machines
+	Unknown           string                 `protobuf:"bytes,7,opt,name=unknown,proto3" json:"unknown,omitempty"`                                                // folded; to be reported as unreachable
+	TimeoutMs         uint64                 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`                          // of each call once it runs; 0: none
+	Stream            bool                   `protobuf:"varint,9,opt,name=stream,proto3" json:"stream,omitempty"`                                                 // live output wanted
+	Target            string                 `protobuf:"bytes,10,opt,name=target,proto3" json:"target,omitempty"`                                                 // as the operator wrote it
+	Wait              bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                                                    // machines that are away get the call when they are back, until the order's expiry
+	Delegate          bool                   `protobuf:"varint,12,opt,name=delegate,proto3" json:"delegate,omitempty"`                                            // through sub-overlords, by the map
+	Map               []byte                 `protobuf:"bytes,13,opt,name=map,proto3" json:"map,omitempty"`                                                       // with delegate: the map's file; empty: the overlord's own
+	Comment           string                 `protobuf:"bytes,14,opt,name=comment,proto3" json:"comment,omitempty"`                                               // at most 256 bytes; not signed
+	DuringMaintenance bool                   `protobuf:"varint,15,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance get the call too
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CallRequest) Reset() {
 	*x = CallRequest{}
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2272,7 @@ func (x *CallRequest) String() string {
 func (*CallRequest) ProtoMessage() {}
 
 func (x *CallRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[23]
+	mi := &file_apipb_api_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2285,7 @@ func (x *CallRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallRequest.ProtoReflect.Descriptor instead.
 func (*CallRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{23}
+	return file_apipb_api_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CallRequest) GetOrder() []byte {
@@ -2276,6 +2386,13 @@ func (x *CallRequest) GetComment() string {
 	return ""
 }
 
+func (x *CallRequest) GetDuringMaintenance() bool {
+	if x != nil {
+		return x.DuringMaintenance
+	}
+	return false
+}
+
 type RollOutRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Call          *CallRequest           `protobuf:"bytes,1,opt,name=call,proto3" json:"call,omitempty"`   // without wait
@@ -2286,7 +2403,7 @@ type RollOutRequest struct {
 
 func (x *RollOutRequest) Reset() {
 	*x = RollOutRequest{}
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2298,7 +2415,7 @@ func (x *RollOutRequest) String() string {
 func (*RollOutRequest) ProtoMessage() {}
 
 func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[24]
+	mi := &file_apipb_api_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2311,7 +2428,7 @@ func (x *RollOutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollOutRequest.ProtoReflect.Descriptor instead.
 func (*RollOutRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{24}
+	return file_apipb_api_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RollOutRequest) GetCall() *CallRequest {
@@ -2340,7 +2457,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2469,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[25]
+	mi := &file_apipb_api_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2482,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{25}
+	return file_apipb_api_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WatchRequest) GetJob() string {
@@ -2410,7 +2527,7 @@ type JobsRequest struct {
 
 func (x *JobsRequest) Reset() {
 	*x = JobsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2539,7 @@ func (x *JobsRequest) String() string {
 func (*JobsRequest) ProtoMessage() {}
 
 func (x *JobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[26]
+	mi := &file_apipb_api_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2552,7 @@ func (x *JobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsRequest.ProtoReflect.Descriptor instead.
 func (*JobsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{26}
+	return file_apipb_api_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *JobsRequest) GetJob() string {
@@ -2489,7 +2606,7 @@ type JobsResponse struct {
 
 func (x *JobsResponse) Reset() {
 	*x = JobsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2618,7 @@ func (x *JobsResponse) String() string {
 func (*JobsResponse) ProtoMessage() {}
 
 func (x *JobsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[27]
+	mi := &file_apipb_api_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2631,7 @@ func (x *JobsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsResponse.ProtoReflect.Descriptor instead.
 func (*JobsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_apipb_api_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *JobsResponse) GetJobs() []*Job {
@@ -2525,41 +2642,42 @@ func (x *JobsResponse) GetJobs() []*Job {
 }
 
 type Job struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Operator      string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
-	Method        string                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
-	Target        string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`   // as the operator wrote it; in a list its first 1,000 characters
-	Names         string                 `protobuf:"bytes,5,opt,name=names,proto3" json:"names,omitempty"`     // folded; the order's machines; only when asked for by id
-	Unknown       string                 `protobuf:"bytes,6,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; only when asked for by id
-	CreatedMs     int64                  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	ExpiresMs     int64                  `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`        // no call starts after it
-	ClosedMs      int64                  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`           // 0: open
-	CancelledMs   int64                  `protobuf:"varint,10,opt,name=cancelled_ms,json=cancelledMs,proto3" json:"cancelled_ms,omitempty"` // 0: it was not withdrawn
-	Counts        *Counts                `protobuf:"bytes,11,opt,name=counts,proto3" json:"counts,omitempty"`                               // of results that are stored
-	Reason        string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`                               // why it ended early; empty: it did not
-	TimeoutMs     uint64                 `protobuf:"varint,13,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // of each call; 0: none
-	Wait          bool                   `protobuf:"varint,14,opt,name=wait,proto3" json:"wait,omitempty"`                                  // machines that are away get it when they are back
-	Waiting       string                 `protobuf:"bytes,15,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // folded; machines still awaited, at most 64; only while open
-	Dropped       bool                   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"`                            // outputs were removed to make room, or by a redaction
-	Bare          bool                   `protobuf:"varint,17,opt,name=bare,proto3" json:"bare,omitempty"`                                  // its arguments were {}
-	Record        uint64                 `protobuf:"varint,18,opt,name=record,proto3" json:"record,omitempty"`                              // index of its audit record
-	Groups        uint64                 `protobuf:"varint,19,opt,name=groups,proto3" json:"groups,omitempty"`                              // groups of results that are stored; only when asked for by id
-	Delegate      bool                   `protobuf:"varint,20,opt,name=delegate,proto3" json:"delegate,omitempty"`                          // it goes by the map; only when asked for by id
-	Rollout       *Rollout               `protobuf:"bytes,21,opt,name=rollout,proto3" json:"rollout,omitempty"`                             // its stages; absent: it has none; only when asked for by id
-	Line          string                 `protobuf:"bytes,22,opt,name=line,proto3" json:"line,omitempty"`                                   // what was ordered, secrets masked; empty: not kept
-	Comment       string                 `protobuf:"bytes,23,opt,name=comment,proto3" json:"comment,omitempty"`
-	Late          uint64                 `protobuf:"varint,24,opt,name=late,proto3" json:"late,omitempty"`                              // results that came after their machines were given up
-	StartsMs      int64                  `protobuf:"varint,25,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"`      // when it starts; 0: at once
-	Held          string                 `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`                               // folded; machines and sub-overlords that get it only at that time; only when asked for by id
-	ArgsDigest    []byte                 `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"` // as in the order
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Job               string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Operator          string                 `protobuf:"bytes,2,opt,name=operator,proto3" json:"operator,omitempty"`
+	Method            string                 `protobuf:"bytes,3,opt,name=method,proto3" json:"method,omitempty"`
+	Target            string                 `protobuf:"bytes,4,opt,name=target,proto3" json:"target,omitempty"`   // as the operator wrote it; in a list its first 1,000 characters
+	Names             string                 `protobuf:"bytes,5,opt,name=names,proto3" json:"names,omitempty"`     // folded; the order's machines; only when asked for by id
+	Unknown           string                 `protobuf:"bytes,6,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; only when asked for by id
+	CreatedMs         int64                  `protobuf:"varint,7,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	ExpiresMs         int64                  `protobuf:"varint,8,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`        // no call starts after it
+	ClosedMs          int64                  `protobuf:"varint,9,opt,name=closed_ms,json=closedMs,proto3" json:"closed_ms,omitempty"`           // 0: open
+	CancelledMs       int64                  `protobuf:"varint,10,opt,name=cancelled_ms,json=cancelledMs,proto3" json:"cancelled_ms,omitempty"` // 0: it was not withdrawn
+	Counts            *Counts                `protobuf:"bytes,11,opt,name=counts,proto3" json:"counts,omitempty"`                               // of results that are stored
+	Reason            string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`                               // why it ended early; empty: it did not
+	TimeoutMs         uint64                 `protobuf:"varint,13,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`       // of each call; 0: none
+	Wait              bool                   `protobuf:"varint,14,opt,name=wait,proto3" json:"wait,omitempty"`                                  // machines that are away get it when they are back
+	Waiting           string                 `protobuf:"bytes,15,opt,name=waiting,proto3" json:"waiting,omitempty"`                             // folded; machines still awaited, at most 64; only while open
+	Dropped           bool                   `protobuf:"varint,16,opt,name=dropped,proto3" json:"dropped,omitempty"`                            // outputs were removed to make room, or by a redaction
+	Bare              bool                   `protobuf:"varint,17,opt,name=bare,proto3" json:"bare,omitempty"`                                  // its arguments were {}
+	Record            uint64                 `protobuf:"varint,18,opt,name=record,proto3" json:"record,omitempty"`                              // index of its audit record
+	Groups            uint64                 `protobuf:"varint,19,opt,name=groups,proto3" json:"groups,omitempty"`                              // groups of results that are stored; only when asked for by id
+	Delegate          bool                   `protobuf:"varint,20,opt,name=delegate,proto3" json:"delegate,omitempty"`                          // it goes by the map; only when asked for by id
+	Rollout           *Rollout               `protobuf:"bytes,21,opt,name=rollout,proto3" json:"rollout,omitempty"`                             // its stages; absent: it has none; only when asked for by id
+	Line              string                 `protobuf:"bytes,22,opt,name=line,proto3" json:"line,omitempty"`                                   // what was ordered, secrets masked; empty: not kept
+	Comment           string                 `protobuf:"bytes,23,opt,name=comment,proto3" json:"comment,omitempty"`
+	Late              uint64                 `protobuf:"varint,24,opt,name=late,proto3" json:"late,omitempty"`                                                    // results that came after their machines were given up
+	StartsMs          int64                  `protobuf:"varint,25,opt,name=starts_ms,json=startsMs,proto3" json:"starts_ms,omitempty"`                            // when it starts; 0: at once
+	Held              string                 `protobuf:"bytes,26,opt,name=held,proto3" json:"held,omitempty"`                                                     // folded; machines and sub-overlords that get it only at that time; only when asked for by id
+	ArgsDigest        []byte                 `protobuf:"bytes,27,opt,name=args_digest,json=argsDigest,proto3" json:"args_digest,omitempty"`                       // as in the order
+	DuringMaintenance bool                   `protobuf:"varint,28,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // as in CallRequest; only when asked for by id
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2571,7 +2689,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[28]
+	mi := &file_apipb_api_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2584,7 +2702,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_apipb_api_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Job) GetJob() string {
@@ -2776,6 +2894,13 @@ func (x *Job) GetArgsDigest() []byte {
 	return nil
 }
 
+func (x *Job) GetDuringMaintenance() bool {
+	if x != nil {
+		return x.DuringMaintenance
+	}
+	return false
+}
+
 type CallEvent struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Event:
@@ -2793,7 +2918,7 @@ type CallEvent struct {
 
 func (x *CallEvent) Reset() {
 	*x = CallEvent{}
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2805,7 +2930,7 @@ func (x *CallEvent) String() string {
 func (*CallEvent) ProtoMessage() {}
 
 func (x *CallEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[29]
+	mi := &file_apipb_api_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2818,7 +2943,7 @@ func (x *CallEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEvent.ProtoReflect.Descriptor instead.
 func (*CallEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_apipb_api_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CallEvent) GetEvent() isCallEvent_Event {
@@ -2934,7 +3059,7 @@ type Accepted struct {
 
 func (x *Accepted) Reset() {
 	*x = Accepted{}
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3071,7 @@ func (x *Accepted) String() string {
 func (*Accepted) ProtoMessage() {}
 
 func (x *Accepted) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[30]
+	mi := &file_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3084,7 @@ func (x *Accepted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Accepted.ProtoReflect.Descriptor instead.
 func (*Accepted) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Accepted) GetJob() string {
@@ -3004,7 +3129,7 @@ type Recent struct {
 
 func (x *Recent) Reset() {
 	*x = Recent{}
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3016,7 +3141,7 @@ func (x *Recent) String() string {
 func (*Recent) ProtoMessage() {}
 
 func (x *Recent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[31]
+	mi := &file_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3029,7 +3154,7 @@ func (x *Recent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recent.ProtoReflect.Descriptor instead.
 func (*Recent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Recent) GetMachines() string {
@@ -3079,7 +3204,7 @@ type Output struct {
 
 func (x *Output) Reset() {
 	*x = Output{}
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3091,7 +3216,7 @@ func (x *Output) String() string {
 func (*Output) ProtoMessage() {}
 
 func (x *Output) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[32]
+	mi := &file_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3104,7 +3229,7 @@ func (x *Output) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Output.ProtoReflect.Descriptor instead.
 func (*Output) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Output) GetMachine() string {
@@ -3151,7 +3276,7 @@ type ResultGroup struct {
 
 func (x *ResultGroup) Reset() {
 	*x = ResultGroup{}
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3163,7 +3288,7 @@ func (x *ResultGroup) String() string {
 func (*ResultGroup) ProtoMessage() {}
 
 func (x *ResultGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[33]
+	mi := &file_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3176,7 +3301,7 @@ func (x *ResultGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultGroup.ProtoReflect.Descriptor instead.
 func (*ResultGroup) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ResultGroup) GetNames() string {
@@ -3247,7 +3372,7 @@ type Progress struct {
 
 func (x *Progress) Reset() {
 	*x = Progress{}
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3384,7 @@ func (x *Progress) String() string {
 func (*Progress) ProtoMessage() {}
 
 func (x *Progress) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[34]
+	mi := &file_apipb_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3397,7 @@ func (x *Progress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Progress.ProtoReflect.Descriptor instead.
 func (*Progress) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_apipb_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Progress) GetCounts() *Counts {
@@ -3313,7 +3438,7 @@ type Closed struct {
 
 func (x *Closed) Reset() {
 	*x = Closed{}
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3450,7 @@ func (x *Closed) String() string {
 func (*Closed) ProtoMessage() {}
 
 func (x *Closed) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[35]
+	mi := &file_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3463,7 @@ func (x *Closed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Closed.ProtoReflect.Descriptor instead.
 func (*Closed) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Closed) GetCounts() *Counts {
@@ -3364,7 +3489,7 @@ type CancelRequest struct {
 
 func (x *CancelRequest) Reset() {
 	*x = CancelRequest{}
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3376,7 +3501,7 @@ func (x *CancelRequest) String() string {
 func (*CancelRequest) ProtoMessage() {}
 
 func (x *CancelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[36]
+	mi := &file_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3389,7 +3514,7 @@ func (x *CancelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelRequest.ProtoReflect.Descriptor instead.
 func (*CancelRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CancelRequest) GetJob() string {
@@ -3411,7 +3536,7 @@ type CancelResponse struct {
 
 func (x *CancelResponse) Reset() {
 	*x = CancelResponse{}
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3423,7 +3548,7 @@ func (x *CancelResponse) String() string {
 func (*CancelResponse) ProtoMessage() {}
 
 func (x *CancelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[37]
+	mi := &file_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3436,7 +3561,7 @@ func (x *CancelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelResponse.ProtoReflect.Descriptor instead.
 func (*CancelResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CancelResponse) GetRunning() string {
@@ -3483,7 +3608,7 @@ type Unreached struct {
 
 func (x *Unreached) Reset() {
 	*x = Unreached{}
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3620,7 @@ func (x *Unreached) String() string {
 func (*Unreached) ProtoMessage() {}
 
 func (x *Unreached) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[38]
+	mi := &file_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3633,7 @@ func (x *Unreached) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unreached.ProtoReflect.Descriptor instead.
 func (*Unreached) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Unreached) GetJob() string {
@@ -3570,7 +3695,7 @@ type GroupsRequest struct {
 
 func (x *GroupsRequest) Reset() {
 	*x = GroupsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3582,7 +3707,7 @@ func (x *GroupsRequest) String() string {
 func (*GroupsRequest) ProtoMessage() {}
 
 func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[39]
+	mi := &file_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3595,7 +3720,7 @@ func (x *GroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsRequest.ProtoReflect.Descriptor instead.
 func (*GroupsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupsRequest) GetName() string {
@@ -3618,14 +3743,14 @@ type Group struct {
 	Members       string                 `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"` // a target expression without groups, folded
 	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	Live          string                 `protobuf:"bytes,4,opt,name=live,proto3" json:"live,omitempty"`   // the expression that names its members at each use; empty: they are fixed
-	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: a condition over facts
+	Where         string                 `protobuf:"bytes,5,opt,name=where,proto3" json:"where,omitempty"` // with live: a condition over facts and labels
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Group) Reset() {
 	*x = Group{}
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3637,7 +3762,7 @@ func (x *Group) String() string {
 func (*Group) ProtoMessage() {}
 
 func (x *Group) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[40]
+	mi := &file_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3650,7 +3775,7 @@ func (x *Group) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Group.ProtoReflect.Descriptor instead.
 func (*Group) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Group) GetName() string {
@@ -3698,7 +3823,7 @@ type GroupsResponse struct {
 
 func (x *GroupsResponse) Reset() {
 	*x = GroupsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3835,7 @@ func (x *GroupsResponse) String() string {
 func (*GroupsResponse) ProtoMessage() {}
 
 func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[41]
+	mi := &file_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3848,7 @@ func (x *GroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupsResponse.ProtoReflect.Descriptor instead.
 func (*GroupsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GroupsResponse) GetGroups() []*Group {
@@ -3753,7 +3878,7 @@ type GroupSource struct {
 
 func (x *GroupSource) Reset() {
 	*x = GroupSource{}
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3890,7 @@ func (x *GroupSource) String() string {
 func (*GroupSource) ProtoMessage() {}
 
 func (x *GroupSource) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[42]
+	mi := &file_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3903,7 @@ func (x *GroupSource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupSource.ProtoReflect.Descriptor instead.
 func (*GroupSource) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GroupSource) GetName() string {
@@ -3822,7 +3947,7 @@ type SetGroupRequest struct {
 
 func (x *SetGroupRequest) Reset() {
 	*x = SetGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3834,7 +3959,7 @@ func (x *SetGroupRequest) String() string {
 func (*SetGroupRequest) ProtoMessage() {}
 
 func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[43]
+	mi := &file_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3847,7 +3972,7 @@ func (x *SetGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetGroupRequest) GetName() string {
@@ -3888,14 +4013,16 @@ func (x *SetGroupRequest) GetWhere() string {
 type SetGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *Group                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"` // folded; given names that are neither machines nor nodes
+	Unknown       string                 `protobuf:"bytes,2,opt,name=unknown,proto3" json:"unknown,omitempty"`                    // folded; given names that are neither machines nor nodes
+	ByLabels      bool                   `protobuf:"varint,3,opt,name=by_labels,json=byLabels,proto3" json:"by_labels,omitempty"` // its condition reads labels and no facts, so the policy can use the group
+	Hints         []string               `protobuf:"bytes,4,rep,name=hints,proto3" json:"hints,omitempty"`                        // for people: labels of the condition that may be mistyped
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetGroupResponse) Reset() {
 	*x = SetGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3907,7 +4034,7 @@ func (x *SetGroupResponse) String() string {
 func (*SetGroupResponse) ProtoMessage() {}
 
 func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[44]
+	mi := &file_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3920,7 +4047,7 @@ func (x *SetGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGroupResponse.ProtoReflect.Descriptor instead.
 func (*SetGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetGroupResponse) GetGroup() *Group {
@@ -3937,6 +4064,20 @@ func (x *SetGroupResponse) GetUnknown() string {
 	return ""
 }
 
+func (x *SetGroupResponse) GetByLabels() bool {
+	if x != nil {
+		return x.ByLabels
+	}
+	return false
+}
+
+func (x *SetGroupResponse) GetHints() []string {
+	if x != nil {
+		return x.Hints
+	}
+	return nil
+}
+
 type DeleteGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -3946,7 +4087,7 @@ type DeleteGroupRequest struct {
 
 func (x *DeleteGroupRequest) Reset() {
 	*x = DeleteGroupRequest{}
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4099,7 @@ func (x *DeleteGroupRequest) String() string {
 func (*DeleteGroupRequest) ProtoMessage() {}
 
 func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[45]
+	mi := &file_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4112,7 @@ func (x *DeleteGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupRequest.ProtoReflect.Descriptor instead.
 func (*DeleteGroupRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteGroupRequest) GetName() string {
@@ -3989,7 +4130,7 @@ type DeleteGroupResponse struct {
 
 func (x *DeleteGroupResponse) Reset() {
 	*x = DeleteGroupResponse{}
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4142,7 @@ func (x *DeleteGroupResponse) String() string {
 func (*DeleteGroupResponse) ProtoMessage() {}
 
 func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[46]
+	mi := &file_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4155,7 @@ func (x *DeleteGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteGroupResponse.ProtoReflect.Descriptor instead.
 func (*DeleteGroupResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 type BuildMapRequest struct {
@@ -4029,7 +4170,7 @@ type BuildMapRequest struct {
 
 func (x *BuildMapRequest) Reset() {
 	*x = BuildMapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4041,7 +4182,7 @@ func (x *BuildMapRequest) String() string {
 func (*BuildMapRequest) ProtoMessage() {}
 
 func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[47]
+	mi := &file_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4054,7 +4195,7 @@ func (x *BuildMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapRequest.ProtoReflect.Descriptor instead.
 func (*BuildMapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BuildMapRequest) GetAppend() bool {
@@ -4096,7 +4237,7 @@ type BuildMapEvent struct {
 
 func (x *BuildMapEvent) Reset() {
 	*x = BuildMapEvent{}
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4108,7 +4249,7 @@ func (x *BuildMapEvent) String() string {
 func (*BuildMapEvent) ProtoMessage() {}
 
 func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[48]
+	mi := &file_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4121,7 +4262,7 @@ func (x *BuildMapEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BuildMapEvent.ProtoReflect.Descriptor instead.
 func (*BuildMapEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BuildMapEvent) GetLine() string {
@@ -4153,7 +4294,7 @@ type MapRequest struct {
 
 func (x *MapRequest) Reset() {
 	*x = MapRequest{}
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4306,7 @@ func (x *MapRequest) String() string {
 func (*MapRequest) ProtoMessage() {}
 
 func (x *MapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[49]
+	mi := &file_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4319,7 @@ func (x *MapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapRequest.ProtoReflect.Descriptor instead.
 func (*MapRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 type MapResponse struct {
@@ -4191,7 +4332,7 @@ type MapResponse struct {
 
 func (x *MapResponse) Reset() {
 	*x = MapResponse{}
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4203,7 +4344,7 @@ func (x *MapResponse) String() string {
 func (*MapResponse) ProtoMessage() {}
 
 func (x *MapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[50]
+	mi := &file_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4216,7 +4357,7 @@ func (x *MapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapResponse.ProtoReflect.Descriptor instead.
 func (*MapResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *MapResponse) GetMap() *FleetMap {
@@ -4245,7 +4386,7 @@ type FleetMap struct {
 
 func (x *FleetMap) Reset() {
 	*x = FleetMap{}
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4257,7 +4398,7 @@ func (x *FleetMap) String() string {
 func (*FleetMap) ProtoMessage() {}
 
 func (x *FleetMap) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[51]
+	mi := &file_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4270,7 +4411,7 @@ func (x *FleetMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FleetMap.ProtoReflect.Descriptor instead.
 func (*FleetMap) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *FleetMap) GetRoot() *MapNode {
@@ -4308,7 +4449,7 @@ type MapNode struct {
 
 func (x *MapNode) Reset() {
 	*x = MapNode{}
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4320,7 +4461,7 @@ func (x *MapNode) String() string {
 func (*MapNode) ProtoMessage() {}
 
 func (x *MapNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[52]
+	mi := &file_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4333,7 +4474,7 @@ func (x *MapNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapNode.ProtoReflect.Descriptor instead.
 func (*MapNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *MapNode) GetName() string {
@@ -4388,7 +4529,7 @@ type MapConflict struct {
 
 func (x *MapConflict) Reset() {
 	*x = MapConflict{}
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4400,7 +4541,7 @@ func (x *MapConflict) String() string {
 func (*MapConflict) ProtoMessage() {}
 
 func (x *MapConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[53]
+	mi := &file_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4413,7 +4554,7 @@ func (x *MapConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MapConflict.ProtoReflect.Descriptor instead.
 func (*MapConflict) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *MapConflict) GetName() string {
@@ -4442,7 +4583,7 @@ type ClusterChanged struct {
 
 func (x *ClusterChanged) Reset() {
 	*x = ClusterChanged{}
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4454,7 +4595,7 @@ func (x *ClusterChanged) String() string {
 func (*ClusterChanged) ProtoMessage() {}
 
 func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[54]
+	mi := &file_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4467,7 +4608,7 @@ func (x *ClusterChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterChanged.ProtoReflect.Descriptor instead.
 func (*ClusterChanged) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ClusterChanged) GetSerial() uint64 {
@@ -4499,7 +4640,7 @@ type ClusterShowRequest struct {
 
 func (x *ClusterShowRequest) Reset() {
 	*x = ClusterShowRequest{}
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4511,7 +4652,7 @@ func (x *ClusterShowRequest) String() string {
 func (*ClusterShowRequest) ProtoMessage() {}
 
 func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[55]
+	mi := &file_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4524,7 +4665,7 @@ func (x *ClusterShowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 type ClusterShowResponse struct {
@@ -4549,7 +4690,7 @@ type ClusterShowResponse struct {
 
 func (x *ClusterShowResponse) Reset() {
 	*x = ClusterShowResponse{}
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4561,7 +4702,7 @@ func (x *ClusterShowResponse) String() string {
 func (*ClusterShowResponse) ProtoMessage() {}
 
 func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[56]
+	mi := &file_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4574,7 +4715,7 @@ func (x *ClusterShowResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowResponse.ProtoReflect.Descriptor instead.
 func (*ClusterShowResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ClusterShowResponse) GetExists() bool {
@@ -4691,7 +4832,7 @@ type ClusterNode struct {
 
 func (x *ClusterNode) Reset() {
 	*x = ClusterNode{}
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4844,7 @@ func (x *ClusterNode) String() string {
 func (*ClusterNode) ProtoMessage() {}
 
 func (x *ClusterNode) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[57]
+	mi := &file_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4857,7 @@ func (x *ClusterNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNode.ProtoReflect.Descriptor instead.
 func (*ClusterNode) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ClusterNode) GetName() string {
@@ -4791,7 +4932,7 @@ type ClusterCandidate struct {
 
 func (x *ClusterCandidate) Reset() {
 	*x = ClusterCandidate{}
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +4944,7 @@ func (x *ClusterCandidate) String() string {
 func (*ClusterCandidate) ProtoMessage() {}
 
 func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[58]
+	mi := &file_apipb_api_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +4957,7 @@ func (x *ClusterCandidate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterCandidate.ProtoReflect.Descriptor instead.
 func (*ClusterCandidate) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_apipb_api_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ClusterCandidate) GetName() string {
@@ -4877,7 +5018,7 @@ type ClusterSetMasterRequest struct {
 
 func (x *ClusterSetMasterRequest) Reset() {
 	*x = ClusterSetMasterRequest{}
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5030,7 @@ func (x *ClusterSetMasterRequest) String() string {
 func (*ClusterSetMasterRequest) ProtoMessage() {}
 
 func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[59]
+	mi := &file_apipb_api_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5043,7 @@ func (x *ClusterSetMasterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetMasterRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetMasterRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{59}
+	return file_apipb_api_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ClusterSetMasterRequest) GetNode() string {
@@ -4922,7 +5063,7 @@ type ClusterSetCandidatesRequest struct {
 
 func (x *ClusterSetCandidatesRequest) Reset() {
 	*x = ClusterSetCandidatesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4934,7 +5075,7 @@ func (x *ClusterSetCandidatesRequest) String() string {
 func (*ClusterSetCandidatesRequest) ProtoMessage() {}
 
 func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[60]
+	mi := &file_apipb_api_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4947,7 +5088,7 @@ func (x *ClusterSetCandidatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetCandidatesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetCandidatesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{60}
+	return file_apipb_api_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ClusterSetCandidatesRequest) GetNodes() []string {
@@ -4976,7 +5117,7 @@ type ClusterSetNodeRequest struct {
 
 func (x *ClusterSetNodeRequest) Reset() {
 	*x = ClusterSetNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4988,7 +5129,7 @@ func (x *ClusterSetNodeRequest) String() string {
 func (*ClusterSetNodeRequest) ProtoMessage() {}
 
 func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[61]
+	mi := &file_apipb_api_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5001,7 +5142,7 @@ func (x *ClusterSetNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSetNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterSetNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{61}
+	return file_apipb_api_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ClusterSetNodeRequest) GetNode() string {
@@ -5041,7 +5182,7 @@ type ClusterRemoveNodeRequest struct {
 
 func (x *ClusterRemoveNodeRequest) Reset() {
 	*x = ClusterRemoveNodeRequest{}
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5194,7 @@ func (x *ClusterRemoveNodeRequest) String() string {
 func (*ClusterRemoveNodeRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[62]
+	mi := &file_apipb_api_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5207,7 @@ func (x *ClusterRemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{62}
+	return file_apipb_api_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ClusterRemoveNodeRequest) GetNode() string {
@@ -5085,7 +5226,7 @@ type ClusterInstancesRequest struct {
 
 func (x *ClusterInstancesRequest) Reset() {
 	*x = ClusterInstancesRequest{}
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5097,7 +5238,7 @@ func (x *ClusterInstancesRequest) String() string {
 func (*ClusterInstancesRequest) ProtoMessage() {}
 
 func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[63]
+	mi := &file_apipb_api_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5110,7 +5251,7 @@ func (x *ClusterInstancesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{63}
+	return file_apipb_api_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ClusterInstancesRequest) GetName() string {
@@ -5130,7 +5271,7 @@ type ClusterInstancesResponse struct {
 
 func (x *ClusterInstancesResponse) Reset() {
 	*x = ClusterInstancesResponse{}
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5142,7 +5283,7 @@ func (x *ClusterInstancesResponse) String() string {
 func (*ClusterInstancesResponse) ProtoMessage() {}
 
 func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[64]
+	mi := &file_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5155,7 +5296,7 @@ func (x *ClusterInstancesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstancesResponse.ProtoReflect.Descriptor instead.
 func (*ClusterInstancesResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{64}
+	return file_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ClusterInstancesResponse) GetInstances() []*ClusterInstance {
@@ -5188,7 +5329,7 @@ type ClusterInstance struct {
 
 func (x *ClusterInstance) Reset() {
 	*x = ClusterInstance{}
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5200,7 +5341,7 @@ func (x *ClusterInstance) String() string {
 func (*ClusterInstance) ProtoMessage() {}
 
 func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[65]
+	mi := &file_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5213,7 +5354,7 @@ func (x *ClusterInstance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstance.ProtoReflect.Descriptor instead.
 func (*ClusterInstance) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{65}
+	return file_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ClusterInstance) GetName() string {
@@ -5282,7 +5423,7 @@ type ClusterNIC struct {
 
 func (x *ClusterNIC) Reset() {
 	*x = ClusterNIC{}
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5294,7 +5435,7 @@ func (x *ClusterNIC) String() string {
 func (*ClusterNIC) ProtoMessage() {}
 
 func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[66]
+	mi := &file_apipb_api_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5307,7 +5448,7 @@ func (x *ClusterNIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterNIC.ProtoReflect.Descriptor instead.
 func (*ClusterNIC) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{66}
+	return file_apipb_api_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ClusterNIC) GetIp() string {
@@ -5340,7 +5481,7 @@ type ClusterInstanceRequest struct {
 
 func (x *ClusterInstanceRequest) Reset() {
 	*x = ClusterInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5352,7 +5493,7 @@ func (x *ClusterInstanceRequest) String() string {
 func (*ClusterInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[67]
+	mi := &file_apipb_api_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5365,7 +5506,7 @@ func (x *ClusterInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{67}
+	return file_apipb_api_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ClusterInstanceRequest) GetName() string {
@@ -5433,7 +5574,7 @@ type ClusterRemoveInstanceRequest struct {
 
 func (x *ClusterRemoveInstanceRequest) Reset() {
 	*x = ClusterRemoveInstanceRequest{}
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5445,7 +5586,7 @@ func (x *ClusterRemoveInstanceRequest) String() string {
 func (*ClusterRemoveInstanceRequest) ProtoMessage() {}
 
 func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[68]
+	mi := &file_apipb_api_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5458,7 +5599,7 @@ func (x *ClusterRemoveInstanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRemoveInstanceRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRemoveInstanceRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{68}
+	return file_apipb_api_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ClusterRemoveInstanceRequest) GetName() string {
@@ -5479,7 +5620,7 @@ type ClusterImportRequest struct {
 
 func (x *ClusterImportRequest) Reset() {
 	*x = ClusterImportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5632,7 @@ func (x *ClusterImportRequest) String() string {
 func (*ClusterImportRequest) ProtoMessage() {}
 
 func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[69]
+	mi := &file_apipb_api_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5645,7 @@ func (x *ClusterImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterImportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterImportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{69}
+	return file_apipb_api_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ClusterImportRequest) GetData() []byte {
@@ -5536,7 +5677,7 @@ type ClusterExportRequest struct {
 
 func (x *ClusterExportRequest) Reset() {
 	*x = ClusterExportRequest{}
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5689,7 @@ func (x *ClusterExportRequest) String() string {
 func (*ClusterExportRequest) ProtoMessage() {}
 
 func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[70]
+	mi := &file_apipb_api_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5702,7 @@ func (x *ClusterExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportRequest.ProtoReflect.Descriptor instead.
 func (*ClusterExportRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{70}
+	return file_apipb_api_proto_rawDescGZIP(), []int{71}
 }
 
 type ClusterExportResponse struct {
@@ -5574,7 +5715,7 @@ type ClusterExportResponse struct {
 
 func (x *ClusterExportResponse) Reset() {
 	*x = ClusterExportResponse{}
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5586,7 +5727,7 @@ func (x *ClusterExportResponse) String() string {
 func (*ClusterExportResponse) ProtoMessage() {}
 
 func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[71]
+	mi := &file_apipb_api_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5599,7 +5740,7 @@ func (x *ClusterExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterExportResponse.ProtoReflect.Descriptor instead.
 func (*ClusterExportResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{71}
+	return file_apipb_api_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ClusterExportResponse) GetData() []byte {
@@ -5624,7 +5765,7 @@ type ClusterShowKeyRequest struct {
 
 func (x *ClusterShowKeyRequest) Reset() {
 	*x = ClusterShowKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5636,7 +5777,7 @@ func (x *ClusterShowKeyRequest) String() string {
 func (*ClusterShowKeyRequest) ProtoMessage() {}
 
 func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[72]
+	mi := &file_apipb_api_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5649,7 +5790,7 @@ func (x *ClusterShowKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterShowKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterShowKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{72}
+	return file_apipb_api_proto_rawDescGZIP(), []int{73}
 }
 
 type ClusterKeyResponse struct {
@@ -5661,7 +5802,7 @@ type ClusterKeyResponse struct {
 
 func (x *ClusterKeyResponse) Reset() {
 	*x = ClusterKeyResponse{}
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5814,7 @@ func (x *ClusterKeyResponse) String() string {
 func (*ClusterKeyResponse) ProtoMessage() {}
 
 func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[73]
+	mi := &file_apipb_api_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5827,7 @@ func (x *ClusterKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterKeyResponse.ProtoReflect.Descriptor instead.
 func (*ClusterKeyResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{73}
+	return file_apipb_api_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ClusterKeyResponse) GetKey() []byte {
@@ -5705,7 +5846,7 @@ type ClusterRotateKeyRequest struct {
 
 func (x *ClusterRotateKeyRequest) Reset() {
 	*x = ClusterRotateKeyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +5858,7 @@ func (x *ClusterRotateKeyRequest) String() string {
 func (*ClusterRotateKeyRequest) ProtoMessage() {}
 
 func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[74]
+	mi := &file_apipb_api_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +5871,7 @@ func (x *ClusterRotateKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterRotateKeyRequest.ProtoReflect.Descriptor instead.
 func (*ClusterRotateKeyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{74}
+	return file_apipb_api_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ClusterRotateKeyRequest) GetKey() []byte {
@@ -5750,7 +5891,7 @@ type CertsRequest struct {
 
 func (x *CertsRequest) Reset() {
 	*x = CertsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5762,7 +5903,7 @@ func (x *CertsRequest) String() string {
 func (*CertsRequest) ProtoMessage() {}
 
 func (x *CertsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[75]
+	mi := &file_apipb_api_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5775,7 +5916,7 @@ func (x *CertsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsRequest.ProtoReflect.Descriptor instead.
 func (*CertsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{75}
+	return file_apipb_api_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *CertsRequest) GetPendingOnly() bool {
@@ -5802,7 +5943,7 @@ type CertsResponse struct {
 
 func (x *CertsResponse) Reset() {
 	*x = CertsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5814,7 +5955,7 @@ func (x *CertsResponse) String() string {
 func (*CertsResponse) ProtoMessage() {}
 
 func (x *CertsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[76]
+	mi := &file_apipb_api_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5827,7 +5968,7 @@ func (x *CertsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertsResponse.ProtoReflect.Descriptor instead.
 func (*CertsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{76}
+	return file_apipb_api_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *CertsResponse) GetPending() []*PendingRequest {
@@ -5860,7 +6001,7 @@ type PendingRequest struct {
 
 func (x *PendingRequest) Reset() {
 	*x = PendingRequest{}
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +6013,7 @@ func (x *PendingRequest) String() string {
 func (*PendingRequest) ProtoMessage() {}
 
 func (x *PendingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[77]
+	mi := &file_apipb_api_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +6026,7 @@ func (x *PendingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingRequest.ProtoReflect.Descriptor instead.
 func (*PendingRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{77}
+	return file_apipb_api_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *PendingRequest) GetName() string {
@@ -5961,7 +6102,7 @@ type Cert struct {
 
 func (x *Cert) Reset() {
 	*x = Cert{}
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5973,7 +6114,7 @@ func (x *Cert) String() string {
 func (*Cert) ProtoMessage() {}
 
 func (x *Cert) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[78]
+	mi := &file_apipb_api_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5986,7 +6127,7 @@ func (x *Cert) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cert.ProtoReflect.Descriptor instead.
 func (*Cert) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{78}
+	return file_apipb_api_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Cert) GetName() string {
@@ -6063,7 +6204,7 @@ type SignCertRequest struct {
 
 func (x *SignCertRequest) Reset() {
 	*x = SignCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6075,7 +6216,7 @@ func (x *SignCertRequest) String() string {
 func (*SignCertRequest) ProtoMessage() {}
 
 func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[79]
+	mi := &file_apipb_api_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6088,7 +6229,7 @@ func (x *SignCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertRequest.ProtoReflect.Descriptor instead.
 func (*SignCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{79}
+	return file_apipb_api_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SignCertRequest) GetName() string {
@@ -6122,7 +6263,7 @@ type SignCertResponse struct {
 
 func (x *SignCertResponse) Reset() {
 	*x = SignCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6134,7 +6275,7 @@ func (x *SignCertResponse) String() string {
 func (*SignCertResponse) ProtoMessage() {}
 
 func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[80]
+	mi := &file_apipb_api_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6147,7 +6288,7 @@ func (x *SignCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertResponse.ProtoReflect.Descriptor instead.
 func (*SignCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{80}
+	return file_apipb_api_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SignCertResponse) GetSigned() []string {
@@ -6174,7 +6315,7 @@ type RejectCertRequest struct {
 
 func (x *RejectCertRequest) Reset() {
 	*x = RejectCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6327,7 @@ func (x *RejectCertRequest) String() string {
 func (*RejectCertRequest) ProtoMessage() {}
 
 func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[81]
+	mi := &file_apipb_api_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6340,7 @@ func (x *RejectCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertRequest.ProtoReflect.Descriptor instead.
 func (*RejectCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{81}
+	return file_apipb_api_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *RejectCertRequest) GetName() string {
@@ -6225,7 +6366,7 @@ type RejectCertResponse struct {
 
 func (x *RejectCertResponse) Reset() {
 	*x = RejectCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6237,7 +6378,7 @@ func (x *RejectCertResponse) String() string {
 func (*RejectCertResponse) ProtoMessage() {}
 
 func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[82]
+	mi := &file_apipb_api_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6250,7 +6391,7 @@ func (x *RejectCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RejectCertResponse.ProtoReflect.Descriptor instead.
 func (*RejectCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{82}
+	return file_apipb_api_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RejectCertResponse) GetRejected() []string {
@@ -6276,7 +6417,7 @@ type RevokeCertRequest struct {
 
 func (x *RevokeCertRequest) Reset() {
 	*x = RevokeCertRequest{}
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6429,7 @@ func (x *RevokeCertRequest) String() string {
 func (*RevokeCertRequest) ProtoMessage() {}
 
 func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[83]
+	mi := &file_apipb_api_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6442,7 @@ func (x *RevokeCertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCertRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{83}
+	return file_apipb_api_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RevokeCertRequest) GetName() string {
@@ -6363,15 +6504,16 @@ type RevokeCertResponse struct {
 	Groups        []string               `protobuf:"bytes,13,rep,name=groups,proto3" json:"groups,omitempty"`                                 // that lose the machine
 	Rules         []string               `protobuf:"bytes,14,rep,name=rules,proto3" json:"rules,omitempty"`                                   // groups whose rules the operator signed; these rules end
 	Unreached     []*Unreached           `protobuf:"bytes,15,rep,name=unreached,proto3" json:"unreached,omitempty"`
-	Unrecorded    bool                   `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`         // a restored store knows no certificate of the name, and refuses any that appears
-	SameKey       []string               `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"` // other identities that have a key of this one, and stay valid
+	Unrecorded    bool                   `protobuf:"varint,16,opt,name=unrecorded,proto3" json:"unrecorded,omitempty"`                                                                  // a restored store knows no certificate of the name, and refuses any that appears
+	SameKey       []string               `protobuf:"bytes,20,rep,name=same_key,json=sameKey,proto3" json:"same_key,omitempty"`                                                          // other identities that have a key of this one, and stay valid
+	Labels        map[string]string      `protobuf:"bytes,21,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // that the machine loses
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RevokeCertResponse) Reset() {
 	*x = RevokeCertResponse{}
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6383,7 +6525,7 @@ func (x *RevokeCertResponse) String() string {
 func (*RevokeCertResponse) ProtoMessage() {}
 
 func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[84]
+	mi := &file_apipb_api_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6396,7 +6538,7 @@ func (x *RevokeCertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCertResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCertResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{84}
+	return file_apipb_api_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RevokeCertResponse) GetSerials() []string {
@@ -6518,6 +6660,13 @@ func (x *RevokeCertResponse) GetSameKey() []string {
 	return nil
 }
 
+func (x *RevokeCertResponse) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type CreateTokenRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                    // glob of the names it may enrol
@@ -6525,14 +6674,15 @@ type CreateTokenRequest struct {
 	Uses          uint64                 `protobuf:"varint,3,opt,name=uses,proto3" json:"uses,omitempty"`                   // 0: 1
 	LifeMs        uint64                 `protobuf:"varint,4,opt,name=life_ms,json=lifeMs,proto3" json:"life_ms,omitempty"` // 0: 1 h
 	Replace       bool                   `protobuf:"varint,5,opt,name=replace,proto3" json:"replace,omitempty"`
-	Networks      []string               `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"` // CIDR; empty: any
+	Networks      []string               `protobuf:"bytes,6,rep,name=networks,proto3" json:"networks,omitempty"`                                                                       // CIDR; empty: any
+	Labels        map[string]string      `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for each machine that it enrols; they need the right groups.set, and level 3
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateTokenRequest) Reset() {
 	*x = CreateTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6544,7 +6694,7 @@ func (x *CreateTokenRequest) String() string {
 func (*CreateTokenRequest) ProtoMessage() {}
 
 func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[85]
+	mi := &file_apipb_api_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6557,7 +6707,7 @@ func (x *CreateTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{85}
+	return file_apipb_api_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *CreateTokenRequest) GetName() string {
@@ -6602,6 +6752,13 @@ func (x *CreateTokenRequest) GetNetworks() []string {
 	return nil
 }
 
+func (x *CreateTokenRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type CreateTokenResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -6612,7 +6769,7 @@ type CreateTokenResponse struct {
 
 func (x *CreateTokenResponse) Reset() {
 	*x = CreateTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6781,7 @@ func (x *CreateTokenResponse) String() string {
 func (*CreateTokenResponse) ProtoMessage() {}
 
 func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[86]
+	mi := &file_apipb_api_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6794,7 @@ func (x *CreateTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{86}
+	return file_apipb_api_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *CreateTokenResponse) GetToken() string {
@@ -6665,13 +6822,14 @@ type Token struct {
 	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`
 	Networks      []string               `protobuf:"bytes,8,rep,name=networks,proto3" json:"networks,omitempty"`
 	CreatedBy     string                 `protobuf:"bytes,9,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,10,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Token) Reset() {
 	*x = Token{}
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6683,7 +6841,7 @@ func (x *Token) String() string {
 func (*Token) ProtoMessage() {}
 
 func (x *Token) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[87]
+	mi := &file_apipb_api_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6696,7 +6854,7 @@ func (x *Token) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Token.ProtoReflect.Descriptor instead.
 func (*Token) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{87}
+	return file_apipb_api_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Token) GetId() string {
@@ -6762,6 +6920,13 @@ func (x *Token) GetCreatedBy() string {
 	return ""
 }
 
+func (x *Token) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type TokensRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -6770,7 +6935,7 @@ type TokensRequest struct {
 
 func (x *TokensRequest) Reset() {
 	*x = TokensRequest{}
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6782,7 +6947,7 @@ func (x *TokensRequest) String() string {
 func (*TokensRequest) ProtoMessage() {}
 
 func (x *TokensRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[88]
+	mi := &file_apipb_api_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6795,7 +6960,7 @@ func (x *TokensRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensRequest.ProtoReflect.Descriptor instead.
 func (*TokensRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{88}
+	return file_apipb_api_proto_rawDescGZIP(), []int{89}
 }
 
 type TokensResponse struct {
@@ -6808,7 +6973,7 @@ type TokensResponse struct {
 
 func (x *TokensResponse) Reset() {
 	*x = TokensResponse{}
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6820,7 +6985,7 @@ func (x *TokensResponse) String() string {
 func (*TokensResponse) ProtoMessage() {}
 
 func (x *TokensResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[89]
+	mi := &file_apipb_api_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6833,7 +6998,7 @@ func (x *TokensResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokensResponse.ProtoReflect.Descriptor instead.
 func (*TokensResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{89}
+	return file_apipb_api_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TokensResponse) GetTokens() []*Token {
@@ -6861,7 +7026,7 @@ type Install struct {
 
 func (x *Install) Reset() {
 	*x = Install{}
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6873,7 +7038,7 @@ func (x *Install) String() string {
 func (*Install) ProtoMessage() {}
 
 func (x *Install) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[90]
+	mi := &file_apipb_api_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6886,7 +7051,7 @@ func (x *Install) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Install.ProtoReflect.Descriptor instead.
 func (*Install) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{90}
+	return file_apipb_api_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Install) GetHosts() []string {
@@ -6912,7 +7077,7 @@ type RevokeTokenRequest struct {
 
 func (x *RevokeTokenRequest) Reset() {
 	*x = RevokeTokenRequest{}
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6924,7 +7089,7 @@ func (x *RevokeTokenRequest) String() string {
 func (*RevokeTokenRequest) ProtoMessage() {}
 
 func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[91]
+	mi := &file_apipb_api_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6937,7 +7102,7 @@ func (x *RevokeTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenRequest.ProtoReflect.Descriptor instead.
 func (*RevokeTokenRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{91}
+	return file_apipb_api_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RevokeTokenRequest) GetId() string {
@@ -6955,7 +7120,7 @@ type RevokeTokenResponse struct {
 
 func (x *RevokeTokenResponse) Reset() {
 	*x = RevokeTokenResponse{}
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6967,7 +7132,7 @@ func (x *RevokeTokenResponse) String() string {
 func (*RevokeTokenResponse) ProtoMessage() {}
 
 func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[92]
+	mi := &file_apipb_api_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6980,7 +7145,7 @@ func (x *RevokeTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeTokenResponse.ProtoReflect.Descriptor instead.
 func (*RevokeTokenResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{92}
+	return file_apipb_api_proto_rawDescGZIP(), []int{93}
 }
 
 type AddOperatorRequest struct {
@@ -6993,7 +7158,7 @@ type AddOperatorRequest struct {
 
 func (x *AddOperatorRequest) Reset() {
 	*x = AddOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7005,7 +7170,7 @@ func (x *AddOperatorRequest) String() string {
 func (*AddOperatorRequest) ProtoMessage() {}
 
 func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[93]
+	mi := &file_apipb_api_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7018,7 +7183,7 @@ func (x *AddOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorRequest.ProtoReflect.Descriptor instead.
 func (*AddOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{93}
+	return file_apipb_api_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *AddOperatorRequest) GetName() string {
@@ -7045,7 +7210,7 @@ type AddOperatorResponse struct {
 
 func (x *AddOperatorResponse) Reset() {
 	*x = AddOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7222,7 @@ func (x *AddOperatorResponse) String() string {
 func (*AddOperatorResponse) ProtoMessage() {}
 
 func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[94]
+	mi := &file_apipb_api_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7235,7 @@ func (x *AddOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddOperatorResponse.ProtoReflect.Descriptor instead.
 func (*AddOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{94}
+	return file_apipb_api_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *AddOperatorResponse) GetToken() string {
@@ -7095,7 +7260,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7107,7 +7272,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[95]
+	mi := &file_apipb_api_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7120,7 +7285,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{95}
+	return file_apipb_api_proto_rawDescGZIP(), []int{96}
 }
 
 type OperatorsResponse struct {
@@ -7132,7 +7297,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7144,7 +7309,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[96]
+	mi := &file_apipb_api_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7157,7 +7322,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{96}
+	return file_apipb_api_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *OperatorsResponse) GetOperators() []*Cert {
@@ -7176,7 +7341,7 @@ type RenewOperatorRequest struct {
 
 func (x *RenewOperatorRequest) Reset() {
 	*x = RenewOperatorRequest{}
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7353,7 @@ func (x *RenewOperatorRequest) String() string {
 func (*RenewOperatorRequest) ProtoMessage() {}
 
 func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[97]
+	mi := &file_apipb_api_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7366,7 @@ func (x *RenewOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorRequest.ProtoReflect.Descriptor instead.
 func (*RenewOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{97}
+	return file_apipb_api_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *RenewOperatorRequest) GetCsr() []byte {
@@ -7220,7 +7385,7 @@ type RenewOperatorResponse struct {
 
 func (x *RenewOperatorResponse) Reset() {
 	*x = RenewOperatorResponse{}
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7232,7 +7397,7 @@ func (x *RenewOperatorResponse) String() string {
 func (*RenewOperatorResponse) ProtoMessage() {}
 
 func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[98]
+	mi := &file_apipb_api_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7245,7 +7410,7 @@ func (x *RenewOperatorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewOperatorResponse.ProtoReflect.Descriptor instead.
 func (*RenewOperatorResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{98}
+	return file_apipb_api_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RenewOperatorResponse) GetChain() [][]byte {
@@ -7272,7 +7437,7 @@ type AuditListRequest struct {
 
 func (x *AuditListRequest) Reset() {
 	*x = AuditListRequest{}
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7284,7 +7449,7 @@ func (x *AuditListRequest) String() string {
 func (*AuditListRequest) ProtoMessage() {}
 
 func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[99]
+	mi := &file_apipb_api_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7297,7 +7462,7 @@ func (x *AuditListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditListRequest.ProtoReflect.Descriptor instead.
 func (*AuditListRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{99}
+	return file_apipb_api_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AuditListRequest) GetFrom() uint64 {
@@ -7376,7 +7541,7 @@ type AuditRecord struct {
 
 func (x *AuditRecord) Reset() {
 	*x = AuditRecord{}
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7553,7 @@ func (x *AuditRecord) String() string {
 func (*AuditRecord) ProtoMessage() {}
 
 func (x *AuditRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[100]
+	mi := &file_apipb_api_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7566,7 @@ func (x *AuditRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecord.ProtoReflect.Descriptor instead.
 func (*AuditRecord) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{100}
+	return file_apipb_api_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *AuditRecord) GetIndex() uint64 {
@@ -7448,7 +7613,7 @@ type AuditVerifyRequest struct {
 
 func (x *AuditVerifyRequest) Reset() {
 	*x = AuditVerifyRequest{}
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7460,7 +7625,7 @@ func (x *AuditVerifyRequest) String() string {
 func (*AuditVerifyRequest) ProtoMessage() {}
 
 func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[101]
+	mi := &file_apipb_api_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7473,7 +7638,7 @@ func (x *AuditVerifyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyRequest.ProtoReflect.Descriptor instead.
 func (*AuditVerifyRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{101}
+	return file_apipb_api_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *AuditVerifyRequest) GetFleet() bool {
@@ -7498,7 +7663,7 @@ type AuditVerifyEvent struct {
 
 func (x *AuditVerifyEvent) Reset() {
 	*x = AuditVerifyEvent{}
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7510,7 +7675,7 @@ func (x *AuditVerifyEvent) String() string {
 func (*AuditVerifyEvent) ProtoMessage() {}
 
 func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[102]
+	mi := &file_apipb_api_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7523,7 +7688,7 @@ func (x *AuditVerifyEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *AuditVerifyEvent) GetChecked() uint64 {
@@ -7584,7 +7749,7 @@ type AuditHeadRequest struct {
 
 func (x *AuditHeadRequest) Reset() {
 	*x = AuditHeadRequest{}
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7596,7 +7761,7 @@ func (x *AuditHeadRequest) String() string {
 func (*AuditHeadRequest) ProtoMessage() {}
 
 func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[103]
+	mi := &file_apipb_api_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7609,7 +7774,7 @@ func (x *AuditHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadRequest.ProtoReflect.Descriptor instead.
 func (*AuditHeadRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{103}
+	return file_apipb_api_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AuditHeadRequest) GetRemembered() []byte {
@@ -7632,7 +7797,7 @@ type AuditHeadResponse struct {
 
 func (x *AuditHeadResponse) Reset() {
 	*x = AuditHeadResponse{}
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7644,7 +7809,7 @@ func (x *AuditHeadResponse) String() string {
 func (*AuditHeadResponse) ProtoMessage() {}
 
 func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[104]
+	mi := &file_apipb_api_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7657,7 +7822,7 @@ func (x *AuditHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditHeadResponse.ProtoReflect.Descriptor instead.
 func (*AuditHeadResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{104}
+	return file_apipb_api_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AuditHeadResponse) GetCheckpoint() []byte {
@@ -7705,7 +7870,7 @@ type AuditRecoverRequest struct {
 
 func (x *AuditRecoverRequest) Reset() {
 	*x = AuditRecoverRequest{}
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7717,7 +7882,7 @@ func (x *AuditRecoverRequest) String() string {
 func (*AuditRecoverRequest) ProtoMessage() {}
 
 func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[105]
+	mi := &file_apipb_api_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7730,7 +7895,7 @@ func (x *AuditRecoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverRequest.ProtoReflect.Descriptor instead.
 func (*AuditRecoverRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{105}
+	return file_apipb_api_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AuditRecoverRequest) GetConfirm() bool {
@@ -7759,7 +7924,7 @@ type AuditRecoverResponse struct {
 
 func (x *AuditRecoverResponse) Reset() {
 	*x = AuditRecoverResponse{}
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7771,7 +7936,7 @@ func (x *AuditRecoverResponse) String() string {
 func (*AuditRecoverResponse) ProtoMessage() {}
 
 func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[106]
+	mi := &file_apipb_api_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7784,7 +7949,7 @@ func (x *AuditRecoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditRecoverResponse.ProtoReflect.Descriptor instead.
 func (*AuditRecoverResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{106}
+	return file_apipb_api_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AuditRecoverResponse) GetEpoch() uint64 {
@@ -7830,7 +7995,7 @@ type Search struct {
 
 func (x *Search) Reset() {
 	*x = Search{}
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7842,7 +8007,7 @@ func (x *Search) String() string {
 func (*Search) ProtoMessage() {}
 
 func (x *Search) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[107]
+	mi := &file_apipb_api_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7855,7 +8020,7 @@ func (x *Search) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Search.ProtoReflect.Descriptor instead.
 func (*Search) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{107}
+	return file_apipb_api_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Search) GetMachine() string {
@@ -7909,7 +8074,7 @@ type LateResultsRequest struct {
 
 func (x *LateResultsRequest) Reset() {
 	*x = LateResultsRequest{}
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7921,7 +8086,7 @@ func (x *LateResultsRequest) String() string {
 func (*LateResultsRequest) ProtoMessage() {}
 
 func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[108]
+	mi := &file_apipb_api_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7934,7 +8099,7 @@ func (x *LateResultsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LateResultsRequest.ProtoReflect.Descriptor instead.
 func (*LateResultsRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{108}
+	return file_apipb_api_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *LateResultsRequest) GetJob() string {
@@ -7953,7 +8118,7 @@ type RedactRequest struct {
 
 func (x *RedactRequest) Reset() {
 	*x = RedactRequest{}
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8130,7 @@ func (x *RedactRequest) String() string {
 func (*RedactRequest) ProtoMessage() {}
 
 func (x *RedactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[109]
+	mi := &file_apipb_api_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8143,7 @@ func (x *RedactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactRequest.ProtoReflect.Descriptor instead.
 func (*RedactRequest) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{109}
+	return file_apipb_api_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RedactRequest) GetRecord() uint64 {
@@ -8002,7 +8167,7 @@ type RedactResponse struct {
 
 func (x *RedactResponse) Reset() {
 	*x = RedactResponse{}
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8014,7 +8179,7 @@ func (x *RedactResponse) String() string {
 func (*RedactResponse) ProtoMessage() {}
 
 func (x *RedactResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[110]
+	mi := &file_apipb_api_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8027,7 +8192,7 @@ func (x *RedactResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactResponse.ProtoReflect.Descriptor instead.
 func (*RedactResponse) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{110}
+	return file_apipb_api_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RedactResponse) GetLine() bool {
@@ -8082,7 +8247,7 @@ type AuditVerifyEvent_Problem struct {
 
 func (x *AuditVerifyEvent_Problem) Reset() {
 	*x = AuditVerifyEvent_Problem{}
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8094,7 +8259,7 @@ func (x *AuditVerifyEvent_Problem) String() string {
 func (*AuditVerifyEvent_Problem) ProtoMessage() {}
 
 func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_apipb_api_proto_msgTypes[111]
+	mi := &file_apipb_api_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8107,7 +8272,7 @@ func (x *AuditVerifyEvent_Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuditVerifyEvent_Problem.ProtoReflect.Descriptor instead.
 func (*AuditVerifyEvent_Problem) Descriptor() ([]byte, []int) {
-	return file_apipb_api_proto_rawDescGZIP(), []int{102, 0}
+	return file_apipb_api_proto_rawDescGZIP(), []int{103, 0}
 }
 
 func (x *AuditVerifyEvent_Problem) GetIndex() int64 {
@@ -8218,7 +8383,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x05where\x18\x06 \x01(\tR\x05where\x12\x16\n" +
 	"\x06narrow\x18\a \x01(\bR\x06narrow\x12\x14\n" +
 	"\x05among\x18\b \x01(\tR\x05among\x12\x16\n" +
-	"\x06method\x18\t \x01(\tR\x06method\"\xaf\x03\n" +
+	"\x06method\x18\t \x01(\tR\x06method\"\x8c\x04\n" +
 	"\x0fResolveResponse\x12\x14\n" +
 	"\x05names\x18\x01 \x01(\tR\x05names\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x18\n" +
@@ -8235,7 +8400,16 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0eunjudged_count\x18\v \x01(\x04R\runjudgedCount\x12\x14\n" +
 	"\x05hints\x18\f \x03(\tR\x05hints\x126\n" +
 	"\amodules\x18\r \x01(\v2\x1c.dominion.v1.ModulesResponseR\amodules\x12\x1a\n" +
-	"\bdelegate\x18\x0e \x01(\bR\bdelegate\"\xb2\x01\n" +
+	"\bdelegate\x18\x0e \x01(\bR\bdelegate\x12\x1f\n" +
+	"\vlabel_hints\x18\x0f \x03(\tR\n" +
+	"labelHints\x12:\n" +
+	"\vmaintenance\x18\x10 \x03(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\"\x93\x01\n" +
+	"\vMaintenance\x12\x1a\n" +
+	"\bmachines\x18\x01 \x01(\tR\bmachines\x12\x19\n" +
+	"\bsince_ms\x18\x02 \x01(\x03R\asinceMs\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x12\x1a\n" +
+	"\boperator\x18\x04 \x01(\tR\boperator\x12\x16\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\"\xb2\x01\n" +
 	"\x0eMinionsRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\tR\x06target\x12\x18\n" +
 	"\aexclude\x18\x02 \x01(\tR\aexclude\x12\x14\n" +
@@ -8247,7 +8421,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x0fMinionsResponse\x12-\n" +
 	"\aminions\x18\x01 \x03(\v2\x13.dominion.v1.MinionR\aminions\x12\x18\n" +
 	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1a\n" +
-	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xbd\x03\n" +
+	"\bunjudged\x18\x03 \x01(\tR\bunjudged\"\xed\x04\n" +
 	"\x06Minion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\bR\tconnected\x12\x19\n" +
@@ -8265,7 +8439,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aproblem\x18\f \x01(\tR\aproblem\x12\x14\n" +
 	"\x05chain\x18\r \x03(\fR\x05chain\x12\x1a\n" +
 	"\boverlord\x18\x0e \x01(\bR\boverlord\x12\x16\n" +
-	"\x06cloned\x18\x0f \x01(\bR\x06cloned\"I\n" +
+	"\x06cloned\x18\x0f \x01(\bR\x06cloned\x127\n" +
+	"\x06labels\x18\x10 \x03(\v2\x1f.dominion.v1.Minion.LabelsEntryR\x06labels\x12:\n" +
+	"\vmaintenance\x18\x11 \x01(\v2\x18.dominion.v1.MaintenanceR\vmaintenance\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"I\n" +
 	"\x10SetMinionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12!\n" +
 	"\fdial_address\x18\x02 \x01(\tR\vdialAddress\"\x13\n" +
@@ -8312,7 +8491,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\banswered\x18\x02 \x01(\x04R\banswered\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\x04R\x06failed\x12 \n" +
 	"\vunreachable\x18\x04 \x01(\x04R\vunreachable\x12\x18\n" +
-	"\askipped\x18\x05 \x01(\x04R\askipped\"\xe9\x02\n" +
+	"\askipped\x18\x05 \x01(\x04R\askipped\"\x98\x03\n" +
 	"\vCallRequest\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -8329,7 +8508,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x04wait\x18\v \x01(\bR\x04wait\x12\x1a\n" +
 	"\bdelegate\x18\f \x01(\bR\bdelegate\x12\x10\n" +
 	"\x03map\x18\r \x01(\fR\x03map\x12\x18\n" +
-	"\acomment\x18\x0e \x01(\tR\acomment\"T\n" +
+	"\acomment\x18\x0e \x01(\tR\acomment\x12-\n" +
+	"\x12during_maintenance\x18\x0f \x01(\bR\x11duringMaintenance\"T\n" +
 	"\x0eRollOutRequest\x12,\n" +
 	"\x04call\x18\x01 \x01(\v2\x18.dominion.v1.CallRequestR\x04call\x12\x14\n" +
 	"\x05rules\x18\x02 \x01(\tR\x05rules\"^\n" +
@@ -8346,7 +8526,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\boperator\x18\x05 \x01(\tR\boperator\x12+\n" +
 	"\x06search\x18\x06 \x01(\v2\x13.dominion.v1.SearchR\x06search\"4\n" +
 	"\fJobsResponse\x12$\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\xe1\x05\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x10.dominion.v1.JobR\x04jobs\"\x90\x06\n" +
 	"\x03Job\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -8379,7 +8559,8 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\tstarts_ms\x18\x19 \x01(\x03R\bstartsMs\x12\x12\n" +
 	"\x04held\x18\x1a \x01(\tR\x04held\x12\x1f\n" +
 	"\vargs_digest\x18\x1b \x01(\fR\n" +
-	"argsDigest\"\xc1\x02\n" +
+	"argsDigest\x12-\n" +
+	"\x12during_maintenance\x18\x1c \x01(\bR\x11duringMaintenance\"\xc1\x02\n" +
 	"\tCallEvent\x123\n" +
 	"\baccepted\x18\x01 \x01(\v2\x15.dominion.v1.AcceptedH\x00R\baccepted\x12-\n" +
 	"\x06output\x18\x02 \x01(\v2\x13.dominion.v1.OutputH\x00R\x06output\x124\n" +
@@ -8464,10 +8645,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\aREPLACE\x10\x00\x12\a\n" +
 	"\x03ADD\x10\x01\x12\n" +
 	"\n" +
-	"\x06REMOVE\x10\x02\"V\n" +
+	"\x06REMOVE\x10\x02\"\x89\x01\n" +
 	"\x10SetGroupResponse\x12(\n" +
 	"\x05group\x18\x01 \x01(\v2\x12.dominion.v1.GroupR\x05group\x12\x18\n" +
-	"\aunknown\x18\x02 \x01(\tR\aunknown\"(\n" +
+	"\aunknown\x18\x02 \x01(\tR\aunknown\x12\x1b\n" +
+	"\tby_labels\x18\x03 \x01(\bR\bbyLabels\x12\x14\n" +
+	"\x05hints\x18\x04 \x03(\tR\x05hints\"(\n" +
 	"\x12DeleteGroupRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x15\n" +
 	"\x13DeleteGroupResponse\"y\n" +
@@ -8652,7 +8835,7 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\x12 \n" +
 	"\fdry_run_name\x18\x05 \x01(\tR\n" +
 	"dryRunName\x12\x16\n" +
-	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xa1\x04\n" +
+	"\x06forget\x18\x06 \x01(\bR\x06forget\"\xa1\x05\n" +
 	"\x12RevokeCertResponse\x12\x18\n" +
 	"\aserials\x18\x01 \x03(\tR\aserials\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x18\n" +
@@ -8673,17 +8856,25 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\n" +
 	"unrecorded\x18\x10 \x01(\bR\n" +
 	"unrecorded\x12\x19\n" +
-	"\bsame_key\x18\x14 \x03(\tR\asameKey\"\x9f\x01\n" +
+	"\bsame_key\x18\x14 \x03(\tR\asameKey\x12C\n" +
+	"\x06labels\x18\x15 \x03(\v2+.dominion.v1.RevokeCertResponse.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x02\n" +
 	"\x12CreateTokenRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12\x12\n" +
 	"\x04uses\x18\x03 \x01(\x04R\x04uses\x12\x17\n" +
 	"\alife_ms\x18\x04 \x01(\x04R\x06lifeMs\x12\x18\n" +
 	"\areplace\x18\x05 \x01(\bR\areplace\x12\x1a\n" +
-	"\bnetworks\x18\x06 \x03(\tR\bnetworks\"S\n" +
+	"\bnetworks\x18\x06 \x03(\tR\bnetworks\x12C\n" +
+	"\x06labels\x18\a \x03(\v2+.dominion.v1.CreateTokenRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"S\n" +
 	"\x13CreateTokenResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12&\n" +
-	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xdb\x01\n" +
+	"\x04info\x18\x02 \x01(\v2\x12.dominion.v1.TokenR\x04info\"\xce\x02\n" +
 	"\x05Token\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +
@@ -8695,7 +8886,12 @@ const file_apipb_api_proto_rawDesc = "" +
 	"\areplace\x18\a \x01(\bR\areplace\x12\x1a\n" +
 	"\bnetworks\x18\b \x03(\tR\bnetworks\x12\x1d\n" +
 	"\n" +
-	"created_by\x18\t \x01(\tR\tcreatedBy\"\x0f\n" +
+	"created_by\x18\t \x01(\tR\tcreatedBy\x126\n" +
+	"\x06labels\x18\n" +
+	" \x03(\v2\x1e.dominion.v1.Token.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x0f\n" +
 	"\rTokensRequest\"l\n" +
 	"\x0eTokensResponse\x12*\n" +
 	"\x06tokens\x18\x01 \x03(\v2\x12.dominion.v1.TokenR\x06tokens\x12.\n" +
@@ -8859,7 +9055,7 @@ func file_apipb_api_proto_rawDescGZIP() []byte {
 }
 
 var file_apipb_api_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
+var file_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_apipb_api_proto_goTypes = []any{
 	(EnrolResponse_State)(0),             // 0: dominion.v1.EnrolResponse.State
 	(SetGroupRequest_Mode)(0),            // 1: dominion.v1.SetGroupRequest.Mode
@@ -8873,269 +9069,280 @@ var file_apipb_api_proto_goTypes = []any{
 	(*Parent)(nil),                       // 9: dominion.v1.Parent
 	(*ResolveRequest)(nil),               // 10: dominion.v1.ResolveRequest
 	(*ResolveResponse)(nil),              // 11: dominion.v1.ResolveResponse
-	(*MinionsRequest)(nil),               // 12: dominion.v1.MinionsRequest
-	(*MinionsResponse)(nil),              // 13: dominion.v1.MinionsResponse
-	(*Minion)(nil),                       // 14: dominion.v1.Minion
-	(*SetMinionRequest)(nil),             // 15: dominion.v1.SetMinionRequest
-	(*SetMinionResponse)(nil),            // 16: dominion.v1.SetMinionResponse
-	(*ModulesRequest)(nil),               // 17: dominion.v1.ModulesRequest
-	(*ModulesResponse)(nil),              // 18: dominion.v1.ModulesResponse
-	(*OfferedMethod)(nil),                // 19: dominion.v1.OfferedMethod
-	(*DisabledModule)(nil),               // 20: dominion.v1.DisabledModule
-	(*PingRequest)(nil),                  // 21: dominion.v1.PingRequest
-	(*PingEvent)(nil),                    // 22: dominion.v1.PingEvent
-	(*Pong)(nil),                         // 23: dominion.v1.Pong
-	(*Counts)(nil),                       // 24: dominion.v1.Counts
-	(*CallRequest)(nil),                  // 25: dominion.v1.CallRequest
-	(*RollOutRequest)(nil),               // 26: dominion.v1.RollOutRequest
-	(*WatchRequest)(nil),                 // 27: dominion.v1.WatchRequest
-	(*JobsRequest)(nil),                  // 28: dominion.v1.JobsRequest
-	(*JobsResponse)(nil),                 // 29: dominion.v1.JobsResponse
-	(*Job)(nil),                          // 30: dominion.v1.Job
-	(*CallEvent)(nil),                    // 31: dominion.v1.CallEvent
-	(*Accepted)(nil),                     // 32: dominion.v1.Accepted
-	(*Recent)(nil),                       // 33: dominion.v1.Recent
-	(*Output)(nil),                       // 34: dominion.v1.Output
-	(*ResultGroup)(nil),                  // 35: dominion.v1.ResultGroup
-	(*Progress)(nil),                     // 36: dominion.v1.Progress
-	(*Closed)(nil),                       // 37: dominion.v1.Closed
-	(*CancelRequest)(nil),                // 38: dominion.v1.CancelRequest
-	(*CancelResponse)(nil),               // 39: dominion.v1.CancelResponse
-	(*Unreached)(nil),                    // 40: dominion.v1.Unreached
-	(*GroupsRequest)(nil),                // 41: dominion.v1.GroupsRequest
-	(*Group)(nil),                        // 42: dominion.v1.Group
-	(*GroupsResponse)(nil),               // 43: dominion.v1.GroupsResponse
-	(*GroupSource)(nil),                  // 44: dominion.v1.GroupSource
-	(*SetGroupRequest)(nil),              // 45: dominion.v1.SetGroupRequest
-	(*SetGroupResponse)(nil),             // 46: dominion.v1.SetGroupResponse
-	(*DeleteGroupRequest)(nil),           // 47: dominion.v1.DeleteGroupRequest
-	(*DeleteGroupResponse)(nil),          // 48: dominion.v1.DeleteGroupResponse
-	(*BuildMapRequest)(nil),              // 49: dominion.v1.BuildMapRequest
-	(*BuildMapEvent)(nil),                // 50: dominion.v1.BuildMapEvent
-	(*MapRequest)(nil),                   // 51: dominion.v1.MapRequest
-	(*MapResponse)(nil),                  // 52: dominion.v1.MapResponse
-	(*FleetMap)(nil),                     // 53: dominion.v1.FleetMap
-	(*MapNode)(nil),                      // 54: dominion.v1.MapNode
-	(*MapConflict)(nil),                  // 55: dominion.v1.MapConflict
-	(*ClusterChanged)(nil),               // 56: dominion.v1.ClusterChanged
-	(*ClusterShowRequest)(nil),           // 57: dominion.v1.ClusterShowRequest
-	(*ClusterShowResponse)(nil),          // 58: dominion.v1.ClusterShowResponse
-	(*ClusterNode)(nil),                  // 59: dominion.v1.ClusterNode
-	(*ClusterCandidate)(nil),             // 60: dominion.v1.ClusterCandidate
-	(*ClusterSetMasterRequest)(nil),      // 61: dominion.v1.ClusterSetMasterRequest
-	(*ClusterSetCandidatesRequest)(nil),  // 62: dominion.v1.ClusterSetCandidatesRequest
-	(*ClusterSetNodeRequest)(nil),        // 63: dominion.v1.ClusterSetNodeRequest
-	(*ClusterRemoveNodeRequest)(nil),     // 64: dominion.v1.ClusterRemoveNodeRequest
-	(*ClusterInstancesRequest)(nil),      // 65: dominion.v1.ClusterInstancesRequest
-	(*ClusterInstancesResponse)(nil),     // 66: dominion.v1.ClusterInstancesResponse
-	(*ClusterInstance)(nil),              // 67: dominion.v1.ClusterInstance
-	(*ClusterNIC)(nil),                   // 68: dominion.v1.ClusterNIC
-	(*ClusterInstanceRequest)(nil),       // 69: dominion.v1.ClusterInstanceRequest
-	(*ClusterRemoveInstanceRequest)(nil), // 70: dominion.v1.ClusterRemoveInstanceRequest
-	(*ClusterImportRequest)(nil),         // 71: dominion.v1.ClusterImportRequest
-	(*ClusterExportRequest)(nil),         // 72: dominion.v1.ClusterExportRequest
-	(*ClusterExportResponse)(nil),        // 73: dominion.v1.ClusterExportResponse
-	(*ClusterShowKeyRequest)(nil),        // 74: dominion.v1.ClusterShowKeyRequest
-	(*ClusterKeyResponse)(nil),           // 75: dominion.v1.ClusterKeyResponse
-	(*ClusterRotateKeyRequest)(nil),      // 76: dominion.v1.ClusterRotateKeyRequest
-	(*CertsRequest)(nil),                 // 77: dominion.v1.CertsRequest
-	(*CertsResponse)(nil),                // 78: dominion.v1.CertsResponse
-	(*PendingRequest)(nil),               // 79: dominion.v1.PendingRequest
-	(*Cert)(nil),                         // 80: dominion.v1.Cert
-	(*SignCertRequest)(nil),              // 81: dominion.v1.SignCertRequest
-	(*SignCertResponse)(nil),             // 82: dominion.v1.SignCertResponse
-	(*RejectCertRequest)(nil),            // 83: dominion.v1.RejectCertRequest
-	(*RejectCertResponse)(nil),           // 84: dominion.v1.RejectCertResponse
-	(*RevokeCertRequest)(nil),            // 85: dominion.v1.RevokeCertRequest
-	(*RevokeCertResponse)(nil),           // 86: dominion.v1.RevokeCertResponse
-	(*CreateTokenRequest)(nil),           // 87: dominion.v1.CreateTokenRequest
-	(*CreateTokenResponse)(nil),          // 88: dominion.v1.CreateTokenResponse
-	(*Token)(nil),                        // 89: dominion.v1.Token
-	(*TokensRequest)(nil),                // 90: dominion.v1.TokensRequest
-	(*TokensResponse)(nil),               // 91: dominion.v1.TokensResponse
-	(*Install)(nil),                      // 92: dominion.v1.Install
-	(*RevokeTokenRequest)(nil),           // 93: dominion.v1.RevokeTokenRequest
-	(*RevokeTokenResponse)(nil),          // 94: dominion.v1.RevokeTokenResponse
-	(*AddOperatorRequest)(nil),           // 95: dominion.v1.AddOperatorRequest
-	(*AddOperatorResponse)(nil),          // 96: dominion.v1.AddOperatorResponse
-	(*OperatorsRequest)(nil),             // 97: dominion.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),            // 98: dominion.v1.OperatorsResponse
-	(*RenewOperatorRequest)(nil),         // 99: dominion.v1.RenewOperatorRequest
-	(*RenewOperatorResponse)(nil),        // 100: dominion.v1.RenewOperatorResponse
-	(*AuditListRequest)(nil),             // 101: dominion.v1.AuditListRequest
-	(*AuditRecord)(nil),                  // 102: dominion.v1.AuditRecord
-	(*AuditVerifyRequest)(nil),           // 103: dominion.v1.AuditVerifyRequest
-	(*AuditVerifyEvent)(nil),             // 104: dominion.v1.AuditVerifyEvent
-	(*AuditHeadRequest)(nil),             // 105: dominion.v1.AuditHeadRequest
-	(*AuditHeadResponse)(nil),            // 106: dominion.v1.AuditHeadResponse
-	(*AuditRecoverRequest)(nil),          // 107: dominion.v1.AuditRecoverRequest
-	(*AuditRecoverResponse)(nil),         // 108: dominion.v1.AuditRecoverResponse
-	(*Search)(nil),                       // 109: dominion.v1.Search
-	(*LateResultsRequest)(nil),           // 110: dominion.v1.LateResultsRequest
-	(*RedactRequest)(nil),                // 111: dominion.v1.RedactRequest
-	(*RedactResponse)(nil),               // 112: dominion.v1.RedactResponse
-	(*AuditVerifyEvent_Problem)(nil),     // 113: dominion.v1.AuditVerifyEvent.Problem
-	(*NodeCounts)(nil),                   // 114: dominion.v1.NodeCounts
-	(*Rollout)(nil),                      // 115: dominion.v1.Rollout
-	(*Rolling)(nil),                      // 116: dominion.v1.Rolling
-	(*SteerRequest)(nil),                 // 117: dominion.v1.SteerRequest
-	(*SteerResponse)(nil),                // 118: dominion.v1.SteerResponse
+	(*Maintenance)(nil),                  // 12: dominion.v1.Maintenance
+	(*MinionsRequest)(nil),               // 13: dominion.v1.MinionsRequest
+	(*MinionsResponse)(nil),              // 14: dominion.v1.MinionsResponse
+	(*Minion)(nil),                       // 15: dominion.v1.Minion
+	(*SetMinionRequest)(nil),             // 16: dominion.v1.SetMinionRequest
+	(*SetMinionResponse)(nil),            // 17: dominion.v1.SetMinionResponse
+	(*ModulesRequest)(nil),               // 18: dominion.v1.ModulesRequest
+	(*ModulesResponse)(nil),              // 19: dominion.v1.ModulesResponse
+	(*OfferedMethod)(nil),                // 20: dominion.v1.OfferedMethod
+	(*DisabledModule)(nil),               // 21: dominion.v1.DisabledModule
+	(*PingRequest)(nil),                  // 22: dominion.v1.PingRequest
+	(*PingEvent)(nil),                    // 23: dominion.v1.PingEvent
+	(*Pong)(nil),                         // 24: dominion.v1.Pong
+	(*Counts)(nil),                       // 25: dominion.v1.Counts
+	(*CallRequest)(nil),                  // 26: dominion.v1.CallRequest
+	(*RollOutRequest)(nil),               // 27: dominion.v1.RollOutRequest
+	(*WatchRequest)(nil),                 // 28: dominion.v1.WatchRequest
+	(*JobsRequest)(nil),                  // 29: dominion.v1.JobsRequest
+	(*JobsResponse)(nil),                 // 30: dominion.v1.JobsResponse
+	(*Job)(nil),                          // 31: dominion.v1.Job
+	(*CallEvent)(nil),                    // 32: dominion.v1.CallEvent
+	(*Accepted)(nil),                     // 33: dominion.v1.Accepted
+	(*Recent)(nil),                       // 34: dominion.v1.Recent
+	(*Output)(nil),                       // 35: dominion.v1.Output
+	(*ResultGroup)(nil),                  // 36: dominion.v1.ResultGroup
+	(*Progress)(nil),                     // 37: dominion.v1.Progress
+	(*Closed)(nil),                       // 38: dominion.v1.Closed
+	(*CancelRequest)(nil),                // 39: dominion.v1.CancelRequest
+	(*CancelResponse)(nil),               // 40: dominion.v1.CancelResponse
+	(*Unreached)(nil),                    // 41: dominion.v1.Unreached
+	(*GroupsRequest)(nil),                // 42: dominion.v1.GroupsRequest
+	(*Group)(nil),                        // 43: dominion.v1.Group
+	(*GroupsResponse)(nil),               // 44: dominion.v1.GroupsResponse
+	(*GroupSource)(nil),                  // 45: dominion.v1.GroupSource
+	(*SetGroupRequest)(nil),              // 46: dominion.v1.SetGroupRequest
+	(*SetGroupResponse)(nil),             // 47: dominion.v1.SetGroupResponse
+	(*DeleteGroupRequest)(nil),           // 48: dominion.v1.DeleteGroupRequest
+	(*DeleteGroupResponse)(nil),          // 49: dominion.v1.DeleteGroupResponse
+	(*BuildMapRequest)(nil),              // 50: dominion.v1.BuildMapRequest
+	(*BuildMapEvent)(nil),                // 51: dominion.v1.BuildMapEvent
+	(*MapRequest)(nil),                   // 52: dominion.v1.MapRequest
+	(*MapResponse)(nil),                  // 53: dominion.v1.MapResponse
+	(*FleetMap)(nil),                     // 54: dominion.v1.FleetMap
+	(*MapNode)(nil),                      // 55: dominion.v1.MapNode
+	(*MapConflict)(nil),                  // 56: dominion.v1.MapConflict
+	(*ClusterChanged)(nil),               // 57: dominion.v1.ClusterChanged
+	(*ClusterShowRequest)(nil),           // 58: dominion.v1.ClusterShowRequest
+	(*ClusterShowResponse)(nil),          // 59: dominion.v1.ClusterShowResponse
+	(*ClusterNode)(nil),                  // 60: dominion.v1.ClusterNode
+	(*ClusterCandidate)(nil),             // 61: dominion.v1.ClusterCandidate
+	(*ClusterSetMasterRequest)(nil),      // 62: dominion.v1.ClusterSetMasterRequest
+	(*ClusterSetCandidatesRequest)(nil),  // 63: dominion.v1.ClusterSetCandidatesRequest
+	(*ClusterSetNodeRequest)(nil),        // 64: dominion.v1.ClusterSetNodeRequest
+	(*ClusterRemoveNodeRequest)(nil),     // 65: dominion.v1.ClusterRemoveNodeRequest
+	(*ClusterInstancesRequest)(nil),      // 66: dominion.v1.ClusterInstancesRequest
+	(*ClusterInstancesResponse)(nil),     // 67: dominion.v1.ClusterInstancesResponse
+	(*ClusterInstance)(nil),              // 68: dominion.v1.ClusterInstance
+	(*ClusterNIC)(nil),                   // 69: dominion.v1.ClusterNIC
+	(*ClusterInstanceRequest)(nil),       // 70: dominion.v1.ClusterInstanceRequest
+	(*ClusterRemoveInstanceRequest)(nil), // 71: dominion.v1.ClusterRemoveInstanceRequest
+	(*ClusterImportRequest)(nil),         // 72: dominion.v1.ClusterImportRequest
+	(*ClusterExportRequest)(nil),         // 73: dominion.v1.ClusterExportRequest
+	(*ClusterExportResponse)(nil),        // 74: dominion.v1.ClusterExportResponse
+	(*ClusterShowKeyRequest)(nil),        // 75: dominion.v1.ClusterShowKeyRequest
+	(*ClusterKeyResponse)(nil),           // 76: dominion.v1.ClusterKeyResponse
+	(*ClusterRotateKeyRequest)(nil),      // 77: dominion.v1.ClusterRotateKeyRequest
+	(*CertsRequest)(nil),                 // 78: dominion.v1.CertsRequest
+	(*CertsResponse)(nil),                // 79: dominion.v1.CertsResponse
+	(*PendingRequest)(nil),               // 80: dominion.v1.PendingRequest
+	(*Cert)(nil),                         // 81: dominion.v1.Cert
+	(*SignCertRequest)(nil),              // 82: dominion.v1.SignCertRequest
+	(*SignCertResponse)(nil),             // 83: dominion.v1.SignCertResponse
+	(*RejectCertRequest)(nil),            // 84: dominion.v1.RejectCertRequest
+	(*RejectCertResponse)(nil),           // 85: dominion.v1.RejectCertResponse
+	(*RevokeCertRequest)(nil),            // 86: dominion.v1.RevokeCertRequest
+	(*RevokeCertResponse)(nil),           // 87: dominion.v1.RevokeCertResponse
+	(*CreateTokenRequest)(nil),           // 88: dominion.v1.CreateTokenRequest
+	(*CreateTokenResponse)(nil),          // 89: dominion.v1.CreateTokenResponse
+	(*Token)(nil),                        // 90: dominion.v1.Token
+	(*TokensRequest)(nil),                // 91: dominion.v1.TokensRequest
+	(*TokensResponse)(nil),               // 92: dominion.v1.TokensResponse
+	(*Install)(nil),                      // 93: dominion.v1.Install
+	(*RevokeTokenRequest)(nil),           // 94: dominion.v1.RevokeTokenRequest
+	(*RevokeTokenResponse)(nil),          // 95: dominion.v1.RevokeTokenResponse
+	(*AddOperatorRequest)(nil),           // 96: dominion.v1.AddOperatorRequest
+	(*AddOperatorResponse)(nil),          // 97: dominion.v1.AddOperatorResponse
+	(*OperatorsRequest)(nil),             // 98: dominion.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),            // 99: dominion.v1.OperatorsResponse
+	(*RenewOperatorRequest)(nil),         // 100: dominion.v1.RenewOperatorRequest
+	(*RenewOperatorResponse)(nil),        // 101: dominion.v1.RenewOperatorResponse
+	(*AuditListRequest)(nil),             // 102: dominion.v1.AuditListRequest
+	(*AuditRecord)(nil),                  // 103: dominion.v1.AuditRecord
+	(*AuditVerifyRequest)(nil),           // 104: dominion.v1.AuditVerifyRequest
+	(*AuditVerifyEvent)(nil),             // 105: dominion.v1.AuditVerifyEvent
+	(*AuditHeadRequest)(nil),             // 106: dominion.v1.AuditHeadRequest
+	(*AuditHeadResponse)(nil),            // 107: dominion.v1.AuditHeadResponse
+	(*AuditRecoverRequest)(nil),          // 108: dominion.v1.AuditRecoverRequest
+	(*AuditRecoverResponse)(nil),         // 109: dominion.v1.AuditRecoverResponse
+	(*Search)(nil),                       // 110: dominion.v1.Search
+	(*LateResultsRequest)(nil),           // 111: dominion.v1.LateResultsRequest
+	(*RedactRequest)(nil),                // 112: dominion.v1.RedactRequest
+	(*RedactResponse)(nil),               // 113: dominion.v1.RedactResponse
+	nil,                                  // 114: dominion.v1.Minion.LabelsEntry
+	nil,                                  // 115: dominion.v1.RevokeCertResponse.LabelsEntry
+	nil,                                  // 116: dominion.v1.CreateTokenRequest.LabelsEntry
+	nil,                                  // 117: dominion.v1.Token.LabelsEntry
+	(*AuditVerifyEvent_Problem)(nil),     // 118: dominion.v1.AuditVerifyEvent.Problem
+	(*NodeCounts)(nil),                   // 119: dominion.v1.NodeCounts
+	(*Rollout)(nil),                      // 120: dominion.v1.Rollout
+	(*Rolling)(nil),                      // 121: dominion.v1.Rolling
+	(*SteerRequest)(nil),                 // 122: dominion.v1.SteerRequest
+	(*SteerResponse)(nil),                // 123: dominion.v1.SteerResponse
 }
 var file_apipb_api_proto_depIdxs = []int32{
 	3,   // 0: dominion.v1.EnrolRequest.overlord:type_name -> dominion.v1.OverlordRequest
 	0,   // 1: dominion.v1.EnrolResponse.state:type_name -> dominion.v1.EnrolResponse.State
 	9,   // 2: dominion.v1.StatusResponse.parent:type_name -> dominion.v1.Parent
-	114, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
+	119, // 3: dominion.v1.StatusResponse.nodes:type_name -> dominion.v1.NodeCounts
 	8,   // 4: dominion.v1.StatusResponse.next_end:type_name -> dominion.v1.CertificateEnd
 	8,   // 5: dominion.v1.StatusResponse.ending:type_name -> dominion.v1.CertificateEnd
 	7,   // 6: dominion.v1.StatusResponse.notices:type_name -> dominion.v1.Notice
-	18,  // 7: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
-	14,  // 8: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
-	19,  // 9: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
-	20,  // 10: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
-	23,  // 11: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
-	24,  // 12: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
-	25,  // 13: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
-	109, // 14: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
-	30,  // 15: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
-	24,  // 16: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
-	115, // 17: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
-	32,  // 18: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
-	34,  // 19: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
-	35,  // 20: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
-	36,  // 21: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
-	37,  // 22: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
-	33,  // 23: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
-	24,  // 24: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
-	24,  // 25: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
-	116, // 26: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
-	24,  // 27: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
-	40,  // 28: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
-	42,  // 29: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
-	44,  // 30: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
-	1,   // 31: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
-	42,  // 32: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
-	53,  // 33: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
-	53,  // 34: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
-	54,  // 35: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
-	55,  // 36: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
-	54,  // 37: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
-	59,  // 38: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
-	60,  // 39: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
-	67,  // 40: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
-	68,  // 41: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
-	68,  // 42: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
-	79,  // 43: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
-	80,  // 44: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
-	89,  // 45: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
-	89,  // 46: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
-	40,  // 47: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
-	89,  // 48: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
-	89,  // 49: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
-	92,  // 50: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
-	89,  // 51: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
-	80,  // 52: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
-	109, // 53: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
-	113, // 54: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
-	2,   // 55: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
-	5,   // 56: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
-	10,  // 57: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
-	12,  // 58: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
-	15,  // 59: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
-	17,  // 60: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
-	21,  // 61: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
-	25,  // 62: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
-	26,  // 63: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
-	117, // 64: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
-	27,  // 65: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
-	28,  // 66: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
-	38,  // 67: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
-	41,  // 68: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
-	45,  // 69: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
-	47,  // 70: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
-	49,  // 71: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
-	51,  // 72: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
-	57,  // 73: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
-	65,  // 74: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
-	61,  // 75: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
-	62,  // 76: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
-	63,  // 77: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
-	64,  // 78: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
-	69,  // 79: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	69,  // 80: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
-	70,  // 81: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
-	71,  // 82: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
-	72,  // 83: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
-	74,  // 84: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
-	76,  // 85: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
-	77,  // 86: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
-	81,  // 87: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
-	83,  // 88: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
-	85,  // 89: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
-	87,  // 90: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
-	90,  // 91: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
-	93,  // 92: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
-	95,  // 93: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
-	97,  // 94: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
-	99,  // 95: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
-	101, // 96: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
-	103, // 97: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
-	105, // 98: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
-	107, // 99: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
-	110, // 100: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
-	111, // 101: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
-	4,   // 102: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
-	6,   // 103: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
-	11,  // 104: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
-	13,  // 105: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
-	16,  // 106: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
-	18,  // 107: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
-	22,  // 108: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
-	31,  // 109: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
-	31,  // 110: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
-	118, // 111: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
-	31,  // 112: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
-	29,  // 113: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
-	39,  // 114: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
-	43,  // 115: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
-	46,  // 116: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
-	48,  // 117: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
-	50,  // 118: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
-	52,  // 119: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
-	58,  // 120: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
-	66,  // 121: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
-	56,  // 122: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
-	56,  // 123: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
-	56,  // 124: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
-	56,  // 125: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
-	56,  // 126: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
-	56,  // 127: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
-	56,  // 128: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
-	56,  // 129: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
-	73,  // 130: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
-	75,  // 131: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
-	56,  // 132: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
-	78,  // 133: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
-	82,  // 134: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
-	84,  // 135: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
-	86,  // 136: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
-	88,  // 137: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
-	91,  // 138: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
-	94,  // 139: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
-	96,  // 140: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
-	98,  // 141: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
-	100, // 142: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
-	102, // 143: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
-	104, // 144: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
-	106, // 145: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
-	108, // 146: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
-	35,  // 147: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
-	112, // 148: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
-	102, // [102:149] is the sub-list for method output_type
-	55,  // [55:102] is the sub-list for method input_type
-	55,  // [55:55] is the sub-list for extension type_name
-	55,  // [55:55] is the sub-list for extension extendee
-	0,   // [0:55] is the sub-list for field type_name
+	19,  // 7: dominion.v1.ResolveResponse.modules:type_name -> dominion.v1.ModulesResponse
+	12,  // 8: dominion.v1.ResolveResponse.maintenance:type_name -> dominion.v1.Maintenance
+	15,  // 9: dominion.v1.MinionsResponse.minions:type_name -> dominion.v1.Minion
+	114, // 10: dominion.v1.Minion.labels:type_name -> dominion.v1.Minion.LabelsEntry
+	12,  // 11: dominion.v1.Minion.maintenance:type_name -> dominion.v1.Maintenance
+	20,  // 12: dominion.v1.ModulesResponse.offered:type_name -> dominion.v1.OfferedMethod
+	21,  // 13: dominion.v1.ModulesResponse.disabled:type_name -> dominion.v1.DisabledModule
+	24,  // 14: dominion.v1.PingEvent.pongs:type_name -> dominion.v1.Pong
+	25,  // 15: dominion.v1.PingEvent.closed:type_name -> dominion.v1.Counts
+	26,  // 16: dominion.v1.RollOutRequest.call:type_name -> dominion.v1.CallRequest
+	110, // 17: dominion.v1.JobsRequest.search:type_name -> dominion.v1.Search
+	31,  // 18: dominion.v1.JobsResponse.jobs:type_name -> dominion.v1.Job
+	25,  // 19: dominion.v1.Job.counts:type_name -> dominion.v1.Counts
+	120, // 20: dominion.v1.Job.rollout:type_name -> dominion.v1.Rollout
+	33,  // 21: dominion.v1.CallEvent.accepted:type_name -> dominion.v1.Accepted
+	35,  // 22: dominion.v1.CallEvent.output:type_name -> dominion.v1.Output
+	36,  // 23: dominion.v1.CallEvent.results:type_name -> dominion.v1.ResultGroup
+	37,  // 24: dominion.v1.CallEvent.progress:type_name -> dominion.v1.Progress
+	38,  // 25: dominion.v1.CallEvent.closed:type_name -> dominion.v1.Closed
+	34,  // 26: dominion.v1.CallEvent.recent:type_name -> dominion.v1.Recent
+	25,  // 27: dominion.v1.Accepted.counts:type_name -> dominion.v1.Counts
+	25,  // 28: dominion.v1.Progress.counts:type_name -> dominion.v1.Counts
+	121, // 29: dominion.v1.Progress.rolling:type_name -> dominion.v1.Rolling
+	25,  // 30: dominion.v1.Closed.counts:type_name -> dominion.v1.Counts
+	41,  // 31: dominion.v1.CancelResponse.unreached:type_name -> dominion.v1.Unreached
+	43,  // 32: dominion.v1.GroupsResponse.groups:type_name -> dominion.v1.Group
+	45,  // 33: dominion.v1.GroupsResponse.sources:type_name -> dominion.v1.GroupSource
+	1,   // 34: dominion.v1.SetGroupRequest.mode:type_name -> dominion.v1.SetGroupRequest.Mode
+	43,  // 35: dominion.v1.SetGroupResponse.group:type_name -> dominion.v1.Group
+	54,  // 36: dominion.v1.BuildMapEvent.map:type_name -> dominion.v1.FleetMap
+	54,  // 37: dominion.v1.MapResponse.map:type_name -> dominion.v1.FleetMap
+	55,  // 38: dominion.v1.FleetMap.root:type_name -> dominion.v1.MapNode
+	56,  // 39: dominion.v1.FleetMap.conflicts:type_name -> dominion.v1.MapConflict
+	55,  // 40: dominion.v1.MapNode.below:type_name -> dominion.v1.MapNode
+	60,  // 41: dominion.v1.ClusterShowResponse.nodes:type_name -> dominion.v1.ClusterNode
+	61,  // 42: dominion.v1.ClusterShowResponse.candidates:type_name -> dominion.v1.ClusterCandidate
+	68,  // 43: dominion.v1.ClusterInstancesResponse.instances:type_name -> dominion.v1.ClusterInstance
+	69,  // 44: dominion.v1.ClusterInstance.nics:type_name -> dominion.v1.ClusterNIC
+	69,  // 45: dominion.v1.ClusterInstanceRequest.nics:type_name -> dominion.v1.ClusterNIC
+	80,  // 46: dominion.v1.CertsResponse.pending:type_name -> dominion.v1.PendingRequest
+	81,  // 47: dominion.v1.CertsResponse.certs:type_name -> dominion.v1.Cert
+	90,  // 48: dominion.v1.RevokeCertResponse.tokens:type_name -> dominion.v1.Token
+	90,  // 49: dominion.v1.RevokeCertResponse.shared_tokens:type_name -> dominion.v1.Token
+	41,  // 50: dominion.v1.RevokeCertResponse.unreached:type_name -> dominion.v1.Unreached
+	115, // 51: dominion.v1.RevokeCertResponse.labels:type_name -> dominion.v1.RevokeCertResponse.LabelsEntry
+	116, // 52: dominion.v1.CreateTokenRequest.labels:type_name -> dominion.v1.CreateTokenRequest.LabelsEntry
+	90,  // 53: dominion.v1.CreateTokenResponse.info:type_name -> dominion.v1.Token
+	117, // 54: dominion.v1.Token.labels:type_name -> dominion.v1.Token.LabelsEntry
+	90,  // 55: dominion.v1.TokensResponse.tokens:type_name -> dominion.v1.Token
+	93,  // 56: dominion.v1.TokensResponse.install:type_name -> dominion.v1.Install
+	90,  // 57: dominion.v1.AddOperatorResponse.info:type_name -> dominion.v1.Token
+	81,  // 58: dominion.v1.OperatorsResponse.operators:type_name -> dominion.v1.Cert
+	110, // 59: dominion.v1.AuditListRequest.search:type_name -> dominion.v1.Search
+	118, // 60: dominion.v1.AuditVerifyEvent.problem:type_name -> dominion.v1.AuditVerifyEvent.Problem
+	2,   // 61: dominion.v1.EnrolService.Request:input_type -> dominion.v1.EnrolRequest
+	5,   // 62: dominion.v1.FleetService.Status:input_type -> dominion.v1.StatusRequest
+	10,  // 63: dominion.v1.FleetService.Resolve:input_type -> dominion.v1.ResolveRequest
+	13,  // 64: dominion.v1.FleetService.Minions:input_type -> dominion.v1.MinionsRequest
+	16,  // 65: dominion.v1.FleetService.SetMinion:input_type -> dominion.v1.SetMinionRequest
+	18,  // 66: dominion.v1.FleetService.Modules:input_type -> dominion.v1.ModulesRequest
+	22,  // 67: dominion.v1.FleetService.Ping:input_type -> dominion.v1.PingRequest
+	26,  // 68: dominion.v1.FleetService.Call:input_type -> dominion.v1.CallRequest
+	27,  // 69: dominion.v1.FleetService.RollOut:input_type -> dominion.v1.RollOutRequest
+	122, // 70: dominion.v1.FleetService.Steer:input_type -> dominion.v1.SteerRequest
+	28,  // 71: dominion.v1.FleetService.Watch:input_type -> dominion.v1.WatchRequest
+	29,  // 72: dominion.v1.FleetService.Jobs:input_type -> dominion.v1.JobsRequest
+	39,  // 73: dominion.v1.FleetService.Cancel:input_type -> dominion.v1.CancelRequest
+	42,  // 74: dominion.v1.FleetService.Groups:input_type -> dominion.v1.GroupsRequest
+	46,  // 75: dominion.v1.FleetService.SetGroup:input_type -> dominion.v1.SetGroupRequest
+	48,  // 76: dominion.v1.FleetService.DeleteGroup:input_type -> dominion.v1.DeleteGroupRequest
+	50,  // 77: dominion.v1.MapService.Build:input_type -> dominion.v1.BuildMapRequest
+	52,  // 78: dominion.v1.MapService.Map:input_type -> dominion.v1.MapRequest
+	58,  // 79: dominion.v1.ClusterService.Show:input_type -> dominion.v1.ClusterShowRequest
+	66,  // 80: dominion.v1.ClusterService.Instances:input_type -> dominion.v1.ClusterInstancesRequest
+	62,  // 81: dominion.v1.ClusterService.SetMaster:input_type -> dominion.v1.ClusterSetMasterRequest
+	63,  // 82: dominion.v1.ClusterService.SetCandidates:input_type -> dominion.v1.ClusterSetCandidatesRequest
+	64,  // 83: dominion.v1.ClusterService.SetNode:input_type -> dominion.v1.ClusterSetNodeRequest
+	65,  // 84: dominion.v1.ClusterService.RemoveNode:input_type -> dominion.v1.ClusterRemoveNodeRequest
+	70,  // 85: dominion.v1.ClusterService.AddInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	70,  // 86: dominion.v1.ClusterService.SetInstance:input_type -> dominion.v1.ClusterInstanceRequest
+	71,  // 87: dominion.v1.ClusterService.RemoveInstance:input_type -> dominion.v1.ClusterRemoveInstanceRequest
+	72,  // 88: dominion.v1.ClusterService.Import:input_type -> dominion.v1.ClusterImportRequest
+	73,  // 89: dominion.v1.ClusterService.Export:input_type -> dominion.v1.ClusterExportRequest
+	75,  // 90: dominion.v1.ClusterService.ShowKey:input_type -> dominion.v1.ClusterShowKeyRequest
+	77,  // 91: dominion.v1.ClusterService.RotateKey:input_type -> dominion.v1.ClusterRotateKeyRequest
+	78,  // 92: dominion.v1.AdminService.Certs:input_type -> dominion.v1.CertsRequest
+	82,  // 93: dominion.v1.AdminService.SignCert:input_type -> dominion.v1.SignCertRequest
+	84,  // 94: dominion.v1.AdminService.RejectCert:input_type -> dominion.v1.RejectCertRequest
+	86,  // 95: dominion.v1.AdminService.RevokeCert:input_type -> dominion.v1.RevokeCertRequest
+	88,  // 96: dominion.v1.AdminService.CreateToken:input_type -> dominion.v1.CreateTokenRequest
+	91,  // 97: dominion.v1.AdminService.Tokens:input_type -> dominion.v1.TokensRequest
+	94,  // 98: dominion.v1.AdminService.RevokeToken:input_type -> dominion.v1.RevokeTokenRequest
+	96,  // 99: dominion.v1.AdminService.AddOperator:input_type -> dominion.v1.AddOperatorRequest
+	98,  // 100: dominion.v1.AdminService.Operators:input_type -> dominion.v1.OperatorsRequest
+	100, // 101: dominion.v1.AdminService.RenewOperator:input_type -> dominion.v1.RenewOperatorRequest
+	102, // 102: dominion.v1.AuditService.List:input_type -> dominion.v1.AuditListRequest
+	104, // 103: dominion.v1.AuditService.Verify:input_type -> dominion.v1.AuditVerifyRequest
+	106, // 104: dominion.v1.AuditService.Head:input_type -> dominion.v1.AuditHeadRequest
+	108, // 105: dominion.v1.AuditService.Recover:input_type -> dominion.v1.AuditRecoverRequest
+	111, // 106: dominion.v1.HistoryService.LateResults:input_type -> dominion.v1.LateResultsRequest
+	112, // 107: dominion.v1.HistoryService.Redact:input_type -> dominion.v1.RedactRequest
+	4,   // 108: dominion.v1.EnrolService.Request:output_type -> dominion.v1.EnrolResponse
+	6,   // 109: dominion.v1.FleetService.Status:output_type -> dominion.v1.StatusResponse
+	11,  // 110: dominion.v1.FleetService.Resolve:output_type -> dominion.v1.ResolveResponse
+	14,  // 111: dominion.v1.FleetService.Minions:output_type -> dominion.v1.MinionsResponse
+	17,  // 112: dominion.v1.FleetService.SetMinion:output_type -> dominion.v1.SetMinionResponse
+	19,  // 113: dominion.v1.FleetService.Modules:output_type -> dominion.v1.ModulesResponse
+	23,  // 114: dominion.v1.FleetService.Ping:output_type -> dominion.v1.PingEvent
+	32,  // 115: dominion.v1.FleetService.Call:output_type -> dominion.v1.CallEvent
+	32,  // 116: dominion.v1.FleetService.RollOut:output_type -> dominion.v1.CallEvent
+	123, // 117: dominion.v1.FleetService.Steer:output_type -> dominion.v1.SteerResponse
+	32,  // 118: dominion.v1.FleetService.Watch:output_type -> dominion.v1.CallEvent
+	30,  // 119: dominion.v1.FleetService.Jobs:output_type -> dominion.v1.JobsResponse
+	40,  // 120: dominion.v1.FleetService.Cancel:output_type -> dominion.v1.CancelResponse
+	44,  // 121: dominion.v1.FleetService.Groups:output_type -> dominion.v1.GroupsResponse
+	47,  // 122: dominion.v1.FleetService.SetGroup:output_type -> dominion.v1.SetGroupResponse
+	49,  // 123: dominion.v1.FleetService.DeleteGroup:output_type -> dominion.v1.DeleteGroupResponse
+	51,  // 124: dominion.v1.MapService.Build:output_type -> dominion.v1.BuildMapEvent
+	53,  // 125: dominion.v1.MapService.Map:output_type -> dominion.v1.MapResponse
+	59,  // 126: dominion.v1.ClusterService.Show:output_type -> dominion.v1.ClusterShowResponse
+	67,  // 127: dominion.v1.ClusterService.Instances:output_type -> dominion.v1.ClusterInstancesResponse
+	57,  // 128: dominion.v1.ClusterService.SetMaster:output_type -> dominion.v1.ClusterChanged
+	57,  // 129: dominion.v1.ClusterService.SetCandidates:output_type -> dominion.v1.ClusterChanged
+	57,  // 130: dominion.v1.ClusterService.SetNode:output_type -> dominion.v1.ClusterChanged
+	57,  // 131: dominion.v1.ClusterService.RemoveNode:output_type -> dominion.v1.ClusterChanged
+	57,  // 132: dominion.v1.ClusterService.AddInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 133: dominion.v1.ClusterService.SetInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 134: dominion.v1.ClusterService.RemoveInstance:output_type -> dominion.v1.ClusterChanged
+	57,  // 135: dominion.v1.ClusterService.Import:output_type -> dominion.v1.ClusterChanged
+	74,  // 136: dominion.v1.ClusterService.Export:output_type -> dominion.v1.ClusterExportResponse
+	76,  // 137: dominion.v1.ClusterService.ShowKey:output_type -> dominion.v1.ClusterKeyResponse
+	57,  // 138: dominion.v1.ClusterService.RotateKey:output_type -> dominion.v1.ClusterChanged
+	79,  // 139: dominion.v1.AdminService.Certs:output_type -> dominion.v1.CertsResponse
+	83,  // 140: dominion.v1.AdminService.SignCert:output_type -> dominion.v1.SignCertResponse
+	85,  // 141: dominion.v1.AdminService.RejectCert:output_type -> dominion.v1.RejectCertResponse
+	87,  // 142: dominion.v1.AdminService.RevokeCert:output_type -> dominion.v1.RevokeCertResponse
+	89,  // 143: dominion.v1.AdminService.CreateToken:output_type -> dominion.v1.CreateTokenResponse
+	92,  // 144: dominion.v1.AdminService.Tokens:output_type -> dominion.v1.TokensResponse
+	95,  // 145: dominion.v1.AdminService.RevokeToken:output_type -> dominion.v1.RevokeTokenResponse
+	97,  // 146: dominion.v1.AdminService.AddOperator:output_type -> dominion.v1.AddOperatorResponse
+	99,  // 147: dominion.v1.AdminService.Operators:output_type -> dominion.v1.OperatorsResponse
+	101, // 148: dominion.v1.AdminService.RenewOperator:output_type -> dominion.v1.RenewOperatorResponse
+	103, // 149: dominion.v1.AuditService.List:output_type -> dominion.v1.AuditRecord
+	105, // 150: dominion.v1.AuditService.Verify:output_type -> dominion.v1.AuditVerifyEvent
+	107, // 151: dominion.v1.AuditService.Head:output_type -> dominion.v1.AuditHeadResponse
+	109, // 152: dominion.v1.AuditService.Recover:output_type -> dominion.v1.AuditRecoverResponse
+	36,  // 153: dominion.v1.HistoryService.LateResults:output_type -> dominion.v1.ResultGroup
+	113, // 154: dominion.v1.HistoryService.Redact:output_type -> dominion.v1.RedactResponse
+	108, // [108:155] is the sub-list for method output_type
+	61,  // [61:108] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_apipb_api_proto_init() }
@@ -9145,7 +9352,7 @@ func file_apipb_api_proto_init() {
 	}
 	file_apipb_node_proto_init()
 	file_apipb_rollout_proto_init()
-	file_apipb_api_proto_msgTypes[29].OneofWrappers = []any{
+	file_apipb_api_proto_msgTypes[30].OneofWrappers = []any{
 		(*CallEvent_Accepted)(nil),
 		(*CallEvent_Output)(nil),
 		(*CallEvent_Results)(nil),
@@ -9153,15 +9360,15 @@ func file_apipb_api_proto_init() {
 		(*CallEvent_Closed)(nil),
 		(*CallEvent_Recent)(nil),
 	}
-	file_apipb_api_proto_msgTypes[61].OneofWrappers = []any{}
-	file_apipb_api_proto_msgTypes[67].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[62].OneofWrappers = []any{}
+	file_apipb_api_proto_msgTypes[68].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_apipb_api_proto_rawDesc), len(file_apipb_api_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   112,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   7,
 		},

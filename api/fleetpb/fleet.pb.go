@@ -690,27 +690,28 @@ func (x *Result) GetTookUs() uint64 {
 // Delegate is an order on its way down: the arguments of session.delegate, in
 // place of JSON. With streamed alone it comes as a stream named "order".
 type Delegate struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Order         []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"` // as in Call, and so the next four
-	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	OperatorCert  []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"`
-	Salt          []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
-	Args          []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`
-	Names         string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"`                           // folded; every machine of the order, for the proofs
-	Reach         *Branch                `protobuf:"bytes,7,opt,name=reach,proto3" json:"reach,omitempty"`                           // whom the receiver is to reach, and through whom
-	TimeoutMs     uint64                 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // time that remains for the calls, or with wait: for each; 0: no limit
-	NominalMs     uint64                 `protobuf:"varint,9,opt,name=nominal_ms,json=nominalMs,proto3" json:"nominal_ms,omitempty"` // the time-out as the operator gave it; for people
-	Stream        bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                       // live output is wanted
-	Wait          bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                           // machines that are away get it when they are back
-	Seen          uint64                 `protobuf:"varint,12,opt,name=seen,proto3" json:"seen,omitempty"`                           // groups of results that the sender has of this job
-	Cancel        bool                   `protobuf:"varint,13,opt,name=cancel,proto3" json:"cancel,omitempty"`                       // the order is withdrawn: what has not begun never does
-	Target        string                 `protobuf:"bytes,14,opt,name=target,proto3" json:"target,omitempty"`                        // as the operator wrote it
-	Via           []string               `protobuf:"bytes,15,rep,name=via,proto3" json:"via,omitempty"`                              // overlords that it came through, the top first
-	Streamed      bool                   `protobuf:"varint,16,opt,name=streamed,proto3" json:"streamed,omitempty"`
-	Comment       string                 `protobuf:"bytes,17,opt,name=comment,proto3" json:"comment,omitempty"` // as in Call
-	Refused       []*Refusal             `protobuf:"bytes,18,rep,name=refused,proto3" json:"refused,omitempty"` // machines of reach that may no longer run the order
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Order             []byte                 `protobuf:"bytes,1,opt,name=order,proto3" json:"order,omitempty"` // as in Call, and so the next four
+	Signature         []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	OperatorCert      []byte                 `protobuf:"bytes,3,opt,name=operator_cert,json=operatorCert,proto3" json:"operator_cert,omitempty"`
+	Salt              []byte                 `protobuf:"bytes,4,opt,name=salt,proto3" json:"salt,omitempty"`
+	Args              []byte                 `protobuf:"bytes,5,opt,name=args,proto3" json:"args,omitempty"`
+	Names             string                 `protobuf:"bytes,6,opt,name=names,proto3" json:"names,omitempty"`                           // folded; every machine of the order, for the proofs
+	Reach             *Branch                `protobuf:"bytes,7,opt,name=reach,proto3" json:"reach,omitempty"`                           // whom the receiver is to reach, and through whom
+	TimeoutMs         uint64                 `protobuf:"varint,8,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // time that remains for the calls, or with wait: for each; 0: no limit
+	NominalMs         uint64                 `protobuf:"varint,9,opt,name=nominal_ms,json=nominalMs,proto3" json:"nominal_ms,omitempty"` // the time-out as the operator gave it; for people
+	Stream            bool                   `protobuf:"varint,10,opt,name=stream,proto3" json:"stream,omitempty"`                       // live output is wanted
+	Wait              bool                   `protobuf:"varint,11,opt,name=wait,proto3" json:"wait,omitempty"`                           // machines that are away get it when they are back
+	Seen              uint64                 `protobuf:"varint,12,opt,name=seen,proto3" json:"seen,omitempty"`                           // groups of results that the sender has of this job
+	Cancel            bool                   `protobuf:"varint,13,opt,name=cancel,proto3" json:"cancel,omitempty"`                       // the order is withdrawn: what has not begun never does
+	Target            string                 `protobuf:"bytes,14,opt,name=target,proto3" json:"target,omitempty"`                        // as the operator wrote it
+	Via               []string               `protobuf:"bytes,15,rep,name=via,proto3" json:"via,omitempty"`                              // overlords that it came through, the top first
+	Streamed          bool                   `protobuf:"varint,16,opt,name=streamed,proto3" json:"streamed,omitempty"`
+	Comment           string                 `protobuf:"bytes,17,opt,name=comment,proto3" json:"comment,omitempty"`                                               // as in Call
+	Refused           []*Refusal             `protobuf:"bytes,18,rep,name=refused,proto3" json:"refused,omitempty"`                                               // machines of reach that may no longer run the order
+	DuringMaintenance bool                   `protobuf:"varint,19,opt,name=during_maintenance,json=duringMaintenance,proto3" json:"during_maintenance,omitempty"` // machines in maintenance at the receiver get the call too
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Delegate) Reset() {
@@ -867,6 +868,13 @@ func (x *Delegate) GetRefused() []*Refusal {
 		return x.Refused
 	}
 	return nil
+}
+
+func (x *Delegate) GetDuringMaintenance() bool {
+	if x != nil {
+		return x.DuringMaintenance
+	}
+	return false
 }
 
 // Refusal says why some machines may no longer run an order.
@@ -1929,7 +1937,7 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x16\n" +
 	"\x06output\x18\x03 \x01(\fR\x06output\x12#\n" +
 	"\routput_stream\x18\x04 \x01(\x04R\foutputStream\x12\x17\n" +
-	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xfe\x03\n" +
+	"\atook_us\x18\x05 \x01(\x04R\x06tookUs\"\xad\x04\n" +
 	"\bDelegate\x12\x14\n" +
 	"\x05order\x18\x01 \x01(\fR\x05order\x12\x1c\n" +
 	"\tsignature\x18\x02 \x01(\fR\tsignature\x12#\n" +
@@ -1951,7 +1959,8 @@ const file_fleetpb_fleet_proto_rawDesc = "" +
 	"\x03via\x18\x0f \x03(\tR\x03via\x12\x1a\n" +
 	"\bstreamed\x18\x10 \x01(\bR\bstreamed\x12\x18\n" +
 	"\acomment\x18\x11 \x01(\tR\acomment\x124\n" +
-	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\"Q\n" +
+	"\arefused\x18\x12 \x03(\v2\x1a.dominion.fleet.v1.RefusalR\arefused\x12-\n" +
+	"\x12during_maintenance\x18\x13 \x01(\bR\x11duringMaintenance\"Q\n" +
 	"\aRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +

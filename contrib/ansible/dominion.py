@@ -16,7 +16,7 @@ short_description: Machines, groups and facts of a Dominion overlord
 description:
   - Runs C(dominion minions) with your login.
   - The name of the inventory file must end in C(dominion.yml) or C(dominion.yaml).
-  - Each host has the variables C(dominion_facts) and C(dominion_connected).
+  - Each host has the variables C(dominion_facts), C(dominion_labels) and C(dominion_connected).
 extends_documentation_fragment: [constructed]
 options:
   plugin:
@@ -28,7 +28,7 @@ options:
     type: str
     default: "*"
   where:
-    description: A condition on the facts, as for C(--where).
+    description: A condition on facts and labels, as for C(--where).
     type: str
   context:
     description: The operator's context, as for C(--context).
@@ -45,6 +45,7 @@ plugin: dominion
 target: "@web,@db"
 keyed_groups:
   - {key: dominion_facts.os, prefix: os}
+  - {key: dominion_labels.rack, prefix: rack}
 """
 
 
@@ -104,7 +105,11 @@ class InventoryModule(BaseInventoryPlugin, Constructable):
         for group in groups:
             self.inventory.add_host(host, group=self.inventory.add_group(self._sanitize_group_name(group)))
         # A machine writes its own facts. Without wrap_var, Ansible would run templates in them on this computer.
-        variables = {"dominion_facts": wrap_var(row.get("facts", {})), "dominion_connected": row["connected"]}
+        variables = {
+            "dominion_facts": wrap_var(row.get("facts", {})),
+            "dominion_labels": wrap_var(row.get("labels", {})),
+            "dominion_connected": row["connected"],
+        }
         for name, value in variables.items():
             self.inventory.set_variable(host, name, value)
         strict = self.get_option("strict")

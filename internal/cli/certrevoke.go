@@ -15,6 +15,7 @@ import (
 	"dominion/internal/await"
 	"dominion/internal/document"
 	"dominion/internal/install"
+	"dominion/internal/label"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
 )
@@ -109,8 +110,8 @@ func (a *App) showRevocation(name string, dry bool, m *apipb.RevokeCertResponse)
 			DryRun: dry, Revoked: list(m.GetSerials()), List: m.GetNumber(), Unlisted: m.GetUnlisted(), Tokens: tokenIDs(m.GetTokens()),
 			Requests: list(m.GetRequests()), Nodes: m.GetNodes(), Jobs: list(m.GetJobs()), Streams: m.GetStreams(), Machines: m.GetMachines(),
 			OtherSerials: list(m.GetOtherSerials()), SharedTokens: tokenIDs(m.GetSharedTokens()), Groups: list(m.GetGroups()), Rules: list(m.GetRules()),
-			SameKey: m.GetSameKey(),
-			MayRun:  document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(),
+			SameKey: m.GetSameKey(), Labels: m.GetLabels(),
+			MayRun: document.UnreachedOf(m.GetUnreached()), Unrecorded: m.GetUnrecorded(),
 		})
 	}
 	if err := a.Text("%s\n", revocationHead(name, dry, m)); err != nil {
@@ -160,6 +161,9 @@ func revocationTable(dry bool, m *apipb.RevokeCertResponse) (t ui.Table) {
 	}
 	if groups := m.GetGroups(); len(groups) > 0 {
 		t = append(t, []string{verb, "membership of @" + strings.Join(groups, ", @")})
+	}
+	if labels := label.Set(m.GetLabels()); len(labels) > 0 {
+		t = append(t, []string{verb, "labels " + labels.String()})
 	}
 	for _, group := range m.GetRules() {
 		t = append(t, []string{verb, "rules for " + group + "; to keep them: dominion rule sign " + install.Quote(group)})

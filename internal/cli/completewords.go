@@ -99,7 +99,7 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 		"rerun": func(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 			return a.completeJob(cmd, nil, word)
 		},
-		"where":  completeWhere,
+		"where":  a.completeWhere,
 		"sample": cobra.FixedCompletions([]string{"1", "5", "1%", "10%"}, cobra.ShellCompDirectiveNoFileComp),
 	} {
 		if _, have := cmd.GetFlagCompletionFunc(flag); have || cmd.Flags().Lookup(flag) == nil {
@@ -111,26 +111,31 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 	}
 }
 
-// completeWhere completes the last word of a condition: facts, groups, name.
-func completeWhere(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+// completeWhere completes the last word of a condition: facts, labels, groups, name.
+func (a *App) completeWhere(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := strings.TrimRight(word, "abcdefghijklmnopqrstuvwxyz_.")
-	return withPrefix(append(inventory.FactPaths(), "groups", "name"), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	words := slices.Concat(inventory.FactPaths(), a.completeLabelPaths(cmd, word[len(head):]), []string{"groups", "name"})
+	return withPrefix(words, head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
 // completeFields completes the last field of a comma-separated list.
-func completeFields(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+func (a *App) completeFields(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := word[:strings.LastIndexByte(word, ',')+1]
-	return withPrefix(append(inventory.FieldNames(), inventory.FactPaths()...), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+	return withPrefix(a.listFields(cmd, word[len(head):]), head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+}
+
+func (a *App) listFields(cmd *cobra.Command, typed string) []string {
+	return slices.Concat(inventory.FieldNames(), inventory.FactPaths(), a.completeLabelPaths(cmd, typed))
 }
 
 // completeSort completes a field, with or without a leading "-".
-func completeSort(_ *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+func (a *App) completeSort(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	typed, down := strings.CutPrefix(word, "-")
 	head := ""
 	if down {
 		head = "-"
 	}
-	return withPrefix(append(inventory.FieldNames(), inventory.FactPaths()...), head, typed), cobra.ShellCompDirectiveNoFileComp
+	return withPrefix(a.listFields(cmd, typed), head, typed), cobra.ShellCompDirectiveNoFileComp
 }
 
 // completeCall completes the target, the method, then the method's fields.

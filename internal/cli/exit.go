@@ -57,6 +57,9 @@ func exitErrorOf(err error) *ExitError {
 	if e, ok := errors.AsType[order.NoMachineError](err); ok {
 		return &ExitError{ExitNoMatch, e.Error()}
 	}
+	if e, ok := errors.AsType[*client.MaintenanceError](err); ok {
+		return &ExitError{ExitNoMatch, e.Error() + "; to override it, add --during-maintenance"}
+	}
 	e, _ := errors.AsType[*ExitError](err)
 	return e
 }

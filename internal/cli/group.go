@@ -156,7 +156,10 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 			if adds && !req.Live && strings.ContainsAny(req.Members, "*?") {
 				a.Note("dominion group %s: %s, fixed; to include machines that enrol later, use group set --live", use, phrase.Plural(int(g.GetCount()), "machine"))
 			}
-			if req.Where != "" {
+			for _, hint := range resp.Msg.GetHints() {
+				a.Note("dominion group set: %s", hint)
+			}
+			if req.Where != "" && !resp.Msg.GetByLabels() {
 				a.Note("dominion group set: machines report their own facts, so a line of the policy that names @%s allows nothing", g.GetName())
 			}
 			return a.listGroups([]document.Group{document.GroupOf(g)})
@@ -164,7 +167,7 @@ func (a *App) groupChangeCmd(use, short string, mode apipb.SetGroupRequest_Mode)
 	}
 	if mode == apipb.SetGroupRequest_REPLACE {
 		cmd.Flags().BoolVar(&req.Live, "live", false, "keep the expression, so that machines that enrol later are members too")
-		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts meet `CONDITION`")
+		cmd.Flags().StringVar(&req.Where, "where", "", "with --live: only machines whose facts or labels meet `CONDITION`")
 	}
 	return cmd
 }

@@ -55,6 +55,8 @@ type orderFlags struct {
 	comment  string
 	private  bool
 	at       string
+
+	duringMaintenance bool
 }
 
 func (f *orderFlags) register(cmd *cobra.Command) {
@@ -66,6 +68,7 @@ func (f *orderFlags) register(cmd *cobra.Command) {
 	fl.StringVar(&f.comment, "comment", "", "record `TEXT` with the order, such as a ticket number")
 	fl.BoolVar(&f.private, "private", false, "keep the arguments out of jobs and logs")
 	fl.StringVar(&f.at, "at", "", "start at `TIME` in your time zone, at most 6 days ahead: 23:00, '2027-01-05 04:00', +2h; implies --async, unless you give --async=false (default: now)")
+	fl.BoolVar(&f.duringMaintenance, "during-maintenance", false, "also change machines that are in maintenance")
 	f.delegate.Register(cmd)
 	quietFlag(cmd)
 	err := cmd.RegisterFlagCompletionFunc("wait-for", cobra.FixedCompletions([]string{"10m", "1h", "24h", "7d"}, cobra.ShellCompDirectiveNoFileComp))
@@ -86,6 +89,7 @@ func (f *orderFlags) set(cmd *cobra.Command, o *client.Options) (err error) {
 		return Usagef("--async and --dry-run exclude each other")
 	}
 	o.Wait, o.Confirmed, o.Comment, o.Private = f.waitFor, f.yesCount, f.comment, f.private
+	o.DuringMaintenance = f.duringMaintenance
 	if given("at") {
 		if o.At, err = parseAt(f.at, time.Now()); err != nil {
 			return Usagef("--at %s: %v", f.at, err)

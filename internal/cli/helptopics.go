@@ -29,7 +29,7 @@ Filters remove machines from the target, and you can combine them:
 
   -x TARGET          leaves out the machines of a second target
   --where CONDITION  keeps the machines that meet a condition in CEL over
-                     facts, groups and name. For the facts, see:
+                     facts, labels, groups and name. For the facts, see:
                      dominion modules facts.all
   --hosts-from FILE  keeps the machines that a file lists
   --rerun JOB        keeps the machines where a closed job failed or did not run
@@ -54,7 +54,8 @@ const rolloutsTopic = `A rollout runs an order in stages, and stops when too man
                        1, 3 and 36
   --batch 5            sets the size of each stage, after those of --canary
   --order-by KEY       takes one group of machines at a time. KEY is group,
-                       a glob such as group=rack*, or a fact such as facts.os
+                       a glob such as group=rack*, a label such as labels.rack,
+                       or a fact such as facts.os
   --pause 30s          waits between stages
   --confirm            asks before each further stage. Without a terminal,
                        the job waits for dominion job resume

@@ -178,6 +178,9 @@ func jobTable(i *client.JobInfo) ui.Table {
 	add("method", d.Method)
 	add("arguments", d.Arguments())
 	add("comment", d.Comment)
+	if d.DuringMaintenance {
+		add("maintenance", "overridden")
+	}
 	add("operator", d.Operator)
 	if add("target", d.Target); d.Delegated {
 		add("way", "by the map")

@@ -29,10 +29,12 @@ their overlord. Those behind a sub-overlord that does not answer come from the
 map, and are unreachable.
 
 --fields and --sort take name, state, since, last_seen, version, address, note,
-dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via, and
-these facts, each written as facts.NAME: hostname, os, version, kernel,
-architecture, cpu, cpu.model, cpu.count, memory_bytes, memory_gb, swap_bytes,
-disks, addresses, interfaces, virtualisation, booted_at, agent_version, problems.
+dial_address, fingerprint, cert_expires, facts_at, overlord, groups, via,
+labels, labels.KEY, and these facts, each written as facts.NAME: hostname, os,
+version, kernel, architecture, cpu, cpu.model, cpu.count, memory_bytes,
+memory_gb, swap_bytes, disks, addresses, interfaces, virtualisation, booted_at,
+agent_version, problems, site. facts.site.NAME is your own fact: the content or
+the output of /etc/dominion/facts.d/NAME on the machine.
 
 The overlord keeps no facts that change all the time, such as the uptime. Sort by
 facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
@@ -64,7 +66,7 @@ facts.booted_at, or ask the machines: dominion call '*' facts.all -o csv
 		}
 		return a.minions(ctx, cmd, &v)
 	})
-	v.register(cmd)
+	v.register(a, cmd)
 	cmd.Flags().Var(stateFlag{a, &v}, "state", "only machines in this `STATE`: connected, away, lost, unreachable or cloned; any other value is the overlord's state directory")
 	cmd.AddCommand(a.minionsSetCmd(), a.minionsRemoveCmd())
 	return cmd
@@ -98,7 +100,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 	if err := v.show(a, slices.DeleteFunc(slices.Clone(found.docs), v.hides)); err != nil {
 		return err
 	}
-	for _, note := range found.notes {
+	for _, note := range append(found.notes, v.noteUnusedLabels(found.docs)...) {
 		tell("%s", note)
 	}
 	if found.unknown != "" {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"dominion/internal/inventory"
+	"dominion/internal/label"
 )
 
 // stateFlag is --state of dominion minions. In other commands that flag names the overlord's state
@@ -47,4 +48,15 @@ func (v *minionsView) hides(d inventory.Machine) bool {
 // needsGroups reports whether a field asks for the groups of machines.
 func (v *minionsView) needsGroups() bool {
 	return slices.Contains(v.fields, "groups") || strings.TrimPrefix(v.sort, "-") == "groups"
+}
+
+// noteUnusedLabels names the labels among the fields that no machine of the list has.
+func (v *minionsView) noteUnusedLabels(docs []inventory.Machine) (notes []string) {
+	used := inventory.LabelPaths(docs)
+	for _, name := range append(slices.Clone(v.fields), strings.TrimPrefix(v.sort, "-")) {
+		if key, ok := strings.CutPrefix(name, label.Prefix); ok && !slices.Contains(used, name) {
+			notes = append(notes, "none of these machines has the label "+key+"; see: dominion label list")
+		}
+	}
+	return slices.Compact(notes)
 }

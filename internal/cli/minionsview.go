@@ -33,7 +33,7 @@ type minionsView struct {
 	state  string // only machines in this state; empty: all
 }
 
-func (v *minionsView) register(cmd *cobra.Command) {
+func (v *minionsView) register(a *App, cmd *cobra.Command) {
 	v.targetFlags.register(cmd)
 	registerTreeFlag(cmd)
 	fl := cmd.Flags()
@@ -41,7 +41,7 @@ func (v *minionsView) register(cmd *cobra.Command) {
 	fl.BoolVar(&v.facts, "facts", false, "show all facts of each machine")
 	fl.StringSliceVar(&v.fields, "fields", nil, "show these `FIELDS`, separated by commas (default: name to note)")
 	fl.StringVar(&v.sort, "sort", "", "sort by `FIELD`; -FIELD reverses (default name)")
-	for flag, f := range map[string]cobra.CompletionFunc{"fields": completeFields, "sort": completeSort} {
+	for flag, f := range map[string]cobra.CompletionFunc{"fields": a.completeFields, "sort": a.completeSort} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, f); err != nil {
 			panic(err) // a bug: the flag does not exist
 		}
@@ -120,8 +120,8 @@ func (v *minionsView) show(a *App, docs []inventory.Machine) error {
 	head := make([]string, len(columns))
 	for i, c := range columns {
 		head[i] = strings.ToUpper(strings.ReplaceAll(c.Name, "_", " "))
-		if strings.HasPrefix(c.Name, "facts.") {
-			head[i] = strings.ToUpper(strings.TrimPrefix(c.Name, "facts."))
+		if _, path, ok := strings.Cut(c.Name, "."); ok {
+			head[i] = strings.ToUpper(path)
 		}
 	}
 	cells := func(d inventory.Machine) []string {
@@ -143,7 +143,11 @@ func (v *minionsView) show(a *App, docs []inventory.Machine) error {
 	rows := make([]fieldsDoc, len(docs))
 	for i := range docs {
 		for _, c := range columns {
-			rows[i] = append(rows[i], fieldDoc{c.Name, c.Value(&docs[i])})
+			value := c.Value(&docs[i])
+			if a.csv && c.Name == "labels" {
+				value = inventory.Cell(value)
+			}
+			rows[i] = append(rows[i], fieldDoc{c.Name, value})
 		}
 	}
 	if a.csv {

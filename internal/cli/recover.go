@@ -211,7 +211,7 @@ func recoveryTable(m *apipb.RecoverResponse, done bool) (t ui.Table) {
 	}
 	if m.HeldSinceMs != 0 {
 		add("restored", "noticed at %s: %s", phrase.Stamp(m.HeldSinceMs), m.Why)
-		add("check", "the policy, groups, rules, hooks and nodes are those of the backup")
+		add("check", "the policy, groups, labels, maintenance, rules, hooks and nodes are those of the backup")
 		add("revocations", "taken back from machines: %s",
 			cmp.Or(truncate.Line(strings.Join(m.Revoked, ", "), maxNames), "none"))
 		if m.Unheard != "" {

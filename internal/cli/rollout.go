@@ -35,9 +35,9 @@ func (f *rolloutFlags) register(cmd *cobra.Command) {
 	fl.BoolVar(&f.rules.IgnoreUnreachable, "ignore-unreachable", false, "do not count unreachable machines as failures")
 	fl.DurationVar(&f.rules.Pause, "pause", 0, "wait `DURATION` between stages (default: no pause)")
 	fl.BoolVar(&f.rules.Confirm, "confirm", false, "ask before each further stage, or wait for dominion job resume")
-	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack* or a fact such as facts.os")
+	fl.StringVar(&f.orderBy, "order-by", "", "take one group at a time, by `KEY`: group, group=rack*, labels.rack or a fact such as facts.os")
 	for flag, words := range map[string][]string{
-		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts."},
+		"canary": {"1,10%,100%", "1,25%"}, "batch": {"1", "10%", "25%"}, "max-failures": {"1", "5%"}, "pause": {"30s", "10m"}, "order-by": {"group", "group=", "facts.", "labels."},
 	} {
 		if err := cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp|cobra.ShellCompDirectiveNoSpace)); err != nil {
 			panic(err) // a bug: the flag does not exist

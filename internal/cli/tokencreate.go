@@ -14,6 +14,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/install"
+	"dominion/internal/label"
 	"dominion/internal/order"
 	"dominion/internal/phrase"
 	"dominion/internal/pki"
@@ -28,6 +29,7 @@ type tokenCreate struct {
 	line, cloudInit bool
 	to              string
 	proxy           proxyFlags
+	labels          []string
 }
 
 func (a *App) tokenCreateCmd() *cobra.Command {
@@ -68,6 +70,7 @@ default to any name, 100 machines and 24 hours.`,
 	f.StringVar(&c.req.Role, "role", "minion", "`ROLE` to grant: minion or overlord")
 	f.BoolVar(&c.req.Replace, "replace", false, "let the new machine replace the name's current certificate")
 	f.StringSliceVar(&c.req.Networks, "network", nil, "accept the token only from the network `CIDR`; may be repeated")
+	f.StringArrayVar(&c.labels, "label", nil, "give each machine the label `KEY=VALUE`; may be repeated")
 	f.BoolVar(&c.line, "install", false, "print the line that installs and enrols a machine")
 	f.BoolVar(&c.cloudInit, "cloud-init", false, "print user data for cloud-init that installs and enrols a machine")
 	c.proxy.register(f, "through which the machines of an install line connect")
@@ -99,12 +102,18 @@ func (c *tokenCreate) settle(given func(flag string) bool) (err error) {
 	case c.req.Uses == 0:
 		return Usagef("--uses 0: a token needs at least one use")
 	}
+	if c.req.Labels, err = label.Parse(c.labels); err != nil {
+		return Usagef("--label: %v", err)
+	}
 	c.req.LifeMs, err = LifeMs(c.life)
 	return err
 }
 
 func (c *tokenCreate) run(ctx context.Context, conn *client.Conn) error {
 	proxy, err := c.proxy.secretURL()
+	if err == nil && len(c.labels) > 0 {
+		err = conn.CanLabel(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"dominion/internal/label"
 	"dominion/internal/modules/facts"
 	"dominion/internal/where"
 	"dominion/target"
@@ -47,11 +48,15 @@ func (l *machineList) judge(ctx context.Context, condition string) (names []stri
 	if len(l.members) == 0 || slices.ContainsFunc(named, func(g string) bool { return l.groups[g] == nil }) {
 		return nil, target.ErrGroup
 	}
+	uses, _ := e.Labels()
+	if slices.ContainsFunc(uses, func(u where.LabelUse) bool { return !slices.Contains(l.labels, label.Prefix+u.Key) }) {
+		return nil, target.ErrGroup // The overlord explains a mistyped key.
+	}
 	ctx, cancel := context.WithTimeoutCause(ctx, 5*time.Second, errors.New("the condition takes too long"))
 	defer cancel()
 	sieve := e.NewSieve()
 	for _, m := range l.Machines {
-		judged := where.Machine{Name: m.Name, Groups: m.Groups, Facts: m.Facts}
+		judged := where.Machine{Name: m.Name, Groups: m.Groups, Labels: m.Labels, Facts: m.Facts}
 		if len(m.Facts) > 0 {
 			judged.Members = l.members[&m.Facts[0]]
 		}

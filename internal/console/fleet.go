@@ -55,6 +55,7 @@ type machineList struct {
 	names   []string // These are sorted and unique, as are below and the members of groups.
 	below   []string // These are behind sub-overlords.
 	groups  map[string][]string
+	labels  []string        // These are the fields of the labels in use.
 	counted document.Status // It has the keys about machines, for the whole tree.
 	factsAt time.Time
 	members map[*byte]map[string]json.RawMessage // The key is the first byte of a machine's facts.
@@ -166,7 +167,7 @@ func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 
 // index fills in what pages look up.
 func (l *machineList) index() {
-	l.groups = make(map[string][]string)
+	l.groups, l.labels = make(map[string][]string), inventory.LabelPaths(l.Machines)
 	for _, m := range l.Machines {
 		l.names = append(l.names, m.Name)
 		if m.Via != "" {

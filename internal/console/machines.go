@@ -16,6 +16,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/inventory"
+	"dominion/internal/label"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
 	"dominion/target"
@@ -67,7 +68,7 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	if d.Where != "" {
 		v.every = slowPages
 	}
-	fields := d.chooseColumns(len(l.below) > 0)
+	fields := d.chooseColumns(l)
 	d.Command = c.commandLine(d.commandWords(fields, l.Tree != nil)...)
 	if r.query.Get("state")+r.query.Get("via") != "" {
 		d.Target, d.Where = foldMachines(found), ""
@@ -93,7 +94,7 @@ func readSearch(text string) (expr, where string) {
 	switch text = strings.TrimSpace(text); {
 	case text == "":
 		return "*", ""
-	case strings.HasPrefix(text, "facts.") || strings.ContainsAny(text, `=<>("'`):
+	case strings.HasPrefix(text, "facts.") || strings.HasPrefix(text, label.Prefix) || strings.ContainsAny(text, `=<>("'`):
 		return "*", text
 	case strings.ContainsAny(text, "*?[,;@!&/"):
 		return text, ""
@@ -138,19 +139,22 @@ func (c *Console) resolveInTree(ctx context.Context, l *machineList, expr, where
 }
 
 // chooseColumns fills in the columns, and returns the fields of those that are shown.
-func (d *machinesPage) chooseColumns(tree bool) (fields []inventory.Field) {
+func (d *machinesPage) chooseColumns(l *machineList) (fields []inventory.Field) {
 	chosen := d.Query.Values["column"]
 	if len(chosen) == 0 {
 		chosen = []string{"state", "since", "version", "address", "groups", "facts.os", "note"}
-		if tree {
+		if len(l.below) > 0 {
 			chosen = append(chosen, "via")
 		}
+		if len(l.labels) > 0 {
+			chosen = append(chosen, "labels")
+		}
 	}
-	names := slices.Concat(inventory.FieldNames(), inventory.FactPaths())
+	names := slices.Concat(inventory.FieldNames(), l.labels[:min(len(l.labels), label.PerMachine)], inventory.FactPaths())
 	names = append(slices.DeleteFunc(names, func(name string) bool { return name == "note" }), "note")
 	for _, name := range names {
 		col := column{Name: name, Shown: name == "name" || slices.Contains(chosen, name), Sort: d.Query.With("sort", name)}
-		col.Label = strings.NewReplacer("facts.", "", "_bytes", "", "_", " ", ".", " ").Replace(name)
+		col.Label = strings.NewReplacer("facts.", "", label.Prefix, "", "_bytes", "", "_", " ", ".", " ").Replace(name)
 		switch cmp.Or(d.Query.Get("sort"), "name") {
 		case name:
 			col.Order, col.Sort = "ascending", d.Query.With("sort", "-"+name)

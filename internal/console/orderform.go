@@ -148,6 +148,9 @@ func readOptions(form url.Values, dryRun bool) (o client.Options, flags []string
 	if o.Private {
 		flags = append(flags, "--private")
 	}
+	if o.DuringMaintenance = form.Has("during-maintenance"); o.DuringMaintenance {
+		flags = append(flags, "--during-maintenance")
+	}
 	if get("timeout") != "" {
 		if o.Timeout, err = input.Duration(get("timeout")); err != nil || o.Timeout < 0 {
 			return o, flags, call.Errorf(call.Invalid, "timeout %q: give a duration such as 10m, or 0", get("timeout"))

@@ -53,6 +53,8 @@ type Token struct {
 	CreatedBy string     `json:"created_by,omitempty"`
 	Install   string     `json:"install,omitempty"`
 	CloudInit string     `json:"cloud_init,omitempty"`
+
+	Labels map[string]string `json:"labels,omitempty"`
 }
 
 // TokenOf converts a token. secret is empty unless the token was just created.
@@ -60,6 +62,7 @@ func TokenOf(secret string, t *apipb.Token) Token {
 	return Token{
 		Token: secret, ID: t.GetId(), Name: t.GetName(), Role: t.GetRole(), Uses: t.GetUses(), Used: t.GetUsed(),
 		Expires: TimeOfMs(t.GetExpiresMs()), Replace: t.GetReplace(), Networks: t.GetNetworks(), CreatedBy: t.GetCreatedBy(),
+		Labels: t.GetLabels(),
 	}
 }
 
@@ -80,6 +83,8 @@ type Revocation struct {
 	SameKey      []string `json:"same_key,omitempty"` // other names of the key, which stay valid
 	Groups       []string `json:"groups"`             // groups that lose the machine
 	Rules        []string `json:"rules"`              // groups whose rules end
+
+	Labels map[string]string `json:"labels,omitempty"` // The machine loses them.
 
 	MayRun []Unreached `json:"may_run"` // machines that could not be told
 

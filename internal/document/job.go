@@ -79,12 +79,15 @@ type JobDetail struct {
 	Stages   *Rollout `json:"rollout,omitempty"`
 	Next     string   `json:"next"`           // the suggested next command
 	Held     string   `json:"held,omitempty"` // machines that get the order only at its start time
+
+	DuringMaintenance bool `json:"during_maintenance,omitempty"`
 }
 
 // JobDetailOf converts a job in full.
 func JobDetailOf(i *client.JobInfo) JobDetail {
 	d := JobDetail{
 		JobSummary: JobSummaryOf(i), Timeout: i.Timeout.String(), Machines: i.Names, Unknown: i.Unknown, Waiting: i.Waiting, Dropped: i.Dropped, Bare: i.Bare, Record: i.Record, Held: i.Held, Stages: RolloutOf(i.Rollout),
+		DuringMaintenance: i.DuringMaintenance,
 	}
 	verb := "results"
 	switch {

@@ -23,6 +23,9 @@ type Minion struct {
 	FactsAt     *time.Time      `json:"facts_at,omitempty"`
 	Overlord    bool            `json:"overlord,omitempty"` // a sub-overlord's own agent
 	Cloned      bool            `json:"cloned,omitempty"`   // several machines use its key
+
+	Labels      map[string]string `json:"labels,omitempty"`
+	Maintenance *Maintenance      `json:"maintenance,omitempty"`
 }
 
 // MinionOf converts a machine.
@@ -31,9 +34,14 @@ func MinionOf(m *apipb.Minion) Minion {
 		Name: m.GetName(), Connected: m.GetConnected(), Since: TimeOfMs(m.GetSinceMs()), LastSeen: TimeOfMs(m.GetLastSeenMs()),
 		Version: m.GetAgentVersion(), Address: m.GetAddress(), Fingerprint: m.GetFingerprint(), CertExpires: TimeOfMs(m.GetCertExpiresMs()),
 		DialAddress: m.GetDialAddress(), Problem: m.GetProblem(), FactsAt: TimeOfMs(m.GetFactsAtMs()), Overlord: m.GetOverlord(), Cloned: m.GetCloned(),
+		Labels: m.GetLabels(),
 	}
 	if len(m.GetFacts()) > 0 {
 		d.Facts = Raw(m.GetFacts())
+	}
+	if p := m.GetMaintenance(); p != nil {
+		since, until := time.UnixMilli(p.GetSinceMs()).UTC(), time.UnixMilli(p.GetUntilMs()).UTC()
+		d.Maintenance = &Maintenance{d.Name, since, until, p.GetOperator(), p.GetReason()}
 	}
 	return d
 }

@@ -16,6 +16,8 @@ type Preview struct {
 	Unknown []string `json:"unknown"` // names that the overlord does not know
 	Guarded bool     `json:"guarded"` // --yes-count, or an answer on a terminal, is needed
 
+	Maintenance []Maintenance `json:"maintenance,omitempty"` // These machines were left out.
+
 	// Only for an order routed by the map.
 	Conflicts []string `json:"conflicts,omitempty"` // names shared by machines with different keys; not reached
 	Silent    []string `json:"silent,omitempty"`    // sub-overlords that did not report their groups' members

@@ -51,6 +51,8 @@ type JobResults struct {
 	Reason  string   `json:"reason,omitempty"` // why the job ended early, or who answered for others
 	Open    bool     `json:"open,omitempty"`   // the job goes on
 	Results []Result `json:"results"`
+
+	Maintenance []Maintenance `json:"maintenance,omitempty"` // These machines were left out.
 }
 
 // Recent is the JSON form of the last output of a command that still runs. The offsets count the earlier bytes.

@@ -202,7 +202,7 @@ func (d *Status) CountTree(r *apipb.TreeMinionsResponse) {
 			d.Connected++
 		case row.GetUnreachable():
 			d.Tree.Unreachable++
-		default:
+		case m.GetMaintenance() == nil:
 			away = append(away, m.GetName())
 		}
 		if m.GetCloned() {

@@ -382,6 +382,11 @@ func (r *Registrar) byToken(tx Tx, a *asking, t Token, conflict string) (d Decis
 				return nil, err
 			}
 		}
+		if len(t.Labels) > 0 {
+			if err := tx.AddLabels("token/"+t.ID, a.Identity.Name, t.Labels); err != nil {
+				return nil, err
+			}
+		}
 		t.Used++
 		return revoked, tx.PutToken(t)
 	})

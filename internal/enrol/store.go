@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"dominion/api/auditpb"
+	"dominion/internal/label"
 	"dominion/internal/pki"
 )
 
@@ -104,6 +105,7 @@ type Token struct {
 	Expires   time.Time
 	Replace   bool           // revokes the certificates that the name has under other keys
 	Networks  []netip.Prefix // of the asking address; empty: any
+	Labels    label.Set      // Each machine that it enrols gets them.
 }
 
 // Pending is a request that waits for an operator, or that an operator rejected. Several keys may ask for
@@ -129,6 +131,7 @@ type Store interface {
 type Tx interface {
 	CertTx
 	TokenTx
+	LabelTx
 	PendingTx
 	RecordTx
 	OverlordTx
@@ -208,4 +211,10 @@ type RecordTx interface {
 	// Revocations returns the newest signed list; empty: there is none yet.
 	Revocations() ([]byte, error)
 	PutRevocations(number uint64, signed []byte) error
+}
+
+// LabelTx gives machines the labels of their token.
+type LabelTx interface {
+	// AddLabels keeps the values of keys that the name has, because the holder of a token may choose the name.
+	AddLabels(actor, machine string, set label.Set) error
 }

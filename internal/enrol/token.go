@@ -16,6 +16,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/input"
+	"dominion/internal/label"
 	"dominion/internal/pki"
 )
 
@@ -30,6 +31,7 @@ type TokenSpec struct {
 	Life     time.Duration  // 0: DefaultTokenLife; at most MaxTokenLife
 	Replace  bool           // revokes the certificates that the name has under other keys
 	Networks []netip.Prefix // of the asking address; empty: any
+	Labels   label.Set      // Each machine that it enrols gets them.
 }
 
 // CreateToken makes a join token for minions, or for one named overlord. Its text is returned once and
@@ -46,6 +48,12 @@ func (r *Registrar) CreateToken(ctx context.Context, actor string, spec TokenSpe
 		}
 	default:
 		return "", Token{}, call.Errorf(call.Invalid, "%.40q is not a role", string(spec.Role))
+	}
+	if err := spec.Labels.Check(); err != nil {
+		return "", Token{}, call.Errorf(call.Invalid, "%v", err)
+	}
+	if len(spec.Labels) > 0 && spec.Role != pki.Minion {
+		return "", Token{}, call.Errorf(call.Invalid, "only a token for machines has labels; use: dominion label set")
 	}
 	return r.addToken(ctx, actor, "token.create", spec)
 }
@@ -90,6 +98,7 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 	t := Token{
 		ID: tokenID(hash), Hash: hash, Name: spec.Name, Role: spec.Role, Uses: spec.Uses,
 		Created: now, CreatedBy: actor, Expires: now.Add(spec.Life), Replace: spec.Replace, Networks: slices.Clone(spec.Networks),
+		Labels: spec.Labels,
 	}
 	err := r.cfg.Store.Update(ctx, func(tx Tx) error {
 		if err := r.tokenRoom(tx); err != nil {
@@ -101,8 +110,12 @@ func (r *Registrar) addToken(ctx context.Context, actor, action string, spec Tok
 		if err := tx.PutToken(t); err != nil {
 			return err
 		}
-		return r.recordToken(tx, actor, action, t, fmt.Sprintf("%s %s, %d uses until %s, replace %t, networks %v",
-			t.Role, brief(t.Name), t.Uses, t.Expires.UTC().Format(time.RFC3339), t.Replace, t.Networks))
+		detail := fmt.Sprintf("%s %s, %d uses until %s, replace %t, networks %v",
+			t.Role, brief(t.Name), t.Uses, t.Expires.UTC().Format(time.RFC3339), t.Replace, t.Networks)
+		if len(t.Labels) > 0 {
+			detail += ", labels " + t.Labels.String()
+		}
+		return r.recordToken(tx, actor, action, t, detail)
 	})
 	if err != nil {
 		return "", Token{}, fmt.Errorf("create token: %w", err)

@@ -19,6 +19,7 @@ import (
 	"dominion/api/auditpb"
 	"dominion/call"
 	"dominion/internal/enrol"
+	"dominion/internal/label"
 	"dominion/internal/pki"
 )
 
@@ -113,6 +114,8 @@ func (t *memoryTx) Token(id string) (enrol.Token, bool, error) {
 }
 
 func (t *memoryTx) Tokens() ([]enrol.Token, error) { return slices.Collect(maps.Values(t.tokens)), nil }
+
+func (*memoryTx) AddLabels(string, string, label.Set) error { return errors.ErrUnsupported }
 
 func (t *memoryTx) PutToken(tok enrol.Token) error {
 	t.writes++

@@ -5,10 +5,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"dominion/internal/label"
 	"dominion/internal/modules/facts"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
@@ -48,6 +50,7 @@ func ownFields() []Field {
 		{"overlord", func(d *Machine) any { return d.Overlord }},
 		{"groups", func(d *Machine) any { return listOf(d.Groups) }},
 		{"via", func(d *Machine) any { return text(d.Via) }},
+		{"labels", func(d *Machine) any { return label.Merge(d.Labels, label.Set{}) }},
 	}
 }
 
@@ -67,11 +70,19 @@ func FieldOf(name string) (Field, error) {
 			return f, nil
 		}
 	}
+	if key, ok := strings.CutPrefix(name, label.Prefix); ok {
+		return Field{name, func(d *Machine) any {
+			if value, has := d.Labels[key]; has {
+				return value
+			}
+			return nil
+		}}, label.CheckKey(key)
+	}
 	path, ok := strings.CutPrefix(name, "facts.")
 	if !ok {
-		return Field{}, fmt.Errorf("there is no field %q; there are %s, and facts.NAME", name, strings.Join(FieldNames(), ", "))
+		return Field{}, fmt.Errorf("there is no field %q; there are %s, labels.KEY and facts.NAME", name, strings.Join(FieldNames(), ", "))
 	}
-	if !slices.Contains(FactPaths(), name) {
+	if !slices.Contains(FactPaths(), name) && !strings.HasPrefix(path, "site.") {
 		return Field{}, fmt.Errorf("there is no fact %q; there are %s", name, strings.Join(FactPaths(), ", "))
 	}
 	keys := strings.Split(path, ".")
@@ -90,6 +101,18 @@ func FactPaths() []string {
 		}
 	}
 	return out
+}
+
+// LabelPaths returns the fields of the labels that some of the machines have, sorted.
+func LabelPaths(machines []Machine) (paths []string) {
+	keys := make(label.Set)
+	for i := range machines {
+		maps.Copy(keys, machines[i].Labels)
+	}
+	for _, key := range keys.Keys() {
+		paths = append(paths, label.Prefix+key)
+	}
+	return paths
 }
 
 // factOf returns the value at a path of the facts, or nil.

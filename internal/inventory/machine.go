@@ -77,6 +77,9 @@ func (d *Machine) Note() string {
 	if d.Overlord {
 		words = append(words, "overlord")
 	}
+	if d.Maintenance != nil {
+		words = append(words, d.Maintenance.String())
+	}
 	if d.DialAddress != "" {
 		words = append(words, "dialled at "+d.DialAddress)
 	}

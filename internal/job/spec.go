@@ -32,6 +32,8 @@ type Spec struct {
 	Stream bool
 	// Wait gives disconnected machines the call when they return, until the order expires.
 	Wait bool
+	// DuringMaintenance gives machines in maintenance the call too.
+	DuringMaintenance bool
 }
 
 const (
@@ -53,6 +55,8 @@ func SpecFromClient(req *apipb.CallRequest) (Spec, error) {
 		Timeout: fromMillis(req.TimeoutMs),
 		Stream:  req.Stream,
 		Wait:    req.Wait,
+
+		DuringMaintenance: req.DuringMaintenance,
 	}, nil
 }
 
@@ -70,6 +74,8 @@ func (s *Spec) ToDelegate() *fleetpb.Delegate {
 		NominalMs:    uint64(s.Nominal.Milliseconds()),
 		Stream:       s.Stream,
 		Wait:         s.Wait,
+
+		DuringMaintenance: s.DuringMaintenance,
 	}
 }
 
@@ -85,6 +91,8 @@ func SpecFromDelegate(d *fleetpb.Delegate) Spec {
 		Nominal: fromMillis(d.NominalMs),
 		Stream:  d.Stream,
 		Wait:    d.Wait,
+
+		DuringMaintenance: d.DuringMaintenance,
 	}
 }
 
@@ -117,6 +125,8 @@ func (s *Spec) ToSummary() *apipb.Job {
 		Comment:   s.Comment,
 		TimeoutMs: uint64(s.Timeout.Milliseconds()),
 		Wait:      s.Wait,
+
+		DuringMaintenance: s.DuringMaintenance,
 	}
 	if order, err := call.ParseOrder(s.Signed.Order); err == nil {
 		if out.ArgsDigest = order.ArgsDigest[:]; order.Timed() {

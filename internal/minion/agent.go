@@ -107,6 +107,8 @@ type Agent struct {
 	feed         Feed          // may be nil
 	upgrader     *upgrader     // may be nil
 
+	maintenance OwnMaintenance // It is zero in an agent without a state directory.
+
 	// The daemon sets these before the first session.
 	schedule  *schedule                                 // nil: the overlord holds timed orders
 	shared    *sharedRules                              // nil: it takes no rules

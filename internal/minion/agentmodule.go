@@ -12,6 +12,7 @@ import (
 	"dominion/internal/func/funcd"
 	oldmodules "dominion/internal/func/funcd/modules"
 	"dominion/internal/modules/check"
+	"dominion/internal/modules/facts"
 	"dominion/internal/modules/site"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
@@ -40,6 +41,7 @@ type parts struct {
 	fleet  oldmodules.Fleet // the machines below an embedded agent
 	table  func() *module.Table
 	facts  func() []funcd.Fact
+	gather facts.Gatherer // It adds the facts of the site to facts.all.
 
 	upgrader *upgrader
 
@@ -57,7 +59,13 @@ func modules(p parts) []module.Module {
 		panic(err) // a bug in the table of modules
 	}
 	streams := []module.Module{tunnel.Module(p.serve), terminal.Module(p.serve, p.recordings)}
-	return append(slices.Concat(Builtin, streams), old, p.site.Module(), p.track.Module(), p.checks.Module(), module.Module{
+	all := slices.Concat(Builtin, streams)
+	for i := range all {
+		if all[i].Name == facts.Module.Name && p.gather != nil {
+			all[i] = facts.NewModule(p.gather)
+		}
+	}
+	return append(all, old, p.site.Module(), p.track.Module(), p.checks.Module(), module.Module{
 		Name: "agent", Doc: "The agent itself.",
 		Methods: append([]module.Method{
 			module.Func("version", "Shows the agent's version.", module.Read, m.version, module.MethodOptions{}),

@@ -398,7 +398,8 @@ func TestCallThatCannotBeRememberedIsBusy(t *testing.T) {
 func TestFactsOfAnInterruptedGatheringAreNotUsed(t *testing.T) {
 	t.Parallel()
 	d := &daemon{agent: newAgent(t, newFleet(t), nil)}
-	if wantError(t, d.gather(cancelled(t)), "gather facts"); d.agent.facts != nil {
+	_, errGather := d.gather(cancelled(t), "")
+	if wantError(t, errGather, "gather facts"); d.agent.facts != nil {
 		t.Errorf("facts = %s", d.agent.facts)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"dominion/internal/minion/candidate"
 	"dominion/internal/minion/rules"
 	"dominion/internal/modules/check"
+	"dominion/internal/modules/facts"
 	"dominion/internal/modules/site"
 	"dominion/internal/pki"
 )
@@ -92,6 +93,9 @@ type Config struct {
 	// Limit of private memory for each process of such a module.
 	// Default: `512`. Example: `1G`.
 	ModulesMemory int `yaml:"modules_memory_mb" unit:"MiB"`
+	// Absolute path of your own facts. Write access is limited as for `modules_dir`. See docs/own-facts.md.
+	// Default: `/etc/dominion/facts.d`. Example: `/opt/facts`.
+	FactsDir string `yaml:"facts_dir"`
 	// Absolute path of the Nagios plugins. Write access is limited as for `modules_dir`.
 	// Default: `/usr/lib/nagios/plugins`, else `/usr/lib64/nagios/plugins`. Example: `/opt/plugins`.
 	ChecksDir string `yaml:"checks_dir"`
@@ -208,6 +212,7 @@ type settings struct {
 	streams       int
 	terminal      Terminal
 	modulesDir    string
+	factsDir      string
 	modulesPush   bool
 	modulesMemory uint64 // bytes
 	checks        check.Plugins
@@ -303,6 +308,9 @@ func (s *settings) setModules(c Config) error {
 	s.modulesDir = cmp.Or(s.modulesDir, site.DefaultDir)
 	if !filepath.IsAbs(s.modulesDir) {
 		return fmt.Errorf("modules_dir: %q is not absolute", s.modulesDir)
+	}
+	if s.factsDir = cmp.Or(c.FactsDir, facts.DefaultDir); !filepath.IsAbs(s.factsDir) {
+		return fmt.Errorf("facts_dir: %q is not absolute", s.factsDir)
 	}
 	if s.checks = c.Checks.plugins(c.ChecksDir); !filepath.IsAbs(s.checks.Dir) {
 		return fmt.Errorf("checks_dir: %q is not absolute", s.checks.Dir)

@@ -26,6 +26,7 @@ import (
 	"dominion/internal/minion/candidate"
 	"dominion/internal/minion/journal"
 	"dominion/internal/minion/rules"
+	"dominion/internal/modules/facts"
 	"dominion/internal/modules/site"
 	"dominion/internal/modules/terminal"
 	"dominion/internal/modules/track"
@@ -74,6 +75,9 @@ type daemon struct {
 	below    []module.Below    // offers of the machines below an embedded agent; guarded by offering
 	missing  []module.Disabled // modules with missing prerequisites, as last offered; guarded by offering
 
+	siteFacts facts.Site
+	regather  chan struct{} // It has room for one request to gather the facts now.
+
 	spool *rules.Spool // events of this machine; nil in a sub-overlord
 	feed  Feed         // events for the overlords: the spool, or Embed.Events
 
@@ -118,6 +122,7 @@ func Run(ctx context.Context, cfg Config, log *slog.Logger) error {
 func newDaemon(s settings, log *slog.Logger) *daemon {
 	d := &daemon{cfg: s, log: log, ask: enrol.Ask, clock: session.NewClock(0, 0), wake: make(chan struct{}, 1), again: make(chan struct{}, 1)}
 	d.upgrader.d = d
+	d.siteFacts.Dir, d.siteFacts.Timeout, d.regather = s.factsDir, facts.SiteTimeout, make(chan struct{}, 1)
 	return d
 }
 
@@ -169,7 +174,7 @@ func (d *daemon) modules() []module.Module {
 	return modules(parts{
 		own: d.own, key: d.key, site: d.site, track: d.track, fleet: d.fleet, checks: d.cfg.checks, upgrader: &d.upgrader,
 		table: func() *module.Table { return d.agent.verifier.table() }, facts: func() []funcd.Fact { return d.agent.funcFacts() },
-		recordings: d.recordings,
+		recordings: d.recordings, gather: d.gather,
 		serve: func(ctx context.Context, env *module.Env, to stream.Target) error {
 			return d.agent.serveStream(ctx, env, to)
 		},
@@ -212,6 +217,7 @@ func (d *daemon) makeAgent(pol *policy.Policy) error {
 	}
 	d.agent.features = []string{session.FeatureAt, session.FeatureRules, session.FeatureLists, session.FeatureStop}
 	d.agent.former, d.agent.ownChain = d.formerName(), d.ownChain
+	d.agent.maintenance = OwnMaintenance{d.dir}
 	d.agent.streams.max, d.agent.streams.certificate = d.cfg.streams, d.streamCertificate
 	if d.spool != nil {
 		d.openSharedRules()
@@ -284,6 +290,7 @@ func (d *daemon) run(ctx context.Context, reload <-chan os.Signal, ready func(ne
 	g.Go(func() error { d.renewals(accept); return nil })
 	g.Go(func() error { d.gatherFacts(accept); return nil })
 	g.Go(func() error { d.replica.Run(accept); return nil })
+	g.Go(func() error { d.reportMaintenance(accept); return nil })
 	g.Go(func() error { d.watchRules(accept); return nil })
 	g.Go(func() error { d.reloads(accept, reload); return nil })
 	g.Go(func() error {

@@ -3,21 +3,14 @@ package minion
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"math/rand/v2"
 	"time"
 
-	"dominion/internal/await"
-	"dominion/internal/modules/facts"
 	"dominion/internal/session"
 )
 
 // Times for gathering facts.
-const (
-	factsEvery  = 10 * time.Minute // between two gatherings, with up to a tenth of jitter
-	factsGather = 30 * time.Second // timeout of one gathering
-)
 
 // tries is the retry state of one address.
 type tries struct {
@@ -208,33 +201,4 @@ func (d *daemon) hosts(overlord string) (n int) {
 		}
 	}
 	return n
-}
-
-// gatherFacts gathers facts at the start and then periodically.
-func (d *daemon) gatherFacts(ctx context.Context) {
-	for {
-		d.reofferIfMissingChanged(ctx)
-		if err := d.gather(ctx); err != nil && ctx.Err() == nil {
-			d.log.Warn("facts not gathered", "error", err)
-		}
-		if await.Sleep(ctx, factsEvery-factsEvery/20+rand.N(factsEvery/10)) != nil {
-			return
-		}
-	}
-}
-
-func (d *daemon) gather(ctx context.Context) error {
-	gathering, stop := context.WithTimeout(ctx, factsGather)
-	defer stop()
-	f, err := facts.Gather(gathering, d.cfg.version)
-	if err != nil {
-		return err
-	}
-	doc, err := json.Marshal(f)
-	if err != nil {
-		return err
-	}
-	digest := f.Digest()
-	d.agent.SetFacts(ctx, doc, digest[:])
-	return nil
 }

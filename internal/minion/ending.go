@@ -6,6 +6,8 @@ import (
 
 	"dominion/api/fleetpb"
 	"dominion/call"
+	"dominion/internal/maintenance"
+	"dominion/module"
 )
 
 // work runs one call of the worker pool to its end. A call that cannot be recorded does not run.
@@ -49,6 +51,11 @@ func (a *Agent) begin(ctx context.Context, w *work) error {
 	}
 	if err := a.mayRunCall(w); err != nil {
 		return err
+	}
+	if maintenance.Stops(o.Method, w.verdict.method.Effect() == module.Read) {
+		if err := a.maintenance.check(a.now()); err != nil {
+			return err
+		}
 	}
 	if err := w.states.Start(o.Job); err != nil {
 		return err

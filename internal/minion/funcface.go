@@ -10,6 +10,7 @@ import (
 	"dominion/call"
 	"dominion/internal/func/funcd"
 	oldmodules "dominion/internal/func/funcd/modules"
+	"dominion/internal/maintenance"
 	"dominion/internal/mask"
 	"dominion/internal/modules/hardware"
 	"dominion/internal/pki"
@@ -102,6 +103,9 @@ func (k funcRecorder) Begin(r funcd.Record) error {
 		return call.Errorf(call.Unavailable, "this machine keeps no log; nothing was run")
 	}
 	if err := k.a.own.ready(); err != nil {
+		return err
+	}
+	if err := k.a.maintenance.check(k.a.now()); err != nil && maintenance.Stops(r.Method, r.Reads) {
 		return err
 	}
 	m := k.record(r, stageBegun)

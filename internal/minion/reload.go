@@ -71,6 +71,7 @@ func (d *daemon) reloadPolicy() reload.Outcome {
 		d.acl.Reload()
 	}
 	await.Notify(d.again)
+	await.Notify(d.regather)
 	p, err := d.readPolicy()
 	old := d.agent.verifier.currentPolicy()
 	if err == nil && p == nil && old != nil {

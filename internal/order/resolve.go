@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"dominion/call"
 	"dominion/client"
@@ -12,15 +13,26 @@ import (
 	"dominion/module"
 )
 
-// TellFiltered names the machines that --where could not judge, and describes a sample.
+// TellFiltered names the labels of --where that may be mistyped, the machines that it could not judge, and those in
+// maintenance. It also describes a sample.
 func TellFiltered(tell func(format string, args ...any), o *client.Options, r client.Resolved) {
+	lacked := "facts"
+	if strings.Contains(o.Where, "labels") {
+		lacked = "labels or facts"
+	}
+	for _, hint := range r.LabelHints {
+		tell("%s", hint)
+	}
 	switch {
 	case len(r.Unjudged) == 0:
 	case len(r.Silent) > 0:
-		tell("left out, because --where got no answer from %s, or they lack its facts: %s",
-			phrase.FoldedNames(r.Silent), phrase.FoldedNames(r.Unjudged))
+		tell("left out, because --where got no answer from %s, or they lack its %s: %s",
+			phrase.FoldedNames(r.Silent), lacked, phrase.FoldedNames(r.Unjudged))
 	default:
-		tell("left out, because they lack facts that --where needs: %s", phrase.FoldedNames(r.Unjudged))
+		tell("left out, because they lack %s that --where needs: %s", lacked, phrase.FoldedNames(r.Unjudged))
+	}
+	for _, m := range r.Maintenance {
+		tell("left out %s", m)
 	}
 	if r.Drawn > 0 {
 		tell("a sample of %d of %s; to repeat it: --sample %s --seed %d",
@@ -54,11 +66,14 @@ func (s *Sender) Resolve(ctx context.Context, r *Request) (client.Resolved, erro
 	if err != nil {
 		return client.Resolved{}, err
 	}
-	return c.Resolve(ctx)
+	return c.ResolveFor(ctx, r.Method)
 }
 
 // explainNoMatch adds the next step to the error for a target that matches no machine in the map.
 func (r *Request) explainNoMatch(err error) error {
+	if _, ok := errors.AsType[*client.MaintenanceError](err); ok {
+		return err
+	}
 	if e, ok := errors.AsType[*call.Error](err); ok && r.Options.Delegate && e.Code == call.NoMatch {
 		return NoMachineError(e.Detail + "; see: dominion map show")
 	}
@@ -72,7 +87,7 @@ func (s *Sender) preview(
 	if err := s.Conn.Validate(ctx, schema.Name, args); err != nil {
 		return nil, err
 	}
-	r, err := c.Resolve(ctx)
+	r, err := c.ResolveFor(ctx, schema.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -80,6 +95,7 @@ func (s *Sender) preview(
 		Method: schema.Name, Effect: string(schema.Effect), Count: len(r.Names),
 		Names: slices.Concat([]string{}, r.Names), Unknown: slices.Concat([]string{}, r.Unknown),
 		Guarded: r.Guards(schema.Effect) && len(r.Names) > 0, Conflicts: r.Conflicts, Silent: r.Silent,
+		Maintenance: document.MaintenanceOf(r.Maintenance),
 	}
 	if byMap {
 		ways, err := c.Routes(ctx, r.Names)

@@ -96,6 +96,7 @@ func (u *Upgrade) Explain(ctx context.Context, g *client.Group) {
 // resolve fixes the machines for all orders of the upgrade, and has their number confirmed once. It returns
 // the names that cannot be reached.
 func (u *Upgrade) resolve(ctx context.Context) (unknown []string, err error) {
+	u.Request.Method = upgrade.MethodUpgrade
 	r, err := u.Sender.Resolve(ctx, &u.Request)
 	if err != nil {
 		return nil, err
@@ -113,7 +114,7 @@ func (u *Upgrade) resolve(ctx context.Context) (unknown []string, err error) {
 		}
 	}
 	u.names, u.confirmed = r.Names, opt.Confirmed != 0
-	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0
+	u.filtered = opt.Where != "" || opt.Rerun != "" || r.Drawn > 0 || len(r.Maintenance) > 0
 	opt.Where, opt.Rerun, opt.Sample = "", "", client.Sample{}
 	return slices.Concat(r.Unknown, r.Conflicts), nil
 }
@@ -137,7 +138,7 @@ func (u *Upgrade) ask(
 	opt := u.Request.Options
 	c, err := u.Sender.Conn.Target(u.Request.Target, u.narrow(client.Options{
 		Delegate: opt.Delegate, MapFile: opt.MapFile, Comment: opt.Comment, Timeout: timeout,
-		Reconnect: u.Sender.Reconnect,
+		Reconnect: u.Sender.Reconnect, DuringMaintenance: true, // resolve has chosen the machines.
 	}, names))
 	if err != nil {
 		return nil, err

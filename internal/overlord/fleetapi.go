@@ -31,7 +31,7 @@ type fleetService struct {
 type fleetAPI struct{ o *Overlord }
 
 // apiLevel tells clients which fields of their requests this overlord understands. Level 2 adds Search.UntilMs,
-// and level 3 PowerService and TreeService.
+// and level 3 PowerService, TreeService, labels and maintenance.
 const apiLevel = 3
 
 // Status implements FleetServiceHandler.
@@ -67,7 +67,7 @@ func (a fleetAPI) Status(ctx context.Context, r *connect.Request[apipb.StatusReq
 	out.Notices = append(out.Notices, o.events.NoticesFromBelow(ctx)...)
 	out.DelegateViews, out.SubOverlords = brief.DelegateViews, brief.SubOverlords
 	o.Fleet.AddRefusals(out)
-	o.Fleet.AddPresence(out)
+	o.Fleet.AddPresence(out, o.Storage.Maintenance().Machines()...)
 	return connect.NewResponse(out), nil
 }
 
@@ -80,6 +80,10 @@ func (a fleetAPI) Resolve(ctx context.Context, r *connect.Request[apipb.ResolveR
 	out, err := resolve(ctx, r.Msg)
 	if err != nil {
 		return nil, err
+	}
+	if periods := a.o.Storage.Maintenance(); len(periods.Machines()) > 0 {
+		names, _ := target.Unfold(out.Names) // They were just folded.
+		out.Maintenance = periods.Describe(names)
 	}
 	if call.CheckMethod(r.Msg.Method) == nil {
 		out.Modules, _ = a.o.jobs.Methods.Modules(r.Msg.Method) // on an error the client calls Modules, which reports it
@@ -99,7 +103,7 @@ func (o *Overlord) resolveHere(ctx context.Context, m *apipb.ResolveRequest) (*a
 		Names: target.Fold(res.Names), Count: uint64(len(res.Names)), Unknown: target.Fold(res.Unknown), UnknownCount: uint64(len(res.Unknown)),
 		UsesGroups: res.UsedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(o.Config.Guard),
 		Unjudged: target.Fold(res.Unjudged), UnjudgedCount: uint64(len(res.Unjudged)),
-		Hints: o.routes.Hints(q.Target, res.Unknown),
+		Hints: o.routes.Hints(q.Target, res.Unknown), LabelHints: res.Hints,
 	}, nil
 }
 

@@ -18,6 +18,7 @@ func (o *Overlord) notices() []*apipb.Notice {
 		o.events.HookNotices(),
 		o.alerts.Notices(),
 		o.jobs.Notices(),
+		o.machines.Notices(),
 		o.routes.Notices(),
 		o.rules.Notices(),
 		backups.Notices(o.Core),

@@ -23,6 +23,7 @@ import (
 	"dominion/internal/overlord/hosts"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/overlord/keyring"
+	"dominion/internal/overlord/machines"
 	"dominion/internal/overlord/methods"
 	"dominion/internal/overlord/nodes"
 	"dominion/internal/overlord/presence"
@@ -54,6 +55,7 @@ type Overlord struct {
 	rules    *rules.Keeper
 	files    *files.Service
 	jobs     *jobs.Manager
+	machines *machines.Service
 	streams  *streams.Service
 	presence *presence.Watcher
 	cluster  *cluster.Keeper
@@ -78,6 +80,7 @@ func newOverlord(co *core.Core) (*Overlord, error) {
 	o.rules = rules.New(co, o.access, o.targets)
 	o.files = files.New(co, o.access)
 	o.jobs = jobs.New(co, o.access, m, o.targets, o.routes, o.files)
+	o.machines = machines.New(co, o.access, o.routes, o.jobs)
 	o.streams = streams.New(co, o.jobs)
 	o.presence = presence.New(co, o.access, o.events, o.jobs)
 	o.cluster = cluster.New(co, o.access)

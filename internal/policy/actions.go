@@ -20,16 +20,19 @@ var (
 	CertRevoke          = Action{"cert.revoke", "", nil, "locks anybody out, operators too, and withdraws their tokens, approvals and waiting orders"}
 	TokenCreate         = Action{"token.create", "", nil, "admits machines; with `--replace` it revokes those that have the names"}
 	TokenCreateOverlord = Action{"token.create", "for an overlord", []string{"overlord.add"}, "admits a sub-overlord, or gives a standby host the keys"}
+	TokenCreateLabels   = Action{"token.create", "with `--label`", []string{"groups.set"}, "also labels the machines"}
 	TokenRevoke         = Action{"token.revoke", "", nil, "withdraws anybody's token"}
 	OperatorAdd         = Action{"operator.add", "", nil, "makes an operator of any name, and so gains the rights of any policy line"}
 	MinionSet           = Action{"minion.set", "", nil, "makes the overlord dial any address; only the machine's own certificate opens a session there"}
 	GroupsSet           = Action{"groups.set", "", nil, "can widen any policy line that names a group, and redirect other operators' orders"}
+	LabelsSet           = Action{"groups.set", "for labels", nil, "the same, through the groups and orders that use labels"}
 	GroupsDelete        = Action{"groups.delete", "", nil, "disables each policy line that names the group"}
 	JobCancel           = Action{"job.cancel", "of another operator's job", nil, "cancels it, including running calls"}
 	JobPause            = Action{"job.pause", "of another operator's rollout", nil, "holds its next stage"}
 	JobResume           = Action{"job.resume", "of another operator's rollout", nil, "starts its next stage, if its operator still has the right"}
 	RulesSet            = Action{"rules.set", "", nil, "changes or silences the events of any group; rules run nothing"}
 	AlertsSet           = Action{"overlord.alerts", "", nil, "redirects alerts; the overlord posts to any host"}
+	Maintenance         = Action{"overlord.maintenance", "on a machine", nil, "keeps changes and alerts from it, and drops its waiting orders"}
 	AuditRedact         = Action{"audit.redact", "", nil, "hides what an order did and printed; its method, its digest and the removal stay on the log"}
 	MapBuild            = Action{"map.build", "", nil, "changes which machines orders reach through sub-overlords"}
 	ClusterSet          = Action{"cluster.set", "", nil, "changes what confd answers, and sends its key and data to any machine as a candidate"}
@@ -54,10 +57,10 @@ var (
 // Actions returns the table.
 func Actions() []Action {
 	return []Action{
-		CertSign, CertSignOverlord, CertReject, CertRevoke, TokenCreate, TokenCreateOverlord, TokenRevoke, OperatorAdd,
-		MinionSet, GroupsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
+		CertSign, CertSignOverlord, CertReject, CertRevoke, TokenCreate, TokenCreateOverlord, TokenCreateLabels, TokenRevoke, OperatorAdd,
+		MinionSet, GroupsSet, LabelsSet, GroupsDelete, JobCancel, JobPause, JobResume, RulesSet, AuditRedact, MapBuild,
 		ClusterSet, ClusterImport, ClusterImportKey, ClusterExport, ClusterKeyShow, ClusterKeyRotate,
 		NodeAdd, NodeApprove, NodeReplace, NodeSet, NodeSetProvision, NodeSetGroup, NodeDelete,
-		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet,
+		NodeSetMAC, NodeSetBMC, NodeImport, NodePower, AlertsSet, Maintenance,
 	}
 }

@@ -58,7 +58,7 @@ func (p *Policy) Unknown(methods []module.Schema, opaque []string) (warnings []s
 	if p == nil {
 		return nil
 	}
-	var names []string
+	names := []string{Maintenance.Name} // It is a right on machines, as a method is.
 	for _, s := range methods {
 		names = append(names, s.Name)
 	}
@@ -104,7 +104,7 @@ func (p *Policy) UnknownGroups() (warnings []string) {
 				return append(warnings, "the policy has more unknown groups")
 			}
 			warnings = append(warnings, fmt.Sprintf("policy line %d allows nothing, because @%s is no group, or one "+
-				"with a condition; see: dominion group list", l.number, name))
+				"with a condition on more than labels; see: dominion group list", l.number, name))
 		}
 	}
 	return warnings

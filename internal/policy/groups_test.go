@@ -15,7 +15,10 @@ func TestLiveGroupCoversMachinesThatNoListNames(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := parse(t, `- {operators: ann, methods: "*", targets: "@web,@dbs"}`).WithGroups(groups)
-	p = p.WithLiveGroups(func(name string) *target.Expr { return map[string]*target.Expr{"web": web}[name] })
+	p = p.WithLiveGroups(func(name string, among []string) ([]string, bool) {
+		found, _ := web.Resolve(target.Env{Known: among})
+		return found.Names, name == "web"
+	})
 	if got := p.AllowAll("ann", "test.ping", []string{"db1", "mail", "web9"}); !slices.Equal(got, []string{"mail"}) {
 		t.Errorf("denied are %q; want only mail", got)
 	}

@@ -34,7 +34,7 @@ var guarded = []string{"audit.redact", "cert", "cluster.key", "operator", "overl
 
 // spelledOut lists the actions that came after policies with their guarded prefix were written. Such a policy must
 // not gain them, so the prefix is not enough.
-var spelledOut = []string{AlertsSet.Name}
+var spelledOut = []string{AlertsSet.Name, Maintenance.Name}
 
 // Policy is a checked policy file. A nil *Policy stands for a missing file and allows everything. A Policy
 // is immutable and safe for concurrent use.
@@ -43,7 +43,7 @@ type Policy struct {
 	digest string                                        // of the text
 	why    string                                        // see DenyAll
 	group  func(name string) (members []string, ok bool) // nil: groups are not known
-	live   func(name string) *target.Expr                // nil: no group is live
+	live   LiveGroups                                    // nil: no group is live
 }
 
 // line is one allow rule.
@@ -166,8 +166,11 @@ func guardOf(name string) string {
 	return ""
 }
 
-// WithLiveGroups adds groups that are patterns of names. The function returns nil for other groups.
-func (p *Policy) WithLiveGroups(live func(name string) *target.Expr) *Policy {
+// LiveGroups returns the machines of among that are in a live group, or false for another group.
+type LiveGroups func(name string, among []string) (members []string, ok bool)
+
+// WithLiveGroups adds groups whose members are found at each use.
+func (p *Policy) WithLiveGroups(live LiveGroups) *Policy {
 	out := *p
 	out.live = live
 	return &out
@@ -179,8 +182,8 @@ func (p *Policy) groupsAmong(machines []string) func(string) ([]string, bool) {
 		return p.group
 	}
 	return func(name string) ([]string, bool) {
-		if e := p.live(name); e != nil {
-			return p.among(e, machines), true
+		if members, ok := p.live(name, machines); ok {
+			return members, true
 		}
 		return p.group(name)
 	}

@@ -232,7 +232,12 @@ type GroupsArgs struct {
 	Where string `json:"where,omitempty"`
 	// Members maps each group, as written in Where, to the folded members that the overlords above know.
 	Members map[string]string `json:"members,omitempty"`
+	// Labels holds the labels that Where reads, as far as the overlords above know them.
+	Labels Labels `json:"labels,omitempty"`
 }
+
+// Labels holds folded machines by key and value.
+type Labels map[string]map[string]string
 
 // GroupsResult answers GroupsArgs. It omits groups that no overlord knows. The answer of each overlord
 // stays separate, so that the caller can check it against the map: an overlord is trusted only about the
@@ -249,6 +254,8 @@ type MatchResult struct {
 	Names    string `json:"names,omitempty"`    // folded; machines that match
 	Unjudged string `json:"unjudged,omitempty"` // folded; machines for which the overlord cannot decide
 	Problem  string `json:"problem,omitempty"`  // why it can decide for no machine
+	// Labels lists each KEY and KEY=VALUE of the condition that was set at this overlord.
+	Labels []string `json:"labels,omitempty"`
 }
 
 // Limits of GroupsArgs and GroupsResult.

@@ -14,6 +14,17 @@ type MapDetail struct {
 	Refusing      bool            `json:"refusing,omitempty"`
 	Facts         json.RawMessage `json:"facts,omitempty"`
 	FactsAtMs     int64           `json:"facts_at_ms,omitempty"`
+
+	Labels      map[string]string `json:"labels,omitempty"`
+	Maintenance *MapMaintenance   `json:"maintenance,omitempty"`
+}
+
+// MapMaintenance is the maintenance of a machine at its own overlord.
+type MapMaintenance struct {
+	SinceMs  int64  `json:"since_ms"`
+	UntilMs  int64  `json:"until_ms"`
+	Operator string `json:"operator"`
+	Reason   string `json:"reason"`
 }
 
 // MethodPings asks a sub-overlord to ping machines that are directly below it: PingsArgs, answered by PingsResult.

@@ -68,6 +68,9 @@ func (tx *Tx) AddNewEvent(ctx context.Context, e Event) (id int64, err error) {
 
 // CloseEvents closes all events from a source that will never report their end.
 func (tx *Tx) CloseEvents(ctx context.Context, source string) error {
+	if err := tx.DropHeldEventsOf(ctx, source); err != nil {
+		return err
+	}
 	return tx.exec(ctx, "UPDATE events SET open = 0 WHERE open = 1 AND source = $1", source)
 }
 

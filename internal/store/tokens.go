@@ -19,6 +19,7 @@ var tokenColumns = columnsOf[enrol.Token](func(t *enrol.Token) []column {
 		{"networks", networksField{&t.Networks}},
 		{"created_by", &t.CreatedBy},
 		{"created_ms", at{&t.Created}},
+		{"labels", labelsField{&t.Labels}},
 	}
 })
 

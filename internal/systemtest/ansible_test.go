@@ -37,12 +37,13 @@ func TestFleetAnsibleInventory(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, program.Today(t), 3)
 	s.root.run("group", "set", "web-front", "m01,m02").exits(0)
+	s.root.do("label set m01 rack=a3")
 	s.until("the facts are there", func() bool {
 		return strings.Contains(s.root.run("minions", "m01", "-o", "json", "--facts").out.String(), "cpu")
 	})
 	sh := s.ansible(s.login("alice"))
 	s.write("fleet.dominion.yml", "plugin: dominion\ntarget: 'm*!m02'\n"+
-		"groups: {linux: dominion_facts.cpu.count > 0}\n")
+		"groups: {linux: dominion_facts.cpu.count > 0 and dominion_labels.rack == 'a3'}\n")
 	var got struct {
 		Web   struct{ Hosts []string } `json:"web_front"`
 		Linux struct{ Hosts []string }

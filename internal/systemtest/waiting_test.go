@@ -98,6 +98,20 @@ var changes = []change{
 		apply: func(f *waitingFleet) []*command { f.root.do("group set web *by* --live"); return nil },
 	},
 	{
+		title: "label", ground: judge.RightWithdrawn, code: "denied", hits: hitsSubjects,
+		apply: func(f *waitingFleet) []*command {
+			f.root.do("label set " + listOf(f.members) + " team=web")
+			f.root.do(`group set web * --live --where labels.team=="web"`)
+			f.root.do("label set --delegate * -x *by* team=db")
+			return nil
+		},
+	},
+	{
+		title: "maintenance", ground: judge.Maintenance, code: "denied",
+		hits:  func(k judge.Kind, m *member) bool { return k != judge.Rule && !k.Interactive() && !m.bystander },
+		apply: once("maintenance --delegate *-* -x *by* --for 1h"),
+	},
+	{
 		title: "job cancelled", ground: judge.Cancellation, code: "cancelled", cancels: true,
 		hits: func(k judge.Kind, m *member) bool { return k != judge.Rule && (!m.streams || !m.bystander) },
 		apply: func(f *waitingFleet) (given []*command) {

@@ -9,6 +9,7 @@
 //
 //	name    string           the machine's name
 //	groups  list(string)     the groups that it is in
+//	labels  map(string)      the labels that operators gave it
 //	facts   object           the facts that it reported, by the schema of facts.all
 //
 // and CEL's standard functions and macros (has, all, exists, exists_one, map, filter). Integers and floats

@@ -7,6 +7,9 @@ import (
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/types"
+
+	"dominion/internal/label"
 )
 
 // Sieve judges many machines by one expression. Most machines of a fleet agree in the few facts that an expression
@@ -23,11 +26,11 @@ func (e *Expr) NewSieve() *Sieve { return &Sieve{expr: e, verdicts: make(map[str
 // Matches reports whether a machine matches, as Expr.Judge does. It saves time only for a machine with Members.
 func (s *Sieve) Matches(ctx context.Context, m Machine) (bool, error) {
 	e := s.expr
-	if m.Members == nil || e.names {
+	if m.Members == nil || e.names || e.labels.all {
 		matches, _, err := e.Judge(ctx, m)
 		return matches, err
 	}
-	s.key = s.key[:0]
+	s.key = e.appendLabels(s.key[:0], m.Labels)
 	for _, name := range e.reads {
 		s.key = appendSized(s.key, m.Members[name])
 	}
@@ -44,6 +47,34 @@ func (s *Sieve) Matches(ctx context.Context, m Machine) (bool, error) {
 		s.verdicts[string(s.key)] = matches
 	}
 	return matches, err
+}
+
+// SelectByLabels returns the machines that match by their names and labels alone. The cost limit bounds its time.
+func (e *Expr) SelectByLabels(names []string, labelsOf func(machine string) label.Set) (fit []string) {
+	verdicts := make(map[string]bool)
+	var key []byte
+	for _, name := range names {
+		labels := map[string]string(labelsOf(name))
+		key = e.appendLabels(key[:0], labels)
+		matches, known := verdicts[string(key)]
+		if !known || e.names || e.labels.all {
+			out, _, _ := e.prog.Eval(map[string]any{"name": name, "labels": labels}) // An error is not true.
+			matches = out == types.True
+			verdicts[string(key)] = matches
+		}
+		if matches {
+			fit = append(fit, name)
+		}
+	}
+	return fit
+}
+
+// appendLabels appends the values of the labels that the expression spells out. No label has an empty value.
+func (e *Expr) appendLabels(b []byte, labels map[string]string) []byte {
+	for _, use := range e.labels.uses {
+		b = appendSized(b, []byte(labels[use.Key]))
+	}
+	return b
 }
 
 func appendSized(b, value []byte) []byte {

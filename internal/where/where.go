@@ -55,11 +55,12 @@ func (w words) example() string {
 
 // New returns the language for machines with these facts.
 func New(facts []module.Field) *Language {
-	l := &Language{objects: make(map[string]*object), words: words{"--where: ", "fact", "facts, groups and name"}}
+	l := &Language{objects: make(map[string]*object), words: words{"--where: ", "fact", "facts, labels, groups and name"}}
 	l.add(factsPath, facts)
 	l.vars = []cel.EnvOption{
 		cel.Variable("name", cel.StringType), cel.Variable("groups", cel.ListType(cel.StringType)),
 		cel.Variable("facts", cel.ObjectType(typeName(factsPath))),
+		cel.Variable("labels", cel.MapType(cel.StringType, cel.StringType)),
 	}
 	return l
 }
@@ -73,6 +74,9 @@ type Expr struct {
 	all   bool
 	reads []string // These are the names in facts, sorted.
 	names bool     // It reads the machine's name.
+
+	labels labelReads
+	site   siteKinds
 }
 
 // Compile parses and checks an expression. Errors wrap ErrCondition.
@@ -83,6 +87,7 @@ func (l *Language) Compile(text string) (*Expr, error) {
 	}
 	e := &Expr{text: text, facts: l.objects[typeName(factsPath)].only(used(tree)), prog: prog}
 	e.named, e.all = groupsOf(tree)
+	e.labels, e.site = findLabelReads(tree), findSiteKinds(tree)
 	e.reads, e.names = slices.Sorted(maps.Keys(e.facts.fields)), readsName(tree)
 	return e, nil
 }
@@ -187,6 +192,7 @@ func (e *Expr) Groups() (named []string, all bool) { return e.named, e.all }
 type Machine struct {
 	Name   string
 	Groups []string
+	Labels map[string]string
 	Facts  []byte // a JSON object; empty: it never sent any
 	// Members may hold the members of Facts. A caller that judges a machine again and again saves most of the time so.
 	Members map[string]json.RawMessage
@@ -201,10 +207,12 @@ func (e *Expr) Judge(ctx context.Context, m Machine) (matches bool, lacks, err e
 	} else if facts, err = e.facts.decode(m.Facts); err != nil {
 		return false, fmt.Errorf("its facts cannot be read: %w", err), nil
 	}
+	e.site.dropMistyped(facts)
 	if m.Groups == nil {
 		m.Groups = []string{}
 	}
-	out, _, err := e.prog.ContextEval(ctx, map[string]any{"name": m.Name, "groups": m.Groups, "facts": facts})
+	vars := map[string]any{"name": m.Name, "groups": m.Groups, "facts": facts, "labels": m.Labels}
+	out, _, err := e.prog.ContextEval(ctx, vars)
 	if ctx.Err() != nil {
 		return false, nil, context.Cause(ctx)
 	}

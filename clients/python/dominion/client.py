@@ -7,6 +7,7 @@ import contextlib
 import json
 import subprocess
 import tempfile
+import warnings
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
@@ -80,16 +81,59 @@ class Client:
         timeout: float | None = None,
         wait_for: float | None = None,
         yes_count: int | None = None,
+        during_maintenance: bool = False,
     ) -> Answers:
         """Call a method, and return when the first machine has answered. Times are seconds.
 
-        A machine that fails is an Answer. An order that is refused raises Error.
+        A machine that fails is an Answer. An order that is refused raises Error. A machine that is left out for
+        its maintenance has no Answer, and is named in a warning.
         """
         flags = program.flags(
             exclude=exclude, where=where, timeout=_duration(timeout), wait_for=_duration(wait_for), yes_count=yes_count
         )
+        if during_maintenance:
+            flags.append("--during-maintenance")
         words = ["call", "--output=jsonl", "--args=-", *self._flags, *flags, "--", target, method]
         return Answers(_follow(words, json.dumps(dict(args or {}), default=_encode).encode()))
+
+    def machines(self, target: str = "*", *, where: str | None = None) -> dict[str, dict[str, Any]]:
+        """Return what the overlord knows of each machine, such as "connected", "labels", "facts" and "maintenance"."""
+        rows = self._ask(["minions", "--facts", *program.flags(where=where)], target)["minions"]
+        return {row["name"]: {"labels": {}, "facts": {}, "maintenance": None, **row} for row in rows}
+
+    def set_labels(self, target: str, labels: Mapping[str, str]) -> list[str]:
+        """Give machines labels, and return the machines that have changed."""
+        words = [f"{key}={value}" for key, value in labels.items()]
+        return list(self._ask(["label", "set"], target, *words)["changed"])
+
+    def remove_labels(self, target: str, *keys: str) -> list[str]:
+        """Take labels from machines, and return the machines that have changed."""
+        return list(self._ask(["label", "remove"], target, *keys)["changed"])
+
+    def begin_maintenance(self, target: str, seconds: float, reason: str = "") -> list[str]:
+        """Keep changes and alerts from machines for a time, and return these machines."""
+        begun = self._ask(["maintenance", f"--for={_duration(seconds)}", f"--reason={reason}"], target)
+        return [row["machine"] for row in begun["maintenance"]]
+
+    def end_maintenance(self, target: str) -> list[str]:
+        """End the maintenance of machines, and return those that had one."""
+        return [row["machine"] for row in self._ask(["maintenance", "--end"], target)["maintenance"]]
+
+    def _ask(self, command: list[str], *words: str) -> Any:
+        argv = [program.find(), *command, "--output=json", *self._flags, "--", *words]
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)
+        _check(done.returncode, done.stderr, (program.DONE,))
+        return json.loads(done.stdout)
+
+
+def _check(status: int, messages: bytes, good: tuple[int, ...]) -> None:
+    """Raise the program's error, or else warn of the machines and labels that the caller would miss."""
+    text = messages.decode(errors="replace").strip() or f"dominion ended with status {status}"
+    if status not in good:
+        raise NoMatch(text) if status == program.NO_MATCH else Error(text)
+    for line in text.splitlines():
+        if line.partition(": ")[2].startswith(("left out ", "no machine has the label ", "not enrolled: ")):
+            warnings.warn(line, stacklevel=4)
 
 
 def _duration(seconds: float | None) -> str | None:
@@ -121,7 +165,5 @@ def _follow(words: list[str], arguments: bytes) -> Generator[Answer, None, None]
             child.kill()  # a gentler signal would cancel the job
             child.wait()
             child.stdout.close()
-        if status not in (program.DONE, program.INCOMPLETE):
-            messages.seek(0)
-            text = messages.read().decode(errors="replace").strip() or f"dominion ended with status {status}"
-            raise NoMatch(text) if status == program.NO_MATCH else Error(text)
+        messages.seek(0)
+        _check(status, messages.read(), (program.DONE, program.INCOMPLETE))

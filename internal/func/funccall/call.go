@@ -104,10 +104,13 @@ func send(ctx context.Context, conn *client.Conn, target string, opt Options, me
 		return nil, err
 	}
 	job, err := c.Call(ctx, method, json.RawMessage(doc))
+	if all, ok := errors.AsType[*client.MaintenanceError](err); ok {
+		return &Job{results: listMaintained(all.Maintenance)}, nil
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &Job{Job: job, method: method, facts: opt.Facts != nil}, nil
+	return &Job{Job: job, method: method, facts: opt.Facts != nil, results: listMaintained(job.Maintenance)}, nil
 }
 
 // match narrows opt to the machines whose facts match, for a method that cannot check them itself. It

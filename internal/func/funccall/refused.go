@@ -55,6 +55,15 @@ func unsent(names []string, cause error) []Result {
 	return results
 }
 
+// listMaintained returns an error value for each machine that was left out, because Func's callers expect one value
+// for each machine.
+func listMaintained(left []client.Maintenance) (results []Result) {
+	for _, m := range left {
+		results = append(results, unsent(m.Names, call.Errorf(call.Denied, "%s", m))...)
+	}
+	return results
+}
+
 // sendAllowed is send for Options.RefusalsAreValues. The overlord refuses a whole order if its policy forbids
 // one machine, while Func's machines decided each for itself. So the others get an order of their own.
 func sendAllowed(

@@ -16,6 +16,7 @@ import (
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/truncate"
+	"dominion/module"
 )
 
 // Record is a call's entry in the machine's own log.
@@ -27,6 +28,7 @@ type Record struct {
 	Args    []byte // SHA-256 over the call's id and its arguments; nil: none were given, or one is a secret
 	// Whole means that no end record follows, because the call is only introspection.
 	Whole  bool
+	Reads  bool // The method changes nothing.
 	Code   call.Code
 	Detail string
 	Output []byte // SHA-256 of the encoded answer
@@ -92,7 +94,7 @@ func (s *Server) dispatch(peer Peer, wire string, args []any, size int64) outcom
 		return c.refuse(err)
 	}
 	c.method = m
-	c.record.Whole = m.own
+	c.record.Whole, c.record.Reads = m.own, m.own || m.Effect == module.Read
 	if !m.Secret {
 		c.record.Args = digest(c.record.ID, name, args)
 	}

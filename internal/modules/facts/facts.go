@@ -15,13 +15,21 @@ import (
 	"dominion/module"
 )
 
-// Module is the module's method table.
-var Module = module.Module{
-	Name: "facts",
-	Doc:  "Shows the facts of a machine.",
-	Methods: []module.Method{
-		module.Func("all", "Gathers the machine's facts now.", module.Read, all, module.MethodOptions{}),
-	},
+// Module is the module's method table, without the facts of a site.
+var Module = NewModule(Gather)
+
+// Gatherer collects the facts for an agent of some version.
+type Gatherer func(ctx context.Context, version string) (Facts, error)
+
+// NewModule returns the module whose method asks gather.
+func NewModule(gather Gatherer) module.Module {
+	return module.Module{
+		Name: "facts",
+		Doc:  "Shows the facts of a machine.",
+		Methods: []module.Method{
+			module.Func("all", "Gathers the machine's facts now.", module.Read, gather.all, module.MethodOptions{}),
+		},
+	}
 }
 
 // Facts describe a machine. They do not change from one second to the next.
@@ -43,6 +51,8 @@ type Facts struct {
 	BootedAt       time.Time   `json:"booted_at" doc:"boot time, to the second"`
 	AgentVersion   string      `json:"agent_version" doc:"version of the agent"`
 	Problems       []string    `json:"problems,omitempty" doc:"facts that could not be gathered, with the reasons"`
+
+	Site map[string]json.RawMessage `json:"site,omitempty" doc:"your own facts, from /etc/dominion/facts.d"`
 }
 
 // CPU describes the processors.
@@ -85,8 +95,8 @@ type All struct {
 
 type none struct{}
 
-func all(ctx context.Context, env *module.Env, _ none) (All, error) {
-	f, err := Gather(ctx, env.Version)
+func (gather Gatherer) all(ctx context.Context, env *module.Env, _ none) (All, error) {
+	f, err := gather(ctx, env.Version)
 	if err != nil {
 		return All{}, err
 	}

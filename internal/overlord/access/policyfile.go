@@ -163,7 +163,7 @@ func (ac *Control) usePolicy(p *policy.Policy) {
 	}
 	s.refused, s.foreign, s.unsaved = nil, false, !s.record.Since.IsZero()
 	if p != nil {
-		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.PolicyLiveGroup)
+		p = p.WithGroups(ac.Storage.Group).WithLiveGroups(ac.Storage.TrustedMembers)
 	}
 	ac.policy.Store(p)
 }

@@ -55,6 +55,10 @@ func attempts(job string) []attempt {
 		{policy.TokenRevoke, "AdminService/RevokeToken", &apipb.RevokeTokenRequest{Id: "0"}},
 		{policy.MinionSet, "FleetService/SetMinion", &apipb.SetMinionRequest{Name: "m01"}},
 		{policy.GroupsSet, "FleetService/SetGroup", &apipb.SetGroupRequest{Name: "g", Members: "m01"}},
+		{policy.LabelsSet, "LabelService/SetLabels", &apipb.SetLabelsRequest{}},
+		{policy.TokenCreateLabels, "AdminService/CreateToken", &apipb.CreateTokenRequest{
+			Name: "web*", Labels: map[string]string{"env": "prod"},
+		}},
 		{policy.GroupsDelete, "FleetService/DeleteGroup", &apipb.DeleteGroupRequest{Name: "g"}},
 		{policy.JobPause, "FleetService/Steer", &apipb.SteerRequest{Job: job, Pause: true}},
 		{policy.JobResume, "FleetService/Steer", &apipb.SteerRequest{Job: job}},
@@ -64,6 +68,8 @@ func attempts(job string) []attempt {
 		{policy.AlertsSet, "AlertService/SetDestination", &apipb.SetDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/RemoveDestination", &apipb.RemoveDestinationRequest{}},
 		{policy.AlertsSet, "AlertService/TestDestination", nil},
+		{policy.Maintenance, "MaintenanceService/BeginMaintenance", &apipb.BeginMaintenanceRequest{Machines: "m01"}},
+		{policy.Maintenance, "MaintenanceService/EndMaintenance", &apipb.EndMaintenanceRequest{Machines: "m01"}},
 		{policy.AuditRedact, "HistoryService/Redact", &apipb.RedactRequest{}},
 		{policy.ClusterSet, "ClusterService/SetMaster", &apipb.ClusterSetMasterRequest{Node: "m01"}},
 		{policy.ClusterSet, "ClusterService/SetCandidates", &apipb.ClusterSetCandidatesRequest{Nodes: []string{"m01"}}},
@@ -99,7 +105,8 @@ const needNoAction = `EnrolService/Request FleetService/Status FleetService/Reso
 	AuditService/List AuditService/Verify AuditService/Head AuditService/Recover EventService/Events NodeService/Nodes NodeControlService/Boots
 	WatcherService/Heartbeat TreeService/Summary TreeService/Resolve TreeService/Minions TreeService/Ping
 	RuleService/Rules HistoryService/LateResults RecoveryService/Recover
-	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations`
+	BackupService/RecordBackup ProofService/ProveRecord AlertService/Destinations LabelService/Labels
+	MaintenanceService/ListMaintenance`
 
 // denied makes the request as an operator, and reports whether the policy refused it.
 func (a attempt) denied(t *testing.T, f *fleettest.Fleet, name string) bool {

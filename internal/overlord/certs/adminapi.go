@@ -115,6 +115,8 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	action := policy.TokenCreate
 	if pki.Role(r.Msg.Role) == pki.Overlord {
 		action = policy.TokenCreateOverlord
+	} else if len(r.Msg.Labels) > 0 {
+		action = policy.TokenCreateLabels
 	}
 	c, err := cm.Access.Admit(ctx, action, r.Msg.Name)
 	if err != nil {
@@ -122,6 +124,7 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 	}
 	spec := enrol.TokenSpec{
 		Name: r.Msg.Name, Role: pki.Role(r.Msg.Role), Uses: r.Msg.Uses, Life: time.Duration(r.Msg.LifeMs) * time.Millisecond, Replace: r.Msg.Replace,
+		Labels: r.Msg.Labels,
 	}
 	for _, n := range r.Msg.Networks {
 		p, err := netip.ParsePrefix(n)
@@ -140,6 +143,7 @@ func (cm *Manager) CreateToken(ctx context.Context, r *connect.Request[apipb.Cre
 func tokenPB(t enrol.Token) *apipb.Token {
 	out := &apipb.Token{
 		Id: t.ID, Name: t.Name, Role: string(t.Role), Uses: t.Uses, Used: t.Used, ExpiresMs: apipb.Millis(t.Expires), Replace: t.Replace, CreatedBy: t.CreatedBy,
+		Labels: t.Labels,
 	}
 	for _, n := range t.Networks {
 		out.Networks = append(out.Networks, n.String())

@@ -15,9 +15,12 @@ import (
 	"dominion/call"
 	"dominion/internal/enrol"
 	"dominion/internal/input"
+	"dominion/internal/label"
+	"dominion/internal/maintenance"
 	"dominion/internal/mask"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/caller"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/pki"
 	"dominion/internal/policy"
 	"dominion/internal/store"
@@ -65,16 +68,16 @@ func (cm *Manager) RevokeCert(ctx context.Context, r *connect.Request[apipb.Revo
 	if role == pki.Operator {
 		out.Rules = cm.Rules.SignedBy(name, v)
 	} else if gone {
-		out.Groups = cm.groupsToLeave(ctx, name)
+		out.Groups, out.Labels = cm.groupsToLeave(ctx, name), cm.Storage.Labels.Of(name)
 	}
 	if r.Msg.DryRunName == "" {
 		if v, err = cm.Registrar.Revoke(ctx, c.Actor(), id, serial, mask.Text(r.Msg.Reason)); err != nil {
 			return nil, err
 		}
 		// The revocation stands even if this cleanup fails.
-		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out.Groups, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
+		if err := errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, name, out, r.Msg.Forget && gone && role != pki.Operator)); err != nil {
 			cm.Log.Error("groups or rules not changed after a revocation", "name", name, "error", err)
-			out.Groups, out.Rules = nil, nil
+			out.Groups, out.Labels, out.Rules = nil, nil, nil
 		}
 		out.Unreached = cm.Jobs.UnreachedOf(ctx, id)
 	}
@@ -175,15 +178,28 @@ func (cm *Manager) groupsToLeave(ctx context.Context, name string) (out []string
 	return out
 }
 
-// forgetMachine removes a revoked machine from groups. With facts it deletes its facts and address.
-func (cm *Manager) forgetMachine(ctx context.Context, c caller.Caller, name string, groups []string, facts bool) error {
-	for _, group := range groups {
+// forgetMachine removes a revoked machine from the groups and labels in loses, so that the next machine of its name
+// inherits no rights. With facts it deletes its facts, address and maintenance.
+func (cm *Manager) forgetMachine(
+	ctx context.Context, c caller.Caller, name string, loses *apipb.RevokeCertResponse, facts bool,
+) error {
+	if len(loses.Labels) > 0 {
+		change := storage.LabelChange{Machines: []string{name}, Remove: label.Set(loses.Labels).Keys()}
+		if _, err := cm.Storage.ChangeLabels(ctx, c.Actor(), []storage.LabelChange{change}, false); err != nil {
+			return err
+		}
+	}
+	for _, group := range loses.Groups {
 		if _, err := cm.Storage.SetGroup(ctx, c, group, []string{name}, apipb.SetGroupRequest_REMOVE); err != nil {
 			return err
 		}
 	}
 	if !facts {
 		return nil
+	}
+	isIts := func(machine string, _ maintenance.Period) bool { return machine == name }
+	if err := cm.Storage.EndMaintenance(ctx, c.Actor(), "the machine was removed", isIts); err != nil {
+		return err
 	}
 	return cm.db().Update(ctx, func(tx *store.Tx) error { return tx.DeleteMinion(ctx, name) })
 }
@@ -202,16 +218,16 @@ func (cm *Manager) removeRevoked(ctx context.Context, c caller.Caller, id pki.Id
 		out.Rules = cm.Rules.SignedBy(id.Name, enrol.Revocation{})
 		known = known || len(out.Jobs) > 0
 	} else {
-		out.Groups = cm.groupsToLeave(ctx, id.Name)
+		out.Groups, out.Labels = cm.groupsToLeave(ctx, id.Name), cm.Storage.Labels.Of(id.Name)
 		_, err := cm.db().Minion(ctx, id.Name)
 		_, enrolled := cm.Fleet.State(id.Name) // It is in the fleet under the other role.
-		known = !enrolled && (known || err == nil || len(out.Groups) > 0)
+		known = !enrolled && (known || err == nil || len(out.Groups)+len(out.Labels) > 0)
 	}
 	if !known {
 		return nil, notFound
 	}
 	if !dry {
-		err = errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, id.Name, out.Groups, id.Role != pki.Operator))
+		err = errors.Join(cm.Rules.Revoke(ctx, out.Rules), cm.forgetMachine(ctx, c, id.Name, out, id.Role != pki.Operator))
 		out.Unreached = cm.Jobs.UnreachedOf(ctx, id)
 	}
 	return connect.NewResponse(out), err

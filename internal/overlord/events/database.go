@@ -14,6 +14,7 @@ type database interface {
 	EventSources(ctx context.Context, most int64) ([]string, error)
 	Events(ctx context.Context, q store.EventQuery) ([]store.Event, error)
 	EventsOf(ctx context.Context, source string) ([]store.Event, error)
+	HeldEvents(ctx context.Context) ([]store.Event, error)
 	LastEvent(ctx context.Context) (int64, error)
 	MachinesWithEvent(ctx context.Context, name string) ([]string, error)
 	Meta(ctx context.Context, name string) (string, error)

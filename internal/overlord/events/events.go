@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,6 +21,7 @@ import (
 	"dominion/internal/minion"
 	"dominion/internal/overlord/core"
 	"dominion/internal/overlord/fleet"
+	"dominion/internal/overlord/storage"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/pki"
 	"dominion/internal/session"
@@ -45,6 +47,9 @@ type Keeper struct {
 	hooksFailed, hooksLate prometheus.Counter
 
 	raised map[string]problems // The open events of notices belong to the caller of RaiseNotices.
+
+	holds     atomic.Bool          // The store may have held events.
+	raisedFor *storage.Maintenance // RaiseHeld has last seen these periods.
 
 	mu    sync.Mutex
 	last  int64         // id of the newest event
@@ -81,6 +86,11 @@ func (ek *Keeper) Open(ctx context.Context) (err error) {
 	if ek.last, err = ek.db().LastEvent(ctx); err != nil {
 		return err
 	}
+	held, err := ek.db().HeldEvents(ctx)
+	if err != nil {
+		return err
+	}
+	ek.holds.Store(len(held) > 0)
 	ek.feed, err = ek.db().Meta(ctx, metaFeed)
 	if errors.Is(err, store.ErrNotFound) {
 		ek.feed, err = ek.Storage.LogID(), nil
@@ -121,7 +131,7 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 	if err != nil {
 		return session.EventsResult{}, err
 	}
-	db, now := ek.db(), time.Now()
+	db, now, most := ek.db(), time.Now(), eventLimitOf(peer)
 	if len(in.Events) == 0 { // Sessions begin with this question, so it needs a write only if a feed is replaced.
 		known, err := db.Meta(ctx, metaEvents(peer.Name)) // The transaction below reports other errors.
 		if errors.Is(err, store.ErrNotFound) {
@@ -132,10 +142,6 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 			return session.EventsResult{Next: next}, nil
 		}
 	} else {
-		most := int64(mostEventsOf)
-		if peer.Role == pki.Overlord {
-			most = mostEventsSub
-		}
 		n, err := db.CountEvents(ctx, peer.Name, now.Add(-time.Hour))
 		if err != nil {
 			return session.EventsResult{}, err
@@ -164,11 +170,15 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 			if one.Index < next {
 				continue
 			}
-			id, err := tx.AddEvent(ctx, storedEvent(peer, one, now))
+			e, id := storedEvent(peer, one, now), int64(0)
+			held, err := ek.holdIfQuiet(ctx, tx, e, most)
+			if err == nil && !held {
+				id, err = tx.AddEvent(ctx, e)
+			}
 			if err != nil {
 				return err
 			}
-			next, last, replays = one.Index+1, max(last, id), replays || id == 0
+			next, last, replays = one.Index+1, max(last, id), replays || id == 0 && !held
 		}
 		return tx.SetMeta(ctx, metaEvents(peer.Name), in.Feed+" "+strconv.FormatInt(next, 10))
 	})
@@ -180,6 +190,13 @@ func (ek *Keeper) Receive(ctx context.Context, peer pki.Identity, raw []byte) (s
 	}
 	ek.notify(last)
 	return session.EventsResult{Next: next}, nil
+}
+
+func eventLimitOf(peer pki.Identity) int64 {
+	if peer.Role == pki.Overlord {
+		return mostEventsSub
+	}
+	return mostEventsOf
 }
 
 // readEvents decodes and checks the events of an untrusted peer.
@@ -254,6 +271,9 @@ func (ek *Keeper) CloseAllOf(source string) {
 	var last int64
 	now := time.Now()
 	err := ek.db().Update(ek.Life, func(tx *store.Tx) error {
+		if err := tx.DropHeldEventsOf(ek.Life, source); err != nil {
+			return err
+		}
 		rows, err := tx.OpenEventsOf(ek.Life, source)
 		if err == nil {
 			rows, err = withRefusalEvent(ek.Life, tx, rows, source)

@@ -81,14 +81,19 @@ func AwayText(since, now time.Time, why string) string {
 }
 
 // AddPresence adds the absent and the cloned machines to a status.
-func (f *Fleet) AddPresence(out *apipb.StatusResponse) {
+func (f *Fleet) AddPresence(out *apipb.StatusResponse, planned ...string) {
 	const named = 10
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	out.Away = uint64(len(f.known) - f.up)
+	for _, name := range planned { // These are sorted, and in maintenance.
+		if m := f.known[name]; m != nil && m.Session == nil {
+			out.Away--
+		}
+	}
 	var away []string
 	for i := 0; i < len(f.names) && len(away) < min(named, int(out.Away)); i++ {
-		if f.known[f.names[i]].Session == nil {
+		if _, excused := slices.BinarySearch(planned, f.names[i]); !excused && f.known[f.names[i]].Session == nil {
 			away = append(away, f.names[i])
 		}
 	}
@@ -110,7 +115,7 @@ func (f *Fleet) Restore(rows []store.Minion, alive int64, open []store.Event) (c
 		}
 	}
 	for _, e := range open {
-		if m := f.known[e.Machine]; m != nil && e.Name == cloneEvent {
+		if m := f.known[e.Machine]; m != nil && e.Name == CloneEvent {
 			f.clones[e.Machine] = &clone{key: e.Value, text: e.Text, seen: time.Now()}
 		}
 	}

@@ -93,7 +93,7 @@ func TestRestoreRecallsWhoLeftAndWhoIsCloned(t *testing.T) {
 		{Name: "unseen"},
 		{Name: "removed", LastSeen: seen},
 	}, 5000, []store.Event{
-		{Machine: "left", Name: cloneEvent, Text: "two machines"}, {Machine: "cut", Name: "away", Text: "gone"},
+		{Machine: "left", Name: CloneEvent, Text: "two machines"}, {Machine: "cut", Name: "away", Text: "gone"},
 	})
 	if !slices.Equal(cut, []string{"cut"}) || f.CloneText("left") != "two machines" || f.CloneText("cut") != "" {
 		t.Errorf("cut %q; clones %v", cut, f.clones)

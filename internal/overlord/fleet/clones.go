@@ -10,7 +10,8 @@ import (
 	"dominion/internal/store"
 )
 
-const cloneEvent = "cloned"
+// CloneEvent is open while several machines use one key.
+const CloneEvent = "cloned"
 
 // clone records that several machines use one key. Fleet.mu guards it.
 type clone struct {
@@ -69,15 +70,15 @@ func (f *Fleet) CloneEvents(open []store.Event, now time.Time, after time.Durati
 	maps.DeleteFunc(f.clones, func(_ string, c *clone) bool { return c.twins == 0 && now.Sub(c.seen) >= after })
 	untold := maps.Clone(f.clones)
 	for _, e := range open {
-		if e.Name != cloneEvent {
+		if e.Name != CloneEvent {
 			continue
 		}
 		if delete(untold, e.Machine); f.clones[e.Machine] == nil {
-			due = append(due, store.Event{Machine: e.Machine, Name: cloneEvent, Text: "no second machine uses its certificate any more", Since: now})
+			due = append(due, store.Event{Machine: e.Machine, Name: CloneEvent, Text: "no second machine uses its certificate any more", Since: now})
 		}
 	}
 	for name, c := range untold {
-		due = append(due, store.Event{Machine: name, Name: cloneEvent, Level: int(event.Critical), Text: c.text, Value: c.key, Since: now})
+		due = append(due, store.Event{Machine: name, Name: CloneEvent, Level: int(event.Critical), Text: c.text, Value: c.key, Since: now})
 	}
 	return due
 }

@@ -11,6 +11,7 @@ import (
 	"dominion/internal/await"
 	"dominion/internal/enrol"
 	"dominion/internal/job"
+	"dominion/internal/maintenance"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/overlord/judge"
 	"dominion/internal/overlord/storage"
@@ -18,6 +19,7 @@ import (
 	"dominion/internal/store"
 	"dominion/internal/stream"
 	"dominion/internal/truncate"
+	"dominion/module"
 	"dominion/target"
 )
 
@@ -53,7 +55,16 @@ func (r *Running) describeWork(ctx context.Context) *judge.Work {
 		Kind: kindOf(p.Order, p.Rollout != nil, p.Wait), Operator: p.Operator, Signer: r.Signer,
 		Right: rightOf(p.Order, p.Operator, p.Part), Machines: p.Machines(),
 		Cancelled: r.Run.Cancelled, Peers: r.jm.findMembers(ctx, p), PeerOf: r.Run.NextHop,
+		Yields: !p.DuringMaintenance && maintenance.Stops(p.Order.Method, p.Read), Starts: startOf(p.Order),
 	}
+}
+
+// startOf returns the time of a timed order, or else zero.
+func startOf(o *call.Order) (start time.Time) {
+	if o.Timed() {
+		start = o.NotBefore
+	}
+	return start
 }
 
 // peersOf returns the machines and sub-overlords that may get an order from this overlord.
@@ -178,9 +189,12 @@ func (jm *Manager) reviewClosed(j store.Job, machine string) {
 	}
 	signer, _ := x509.ParseCertificate(j.OperatorCert) // Machines refuse an order with a damaged certificate.
 	fromParent := IsFromParent(nil, j)
+	spec, _ := j.Routes() // A damaged one overrides no maintenance.
+	m, known := jm.Methods.Lookup(o.Method)
 	w := &judge.Work{
 		Kind: kindOf(o, false, j.Wait), Operator: j.Operator, Signer: signer, Right: rightOf(o, j.Operator, fromParent),
-		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() },
+		Machines: []string{machine}, Cancelled: func() bool { return !j.Cancelled.IsZero() }, Starts: startOf(o),
+		Yields: !spec.DuringMaintenance && maintenance.Stops(o.Method, known && m.Effect() == module.Read),
 	}
 	if why := jm.judge.Why(w, machine); why != nil {
 		jm.stops.add(newStopHead(j.ID, o, w, fromParent), why, w.Machines, map[string]string{machine: machine})

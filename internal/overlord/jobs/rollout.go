@@ -14,6 +14,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/internal/job"
+	"dominion/internal/label"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/policy"
 	"dominion/internal/store"
@@ -53,6 +54,16 @@ func (jm *Manager) keysOf(ctx context.Context, by string, names []string) (map[s
 	switch path, fact := strings.CutPrefix(by, "facts."); {
 	case by == "":
 		return nil, nil
+	case strings.HasPrefix(by, label.Prefix):
+		for _, name := range names {
+			if value := jm.Storage.Labels.Of(name)[by[len(label.Prefix):]]; value != "" {
+				keys[name] = value
+			}
+		}
+		if len(keys) == 0 {
+			const text = "--order-by %s: no machine of the target has this label here; see: dominion label list"
+			return nil, call.Errorf(call.Invalid, text, by)
+		}
 	case fact:
 		steps := strings.Split(path, ".")
 		for m, err := range jm.db().Facts(ctx) {

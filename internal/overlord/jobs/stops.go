@@ -37,14 +37,10 @@ type stopHead struct {
 }
 
 func newStopHead(id call.JobID, o *call.Order, w *judge.Work, fromParent bool) stopHead {
-	h := stopHead{
+	return stopHead{
 		Job: id.String(), Order: o.Job.String(), Kind: w.Kind, Operator: w.Operator, Method: o.Method,
-		Until: o.Expiry.Add(call.Tolerance), FromParent: fromParent,
+		Starts: startOf(o), Until: o.Expiry.Add(call.Tolerance), FromParent: fromParent,
 	}
-	if o.Timed() {
-		h.Starts = o.NotBefore
-	}
-	return h
 }
 
 // stop records the machines on which a job may not run. It outlives the job and this process until each of them

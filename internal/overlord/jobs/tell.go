@@ -83,7 +83,7 @@ func (jm *Manager) stopOnMachine(ctx context.Context, s *session.Session, h stop
 	case why.Code == call.Cancelled, waits, h.Kind.Interactive(), time.Now().Before(h.Starts):
 		args.Cancel = true
 	default:
-		return false
+		return h.countsAsStarted(why.Detail)
 	}
 	var doc json.RawMessage
 	if err := fleet.CallJSON(ctx, s, session.MethodJob, args, &doc); err != nil {
@@ -96,6 +96,12 @@ func (jm *Manager) stopOnMachine(ctx context.Context, s *session.Session, h stop
 		}
 	}
 	return true
+}
+
+// countsAsStarted reports whether a call that an older program has may go on without a warning. It nearly always runs
+// already, and the beginning of a maintenance must not raise an alert for that.
+func (h stopHead) countsAsStarted(reason string) bool {
+	return reason == judge.ErrMaintenance.Detail && h.Starts.IsZero()
 }
 
 func refusalOf(kind judge.Kind, why *call.Error) *session.Refusal {
@@ -134,6 +140,9 @@ func (jm *Manager) stopBelow(ctx context.Context, s *session.Session, h stopHead
 	}
 	calls := jm.Table.hopsOf(r, hop)
 	if !s.PeerHas(session.FeatureStop) {
+		if r != nil && !r.Run.Plan.Wait && len(refusals) == 1 && h.countsAsStarted(refusals[0].Detail) {
+			return machines
+		}
 		for _, c := range calls {
 			if c.r.Run.Plan.Wait || h.Kind.Interactive() {
 				c.giveWay()

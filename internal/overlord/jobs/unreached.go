@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"dominion/api/apipb"
+	"dominion/internal/overlord/judge"
 	"dominion/internal/pki"
 	"dominion/internal/session"
 	"dominion/internal/truncate"
@@ -36,6 +37,23 @@ func (jm *Manager) UnreachedOf(ctx context.Context, id pki.Identity) []*apipb.Un
 		}))
 	}
 	return jm.describe(jm.awaitStops(ctx, 0, func(_ *stop, peer string) bool { return peer == id.Name }))
+}
+
+// StopForMaintenance stops the work that the new maintenance of some machines forbids. It returns the jobs that await
+// them, and after a brief wait the machines of these jobs that could not be told.
+func (jm *Manager) StopForMaintenance(ctx context.Context, machines []string) (jobs []string, _ []*apipb.Unreached) {
+	for _, r := range jm.Table.All() {
+		if slices.ContainsFunc(machines, func(m string) bool {
+			return r.Run.Pending(m) && jm.judge.Why(r.work, m) == judge.ErrMaintenance
+		}) {
+			jobs = append(jobs, r.Run.Plan.ID.String())
+		}
+	}
+	slices.Sort(jobs)
+	jm.Review()
+	return jobs, jm.describe(jm.awaitStops(ctx, confirmTime, func(st *stop, _ string) bool {
+		return slices.Contains(jobs, st.Job)
+	}))
 }
 
 // describe lists the machines that can still start or run an order. A stream cannot outlive its connection.

@@ -2,6 +2,7 @@ package judge
 
 import (
 	"slices"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
@@ -16,7 +17,8 @@ const (
 	OverlordRevoked Ground = "sub-overlord revoked"
 	Cancellation    Ground = "cancellation"
 	OperatorRevoked Ground = "operator revoked"
-	RightWithdrawn  Ground = "right withdrawn" // The policy or one of its groups has changed.
+	RightWithdrawn  Ground = "right withdrawn" // The policy, one of its groups or a label has changed.
+	Maintenance     Ground = "maintenance"
 )
 
 // grounds is in the order of precedence. A cancellation also ends running commands, so only the grounds that leave
@@ -30,6 +32,7 @@ var grounds = []struct {
 	{Cancellation, (*Judge).refuseCancelled},
 	{OperatorRevoked, (*Judge).refuseRevokedOperator},
 	{RightWithdrawn, (*Judge).refuseDenied},
+	{Maintenance, (*Judge).refuseMaintained},
 }
 
 // Grounds lists all grounds. TestFleetWaitingWork needs a column for each.
@@ -45,6 +48,7 @@ var (
 	ErrMachineRevoked  = call.Errorf(call.Revoked, "the machine was revoked")
 	ErrOverlordRevoked = call.Errorf(call.Revoked, "the sub-overlord that leads to this machine was revoked")
 	ErrCancelled       = call.Errorf(call.Cancelled, "the job was cancelled")
+	ErrMaintenance     = call.Errorf(call.Denied, "the machine is in maintenance (see: dominion minions --delegate)")
 )
 
 func (j *Judge) refuseRevokedMachines(w *Work, machines []string) Refusal {
@@ -108,4 +112,17 @@ func (j *Judge) refuseDenied(w *Work, machines []string) Refusal {
 	denied := filter(machines, func(m string) bool { return contains(d.machines, m) })
 	const text = "the policy no longer lets operator %q call %s on this machine"
 	return Refusal{Machines: denied, Why: call.Errorf(call.Denied, text, w.Operator, w.Right)}
+}
+
+// refuseMaintained spares an order that starts only after the maintenance.
+func (j *Judge) refuseMaintained(w *Work, machines []string) Refusal {
+	periods := j.Storage.Maintenance()
+	if !w.Yields || len(periods.Machines()) == 0 {
+		return Refusal{}
+	}
+	at := time.Now()
+	if w.Starts.After(at) {
+		at = w.Starts
+	}
+	return Refusal{Machines: filter(machines, func(m string) bool { return periods.Covers(m, at) }), Why: ErrMaintenance}
 }

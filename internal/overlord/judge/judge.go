@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"dominion/call"
 	"dominion/internal/overlord/access"
@@ -45,6 +46,9 @@ type Work struct {
 	Right string
 	// Machines holds all machines of the work, sorted. Rules have none: see Anywhere.
 	Machines []string
+	// Yields reports whether the work gives way to a maintenance that lasts beyond Starts.
+	Yields bool
+	Starts time.Time // Starts is zero unless the order is timed.
 
 	// Cancelled reports whether the work was cancelled. It may be nil.
 	Cancelled func() bool
@@ -65,7 +69,7 @@ type Refusal struct {
 	Unreachable bool
 }
 
-// Judge answers from the revocations, the members, the policy and the groups that are in force.
+// Judge answers from the revocations, the members, the policy, the groups and the maintenance that are in force.
 type Judge struct {
 	*core.Core
 	access *access.Control

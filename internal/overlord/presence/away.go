@@ -124,7 +124,7 @@ func absenceOf(name string, m fleet.State) absence {
 	return a
 }
 
-// withoutEvent returns the absent machines that have no event and no planned restart.
+// withoutEvent returns the absent machines that have no event, no maintenance and no planned restart.
 func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absence) {
 	f := &w.Fleet
 	if known, up := f.Count(); known == up {
@@ -132,7 +132,7 @@ func (w *Watcher) withoutEvent(told map[string]bool, now time.Time) (out []absen
 	}
 	restarts := slices.DeleteFunc(w.jobs.Table.All(), func(r *jobs.Running) bool { return !r.Run.Plan.Restarts || r.Run.Plan.Order.Early(now) })
 	for name, m := range f.Absent {
-		if told[name] {
+		if told[name] || w.Storage.Maintenance().Covers(name, now) {
 			continue
 		}
 		if m.Since.After(m.Restart.Add(-together)) && now.Before(m.Restart.Add(restartTime)) ||

@@ -9,7 +9,8 @@ import (
 	"dominion/call"
 	"dominion/internal/event"
 	"dominion/internal/job"
-	"dominion/internal/overlord/core"
+	"dominion/internal/maintenance"
+	"dominion/internal/overlord/coretest"
 	"dominion/internal/overlord/jobs"
 	"dominion/internal/store"
 	"dominion/target"
@@ -38,7 +39,7 @@ func TestAwayEventsJoinWhoLeftTogether(t *testing.T) {
 }
 
 func TestPlannedRestartIsNoAbsence(t *testing.T) {
-	p, now := New(new(core.Core), nil, nil, new(jobs.Manager)), time.Now()
+	p, now := New(coretest.Open(t), nil, nil, new(jobs.Manager)), time.Now()
 	p.Fleet.Load([]string{"planned", "dry", "died-before", "unwanted"}, nil)
 	for name, args := range map[string]string{"planned": `{}`, "dry": `{"dry_run":true}`, "died-before": `{"delay":"2h"}`, "unwanted": `{"if_wanted":true}`} {
 		p.Fleet.Restore([]store.Minion{{Name: name, LastSeen: now, Away: "agent stopped"}}, 0, nil)
@@ -51,6 +52,13 @@ func TestPlannedRestartIsNoAbsence(t *testing.T) {
 	}
 	if got := p.withoutEvent(nil, now.Add(time.Hour)); len(got) != 4 {
 		t.Errorf("away after an hour: %v", got)
+	}
+	period := maintenance.Period{Until: now.Add(2 * time.Hour)}
+	if err := p.Storage.BeginMaintenance(t.Context(), "operator/alice", []string{"dry"}, period); err != nil {
+		t.Fatal(err)
+	}
+	if in, after := p.withoutEvent(nil, now.Add(time.Hour)), p.withoutEvent(nil, period.Until); len(in)+1 != len(after) {
+		t.Errorf("away during a maintenance: %v; at its end: %v", in, after)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/label"
 	"dominion/internal/session"
 	"dominion/internal/truncate"
 	"dominion/target"
@@ -71,7 +72,12 @@ func (rt *Router) addDetails(ctx context.Context, machines []session.MapMachine,
 			SinceMs: m.SinceMs, LastSeenMs: m.LastSeenMs, CertExpiresMs: m.CertExpiresMs,
 			Version: m.AgentVersion, Address: m.Address, DialAddress: m.DialAddress,
 			Cloned: m.Cloned, Refusing: m.Connected && !st.Refusal.Since.IsZero(),
-			Facts: m.Facts, FactsAtMs: m.FactsAtMs,
+			Facts: m.Facts, FactsAtMs: m.FactsAtMs, Labels: m.Labels,
+		}
+		if p := m.Maintenance; p != nil {
+			machines[i].Detail.Maintenance = &session.MapMaintenance{
+				SinceMs: p.SinceMs, UntilMs: p.UntilMs, Operator: p.Operator, Reason: p.Reason,
+			}
 		}
 	}
 	return nil
@@ -82,7 +88,14 @@ func detailSize(d *session.MapDetail) int {
 	if d == nil {
 		return 0
 	}
-	return len(d.Facts) + len(d.Version) + len(d.Address) + len(d.DialAddress) + 250
+	size := len(d.Facts) + len(d.Version) + len(d.Address) + len(d.DialAddress) + 250
+	for key, value := range d.Labels {
+		size += len(key) + len(value) + 6
+	}
+	if p := d.Maintenance; p != nil {
+		size += len(p.Operator) + len(p.Reason) + 100
+	}
+	return size
 }
 
 // foldedGroups returns this overlord's groups for its parent.
@@ -115,6 +128,15 @@ func minionOf(m *session.MapMachine) *apipb.Minion {
 	out.CertExpiresMs, out.FactsAtMs = boundTime(d.CertExpiresMs), boundTime(d.FactsAtMs)
 	out.AgentVersion, out.Address, out.DialAddress = text(d.Version), text(d.Address), text(d.DialAddress)
 	out.Cloned = d.Cloned
+	if p := d.Maintenance; p != nil {
+		out.Maintenance = &apipb.Maintenance{
+			Machines: m.Name, SinceMs: boundTime(p.SinceMs), UntilMs: boundTime(p.UntilMs),
+			Operator: text(p.Operator), Reason: text(p.Reason),
+		}
+	}
+	if label.Set(d.Labels).Check() == nil {
+		out.Labels = d.Labels
+	}
 	if len(d.Facts) <= maxFactsBytes && bytes.HasPrefix(d.Facts, []byte("{")) {
 		out.Facts = d.Facts
 	}

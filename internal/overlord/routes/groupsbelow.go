@@ -43,7 +43,7 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 		if err != nil {
 			return session.GroupsResult{}, call.Errorf(call.Invalid, "%v", err)
 		}
-		members, err := rt.targets.Members(ctx, name)
+		members, err := rt.membersBelow(ctx, name)
 		switch {
 		case errors.Is(err, groupsource.ErrNoGroup):
 			continue
@@ -56,13 +56,14 @@ func (rt *Router) GroupsBelow(ctx context.Context, args []byte) (session.GroupsR
 		}
 		out.Groups[name] = folded
 	}
-	match, members := rt.matchBelow(ctx, in)
+	match := rt.matchBelow(ctx, &in)
 	if out.Match = match; match != nil {
 		if size += len(match.Names) + len(match.Unjudged) + len(match.Problem); size > session.MaxGroupsAnswer/2 {
 			return session.GroupsResult{}, call.Errorf(call.TooMany, "the names of machines take more than %d bytes", session.MaxGroupsAnswer/2)
 		}
 	}
-	answers, silent := rt.askGroups(ctx, rt.Fleet.Subs(), session.GroupsArgs{Names: in.Names, Hops: in.Hops + 1, Where: in.Where, Members: members})
+	in.Hops++
+	answers, silent := rt.askGroups(ctx, rt.Fleet.Subs(), in)
 	out.Below, silent = answersThatFit(answers, silent, session.MaxGroupsAnswer-size-size/8-1<<16)
 	out.Silent = target.Fold(silent)
 	return out, nil
@@ -185,6 +186,9 @@ type groupsFinder struct {
 	sourced  map[string][]string // members from this overlord's sources and live groups, by group
 	asked    bool                // the query included a condition
 	verdicts map[string]verdicts // on the condition, by the overlord's path
+
+	labelsBelow map[string]bool // Sub-overlords know these labels of the condition.
+	hints       []string        // They name labels that may be mistyped.
 }
 
 // newGroupsFinder returns a finder for a map. Until gather runs, it knows only the local groups.
@@ -192,6 +196,7 @@ func (rt *Router) newGroupsFinder(ix *delegation.Index) *groupsFinder {
 	return &groupsFinder{
 		rt: rt, ix: ix, usable: func(hop string) bool { return rt.Fleet.Session(hop) != nil },
 		below: make(map[string][]string), mute: make(map[string]bool), sourced: make(map[string][]string), verdicts: make(map[string]verdicts),
+		labelsBelow: make(map[string]bool),
 	}
 }
 

@@ -59,7 +59,7 @@ func (rt *Router) respond(m match, g *groupsFinder, limit uint64) (*apipb.Resolv
 	return &apipb.ResolveResponse{
 		Names: m.names, Count: uint64(m.count), Unknown: m.unknown, UnknownCount: uint64(m.unknownCount),
 		UsesGroups: m.usedGroups, TimeMs: apipb.Millis(time.Now()), Guard: uint64(rt.Config.Guard), Conflicts: m.conflicts, Silent: target.Fold(g.silent()),
-		Unjudged: m.unjudged, UnjudgedCount: uint64(m.unjudgedCount),
+		Unjudged: m.unjudged, UnjudgedCount: uint64(m.unjudgedCount), LabelHints: g.hints,
 	}, nil
 }
 
@@ -81,6 +81,9 @@ func (g *groupsFinder) match(ctx context.Context, e *target.Expr, cond *conditio
 	names, unknown := withoutSorted(res.Names, conflicts), withoutSorted(res.Unknown, conflicts)
 	var unjudged []string
 	if cond != nil {
+		if g.hints, err = g.rt.targets.CheckLabels(cond.Expr, g.mayKnowLabel); err != nil {
+			return match{}, err
+		}
 		if names, unjudged, err = g.judge(ctx, cond, names); err != nil {
 			return match{}, err
 		}

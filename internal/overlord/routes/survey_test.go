@@ -262,7 +262,7 @@ func TestFaultOfTheStoreIsNoShortList(t *testing.T) {
 	s.faults.FailAll("routes.(*groupsFinder).question")
 	fails(errOf(s.byMap("*", `"debian" in groups`)))
 	s.faults.FailAll("targets.(*Resolver).Judge")
-	fails(errOf(s.byMap("*", `name == "a1"`)), problem(`name == "a1"`))
+	fails(errOf(s.byMap("*", `facts.os == "a"`)), problem(`facts.os == "a"`))
 }
 
 func TestSurveyLeavesABranchThatIsTooDeepOrTooLarge(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
+	"dominion/internal/label"
 	"dominion/internal/overlord/targets"
 	"dominion/internal/session"
 	"dominion/target"
@@ -135,7 +136,10 @@ func (a TreeAPI) Minions(
 	for _, name := range names {
 		_, clashes := slices.BinarySearch(conflicts, name)
 		for _, p := range s.places[name] {
-			out.Minions = append(out.Minions, s.describePlace(p, clashes, r.Msg.Groups))
+			row := s.describePlace(p, clashes, r.Msg.Groups)
+			row.Minion.Labels = label.Merge(row.Minion.Labels, a.Storage.Labels.Of(name))
+			row.Minion.Maintenance = cmp.Or(a.Storage.Maintenance().DescribeOne(name), row.Minion.Maintenance)
+			out.Minions = append(out.Minions, row)
 		}
 	}
 	return connect.NewResponse(out), nil

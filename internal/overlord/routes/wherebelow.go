@@ -17,29 +17,37 @@ import (
 
 const maxMembers = 256 << 10 // bytes of group members that are sent with a condition
 
-// matchBelow judges this overlord's machines by the condition of a session.groups request, using the facts
-// and groups known here. It also returns the members of the condition's groups, for the overlords below.
-func (rt *Router) matchBelow(ctx context.Context, in session.GroupsArgs) (*session.MatchResult, map[string]string) {
+// matchBelow judges this overlord's machines by the condition of a session.groups request, using the facts,
+// labels and groups known here. It adds these labels and members to in, for the overlords below.
+func (rt *Router) matchBelow(ctx context.Context, in *session.GroupsArgs) *session.MatchResult {
 	if in.Where == "" {
-		return nil, nil
+		return nil
 	}
 	cond, err := rt.targets.Conditions.Compile(in.Where)
 	if err != nil {
-		return &session.MatchResult{Problem: err.Error()}, in.Members
+		return &session.MatchResult{Problem: err.Error()}
 	}
 	members, err := rt.unitedMembers(ctx, cond, in.Members)
 	if err != nil {
-		return &session.MatchResult{Problem: err.Error()}, in.Members
+		return &session.MatchResult{Problem: err.Error()}
 	}
-	folded := make(map[string]string, len(members))
+	in.Members = make(map[string]string, len(members))
 	for text, names := range members {
-		folded[text] = target.Fold(names)
+		in.Members[text] = target.Fold(names)
 	}
-	fit, unjudged, err := rt.targets.Judge(ctx, cond, rt.Fleet.Names(), members)
+	above, err := unfoldLabels(in.Labels)
+	if err == nil {
+		in.Labels, err = rt.foldLabels(cond, above)
+	}
 	if err != nil {
-		return &session.MatchResult{Problem: err.Error()}, folded
+		in.Where = "" // Without the labels, the overlords below would judge wrongly.
+		return &session.MatchResult{Problem: err.Error()}
 	}
-	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged)}, folded
+	fit, unjudged, err := rt.targets.JudgeForParent(ctx, cond, rt.Fleet.Names(), members, above)
+	if err != nil {
+		return &session.MatchResult{Problem: err.Error()}
+	}
+	return &session.MatchResult{Names: target.Fold(fit), Unjudged: target.Fold(unjudged), Labels: rt.listKnownLabels(cond)}
 }
 
 // unitedMembers merges the local members of a condition's groups with the folded ones from the parent.
@@ -58,7 +66,7 @@ func (rt *Router) unitedMembers(ctx context.Context, cond *where.Expr, above map
 		if err != nil {
 			return nil, call.Errorf(call.Invalid, "members of %q: %v", ref, err)
 		}
-		own, err := rt.targets.Members(ctx, ref)
+		own, err := rt.membersBelow(ctx, ref)
 		if err != nil && !errors.Is(err, groupsource.ErrNoGroup) {
 			return nil, err
 		}
@@ -98,7 +106,7 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 	size := 0
 	for text, ref := range cond.refs {
 		args.Names = append(args.Names, ref)
-		own, err := g.rt.targets.Members(ctx, ref)
+		own, err := g.rt.membersAmong(ctx, ref, g.ix.Names())
 		switch {
 		case errors.Is(err, groupsource.ErrNoGroup):
 			continue // a sub-overlord may know the group
@@ -112,7 +120,9 @@ func (g *groupsFinder) question(ctx context.Context, names []string, cond *condi
 	}
 	slices.Sort(args.Names)
 	args.Names = slices.Compact(args.Names)
-	return args, nil
+	var err error
+	args.Labels, err = g.rt.foldLabels(cond.Expr, nil)
+	return args, err
 }
 
 // verdicts are one overlord's results of a condition for its machines.
@@ -143,6 +153,9 @@ func (g *groupsFinder) takeMatch(at delegation.Path, m *session.MatchResult, roo
 		*l.to = names
 	}
 	g.verdicts[at.String()] = v
+	for _, known := range m.Labels {
+		g.labelsBelow[known] = true
+	}
 	return nil
 }
 
@@ -163,7 +176,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 		name := p[len(p)-1]
 		v, heard := g.verdicts[p[:len(p)-1].String()]
 		switch _, unsure := slices.BinarySearch(v.unjudged, name); {
-		case len(p) == 1:
+		case len(p) == 1, g.decidesAlone(cond, name):
 			own = append(own, name)
 		case !heard || unsure:
 			unjudged = append(unjudged, name)
@@ -174,7 +187,7 @@ func (g *groupsFinder) judge(ctx context.Context, cond *condition, names []strin
 		}
 	}
 	for _, b := range routing.Behind {
-		if b.Hop == b.Name { // a local machine, disconnected: its facts are stored here
+		if b.Hop == b.Name || g.decidesAlone(cond, b.Name) { // The facts of a local machine are stored here.
 			own = append(own, b.Name)
 		} else {
 			unjudged = append(unjudged, b.Name)

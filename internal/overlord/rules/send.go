@@ -114,12 +114,15 @@ func (k *Keeper) encode(docs []rules.Opened, chosen []bool, sub bool) (c rulesCa
 	list := []rules.Signed{}
 	for i, d := range docs {
 		fixed, _ := k.Storage.Group(d.Group)
-		switch live := k.Storage.PolicyLiveGroup(d.Group); {
+		switch live := k.Storage.LiveGroup(d.Group); {
 		case !sub:
 			d.Signed.Members = ""
 		case d.Signed.Members != "":
+		case live != nil && live.Where == "":
+			d.Signed.Members = live.Expr.String()
 		case live != nil:
-			d.Signed.Members = live.String()
+			labelled, _ := k.Storage.TrustedMembers(d.Group, k.Storage.Labels.Machines())
+			d.Signed.Members = target.Fold(labelled)
 		default:
 			d.Signed.Members = target.Fold(fixed)
 		}

@@ -117,7 +117,7 @@ func TestRulesAreKeptWhileTheMembersAreUnknown(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
 	web := s.connect("minion/web1", session.FeatureRules)
-	s.setLiveGroup("named", "*", `name == "web1"`)
+	s.setLiveGroup("named", "*", `name == "web1" || facts.os == "a"`)
 	s.set(s.alice, "named", "up")
 	s.faults.Sweep(t, "rules.(*Keeper).Distribute", func() error { return s.Distribute(t.Context()) })
 	s.wantSent("after the faults", web, "named")

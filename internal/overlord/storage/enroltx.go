@@ -36,6 +36,8 @@ type EnrolTx struct {
 	Tx    *store.Tx
 	names *[]string // the names whose certificates it has changed
 	keys  *keyIndex
+
+	labelled *[]string // It has changed the labels of these names.
 }
 
 // Certs implements enrol.CertTx.

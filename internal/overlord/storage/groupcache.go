@@ -28,6 +28,18 @@ func (c *GroupCache) Version() uint64 {
 	return c.version
 }
 
+// noteLabels raises the version if a change of labels can change the members of a group.
+func (c *GroupCache) noteLabels() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, g := range c.live {
+		if g.Where != "" {
+			c.version++
+			return
+		}
+	}
+}
+
 // Fixed returns all fixed groups. The caller must not change their lists of members.
 func (c *GroupCache) Fixed() map[string][]string {
 	c.mu.RLock()
@@ -117,7 +129,7 @@ func expandGroups(rows []store.Group) (fixed map[string][]string, live map[strin
 		if r.Live == "" {
 			fixed[r.Name], err = target.Unfold(r.Members)
 		} else {
-			live[r.Name] = &LiveGroup{Group: r}
+			live[r.Name] = &LiveGroup{Group: r, labels: compileOnLabels(r.Where)}
 			live[r.Name].Expr, err = target.Parse(r.Live)
 		}
 		if err != nil {

@@ -4,13 +4,16 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"dominion/api/apipb"
 	"dominion/api/auditpb"
 	"dominion/call"
+	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/caller"
 	"dominion/internal/store"
 	"dominion/internal/truncate"
+	"dominion/internal/where"
 	"dominion/target"
 )
 
@@ -93,6 +96,8 @@ func (k *Storage) DeleteGroup(ctx context.Context, c caller.Caller, name string)
 type LiveGroup struct {
 	store.Group
 	Expr *target.Expr
+
+	labels *where.Expr // It is the condition of a cached group, if ByLabels.
 }
 
 // ErrLive returns the error for an attempt to edit the members of a live group.
@@ -100,13 +105,32 @@ func ErrLive(g store.Group) error {
 	return call.Errorf(call.Invalid, "group %s is live (%s); change it with: dominion group set %[1]s EXPRESSION --live", g.Name, g.Live)
 }
 
-// PolicyLiveGroup returns a live group's expression for the policy. It returns nil for a group that depends on
-// facts: a machine must not use its facts to choose who commands it.
-func (k *Storage) PolicyLiveGroup(name string) *target.Expr {
-	if g := k.LiveGroup(name); g != nil && g.Where == "" {
-		return g.Expr
+// ByLabels reports whether the group's condition reads labels and no facts, so that only operators choose its members.
+func (g *LiveGroup) ByLabels() bool { return g.labels != nil }
+
+// compileOnLabels returns nil for a condition that reads facts, or no label.
+func compileOnLabels(condition string) *where.Expr {
+	if !strings.Contains(condition, "labels") {
+		return nil
+	}
+	if e, err := where.New(facts.Schema()).Compile(condition); err == nil && e.ReadsLabels() && !e.ReadsFacts() {
+		return e
 	}
 	return nil
+}
+
+// TrustedMembers returns the machines of among that are in a live group. It returns false for a group that depends on
+// facts: a machine must not use its facts to choose who commands it.
+func (k *Storage) TrustedMembers(name string, among []string) (members []string, ok bool) {
+	g := k.LiveGroup(name)
+	if g == nil || g.Where != "" && !g.ByLabels() {
+		return nil, false
+	}
+	res, err := g.Expr.Resolve(target.Env{Known: among})
+	if err != nil || g.Where == "" {
+		return res.Names, err == nil
+	}
+	return g.labels.SelectByLabels(res.Names, k.Labels.Of), true
 }
 
 // metaListed plus a group is the meta key of its listed members, folded: those that belong to it for

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -133,13 +134,16 @@ func (k *Storage) readChanged(ctx context.Context, all map[string]enrol.Cert, ch
 
 // UpdateCerts runs fn in one transaction and invalidates the cached members that it changes.
 func (k *Storage) UpdateCerts(ctx context.Context, fn func(EnrolTx) error) error {
-	var names []string
+	var names, labelled []string
 	err := k.DB.Update(ctx, func(tx *store.Tx) error {
 		if err := CheckCaller(ctx, tx); err != nil {
 			return err
 		}
-		return fn(EnrolTx{ctx, tx, &names, &k.keys})
+		return fn(EnrolTx{ctx, tx, &names, &k.keys, &labelled})
 	})
+	if len(labelled) > 0 { // The policy must know the labels before the machine is a member.
+		err = cmp.Or(err, k.LoadLabels(context.WithoutCancel(ctx), labelled...))
+	}
 	if len(names) > 0 { // even after an error: the commit may have succeeded
 		k.members.touch(names)
 	}

@@ -1,7 +1,8 @@
-// Package storage holds the overlord's transactions on the store, and caches groups and members.
+// Package storage holds the overlord's transactions on the store, and caches groups, labels and members.
 package storage
 
 import (
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
@@ -68,6 +69,9 @@ type Storage struct {
 	members members
 	keys    keyIndex
 	Groups  GroupCache
+	Labels  LabelCache
+
+	maintenance maintenanceCache
 
 	// Cancellations counts the cancelled jobs. Machines are shown a checkpoint after each, as proof against a restore.
 	Cancellations atomic.Uint64
@@ -114,7 +118,7 @@ func Open(ctx context.Context, cfg settings.Config, dir *pki.Dir, keys *keyring.
 	if err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
-	if err := k.LoadGroups(ctx); err != nil {
+	if err := cmp.Or(k.LoadGroups(ctx), k.LoadLabels(ctx), k.loadMaintenance(ctx)); err != nil {
 		return nil, errors.Join(err, k.DB.Close())
 	}
 	if k.Recorded, err = k.newestRecordTime(ctx); err != nil {
@@ -229,7 +233,7 @@ func (k *Storage) Minions(ctx context.Context, names []string, facts bool) (map[
 	}
 	out := make(map[string]*apipb.Minion, len(names))
 	for _, n := range names {
-		out[n] = &apipb.Minion{Name: n}
+		out[n] = &apipb.Minion{Name: n, Labels: k.Labels.Of(n), Maintenance: k.Maintenance().DescribeOne(n)}
 	}
 	for _, r := range rows {
 		m := out[r.Name]

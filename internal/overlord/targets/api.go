@@ -115,7 +115,11 @@ func (tr *Resolver) SetGroup(ctx context.Context, r *connect.Request[apipb.SetGr
 		return nil, err
 	}
 	tr.OnGroupChange()
-	return connect.NewResponse(&apipb.SetGroupResponse{Group: tr.groupPB(name, members), Unknown: target.Fold(res.Unknown)}), nil
+	out := &apipb.SetGroupResponse{Group: tr.groupPB(name, members), Unknown: target.Fold(res.Unknown)}
+	if g := tr.Storage.LiveGroup(name); g != nil && g.Where != "" {
+		out.ByLabels, out.Hints = g.ByLabels(), tr.hintAtLabels(g.Where)
+	}
+	return connect.NewResponse(out), nil
 }
 
 // DeleteGroup implements FleetServiceHandler.

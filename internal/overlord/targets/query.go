@@ -5,14 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
 	"dominion/call"
 	"dominion/internal/groupsource"
+	"dominion/internal/label"
 	"dominion/internal/modules/facts"
 	"dominion/internal/overlord/access"
 	"dominion/internal/overlord/core"
+	"dominion/internal/store"
 	"dominion/internal/where"
 	"dominion/target"
 )
@@ -129,6 +132,7 @@ func (tr *Resolver) Parse(q query) (*target.Expr, *where.Expr, error) {
 type Selection struct {
 	target.Result
 	Unjudged []string // machines for which the condition cannot be evaluated; sorted
+	Hints    []string // They name labels that may be mistyped.
 }
 
 // Select returns the machines that a query matches now.
@@ -149,6 +153,9 @@ func (tr *Resolver) Select(ctx context.Context, q query, limit uint64) (Selectio
 	if cond != nil {
 		members, err := tr.membersFor(ctx, cond)
 		if err != nil {
+			return Selection{}, err
+		}
+		if out.Hints, err = tr.CheckLabels(cond, nil); err != nil {
 			return Selection{}, err
 		}
 		_, all := cond.Groups()
@@ -238,6 +245,13 @@ func (tr *Resolver) membersFor(ctx context.Context, cond *where.Expr) (map[strin
 // Judge returns the machines of names, which is sorted, that satisfy a condition, and those for which it
 // cannot be evaluated. members holds the groups that the condition names.
 func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string, members map[string][]string) (fit, unjudged []string, err error) {
+	return tr.JudgeForParent(ctx, cond, names, members, nil)
+}
+
+// JudgeForParent is Judge with the labels from the overlords above, which win over those that were set here.
+func (tr *Resolver) JudgeForParent(
+	ctx context.Context, cond *where.Expr, names []string, members map[string][]string, above map[string]label.Set,
+) (fit, unjudged []string, err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, judgeTime,
 		call.Errorf(call.TooMany, "--where: checking %d machines took longer than %s; use a simpler condition, or name fewer machines", len(names), judgeTime))
 	defer cancel()
@@ -250,7 +264,8 @@ func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string,
 		left[n] = struct{}{}
 	}
 	take := func(name string, facts []byte) error {
-		ok, lacks, err := cond.Judge(ctx, where.Machine{Name: name, Groups: groups[name], Facts: facts})
+		labels := label.Merge(tr.Storage.Labels.Of(name), above[name])
+		ok, lacks, err := cond.Judge(ctx, where.Machine{Name: name, Groups: groups[name], Labels: labels, Facts: facts})
 		switch {
 		case err != nil:
 			return err
@@ -261,7 +276,7 @@ func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string,
 		}
 		return nil
 	}
-	for m, err := range tr.db().Facts(ctx) {
+	for m, err := range tr.readFacts(ctx, cond) {
 		if err != nil {
 			return nil, nil, causeOf(ctx, fmt.Errorf("read the facts: %w", err))
 		}
@@ -281,6 +296,14 @@ func (tr *Resolver) Judge(ctx context.Context, cond *where.Expr, names []string,
 	slices.Sort(fit)
 	slices.Sort(unjudged)
 	return fit, unjudged, nil
+}
+
+// readFacts yields the stored facts, or none if the condition needs none.
+func (tr *Resolver) readFacts(ctx context.Context, cond *where.Expr) iter.Seq2[store.MachineFacts, error] {
+	if !cond.ReadsFacts() {
+		return func(func(store.MachineFacts, error) bool) {}
+	}
+	return tr.db().Facts(ctx)
 }
 
 // causeOf returns ctx's cause if ctx has ended, and otherwise err.

@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"dominion/api/apipb"
+	"dominion/call"
+	"dominion/internal/maintenance"
+	"dominion/module"
+	"dominion/target"
+)
+
+// Maintenance is a time in which orders that change something leave some machines out.
+type Maintenance struct {
+	Names            []string // The machines are sorted.
+	Since, Until     time.Time
+	Operator, Reason string
+}
+
+// MaintenanceOf converts what Conn.Maintenance answers.
+func MaintenanceOf(list ...*apipb.Maintenance) (out []Maintenance, err error) {
+	for _, m := range list {
+		names, err := expand(m.GetMachines())
+		if err != nil {
+			return nil, err
+		}
+		out = append(out, Maintenance{names, timeOf(m.GetSinceMs()), timeOf(m.GetUntilMs()), m.GetOperator(), m.GetReason()})
+	}
+	return out, nil
+}
+
+// String returns a line with the machines, the end, the operator and the reason.
+func (m Maintenance) String() string {
+	period := maintenance.Period{Until: m.Until, By: m.Operator, Reason: m.Reason}
+	return fmt.Sprintf("%s: in maintenance %s", target.Readable(target.Fold(m.Names)), period)
+}
+
+// MaintenanceError says that all machines of an order are in maintenance. Its code is NoMatch.
+type MaintenanceError struct {
+	Maintenance []Maintenance // It has at least one.
+}
+
+func (e *MaintenanceError) Error() string {
+	text := e.Maintenance[0].String()
+	if len(e.Maintenance) > 1 {
+		text += "; so are the other machines"
+	}
+	return text + "; nothing was sent"
+}
+
+// Unwrap returns an error with the code NoMatch.
+func (e *MaintenanceError) Unwrap() error { return call.Errorf(call.NoMatch, "%s", e.Error()) }
+
+// CanMaintain returns an error if the overlord is too old for maintenance.
+func (c *Conn) CanMaintain(ctx context.Context) error { return c.needsLevel(ctx, 3, "maintenance") }
+
+// leaveOutMaintained moves the machines whose maintenance stops a method from r.Names to r.Maintenance.
+func (c *Client) leaveOutMaintained(ctx context.Context, r *Resolved, method string, list []*apipb.Maintenance) error {
+	if len(list) == 0 || method == "" || c.opt.DuringMaintenance {
+		return nil
+	}
+	schema, err := c.conn.Schema(ctx, method)
+	if err != nil || !maintenance.Stops(method, schema.Effect == module.Read) {
+		return err
+	}
+	all, err := MaintenanceOf(list...)
+	if err != nil {
+		return err
+	}
+	var left []string
+	for _, m := range all {
+		if m.Until.After(c.opt.At) {
+			r.Maintenance, left = append(r.Maintenance, m), append(left, m.Names...)
+		}
+	}
+	slices.Sort(left)
+	if r.Names = without(r.Names, left); len(left) > 0 && len(r.Names)+len(r.Unknown)+len(r.Conflicts) == 0 {
+		return &MaintenanceError{r.Maintenance}
+	}
+	return nil
+}

@@ -1,0 +1,252 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"dominion/api/apipb"
+	"dominion/client"
+	"dominion/internal/document"
+	"dominion/internal/label"
+	"dominion/internal/phrase"
+	"dominion/target"
+)
+
+func (a *App) labelCmd() *cobra.Command {
+	cmd := ParentCommand("label", "Tag machines with their rack, role or owner",
+		`A label is a key and a value that you give a machine. The overlord keeps it, so
+the machine may be away, and cannot change it. Use it as labels.KEY in --where,
+--order-by and the --fields of dominion minions.
+
+A key has small letters, digits and underscores. A machine has at most 64
+labels. Changing them needs the right groups.set.`,
+		`  # Label nine machines
+  dominion label set 'web[1-9]' rack=a3 env=prod
+  # Choose machines by a label
+  dominion ping '*' --where 'labels.env == "prod"'
+  # Show labels as columns
+  dominion minions --fields name,labels.rack,labels.env
+  # Make a group of them, for the policy, rules and alerts
+  dominion group set prod '*' --live --where 'labels.env == "prod"'`,
+		a.labelListCmd(), a.labelSetCmd(), a.labelRemoveCmd(), a.labelImportCmd())
+	cmd.SuggestFor = []string{"tag", "tags"}
+	return cmd
+}
+
+func (a *App) labelSetCmd() *cobra.Command {
+	return a.withLabelChange(&cobra.Command{
+		Use: "set TARGET KEY=VALUE...", Short: "Give machines labels",
+		Long: `Set adds labels, or changes their values. The other labels stay. A name that
+you spell out need not be enrolled yet.
+
+` + targetHelp,
+		Example: `  # Label nine machines
+  dominion label set 'web[1-9]' rack=a3 env=prod
+  # Label those that are large now
+  dominion label set '*' --where 'facts.memory_gb >= 64' size=large`,
+		Args: Args(2, -1, "a target and KEY=VALUE"),
+	}, func(c *apipb.LabelChange, words []string) (err error) {
+		c.Set, err = label.Parse(words)
+		return err
+	})
+}
+
+func (a *App) labelRemoveCmd() *cobra.Command {
+	return a.withLabelChange(&cobra.Command{
+		Use: "remove TARGET KEY...", Short: "Take labels from machines",
+		Long: "Remove takes the labels with these keys from the machines.\n\n" + targetHelp,
+		Example: `  # Remove a label everywhere
+  dominion label remove '*' rack`,
+		Args: Args(2, -1, "a target and a key"),
+	}, func(c *apipb.LabelChange, words []string) (err error) {
+		c.Remove = words
+		for _, key := range words {
+			err = cmp.Or(err, label.CheckKey(key))
+		}
+		return err
+	})
+}
+
+const labelDryRun = "show which machines would change"
+
+// withLabelChange completes a command whose words are a target and a change, which read understands.
+func (a *App) withLabelChange(cmd *cobra.Command, read func(*apipb.LabelChange, []string) error) *cobra.Command {
+	var which selection
+	req := &apipb.SetLabelsRequest{Changes: []*apipb.LabelChange{{}}}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		if err := read(req.Changes[0], words[1:]); err != nil {
+			return Usagef("%v", err)
+		}
+		names, err := a.resolveNames(ctx, cmd, conn, &which, words[0])
+		if err != nil {
+			return err
+		}
+		req.Changes[0].Machines = target.Fold(names)
+		return a.changeLabels(ctx, cmd, conn, req)
+	})
+	cmd.ValidArgsFunction = a.completeLabel
+	which.register(cmd)
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, labelDryRun)
+	return cmd
+}
+
+func (a *App) labelImportCmd() *cobra.Command {
+	req := new(apipb.SetLabelsRequest)
+	cmd := &cobra.Command{
+		Use: "import FILE", Short: "Set labels from a CSV file",
+		Long: `Import reads a table with a row for each machine; - is standard input. The first
+line names the columns. One is name, and each other one is a key:
+
+  name,rack,env
+  web1,a3,prod
+
+An empty cell changes nothing. After a mistake in any line, no label is set.`,
+		Example: `  # See what a spreadsheet would change
+  dominion label import racks.csv --dry-run`,
+		Args: Args(1, 1, "a file"),
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		text, err := ReadText(cmd.InOrStdin(), words[0], label.MaxTable)
+		if err != nil {
+			return Usagef("%s: %v", words[0], err)
+		}
+		table, err := label.ReadTable(text)
+		if err != nil {
+			return Usagef("%s: %v", words[0], err)
+		}
+		req.Changes = foldLabelRows(table)
+		return a.changeLabels(ctx, cmd, conn, req)
+	})
+	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, labelDryRun)
+	return cmd
+}
+
+// foldLabelRows makes one change, and so one audit record, of the machines that get the same labels.
+func foldLabelRows(table map[string]label.Set) (changes []*apipb.LabelChange) {
+	alike := make(map[string][]string)
+	for name, set := range table {
+		text := set.String()
+		alike[text] = append(alike[text], name)
+	}
+	for _, text := range slices.Sorted(maps.Keys(alike)) {
+		changes = append(changes, &apipb.LabelChange{Machines: target.Fold(alike[text]), Set: table[alike[text][0]]})
+	}
+	return changes
+}
+
+func (a *App) changeLabels(ctx context.Context, cmd *cobra.Command, conn *client.Conn, r *apipb.SetLabelsRequest) error {
+	if err := conn.CanLabel(ctx); err != nil {
+		return err
+	}
+	resp, err := conn.Labels.SetLabels(ctx, connect.NewRequest(r))
+	if err != nil {
+		return err
+	}
+	changed, errChanged := target.Unfold(resp.Msg.GetChanged())
+	unknown, err := target.Unfold(resp.Msg.GetUnknown())
+	if err = cmp.Or(errChanged, err); err != nil {
+		return err
+	}
+	if len(unknown) > 0 {
+		a.Note("%s: not enrolled: %s", cmd.CommandPath(), phrase.ReadableNames(unknown))
+	}
+	count := phrase.Plural(len(changed), "machine")
+	switch {
+	case a.Output != OutText:
+		return a.Document(document.LabelsChanged{
+			DryRun: r.DryRun, Changed: append([]string{}, changed...), Unknown: append([]string{}, unknown...),
+		})
+	case len(changed) == 0:
+		return a.Text("no label changed\n")
+	case r.DryRun:
+		return a.Text("would change the labels of %s: %s\n", count, a.fold(changed))
+	}
+	return a.Text("changed the labels of %s: %s\n", count, a.fold(changed))
+}
+
+func (a *App) labelListCmd() *cobra.Command {
+	var which selection
+	cmd := &cobra.Command{
+		Use: "list [TARGET]", Short: "List the labels, each with its machines",
+		Long: `List shows the labels that were set at this overlord. For a row for each
+machine, use dominion minions --fields name,labels.`,
+		Example: `  # List all labels
+  dominion label list
+  # Show those of one machine
+  dominion label list web3`,
+		Args: Args(0, 1, "at most one target"), ValidArgsFunction: a.CompleteTarget,
+	}
+	cmd.RunE = a.WithConn(func(ctx context.Context, conn *client.Conn, words []string) error {
+		var names []string
+		err := conn.CanLabel(ctx)
+		if err == nil && (len(words) > 0 || which.narrow(cmd) || which.exclude != "") {
+			names, err = a.resolveNames(ctx, cmd, conn, &which, append(words, "*")[0])
+		}
+		if err != nil {
+			return err
+		}
+		docs, err := listLabels(ctx, conn, names)
+		if err != nil {
+			return err
+		}
+		return List(a, "labels", docs, []string{"KEY", "VALUE", "COUNT", "MACHINES"}, func(l document.Label) []string {
+			if a.OutTerm {
+				l.Machines = target.Readable(l.Machines)
+			}
+			return []string{l.Key, l.Value, strconv.FormatUint(l.Count, 10), l.Machines}
+		})
+	})
+	which.register(cmd)
+	return cmd
+}
+
+// listLabels returns the labels of some machines, or of all if there are none.
+func listLabels(ctx context.Context, conn *client.Conn, machines []string) (docs []document.Label, err error) {
+	resp, err := conn.Labels.Labels(ctx, connect.NewRequest(&apipb.LabelsRequest{Machines: target.Fold(machines)}))
+	if err != nil {
+		return nil, err
+	}
+	for _, l := range resp.Msg.GetLabels() {
+		docs = append(docs, document.Label{Key: l.Key, Value: l.Value, Count: l.Count, Machines: l.Machines})
+	}
+	return docs, nil
+}
+
+// completeLabel completes the target, and then the labels that are in use.
+func (a *App) completeLabel(cmd *cobra.Command, words []string, word string) ([]string, cobra.ShellCompDirective) {
+	if len(words) == 0 {
+		return a.CompleteTarget(cmd, nil, word)
+	}
+	return withPrefix(a.askLabels(cmd, func(l document.Label) string {
+		if cmd.Name() == "set" {
+			return l.Key + "=" + l.Value
+		}
+		return l.Key
+	}), "", word), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeLabelPaths returns labels.KEY for each key. It asks the overlord only once the prefix is typed.
+func (a *App) completeLabelPaths(cmd *cobra.Command, typed string) []string {
+	if !strings.HasPrefix(typed, label.Prefix) {
+		return []string{label.Prefix}
+	}
+	return a.askLabels(cmd, func(l document.Label) string { return label.Prefix + l.Key })
+}
+
+func (a *App) askLabels(cmd *cobra.Command, spell func(document.Label) string) []string {
+	words, _ := a.Ask(cmd, func(ctx context.Context, conn *client.Conn) (words []string, err error) {
+		labels, err := listLabels(ctx, conn, nil)
+		for _, l := range labels {
+			words = append(words, spell(l))
+		}
+		return slices.Compact(words), err
+	})
+	return words
+}

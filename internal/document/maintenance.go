@@ -1,0 +1,39 @@
+package document
+
+import (
+	"time"
+
+	"dominion/client"
+	"dominion/internal/maintenance"
+)
+
+// Maintenance is the JSON form of one machine's maintenance.
+type Maintenance struct {
+	Machine  string    `json:"machine"`
+	Since    time.Time `json:"since"`
+	Until    time.Time `json:"until"`
+	Operator string    `json:"operator"`
+	Reason   string    `json:"reason"`
+}
+
+// MaintenanceOf returns a document for each machine.
+func MaintenanceOf(list []client.Maintenance) (docs []Maintenance) {
+	for _, m := range list {
+		for _, name := range m.Names {
+			docs = append(docs, Maintenance{name, m.Since.UTC(), m.Until.UTC(), m.Operator, m.Reason})
+		}
+	}
+	return docs
+}
+
+// String returns a note for people.
+func (m Maintenance) String() string {
+	return "in maintenance " + maintenance.Period{Until: m.Until, By: m.Operator, Reason: m.Reason}.String()
+}
+
+// MaintenanceBegun is the JSON form of a new maintenance, and of the work that it stops.
+type MaintenanceBegun struct {
+	Maintenance []Maintenance `json:"maintenance"`
+	Jobs        []string      `json:"jobs"`
+	MayRun      []Unreached   `json:"may_run"` // These machines could not be told.
+}

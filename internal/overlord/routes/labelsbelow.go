@@ -1,0 +1,124 @@
+package routes
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"dominion/call"
+	"dominion/internal/label"
+	"dominion/internal/session"
+	"dominion/internal/where"
+	"dominion/target"
+)
+
+// maxLabelBytes bounds the labels that are sent with a condition. With maxMembers it stays below session.MaxBody.
+const maxLabelBytes = 512 << 10
+
+// foldLabels returns the labels that a condition reads, for the overlords below. Those from above win over the own.
+func (rt *Router) foldLabels(cond *where.Expr, above map[string]label.Set) (session.Labels, error) {
+	out := make(session.Labels)
+	if !cond.ReadsLabels() || len(rt.Fleet.Subs()) == 0 {
+		return out, nil
+	}
+	uses, all := cond.Labels()
+	names := slices.AppendSeq(rt.Storage.Labels.Machines(), maps.Keys(above))
+	slices.Sort(names)
+	machines := make(map[[2]string][]string)
+	for _, name := range slices.Compact(names) {
+		for key, value := range label.Merge(rt.Storage.Labels.Of(name), above[name]) {
+			if all || slices.ContainsFunc(uses, func(u where.LabelUse) bool { return u.Key == key }) {
+				machines[[2]string{key, value}] = append(machines[[2]string{key, value}], name)
+			}
+		}
+	}
+	size := 0
+	for pair, names := range machines {
+		key, value, folded := pair[0], pair[1], target.Fold(names)
+		if size += len(key) + len(value) + len(folded) + 6; size > maxLabelBytes {
+			return nil, call.Errorf(call.TooMany, "--where: its labels take more than %d KiB on the way to the "+
+				"sub-overlords; use a live group with this condition instead", maxLabelBytes>>10)
+		}
+		if out[key] == nil {
+			out[key] = make(map[string]string)
+		}
+		out[key][value] = folded
+	}
+	return out, nil
+}
+
+// unfoldLabels reads the labels from the parent, by machine.
+func unfoldLabels(in session.Labels) (map[string]label.Set, error) {
+	out, room := make(map[string]label.Set), call.MaxMachines
+	for key, values := range in {
+		for value, folded := range values {
+			names, err := target.Unfold(folded)
+			if err != nil {
+				return nil, call.Errorf(call.Invalid, "machines of the label %.80q: %v", key, err)
+			}
+			if room -= len(names); room < 0 {
+				return nil, call.Errorf(call.TooMany, "the labels are more than %d", call.MaxMachines)
+			}
+			for _, name := range names {
+				if out[name] == nil {
+					out[name] = make(label.Set)
+				}
+				out[name][key] = value
+			}
+		}
+	}
+	return out, nil
+}
+
+// listKnownLabels returns those keys and values of a condition that were set at this overlord.
+func (rt *Router) listKnownLabels(cond *where.Expr) (known []string) {
+	uses, _ := cond.Labels()
+	for _, u := range uses {
+		if rt.Storage.Labels.Has(u.Key, u.Value) {
+			known = append(known, u.String())
+		}
+	}
+	return known
+}
+
+// mayKnowLabel reports whether a sub-overlord has a label. One that is silent may have any key.
+func (g *groupsFinder) mayKnowLabel(u where.LabelUse) bool {
+	return g.labelsBelow[u.String()] || u.Value == "" && len(g.mute) > 0
+}
+
+// decidesAlone reports whether this overlord's labels settle a condition for a machine further down. Such a machine
+// is found even if its overlord is away, or too old for labels.
+func (g *groupsFinder) decidesAlone(cond *condition, machine string) bool {
+	uses, allLabels := cond.Labels()
+	if _, allGroups := cond.Groups(); len(uses) == 0 || allLabels || allGroups || len(cond.refs) > 0 {
+		return false
+	}
+	own := g.rt.Storage.Labels.Of(machine)
+	return !cond.ReadsFacts() && !slices.ContainsFunc(uses, func(u where.LabelUse) bool { return own[u.Key] == "" })
+}
+
+// membersAmong returns the members of a group. A live one is tried on the own machines, and on some below.
+func (rt *Router) membersAmong(ctx context.Context, group string, below []string) ([]string, error) {
+	if live := rt.Storage.LiveGroup(group); live != nil {
+		among := slices.Compact(slices.Sorted(slices.Values(slices.Concat(rt.Fleet.Names(), below))))
+		return rt.targets.LiveMembers(ctx, live, among)
+	}
+	return rt.targets.Members(ctx, group)
+}
+
+// membersBelow returns the members of a group for the parent. A group by labels also has machines further down.
+func (rt *Router) membersBelow(ctx context.Context, group string) ([]string, error) {
+	if live := rt.Storage.LiveGroup(group); live != nil && live.ByLabels() {
+		return rt.membersAmong(ctx, group, rt.Storage.Labels.Machines())
+	}
+	return rt.targets.Members(ctx, group)
+}
+
+// Unknown returns the names that are neither enrolled here nor in the map.
+func (rt *Router) Unknown(names []string) []string {
+	names = withoutSorted(slices.Clone(names), rt.Fleet.Names())
+	if ix, err := rt.fleetIndex(); err == nil {
+		names = withoutSorted(names, ix.Names())
+	}
+	return names
+}

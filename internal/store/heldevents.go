@@ -1,0 +1,51 @@
+package store
+
+import "context"
+
+var heldColumns = columnsOf[Event](func(e *Event) []column {
+	return []column{
+		{"source", &e.Source},
+		{"way", &e.Way},
+		{"machine", &e.Machine},
+		{"name", &e.Name},
+		{"level", &e.Level},
+		{"text", &e.Text},
+		{"value", &e.Value},
+		{"time_ms", at{&e.Time}},
+		{"since_ms", at{&e.Since}},
+		{"machines", &e.Machines},
+	}
+})
+
+// HoldEvent keeps an event for later, in place of any other of its rule.
+func (tx *Tx) HoldEvent(ctx context.Context, e Event) error {
+	return tx.upsert(ctx, "held_events", "source, way, machine, name", heldColumns(&e))
+}
+
+// DropHeldEvent removes the held event of e's rule, if there is one.
+func (tx *Tx) DropHeldEvent(ctx context.Context, e Event) error {
+	return tx.exec(ctx, "DELETE FROM held_events WHERE source = $1 AND way = $2 AND machine = $3 AND name = $4",
+		e.Source, e.Way, e.Machine, e.Name)
+}
+
+// DropHeldEventsOf removes the held events of a source.
+func (tx *Tx) DropHeldEventsOf(ctx context.Context, source string) error {
+	return tx.exec(ctx, "DELETE FROM held_events WHERE source = $1", source)
+}
+
+// HeldEvents returns the held events, the oldest first.
+func (r *reader) HeldEvents(ctx context.Context) ([]Event, error) {
+	return all(ctx, r.q, heldColumns.scan, heldColumns.selection()+" FROM held_events ORDER BY time_ms")
+}
+
+// CountHeldEvents counts the held events of a source.
+func (r *reader) CountHeldEvents(ctx context.Context, source string) (int64, error) {
+	return one(ctx, r.q, scanInt, "held events", "SELECT count(*) FROM held_events WHERE source = $1", source)
+}
+
+// SharedEventsSince returns the folded machines of the faults of e's name and way that concern several machines, and
+// were raised since e's state began.
+func (r *reader) SharedEventsSince(ctx context.Context, e Event) ([]string, error) {
+	return all(ctx, r.q, scanText, "SELECT machines FROM events WHERE source = $1 AND way = $2 AND name = $3 "+
+		"AND time_ms >= $4 AND level > 0 AND machines <> ''", e.Source, e.Way, e.Name, ms(e.Since))
+}

@@ -1,0 +1,110 @@
+package where
+
+import (
+	"slices"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/operators"
+)
+
+// LabelUse is a label that an expression spells out.
+type LabelUse struct {
+	Key string
+	// Value is a text with which the label is compared. It is empty in the use that stands for the key itself.
+	Value string
+	// Optional reports whether the expression tests for the key, and so expects machines without it.
+	Optional bool
+}
+
+// String returns KEY, or KEY=VALUE.
+func (u LabelUse) String() string {
+	if u.Value == "" {
+		return u.Key
+	}
+	return u.Key + "=" + u.Value
+}
+
+// labelReads describes how an expression reads the variable labels.
+type labelReads struct {
+	uses []LabelUse // Each key comes before its values.
+	all  bool       // It may also read keys that it does not spell out.
+}
+
+// Labels returns the keys and values that the expression spells out. all reports whether it may read other keys too.
+func (e *Expr) Labels() (uses []LabelUse, all bool) { return e.labels.uses, e.labels.all }
+
+// ReadsLabels reports whether the expression depends on labels.
+func (e *Expr) ReadsLabels() bool { return e.labels.all || len(e.labels.uses) > 0 }
+
+// ReadsFacts reports whether the expression depends on facts.
+func (e *Expr) ReadsFacts() bool { return len(e.reads) > 0 }
+
+func findLabelReads(tree *cel.Ast) (r labelReads) {
+	tested := make(map[string]bool)
+	for _, n := range ast.MatchDescendants(ast.NavigateAST(tree.NativeRep()), ast.KindMatcher(ast.IdentKind)) {
+		if n.AsIdent() != "labels" {
+			continue
+		}
+		key, tests := findKey(n)
+		if key == "" {
+			r.all = true
+			continue
+		}
+		tested[key] = tested[key] || tests
+		access, _ := n.Parent() // findKey has found it.
+		for _, literal := range append([]any{""}, findComparedLiterals(access)...) {
+			value, _ := literal.(string) // has() may be compared with true.
+			if use := (LabelUse{Key: key, Value: value}); !slices.Contains(r.uses, use) {
+				r.uses = append(r.uses, use)
+			}
+		}
+	}
+	for i, use := range r.uses {
+		r.uses[i].Optional = tested[use.Key]
+	}
+	return r
+}
+
+// findKey returns the literal key that is looked up in a map, or "". tests reports whether only its presence counts.
+func findKey(labels ast.NavigableExpr) (key string, tests bool) {
+	if key, ok := member(labels); ok {
+		return key, true
+	}
+	switch above, ok := labels.Parent(); {
+	case ok && above.Kind() == ast.SelectKind:
+		return above.AsSelect().FieldName(), above.AsSelect().IsTestOnly()
+	case ok && above.Kind() == ast.CallKind && above.AsCall().FunctionName() == operators.Index:
+		return literalText(above.AsCall().Args()[1]), false
+	}
+	return "", false
+}
+
+// findComparedLiterals returns the texts, numbers and booleans with which ==, != or in compares a value.
+func findComparedLiterals(value ast.NavigableExpr) (literals []any) {
+	above, ok := value.Parent()
+	if !ok || above.Kind() != ast.CallKind {
+		return nil
+	}
+	others := above.AsCall().Args()
+	switch op := above.AsCall().FunctionName(); {
+	case op == operators.In && others[1].Kind() == ast.ListKind:
+		others = others[1].AsList().Elements()
+	case op != operators.Equals && op != operators.NotEquals:
+		return nil
+	}
+	for _, e := range others {
+		if e.Kind() == ast.LiteralKind && e.AsLiteral().Type() != cel.NullType {
+			literals = append(literals, e.AsLiteral().Value())
+		}
+	}
+	return literals
+}
+
+// literalText returns "" for anything but a literal text.
+func literalText(e ast.Expr) (text string) {
+	if e.Kind() == ast.LiteralKind {
+		text, _ = e.AsLiteral().Value().(string)
+	}
+	return text
+}
