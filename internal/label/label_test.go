@@ -34,13 +34,15 @@ var tables = map[string]string{
 	"sep=;\n# racks\nlabels.rack;hostname\na3;web1": "map[web1:rack=a3]",
 	"name\track\tenv\rweb1\t\tprod\rweb1\ta3":       "map[web1:env=prod rack=a3]",
 	"host,name,Owner Team\nh1,vm1,\"Büro, b=c\"":    `map[vm1:host=h1 owner_team="Büro, b=c"]`,
-	"web1,a3":                                     "the first line must name the columns",
-	"name,rack\n":                                 "gives no machine a label",
-	"name,rack,Rack\nweb1,a,b":                    "two columns have the key rack",
-	"name,größe\nweb1,a":                          "column 2:",
-	"sep=,\nname,rack\n\nweb1,a,b":                `line 4: the column of "b" has no heading`,
-	"name,rack\n,a":                               "line 2:",
-	"name,rack\nweb1,\"a":                         "line 2",
+
+	"web1,a3":                      "the first line must name the columns",
+	"name,rack\n":                  "gives no machine a label",
+	"name,rack,Rack\nweb1,a,b":     "two columns have the key rack",
+	"name,größe\nweb1,a":           "column 2:",
+	"sep=,\nname,rack\n\nweb1,a,b": `line 4: the column of "b" has no heading`,
+	"name,rack\n,a":                "line 2:",
+	"name,rack\nweb1,\"a":          "line 2",
+
 	"name,rack\nweb1," + strings.Repeat("a", 256): "line 2: the value of rack has 256 bytes",
 }
 
