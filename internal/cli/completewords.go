@@ -10,7 +10,7 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/client"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/module"
 )
 
@@ -114,7 +114,7 @@ func (a *App) completeTargetFlags(cmd *cobra.Command) {
 // completeWhere completes the last word of a condition: facts, labels, groups, name.
 func (a *App) completeWhere(cmd *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 	head := strings.TrimRight(word, "abcdefghijklmnopqrstuvwxyz_.")
-	words := slices.Concat(inventory.FactPaths(), a.completeLabelPaths(cmd, word[len(head):]), []string{"groups", "name"})
+	words := slices.Concat(machinelist.FactPaths(), a.completeLabelPaths(cmd, word[len(head):]), []string{"groups", "name"})
 	return withPrefix(words, head, word[len(head):]), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
@@ -125,7 +125,7 @@ func (a *App) completeFields(cmd *cobra.Command, _ []string, word string) ([]str
 }
 
 func (a *App) listFields(cmd *cobra.Command, typed string) []string {
-	return slices.Concat(inventory.FieldNames(), inventory.FactPaths(), a.completeLabelPaths(cmd, typed))
+	return slices.Concat(machinelist.FieldNames(), machinelist.FactPaths(), a.completeLabelPaths(cmd, typed))
 }
 
 // completeSort completes a field, with or without a leading "-".

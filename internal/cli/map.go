@@ -16,7 +16,7 @@ import (
 	"dominion/delegation"
 	"dominion/internal/document"
 	"dominion/internal/input"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/phrase"
 	"dominion/internal/picture"
 )
@@ -246,7 +246,7 @@ func (a *App) findTree(ctx context.Context, file string) (*delegation.Node, erro
 			return nil, err
 		}
 		if status.Msg.GetLevel() >= client.TreeLevel { // An older overlord has only its map.
-			s, err := inventory.Take(ctx, conn, status.Msg, false)
+			s, err := machinelist.Take(ctx, conn, status.Msg, false)
 			return s.Map(status.Msg.GetName()), err
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/input"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 )
 
 func (a *App) minionsCmd() *cobra.Command {
@@ -118,7 +118,7 @@ func (a *App) minions(ctx context.Context, cmd *cobra.Command, v *minionsView) e
 
 // minionList is an overlord's answer to dominion minions.
 type minionList struct {
-	docs    []inventory.Machine
+	docs    []machinelist.Machine
 	unknown string   // It has the folded names that no machine has.
 	notes   []string // They say what the list lacks.
 }
@@ -129,9 +129,9 @@ func (v *minionsView) listOwn(ctx context.Context, conn *client.Conn, req *apipb
 	if err != nil {
 		return minionList{}, err
 	}
-	out := minionList{docs: inventory.Of(resp.Msg), unknown: resp.Msg.GetUnknown()}
+	out := minionList{docs: machinelist.Of(resp.Msg), unknown: resp.Msg.GetUnknown()}
 	if v.needsGroups() {
-		err = inventory.AddGroups(ctx, conn, out.docs)
+		err = machinelist.AddGroups(ctx, conn, out.docs)
 	}
 	return out, err
 }

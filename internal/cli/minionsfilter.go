@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"dominion/internal/inventory"
 	"dominion/internal/label"
+	"dominion/internal/machinelist"
 )
 
 // stateFlag is --state of dominion minions. In other commands that flag names the overlord's state
@@ -41,7 +41,7 @@ func (f stateFlag) Set(text string) error {
 	return nil
 }
 
-func (v *minionsView) hides(d inventory.Machine) bool {
+func (v *minionsView) hides(d machinelist.Machine) bool {
 	return v.away && d.Connected || v.state != "" && d.State() != v.state
 }
 
@@ -51,8 +51,8 @@ func (v *minionsView) needsGroups() bool {
 }
 
 // noteUnusedLabels names the labels among the fields that no machine of the list has.
-func (v *minionsView) noteUnusedLabels(docs []inventory.Machine) (notes []string) {
-	used := inventory.LabelPaths(docs)
+func (v *minionsView) noteUnusedLabels(docs []machinelist.Machine) (notes []string) {
+	used := machinelist.LabelPaths(docs)
 	for _, name := range append(slices.Clone(v.fields), strings.TrimPrefix(v.sort, "-")) {
 		if key, ok := strings.CutPrefix(name, label.Prefix); ok && !slices.Contains(used, name) {
 			notes = append(notes, "none of these machines has the label "+key+"; see: dominion label list")

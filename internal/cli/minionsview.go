@@ -14,7 +14,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/document"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/order"
 	"dominion/internal/ui"
 	"dominion/target"
@@ -48,7 +48,7 @@ func (v *minionsView) register(a *App, cmd *cobra.Command) {
 	}
 }
 
-const usualFields = 7 // the default columns are the first 7 of inventory.FieldNames
+const usualFields = 7 // the default columns are the first 7 of machinelist.FieldNames
 
 // settle validates the flags.
 func (v *minionsView) settle(cmd *cobra.Command) error {
@@ -57,10 +57,10 @@ func (v *minionsView) settle(cmd *cobra.Command) error {
 	}
 	v.narrow = v.targetFlags.narrow(cmd)
 	if cmd.Flags().Changed("fields") && len(v.fields) == 0 {
-		return Usagef("--fields: give names, separated by commas: %s, or facts.NAME", strings.Join(inventory.FieldNames(), ", "))
+		return Usagef("--fields: give names, separated by commas: %s, or facts.NAME", strings.Join(machinelist.FieldNames(), ", "))
 	}
 	for _, name := range append(slices.Clone(v.fields), strings.TrimPrefix(v.sort, "-")) {
-		if _, err := inventory.FieldOf(name); name != "" && err != nil {
+		if _, err := machinelist.FieldOf(name); name != "" && err != nil {
 			return Usagef("%v", err)
 		}
 	}
@@ -94,8 +94,8 @@ func (v *minionsView) request(ctx context.Context, conn *client.Conn, tell func(
 	return req, nil
 }
 
-func (v *minionsView) show(a *App, docs []inventory.Machine) error {
-	if err := inventory.Sort(docs, v.sort); err != nil {
+func (v *minionsView) show(a *App, docs []machinelist.Machine) error {
+	if err := machinelist.Sort(docs, v.sort); err != nil {
 		return err
 	}
 	if a.Output == OutText && v.facts {
@@ -124,10 +124,10 @@ func (v *minionsView) show(a *App, docs []inventory.Machine) error {
 			head[i] = strings.ToUpper(path)
 		}
 	}
-	cells := func(d inventory.Machine) []string {
+	cells := func(d machinelist.Machine) []string {
 		row := make([]string, len(columns))
 		for i, c := range columns {
-			row[i] = inventory.Cell(c.Value(&d))
+			row[i] = machinelist.Cell(c.Value(&d))
 			if n, err := strconv.ParseUint(row[i], 10, 64); err == nil && a.OutTerm && strings.HasSuffix(c.Name, "_bytes") {
 				row[i] = ui.ShortSize(n)
 			}
@@ -145,7 +145,7 @@ func (v *minionsView) show(a *App, docs []inventory.Machine) error {
 		for _, c := range columns {
 			value := c.Value(&docs[i])
 			if a.csv && c.Name == "labels" {
-				value = inventory.Cell(value)
+				value = machinelist.Cell(value)
 			}
 			rows[i] = append(rows[i], fieldDoc{c.Name, value})
 		}
@@ -157,16 +157,16 @@ func (v *minionsView) show(a *App, docs []inventory.Machine) error {
 }
 
 // chooseColumns returns the columns of --fields, or the default ones.
-func (v *minionsView) chooseColumns() (columns []inventory.Field, err error) {
+func (v *minionsView) chooseColumns() (columns []machinelist.Field, err error) {
 	names := v.fields
 	if len(names) == 0 {
-		names = inventory.FieldNames()[:usualFields]
+		names = machinelist.FieldNames()[:usualFields]
 		if v.opt.Delegate {
 			names = slices.Insert(names, usualFields-1, "via") // the note is free text, so it stays last
 		}
 	}
 	for _, name := range names {
-		f, err := inventory.FieldOf(name)
+		f, err := machinelist.FieldOf(name)
 		if err != nil {
 			return nil, err
 		}

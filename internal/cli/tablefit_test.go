@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/fleettest"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/ui"
 )
 
@@ -89,7 +89,7 @@ func TestAnswersThatAreTablesFitTerminal(t *testing.T) {
 
 func TestMinionsHelpNamesEveryField(t *testing.T) {
 	words := strings.FieldsFunc(new(App).minionsCmd().Long, func(r rune) bool { return strings.ContainsRune(" ,:\n", r) })
-	for _, field := range append(inventory.FieldNames(), inventory.FactPaths()...) {
+	for _, field := range append(machinelist.FieldNames(), machinelist.FactPaths()...) {
 		if name := strings.TrimPrefix(field, "facts."); !slices.Contains(words, name) && !slices.Contains(words, name+".") {
 			t.Errorf("minions --help lacks %s", field)
 		}

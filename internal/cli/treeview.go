@@ -12,7 +12,7 @@ import (
 	"dominion/api/apipb"
 	"dominion/call"
 	"dominion/client"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/phrase"
 	"dominion/target"
 )
@@ -112,7 +112,7 @@ func (v *minionsView) listTree(ctx context.Context, conn *client.Conn, req *apip
 		out.notes = append(out.notes,
 			target.Readable(silent)+" did not report the members of its groups: machines may be missing")
 	}
-	out.docs = inventory.OfTree(resp.Msg)
+	out.docs = machinelist.OfTree(resp.Msg)
 	return out, nil
 }
 
@@ -140,12 +140,12 @@ func listTreeNotes(s *apipb.TreeSummary) (notes []string) {
 
 // treeMinionDoc is the JSON form of a machine in the whole tree.
 type treeMinionDoc struct {
-	inventory.Machine
+	machinelist.Machine
 	State string `json:"state"`
 	Via   string `json:"via"` // It is empty for the overlord's own machines.
 }
 
-func treeMinionDocs(docs []inventory.Machine) []treeMinionDoc {
+func treeMinionDocs(docs []machinelist.Machine) []treeMinionDoc {
 	out := make([]treeMinionDoc, len(docs))
 	for i, d := range docs {
 		out[i] = treeMinionDoc{d, d.State(), d.Via}
@@ -154,7 +154,7 @@ func treeMinionDocs(docs []inventory.Machine) []treeMinionDoc {
 }
 
 // explainNoFacts returns a JSON text that stands for the facts of a machine that has none.
-func explainNoFacts(d *inventory.Machine) []byte {
+func explainNoFacts(d *machinelist.Machine) []byte {
 	text := "no facts yet"
 	switch {
 	case d.Unreachable:

@@ -17,7 +17,7 @@ import (
 	"dominion/client"
 	"dominion/internal/await"
 	"dominion/internal/document"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/target"
 )
 
@@ -51,7 +51,7 @@ type pulse struct {
 
 // machineList has the machines of all levels. It does not change once it is stored.
 type machineList struct {
-	inventory.Survey
+	machinelist.Survey
 	names   []string // These are sorted and unique, as are below and the members of groups.
 	below   []string // These are behind sub-overlords.
 	groups  map[string][]string
@@ -147,7 +147,7 @@ func (l *machineList) pause() time.Duration {
 func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 	p, l := f.pulse.Load(), &machineList{factsAt: old.factsAt}
 	if l.err = p.err; l.err == nil {
-		l.Survey, l.err = inventory.Take(ctx, f.conn, p.status, false)
+		l.Survey, l.err = machinelist.Take(ctx, f.conn, p.status, false)
 	}
 	if l.err != nil {
 		kept := *old
@@ -156,7 +156,7 @@ func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 	}
 	if !l.keepFacts(old) && time.Since(old.factsAt) > 5*l.pause() {
 		l.factsAt = time.Now()
-		if s, err := inventory.Take(ctx, f.conn, p.status, true); err == nil { // They may not fit into one answer.
+		if s, err := machinelist.Take(ctx, f.conn, p.status, true); err == nil { // They may not fit into one answer.
 			l.Survey = s
 		}
 	}
@@ -167,7 +167,7 @@ func (f *fleet) takeList(ctx context.Context, old *machineList) *machineList {
 
 // index fills in what pages look up.
 func (l *machineList) index() {
-	l.groups, l.labels = make(map[string][]string), inventory.LabelPaths(l.Machines)
+	l.groups, l.labels = make(map[string][]string), machinelist.LabelPaths(l.Machines)
 	for _, m := range l.Machines {
 		l.names = append(l.names, m.Name)
 		if m.Via != "" {
@@ -200,8 +200,8 @@ func (l *machineList) keepFacts(old *machineList) (current bool) {
 }
 
 // find returns the machines of a name. There are several if the name is in conflict.
-func (l *machineList) find(name string) []inventory.Machine {
-	from, _ := slices.BinarySearchFunc(l.Machines, name, func(m inventory.Machine, name string) int {
+func (l *machineList) find(name string) []machinelist.Machine {
+	from, _ := slices.BinarySearchFunc(l.Machines, name, func(m machinelist.Machine, name string) int {
 		return strings.Compare(m.Name, name)
 	})
 	to := from

@@ -13,7 +13,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/internal/document"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/modules/facts"
 	"dominion/internal/ui"
 )
@@ -22,8 +22,8 @@ import (
 const maxFactLines = 40
 
 type machinePage struct {
-	inventory.Machine
-	Twins   []inventory.Machine // These are all machines of its name, if there are several.
+	machinelist.Machine
+	Twins   []machinelist.Machine // These are all machines of its name, if there are several.
 	Details []fact
 	Metrics *metrics
 	Events  []document.Event
@@ -51,7 +51,7 @@ func (c *Console) showMachine(ctx context.Context, r *request) (view, error) {
 	} else if len(found) == 0 {
 		return v, call.Errorf(call.NotFound, "no machine is named %q", name)
 	}
-	at := slices.IndexFunc(found, func(m inventory.Machine) bool { return m.Via == r.query.Get("via") })
+	at := slices.IndexFunc(found, func(m machinelist.Machine) bool { return m.Via == r.query.Get("via") })
 	d := machinePage{Machine: found[max(at, 0)], Tree: l.Tree != nil}
 	if len(found) > 1 {
 		d.Twins = found

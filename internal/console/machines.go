@@ -15,8 +15,8 @@ import (
 
 	"dominion/api/apipb"
 	"dominion/call"
-	"dominion/internal/inventory"
 	"dominion/internal/label"
+	"dominion/internal/machinelist"
 	"dominion/internal/phrase"
 	"dominion/internal/ui"
 	"dominion/target"
@@ -45,7 +45,7 @@ type column struct {
 }
 
 type machineRow struct {
-	inventory.Machine
+	machinelist.Machine
 	Cells []machineCell
 }
 
@@ -62,7 +62,7 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	}
 	d := &machinesPage{Query: r.query, Fleet: len(l.Machines), Groups: slices.Sorted(maps.Keys(l.groups))}
 	found, err := c.searchMachines(ctx, l, d)
-	if err = cmp.Or(err, inventory.Sort(found, r.query.Get("sort"))); err != nil {
+	if err = cmp.Or(err, machinelist.Sort(found, r.query.Get("sort"))); err != nil {
 		d.Problem = describeError(err)
 	}
 	if d.Where != "" {
@@ -81,7 +81,7 @@ func (c *Console) showMachines(ctx context.Context, r *request) (view, error) {
 	return v, nil
 }
 
-func foldMachines(machines []inventory.Machine) string {
+func foldMachines(machines []machinelist.Machine) string {
 	names := make([]string, len(machines))
 	for i, m := range machines {
 		names[i] = m.Name
@@ -103,7 +103,7 @@ func readSearch(text string) (expr, where string) {
 }
 
 // searchMachines returns the machines that fit the address. It asks the overlord for groups that the list lacks.
-func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machinesPage) ([]inventory.Machine, error) {
+func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machinesPage) ([]machinelist.Machine, error) {
 	d.Target, d.Where = readSearch(d.Query.Get("q"))
 	names, err := l.match(d.Target, l.names)
 	if d.Where != "" {
@@ -112,7 +112,7 @@ func (c *Console) searchMachines(ctx context.Context, l *machineList, d *machine
 	if errors.Is(err, target.ErrGroup) {
 		names, err = c.resolveInTree(ctx, l, d.Target, d.Where)
 	}
-	var found []inventory.Machine
+	var found []machinelist.Machine
 	state, via, at := d.Query.Get("state"), d.Query.Get("via"), 0
 	for _, m := range l.Machines {
 		var named bool
@@ -139,7 +139,7 @@ func (c *Console) resolveInTree(ctx context.Context, l *machineList, expr, where
 }
 
 // chooseColumns fills in the columns, and returns the fields of those that are shown.
-func (d *machinesPage) chooseColumns(l *machineList) (fields []inventory.Field) {
+func (d *machinesPage) chooseColumns(l *machineList) (fields []machinelist.Field) {
 	chosen := d.Query.Values["column"]
 	if len(chosen) == 0 {
 		chosen = []string{"state", "since", "version", "address", "groups", "facts.os", "note"}
@@ -150,7 +150,7 @@ func (d *machinesPage) chooseColumns(l *machineList) (fields []inventory.Field) 
 			chosen = append(chosen, "labels")
 		}
 	}
-	names := slices.Concat(inventory.FieldNames(), l.labels[:min(len(l.labels), label.PerMachine)], inventory.FactPaths())
+	names := slices.Concat(machinelist.FieldNames(), l.labels[:min(len(l.labels), label.PerMachine)], machinelist.FactPaths())
 	names = append(slices.DeleteFunc(names, func(name string) bool { return name == "note" }), "note")
 	for _, name := range names {
 		col := column{Name: name, Shown: name == "name" || slices.Contains(chosen, name), Sort: d.Query.With("sort", name)}
@@ -161,7 +161,7 @@ func (d *machinesPage) chooseColumns(l *machineList) (fields []inventory.Field) 
 		case "-" + name:
 			col.Order = "descending"
 		}
-		if f, err := inventory.FieldOf(name); err == nil && col.Shown {
+		if f, err := machinelist.FieldOf(name); err == nil && col.Shown {
 			fields = append(fields, f)
 		}
 		d.Columns = append(d.Columns, col)
@@ -169,11 +169,11 @@ func (d *machinesPage) chooseColumns(l *machineList) (fields []inventory.Field) 
 	return fields
 }
 
-func newMachineRow(m inventory.Machine, fields []inventory.Field) machineRow {
+func newMachineRow(m machinelist.Machine, fields []machinelist.Field) machineRow {
 	row := machineRow{Machine: m}
 	for _, f := range fields[1:] { // The name is the row's heading.
 		value := f.Value(&m)
-		cell := machineCell{Field: f.Name, Text: ui.Shorten(inventory.Cell(value), 120), Time: momentOf(value)}
+		cell := machineCell{Field: f.Name, Text: ui.Shorten(machinelist.Cell(value), 120), Time: momentOf(value)}
 		if n, err := strconv.ParseUint(cell.Text, 10, 63); err == nil && strings.HasSuffix(f.Name, "_bytes") {
 			cell.Text = formatBytes(n)
 		}
@@ -182,7 +182,7 @@ func newMachineRow(m inventory.Machine, fields []inventory.Field) machineRow {
 	return row
 }
 
-func (d *machinesPage) commandWords(fields []inventory.Field, tree bool) []string {
+func (d *machinesPage) commandWords(fields []machinelist.Field, tree bool) []string {
 	words := []string{"minions"}
 	if d.Target != "*" {
 		words = append(words, d.Target)

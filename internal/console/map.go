@@ -12,7 +12,7 @@ import (
 	"dominion/call"
 	"dominion/client"
 	"dominion/delegation"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/internal/phrase"
 	"dominion/internal/picture"
 	"dominion/internal/ui"
@@ -27,7 +27,7 @@ type mapPage struct {
 	Wide, Narrow template.HTML
 	Silent       ui.Table // Each row has a path and a reason.
 	Notices      []*apipb.Notice
-	Own          []inventory.Machine // These are directly below the overlord, those with trouble first.
+	Own          []machinelist.Machine // These are directly below the overlord, those with trouble first.
 	OwnCount     int
 	HasSubs      bool
 	TooOld       bool

@@ -17,7 +17,7 @@ import (
 	"dominion/client"
 	"dominion/internal/document"
 	"dominion/internal/fleettest"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 )
 
 // hostile tries to become an element, an attribute, a script, an event of the stream, and a terminal's command.
@@ -33,7 +33,7 @@ func showWith(
 	t.Helper()
 	f := &fleet{listed: make(chan struct{})}
 	close(f.listed)
-	l := &machineList{Survey: inventory.Survey{Machines: inventory.OfTree(tree), Tree: tree}}
+	l := &machineList{Survey: machinelist.Survey{Machines: machinelist.OfTree(tree), Tree: tree}}
 	l.index()
 	f.list.Store(l)
 	raw := httptest.NewRequest("GET", address, nil)
@@ -116,7 +116,7 @@ func TestEachMachineHasOneSquare(t *testing.T) {
 	for _, n := range []int{1, minColumns, maxLinkedSquares + 1, 5000} {
 		var b block
 		for i := range n {
-			b.add(&inventory.Machine{Minion: document.Minion{Connected: i%7 != 0}}, i%11 == 0)
+			b.add(&machinelist.Machine{Minion: document.Minion{Connected: i%7 != 0}}, i%11 == 0)
 		}
 		blocks := []block{b}
 		drawBlocks(blocks)

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"dominion/internal/document"
-	"dominion/internal/inventory"
+	"dominion/internal/machinelist"
 	"dominion/target"
 )
 
@@ -43,7 +43,7 @@ type square struct {
 type squareRun struct{ State, Path string }
 
 // stateOf returns a machine's state in the words of the pages.
-func stateOf(m inventory.Machine) string {
+func stateOf(m machinelist.Machine) string {
 	if state := m.State(); state != "lost" {
 		return state
 	}
@@ -62,7 +62,7 @@ func machinesWithEvents(events []document.Event) map[string]bool {
 	return set
 }
 
-func (b *block) add(m *inventory.Machine, hasEvent bool) {
+func (b *block) add(m *machinelist.Machine, hasEvent bool) {
 	state, count := "connected", &b.Connected
 	switch {
 	case m.Unreachable:

@@ -1,5 +1,5 @@
-// Package inventory lists the machines of a fleet for a front end: their states, fields and order.
-package inventory
+// Package machinelist lists the machines of a fleet for a front end: their states, fields and order.
+package machinelist
 
 import (
 	"context"
